@@ -130,6 +130,7 @@ void notify_on_create(struct api_call *call, void *request) {
         return;
     rec.format = (uint32_t) req->format;
     rec.address = req->address;
+    rec.only_named = req->only_named;
     if (req->format == FORMAT(WEBHOOK)) {
         rec.secret = take_secret(call, req->secret);
         if (!rec.secret)
@@ -254,6 +255,7 @@ static int view_of(struct api *a, const struct fsm_notifier *n, Chronos__V1__Not
     ret->lost = rec->lost;
     ret->delivered_at_ms = rec->delivered_at_ms;
     ret->settled = rec->first - 1;
+    ret->only_named = rec->only_named;
     return 0;
 }
 

@@ -45,6 +45,7 @@ static int read_line(const char *option, const char *path, char out[LINE_BYTES_M
 struct create_values {
     struct cli_common common;
     const char *webhook, *slack, *email, *secret_file;
+    bool only_named;
 };
 
 /* The one address that was given. 0 or an exit code. */
@@ -83,11 +84,18 @@ static int take_secret(const char *file, char line[LINE_BYTES_MAX]) {
     return sender_sign_make(line) < 0 ? cli_fail_errno(-EIO) : 0;
 }
 
-static int print_created(const char *name, const char *secret) {
-    printf(
-        "%s is told of what breaks and is well again, and of that of all queues and schedules "
-        "until\nrules say otherwise: chronos notify rule --help. Try it: chronos notify test %s\n",
-        name, name);
+static int print_created(const char *name, const char *secret, bool only_named) {
+    if (only_named)
+        printf(
+            "%s is told of what rules, queues and schedules name it for. Try it: chronos notify "
+            "test %s\n",
+            name, name);
+    else
+        printf(
+            "%s is told of what breaks and is well again, and of that of all queues and schedules "
+            "until\nrules say otherwise: chronos notify rule --help. Try it: chronos notify test "
+            "%s\n",
+            name, name);
     if (secret[0])
         printf(
             "\nMessages are signed (standardwebhooks.com) with this secret, which is shown only "
@@ -111,6 +119,7 @@ static int run_create(void *values, char **rest, size_t rest_count) {
         r = cli_connect(&v->common, &c);
     req.name = rest[0];
     req.secret = secret;
+    req.only_named = v->only_named;
     if (r == 0)
         r = call(c, rest[0], SERVICE "CreateNotifier", &req.base,
                  &chronos__v1__create_notifier_response__descriptor, (ProtobufCMessage **) &res);
@@ -118,7 +127,7 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     r = v->common.output == CLI_JSON ? cli_print_message(&res->base)
-                                     : print_created(rest[0], res->secret);
+                                     : print_created(rest[0], res->secret, v->only_named);
     explicit_bzero(res->secret, strlen(res->secret));
     chronos__v1__create_notifier_response__free_unpacked(res, NULL);
     return r < 0 ? cli_fail_errno(r) : r;
@@ -135,6 +144,8 @@ static const struct arg_option create_options[] = {
      0},
     {"email", 0, ARG_STRING, "ADDRESS", "a mail; needs notify.smtp in the nodes' settings", NULL,
      NULL, AT(email), 0, 0},
+    {"only-named", 0, ARG_FLAG, NULL, "tell it only what a rule, queue or schedule names it for",
+     NULL, NULL, AT(only_named), 0, 0},
     {"secret-file", 0, ARG_STRING, "FILE", "your own whsec_... for a webhook (default: a new one)",
      NULL, NULL, AT(secret_file), 0, 0},
     CLI_COMMON_OPTIONS,
@@ -192,6 +203,8 @@ static int print_notifier(const ProtobufCMessage *m) {
         printf("%-*s%s\n", COLUMNS, "next try", text_time(n->next_try_at_ms, at));
     if (n->delivered_at_ms > 0)
         printf("%-*s%s\n", COLUMNS, "last delivered", text_time(n->delivered_at_ms, at));
+    if (n->only_named)
+        printf("%-*s%s\n", COLUMNS, "told", "only where it is named");
     printf("%-*s%s\n", COLUMNS, "created", text_time(n->created_at_ms, at));
     return r == 0 ? text_field(COLUMNS, "created by", n->created_by) : r;
 }

@@ -8,6 +8,7 @@
 #include "base/map.h"
 #include "cli/crontab.h"
 #include "cli/crontab_files.h"
+#include "cli/crontab_mail.h"
 #include "cli/must.h"
 
 #include <errno.h>
@@ -194,13 +195,17 @@ static int claim(struct import *m, size_t i) {
     return r;
 }
 
-static int claim_all(struct import *m) {
+/* What the definitions need from the cluster: names, and who is told. */
+static int complete(struct import *m) {
     int r = cli_connect(&m->v->common, &m->client);
 
     bytesmap_init(&m->taken);
     for (size_t i = 0; r == 0 && i < m->list.count; i++)
         r = claim(m, i);
     bytesmap_done(&m->taken);
+    if (r == 0)
+        crontab_mail_take(m->client, &m->list, m->v->dry_run, &m->arena,
+                          m->v->common.output == CLI_JSON ? stderr : stdout);
     m->client = client_free(m->client);
     return r;
 }
@@ -234,7 +239,7 @@ static int carry_out(struct import *m) {
                                             .labels = &labels,
                                             .may_prune = may_prune,
                                             .arg = m};
-    int r = claim_all(m);
+    int r = complete(m);
 
     return r == 0 ? schedule_carry_out(&o, &m->list, &m->arena) : r;
 }

@@ -123,8 +123,8 @@ static int assign(struct reader *r, const char *name, const char *value) {
     }
     if (strcmp(name, "MAILTO") == 0) {
         r->mailto = value;
-        if (value[0])
-            note(r, "MAILTO", "kept as the label " CRONTAB_MAILTO_LABEL "; Chronos sends no mail");
+        if (value[0] && !strchr(value, '@'))
+            note(r, "MAILTO", "is no mail address: who is told is as the queue or cluster has it");
         return 0;
     }
     if (strncmp(name, "CHRONOS_", 8) == 0)

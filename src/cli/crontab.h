@@ -2,8 +2,9 @@
  *
  * What it is: lines of `minute hour day month weekday [user] command`, @daily and the like, and
  * assignments, which hold for the lines below them: CRON_TZ is the time zone, SHELL what runs the
- * command, HOME also the working directory, MAILTO a label; the others are the job's environment.
- * The user is the job's, which then begins in that user's home.
+ * command, HOME also the working directory, MAILTO a label, of which cli/crontab_mail.h makes more;
+ * the others are the job's environment. The user is the job's, which then begins in that user's
+ * home.
  * An unescaped % ends the command, what follows is its standard input. What Chronos cannot have
  * (@reboot) is left out with a note. A schedule read from a crontab does as cron does: runs beside
  * each other, nothing caught up, no time limit, one attempt.

@@ -29,7 +29,8 @@ static int create(struct fsm *f, const struct apply *a, const struct item_set_no
                                    .created_at_ms = a->now_ms,
                                    .created_by = a->who,
                                    .first = 1,
-                                   .next = 1};
+                                   .next = 1,
+                                   .only_named = rec.only_named};
     return notifiers_create(f, &rec);
 }
 
@@ -50,7 +51,7 @@ static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifie
     if (r < 0)
         return r;
     a->asked_before = rec.format == wanted.format && same(rec.address, wanted.address) &&
-                      same(rec.secret, wanted.secret);
+                      same(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
     res->code = a->asked_before ? FSM_OK : FSM_NAME_TAKEN;
     return 0;
 }

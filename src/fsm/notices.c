@@ -154,16 +154,16 @@ int notices_add(struct fsm *f, struct apply *a, struct record_notice *x, unsigne
     x->event = before_ms > 0 && is_reminder(&rule, x, a->now_ms, before_ms)
                    ? (int32_t) FSM_NOTICE_STILL
                    : (int32_t) pick(&rule, events, x);
-    if (x->event == 0 || (rule.to_count > 0 && notify_rule_names(&rule, "none")))
+    if (x->event == 0 || notify_rule_names(&rule, "none"))
         return 0;
     x->output = notices_last_lines(x->output);
     r = encode(f, a, x);
-    /* Those that are named may be gone: then somebody has to hear of it all the same. */
+    /* Nobody may be named, or those that are may be gone: then all the others hear of it. */
     for (int all = 0; r == 0 && !told && all < 2; all++)
         for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
-            if (all || notify_rule_names(&rule, n->name)) {
+            if (!n->off && (all ? !n->only_named : notify_rule_names(&rule, n->name))) {
                 told = true;
-                r = n->off ? 0 : add_to(f, a, n);
+                r = add_to(f, a, n);
             }
     return r;
 }

@@ -62,6 +62,7 @@ struct fsm_notifier {
     int64_t try_ms;                 /* the first may be sent; less the sum of clock steps */
     bool off;                       /* its receiver wants none any more */
     bool failing;                   /* the last try was in vain */
+    bool only_named;                /* told only of what a rule names it for */
     struct fsm_notifier *following; /* all, by name */
 };
 

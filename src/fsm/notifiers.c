@@ -63,6 +63,7 @@ static void view(struct fsm_notifier *n, const struct record_notifier *rec) {
     n->try_ms = MAX(rec->try_ms, rec->asked_ms);
     n->off = rec->off;
     n->failing = rec->error.len > 0;
+    n->only_named = rec->only_named;
 }
 
 /* 0 or -ENOMEM. */
@@ -198,7 +199,7 @@ bool notifiers_match(const struct fsm *f, struct slice key, struct slice value) 
     view(&want, &rec);
     return rec.name.len == strlen(n->name) && memcmp(rec.name.data, n->name, rec.name.len) == 0 &&
            want.first == n->first && want.next == n->next && want.try_ms == n->try_ms &&
-           want.off == n->off && want.failing == n->failing;
+           want.off == n->off && want.failing == n->failing && want.only_named == n->only_named;
 }
 
 bool notices_match(const struct fsm *f, struct slice key) {

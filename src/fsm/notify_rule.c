@@ -86,5 +86,5 @@ bool notify_rule_names(const struct notify_rule *r, const char *notifier) {
     for (size_t i = 0; i < r->to_count; i++)
         if (is_word(r->to[i], notifier))
             return true;
-    return r->to_count == 0;
+    return false;
 }

@@ -569,6 +569,7 @@ static const struct wire_desc notifier_fields[] = {
     [15] = F(record_notifier, tried_ms, I64),    [16] = F(record_notifier, error, BYTES),
     [17] = F(record_notifier, off, BOOL),        [18] = F(record_notifier, delivered, U64),
     [19] = F(record_notifier, lost, U64),        [20] = F(record_notifier, delivered_at_ms, I64),
+    [21] = F(record_notifier, only_named, BOOL),
 };
 SHAPE(notifier, record_notifier);
 

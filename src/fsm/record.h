@@ -599,6 +599,7 @@ struct record_notifier {
     bool off;
     uint64_t delivered, lost;
     int64_t delivered_at_ms;
+    bool only_named;
 };
 
 struct record_notice {

@@ -76,6 +76,10 @@ def is_signed(request, secret):
     return wanted in h["webhook-signature"].split(" ")
 
 
+def mail_of(text):
+    return email.message_from_bytes(text, policy=email.policy.default)
+
+
 def id_of(request):
     return {k.lower(): v for k, v in request.headers.items()}["webhook-id"]
 
@@ -149,12 +153,36 @@ def test_mail(c, w):
     w.job("--name", "r\u00e4umen\u20ac", "--shell", "printf 'last\\n.\\nline'; exit 1")
     checks.wait_for(lambda: len(w.mails.mails) >= 2, 10)
     sender, to, text = w.mails.mails[-1]
-    mail = email.message_from_bytes(text, policy=email.policy.default)
+    mail = mail_of(text)
     c.equal("from whom, to whom", (sender, to), ("chronos@example.com", ["oncall@example.com"]))
     c.check("the subject is readable", "r\u00e4umen\u20ac" in mail["Subject"], mail["Subject"])
     c.check("the output is whole", "last\n.\nline" in mail.get_content().replace("\r\n", "\n"))
     w.cli("notify", "rule", "--to", "inherit")
     w.cli("notify", "delete", "night")
+
+
+def test_crontab(c, w):
+    """Whoever MAILTO names hears of those entries, and of nothing else."""
+    before = len(w.mails.mails)
+    tab = pathlib.Path(w.cluster.directory, "crontab")
+    tab.write_text("MAILTO=ann@example.com, root\n0 0 1 1 * echo lost; exit 9\n", encoding="utf-8")
+    plan = w.cli("schedule", "import", "--host", "h", "--dry-run", str(tab))
+    c.check("the plan says so", "notifier ann-example.com  mails ann@example.com" in plan, plan)
+    c.check("and makes nobody", "ann" not in w.cli("notify", "list"))
+    w.cli("schedule", "import", "--host", "h", str(tab))
+    plan = w.cli("schedule", "import", "--host", "h", str(tab))
+    c.check("there is nothing to do then", "0 to create, 0 to change" in plan and
+            "notifier" not in plan, plan)
+    w.job("--shell", "exit 1")
+    name = w.cli("schedule", "list", "-o", "json")
+    name = next(s["spec"]["name"] for s in json.loads(name)["schedules"]
+                if s["spec"].get("labels", {}).get("crontab.mailto"))
+    w.cli("schedule", "trigger", name)
+    checks.wait_for(lambda: len(w.mails.mails) > before, 10)
+    got = [(m[1], "lost" in mail_of(m[2]).get_content()) for m in w.mails.mails[before:]]
+    c.equal("one mail, of that entry", got, [(["ann@example.com"], True)])
+    w.cli("schedule", "delete", name)
+    w.cli("notify", "delete", "ann-example.com")
 
 
 def test_refused(c, w):
@@ -201,5 +229,5 @@ def test_leader_killed(c, w):
 if __name__ == "__main__":
     world = World()
     checks.run(*checks.bind(world, test_heartbeat, test_broken_and_fixed, test_schedule, test_answers, test_mail,
-                            test_refused, test_secrets, test_leader_killed),
+                            test_crontab, test_refused, test_secrets, test_leader_killed),
                on_failure=world.cluster.print_logs)

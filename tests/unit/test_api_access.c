@@ -14,6 +14,7 @@
 #include "fsm/tokens.h"
 
 #include "chronos/v1/access_service.pb-c.h"
+#include "chronos/v1/notify_service.pb-c.h"
 #include "chronos/v1/queue_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"
 
@@ -137,7 +138,8 @@ static char *text(const char *s) {
     return (char *) (uintptr_t) s;
 }
 
-/* About what is in the queue @queue: job @job, and the schedule "QUEUE-s". */
+/* About what is in the queue @queue: job @job, and the schedule "QUEUE-s"; or the notifier of the
+ * queue's name. */
 static void make(struct request *r, const struct api_method *m, const char *queue,
                  const char *job) {
     const ProtobufCMethodDescriptor *d =
@@ -163,7 +165,9 @@ static void make(struct request *r, const struct api_method *m, const char *queu
     r->ids[0] = text(job);
     if ((at = field(r, "job_id")))
         *(char **) at = text(job);
-    if (m->service == &chronos__v1__queue_service__descriptor && (at = field(r, "name")))
+    if ((m->service == &chronos__v1__queue_service__descriptor ||
+         m->service == &chronos__v1__notify_service__descriptor) &&
+        (at = field(r, "name")))
         *(char **) at = text(queue);
     if (of_schedule && (at = field(r, "name")))
         *(char **) at = r->name;
@@ -290,6 +294,19 @@ static void submit_to(struct world *w, const char *queue, char out[32]) {
     free(a.data);
 }
 
+static void create_notifier(struct world *w, const char *name) {
+    Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
+    struct answer a;
+
+    req.name = text(name);
+    req.format = CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_EMAIL;
+    req.address = text("ops@example.com");
+    call(w, "/chronos.v1.NotifyService/CreateNotifier", &req.base, 5000, &a);
+    if (a.code != RPC_OK)
+        fail_msg("CreateNotifier: %s", a.message);
+    free(a.data);
+}
+
 static bool knows_tokens(void *arg) {
     return fsm_feature_level(replica_fsm(((struct world *) arg)->replica)) >= 3;
 }
@@ -313,6 +330,7 @@ static struct closed *closed_new(void) {
     submit_to(c->w, OWN, c->own_job);
     submit_to(c->w, FOREIGN, c->foreign_job);
     job_id_format(999, c->absent_job);
+    create_notifier(c->w, OWN);
     for (int role = FSM_ROLE_VIEWER; role < ROLES; role++) {
         c->all[role] = channel_of(c, (enum fsm_role) role, NULL);
         if (role < FSM_ROLE_ADMIN)

@@ -85,6 +85,7 @@ static void test_services(void **state) {
         "chronos.v1.ClusterService",
         "chronos.v1.WorkerService",
         "chronos.v1.ScheduleService",
+        "chronos.v1.NotifyService",
         "grpc.health.v1.Health",
         "grpc.reflection.v1.ServerReflection",
         "grpc.reflection.v1alpha.ServerReflection",

@@ -194,6 +194,50 @@ static void test_rules(void **state) {
     done(&x);
 }
 
+/* One that is told only where it is named. */
+static struct bytes *only_named(const char *name, int64_t now_ms) {
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
+    uint8_t packed[256];
+
+    rec.address = pb_text("ann@example.com");
+    rec.only_named = true;
+    body.name = pb_text(name);
+    body.action = FSM_NOTIFIER_CREATE;
+    body.notifier.data = packed;
+    body.notifier.len = chronos__internal__v1__notifier_record__pack(&rec, packed);
+    return COMMAND(SET_NOTIFIER, body, now_ms);
+}
+
+/* One that has to be named hears of nothing else, also when all the others are told because those
+ * that were named are gone or want no more. */
+static void test_only_named(void **state) {
+    char *ann[] = {pb_text("ann")};
+    Chronos__V1__NotifyRule rule = rule_of(ann, 1, NULL, 0);
+    struct fixture x;
+
+    (void) state;
+    begin(&x);
+    assert_int_equal(fixture_do(&x, only_named("ann", x.now_ms)), FSM_OK);
+    assert_int_equal(fixture_do(&x, only_named("ann", x.now_ms)), FSM_OK); /* asked twice */
+    assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ann", NULL), FSM_NAME_TAKEN);
+    (void) run(&x, "default", 0, true, "");
+    assert_int_equal(waiting(&x, "ann"), 0);
+    set_queue(&x, "hers", &rule);
+    (void) run(&x, "hers", 0, true, "");
+    assert_int_equal(waiting(&x, "ann"), 1);
+    assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
+    (void) run(&x, "default", 0, true, "");
+    (void) run(&x, "hers", 0, true, "");
+    assert_int_equal(waiting(&x, "ops"), 1);
+    assert_int_equal(waiting(&x, "ann"), 2);
+    assert_int_equal(settle(&x, "ann", FSM_NOTICE_GONE, 0), FSM_OK);
+    (void) run(&x, "hers", 0, true, "");
+    assert_int_equal(waiting(&x, "ops"), 2);
+    assert_int_equal(waiting(&x, "ann"), 0);
+    done(&x);
+}
+
 /* A run of the tick that comes @after_s later, which ends at once. What is told of it; 0: nothing.
  */
 static int tick(struct fixture *x, uint64_t seq, int64_t after_s, enum ending how) {
@@ -462,6 +506,7 @@ int main(void) {
         cmocka_unit_test(test_broken_and_fixed),
         cmocka_unit_test(test_output),
         cmocka_unit_test(test_rules),
+        cmocka_unit_test(test_only_named),
         cmocka_unit_test(test_schedule),
         cmocka_unit_test(test_each_reason),
         cmocka_unit_test(test_pauses),
