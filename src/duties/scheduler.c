@@ -2,7 +2,8 @@
  *
  * A pass runs at the end of a turn in which something could have changed its answer (a job became
  * ready, a slot free, a worker came, leadership was won, a plan was applied), never on a tick.
- * Thread: the loop. */
+ * When nothing waits, offers of free slots follow new submits into the log in the same turn, so
+ * that one commit makes both true. Thread: the loop. */
 #include "duties/scheduler.h"
 
 #include "duties/duties.h"
@@ -34,6 +35,7 @@ static void scheduler_free(struct replica *r) {
 
 static void scheduler_reset(struct replica *r) {
     sched_reset(scheduler_of(r)->sched);
+    scheduler_of(r)->seen_index = scheduler_of(r)->unoffered_index = 0;
     scheduler_wake(r);
     replica_want_turn(r);
 }
@@ -62,7 +64,9 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
     struct plan_arg *a = arg;
     struct replica *r = a->replica;
 
-    (void) res; /* applied or surely lost: either way the state machine knows what is assigned */
+    if (res->status == REPLICA_OK)
+        sched_plan_applied(scheduler_of(r)->sched, a->plan, res->output);
+    /* Applied or surely lost: either way the state machine knows what is assigned. */
     sched_plan_done(scheduler_of(r)->sched, a->plan);
     scheduler_of(r)->plans_in_flight--;
     scheduler_wake(r);
@@ -130,14 +134,16 @@ static void look_later(struct replica *r, struct scheduler *s, int64_t now_ms) {
         s->wake_at = mono_add_ms(replica_turn_at(r), (uint64_t) MAX(wake_ms - now_ms, 1));
 }
 
-static void scheduler_turn(struct replica *r) {
-    struct scheduler *s = scheduler_of(r);
-    struct sched_liveness live = {
-        .alive = worker_takes_work, .ctx = r, .jobs_above = leases_jobs_before(r)};
+static struct sched_liveness liveness_of(struct replica *r) {
+    return (struct sched_liveness){.alive = worker_takes_work,
+                                   .ctx = r,
+                                   .jobs_above = leases_jobs_before(r),
+                                   .now_ms = replica_wall(r).ms};
+}
 
-    if ((!s->dirty && replica_turn_at(r).ns < s->wake_at.ns) || !replica_leads(r))
-        return;
-    live.now_ms = replica_wall(r).ms;
+static void plan_waiting(struct replica *r, struct scheduler *s) {
+    struct sched_liveness live = liveness_of(r);
+
     while (s->plans_in_flight < PLANS_IN_FLIGHT_MAX) {
         Chronos__Internal__V1__AssignJobItem items[PLAN_ITEMS_MAX];
         uint64_t plan = 0;
@@ -155,6 +161,57 @@ static void scheduler_turn(struct replica *r) {
             break; /* no more jobs or no more slots */
     }
     look_later(r, s, live.now_ms);
+}
+
+/* Jobs that the entries behind @after up to @last submit. Counting ends above FSM_OFFERS_MAX. */
+static size_t count_submitted(const struct replica *r, uint64_t after, uint64_t last) {
+    size_t jobs = 0;
+
+    for (uint64_t index = after + 1; index <= last && jobs <= FSM_OFFERS_MAX; index++) {
+        struct slice command = replica_command_at(r, index);
+        struct command_view v;
+
+        if (command.len > 0 && command_parse(command, &v, NULL) == 0 &&
+            v.kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB)
+            jobs += v.items_count;
+    }
+    return jobs;
+}
+
+/* For the submits that were appended since the last look. A job without an offer makes all later
+ * offers void until it is planned, so none is made meanwhile. */
+static void offer_to_new(struct replica *r, struct scheduler *s) {
+    Chronos__Internal__V1__AssignJobItem items[FSM_OFFERS_MAX];
+    uint64_t last = raft_last_index(replica_raft(r)), applied = replica_applied(r), plan = 0;
+    struct fsm *f = replica_fsm(r);
+    size_t jobs = count_submitted(r, MAX(s->seen_index, applied), last), n = 0;
+    int rc = 0;
+
+    s->seen_index = last;
+    if (jobs > 0 && jobs <= FSM_OFFERS_MAX && s->unoffered_index <= applied &&
+        s->plans_in_flight < PLANS_IN_FLIGHT_MAX &&
+        fsm_ready_count(f) <= sched_in_flight(s->sched)) {
+        struct sched_liveness live = liveness_of(r);
+
+        rc = sched_offer(s->sched, f, &live, items, jobs, &n, &plan);
+    }
+    if (rc == 0 && n > 0)
+        rc = plan_propose(r, items, n, plan);
+    if (rc < 0)
+        replica_fail(r, rc, "offering workers to new jobs: %s", err_name(rc));
+    if (n < jobs)
+        s->unoffered_index = last;
+}
+
+static void scheduler_turn(struct replica *r) {
+    struct scheduler *s = scheduler_of(r);
+
+    if (!replica_leads(r))
+        return;
+    if (s->dirty || replica_turn_at(r).ns >= s->wake_at.ns)
+        plan_waiting(r, s);
+    if (fsm_feature_level(replica_fsm(r)) >= FSM_OFFERS_LEVEL)
+        offer_to_new(r, s);
 }
 
 static struct mono scheduler_deadline(const struct replica *r) {

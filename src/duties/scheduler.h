@@ -8,7 +8,9 @@ struct scheduler {
     struct sched *sched;
     bool dirty; /* something changed that may change the next plan */
     size_t plans_in_flight;
-    struct mono wake_at; /* when time alone may change it */
+    struct mono wake_at;      /* when time alone may change it */
+    uint64_t seen_index;      /* the log was searched for submits up to here */
+    uint64_t unoffered_index; /* a submit up to here has no offer */
 };
 
 struct scheduler *scheduler_of(const struct replica *r);

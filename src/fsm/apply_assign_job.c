@@ -2,7 +2,11 @@
  *
  * "Assignment = (execution, attempt n, fencing epoch = log index); epoch strictly grows; at most
  * one live assignment per execution". "running(worker) <= slots". The leader proposed it on what it
- * knew then; here it is decided again on what is true now. */
+ * knew then; here it is decided again on what is true now.
+ *
+ * An offer names no job. It travels with the submits before it, so that their jobs run after one
+ * commit instead of two. The leader has not seen these jobs, so order and wishes are checked here,
+ * too. A void offer costs nothing else: the job is planned like any other. */
 #include "fsm/fsm_internal.h"
 
 /* @w could not start @j, and another one that can do what it wants has not tried (attempts.c). Who
@@ -19,19 +23,53 @@ static bool refused_before(const struct fsm *f, const struct fsm_job *j,
     return fsm_untried(&able, j);
 }
 
+static const struct fsm_job *find_ready(const struct fsm *f, uint64_t seq) {
+    const struct fsm_job *j = u64map_get(&f->jobs, seq);
+
+    return j && j->state == S_PENDING && j->holds == 0 ? j : NULL;
+}
+
+static bool starts_before(const struct fsm_job *j, const struct fsm_job *other) {
+    if (j->lane != other->lane && j->lane->queue == other->lane->queue &&
+        j->lane->queue->limits.fair)
+        return false; /* only the leader knows whose turn it is */
+    return order_before(&j->line, &other->line);
+}
+
+/* The number of the job that an offer to @w means; 0: it is void. The lines differ between nodes,
+ * so this asks only what follows from the records: the @newest jobs are all that is ready. */
+static uint64_t offered(const struct fsm *f, uint32_t newest, const struct fsm_worker *w) {
+    const struct fsm_job *j;
+
+    if (f->feature_level < FSM_OFFERS_LEVEL || newest > FSM_OFFERS_MAX ||
+        fsm_ready_count(f) != newest)
+        return 0;
+    j = find_ready(f, f->next_seq - newest);
+    if (!j || j->attempt > 0 || !w || !fsm_can(w, j) || !fsm_is_preferred(w, j))
+        return 0;
+    for (uint64_t seq = j->seq + 1; seq < f->next_seq; seq++) {
+        const struct fsm_job *other = find_ready(f, seq);
+
+        if (!other || !starts_before(j, other))
+            return 0;
+    }
+    return j->seq;
+}
+
 int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                      struct fsm_result *res) {
     const struct item_assign *s = item;
-    struct fsm_job *j = u64map_get(&f->jobs, s->job_seq);
     struct fsm_worker *w = workers_find(f, s->worker_id);
+    uint64_t seq = s->newest > 0 ? offered(f, s->newest, w) : s->job_seq;
+    struct fsm_job *j = u64map_get(&f->jobs, seq);
     struct overlay_entry *e;
     struct record_job rec;
     int64_t until_ms;
     int r;
 
     (void) raw;
-    res->job_seq = s->job_seq;
-    if (!j && (s->job_seq == 0 || s->job_seq >= f->next_seq)) {
+    res->job_seq = seq;
+    if (!j && (seq == 0 || seq >= f->next_seq)) {
         res->code = FSM_NOT_FOUND;
         return 0;
     }
@@ -79,5 +117,5 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     j->worker = w;
     res->code = FSM_OK;
     r = jobs_transition(f, a, j, &rec, e, JOB_EVENT_ASSIGN);
-    return r < 0 || rec.schedule_seq == 0 ? r : schedules_run_began(f, a, &rec, s->job_seq);
+    return r < 0 || rec.schedule_seq == 0 ? r : schedules_run_began(f, a, &rec, seq);
 }

@@ -19,8 +19,12 @@ static void tell_submit(const union record_item *o, char *out, size_t n) {
 }
 
 static void tell_assign(const union record_item *o, char *out, size_t n) {
-    (void) snprintf(out, n, "job %" PRIu64 " to worker %.*s", o->assign.job_seq,
-                    SHOWN(o->assign.worker_id, WORKER_SHOWN_BYTES_MAX));
+    if (o->assign.newest > 0)
+        (void) snprintf(out, n, "a new job to worker %.*s",
+                        SHOWN(o->assign.worker_id, WORKER_SHOWN_BYTES_MAX));
+    else
+        (void) snprintf(out, n, "job %" PRIu64 " to worker %.*s", o->assign.job_seq,
+                        SHOWN(o->assign.worker_id, WORKER_SHOWN_BYTES_MAX));
 }
 
 static void tell_register(const union record_item *o, char *out, size_t n) {

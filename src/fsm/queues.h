@@ -24,6 +24,8 @@
 #define FSM_LIMIT_KEY_BYTES_MAX 128
 #define FSM_UNIQUE_KEY_BYTES_MAX 128
 #define FSM_HEAD_START_MS_MAX (3650LL * 24 * 3600 * 1000)
+#define FSM_OFFERS_LEVEL 3
+#define FSM_OFFERS_MAX 32 /* in one entry: each is compared with the jobs behind its own */
 #define FSM_QUEUE_RATE_SLOTS 32
 #define FSM_QUEUE_RATE_PERIOD_MS_MAX (24LL * 3600 * 1000)
 

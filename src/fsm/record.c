@@ -132,6 +132,7 @@ static const struct wire_desc assign_fields[] = {
     [3] = F(item_assign, worker_incarnation, FIXED64),
     [4] = F(item_assign, lost_after_ms, I64),
     [5] = F(item_assign, lease_ms, I64),
+    [6] = F(item_assign, newest, U32),
 };
 SHAPE(assign, item_assign);
 

@@ -295,6 +295,7 @@ struct item_assign {
     uint64_t worker_incarnation;
     int64_t lost_after_ms; /* unless the job says it; 0: of an entry that knows nothing of it */
     int64_t lease_ms;
+    uint32_t newest; /* an offer: for the n-th newest job, in place of job_seq */
 };
 
 /* What of a JobSpec says how long an attempt may take. */

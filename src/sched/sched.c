@@ -25,7 +25,7 @@ struct seat {
 };
 
 struct plan_item {
-    uint64_t job_seq;
+    uint64_t job_seq;  /* 0: an offer */
     struct seat *seat; /* a seat with something in flight is never swept */
 };
 
@@ -338,17 +338,23 @@ static void give_back(struct sched *s, struct fsm *f) {
     }
 }
 
-/* Give the candidate at @at the next job; the heap stays a heap. */
-static void place(struct sched *s, struct plan *p, const struct fsm_job *j, size_t at,
-                  size_t *heap_count) {
+/* Give job @seq to the candidate at @at, as the next of @items; the heap stays a heap. */
+static void place(struct sched *s, struct plan *p, uint64_t seq, size_t at, size_t *heap_count,
+                  Chronos__Internal__V1__AssignJobItem *items) {
+    Chronos__Internal__V1__AssignJobItem *item = &items[p->items_count];
     struct candidate *c = &s->heap[at];
 
     ASSERT(at < *heap_count);
     ASSERT(c->load < c->worker->slots);
-    p->items[p->items_count++] = (struct plan_item){.job_seq = j->seq, .seat = c->seat};
+    chronos__internal__v1__assign_job_item__init(item);
+    item->job_seq = seq;
+    item->worker_id = c->worker->id;
+    item->worker_incarnation = c->worker->incarnation;
+    p->items[p->items_count++] = (struct plan_item){.job_seq = seq, .seat = c->seat};
     s->in_flight++;
     c->seat->in_flight++;
-    recent_add(s, c->seat);
+    if (seq > 0)
+        recent_add(s, c->seat);
     c->load++;
     c->recent++;
     if (c->load >= c->worker->slots)
@@ -429,15 +435,8 @@ static void fill(struct sched *s, struct fsm *f, const struct sched_liveness *li
 
     while (p->items_count < items_max && heap_count > 0 &&
            (j = next_job(s, f, live, heap_count, &passed, &at))) {
-        Chronos__Internal__V1__AssignJobItem *item = &items[p->items_count];
-        const struct fsm_worker *w = s->heap[at].worker;
-
-        place(s, p, j, at, &heap_count);
+        place(s, p, j->seq, at, &heap_count, items);
         fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
-        chronos__internal__v1__assign_job_item__init(item);
-        item->job_seq = j->seq;
-        item->worker_id = w->id;
-        item->worker_incarnation = w->incarnation;
     }
 }
 
@@ -449,13 +448,45 @@ static void look_again(struct sched *s, struct fsm *f, const struct sched_livene
     s->more = live->jobs_above == 0 && !fsm_lines_return(f, FSM_PLACE_EARLIER, PASSED_MAX);
 }
 
+/* An empty plan for @most items, and the heap of free workers. *ret NULL: nothing can be placed. */
+static int plan_begin(struct sched *s, const struct fsm *f, const struct sched_liveness *live,
+                      size_t most, size_t *ret_heap_count, struct plan **ret) {
+    struct fsm_work_pause pause;
+    int r;
+
+    *ret = NULL;
+    fsm_work_pause(f, &pause);
+    if (pause.paused || most == 0 || s->plans_count >= SCHED_PLANS_MAX)
+        return 0;
+    r = gather(s, f, live, ret_heap_count);
+    if (r < 0 || *ret_heap_count == 0)
+        return r;
+    *ret = malloc(sizeof(**ret) + most * sizeof((*ret)->items[0]));
+    if (!*ret)
+        return -ENOMEM;
+    (*ret)->items_count = 0;
+    return 0;
+}
+
+static void plan_end(struct sched *s, struct plan *p, size_t *ret_count, uint64_t *ret_plan) {
+    if (p->items_count == 0) {
+        free(p);
+        return;
+    }
+    p->id = ++s->last_plan;
+    p->next = s->plans;
+    s->plans = p;
+    s->plans_count++;
+    *ret_count = p->items_count;
+    *ret_plan = p->id;
+}
+
 int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live,
                Chronos__Internal__V1__AssignJobItem *items, size_t items_max, size_t *ret_count,
                uint64_t *ret_plan) {
     const struct sched_liveness all = {.now_ms = fsm_last_now_ms(f)};
-    struct fsm_work_pause pause;
+    size_t heap_count = 0, most;
     struct plan *p;
-    size_t heap_count, most;
     int r;
 
     ASSERT(s);
@@ -466,30 +497,50 @@ int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live
     *ret_count = 0;
     s->more = false;
     s->wake_ms = INT64_MAX;
-    fsm_work_pause(f, &pause);
-    if (pause.paused || most == 0 || s->plans_count >= SCHED_PLANS_MAX)
-        return 0;
-    r = gather(s, f, live, &heap_count);
-    if (r < 0 || heap_count == 0)
-        return r;
-    p = malloc(sizeof(*p) + most * sizeof(p->items[0]));
+    r = plan_begin(s, f, live, most, &heap_count, &p);
     if (!p)
-        return -ENOMEM;
-    p->items_count = 0;
+        return r;
     look_again(s, f, live);
     fill(s, f, live, p, heap_count, items, most);
     s->wake_ms = fsm_lines_wake_ms(f);
-    if (p->items_count == 0) {
-        free(p);
-        return 0;
-    }
-    p->id = ++s->last_plan;
-    p->next = s->plans;
-    s->plans = p;
-    s->plans_count++;
-    *ret_count = p->items_count;
-    *ret_plan = p->id;
+    plan_end(s, p, ret_count, ret_plan);
     return 0;
+}
+
+int sched_offer(struct sched *s, struct fsm *f, const struct sched_liveness *live,
+                Chronos__Internal__V1__AssignJobItem *items, size_t jobs, size_t *ret_count,
+                uint64_t *ret_plan) {
+    size_t heap_count = 0;
+    struct plan *p;
+    int r;
+
+    ASSERT(jobs <= FSM_OFFERS_MAX);
+    *ret_count = 0;
+    if (live->jobs_above > 0) /* the newest job might be one that has to wait */
+        return 0;
+    r = plan_begin(s, f, live, jobs, &heap_count, &p);
+    if (!p)
+        return r;
+    give_back(s, f); /* while all offers are taken no other plan frees those that are done */
+    for (size_t i = 0; i < jobs && heap_count > 0; i++) {
+        place(s, p, 0, 0, &heap_count, items);
+        items[i].newest = (uint32_t) (jobs - i);
+    }
+    plan_end(s, p, ret_count, ret_plan);
+    return 0;
+}
+
+/* Void offers do not count as recent: with two workers, one would get all offers and the other all
+ * jobs. */
+void sched_plan_applied(struct sched *s, uint64_t plan, const struct fsm_output *out) {
+    const struct plan *p = s->plans;
+
+    while (p && p->id != plan)
+        p = p->next;
+    ASSERT(!p || p->items_count == out->results_count);
+    for (size_t i = 0; p && i < p->items_count && p->items[i].job_seq == 0; i++)
+        if (out->results[i].code == FSM_OK)
+            recent_add(s, p->items[i].seat);
 }
 
 void sched_plan_done(struct sched *s, uint64_t plan) {

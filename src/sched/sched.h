@@ -42,11 +42,20 @@ int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live
                Chronos__Internal__V1__AssignJobItem *items, size_t items_max, size_t *ret_count,
                uint64_t *ret_plan) _must_check_;
 
+/* Offer free slots to the @jobs newest jobs, whose submits are in the log and not applied yet
+ * (fsm/apply_assign_job.c). @jobs <= FSM_OFFERS_MAX. Results and errors are those of sched_plan().
+ */
+int sched_offer(struct sched *s, struct fsm *f, const struct sched_liveness *live,
+                Chronos__Internal__V1__AssignJobItem *items, size_t jobs, size_t *ret_count,
+                uint64_t *ret_plan) _must_check_;
+
 /* The last plan ended before it had seen all: make another one. */
 bool sched_has_more(const struct sched *s);
 /* When time alone could change the last plan; INT64_MAX: never. */
 int64_t sched_wake_ms(const struct sched *s);
 
+/* What became of the plan's entry; before sched_plan_done(). */
+void sched_plan_applied(struct sched *s, uint64_t plan, const struct fsm_output *out);
 /* The plan's entry was applied, or will never be. */
 void sched_plan_done(struct sched *s, uint64_t plan);
 

@@ -576,6 +576,8 @@ void checker_model_end(struct world *w) {
     w->result->stats[SIM_STAT_FOLLOWERS_CANCELLED] += c->jobs->followers_cancelled;
     w->result->stats[SIM_STAT_PLACED] += c->jobs->placed;
     w->result->stats[SIM_STAT_FOR_EACH] += c->jobs->for_each;
+    w->result->stats[SIM_STAT_OFFERS_TAKEN] += c->jobs->offers_taken;
+    w->result->stats[SIM_STAT_OFFERS_VOID] += c->jobs->offers - c->jobs->offers_taken;
     for (size_t i = 0; i < c->answers_count; i++)
         if (c->answers[i].index > w->checker.committed_count)
             sim_fail(w, "somebody was answered by entry %llu, committed is %llu",

@@ -33,7 +33,7 @@ struct jm_times {
 
 /* What it asks of its worker; "" = nothing. */
 struct jm_wants {
-    char require[64]; /* labels */
+    char require[64], prefer[64]; /* labels */
     char host[FSM_WORKER_ID_BYTES_MAX + 1];
 };
 
@@ -245,6 +245,7 @@ struct job_model {
     size_t told_count, followers_room;
     size_t untold; /* leaders that are left for the next DueJobs */
     uint64_t followers_released, followers_cancelled, placed; /* placed: by labels or host */
+    uint64_t offers, offers_taken;
     uint64_t for_each;         /* jobs beyond the first of a submit */
     struct jm_worker *workers; /* owned, by id */
     struct jm_worker *former;  /* owned: forgotten, but jobs remember them */

@@ -88,6 +88,8 @@ struct jm_wants jm_wants_of(ProtobufCBinaryData spec) {
         return p;
     ASSERT(strlen(s->require) < sizeof(p.require) && strlen(s->host) < sizeof(p.host));
     (void) snprintf(p.require, sizeof(p.require), "%s", s->require);
+    ASSERT(strlen(s->prefer) < sizeof(p.prefer));
+    (void) snprintf(p.prefer, sizeof(p.prefer), "%s", s->prefer);
     (void) snprintf(p.host, sizeof(p.host), "%s", s->host);
     chronos__v1__job_spec__free_unpacked(s, NULL);
     return p;

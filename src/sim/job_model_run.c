@@ -244,18 +244,44 @@ static void check_attempts(struct job_model *m, const struct jm_job *j) {
                  j->times.tries);
 }
 
+/* An offer is for the n-th newest job when that has never begun, the worker suits it, and only the
+ * newer ones wait with it, all behind it. 0: it is void. */
+static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_worker *w) {
+    const struct jm_job *j = live(m, m->next_seq - newest);
+    const struct jm_queue *q = j ? jm_find_queue(m, j->queue_hash) : NULL;
+    uint32_t ready = 0;
+
+    if (m->level < 3)
+        jm_wrong(m, "an offer at feature level %u", m->level);
+    if (!j || j->attempt > 0 || !w || !jm_may_have(w, j) ||
+        !jm_labels_hold(j->wants.prefer, w->labels, w->id))
+        return 0;
+    for (const struct jm_job *p = m->waiting; p; p = p->next) {
+        if (jm_is_held(p))
+            continue;
+        if (p->seq < j->seq || p->line_ms < j->line_ms ||
+            (q && q->fair && p->queue_hash == j->queue_hash &&
+             p->place.key_hash != j->place.key_hash))
+            return 0;
+        ready++;
+    }
+    return ready == newest ? j->seq : 0;
+}
+
 struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__AssignJobItem *x) {
     struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
-    struct jm_job *j = live(m, x->job_seq);
+    uint64_t seq = x->newest > 0 ? offered(m, x->newest, w) : x->job_seq;
+    struct jm_job *j = live(m, seq);
     uint64_t tried = j ? j->last_try : 0;
     int64_t until_ms;
 
-    if (!j && !was_given(m, x->job_seq))
-        return result(FSM_NOT_FOUND, x->job_seq);
-    if (j)
+    m->offers += x->newest > 0;
+    if (!j && !was_given(m, seq))
+        return result(FSM_NOT_FOUND, seq);
+    if (j && x->newest == 0) /* of an offer's job the leader knew nothing */
         j->last_try = m->index;
     if (!j || j->state != JM_STATE(PENDING) || jm_is_held(j))
-        return result(FSM_NOT_PENDING, x->job_seq);
+        return result(FSM_NOT_PENDING, seq);
     if (m->work_paused)
         return result(FSM_WORK_PAUSED, j->seq);
     if (jm_queue_closed(m, j, m->now_ms))
@@ -269,6 +295,7 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
         return result(FSM_WORKER_GONE, j->seq);
     check_order(m, j, w, tried);
     check_attempts(m, j);
+    m->offers_taken += x->newest > 0;
     m->placed += j->wants.require[0] || j->wants.host[0];
     j->attempt++;
     j->token = m->index;

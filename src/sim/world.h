@@ -62,6 +62,8 @@ enum sim_stat {
     SIM_STAT_FOLLOWERS_CANCELLED,
     SIM_STAT_PLACED,           /* attempts of jobs that ask for labels or a host */
     SIM_STAT_FOR_EACH,         /* jobs of submits for each worker, beyond the first of each */
+    SIM_STAT_OFFERS_TAKEN,     /* assignments that travelled with their submit */
+    SIM_STAT_OFFERS_VOID,      /* and those that apply did not accept */
     SIM_STAT_WORKERS_STOPPED,  /* in good order */
     SIM_STAT_NOTICES,          /* messages to receivers */
     SIM_STAT_NOTICES_REPEATED, /* that had them before */

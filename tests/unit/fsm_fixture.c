@@ -115,6 +115,15 @@ struct bytes *cmd_due(int64_t now_ms) {
     return fixture_encode(&c, now_ms);
 }
 
+struct bytes *cmd_offer(uint32_t newest, const char *worker, uint64_t incarnation, int64_t now_ms) {
+    Chronos__Internal__V1__AssignJobItem item = CHRONOS__INTERNAL__V1__ASSIGN_JOB_ITEM__INIT;
+
+    item.newest = newest;
+    item.worker_id = pb_text(worker);
+    item.worker_incarnation = incarnation;
+    return COMMAND_OF(ASSIGN_JOB, AssignJob, item, now_ms);
+}
+
 struct bytes *cmd_assign(uint64_t seq, const char *worker, uint64_t incarnation, int64_t now_ms) {
     Chronos__Internal__V1__AssignJobItem item = CHRONOS__INTERNAL__V1__ASSIGN_JOB_ITEM__INIT;
 

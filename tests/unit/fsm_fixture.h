@@ -42,6 +42,8 @@ struct bytes *cmd_submit_spec(const Chronos__V1__JobSpec *spec, uint32_t max_att
 struct bytes *cmd_retry(uint64_t seq, int64_t now_ms);
 struct bytes *cmd_due(int64_t now_ms);
 struct bytes *cmd_assign(uint64_t seq, const char *worker, uint64_t incarnation, int64_t now_ms);
+/* A slot of @worker for the @newest job. */
+struct bytes *cmd_offer(uint32_t newest, const char *worker, uint64_t incarnation, int64_t now_ms);
 struct bytes *cmd_register(const char *worker, uint64_t incarnation, uint32_t slots, uint64_t node,
                            const uint64_t (*held)[2], size_t held_count, int64_t now_ms);
 /* With the count of the process's hellos, and what the node had applied at this one. */

@@ -499,14 +499,57 @@ static void test_against_all(void **state) {
     }
 }
 
+/* The job that an offer starts; 0: none. */
+static uint64_t offer(struct fixture *x, uint32_t newest) {
+    return fixture_do(x, cmd_offer(newest, "w1", 7, x->now_ms)) == FSM_OK
+               ? x->out->results[0].job_seq
+               : 0;
+}
+
+/* An offer starts a job only when the planner could have chosen no other. */
+static void test_offers(void **state) {
+    struct fixture x;
+    uint64_t first, second;
+
+    (void) state;
+    begin(&x);
+    first = submit(&x, (struct job){0});
+    assert_int_equal(offer(&x, 1), 0); /* nodes of level 2 would see no job in it */
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    second = submit(&x, (struct job){0});
+    assert_int_equal(offer(&x, 1), 0); /* the first waits ahead */
+    assert_int_equal(offer(&x, 3), 0);
+    assert_int_equal(offer(&x, UINT32_MAX), 0);
+    assert_int_equal(offer(&x, 2), first);
+    assert_int_equal(offer(&x, 1), second);
+    assert_int_equal(offer(&x, 1), 0);
+
+    first = submit(&x, (struct job){0});
+    second = submit(&x, (struct job){.head_start_ms = 1});
+    assert_int_equal(offer(&x, 2), 0);
+    assert_int_equal(start(&x), second);
+    assert_int_equal(start(&x), first);
+
+    limit(&x, (struct fsm_queue_limits){.fair = true, .max_running = 5});
+    first = submit(&x, (struct job){.key = "a"});
+    second = submit(&x, (struct job){.key = "b"});
+    assert_int_equal(offer(&x, 2), 0);
+    assert_int_equal(fixture_assign(&x, first, "w1", 7), FSM_OK);
+    assert_int_equal(offer(&x, 1), 0); /* five run */
+    limit(&x, (struct fsm_queue_limits){0});
+    reopen(&x);
+    assert_int_equal(offer(&x, 1), second);
+    done(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_head_start),  cmocka_unit_test(test_fair),
-        cmocka_unit_test(test_max_running), cmocka_unit_test(test_per_key),
-        cmocka_unit_test(test_rate),        cmocka_unit_test(test_wakes),
-        cmocka_unit_test(test_pause),       cmocka_unit_test(test_max_pending),
-        cmocka_unit_test(test_settings),    cmocka_unit_test(test_unique),
-        cmocka_unit_test(test_against_all),
+        cmocka_unit_test(test_offers),      cmocka_unit_test(test_head_start),
+        cmocka_unit_test(test_fair),        cmocka_unit_test(test_max_running),
+        cmocka_unit_test(test_per_key),     cmocka_unit_test(test_rate),
+        cmocka_unit_test(test_wakes),       cmocka_unit_test(test_pause),
+        cmocka_unit_test(test_max_pending), cmocka_unit_test(test_settings),
+        cmocka_unit_test(test_unique),      cmocka_unit_test(test_against_all),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -522,8 +522,54 @@ static void test_wants_refused(void **state) {
     assert_null(fsm_job_find(x.f, 2));
 }
 
+/* Offer one slot and apply the offer; returns the worker's letter. */
+static char offer_one(enum fsm_code want) {
+    const struct sched_liveness live = {0};
+    char id[2] = "";
+    uint64_t p = 0;
+    size_t n = 0;
+
+    assert_int_equal(sched_offer(s, x.f, &live, items, 1, &n, &p), 0);
+    assert_int_equal(n, 1);
+    id[0] = items[0].worker_id[0];
+    assert_int_equal(fixture_do(&x, cmd_offer(items[0].newest, id, 1, x.now_ms)), want);
+    sched_plan_applied(s, p, x.out);
+    sched_plan_done(s, p);
+    return id[0];
+}
+
+/* Goal: offers hold slots like plans, and workers take turns by those that are accepted. */
+static void test_offers(void **state) {
+    struct sched_liveness live = {.jobs_above = 1};
+    uint64_t p = 0;
+    size_t n = 0;
+
+    (void) state;
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    add_worker("a", 1);
+    add_worker("b", 1);
+    assert_int_equal(offer_one(FSM_NOT_FOUND), 'a');
+    add_jobs(1);
+    assert_int_equal(offer_one(FSM_OK), 'a');
+    assert_int_equal(fixture_update(&x, x.out->results[0].job_seq, fsm_applied_index(x.f),
+                                    CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED),
+                     FSM_OK);
+    assert_int_equal(offer_one(FSM_NOT_FOUND), 'b');
+
+    assert_int_equal(sched_offer(s, x.f, &live, items, 3, &n, &p), 0);
+    assert_int_equal(n, 0);
+    live.jobs_above = 0;
+    assert_int_equal(sched_offer(s, x.f, &live, items, 3, &n, &p), 0);
+    assert_int_equal(n, 2);
+    assert_int_equal(items[0].newest, 3);
+    assert_int_equal(items[1].newest, 2);
+    add_jobs(3);
+    assert_int_equal(plan(ITEMS, &p), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_offers, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_least_loaded_order, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_recent, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_newcomer, set_up, tear_down),
