@@ -17,7 +17,7 @@
 #define LOST_PLANS 6
 
 static void submit(struct node_world *w, unsigned slot) {
-    static struct answer answers[LOST_PLANS + 4]; /* they come when a node pleases */
+    static struct answer answers[LOST_PLANS + 6]; /* they come when a node pleases */
     static unsigned used;
 
     assert_true(used < ARRAY_LEN(answers));
@@ -25,9 +25,8 @@ static void submit(struct node_world *w, unsigned slot) {
     node_world_settle(w);
 }
 
-/* A job that node @at submits is committed with node @by alone, and so that the plan to assign it
- * is in the leader's log, but on no other disk. */
-static void plan_alone(struct node_world *w, unsigned at, unsigned by, unsigned away) {
+/* Node @at submits a job, and node @by makes one batch durable. No other disk takes anything. */
+static void commit_once(struct node_world *w, unsigned at, unsigned by, unsigned away) {
     node_world_cut_off(w, away, true);
     w->nodes[by].hold_disk = true;
     submit(w, at);
@@ -37,7 +36,37 @@ static void plan_alone(struct node_world *w, unsigned at, unsigned by, unsigned 
     w->nodes[by].hold_disk = true;
     w->hold_delivery = false;
     node_world_settle(w);
+}
+
+/* The job is committed, and the plan to assign it is in the leader's log alone. */
+static void plan_alone(struct node_world *w, unsigned at, unsigned by, unsigned away) {
+    scheduler_of(w->nodes[at].replica)->unoffered_index = UINT64_MAX; /* as if others waited */
+    commit_once(w, at, by, away);
     assert_int_equal(scheduler_of(w->nodes[at].replica)->plans_in_flight, 1);
+}
+
+/* Goal: with a free worker a job runs after one commit, and not before. */
+static void test_one_commit(void **state) {
+    const struct fsm *f;
+    struct node_world w;
+    struct stream s;
+    unsigned at = node_world_begin(&w, 3);
+
+    (void) state;
+    f = replica_fsm(w.nodes[at].replica);
+    stream_open(&s, w.nodes[at].replica);
+    stream_hello(&s, "w", 1, 100);
+    node_world_settle(&w);
+    commit_once(&w, at, (at + 1) % 3, (at + 2) % 3);
+    assert_int_equal(fsm_worker_find(f, "w")->running, 1);
+    submit(&w, at);
+    assert_int_equal(scheduler_of(w.nodes[at].replica)->plans_in_flight, 1);
+    assert_int_equal(fsm_worker_find(f, "w")->running, 1);
+    w.nodes[(at + 1) % 3].hold_disk = false;
+    node_world_settle(&w);
+    assert_int_equal(fsm_worker_find(f, "w")->running, 2);
+    stream_close(&s);
+    node_world_close(&w);
 }
 
 static void lead_again(struct node_world *w, unsigned slot) {
@@ -160,6 +189,7 @@ static void test_old_jobs_wait_after_restore(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_old_jobs_wait_after_restore),
+        cmocka_unit_test(test_one_commit),
         cmocka_unit_test(test_lost_plans_are_over),
     };
 
