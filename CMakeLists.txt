@@ -43,6 +43,8 @@ target_compile_definitions(chronos_options INTERFACE _GNU_SOURCE
 target_compile_options(chronos_options INTERFACE
   -fstack-protector-strong -fno-omit-frame-pointer
   $<$<CONFIG:RelWithDebInfo>:-D_FORTIFY_SOURCE=2> -fcf-protection)
+# Nothing here is a shared library. Without this gcc inlines no public function, not even in its own file.
+target_compile_options(chronos_options INTERFACE $<$<CONFIG:RelWithDebInfo>:-fno-semantic-interposition>)
 target_link_options(chronos_options INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
 target_include_directories(chronos_options INTERFACE ${CMAKE_SOURCE_DIR}/src)
 if(CHRONOS_SANITIZE)

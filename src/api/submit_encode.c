@@ -34,16 +34,8 @@ STATIC_ASSERT((CALLER_TAG_LOW & 0x7f) + (CALLER_TAG_HIGH << 7) == (90 << 3 | 2),
 STATIC_ASSERT(COMMAND_STAMP_BYTES == 10, "two bytes of tag and eight of time");
 STATIC_ASSERT((STAMP_TAG_LOW & 0x7f) + (STAMP_TAG_HIGH << 7) == (100 << 3 | 1), "the stamp's tag");
 
-static size_t varint_bytes(uint64_t v) {
-    size_t n = 1;
-
-    for (; v >= 0x80; v >>= 7)
-        n++;
-    return n;
-}
-
 static size_t field_bytes(size_t len) {
-    return len == 0 ? 0 : 1 + varint_bytes(len) + len;
+    return len == 0 ? 0 : 1 + wire_varint_bytes(len) + len;
 }
 
 static bool is_for_each(const struct submit_item *it) {
@@ -56,7 +48,7 @@ static size_t item_bytes(const struct submit_item *it) {
     if (it->key[0] != '\0')
         n += field_bytes(strlen(it->key)) + field_bytes(SUBMIT_HASH_BYTES);
     if (it->spec->max_attempts != 0)
-        n += 1 + varint_bytes(it->spec->max_attempts);
+        n += 1 + wire_varint_bytes(it->spec->max_attempts);
     if (is_for_each(it))
         n += 2;
     return n;
@@ -112,7 +104,7 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
 static size_t caller_bytes(const char *name) {
     size_t n = field_bytes(strlen(name));
 
-    return n == 0 ? 0 : CALLER_TAG_BYTES + varint_bytes(n) + n;
+    return n == 0 ? 0 : CALLER_TAG_BYTES + wire_varint_bytes(n) + n;
 }
 
 static uint8_t *put_caller(uint8_t *p, const char *name) {
@@ -137,9 +129,9 @@ int submit_encode(const struct submit_item *items, size_t count, const char *sub
     for (size_t i = 0; i < count; i++) {
         size_t n = item_bytes(&items[i]);
 
-        body += 1 + varint_bytes(n) + n;
+        body += 1 + wire_varint_bytes(n) + n;
     }
-    total = 2 + 1 + varint_bytes(body) + body + caller_bytes(submitter) + COMMAND_STAMP_BYTES;
+    total = 2 + 1 + wire_varint_bytes(body) + body + caller_bytes(submitter) + COMMAND_STAMP_BYTES;
     if (total > UINT32_MAX)
         return ERR_LIMIT;
     b = bytes_new(total);

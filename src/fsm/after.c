@@ -142,7 +142,7 @@ static uint64_t leader_of(const struct fsm *f, struct slice text, const struct f
 static bool is_open(const struct fsm *f, uint64_t seq) {
     const struct after_leader *l = u64map_get(&f->after.leaders, seq);
 
-    return u64map_get(&f->jobs, seq) || (l && l->untold);
+    return seqmap_get(&f->jobs, seq) || (l && l->untold);
 }
 
 /* One leader more. *res is a refusal when it cannot be one. */
@@ -423,12 +423,12 @@ static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t whe
 int after_judge(struct fsm *f, struct apply *a, uint64_t seq, const struct after_wants *w) {
     uint64_t leader = w->decided > 0 ? w->decided : w->leaders[w->count - 1];
 
-    return is_hopeless(w) ? cancel(f, a, u64map_get(&f->jobs, seq), w->when, leader) : 0;
+    return is_hopeless(w) ? cancel(f, a, seqmap_get(&f->jobs, seq), w->when, leader) : 0;
 }
 
 static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leader, bool ok) {
     struct after_follower *x = u64map_get(&f->after.followers, seq);
-    struct fsm_job *j = u64map_get(&f->jobs, seq);
+    struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     if (!x)
         return 0; /* cancelled by another one that ended with this command */

@@ -24,7 +24,7 @@ static bool refused_before(const struct fsm *f, const struct fsm_job *j,
 }
 
 static const struct fsm_job *find_ready(const struct fsm *f, uint64_t seq) {
-    const struct fsm_job *j = u64map_get(&f->jobs, seq);
+    const struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     return j && j->state == S_PENDING && j->holds == 0 ? j : NULL;
 }
@@ -61,7 +61,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
     const struct item_assign *s = item;
     struct fsm_worker *w = workers_find(f, s->worker_id);
     uint64_t seq = s->newest > 0 ? offered(f, s->newest, w) : s->job_seq;
-    struct fsm_job *j = u64map_get(&f->jobs, seq);
+    struct fsm_job *j = seqmap_get(&f->jobs, seq);
     struct overlay_entry *e;
     struct record_job rec;
     int64_t until_ms;

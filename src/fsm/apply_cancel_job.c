@@ -7,7 +7,7 @@
 int apply_cancel_job(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                      struct fsm_result *res) {
     const struct item_cancel *s = item;
-    struct fsm_job *j = u64map_get(&f->jobs, s->job_seq);
+    struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
 
     (void) raw;
     res->job_seq = s->job_seq;

@@ -30,7 +30,7 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
     int r;
 
     (void) raw;
-    if (u64map_get(&f->jobs, s->job_seq)) {
+    if (seqmap_get(&f->jobs, s->job_seq)) {
         refuse(res, "the job has not ended");
         return 0;
     }

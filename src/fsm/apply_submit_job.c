@@ -43,7 +43,7 @@ static int remember_other(struct fsm *f, struct apply *a, const struct item_subm
     if (s->idempotency_key.len == 0)
         return 0;
     f->next_seq++;
-    r = jobs_note_key(f, a, u64map_get(&f->jobs, seq));
+    r = jobs_note_key(f, a, seqmap_get(&f->jobs, seq));
     return r < 0 ? r : keys_remember(f, s->idempotency_key, &key);
 }
 

@@ -203,7 +203,7 @@ static int keep(struct fsm *f, const struct apply *a, const struct item_update *
 int apply_update_job_status(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                             struct fsm_result *res) {
     const struct item_update *s = item;
-    struct fsm_job *j = u64map_get(&f->jobs, s->job_seq);
+    struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
     struct overlay_entry *e;
     struct record_job rec;
     enum job_event event;

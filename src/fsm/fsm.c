@@ -94,7 +94,7 @@ uint64_t fsm_jobs_count(const struct fsm *f, Chronos__V1__JobState state) {
 
 const struct fsm_job *fsm_job_find(const struct fsm *f, uint64_t seq) {
     ASSERT(f);
-    return u64map_get(&f->jobs, seq);
+    return seqmap_get(&f->jobs, seq);
 }
 
 const struct fsm_worker *fsm_worker_first(const struct fsm *f) {

@@ -20,7 +20,7 @@ struct recount {
 };
 
 static void check_job(const struct fsm *f, uint64_t seq, const struct record_job *rec) {
-    const struct fsm_job *j = u64map_get(&f->jobs, seq);
+    const struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     ASSERT(seq < f->next_seq);
     if (job_state_is_terminal((Chronos__V1__JobState) rec->state)) {

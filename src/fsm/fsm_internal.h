@@ -14,6 +14,7 @@
 #include "fsm/schedule_follow_internal.h"
 
 #include "base/map.h"
+#include "base/seqmap.h"
 
 #include "chronos/internal/v1/raft.pb-c.h"
 
@@ -174,7 +175,7 @@ struct fsm {
     struct job_index index;
 
     /* Derived, memory only. */
-    struct u64map jobs;            /* seq -> struct fsm_job, not ended */
+    struct seqmap jobs;            /* seq -> struct fsm_job, not ended */
     struct after after;            /* jobs that follow others */
     struct bytesmap queues;        /* name -> struct fsm_queue, owned */
     struct fsm_queue *queues_kept; /* with a record, by name; next: next */

@@ -348,7 +348,7 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
     if (r < 0)
         return r;
     for (size_t i = 0; i < w->open_count; i++)
-        if (!u64map_get(&l->f->jobs, w->open[i]))
+        if (!seqmap_get(&l->f->jobs, w->open[i]))
             return corrupt(l, "an open run of a schedule has ended, job", w->open[i]);
     s = schedules_new(l->f, rec.seq);
     if (!s)
@@ -553,7 +553,6 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     f->shortest_stay_ms = INT64_MAX;
     overlay_init(&f->overlay);
     index_init(&f->index);
-    u64map_init(&f->jobs);
     u64map_init(&f->schedules);
     u64map_init(&f->unwell);
     u64map_init(&f->troubled);

@@ -166,7 +166,7 @@ int index_collect(struct fsm *f) {
     ASSERT(x->groups_count == 0);
     for (const struct overlay_entry *e = f->overlay.first; r == 0 && e; e = e->list_next) {
         struct slice key = overlay_key(e);
-        struct index_terms now = {0};
+        struct index_terms now;
         uint64_t seq;
 
         if (!e->dirty || key.data[0] != 'j')
@@ -176,7 +176,7 @@ int index_collect(struct fsm *f) {
             continue; /* a slice will come to it */
         if (e->exists)
             index_terms(overlay_value(e), &now);
-        r = change_job(x, seq, e->terms ? e->terms : &none, &now);
+        r = change_job(x, seq, e->terms ? e->terms : &none, e->exists ? &now : &none);
     }
     return r;
 }

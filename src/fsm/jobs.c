@@ -35,11 +35,11 @@ struct fsm_job *jobs_new(struct fsm *f, uint64_t seq) {
     struct fsm_job *j;
 
     ASSERT(seq > 0);
-    ASSERT(!u64map_get(&f->jobs, seq));
+    ASSERT(!seqmap_get(&f->jobs, seq));
     if (!f->free_jobs && slab_add(f) < 0)
         return NULL;
     j = f->free_jobs;
-    if (u64map_put(&f->jobs, seq, j) < 0)
+    if (seqmap_put(&f->jobs, seq, j) < 0)
         return NULL;
     f->free_jobs = j->worker_next;
     *j = (struct fsm_job){.seq = seq, .state = S_NONE};
@@ -47,7 +47,7 @@ struct fsm_job *jobs_new(struct fsm *f, uint64_t seq) {
 }
 
 static void job_drop(struct fsm *f, struct fsm_job *j) {
-    void *was = u64map_del(&f->jobs, j->seq);
+    void *was = seqmap_del(&f->jobs, j->seq);
 
     ASSERT(was == j);
     ASSERT(!j->worker);
@@ -61,13 +61,11 @@ static void job_drop(struct fsm *f, struct fsm_job *j) {
 }
 
 void jobs_free_all(struct fsm *f) {
-    struct u64map_slot *x;
-    size_t pos = 0;
+    struct seqmap_pos pos = {0};
+    struct fsm_job *j;
 
     ASSERT(f);
-    while ((x = u64map_next(&f->jobs, &pos))) {
-        struct fsm_job *j = x->value;
-
+    while ((j = seqmap_next(&f->jobs, &pos))) {
         free(j->unique);
         free(j->refusals);
         free(j->wants);
@@ -79,7 +77,7 @@ void jobs_free_all(struct fsm *f) {
         free(s);
     }
     f->free_jobs = NULL;
-    u64map_done(&f->jobs);
+    seqmap_done(&f->jobs);
 }
 
 static void worker_insert(struct fsm_worker *w, struct fsm_job *j) {
@@ -314,7 +312,7 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
     size_t at = 0;
     int r;
 
-    ASSERT(!u64map_get(&f->jobs, seq));
+    ASSERT(!seqmap_get(&f->jobs, seq));
     if (seq == 0 || seq >= f->next_seq)
         return STORE_NOT_FOUND;
     r = store_read(f, record_job_key(seq, key), &bytes);

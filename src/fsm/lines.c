@@ -164,7 +164,7 @@ void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to) {
 }
 
 void fsm_lines_give_back(struct fsm *f, uint64_t seq) {
-    struct fsm_job *j = u64map_get(&f->jobs, seq);
+    struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     if (!j || j->place != FSM_PLACE_PROPOSED)
         return;

@@ -17,7 +17,7 @@ static uint64_t check_lane(const struct fsm *f, const struct fsm_queue *q,
         ASSERT(j->state == S_PENDING && j->holds == 0);
         ASSERT(n->tie == j->seq);
         ASSERT(!prev || order_before(prev, n));
-        ASSERT(u64map_get(&f->jobs, j->seq) == j);
+        ASSERT(seqmap_get(&f->jobs, j->seq) == j);
     }
     ASSERT(l->ready.last == prev);
     ASSERT(!l->open || ready > 0);

@@ -473,7 +473,7 @@ static int read_began(struct fsm *f, const struct promised *x, int64_t *ret_ms) 
 
     *ret_ms = x->jobs > 1 ? each_began_ms(f, x->first) : 0;
     for (uint64_t i = 0; i < x->jobs; i++) {
-        int r = u64map_get(&f->jobs, x->first + i)
+        int r = seqmap_get(&f->jobs, x->first + i)
                     ? store_read(f, record_job_key(x->first + i, key), &value)
                     : STORE_NOT_FOUND;
 

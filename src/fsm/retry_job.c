@@ -62,7 +62,7 @@ int jobs_retry(struct fsm *f, struct apply *a, uint64_t seq, struct fsm_result *
         refuse(res, "not all members of the cluster know this yet");
         return 0;
     }
-    if (u64map_get(&f->jobs, seq)) {
+    if (seqmap_get(&f->jobs, seq)) {
         refuse(res, "it has not ended");
         return 0;
     }

@@ -235,7 +235,7 @@ int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) {
 
     ASSERT(w->view);
     for (size_t i = 0; i < w->open_count;) {
-        struct fsm_job *j = u64map_get(&f->jobs, w->open[i]);
+        struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
         uint64_t seq = w->open[i];
         int r;
 

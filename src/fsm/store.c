@@ -234,7 +234,7 @@ int store_read_record(struct fsm *f, struct slice key, const ProtobufCMessageDes
  * no call is long when very many jobs have ended behind an old one. */
 static uint64_t first_active_seq(struct fsm *f) {
     for (unsigned i = 0; i < OLDEST_STEPS_MAX && f->oldest_seq < f->next_seq; i++) {
-        if (u64map_get(&f->jobs, f->oldest_seq) || after_is_untold(f, f->oldest_seq))
+        if (seqmap_get(&f->jobs, f->oldest_seq) || after_is_untold(f, f->oldest_seq))
             break;
         f->oldest_seq++;
     }

@@ -24,7 +24,7 @@ static bool unique_of(struct slice spec, struct record_unique *ret) {
 struct fsm_job *unique_find(const struct fsm *f, struct slice spec, bool *ret_refuse) {
     struct record_unique u;
 
-    if (!unique_of(spec, &u))
+    if (f->unique.count == 0 || !unique_of(spec, &u))
         return NULL;
     *ret_refuse = u.on_conflict == (int32_t) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
     return bytesmap_get(&f->unique, u.key);

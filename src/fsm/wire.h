@@ -1,13 +1,12 @@
 /* Reading and writing flat protobuf messages in place: no allocation, no copy.
  *
  * What it is: the protobuf wire format for the few messages that are touched at every transition
- * (command items and job records). A table indexed by field number says where each field goes in a
- * plain struct; bytes and strings become slices that point into the input.
- * What it is not: a general protobuf library. Rare and nested messages go through protobuf-c. The
- * bytes are the same: a test packs with one and reads with the other, both ways.
- * Why: unpacking with protobuf-c copies the job's specification and costs several times the rest of
- * a transition; every node pays it for every item.
- * Pure. */
+ * (command items, job records, messages of Raft). A table indexed by field number says where each
+ * field goes in a plain struct; bytes and strings become slices that point into the input. What it
+ * is not: a general protobuf library. Rare and nested messages go through protobuf-c. The bytes are
+ * the same: a test packs with one and reads with the other, both ways. Why: unpacking with
+ * protobuf-c copies the job's specification and costs several times the rest of a transition; every
+ * node pays it for every item. Pure. */
 #pragma once
 
 #include "base/bytes.h"
@@ -83,3 +82,11 @@ uint8_t *wire_encode(const struct wire_desc *table, size_t table_len, const void
 /* Tag, length and content of one LEN field; the room needed is at most 15 + len bytes. */
 uint8_t *wire_put_bytes(uint8_t *p, uint32_t number, struct slice s);
 uint8_t *wire_put_varint(uint8_t *p, uint64_t v);
+
+static inline size_t wire_varint_bytes(uint64_t v) {
+    size_t n = 1;
+
+    for (; v >= 0x80; v >>= 7)
+        n++;
+    return n;
+}

@@ -7,6 +7,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/map.h"
+#include "base/seqmap.h"
 #include "base/rand.h"
 #include "base/timer_heap.h"
 #include "base/words.h"
@@ -314,8 +315,37 @@ static void test_words(void **state) {
     assert_string_equal(words_plain("0123456789abcdef", plain, sizeof(plain)), "0123456789a");
 }
 
+/* Every key is found once, no table holds more than its share, and emptied ones are freed. */
+static void test_seqmap(void **state) {
+    enum { ROUNDS = 2, COUNT = ROUNDS * SEQMAP_PARTS * SEQMAP_RUN_KEYS, FIRST = 1000003 };
+    static char seen[COUNT];
+    struct seqmap_pos pos = {0};
+    struct seqmap m = {0};
+    char *value;
+
+    (void) state;
+    for (size_t i = 0; i <= COUNT; i++) /* the first one twice */
+        assert_int_equal(seqmap_put(&m, FIRST + i % COUNT, &seen[i % COUNT]), 0);
+    assert_null(seqmap_del(&m, FIRST - 1));
+    assert_int_equal(m.count, COUNT);
+    for (size_t i = 0; i < SEQMAP_PARTS; i++)
+        assert_int_equal(m.parts[i].count, ROUNDS * SEQMAP_RUN_KEYS);
+    while ((value = seqmap_next(&m, &pos)))
+        ++*value;
+    for (size_t i = 0; i < COUNT; i++) {
+        assert_int_equal(seen[i], 1);
+        assert_ptr_equal(seqmap_get(&m, FIRST + i), &seen[i]);
+        assert_ptr_equal(seqmap_del(&m, FIRST + i), &seen[i]);
+        assert_null(seqmap_get(&m, FIRST + i));
+    }
+    assert_int_equal(m.count, 0);
+    assert_null(m.parts[0].slots);
+    seqmap_done(&m);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_seqmap),
         cmocka_unit_test(test_words),
         cmocka_unit_test(test_crc32c_vectors),
         cmocka_unit_test(test_codec),
