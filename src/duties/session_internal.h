@@ -37,8 +37,7 @@ struct report_batch {
     struct report_batch *next;
     struct worker_session *session;
     struct arena arena;
-    Chronos__V1__AttemptReport **reports; /* in the arena */
-    uint64_t *seqs;                       /* in the arena */
+    struct report *reports; /* in the arena */
     size_t count;
     bool proposed;
 };

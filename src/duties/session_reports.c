@@ -15,6 +15,11 @@
 #define REPORT_BATCH_BYTES (1UL << 20)
 #define REPORT_MESSAGE_BYTES_MAX 1024
 
+struct report {
+    Chronos__Internal__V1__UpdateJobStatus item;
+    Chronos__V1__AttemptRef attempt;
+};
+
 static void batch_free(struct report_batch *b) {
     arena_done(&b->arena);
     free(b);
@@ -33,21 +38,31 @@ static size_t report_bytes(const Chronos__V1__AttemptReport *r) {
     return 128 + r->output_tail.len + strlen(r->message);
 }
 
-/* Deep copy into the batch's arena: pack and unpack, the only copy that knows every field. */
-static int batch_copy(struct report_batch *b, const Chronos__V1__AttemptReport *from,
-                      uint64_t seq) {
-    size_t len = chronos__v1__attempt_report__get_packed_size(from);
-    uint8_t *packed = arena_alloc(&b->arena, len);
-    Chronos__V1__AttemptReport *copy;
+/* What the log and the acknowledgement need of @r, in the batch's arena. */
+static int batch_add(struct report_batch *b, const Chronos__V1__AttemptReport *r, uint64_t seq) {
+    struct report *to = &b->reports[b->count];
+    Chronos__Internal__V1__UpdateJobStatus *u = &to->item;
 
-    if (!packed)
+    chronos__v1__attempt_ref__init(&to->attempt);
+    to->attempt.job_id = arena_strdup(&b->arena, r->attempt->job_id);
+    to->attempt.attempt = r->attempt->attempt;
+    to->attempt.fencing_token = r->attempt->fencing_token;
+    chronos__internal__v1__update_job_status__init(u);
+    u->job_seq = seq;
+    u->fencing_token = r->attempt->fencing_token;
+    u->outcome = r->outcome;
+    u->reason = r->reason;
+    u->message = arena_strdup(&b->arena, r->message);
+    u->exit_code = r->exit_code;
+    u->term_signal = r->term_signal;
+    u->output_tail.data = arena_memdup(&b->arena, r->output_tail.data, r->output_tail.len);
+    u->output_tail.len = r->output_tail.len;
+    u->output_bytes = r->output_bytes;
+    u->output_truncated = r->output_truncated;
+    u->started = r->started;
+    if (!to->attempt.job_id || !u->message || !u->output_tail.data)
         return -ENOMEM;
-    (void) chronos__v1__attempt_report__pack(from, packed);
-    copy = chronos__v1__attempt_report__unpack(arena_pb(&b->arena), len, packed);
-    if (!copy)
-        return -ENOMEM;
-    b->reports[b->count] = copy;
-    b->seqs[b->count++] = seq;
+    b->count++;
     return 0;
 }
 
@@ -59,9 +74,8 @@ static struct report_batch *batch_new(struct worker_session *s, size_t n) {
         return NULL;
     b->session = s;
     arena_init(&b->arena, SESSION_ARENA_BYTES_MAX);
-    b->reports = arena_alloc(&b->arena, n * sizeof(struct Chronos__V1__AttemptReport *));
-    b->seqs = arena_alloc(&b->arena, n * sizeof(*b->seqs));
-    if (!b->reports || !b->seqs) {
+    b->reports = arena_alloc(&b->arena, n * sizeof(*b->reports));
+    if (!b->reports) {
         batch_free(b);
         return NULL;
     }
@@ -99,7 +113,7 @@ int session_reports_add(struct worker_session *s, const Chronos__V1__WorkerRepor
             if (!b)
                 return -ENOMEM;
         }
-        rc = batch_copy(b, r, seq);
+        rc = batch_add(b, r, seq);
         if (rc < 0)
             return rc;
         bytes += report_bytes(r);
@@ -119,7 +133,7 @@ static void ack_batch(const struct report_batch *b, const struct fsm_output *out
     ASSERT(out->results_count == b->count && b->count <= REPORT_BATCH_ITEMS);
     for (size_t i = 0; i < b->count; i++) {
         chronos__v1__report_result__init(&results[i]);
-        results[i].attempt = b->reports[i]->attempt;
+        results[i].attempt = &b->reports[i].attempt;
         results[i].stale = out->results[i].code != FSM_OK;
         pointers[i] = &results[i];
     }
@@ -156,39 +170,20 @@ static void batch_done(void *arg, const struct replica_proposed *res) {
     worker_session_unref(s);
 }
 
-static void item_from_report(Chronos__Internal__V1__UpdateJobStatus *u,
-                             const Chronos__V1__AttemptReport *r, uint64_t seq) {
-    chronos__internal__v1__update_job_status__init(u);
-    u->job_seq = seq;
-    u->fencing_token = r->attempt->fencing_token;
-    u->outcome = r->outcome;
-    u->reason = r->reason;
-    u->message = r->message;
-    u->exit_code = r->exit_code;
-    u->term_signal = r->term_signal;
-    u->output_tail = r->output_tail;
-    u->output_bytes = r->output_bytes;
-    u->output_truncated = r->output_truncated;
-    u->started = r->started;
-}
-
 static int batch_propose(struct report_batch *b) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__BatchUpdateJobStatus body =
         CHRONOS__INTERNAL__V1__BATCH_UPDATE_JOB_STATUS__INIT;
-    Chronos__Internal__V1__UpdateJobStatus items[REPORT_BATCH_ITEMS];
     Chronos__Internal__V1__UpdateJobStatus *pointers[REPORT_BATCH_ITEMS];
     struct worker_session *s = b->session;
     struct bytes *command = NULL;
     int rc;
 
-    for (size_t i = 0; i < b->count; i++) {
-        item_from_report(&items[i], b->reports[i], b->seqs[i]);
-        pointers[i] = &items[i];
-    }
+    for (size_t i = 0; i < b->count; i++)
+        pointers[i] = &b->reports[i].item;
     if (b->count == 1) {
         cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_UPDATE_JOB_STATUS;
-        cmd.update_job_status = &items[0];
+        cmd.update_job_status = &b->reports[0].item;
     } else {
         body.items = pointers;
         body.n_items = b->count;

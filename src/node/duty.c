@@ -5,18 +5,28 @@
 #include <errno.h>
 #include <stdlib.h>
 
+/* Where the state of @duty is, or would be. Every duty asks several times for each turn and entry.
+ */
+static size_t slot_of(const struct replica *r, const struct replica_duty *duty) {
+    size_t i = (uintptr_t) duty / sizeof(*duty) % DUTY_SLOTS;
+
+    while (r->duty_slots[i].duty != duty && r->duty_slots[i].duty)
+        i = (i + 1) % DUTY_SLOTS;
+    return i;
+}
+
 int duties_init(struct replica *r) {
     size_t n = 0;
 
     while (r->o.duties && r->o.duties[n])
         n++;
-    r->duty_states = calloc(n + 1, sizeof(*r->duty_states));
-    if (!r->duty_states)
-        return -ENOMEM;
+    ASSERT(n < DUTY_SLOTS);
     r->duties_count = n;
     for (size_t i = 0; i < n; i++) {
-        r->duty_states[i] = calloc(1, r->o.duties[i]->state_bytes);
-        if (!r->duty_states[i])
+        struct duty_slot *s = &r->duty_slots[slot_of(r, r->o.duties[i])];
+
+        *s = (struct duty_slot){r->o.duties[i], calloc(1, r->o.duties[i]->state_bytes)};
+        if (!s->state)
             return -ENOMEM;
     }
     for (size_t i = 0; i < n; i++) {
@@ -30,21 +40,18 @@ int duties_init(struct replica *r) {
 
 void duties_free(struct replica *r) {
     for (size_t i = 0; i < r->duties_count; i++)
-        if (r->o.duties[i]->free && r->duty_states[i])
+        if (r->o.duties[i]->free && r->duty_slots[slot_of(r, r->o.duties[i])].state)
             r->o.duties[i]->free(r);
-    for (size_t i = 0; i < r->duties_count; i++)
-        free(r->duty_states[i]);
-    free(r->duty_states);
+    for (size_t i = 0; i < DUTY_SLOTS; i++)
+        free(TAKE_PTR(r->duty_slots[i].state));
     r->duties_count = 0;
 }
 
 void *replica_duty_state(const struct replica *r, const struct replica_duty *duty) {
-    size_t i = 0;
+    const struct duty_slot *s = &r->duty_slots[slot_of(r, duty)];
 
-    while (i < r->duties_count && r->o.duties[i] != duty)
-        i++;
-    ASSERT(i < r->duties_count);
-    return r->duty_states[i];
+    ASSERT(s->duty == duty);
+    return s->state;
 }
 
 void duties_begin(struct replica *r) {

@@ -35,7 +35,8 @@ struct replica_duty {
     void (*jumped)(struct replica *r); /* a snapshot took the place of the whole state */
 
     /* ---- other nodes ---- */
-    /* A message of node @from: each takes its own fields. Sent with replica_tell_peer(). */
+    /* A message of node @from that has more than Raft's: each takes its own fields. Sent with
+     * replica_tell_peer(). */
     void (*message)(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerMessage *m);
     /* A call of node @from, answered with peer_calls_reply(). False: it is for somebody else. */
     bool (*call)(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerCall *call);

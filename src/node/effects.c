@@ -7,6 +7,8 @@
  * thread and touches only the batches handed to it, the wal and the meta file. */
 #include "node/replica_internal.h"
 
+#include "node/raft_wire.h"
+
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -386,24 +388,13 @@ void persist_free(struct replica *r) {
 
 static int delay_message(struct replica *r, const struct raft_message *m) {
     struct persist *p = &r->persist;
-    struct delayed_message *d;
-    struct buf packed;
-    size_t len;
+    size_t len = raft_wire_bytes(m);
+    struct delayed_message *d = malloc(sizeof(*d) + len);
 
-    buf_init(&packed, ARENA_BYTES_MAX);
-    len = peers_pack_raft(r, m, &packed);
-    if (len == 0) {
-        buf_done(&packed);
+    if (!d)
         return -ENOMEM;
-    }
-    d = malloc(sizeof(*d) + len);
-    if (!d) {
-        buf_done(&packed);
-        return -ENOMEM;
-    }
     *d = (struct delayed_message){.after_seq = m->after_seq, .to = m->to, .len = len};
-    memcpy(d->data, packed.data, len);
-    buf_done(&packed);
+    raft_wire_put(m, d->data);
     if (p->delayed_tail)
         p->delayed_tail->next = d;
     else

@@ -7,6 +7,7 @@
 
 #include "base/codec.h"
 #include "fsm/wire.h"
+#include "node/raft_wire.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -17,6 +18,7 @@
 
 #define OUTBOX_BYTES_MAX (48UL * 1024 * 1024)
 #define FACTS_INTERVAL_MS 1000
+#define FIELD_VERSION 1
 #define FIELD_RAFT 2
 #define FIELD_WALL_MS 12
 
@@ -46,8 +48,8 @@ static uint8_t *put_field(struct buf *out, uint32_t field, size_t len) {
     uint8_t *at = head;
     size_t n;
 
-    if (out->len == 0) { /* PeerMessage.version */
-        *at++ = 1 << 3 | WIRE_VARINT;
+    if (out->len == 0) {
+        *at++ = FIELD_VERSION << 3 | WIRE_VARINT;
         at = wire_put_varint(at, PEER_MESSAGE_VERSION);
         if (buf_append(out, head, (size_t) (at - head)) < 0)
             return NULL;
@@ -62,95 +64,37 @@ static uint8_t *put_field(struct buf *out, uint32_t field, size_t len) {
     return at;
 }
 
-/* @m as protobuf, borrowing its entries' data; lives in the scratch arena until its next use. */
-static bool raft_message_to_pb(struct replica *r, const struct raft_message *m,
-                               Chronos__Internal__V1__RaftMessage *pb) {
-    Chronos__Internal__V1__LogEntry *entries;
+/* Room for a field in the outbox of @to. NULL: the link is down, or it does not fit or finds no
+ * memory. It is dropped then: all that nodes say lives with loss. */
+static uint8_t *queue_field(struct replica *r, uint64_t to, uint32_t field, size_t len) {
+    struct peer *p = peer_find(r, to);
 
-    chronos__internal__v1__raft_message__init(pb);
-    pb->type = (uint32_t) m->type;
-    pb->from = m->from;
-    pb->to = m->to;
-    pb->term = m->term;
-    pb->log_index = m->log_index;
-    pb->log_term = m->log_term;
-    pb->commit = m->commit;
-    pb->reject = m->reject;
-    pb->match = m->match;
-    pb->hint_index = m->hint_index;
-    pb->hint_term = m->hint_term;
-    pb->context = m->context;
-    pb->session = m->session;
-    if (m->entries_count == 0)
-        return true;
-    arena_clear(&r->arena);
-    entries = arena_alloc(&r->arena, m->entries_count * sizeof(*entries));
-    pb->entries = arena_alloc(&r->arena, m->entries_count * sizeof(*pb->entries));
-    if (!entries || !pb->entries)
-        return false;
-    for (size_t i = 0; i < m->entries_count; i++) {
-        const struct raft_entry *e = &m->entries[i];
-
-        chronos__internal__v1__log_entry__init(&entries[i]);
-        entries[i].index = e->index;
-        entries[i].term = e->term;
-        entries[i].type = (uint32_t) e->type;
-        if (e->data) {
-            entries[i].data.data = e->data->data;
-            entries[i].data.len = e->data->len;
-        }
-        pb->entries[i] = &entries[i];
-    }
-    pb->n_entries = m->entries_count;
-    return true;
-}
-
-/* Pack one raft message behind what @out holds. Returns the bytes added, 0 when memory is out. */
-size_t peers_pack_raft(struct replica *r, const struct raft_message *m, struct buf *out) {
-    Chronos__Internal__V1__RaftMessage pb;
-    size_t len;
-
-    if (!raft_message_to_pb(r, m, &pb))
-        return 0;
-    len = chronos__internal__v1__raft_message__get_packed_size(&pb);
-    if (buf_reserve(out, len) < 0)
-        return 0;
-    (void) chronos__internal__v1__raft_message__pack(&pb, out->data + out->len);
-    out->len += len;
-    return len;
+    if (!p || !p->up)
+        return NULL;
+    r->wants_turn = true;
+    return put_field(&p->outbox, field, len);
 }
 
 void peers_queue_packed_raft(struct replica *r, uint64_t to, const uint8_t *data, size_t len) {
-    struct peer *p = peer_find(r, to);
-    uint8_t *at;
+    uint8_t *at = queue_field(r, to, FIELD_RAFT, len);
 
-    if (!p || !p->up)
-        return;
-    at = put_field(&p->outbox, FIELD_RAFT, len);
     if (at)
         memcpy(at, data, len);
-    r->wants_turn = true;
 }
 
-/* A message that does not fit or finds no memory is dropped: raft lives with loss. */
 void peers_queue_raft(struct replica *r, const struct raft_message *m) {
-    Chronos__Internal__V1__RaftMessage pb;
+    uint8_t *at = queue_field(r, m->to, FIELD_RAFT, raft_wire_bytes(m));
 
-    if (raft_message_to_pb(r, m, &pb))
-        peers_queue_field(r, m->to, FIELD_RAFT, &pb.base);
+    if (at)
+        raft_wire_put(m, at);
 }
 
 void peers_queue_field(struct replica *r, uint64_t to, uint32_t field,
                        const ProtobufCMessage *message) {
-    struct peer *p = peer_find(r, to);
-    uint8_t *at;
+    uint8_t *at = queue_field(r, to, field, protobuf_c_message_get_packed_size(message));
 
-    if (!p || !p->up)
-        return;
-    at = put_field(&p->outbox, field, protobuf_c_message_get_packed_size(message));
     if (at)
         (void) protobuf_c_message_pack(message, at);
-    r->wants_turn = true;
 }
 
 static void send_facts_to(struct replica *r, struct peer *p) {
@@ -225,73 +169,49 @@ void peers_flush(struct replica *r) {
 
 /* ---- in -------------------------------------------------------------------------------------- */
 
-static bool raft_message_from_pb(struct replica *r, const Chronos__Internal__V1__RaftMessage *pb,
-                                 struct raft_message *m) {
-    if (pb->type == 0 || pb->type >= RAFT_MSG_TYPE_MAX || pb->term == 0 || pb->to != r->o.id)
-        return false;
-    *m = (struct raft_message){
-        .type = (enum raft_message_type) pb->type,
-        .from = pb->from,
-        .to = pb->to,
-        .term = pb->term,
-        .log_index = pb->log_index,
-        .log_term = pb->log_term,
-        .commit = pb->commit,
-        .reject = pb->reject,
-        .match = pb->match,
-        .hint_index = pb->hint_index,
-        .hint_term = pb->hint_term,
-        .context = pb->context,
-        .session = pb->session,
-        .entries_count = pb->n_entries,
-    };
-    return true;
-}
+static void on_raft(struct replica *r, uint64_t from, struct slice bytes) {
+    struct raft_message m;
+    struct raft_event ev = {.type = RAFT_EV_MESSAGE, .message = &m};
 
-/* The entries of an append must continue its prev without a gap and with terms in order; raft
- * counts on it (it acknowledges prev + n). */
-static bool entries_from_pb(struct replica *r, const Chronos__Internal__V1__RaftMessage *pb,
-                            struct raft_message *m) {
-    uint64_t term = m->log_term;
-
-    if (m->entries_count == 0)
-        return true;
-    m->entries = arena_zalloc(&r->rx_arena, m->entries_count * sizeof(*m->entries));
-    if (!m->entries)
-        return false;
-    for (size_t i = 0; i < m->entries_count; i++) {
-        const Chronos__Internal__V1__LogEntry *e = pb->entries[i];
-
-        if (e->index != m->log_index + 1 + i || e->term < term || e->term > m->term ||
-            e->type < RAFT_ENTRY_NOOP || e->type > RAFT_ENTRY_COMMAND ||
-            e->data.len > WAL_RECORD_BYTES_MAX)
-            return false;
-        term = e->term;
-        m->entries[i] = (struct raft_entry){.term = e->term, .index = e->index};
-        m->entries[i].type = (enum raft_entry_type) e->type;
-        if (e->type == RAFT_ENTRY_NOOP)
-            continue;
-        m->entries[i].data = bytes_copy(e->data.data, e->data.len);
-        if (!m->entries[i].data)
-            return false;
-    }
-    return true;
-}
-
-static void on_raft(struct replica *r, uint64_t from,
-                    const Chronos__Internal__V1__RaftMessage *pb) {
-    struct raft_event ev = {.type = RAFT_EV_MESSAGE};
-    struct raft_message m = {0};
-    bool ok = raft_message_from_pb(r, pb, &m) && pb->from == from && entries_from_pb(r, pb, &m);
-
-    if (ok) {
-        ev.message = &m;
+    if (raft_wire_get(bytes, &r->rx_arena, &m) && m.from == from && m.to == r->o.id)
         (void) replica_step(r, &ev, NULL);
-    } else {
+    else
         r->bad_messages++;
+    raft_wire_done(&m);
+}
+
+/* What a PeerMessage has beside the messages of Raft. */
+struct envelope {
+    uint64_t version, wall_ms;
+    Chronos__Internal__V1__PeerMessage *rest; /* NULL: nothing more, as in most */
+};
+
+static bool open_envelope(struct replica *r, struct slice payload, struct envelope *ret) {
+    struct wire_reader fields = wire_reader_of(payload);
+    uint8_t *rest = NULL;
+    struct wire_field f;
+    size_t len = 0;
+    int rc;
+
+    *ret = (struct envelope){0};
+    for (const uint8_t *at = fields.p; (rc = wire_next(&fields, &f)) == 0; at = fields.p) {
+        if (f.number == FIELD_VERSION && f.type == WIRE_VARINT) {
+            ret->version = f.value;
+        } else if (f.number == FIELD_WALL_MS && f.type == WIRE_FIXED64) {
+            ret->wall_ms = f.value;
+        } else if (f.number != FIELD_RAFT || f.type != WIRE_LEN) {
+            rest = rest ? rest : arena_alloc(&r->rx_arena, (size_t) (fields.end - at));
+            if (!rest)
+                return false;
+            memcpy(rest + len, at, (size_t) (fields.p - at));
+            len += (size_t) (fields.p - at);
+        }
     }
-    for (size_t i = 0; m.entries && i < m.entries_count; i++)
-        bytes_unref(m.entries[i].data);
+    if (rest)
+        ret->rest = chronos__internal__v1__peer_message__unpack(arena_pb(&r->rx_arena), len, rest);
+    if (ret->wall_ms == 0 && ret->rest && ret->rest->facts) /* an older node */
+        ret->wall_ms = ret->rest->facts->wall_ms;
+    return rc == WIRE_END && ret->version == PEER_MESSAGE_VERSION && (!rest || ret->rest);
 }
 
 /* One a line; what does not fit is left out, whole. */
@@ -333,7 +253,10 @@ static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal_
 
 void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payload) {
     struct peer *p = peer_find(r, from);
-    Chronos__Internal__V1__PeerMessage *m;
+    struct wire_reader fields = wire_reader_of(payload);
+    const Chronos__Internal__V1__PeerMessage *m;
+    struct envelope envelope;
+    struct wire_field f;
 
     if (r->failed || !p)
         return;
@@ -341,16 +264,18 @@ void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payl
     r->wants_turn = true;
     peers_heard(r, p);
     arena_clear(&r->rx_arena);
-    m = chronos__internal__v1__peer_message__unpack(arena_pb(&r->rx_arena), payload.len,
-                                                    payload.data);
-    if (!m || m->version != PEER_MESSAGE_VERSION) {
+    if (!open_envelope(r, payload, &envelope)) {
         r->bad_messages++;
         return;
     }
     /* First: a vote may make this node the leader, which needs to know the clocks. */
-    cluster_clock_heard(r, p, m->wall_ms || !m->facts ? m->wall_ms : m->facts->wall_ms);
-    for (size_t i = 0; i < m->n_raft; i++)
-        on_raft(r, from, m->raft[i]);
+    cluster_clock_heard(r, p, envelope.wall_ms);
+    while (wire_next(&fields, &f) == 0)
+        if (f.number == FIELD_RAFT && f.type == WIRE_LEN)
+            on_raft(r, from, f.bytes);
+    m = envelope.rest;
+    if (!m)
+        return;
     for (size_t i = 0; i < m->n_proposals; i++)
         forwards_on_proposal(r, from, m->proposals[i]);
     for (size_t i = 0; i < m->n_results; i++)

@@ -408,7 +408,6 @@ int replica_open(const struct replica_options *o, const struct env *env, struct 
     r->o.hints = NULL;                  /* borrowed for this call */
     r->membership.facts_changed = true; /* it may have been started at another address */
     r->persist.mark_at = MONO_NEVER;
-    arena_init(&r->arena, ARENA_BYTES_MAX);
     arena_init(&r->rx_arena, 2 * ARENA_BYTES_MAX);
     cluster_clock_init(r);
     rc = r->version && r->client_address && r->peer_address ? 0 : -ENOMEM;
@@ -448,7 +447,6 @@ struct replica *replica_free(struct replica *r) {
     (void) fsm_free(r->fsm);
     (void) wal_close(r->wal);
     (void) meta_close(r->meta);
-    arena_done(&r->arena);
     arena_done(&r->rx_arena);
     free(r->version);
     free(r->client_address);

@@ -235,11 +235,18 @@ struct events {
     bool added;
 };
 
+#define DUTY_SLOTS 64
+
+struct duty_slot {
+    const struct replica_duty *duty;
+    void *state; /* owned */
+};
+
 struct replica {
     struct replica_options o;
     struct env env;
-    struct kv *kv;      /* borrowed */
-    void **duty_states; /* owned; as o.duties */
+    struct kv *kv;                           /* borrowed */
+    struct duty_slot duty_slots[DUTY_SLOTS]; /* of o.duties, hashed by their address */
     size_t duties_count;
     char *version;
     char *client_address;
@@ -285,7 +292,6 @@ struct replica {
     size_t apply_weight; /* of what changed schedules, applied in this turn */
     uint64_t applied_term;
     bool was_leader;
-    struct arena arena;    /* scratch within one function */
     struct arena rx_arena; /* the peer message being handled */
     uint64_t bad_messages; /* dropped from peers */
 };
@@ -387,7 +393,6 @@ void peers_queue_field(struct replica *r, uint64_t to, uint32_t field,
                        const ProtobufCMessage *message);
 void peers_flush(struct replica *r);
 void peers_send_facts(struct replica *r);
-size_t peers_pack_raft(struct replica *r, const struct raft_message *m, struct buf *out);
 
 /* peer_calls.c */
 void peer_calls_on_call(struct replica *r, uint64_t from,

@@ -7,6 +7,8 @@
  * that nothing is proposed for an election timeout.) Thread: one. */
 #include "sim/checker_model.h"
 
+#include "fsm/wire.h"
+
 #include <string.h>
 
 #include "chronos/internal/v1/peer.pb-c.h"
@@ -225,11 +227,25 @@ void checker_heard(struct sim_node *n, unsigned worker) {
     n->heard_at[worker] = sim_clock_mono(n).ns;
 }
 
+/* Few messages have, and unpacking all of them would cost worlds much of their time. */
+static bool has_beats(struct slice payload) {
+    enum { FIELD_WORKER_BEATS = 5 };
+    struct wire_reader fields = wire_reader_of(payload);
+    struct wire_field f;
+
+    while (wire_next(&fields, &f) == 0)
+        if (f.number == FIELD_WORKER_BEATS)
+            return true;
+    return false;
+}
+
 void checker_heard_from(struct world *w, struct sim_node *n, struct slice payload) {
     const Chronos__Internal__V1__PeerMessage *m;
 
     if (n->leads_term == 0)
         return; /* it begins all leases anew when it leads */
+    if (!has_beats(payload))
+        return;
     arena_clear(&w->arena);
     m = chronos__internal__v1__peer_message__unpack(arena_pb(&w->arena), payload.len, payload.data);
     for (size_t i = 0; m && i < m->n_worker_beats; i++)

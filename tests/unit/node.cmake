@@ -13,3 +13,4 @@ chronos_unit_test(wire DEPS fsm proto)
 chronos_unit_test(new_cluster DEPS node storage base
   SOURCES unit/fsm_fixture.c unit/schedule_fixture.c)
 chronos_unit_test(clock_agree DEPS node storage base)
+chronos_unit_test(raft_wire DEPS node storage base)
