@@ -30,6 +30,7 @@
 #define NOOP_WINDOW 2048U
 #define EXEC_WINDOW 96U
 #define EXEC_BATCH 8U
+#define SCALE_CALLS 256U
 
 static const uint32_t batch_calls[] = {4, 16};
 static const uint32_t read_calls[] = {1, 256};
@@ -317,6 +318,41 @@ static int part_schedules(struct menu *m) {
     return r;
 }
 
+/* With the workers off, as submits are measured everywhere. */
+static int add_scale(struct menu *m, const char *name) {
+    size_t at = m->report.count;
+    int r = add_load(m, name, SCALE_CALLS, 1);
+    struct bench_result *result = &m->report.results[at];
+    double pct = 0;
+
+    if (m->report.count == at)
+        return r;
+    for (size_t i = 0; i < result->usage.nodes; i++)
+        pct += result->usage.servers[i].cpu_pct;
+    bench_result_extra(result, "nodes_cpu_us", pct * 1e4 / result->ops_s);
+    return r;
+}
+
+static int part_empty(struct menu *m) {
+    return add_scale(m, "scale_empty");
+}
+
+static int part_filled(struct menu *m) {
+    struct bench_result created;
+    int r = stored_fill(&m->target, m->o.jobs, 0);
+
+    if (r == BENCH_OK)
+        r = schedules_create(&m->target, false, m->o.schedules, &created);
+    m->cluster.with_workers = false;
+    if (r == BENCH_OK)
+        r = stored_restart(&m->target, 0);
+    if (r == BENCH_OK) /* nodes compile their schedules after the start */
+        r = bench_pause(&m->bench, m->plan.stretch_ms);
+    if (r == BENCH_OK)
+        r = target_find_leader(&m->target, 5000);
+    return r == BENCH_OK ? add_scale(m, "scale_filled") : r;
+}
+
 static int part_outage(struct menu *m) {
     struct bench_result result;
     int r = outage_run(&m->target, m->plan.outage, &result);
@@ -377,6 +413,10 @@ static int run_menu(struct menu *m) {
             r = with_cluster(m, true, part_schedules);
         if (r == BENCH_OK && s[BENCH_OUTAGE])
             r = run_outage(m);
+        if (r == BENCH_OK && s[BENCH_SCALE])
+            r = with_cluster(m, true, part_filled);
+        if (r == BENCH_OK && s[BENCH_SCALE])
+            r = with_cluster(m, false, part_empty);
     }
     return r == BENCH_OK && m->report.count > 0 ? measure_floor(m, true) : r;
 }

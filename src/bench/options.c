@@ -17,7 +17,7 @@
 
 const char *const bench_kind_names[BENCH_KINDS] = {
     "submit", "submit_batch", "read",    "e2e_noop", "e2e_exec",  "failover", "transfer",
-    "idle",   "snapshot",     "restore", "install",  "schedules", "outage"};
+    "idle",   "snapshot",     "restore", "install",  "schedules", "outage",   "scale"};
 
 struct bench_values {
     struct arg_list only, addresses;
@@ -42,7 +42,7 @@ static int add_kinds(struct bench_options *o, char *list, struct errtext *e) {
             errtext_set(e,
                         "%.64s: one of submit, submit_batch, read, e2e_noop, e2e_exec, "
                         "failover, transfer, idle, snapshot, restore, install, schedules, "
-                        "outage",
+                        "outage, scale",
                         name);
             return EXIT_CODE_USAGE;
         }
@@ -167,14 +167,14 @@ static const struct arg_option options[] = {
      0, 0},
     {"quick", 0, ARG_FLAG, NULL, "within 40 s instead of 4 min: shorter runs, 5 trials", NULL, NULL,
      AT(quick), 0, 0},
-    {"full", 0, ARG_FLAG, NULL, "also snapshot, restore, install, schedules, outage", NULL, NULL,
-     AT(full), 0, 0},
+    {"full", 0, ARG_FLAG, NULL, "also snapshot, restore, install, schedules, outage, scale", NULL,
+     NULL, AT(full), 0, 0},
     {"address", 0, ARG_LIST, "ADDR[,...]", "measure a running cluster (host:port of any node)",
      NULL, NULL, AT(addresses), 0, 0},
-    {"jobs", 0, ARG_UINT, "N", "stored for snapshot and restore", "1000000", NULL, AT(jobs),
+    {"jobs", 0, ARG_UINT, "N", "stored for snapshot, restore and scale", "1000000", NULL, AT(jobs),
      JOBS_MIN, JOBS_MAX},
-    {"schedules", 0, ARG_UINT, "N", "created for schedules", "1000000", NULL, AT(schedules),
-     JOBS_MIN, SCHEDULES_MAX},
+    {"schedules", 0, ARG_UINT, "N", "created for schedules and scale", "1000000", NULL,
+     AT(schedules), JOBS_MIN, SCHEDULES_MAX},
     {"state", 0, ARG_SIZE, "SIZE", "of state for install", "256MiB", NULL, AT(state_bytes),
      STATE_BYTES_MIN, STATE_BYTES_MAX},
     {"lease-reads", 0, ARG_FLAG, NULL, "the nodes run with cluster.raft.lease_reads", NULL, NULL,
@@ -239,6 +239,8 @@ const struct arg_command bench_command = {
         "  outage        schedules of every second, all nodes off for 45 days (libfaketime): the\n"
         "                longest turn of a node's loop, the time until a leader, until ticks are\n"
         "                on time again\n"
+        "  scale         submits, 256 outstanding, to an empty cluster and to one with --jobs\n"
+        "                completed jobs and --schedules idle schedules: processor time for each\n"
         "\n"
         "With --address: submit, submit_batch, read, e2e_noop and e2e_exec; the jobs stay in that\n"
         "cluster, and the floor is that of this machine's disk, here.\n"

@@ -138,7 +138,7 @@ static int stretch(struct target *t, const char *name, uint64_t ms, struct bench
     return r == BENCH_OK ? s : r;
 }
 
-static int restart(struct target *t, uint64_t snapshot_interval_ms) {
+int stored_restart(struct target *t, uint64_t snapshot_interval_ms) {
     int r;
 
     cluster_halt(t->cluster);
@@ -149,19 +149,19 @@ static int restart(struct target *t, uint64_t snapshot_interval_ms) {
 
 int stored_snapshots(struct target *t, uint64_t jobs, uint64_t ms,
                      struct bench_result ret[STORED_SNAPSHOT_RESULTS], size_t *ret_count) {
-    int r = restart(t, SNAPSHOT_EACH_MS);
+    int r = stored_restart(t, SNAPSHOT_EACH_MS);
 
     *ret_count = 0;
     if (r == BENCH_OK)
         r = stretch(t, "snapshot_empty", ms, &ret[(*ret_count)++]);
     if (r == BENCH_OK)
-        r = restart(t, SNAPSHOT_NEVER_MS);
+        r = stored_restart(t, SNAPSHOT_NEVER_MS);
     if (r == BENCH_OK)
         r = stored_fill(t, jobs, 0);
     if (r == BENCH_OK)
         r = stretch(t, "snapshot_none", ms, &ret[(*ret_count)++]);
     if (r == BENCH_OK)
-        r = restart(t, SNAPSHOT_EACH_MS);
+        r = stored_restart(t, SNAPSHOT_EACH_MS);
     if (r == BENCH_OK)
         r = stretch(t, "snapshot", ms, &ret[(*ret_count)++]);
     if (r != BENCH_OK && *ret_count > 0)

@@ -18,3 +18,6 @@ int stored_snapshots(struct target *t, uint64_t jobs, uint64_t ms,
 
 /* A backup of what is stored, and a new cluster's first node made from it. BENCH_*. */
 int stored_restore(struct target *t, struct bench_result *ret) _must_check_;
+
+/* Stop the own cluster and start it again. @snapshot_interval_ms: 0 = the default. BENCH_*. */
+int stored_restart(struct target *t, uint64_t snapshot_interval_ms) _must_check_;
