@@ -26,6 +26,13 @@ chronos_folder(bench DEPS fsm os base proto)
 # level 7
 add_subdirectory(cmd)
 
+# Tests spend their time in these folders, and sanitizers make code that is not optimized very slow.
+if(CHRONOS_SANITIZE MATCHES address AND CMAKE_BUILD_TYPE STREQUAL Debug)
+  foreach(folder base raft storage fsm sched)
+    target_compile_options(chronos_${folder} PRIVATE -O1)
+  endforeach()
+endif()
+
 # Each attempt has a keeper, a program of its own: small, quick to start, and brought along inside
 # `chronos`. Sanitizers need the shared C library.
 file(GLOB keeper_sources CONFIGURE_DEPENDS keeper/*.c)
