@@ -68,7 +68,7 @@ def measure(options):
     client = start(w.directory, "client", [BIN, "bench", options.load, "--quick", "--address", w.addresses,
                                            "--concurrency", str(options.concurrency), "--payload", "128B",
                                            "--duration", "8s", "--dir", w.directory])
-    if client.wait() != 0:
+    if client.wait(START_S) != 0:
         sys.exit(pathlib.Path(w.directory, "client.log").read_text(encoding="utf-8"))
     for process in roles.values():
         control("--dump", process)

@@ -20,6 +20,7 @@ static void on_timer(uv_timer_t *t) {
     struct bench *b = t->data;
 
     b->timed_out = true;
+    uv_stop(t->loop); /* libuv also runs timers before it polls, and would then block */
 }
 
 int bench_init(struct bench *b, const struct bench_options *o) {

@@ -215,6 +215,7 @@ static void on_timer(uv_timer_t *t) {
     bool *fired = t->data;
 
     *fired = true;
+    uv_stop(t->loop); /* libuv also runs timers before it polls, and would then block */
 }
 
 static void wait_ms(struct client *c, uint64_t ms) {

@@ -67,6 +67,7 @@ static bool is_final(const struct joining *j) {
 
 static void on_pause_over(uv_timer_t *t) {
     *(bool *) t->data = true;
+    uv_stop(t->loop); /* libuv also runs timers before it polls, and would then block */
 }
 
 static void pause_a_little(struct joining *j) {
