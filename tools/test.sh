@@ -228,7 +228,8 @@ system() { # name file interpreter...
     if [[ $have_release -eq 0 ]]; then
         note "$name" 1 "$logs/build_release.log"
     elif head -n 20 "$file" | grep -q CHRONOS_ADDRESSES; then
-        begin "$name" timeout -k 10 600 tools/with_cluster.sh "$release/chronos" "$@" "$file"
+        port=$((${port:-9600} + 30)) # several of them may run at once
+        begin "$name" env BASE_PORT=$port timeout -k 10 600 tools/with_cluster.sh "$release/chronos" "$@" "$file"
     else
         begin "$name" timeout -k 10 600 "$@" "$file" "$release/chronos"
     fi

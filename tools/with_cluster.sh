@@ -5,7 +5,7 @@
 set -euo pipefail
 chronos=$(realpath "${1:?the chronos binary}")
 shift
-base=${BASE_PORT:-19600}
+base=${BASE_PORT:-9600} # below the ports that other tests draw
 nodes=${NODES:-3}
 work=$(mktemp -d)
 dev=

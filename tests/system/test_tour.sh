@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 chronos=$(realpath "${1:-build/release/chronos}")
-base=${BASE_PORT:-19400}
+base=${BASE_PORT:-9400} # below the ports that other tests draw
 work=$(mktemp -d)
 dev=
 trap '[[ -z $dev ]] || kill -TERM "$dev" 2>/dev/null || true; wait; rm -rf "$work"' EXIT

@@ -43,6 +43,8 @@ static int submit(struct slice in, struct arena *arena) {
 
     if (rc != 0)
         return rc;
+    if (!message_text(in, arena))
+        return -ENOMEM;
     req = chronos__v1__submit_job_request__unpack(arena_pb(arena), in.len, in.data);
     if (!req)
         return -ENOMEM;

@@ -101,6 +101,31 @@ static int read_audit(struct fsm *f, struct arena *arena) {
     return rc;
 }
 
+/* Schedule "a" is broken, and a message tells of it. */
+static int read_broken(struct fsm *f) {
+    uint64_t number = fsm_notifier_first(f)->number;
+    Chronos__Internal__V1__NotifierRecord *notifier = NULL;
+    Chronos__Internal__V1__NoticeRecord *notice = NULL;
+    struct fsm_trouble trouble;
+    struct arena arena;
+    unsigned seen = 0;
+    size_t pos = 0;
+    int rc;
+
+    arena_init(&arena, 1UL << 20);
+    rc = fsm_read_notifier(f, number, &arena, &notifier);
+    arena_done(&arena); /* so that the next read allocates, too */
+    if (rc == 0)
+        rc = fsm_read_notice(f, number, 1, &arena, &notice);
+    assert_true(rc < 0 || strcmp(notice->schedule, "a") == 0);
+    arena_done(&arena);
+    if (rc == 0)
+        rc = fsm_scan_unwell(f, slice_of("", 0), &arena, count_schedule, &seen);
+    assert_true(rc < 0 || seen == 1);
+    arena_done(&arena);
+    return rc < 0 ? rc : fsm_schedule_next_trouble(f, &pos, &trouble);
+}
+
 static const uint8_t join_hash[FSM_JOIN_HASH_BYTES] = {7};
 
 static struct bytes *put_join_token(void) {
@@ -148,6 +173,8 @@ static int reads_scenario(void *arg) {
     if (rc == 0)
         rc = read_audit(r->x.f, &arena);
     if (rc == 0)
+        rc = read_broken(r->x.f);
+    if (rc == 0)
         rc = fsm_check_join(r->x.f, &(struct fsm_join){.hash = join_hash}, 0, &arena, &why);
     arena_done(&arena);
     fsm_digest(r->x.f, digest);
@@ -174,6 +201,10 @@ static void test_reads(void **state) {
     (void) fixture_do(&r.x, cmd_set_feature_level(3, 6000));
     (void) fixture_do(&r.x, put_join_token());
     (void) fixture_do(&r.x, cmd_asked(cmd_pause_queue("x", 0), "ann", "", "PauseQueue", 6000));
+    (void) fixture_do(&r.x, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, 6000));
+    assert_int_equal(fixture_assign(&r.x, JOBS + 1, "w1", 1), FSM_OK);
+    (void) fixture_update(&r.x, JOBS + 1, fsm_applied_index(r.x.f),
+                          CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED);
     assert_int_equal(fsm_write_back(r.x.f), 0);
     fsm_digest(r.x.f, r.digest);
     assert_true(nth_memory_loop(reads_scenario, &r) >= 5);
