@@ -408,8 +408,22 @@ static void write_notices(struct writer *w, int64_t t) {
         cmd_settle(notifier, 1, FSM_NOTICE_DELIVERED, 0, 1700500130000));
 }
 
+/* An offer is void while an older job waits, and accepted when none does. */
+static void write_offers(struct writer *w, int64_t t) {
+    uint64_t newest;
+
+    put(w, "submit_ahead", false, cmd_submit("ahead", "", "", 1, t));
+    put(w, "submit_offered", false, cmd_submit("offered", "", "", 1, t));
+    newest = w->x.out->results[0].job_seq;
+    put(w, "offer_void", false, cmd_offer(1, "worker-4", 1, t));
+    for (uint64_t seq = 1; seq < newest; seq++)
+        if (fsm_job_find(w->x.f, seq))
+            put(w, "cancel_ahead", false, cmd_cancel(seq, t));
+    put(w, "offer", false, cmd_offer(1, "worker-4", 1, t));
+}
+
 /* What came with feature level 3: tokens, invitations of new machines, who asked for a command,
- * promises of schedules, and messages. */
+ * promises of schedules, messages, and offers. */
 static void write_level_3(struct writer *w) {
     static uint8_t hash[FSM_TOKEN_SECRET_BYTES] = "of a secret that nobody has";
     Chronos__Internal__V1__SetAccess access = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
@@ -437,6 +451,7 @@ static void write_level_3(struct writer *w) {
     put(w, "resume_work_asked", false,
         cmd_asked(cmd_pause_work(false, "", 0), "root", "10.0.0.7:51000", "SetWorkPause", t + 4));
     write_notices(w, t + 5);
+    write_offers(w, 1700500140000);
 }
 
 static void write_entries(struct writer *w) {

@@ -144,7 +144,7 @@ def test_procedures(c):
 
 
 # What the program puts into the text of an alarm, and where its parts meet.
-FILLED_IN = r"\.\.\.|\b(?:NAME|DIR|N)\b|\d[\d.]* (?:days|h|s)\b|ahead of|forward|: |, "
+FILLED_IN = r"\.\.\.|\b(?:NAME|DIR|FILE|N)\b|\d[\d.]* (?:days|h|s)\b|ahead of|forward|: |, "
 
 
 def test_tables(c):
