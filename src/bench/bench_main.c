@@ -13,6 +13,7 @@
 #include "bench/read_load.h"
 #include "bench/report.h"
 #include "bench/schedules.h"
+#include "bench/spawn_floor.h"
 #include "bench/stored.h"
 #include "bench/target.h"
 #include "bench/transfer.h"
@@ -28,7 +29,7 @@
     512U /* of each worker: the round of assign and report must not be the limit                   \
           */
 #define NOOP_WINDOW 2048U
-#define EXEC_WINDOW 96U
+#define EXEC_WINDOW SPAWN_FLOOR_OPEN
 #define EXEC_BATCH 8U
 #define SCALE_CALLS 256U
 
@@ -157,6 +158,17 @@ static int run_reads(struct menu *m) {
 /* Jobs open at once that are submitted one by one. */
 static const uint32_t noop_alone[] = {256, 1};
 
+static int add_spawn_floor(const struct menu *m, struct bench_result *result) {
+    double per_s = 0;
+    int r = spawn_floor_measure(m->plan.floor_ms, &per_s);
+
+    if (r != BENCH_OK)
+        return r;
+    bench_result_extra(result, "posix_spawn_per_s", per_s);
+    bench_result_extra(result, "of_posix_spawn", result->ops_s / per_s);
+    return BENCH_OK;
+}
+
 static int add_e2e(struct menu *m, enum request_payload what, uint32_t window, uint32_t batch,
                    uint64_t measure_ms) {
     struct e2e_spec spec = {.name = what == REQUEST_NOOP ? "e2e_noop" : "e2e_exec",
@@ -170,6 +182,8 @@ static int add_e2e(struct menu *m, enum request_payload what, uint32_t window, u
 
     bench_progress(&m->bench, "%s, %u job%s open...", spec.name, window, window == 1 ? "" : "s");
     r = e2e_run(&m->target, &spec, &result);
+    if (r == BENCH_OK && what == REQUEST_TRUE)
+        r = add_spawn_floor(m, &result);
     if (r == BENCH_OK)
         *bench_report_add(&m->report, spec.name) = result;
     return note(m, r);

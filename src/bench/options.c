@@ -216,7 +216,7 @@ const struct arg_command bench_command = {
         "                the leader; read_follower: all through another node\n"
         "  e2e_noop      jobs that do nothing, from submit to the event that says Completed, with\n"
         "                2,048 open in batches, and with 256 and one submitted one by one\n"
-        "  e2e_exec      the same with /bin/true, 96 open\n"
+        "  e2e_exec      the same with /bin/true, 96 open, beside a bare loop of posix_spawn\n"
         "  failover      from kill -9 of the leader to the next acknowledged submit through the\n"
         "                other nodes; 20 trials; no load beside\n"
         "  transfer      leadership handed over 50 times under 2,000 submits/s; the time is the\n"
