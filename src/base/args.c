@@ -263,10 +263,19 @@ static bool find_beginning(const struct arg_command *cmd, const char *name, size
     return found == 1;
 }
 
+bool args_is_path(const struct arg_option *opt) {
+    return opt->value_name &&
+           (strcmp(opt->value_name, "DIR") == 0 || strcmp(opt->value_name, "FILE") == 0);
+}
+
 static int parse_value(struct parse *p, const struct arg_option *opt, const char *text) {
     struct errtext why;
     int r = args_set(opt, text, p->values, &why);
 
+    if (r == 0 && text[0] == '~' && args_is_path(opt)) { /* a shell leaves --dir=~/x as it is */
+        errtext_set(&why, "~ means no home here; write the whole path");
+        r = 1;
+    }
     if (r <= 0)
         return r;
     errtext_set(p->reterr, "--%s: %s", opt->name, why.s);

@@ -93,6 +93,9 @@ static inline bool args_takes_no_value(const struct arg_option *o) {
     return o->kind == ARG_FLAG || o->kind == ARG_SWITCH;
 }
 
+/* Whether its value is called DIR or FILE. Such a value is refused when it begins with ~. */
+bool args_is_path(const struct arg_option *opt);
+
 /* Zero @values and store every default. A default that does not parse is a programmer error. */
 void args_defaults(const struct arg_command *cmd, void *values);
 

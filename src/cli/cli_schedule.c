@@ -173,6 +173,33 @@ int schedule_try_delete(struct client *c, const char *name, uint64_t version, bo
     }
 }
 
+int schedule_try_pause(struct client *c, const char *name, bool paused,
+                       struct client_error *reterr) {
+    Chronos__V1__PauseScheduleRequest pause = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
+    Chronos__V1__ResumeScheduleRequest resume = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    ASSERT(name[0]); /* no name would mean all schedules */
+    pause.name = resume.name = (char *) (uintptr_t) name;
+    r = schedule_try(c, paused ? "PauseSchedule" : "ResumeSchedule",
+                     paused ? &pause.base : &resume.base,
+                     &chronos__v1__pause_schedule_response__descriptor, &reply, reterr);
+    if (r == 0)
+        protobuf_c_message_free_unpacked(reply, NULL);
+    return r;
+}
+
+/* Only the reason tells whose pause it is: see schedule_rpc_pause_of. */
+enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
+    static const char work[] = "all work is paused", all[] = "all schedules are paused";
+
+    if (!s->paused || strncmp(s->pause_reason, all, strlen(all)) == 0)
+        return SCHEDULE_PAUSE_OFF;
+    return strncmp(s->pause_reason, work, strlen(work)) == 0 ? SCHEDULE_PAUSE_UNSAID
+                                                             : SCHEDULE_PAUSE_ON;
+}
+
 /* ---- lists ------------------------------------------------------------------------------------
  */
 
@@ -261,8 +288,11 @@ int schedule_read_file(const char *path, size_t bytes_max, char **ret, size_t *r
         r = buf_append(&b, "", 1);
     if (r < 0) {
         buf_done(&b);
-        return cli_usage("%s: %s", is_input ? "standard input" : path,
-                         r == ERR_LIMIT ? "the file is too large" : err_name(r));
+        path = is_input ? "standard input" : path;
+        if (r == ERR_LIMIT)
+            return cli_usage("%s: the file is too large; the limit is %zuMiB", path,
+                             bytes_max >> 20);
+        return cli_usage("%s: %s", path, err_name(r));
     }
     *ret_len = b.len - 1;
     *ret = (char *) TAKE_PTR(b.data);

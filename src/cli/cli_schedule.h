@@ -53,6 +53,12 @@ int schedule_try_update(struct client *c, Chronos__V1__ScheduleSpec *spec, uint6
 int schedule_try_delete(struct client *c, const char *name, uint64_t version, bool cancel_open_runs,
                         struct client_error *reterr) _must_check_;
 
+/* Pause it until it is resumed, or resume it. As schedule_try. */
+int schedule_try_pause(struct client *c, const char *name, bool paused,
+                       struct client_error *reterr) _must_check_;
+/* Whether it has a pause of its own. UNSAID: the pause of the whole cluster hides that. */
+enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s);
+
 /* Which schedules a command is about. */
 struct schedule_filter {
     const struct arg_list *labels; /* KEY=VALUE texts; NULL = all */
@@ -99,6 +105,12 @@ const char *schedule_outcome_text(const Chronos__V1__TickOutcome *t);
 
 /* Print one schedule with all its fields, in the form asked for. Returns the exit code. */
 int schedule_print(const Chronos__V1__Schedule *s, uint32_t output) _must_check_;
+/* Print "key: old -> new" for each change, indented. */
+void schedule_print_changes(const struct schedule_change *first);
+/* Print the runs of the 24 hours that begin at @from_ms: of schedule @name, or when it is NULL of
+ * all with @labels. Returns the exit code. */
+int schedule_print_agenda(const struct cli_common *common, const char *name,
+                          const struct arg_list *labels, int64_t from_ms) _must_check_;
 /* The columns and rows of outcomes, newest first or as they come. */
 #define SCHEDULE_TICK_COLUMNS 6
 extern const struct table_column schedule_tick_columns[SCHEDULE_TICK_COLUMNS];
@@ -113,6 +125,7 @@ int schedule_read_file(const char *path, size_t bytes_max, char **ret,
 struct schedule_plan_options {
     const struct cli_common *common;
     bool dry_run;
+    bool check_only;               /* tell what is refused; show and change nothing */
     bool prune;                    /* delete what is not among them */
     const struct arg_list *labels; /* prune only schedules with these; NULL = all */
     bool paused;                   /* those that are created begin so */
@@ -125,9 +138,6 @@ struct schedule_plan_options {
  * is a circle, and *reterr has it in words. */
 int schedule_order(const struct schedule_list *l, struct arena *arena, uint32_t **ret_depths,
                    struct errtext *reterr) _must_check_;
-/* The same schedules by name, in @arena, without their places. */
-void schedule_list_sorted(const struct schedule_list *l, struct arena *arena,
-                          struct schedule_list *ret);
 
 /* Show what would change, and change it unless dry_run. Returns the exit code. */
 int schedule_carry_out(const struct schedule_plan_options *o, const struct schedule_list *l,

@@ -126,6 +126,7 @@ static int show_changes(struct client *c, const struct audit_values *v) {
     req.object = (char *) (uintptr_t) (v->object ? v->object : "");
     req.page_size = PAGE_SIZE;
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "FROM";
     r = show_all(c, v, &req, &t);
     while (r == 0 && v->follow && fflush(stdout) == 0) { /* until nobody reads any more */
         const struct timespec pause = {.tv_sec = POLL_S};

@@ -108,6 +108,7 @@ static void print(struct refused *all) {
     if (all->count > 0)
         qsort(all->calls, all->count, sizeof(*all->calls), compare);
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "NODE,WHO";
     for (size_t i = 0; i < all->count; i++) {
         if (all->common->output == CLI_JSON)
             audit_print_json(json_incref(all->calls[i].fields));

@@ -305,6 +305,8 @@ static const struct arg_option options[] = {
     {"timeout", 0, ARG_DURATION, "TIME", "give up after this long, repetitions included", "5s",
      NULL, offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},
     CLI_OUTPUT_OPTION,
+    CLI_LOCAL_OPTION,
+    CLI_UTC_OPTION,
 };
 
 const struct arg_command cmd_check = {

@@ -59,12 +59,13 @@ static void print_nodes(const Chronos__V1__GetClusterStatusResponse *s) {
         {"MEMBER", TABLE_LEFT, false},   {"ALIVE", TABLE_LEFT, false},
         {"CONTACT", TABLE_LEFT, false},  {"MATCH", TABLE_RIGHT, false},
         {"APPLIED", TABLE_RIGHT, false}, {"DIGEST", TABLE_LEFT, false},
-        {"CLIENTS", TABLE_LEFT, true},   {"PEERS", TABLE_LEFT, true},
+        {"CLIENTS", TABLE_LEFT, false},  {"PEERS", TABLE_LEFT, false},
         {"VERSION", TABLE_LEFT, false},
     };
     struct table t;
 
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "PEERS,MATCH,DIGEST,VERSION,CONTACT";
     for (size_t i = 0; i < s->n_nodes; i++)
         node_row(&t, s->nodes[i], s->nodes[i]->id == s->leader_id);
     table_print(&t, stdout);
@@ -101,6 +102,7 @@ static void print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
         return;
     }
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "NODE";
     for (size_t i = 0; i < s->n_workers; i++)
         worker_row(&t, s->workers[i]);
     putchar('\n');
@@ -198,7 +200,8 @@ static int run_status(void *values, char **rest, size_t rest_count) {
 static const struct arg_option status_options[] = {
     {"local", 0, ARG_FLAG, NULL, "show what the asked node knows by itself", NULL, NULL,
      offsetof(struct status_values, local), 0, 0},
-    CLI_COMMON_OPTIONS,
+    CLI_CALL_OPTIONS("timeout"),
+    CLI_UTC_OPTION,
 };
 
 static const struct arg_command cmd_status = {
@@ -243,6 +246,7 @@ static int print_entries(const ProtobufCMessage *m) {
     struct table t;
 
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "BYTES,TERM";
     for (size_t i = 0; i < res->n_entries; i++)
         entry_row(&t, res->entries[i]);
     table_print(&t, stdout);

@@ -151,6 +151,7 @@ static void print_records(const struct wal_view *w) {
     struct table t;
 
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "BYTES,TERM";
     for (size_t i = 0; i < w->count; i++) {
         const struct shown *s = shown_at(w, i);
 

@@ -141,6 +141,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 0);
     chronos__v1__list_jobs_request__init(&l.req);
     table_init(&l.table, columns, ARRAY_LEN(columns));
+    l.table.spare = "TRY,QUEUE,WORKER,TOOK";
     arena_init(&l.texts, TEXTS_BYTES_MAX);
     r = fill(&l);
     if (r == 0)

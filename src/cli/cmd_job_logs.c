@@ -14,7 +14,7 @@ struct copier {
     const char *id;
     uint32_t attempt; /* fixed by the first message, so that a resumed stream stays with it */
     uint64_t offset;  /* next byte wanted */
-    bool escape;
+    bool escape, json;
     struct text_escape escape_state;
     bool moved;
     bool ended;
@@ -51,6 +51,21 @@ static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsRespon
         fprintf(stderr, "chronos: the worker is out of reach, and nothing was kept elsewhere\n");
 }
 
+/* One line for the last @len bytes of @m. */
+static void write_json(const Chronos__V1__GetJobLogsResponse *m, size_t len) {
+    Chronos__V1__GetJobLogsResponse rest = *m;
+    json_t *j;
+
+    if (len < m->data.len) {
+        rest.offset += m->data.len - len;
+        rest.data = (ProtobufCBinaryData){.len = len, .data = m->data.data + m->data.len - len};
+    }
+    j = json_from_message(&rest.base);
+    must_do(json_print(j, /* pretty= */ false, stdout));
+    must_do(fflush(stdout) == 0 ? 0 : -EIO);
+    json_decref(j);
+}
+
 static int on_chunk(void *arg, const ProtobufCMessage *message) {
     const Chronos__V1__GetJobLogsResponse *m = (const void *) message;
     struct copier *c = arg;
@@ -68,15 +83,18 @@ static int on_chunk(void *arg, const ProtobufCMessage *message) {
         data += skip;
         len -= skip;
     }
-    if (len > 0)
+    if (c->json && (len > 0 || m->end))
+        write_json(m, len);
+    else if (len > 0)
         write_out(c, data, len);
     c->offset = MAX(c->offset, m->offset + m->data.len);
     c->ended = m->end;
     return c->ended ? 1 : 0;
 }
 
-int cli_job_copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow) {
-    struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO)};
+static int copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow,
+                     bool json) {
+    struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO), .json = json};
     const struct client_stream_handler h = {.on_message = on_chunk, .arg = &c};
     struct client_error e = {.code = RPC_OK};
 
@@ -106,6 +124,10 @@ int cli_job_copy_logs(struct client *client, const char *id, uint32_t attempt, b
         buf_done(&b);
     }
     return EXIT_CODE_OK;
+}
+
+int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) {
+    return copy_logs(c, id, attempt, follow, /* json= */ false);
 }
 
 struct logs_values {
@@ -166,15 +188,13 @@ static int run(void *values, char **rest, size_t rest_count) {
     int r;
 
     ASSERT(rest_count == 1);
-    if (v->common.output == CLI_JSON)
-        return cli_usage("logs prints the output as it is; for JSON: job get -o json has its end");
     r = cli_connect(&v->common, &c);
     if (r == 0 && job_id_parse(job, &seq) != 0) {
         r = find_run(c, job, id);
         job = id;
     }
     if (r == 0)
-        r = cli_job_copy_logs(c, job, (uint32_t) v->attempt, v->follow);
+        r = copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON);
     return r == 0 && v->follow && v->attempt == 0 ? tell_rest(c, job) : r;
 }
 

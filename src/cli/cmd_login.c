@@ -99,7 +99,10 @@ static int greet(const struct cli_common *common) {
                     &chronos__v1__get_caller_response__descriptor, (ProtobufCMessage **) &res,
                     &e) != 0)
         return cli_fail("login", &e);
-    if (res->token)
+    if (common->output == CLI_JSON)
+        cli_print_json(json_pack("{s:s, s:s?}", "address", common->address, "name",
+                                 res->token ? res->token->name : NULL));
+    else if (res->token)
         printf("Logged in at %s as %s.\n", common->address, res->token->name);
     else
         printf("Logged in at %s, which asks nobody for a token.\n", common->address);
@@ -162,10 +165,10 @@ const struct arg_command cmd_login = {
 /* ---- logout ---------------------------------------------------------------------------------- */
 
 static int run_logout(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
     char path[PATH_MAX];
     int r = login_path(path);
 
-    (void) values;
     (void) rest;
     ASSERT(rest_count == 0);
     if (r == 0 && unlink(path) < 0)
@@ -174,14 +177,21 @@ static int run_logout(void *values, char **rest, size_t rest_count) {
         fprintf(stderr, "chronos: %s: %s\n", path, strerror(-r));
         return EXIT_CODE_FAILED;
     }
+    if (common->output == CLI_JSON)
+        return cli_print_json(json_pack("{s:b}", "logged_out", r == 0));
     puts(r == 0 ? "Logged out. The token is still good: chronos token revoke."
                 : "Nobody was logged in.");
     return EXIT_CODE_OK;
 }
 
+static const struct arg_option logout_options[] = {CLI_OUTPUT_OPTION};
+
 const struct arg_command cmd_logout = {
     .name = "logout",
     .summary = "forget what login has kept",
     .examples = "  chronos logout",
+    .options = logout_options,
+    .options_count = ARRAY_LEN(logout_options),
+    .values_bytes = sizeof(struct cli_common),
     .run = run_logout,
 };

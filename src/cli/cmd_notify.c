@@ -247,6 +247,7 @@ static int print_list(const ProtobufCMessage *m) {
     struct table t;
 
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "FORMAT,DELIVERED";
     for (size_t i = 0; i < res->n_notifiers; i++) {
         const Chronos__V1__Notifier *n = res->notifiers[i];
 
@@ -357,7 +358,6 @@ static int look(struct client *c, const char *name, uint64_t number, uint64_t lo
         return r;
     r = -1;
     if (res->notifier && res->notifier->settled >= number && res->notifier->lost == lost) {
-        printf("%s has taken the message\n", name);
         r = EXIT_CODE_OK;
     } else if (res->notifier && res->notifier->error[0] && res->notifier->tries > 0) {
         fprintf(stderr, "chronos notify test: %s; it is tried again: chronos notify get %s\n",
@@ -410,6 +410,10 @@ static int run_test(void *values, char **rest, size_t rest_count) {
         pause_a_little();
         r = look(c, rest[0], number, lost);
     }
+    if (common->output == CLI_JSON)
+        cli_print_json(json_pack("{s:s, s:b}", "name", rest[0], "delivered", r == EXIT_CODE_OK));
+    else if (r == EXIT_CODE_OK)
+        printf("%s has taken the message\n", rest[0]);
     if (r >= 0)
         return r;
     fprintf(stderr, "chronos notify test: nothing is known after 30 s: chronos notify get %s\n",

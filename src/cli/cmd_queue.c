@@ -505,6 +505,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "TURNS,PER KEY,RATE";
     do
         r = list_page(c, common, &t, &token);
     while (r == 0 && token);

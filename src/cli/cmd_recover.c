@@ -23,6 +23,7 @@
 #define ENTRY_HEADER_BYTES 16
 
 struct recover_values {
+    struct cli_common common;
     const char *data_dir;
     const char *peer_address;
     bool force;
@@ -207,16 +208,19 @@ static int find_self(struct recovery *r) {
 }
 
 static void print_statement(const struct recovery *r) {
+    FILE *out = cli_prose(r->v->common.output);
     uint64_t last = MAX(r->last_index, r->applied);
 
-    printf("Node %" PRIu64 " in %s\n\n", r->n.node_id, r->v->data_dir);
-    printf("  known committed    up to entry %" PRIu64 "\n", r->applied);
-    printf("  last entry         %" PRIu64 " of term %" PRIu64 "\n", last,
-           r->last_index > 0 ? r->last_term : fsm_applied_term(r->fsm));
-    printf("  not known to be committed: %" PRIu64
-           " entries; they are kept, also when nobody was told so\n\n",
-           last - r->applied);
-    printf(
+    fprintf(out, "Node %" PRIu64 " in %s\n\n", r->n.node_id, r->v->data_dir);
+    fprintf(out, "  known committed    up to entry %" PRIu64 "\n", r->applied);
+    fprintf(out, "  last entry         %" PRIu64 " of term %" PRIu64 "\n", last,
+            r->last_index > 0 ? r->last_term : fsm_applied_term(r->fsm));
+    fprintf(out,
+            "  not known to be committed: %" PRIu64
+            " entries; they are kept, also when nobody was told so\n\n",
+            last - r->applied);
+    fprintf(
+        out,
         "What may be LOST: everything that was acknowledged after entry %" PRIu64
         " by a majority\n"
         "without this node. Choose the node with the highest term, then index, of its last\n"
@@ -235,7 +239,7 @@ static bool is_confirmed(const struct recovery *r) {
         fprintf(stderr, "chronos: recover: nothing was changed; add --yes to do it\n");
         return false;
     }
-    printf("Type yes to do it: ");
+    fprintf(cli_prose(r->v->common.output), "Type yes to do it: ");
     (void) fflush(stdout);
     if (fgets(line, sizeof(line), stdin) && strcmp(line, "yes\n") == 0)
         return true;
@@ -348,6 +352,15 @@ static void close_all(struct recovery *r) {
 }
 
 static void tell(const struct recovery *r) {
+    char id[33];
+
+    if (r->v->common.output == CLI_JSON) {
+        cli_print_json(json_pack("{s:I, s:s, s:I, s:I}", "node_id", (json_int_t) r->n.node_id,
+                                 "cluster_id", text_hex16(r->n.cluster_id, id), "last_index",
+                                 (json_int_t) MAX(r->last_index, r->applied), "numbers_above",
+                                 (json_int_t) r->n.index));
+        return;
+    }
     printf("Done: node %" PRIu64 " is the only member of cluster ", r->n.node_id);
     for (size_t i = 0; i < sizeof(r->n.cluster_id); i++)
         printf("%02x", r->n.cluster_id[i]);
@@ -405,6 +418,7 @@ static const struct arg_option recover_options[] = {
      offsetof(struct recover_values, clock_is_right), 0, 0},
     {"yes", 0, ARG_FLAG, NULL, "do not ask", NULL, NULL, offsetof(struct recover_values, yes), 0,
      0},
+    CLI_OUTPUT_OPTION,
 };
 
 const struct arg_command cmd_recover = {

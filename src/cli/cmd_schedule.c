@@ -68,6 +68,8 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
             r = cli_fail(rest[i], &e);
         else if (v->common.output == CLI_TABLE)
             printf("%s deleted\n", rest[i]);
+        else
+            cli_print_json(json_pack("{s:s}", "deleted", rest[i]));
         worst = worst == EXIT_CODE_OK ? r : worst;
     }
     return worst;
@@ -100,18 +102,22 @@ const struct arg_command cmd_schedule_delete = {
 
 struct pause_values {
     struct cli_common common;
+    struct arg_list labels;
     bool all;
     const char *until;
     const char *reason;
 };
 
-static int check_names(bool all, size_t count) {
-    if (all && count > 0)
-        return cli_usage("give either --all or names, not both");
-    if (!all && count == 0)
-        return cli_usage("which schedule? NAME..., or --all for the whole cluster");
-    return 0;
-}
+/* One request that goes out for each schedule. */
+struct pausing {
+    const struct pause_values *v;
+    const char *method, *done;
+    const ProtobufCMessage *request;
+    char **name; /* in the request */
+    struct client *client;
+    size_t count;
+    int worst;
+};
 
 /* @request has its name set already; @name "" = all. */
 static int send_pause(struct client *c, const char *name, const char *method, const char *done,
@@ -133,43 +139,66 @@ static int send_pause(struct client *c, const char *name, const char *method, co
     return r;
 }
 
+static void pause_named(struct pausing *p, const char *name) {
+    int r;
+
+    *p->name = (char *) (uintptr_t) name;
+    r = send_pause(p->client, name, p->method, p->done, p->request, p->v->common.output);
+    p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
+    p->count++;
+}
+
+static int pause_listed(void *arg, const Chronos__V1__Schedule *s) {
+    pause_named(arg, s->spec->name);
+    return 0;
+}
+
+static int pause_each(struct pausing *p, char **names, size_t count) {
+    const struct schedule_filter f = {.labels = &p->v->labels};
+    int r;
+
+    if (p->v->all + (count > 0) + (f.labels->count > 0) != 1)
+        return cli_usage("give one of: NAME..., --label, or --all for the whole cluster");
+    r = cli_connect(&p->v->common, &p->client);
+    if (r != 0)
+        return r;
+    if (p->v->all)
+        pause_named(p, "");
+    for (size_t i = 0; i < count; i++)
+        pause_named(p, names[i]);
+    if (f.labels->count > 0)
+        r = schedule_each(p->client, &f, pause_listed, p);
+    p->client = client_free(p->client);
+    if (r == 0 && p->count == 0) {
+        fprintf(stderr, "chronos: no schedule has these labels\n");
+        return EXIT_CODE_NOT_FOUND;
+    }
+    return r != 0 ? r : p->worst;
+}
+
 static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__PauseScheduleRequest req = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
-    int worst = check_names(v->all, rest_count);
+    struct pausing p = {.v = v,
+                        .method = "PauseSchedule",
+                        .done = "paused",
+                        .request = &req.base,
+                        .name = &req.name};
+    int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
 
-    if (worst == 0 && v->until)
-        worst = cli_time("until", v->until, /* ahead= */ true, &req.until_ms);
-    if (worst == 0)
-        worst = cli_connect(&v->common, &c);
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
-    for (size_t i = 0; c && i < MAX(rest_count, (size_t) 1); i++) {
-        int r;
-
-        req.name = v->all ? (char *) (uintptr_t) "" : rest[i];
-        r = send_pause(c, req.name, "PauseSchedule", "paused", &req.base, v->common.output);
-        worst = worst == EXIT_CODE_OK ? r : worst;
-    }
-    return worst;
+    return r == 0 ? pause_each(&p, rest, rest_count) : r;
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
-    const struct pause_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
-    int worst = check_names(v->all, rest_count);
+    struct pausing p = {.v = values,
+                        .method = "ResumeSchedule",
+                        .done = "resumed",
+                        .request = &req.base,
+                        .name = &req.name};
 
-    if (worst == 0)
-        worst = cli_connect(&v->common, &c);
-    for (size_t i = 0; c && i < MAX(rest_count, (size_t) 1); i++) {
-        int r;
-
-        req.name = v->all ? (char *) (uintptr_t) "" : rest[i];
-        r = send_pause(c, req.name, "ResumeSchedule", "resumed", &req.base, v->common.output);
-        worst = worst == EXIT_CODE_OK ? r : worst;
-    }
-    return worst;
+    return pause_each(&p, rest, rest_count);
 }
 
 #define PAUSE_AT(field) offsetof(struct pause_values, field)
@@ -178,12 +207,16 @@ static const struct arg_option pause_options[] = {
     {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
      NULL, PAUSE_AT(until), 0, 0},
     {"reason", 0, ARG_STRING, "TEXT", "shown to others", NULL, NULL, PAUSE_AT(reason), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
+     PAUSE_AT(labels), 0, 0},
     {"all", 0, ARG_FLAG, NULL, "all schedules of the cluster (the global pause)", NULL, NULL,
      PAUSE_AT(all), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_option resume_options[] = {
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
+     PAUSE_AT(labels), 0, 0},
     {"all", 0, ARG_FLAG, NULL, "lift the global pause", NULL, NULL, PAUSE_AT(all), 0, 0},
     CLI_COMMON_OPTIONS,
 };

@@ -26,8 +26,6 @@ static int read_yaml(const char *path, struct arena *arena, struct schedule_list
     _cleanup_(freep) char *text = NULL;
     struct schedule_list one = {0};
     struct errtext why = {""};
-    Chronos__V1__ScheduleSpec **all;
-    const char **places;
     size_t len = 0;
     int r = schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len);
 
@@ -36,29 +34,7 @@ static int read_yaml(const char *path, struct arena *arena, struct schedule_list
     if (schedule_yaml_read(strcmp(path, "-") == 0 ? "standard input" : path, text, len, arena, &one,
                            &why) != 0)
         return cli_usage("%s", why.s);
-    all = must_have(arena_alloc(arena, (io->count + one.count + 1) * sizeof(*all)));
-    places = must_have(arena_alloc(arena, (io->count + one.count + 1) * sizeof(*places)));
-    if (io->count > 0) {
-        memcpy(all, io->items, io->count * sizeof(*all));
-        memcpy(places, io->places, io->count * sizeof(*places));
-    }
-    if (one.count > 0) {
-        memcpy(all + io->count, one.items, one.count * sizeof(*all));
-        memcpy(places + io->count, one.places, one.count * sizeof(*places));
-    }
-    *io = (struct schedule_list){.items = all, .places = places, .count = io->count + one.count};
-    return 0;
-}
-
-static int check_unique(const struct schedule_list *l, struct arena *arena) {
-    struct schedule_list sorted;
-
-    schedule_list_sorted(l, arena, &sorted);
-    for (size_t i = 1; i < l->count; i++) {
-        if (strcmp(sorted.items[i - 1]->name, sorted.items[i]->name) == 0)
-            return cli_usage("%.128s: two of the files have a schedule of this name",
-                             sorted.items[i]->name);
-    }
+    schedule_list_join(io, &one, arena);
     return 0;
 }
 
@@ -67,6 +43,7 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
     const struct schedule_plan_options o = {
         .common = &v->common, .dry_run = v->dry_run, .prune = v->prune, .labels = &v->labels};
     struct schedule_list l = {0};
+    struct errtext why = {""};
     struct arena arena;
     int r = 0;
 
@@ -79,8 +56,8 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (size_t i = 0; r == 0 && i < v->files.count; i++)
         r = read_yaml(v->files.items[i], &arena, &l);
-    if (r == 0)
-        r = check_unique(&l, &arena);
+    if (r == 0 && schedule_list_check_names(&l, &arena, &why) != 0)
+        r = cli_usage("%s", why.s);
     if (r == 0)
         r = schedule_carry_out(&o, &l, &arena);
     arena_done(&arena);
@@ -128,25 +105,21 @@ struct export_values {
 struct export {
     struct arena arena;
     struct schedule_list list;
-    size_t capacity, paused;
+    bool pauses_hidden;
 };
 
 static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     struct export *x = arg;
     Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &x->arena);
+    enum schedule_pause pause = schedule_own_pause(s);
 
-    if (x->list.count == x->capacity) {
-        size_t n = MAX(2 * x->capacity, (size_t) 64);
-        void *grown = must_have(arena_alloc(&x->arena, n * sizeof(*x->list.items)));
-
-        if (x->list.count > 0)
-            memcpy(grown, x->list.items, x->list.count * sizeof(*x->list.items));
-        x->list.items = grown;
-        x->capacity = n;
-    }
+    if (pause == SCHEDULE_PAUSE_UNSAID)
+        x->pauses_hidden = true;
+    if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
+        fprintf(stderr, "chronos: %s: its pause has an end, which the file does not say\n",
+                spec->name);
     schedule_spec_strip(spec);
-    x->paused += s->paused ? 1 : 0;
-    x->list.items[x->list.count++] = spec;
+    schedule_list_add(&x->list, spec, "", pause, &x->arena);
     return 0;
 }
 
@@ -160,15 +133,22 @@ static void write_out(const struct export_values *v, struct export *x) {
     struct buf b;
     size_t left_out = 0;
 
+    if (x->pauses_hidden)
+        fprintf(stderr,
+                "chronos: the whole cluster is paused, so the file cannot say which schedules have "
+                "a pause of their own\n");
+    if (v->common.output == CLI_JSON) {
+        cli_print_json(schedule_yaml_as_json(&x->list));
+        return;
+    }
     buf_init(&b, EXPORT_BYTES_MAX);
     if (v->crontab)
         left_out = crontab_write(&x->list, v->user_column, &x->arena, &b);
     else
         schedule_yaml_write(&x->list, &b);
     print_text(&b);
-    if (x->paused > 0)
-        fprintf(stderr, "chronos: %zu of %zu schedules are paused now; the file does not say so\n",
-                x->paused, x->list.count);
+    if (v->crontab && left_out < x->list.count)
+        fprintf(stderr, "chronos: " CRONTAB_ZONE_NOTE "\n");
     if (left_out > 0)
         fprintf(stderr, "chronos: %zu of %zu schedules are left out: a crontab cannot say them\n",
                 left_out, x->list.count);
@@ -194,8 +174,8 @@ static int run_export(void *values, char **rest, size_t rest_count) {
     struct export x = {0};
     int r = 0;
 
-    if (v->common.output == CLI_JSON)
-        return cli_usage("export writes YAML or a crontab; for JSON: schedule list --all -o json");
+    if (v->common.output == CLI_JSON && v->crontab)
+        return cli_usage("give either --crontab or -o json, not both");
     if (v->user_column && !v->crontab)
         r = cli_usage("--user-column goes with --crontab");
     if (rest_count > 0 && v->labels.count > 0)

@@ -60,7 +60,7 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
 
 static void add_row(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
     bool active = strcmp(schedule_state(s), state_names[ACTIVE]) == 0;
-    char next[SCHEDULE_AFTER_BYTES];
+    char next[SCHEDULE_AFTER_BYTES], *seconds;
 
     table_add(t, NULL, "%s", s->spec->name);
     if (active && schedule_is_broken(s))
@@ -70,9 +70,10 @@ static void add_row(const struct listing *l, struct table *t, const Chronos__V1_
     else
         table_add(t, schedule_state_colour(s), "%s", schedule_state(s));
     (void) schedule_next_text(s, next, sizeof(next));
-    if (s->spec->n_after == 0 && strlen(next) == strlen("2026-07-01 12:00:00") &&
-        strcmp(next + strlen(next) - strlen(":00"), ":00") == 0)
-        next[strlen(next) - strlen(":00")] = '\0'; /* as most are: there is more to see */
+    seconds = strrchr(next, ':');
+    if (s->spec->n_after == 0 && seconds && strncmp(seconds, ":00", 3) == 0)
+        memmove(seconds, seconds + 3,
+                strlen(seconds + 3) + 1); /* as most are: there is more to see */
     table_add(t, NULL, "%s", next);
     add_run(l, t, s);
 }
@@ -145,6 +146,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     table_init(&l.table, list_columns, ARRAY_LEN(list_columns));
+    l.table.spare = "TOOK,LAST RUN";
     if (l.v->common.output == CLI_JSON)
         l.schedules = must_have(json_array());
     arena_init(&l.names, SCHEDULE_ARENA_BYTES);

@@ -134,6 +134,7 @@ static void print_table(const struct rows *rows) {
         table_init(&t, delayed, ARRAY_LEN(delayed));
     else
         table_init(&t, at_once, ARRAY_LEN(at_once));
+    t.spare = "UTC";
     for (size_t i = 0; i < rows->count; i++)
         table_row(&t, &rows->items[i], delays);
     table_print(&t, stdout);
@@ -157,7 +158,8 @@ static void print_rows(const struct rows *rows, uint32_t output) {
 
 struct preview_values {
     struct cli_common common;
-    struct arg_list cron, exclude;
+    struct arg_list cron, exclude, labels;
+    bool day;
     const char *time_zone, *dst, *day_match, *from;
     uint64_t count;
 };
@@ -306,13 +308,20 @@ static int run_preview(void *values, char **rest, size_t rest_count) {
     int64_t from_ms = cli_now_ms();
     int r = v->from ? cli_time("from", v->from, /* ahead= */ true, &from_ms) : 0;
 
-    if (r == 0 && v->cron.count == 0 && rest_count == 0)
-        r = cli_usage("give the NAME of a schedule or --cron EXPR; both: as if it were created so");
+    if (r == 0 && v->labels.count > 0 && (!v->day || rest_count > 0))
+        r = cli_usage("--label goes with --day, in place of a NAME");
+    if (r == 0 && v->day && v->cron.count > 0)
+        r = cli_usage("--day shows stored schedules; with --cron say -n");
+    if (r == 0 && v->cron.count == 0 && rest_count == 0 && !v->day)
+        r = cli_usage("give the NAME of a schedule, --cron EXPR, or --day for all schedules");
     if (r == 0 && v->cron.count == 0 &&
         (v->exclude.count > 0 || v->time_zone || v->dst || v->day_match))
         r = cli_usage("--exclude, --tz, --dst and --day-match go with --cron");
     if (r == 0 && v->cron.count == 0 && v->count > SERVER_COUNT_MAX)
         r = cli_usage("-n: at most %d of a stored schedule", SERVER_COUNT_MAX);
+    if (r == 0 && v->day)
+        return schedule_print_agenda(&v->common, rest_count > 0 ? rest[0] : NULL, &v->labels,
+                                     from_ms);
     if (r == 0)
         r = v->cron.count == 0 ? preview_stored(v, rest[0], from_ms)
                                : preview_expression(v, rest_count > 0 ? rest[0] : "", from_ms);
@@ -335,6 +344,10 @@ static const struct arg_option preview_options[] = {
      schedule_day_match_names, AT(day_match), 0, 0},
     {"from", 0, ARG_STRING, "TIME", "show the runs after this instant (default: now)", NULL, NULL,
      AT(from), 0, 0},
+    {"day", 0, ARG_FLAG, NULL, "all runs of 24 hours; without a NAME those of all schedules", NULL,
+     NULL, AT(day), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --day: only schedules with this label", NULL, NULL,
+     AT(labels), 0, 0},
     {"count", 'n', ARG_UINT, "N", "so many runs", "10", NULL, AT(count), 1, COUNT_MAX},
     CLI_COMMON_OPTIONS,
 };
@@ -349,6 +362,7 @@ const struct arg_command cmd_schedule_preview = {
         "With --cron, NAME is that of a schedule to be created: H stands for another time in each.",
     .examples =
         "  chronos schedule preview report -n 20\n"
+        "  chronos schedule preview --day -l crontab.host=web1 --local\n"
         "  chronos schedule preview backup --cron 'H H * * *'\n"
         "  chronos schedule preview --cron '30 2 * * *' --tz America/New_York -n 3 -o json\n"
         "  chronos schedule preview --cron @hourly --tz Europe/Dublin --from 2026-03-29T00:00:00Z",

@@ -140,13 +140,16 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
+    const Chronos__V1__ScheduleSpec *before;
     uint64_t version = 0;
     int r = cli_connect(&p->v->fields.common, &c);
 
     if (r == 0)
         r = fetch(p, c, rest[0], &version);
-    if (r == 0)
-        r = change(p, rest + 1, rest_count - 1);
+    if (r != 0)
+        return r;
+    before = schedule_spec_copy(p->spec, &p->arena);
+    r = change(p, rest + 1, rest_count - 1);
     if (r != 0)
         return r;
     if (p->v->version > 0)
@@ -154,6 +157,8 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     if (schedule_try_update(c, p->spec, version, &res, &e) != 0)
         return cli_fail(rest[0], &e);
     r = report(res->schedule, "updated", p->v->fields.common.output);
+    if (p->v->fields.common.output == CLI_TABLE)
+        schedule_print_changes(schedule_spec_changes(before, res->schedule->spec, &p->arena));
     chronos__v1__schedule_response__free_unpacked(res, NULL);
     return r;
 }

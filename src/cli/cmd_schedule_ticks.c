@@ -73,6 +73,7 @@ static int list_ticks(const struct ticks_values *v, char *name, bool only_missed
     req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
     table_init(&t.table, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.table.spare = "LATE,TOOK";
     if (v->common.output == CLI_JSON)
         t.ticks = json_array();
     do
@@ -165,6 +166,7 @@ static void report_backfill(const struct backfill_values *v,
         return;
     }
     table_init(&t, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.spare = "LATE,TOOK";
     for (size_t i = 0; i < res->n_outcomes; i++)
         schedule_tick_row(&t, res->outcomes[i]);
     table_print(&t, stdout);

@@ -27,6 +27,7 @@
 #define CLIENT_PORT 7400
 
 struct setup_values {
+    struct cli_common common;
     const char *address, *users, *dir;
     bool replace;
 };
@@ -174,11 +175,16 @@ static void fill_worker(struct setup_file *f, const struct setup_values *v, cons
 
 /* ---- the next command ------------------------------------------------------------------------ */
 
-static void say_next(const char *services, const char *by_hand) {
+static void say_next(const struct setup_values *v, const char *services, const char *by_hand) {
+    if (v->common.output == CLI_JSON)
+        cli_print_json(
+            json_pack("{s:s, s:s, s:s}", "dir", v->dir, "services", services, "command", by_hand));
     if (access("/run/systemd/system", F_OK) == 0)
-        printf("Start it, now and with the machine:\n  systemctl enable --now %s\n", services);
+        fprintf(cli_prose(v->common.output),
+                "Start it, now and with the machine:\n  systemctl enable --now %s\n", services);
     else
-        printf("There is no systemd here. Start it with:\n  %s\n", by_hand);
+        fprintf(cli_prose(v->common.output), "There is no systemd here. Start it with:\n  %s\n",
+                by_hand);
 }
 
 static int run_first(void *values, char **rest, size_t rest_count) {
@@ -215,10 +221,12 @@ static int run_first(void *values, char **rest, size_t rest_count) {
     r = write_files(v, files, ARRAY_LEN(files));
     if (r != 0)
         return r;
-    printf("This machine is set up as the first node of a cluster, at %s.\n", listen);
-    say_next("chronos chronos-worker",
+    fprintf(cli_prose(v->common.output),
+            "This machine is set up as the first node of a cluster, at %s.\n", listen);
+    say_next(v, "chronos chronos-worker",
              "chronos server --bootstrap --config " CONFIG_DIR "/chronos.yaml");
-    printf("Then let the others in:\n  chronos cluster join-token --uses 2\n");
+    fprintf(cli_prose(v->common.output),
+            "Then let the others in:\n  chronos cluster join-token --uses 2\n");
     return 0;
 }
 
@@ -237,8 +245,8 @@ static int run_node(void *values, char **rest, size_t rest_count) {
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    printf("This machine is set up as a node.\n");
-    say_next("chronos chronos-worker",
+    fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
+    say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " CONFIG_DIR "/chronos.yaml");
     return 0;
 }
@@ -259,8 +267,9 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
     explicit_bzero(where, sizeof(where));
     if (r != 0)
         return r;
-    printf("This machine is set up as a worker.\n");
-    say_next("chronos-worker", "chronos worker --join TOKEN --data-dir " NODE_DATA_DIR "-worker");
+    fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
+    say_next(v, "chronos-worker",
+             "chronos worker --join TOKEN --data-dir " NODE_DATA_DIR "-worker");
     return 0;
 }
 
@@ -282,8 +291,9 @@ static const struct arg_option first_options[] = {
      "by which other machines reach this one (default: its only address)", NULL, NULL, AT(address),
      0, 0},
     COMMON_OPTIONS,
+    CLI_OUTPUT_OPTION,
 };
-static const struct arg_option other_options[] = {COMMON_OPTIONS};
+static const struct arg_option other_options[] = {COMMON_OPTIONS, CLI_OUTPUT_OPTION};
 
 static const struct arg_command first = {
     .name = "first",

@@ -204,6 +204,7 @@ static int print_tokens(const ProtobufCMessage *m) {
     struct table t;
 
     table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "CREATED BY,CREATED,ID";
     for (size_t i = 0; i < res->n_tokens; i++) {
         const Chronos__V1__Token *x = res->tokens[i];
 

@@ -18,6 +18,11 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     struct login kept;
     int r;
 
+    if (common->local && common->utc)
+        return cli_usage("give either --local or --utc, not both");
+    if ((common->local || common->utc) &&
+        setenv(TEXT_TIMES_VARIABLE, common->local ? "local" : "utc", 1) < 0)
+        return cli_fail_errno(-errno);
     if (!address || !address[0]) {
         address = getenv("CHRONOS_ADDRESS");
         from = "CHRONOS_ADDRESS";

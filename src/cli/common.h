@@ -16,6 +16,7 @@ struct cli_common {
     const char *address; /* NULL = CHRONOS_ADDRESS or the default */
     uint64_t timeout_ms;
     uint32_t output; /* enum cli_output */
+    bool local, utc; /* the zone in which times are shown */
 };
 
 extern const char *const cli_output_names[];
@@ -25,19 +26,28 @@ extern const char *const cli_output_names[];
     {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", cli_output_names,             \
      offsetof(struct cli_common, output), 0, 0}
 
+#define CLI_UTC_OPTION                                                                             \
+    {"utc", 0, ARG_FLAG, NULL, "show times in UTC, and name the zone in pipes too", NULL, NULL,    \
+     offsetof(struct cli_common, utc), 0, 0}
+#define CLI_LOCAL_OPTION                                                                           \
+    {"local", 0, ARG_FLAG, NULL, "show times in this machine's zone", NULL, NULL,                  \
+     offsetof(struct cli_common, local), 0, 0}
+
 /* The options of struct cli_common, at offset 0 of the values structure. `job submit` calls the
  * time limit otherwise: there --timeout is the job's. */
-#define CLI_COMMON_OPTIONS_TIMEOUT(name)                                                           \
+#define CLI_CALL_OPTIONS(name)                                                                     \
     {"address", 'a', ARG_STRING, "HOST:PORT[,...]",                                                \
      "any nodes of the cluster (default: CHRONOS_ADDRESS or 127.0.0.1:7400)", NULL, NULL,          \
      offsetof(struct cli_common, address), 0, 0},                                                  \
     {name, 0, ARG_DURATION, "TIME", "give up after this long, repetitions included", "10s", NULL,  \
      offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},                             \
     CLI_OUTPUT_OPTION
+#define CLI_COMMON_OPTIONS_TIMEOUT(name) CLI_CALL_OPTIONS(name), CLI_LOCAL_OPTION, CLI_UTC_OPTION
 #define CLI_COMMON_OPTIONS CLI_COMMON_OPTIONS_TIMEOUT("timeout")
 /* clang-format on */
 
-/* Connect as the options say. Returns 0, or the exit code after printing why. */
+/* Connect, and choose the zone of times, as the options say. Returns 0, or the exit code after
+ * printing why. */
 int cli_connect(const struct cli_common *common, struct client **ret) _must_check_;
 
 /* Print "chronos: WHAT: message" for a failed call; returns the exit code. */
@@ -49,6 +59,11 @@ int cli_fail_keyed(const char *what, const struct client_error *e, const char *k
 int cli_usage(const char *fmt, ...) _must_check_ _printf_(1, 2);
 /* Out of memory or a full disk behind standard output; returns EXIT_CODE_FAILED. */
 int cli_fail_errno(int err) _must_check_;
+
+/* Where sentences for people go: to standard error when standard output is JSON. */
+static inline FILE *cli_prose(uint32_t output) {
+    return output == CLI_JSON ? stderr : stdout;
+}
 
 /* Print @j, indented, and release it; NULL = memory is out, and the command ends. Returns 0. */
 int cli_print_json(json_t *j);

@@ -233,6 +233,7 @@ void complete_words(const struct arg_command *root, const char *const *words, si
         return;
     else if (known != KNOWN_NOTHING)
         print_names(&c, known, out);
-    else if (strcmp(c.what, "FILE") == 0 || strcmp(c.what, "DIR") == 0)
+    else if (strcmp(c.what, "FILE") == 0 || strcmp(c.what, "DIR") == 0 ||
+             strcmp(c.what, "PATH") == 0)
         fputs(":files\n", out);
 }

@@ -587,10 +587,10 @@ static int check_paths(const struct config *c, struct errtext *reterr) {
         const struct arg_option *o = &config_options[i];
         const char *path = NULL;
 
-        if (!o->value_name || (strcmp(o->value_name, "DIR") != 0 && strcmp(o->value_name, "FILE")))
+        if (!args_is_path(o))
             continue;
         memcpy(&path, (const char *) c + o->offset, sizeof(path));
-        if (path && path[0] == '~' && (path[1] == '/' || path[1] == '\0'))
+        if (path && path[0] == '~')
             return refuse(c, o->name, reterr, "~ means no home here; write the whole path");
     }
     return 0;

@@ -86,7 +86,7 @@ static int read_setting(const struct reader *r, size_t i, const yaml_node_t *at,
     if (rc != 0)
         return rc;
     if (o->kind == ARG_STRING && n->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
-        (!*text || strcmp(text, "~") == 0))
+        (!*text || yaml_tree_is_null(n)))
         return refuse(r, n, o->name, "has no value; write the value or remove the line");
     rc = args_set(o, text, r->c, &why);
     return rc > 0 ? refuse(r, n, o->name, why.s) : rc;

@@ -14,7 +14,6 @@
 #define SLUG_BYTES_MAX 40
 #define NAME_BYTES_MAX 129
 #define LABEL_BYTES_MAX 255
-#define NOTE_BYTES_MAX 200
 
 struct variable {
     const char *name, *value;
@@ -24,7 +23,6 @@ struct reader {
     const struct crontab_options *o;
     struct arena *arena;
     struct schedule_list list;
-    size_t capacity;
     struct buf *notes;
     struct errtext *reterr;
     uint32_t line;
@@ -32,12 +30,16 @@ struct reader {
     size_t variables_count;
     const char *time_zone, *shell, *mailto;
     const char *given_name; /* by the comment above, or NULL */
+    /* The last job, while no variable has changed. Those that follow share its environment. */
+    const Chronos__V1__JobSpec *alike;
+    bool full; /* there are too many variables, and reading ends */
     bool user_noted;
     struct bytesmap names; /* made so far -> how often, as struct made */
 };
 
 struct made {
     uint32_t count;
+    Chronos__V1__ScheduleSpec *spec; /* that has this name, or NULL */
 };
 
 static int refuse(const struct reader *r, const char *what, const char *why) {
@@ -98,13 +100,15 @@ static bool split_assignment(struct reader *r, const char *line, const char **re
 }
 
 static int set_variable(struct reader *r, const char *name, const char *value) {
+    r->alike = NULL;
     for (size_t i = 0; i < r->variables_count; i++) {
         if (strcmp(r->variables[i].name, name) == 0) {
             r->variables[i].value = value;
             return 0;
         }
     }
-    if (r->variables_count == VARIABLES_MAX)
+    r->full = r->variables_count == VARIABLES_MAX;
+    if (r->full)
         return refuse(r, name, "more than 256 variables");
     r->variables[r->variables_count++] = (struct variable){.name = name, .value = value};
     return 0;
@@ -122,6 +126,8 @@ static int assign(struct reader *r, const char *name, const char *value) {
         return 0;
     }
     if (strcmp(name, "MAILTO") == 0) {
+        if (strlen(value) > LABEL_BYTES_MAX)
+            note(r, "MAILTO", "has more than 255 bytes and is left out: nobody gets mails by it");
         r->mailto = value;
         if (value[0] && !strchr(value, '@'))
             note(r, "MAILTO", "is no mail address: who is told is as the queue or cluster has it");
@@ -204,6 +210,8 @@ static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *
     split_input(r, text, &command, &input);
     if (!command[0])
         return refuse(r, "", "the command is empty");
+    if (input)
+        note(r, "%", "ends the command, as in cron; the rest is its input. \\% is a percent sign");
     script = command;
     if (input)
         script = script_with_input(r, input, sh ? command : CRONTAB_OTHER_SHELL);
@@ -338,10 +346,17 @@ static void set_environment(struct reader *r, const char *user, Chronos__V1__Job
     if (user[0] && !r->o->users_as_labels)
         job->user = (char *) (uintptr_t) user;
     job->working_dir = (char *) (uintptr_t) "~";
+    if (r->alike) {
+        job->env = r->alike->env;
+        job->n_env = r->alike->n_env;
+        job->working_dir = r->alike->working_dir;
+        return;
+    }
+    r->alike = job;
     for (size_t i = 0; i < r->variables_count; i++) {
         const struct variable *v = &r->variables[i];
 
-        schedule_field_put(env, &job->base, v->name, v->value, r->arena);
+        schedule_field_add(env, &job->base, v->name, v->value, r->arena);
         if (strcmp(v->name, "HOME") == 0 && v->value[0] == '/')
             job->working_dir = (char *) (uintptr_t) v->value;
     }
@@ -373,45 +388,28 @@ static int build(struct reader *r, const char *user, const char *command,
 }
 
 static void append(struct reader *r, Chronos__V1__ScheduleSpec *spec) {
-    if (r->list.count == r->capacity) {
-        size_t n = MAX(2 * r->capacity, (size_t) 64);
-        void *grown = must_have(arena_alloc(r->arena, n * sizeof(*r->list.items)));
-        void *places = must_have(arena_alloc(r->arena, n * sizeof(*r->list.places)));
+    const char *place = must_have(arena_printf(r->arena, "%.128s:%u", r->o->name, r->line));
 
-        if (r->list.count > 0) {
-            memcpy(grown, r->list.items, r->list.count * sizeof(*r->list.items));
-            memcpy(places, r->list.places, r->list.count * sizeof(*r->list.places));
-        }
-        r->list.items = grown;
-        r->list.places = places;
-        r->capacity = n;
-    }
-    r->list.places[r->list.count] =
-        must_have(arena_printf(r->arena, "%.128s:%u", r->o->name, r->line));
-    r->list.items[r->list.count++] = spec;
+    made_of(r, spec->name)->spec = spec;
+    schedule_list_add(&r->list, spec, place, SCHEDULE_PAUSE_UNSAID, r->arena);
 }
 
 /* The schedule that lines of the same given name already made, or NULL. 1 = refused. */
 static int find_merged(struct reader *r, Chronos__V1__ScheduleSpec *spec,
                        Chronos__V1__ScheduleSpec **ret) {
-    struct buf differences;
-    int rc = 0;
+    Chronos__V1__ScheduleSpec above;
+    struct arena scratch;
+    bool differs;
 
-    *ret = NULL;
-    for (size_t i = 0; r->given_name && i < r->list.count; i++) {
-        if (strcmp(r->list.items[i]->name, spec->name) == 0)
-            *ret = r->list.items[i];
-    }
+    *ret = r->given_name ? made_of(r, spec->name)->spec : NULL;
     if (!*ret)
         return 0;
-    buf_init(&differences, NOTE_BYTES_MAX * 10);
-    spec->cron = (*ret)->cron;
-    spec->n_cron = (*ret)->n_cron;
-    schedule_spec_differences(*ret, spec, r->arena, &differences);
-    if (differences.len > 0)
-        rc = refuse(r, spec->name, "an entry above has this name and another command");
-    buf_done(&differences);
-    return rc;
+    above = **ret;
+    above.n_cron = 0; /* @spec has none yet */
+    arena_init(&scratch, 16 * CRONTAB_BYTES_MAX);
+    differs = schedule_spec_changes(&above, spec, &scratch);
+    arena_done(&scratch);
+    return differs ? refuse(r, spec->name, "an entry above has this name and another command") : 0;
 }
 
 /* What stands between the times and the command. 1 = refused. */
@@ -421,12 +419,17 @@ static int take_user(struct reader *r, const char **p, const char **ret) {
         *ret = take_word(r, p);
     if (strchr(*ret, '/'))
         return refuse(r, *ret, "this is no user; does this crontab have no user column?");
-    if (strncmp(*p, "-n ", 3) == 0) /* cronie: no mail when all went well */
+    if (strncmp(*p, "-n", 2) == 0 &&
+        isblank((unsigned char) (*p)[2])) /* cronie: no mail when all went well */
         *p = skip_space(*p + 3);
     if (!**p)
         return refuse(r, "",
                       r->o->user_column ? "an entry of this form has a user and a command"
                                         : "the command is missing");
+    if (**p == '-')
+        return refuse(r, take_word(r, p), "only the option -n can stand before a command");
+    if (strspn(*p, "0123456789*?,-") == strcspn(*p, " \t"))
+        return refuse(r, "", "a sixth field: cron has five, and no seconds");
     return 0;
 }
 
@@ -515,6 +518,8 @@ static int read_line(struct reader *r, const char *text) {
 
 /* A copy of the line at @text, without its end and the spaces before that, which say nothing. */
 static int read_raw_line(struct reader *r, const char *text, size_t len) {
+    if (len > 1 && memchr(text, '\r', len - 1) && text[len - 2] != '\r')
+        return refuse(r, "", "holds a carriage return; lines must end with a line feed");
     if (memchr(text, '\0', len))
         return refuse(r, "", "holds a NUL byte; is the file UTF-16?");
     while (len > 0 && strchr(" \t\r", text[len - 1]) && (len < 2 || text[len - 2] != '\\'))
@@ -529,7 +534,7 @@ static int read_lines(struct reader *r, const char *text, size_t len) {
     size_t faults = 0;
 
     r->reterr = &why;
-    for (size_t at = 0; at < len;) {
+    for (size_t at = 0; at < len && !r->full;) {
         const char *end = memchr(text + at, '\n', len - at);
         size_t n = end ? (size_t) (end - (text + at)) : len - at;
 
@@ -578,7 +583,7 @@ int crontab_read(const char *text, size_t len, const struct crontab_options *o, 
     return rc;
 }
 
-const char *crontab_sixth_word(const char *line, struct arena *arena) {
+const char *crontab_sixth_word(const char *line, struct arena *arena, const char **ret_next) {
     const char *ignored;
     struct reader r = {.arena = arena};
     const char *p = skip_space(line), *word;
@@ -588,5 +593,8 @@ const char *crontab_sixth_word(const char *line, struct arena *arena) {
     for (int i = p[*p == '-'] == '@' ? 4 : 0; i < 5; i++)
         (void) take_word(&r, &p);
     word = take_word(&r, &p);
-    return *p ? word : NULL;
+    if (!*p)
+        return NULL;
+    *ret_next = take_word(&r, &p);
+    return word;
 }

@@ -23,6 +23,7 @@
 /* Whose entry it is. What earlier releases imported has none of these two. */
 #define CRONTAB_HOST_LABEL "crontab.host"
 #define CRONTAB_FILE_LABEL "crontab.file"
+#define CRONTAB_ZONE_NOTE "Debian's cron ignores CRON_TZ and uses its machine's time zone"
 
 struct crontab_options {
     const char *name;      /* of the file, for messages */
@@ -42,8 +43,9 @@ int crontab_read(const char *text, size_t len, const struct crontab_options *o, 
                  struct schedule_list *ret, struct buf *notes, struct errtext *reterr) _must_check_;
 
 /* The word behind the times of an entry: a user where there is a user column, else the command's
- * beginning. @line is any line of a crontab. NULL: it has none, or no other word follows. */
-const char *crontab_sixth_word(const char *line, struct arena *arena);
+ * beginning. @line is any line of a crontab. NULL: it has none, or no other word follows. Else
+ * *ret_next is that other word. */
+const char *crontab_sixth_word(const char *line, struct arena *arena, const char **ret_next);
 
 /* In another order: see there. What a crontab cannot say is left out, with a comment that says why.
  * Returns how many schedules that concerns. */

@@ -1,5 +1,6 @@
 #include "cli/crontab_files.h"
 
+#include "base/map.h"
 #include "cli/common.h"
 #include "cli/crontab.h"
 #include "cli/must.h"
@@ -36,6 +37,9 @@ static void add(struct crontab_files *f, const char *path, const char *identity,
                 struct arena *arena) {
     struct crontab_file *item;
 
+    for (size_t i = 0; i < f->count; i++)
+        if (strcmp(f->items[i].identity, identity) == 0)
+            return; /* it was named alone and with its directory */
     if (f->count == FILES_MAX)
         must_do(ERR_LIMIT);
     item = &f->items[f->count++];
@@ -126,8 +130,34 @@ bool crontab_files_have(const struct crontab_files *files, const char *identity)
 
 /* ---- the user column ------------------------------------------------------------------------- */
 
+static bool could_be_user(const char *word) {
+    return !word[strspn(word, "abcdefghijklmnopqrstuvwxyz0123456789_-")] && word[0] != '-';
+}
+
+/* A word of the shell, a program of this machine, or one that other machines often have. */
+static bool is_program(const char *word) {
+    static const char *const known[] = {"cd",     "command", "eval",   "exec",   "export", "for",
+                                        "if",     "set",     "source", "time",   "ulimit", "umask",
+                                        "unset",  "while",   "curl",   "docker", "java",   "php",
+                                        "python", "python3", "ruby",   "sudo",   "wget"};
+    static const char *const places[] = {"/usr/bin", "/usr/sbin", "/usr/local/bin", "/bin"};
+    char path[PATH_MAX];
+
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (strcmp(word, known[i]) == 0)
+            return true;
+    for (size_t i = 0; i < ARRAY_LEN(places); i++) {
+        (void) snprintf(path, sizeof(path), "%s/%.255s", places[i], word);
+        if (access(path, X_OK) == 0)
+            return true;
+    }
+    return false;
+}
+
 int crontab_files_column(const struct crontab_file *f, const char *text, const char *said,
                          struct arena *arena, bool *ret, struct errtext *reterr) {
+    _cleanup_(bytesmap_done) struct bytesmap seen = {0};
+    bool noted = false;
     char *copy, *line;
     unsigned number = 0;
 
@@ -136,13 +166,28 @@ int crontab_files_column(const struct crontab_file *f, const char *text, const c
                       strncmp(f->identity, "/etc/cron.d/", strlen("/etc/cron.d/")) == 0;
     if (said || *ret || f->user)
         return 0;
-    copy = must_have(arena_strdup(arena, text));
+    copy = must_have(arena_strdup(arena, text + (strncmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0)));
     while ((line = strsep(&copy, "\n")) != NULL) {
-        const char *word = crontab_sixth_word(line, arena);
+        const char *next = "", *word = crontab_sixth_word(line, arena, &next);
 
         number++;
-        if (!word || (strcmp(word, "root") != 0 && !getpwnam(word)))
+        if (!word || strchr(word, '/') || bytesmap_get(&seen, slice_of(word, strlen(word))))
             continue;
+        must_do(bytesmap_put(&seen, slice_of(word, strlen(word)), line));
+        if (strcmp(word, "root") != 0 && !getpwnam(word)) {
+            if (!could_be_user(word) || is_program(word))
+                continue;
+            /* It may be a user of another machine. That is likely when a command follows. */
+            if (!strpbrk(next, "/$(") && !is_program(next)) {
+                if (!noted)
+                    fprintf(stderr,
+                            "%s:%u: \"%.64s\" is read as the command; if it is a user, say "
+                            "--user-column\n",
+                            f->path, number, word);
+                noted = true;
+                continue;
+            }
+        }
         errtext_set(reterr,
                     "%.256s:%u: is \"%.64s\" the user who runs the command, or the command? Say "
                     "--user-column for a crontab like /etc/crontab, else --user-column=false",

@@ -84,7 +84,13 @@ static const char *receiver(struct receivers *r, const char *address) {
 
     if (name)
         return name;
-    name = n ? n->name : create(r, address);
+    if (strchr(address, '@')) {
+        name = n ? n->name : create(r, address);
+    } else {
+        fprintf(stderr, "chronos: MAILTO %.256s: gets no messages: it is no mail address\n",
+                address);
+        name = "";
+    }
     must_do(bytesmap_put(&r->names, key, (void *) (uintptr_t) name));
     return name;
 }
@@ -92,18 +98,28 @@ static const char *receiver(struct receivers *r, const char *address) {
 static void take(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const char *mailto) {
     const struct schedule_field *to = schedule_field_of("notify_to", /* job= */ false);
     const char *p = mailto + strspn(mailto, BETWEEN);
+    Chronos__V1__NotifyRule *stored = spec->notify;
 
+    if (stored) {
+        spec->notify = must_have(arena_memdup(r->arena, stored, sizeof(*stored)));
+        schedule_field_clear(to, &spec->base);
+    }
     while (*p) {
         size_t len = strcspn(p, BETWEEN);
         char *address = must_have(arena_printf(r->arena, "%.*s", (int) len, p));
-        const char *name = strchr(address, '@') ? receiver(r, address) : "";
+        const char *name = receiver(r, address);
         struct errtext why;
 
         if (name[0] && schedule_field_count(to, &spec->base) < FSM_NOTIFY_TO_MAX)
             must_do(schedule_field_set(to, &spec->base, name, r->arena, &why));
+        else if (name[0])
+            fprintf(stderr, "chronos: MAILTO %.256s: gets no messages of %s: at most %d are told\n",
+                    address, spec->name, (int) FSM_NOTIFY_TO_MAX);
         p += len;
         p += strspn(p, BETWEEN);
     }
+    if (!r->dry_run && schedule_field_count(to, &spec->base) == 0)
+        spec->notify = stored; /* the earlier receivers are better than none */
 }
 
 static const char *mailto_of(const Chronos__V1__ScheduleSpec *s) {
@@ -124,7 +140,8 @@ static bool ask(struct client *c, ProtobufCMessage **ret) {
         r = client_call(c, SERVICE "ListNotifiers", &req.base,
                         &chronos__v1__list_notifiers_response__descriptor, ret, &e);
     if (!*ret)
-        fprintf(stderr, "chronos: MAILTO: nobody gets messages by it: %s\n", e.message);
+        fprintf(stderr, "chronos: MAILTO: cannot be set up, so who is told stays as it is: %s\n",
+                e.message);
     return *ret;
 }
 

@@ -10,6 +10,7 @@
 
 /* Have the schedules of @l, which bear CRONTAB_MAILTO_LABEL, name their notifiers. Those that are
  * missing are made unless @dry_run, and a line tells of each on @out. One that cannot be made is
- * told of on standard error, and nobody names it. */
+ * told of on standard error, and nobody names it. A schedule keeps the receivers that it names
+ * already when none can be had. */
 void crontab_mail_take(struct client *c, const struct schedule_list *l, bool dry_run,
                        struct arena *arena, FILE *out);

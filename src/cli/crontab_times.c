@@ -51,8 +51,13 @@ static const char *add_item(const char *item, size_t field, bool alone, struct b
         return NULL;
     }
     must_print(out, "%s", item);
+    if (item[0] == '?' &&
+        field <= HOUR) /* some crons choose one value for it, and others mean all */
+        return "cron has no ?; write * for all values";
     if (!slash || item[0] == '*' || memchr(item, '-', (size_t) (slash - item)))
         return NULL;
+    if (slash == item)
+        return "an entry begins with five fields: minute, hour, day, month and weekday";
     return "cron takes a step behind * or a range only, such as 5-59/15";
 }
 

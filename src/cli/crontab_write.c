@@ -177,10 +177,22 @@ static void append_escaped(struct buf *out, const char *text) {
 /* ---- assignments ------------------------------------------------------------------------------
  */
 
-static void say(struct writer *w, const char *name, const char **said, const char *value) {
-    /* Quotes keep spaces at the ends and an empty value. */
-    const char *quote = strpbrk(value, " \t\"'") || !value[0] ? "\"" : "";
+/* The quote around a value; NULL = cron cannot read it. Quotes keep spaces at the ends and an empty
+ * value. Cron has no escapes: a quoted value ends at the next quote of its kind. */
+static const char *quote_for(const char *value) {
+    if (value[0] && !strpbrk(value, " \t\"'"))
+        return "";
+    if (!strchr(value, '"'))
+        return "\"";
+    if (!strchr(value, '\''))
+        return "'";
+    return strchr(" \t\"'", value[0]) || strchr(" \t", value[strlen(value) - 1]) ? NULL : "";
+}
 
+static void say(struct writer *w, const char *name, const char **said, const char *value) {
+    const char *quote = quote_for(value);
+
+    ASSERT(quote);
     if (!*said || strcmp(*said, value) != 0)
         must_print(w->out, "%s=%s%s%s\n", name, quote, value, quote);
     *said = value;
@@ -207,6 +219,15 @@ static const char *label_of(const Chronos__V1__ScheduleSpec *s, const char *key)
             return s->labels[i]->value;
     }
     return "";
+}
+
+static bool can_say_all(const Chronos__V1__ScheduleSpec *s, const struct command *c) {
+    for (size_t i = 0; i < s->job->n_env; i++) {
+        if (!quote_for(s->job->env[i]->value))
+            return false;
+    }
+    return quote_for(s->time_zone) && quote_for(c->shell) &&
+           quote_for(label_of(s, CRONTAB_MAILTO_LABEL));
 }
 
 static void say_all(struct writer *w, const Chronos__V1__ScheduleSpec *s, const struct command *c) {
@@ -252,7 +273,7 @@ static void append_prefix(struct writer *w, const Chronos__V1__JobSpec *j, struc
 }
 
 static void write_entry(struct writer *w, const Chronos__V1__ScheduleSpec *s,
-                        const struct command *c) {
+                        const struct command *c, bool paused) {
     const char *user = s->job->user[0] ? s->job->user : label_of(s, CRONTAB_USER_LABEL);
     struct buf prefix;
 
@@ -267,7 +288,7 @@ static void write_entry(struct writer *w, const Chronos__V1__ScheduleSpec *s,
 
         if (five_fields(s->cron[i], fields))
             continue; /* cannot happen: looked at before */
-        must_print(w->out, "%s ", fields);
+        must_print(w->out, "%s%s ", paused ? "# paused: " : "", fields);
         if (w->user_column)
             must_print(w->out, "%s ", user[0] ? user : "root");
         append_escaped(w->out, (const char *) prefix.data);
@@ -291,7 +312,7 @@ static bool has_line_break(const Chronos__V1__JobSpec *j) {
 }
 
 /* False: it is left out. */
-static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s) {
+static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s, bool paused) {
     char fields[CRON_TEXT_BYTES_MAX];
     const char *why = why_not(s);
     struct command c = {0};
@@ -304,37 +325,33 @@ static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s) {
         c = command_of(w->arena, s->job);
         if (strpbrk(c.text, "\n\r") || has_line_break(s->job))
             why = "it has more than one line";
+        else if (!can_say_all(s, &c))
+            why = "a variable has quotes that cron cannot read";
         else if (strlen(c.text) + (c.input ? strlen(c.input) : 0) > COMMAND_BYTES_MAX)
             why = "its command is longer than cron takes";
     }
     if (why)
         must_print(w->out, "\n# left out: %s: %s\n", s->name, why);
     else
-        write_entry(w, s, &c);
+        write_entry(w, s, &c, paused);
     return !why;
 }
 
 /* An assignment holds for all lines below it. Entries with few variables come first, so that those
  * that were read from one crontab need none taken back. */
-static int compare_variables(const void *a, const void *b) {
-    const Chronos__V1__ScheduleSpec *const *pa = a, *const *pb = b;
-    size_t na = (*pa)->job ? (*pa)->job->n_env : 0, nb = (*pb)->job ? (*pb)->job->n_env : 0;
-
-    return na != nb ? (na < nb ? -1 : 1) : strcmp((*pa)->name, (*pb)->name);
+static size_t count_variables(const Chronos__V1__ScheduleSpec *s) {
+    return s->job ? s->job->n_env : 0;
 }
 
 size_t crontab_write(const struct schedule_list *l, bool user_column, struct arena *arena,
                      struct buf *out) {
     struct writer w = {.out = out, .arena = arena, .user_column = user_column};
-    struct schedule_list sorted = {
-        .items = must_have(arena_alloc(arena, (l->count + 1) * sizeof(*l->items)))};
+    struct schedule_list sorted = schedule_list_sorted(l, count_variables, arena);
     size_t left_out = 0;
 
     must_print(out, "# Written by chronos schedule export --crontab.\n");
-    if (l->count > 0)
-        memcpy(sorted.items, l->items, l->count * sizeof(*l->items));
-    qsort(sorted.items, l->count, sizeof(*l->items), compare_variables);
+    must_print(out, "# " CRONTAB_ZONE_NOTE ".\n");
     for (size_t i = 0; i < l->count; i++)
-        left_out += !write_one(&w, sorted.items[i]);
+        left_out += !write_one(&w, sorted.items[i], sorted.pauses[i] == SCHEDULE_PAUSE_ON);
     return left_out;
 }

@@ -31,16 +31,16 @@ int fresh_clock_check(const struct new_cluster *n, const struct numbers_known *k
     if (r == 0)
         return 0;
     if (r == NUMBERS_CLOCK_BEYOND)
-        errtext_set(
-            reterr,
-            "this machine's clock shows %s UTC, which cannot be: numbers of the new cluster "
-            "follow the time; set the clock first",
-            text_time(n->now.ms, now));
+        errtext_set(reterr,
+                    "this machine's clock shows %s, which cannot be: numbers of the new cluster "
+                    "follow the time; set the clock first",
+                    text_time_zoned(n->now.ms, now));
     else
         errtext_set(reterr,
-                    "this machine's clock shows %s UTC, but %s has seen %s. Numbers of the new "
+                    "this machine's clock shows %s, but %s has seen %s. Numbers of the new "
                     "cluster follow the time, so that no job id and no fencing token is given "
                     "twice: set the clock first, or add --clock-is-right if it is",
-                    text_time(n->now.ms, now), what, text_time(numbers_seen_ms(known), seen));
+                    text_time_zoned(n->now.ms, now), what,
+                    text_time_zoned(numbers_seen_ms(known), seen));
     return ERR_CONFIG;
 }

@@ -107,7 +107,7 @@ const struct schedule_field schedule_job_fields[] = {
     {"user", SCHEDULE_TEXT, JOB(user), .level = 2, .needs_value = true,
      .flag = {"user", 'u', "NAME", "run as this user of the worker's host"}},
     {"working_dir", SCHEDULE_TEXT, JOB(working_dir), .needs_value = true,
-     .flag = {"cwd", 0, "DIR", "working directory; '~': the home (default: a fresh private one)"}},
+     .flag = {"cwd", 0, "PATH", "working directory; '~': the home (default: a fresh private one)"}},
     {"queue", SCHEDULE_TEXT, JOB(queue), .def = "default",
      .flag = {"queue", 'q', "NAME", "queue (default: default)"}},
     {"limit_key", SCHEDULE_TEXT, JOB(limit_key), .level = 2, .needs_value = true,

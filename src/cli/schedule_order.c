@@ -3,31 +3,14 @@
 
 #include "cli/must.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #define DEPTH_MAX 100 /* no cluster has more that hang together */
-
-static int compare_names(const void *name, const void *item) {
-    const Chronos__V1__ScheduleSpec *const *spec = item;
-
-    return strcmp(name, (*spec)->name);
-}
-
-/* Its place in the list; SIZE_MAX: it is not in it. */
-static size_t place_of(const struct schedule_list *l, const char *name) {
-    Chronos__V1__ScheduleSpec **at =
-        l->count > 0 ? bsearch(name, l->items, l->count, sizeof(*l->items), compare_names) : NULL;
-
-    return at ? (size_t) (at - l->items) : SIZE_MAX;
-}
 
 /* Of those in the list that it follows the one that comes last; SIZE_MAX: it follows none. */
 static size_t latest_before(const struct schedule_list *l, const uint32_t *depths, size_t i) {
     size_t latest = SIZE_MAX;
 
     for (size_t k = 0; k < l->items[i]->n_after; k++) {
-        size_t at = place_of(l, l->items[i]->after[k]);
+        size_t at = schedule_list_find(l, l->items[i]->after[k]);
 
         if (at != SIZE_MAX && (latest == SIZE_MAX || depths[at] > depths[latest]))
             latest = at;

@@ -1,6 +1,7 @@
 /* What `schedule apply` and `import` do: compare the definitions they have read with the stored
  * ones, show what would change and which next runs move, and carry it out. */
 #include "cli/cli_schedule.h"
+#include "cli/job_level.h"
 #include "cli/must.h"
 
 #include <stdlib.h>
@@ -17,11 +18,15 @@ static const char *const action_colours[] = {NULL, "32", "33", "31"};
 struct step {
     enum action action;
     const char *name;
-    Chronos__V1__ScheduleSpec *spec;     /* NULL: DELETE */
-    uint64_t version;                    /* of the stored one */
-    const char *differences;             /* "cron, job.command" */
+    const char *label;               /* "crontab:7: NAME": names made by an import are in no file */
+    Chronos__V1__ScheduleSpec *spec; /* NULL: DELETE */
+    uint64_t version;                /* of the stored one */
+    const char *differences;         /* "cron, job.command" */
     int64_t run_before_ms, run_after_ms; /* next runs; 0 = none */
     uint32_t depth;                      /* it comes after those of smaller ones */
+    struct schedule_change *changes;
+    enum schedule_pause pause; /* what it is to become; UNSAID = it stays */
+    bool redefined;            /* more than its pause changes */
     bool failed;
 };
 
@@ -29,7 +34,6 @@ struct plan {
     const struct schedule_plan_options *o;
     struct client *client;
     struct arena *arena;
-    const struct schedule_list *given;  /* as read, with places */
     const struct schedule_list *wanted; /* by name */
     struct schedule_list pruned;        /* stored ones that go, by name */
     struct step *steps;                 /* in the arena */
@@ -51,19 +55,8 @@ static struct step *add_step(struct plan *p, enum action a, const char *name) {
     }
     s = &p->steps[p->count++];
     s->action = a;
-    s->name = must_have(arena_strdup(p->arena, name));
+    s->label = s->name = must_have(arena_strdup(p->arena, name));
     return s;
-}
-
-/* "crontab:7: NAME": names made by an import are in no file. */
-static const char *label_of(const struct plan *p, const struct step *s) {
-    const char *text = NULL;
-
-    for (size_t i = 0; s->spec && p->given->places && i < p->given->count && !text; i++) {
-        if (p->given->items[i] == s->spec)
-            text = arena_printf(p->arena, "%s: %s", p->given->places[i], s->name);
-    }
-    return text ? text : s->name;
 }
 
 /* ---- planning ---------------------------------------------------------------------------------
@@ -74,11 +67,14 @@ static int preview(struct plan *p, struct step *s) {
     Chronos__V1__PreviewScheduleRequest req = CHRONOS__V1__PREVIEW_SCHEDULE_REQUEST__INIT;
     Chronos__V1__PreviewScheduleResponse *res;
     ProtobufCMessage *reply = NULL;
+    struct client_error e;
     int r;
 
+    if (job_level_check_schedule(p->client, s->spec, &e) != 0)
+        return cli_fail(s->label, &e);
     req.spec = s->spec;
     req.count = 1;
-    r = schedule_call(p->client, label_of(p, s), "PreviewSchedule", &req.base,
+    r = schedule_call(p->client, s->label, "PreviewSchedule", &req.base,
                       &chronos__v1__preview_schedule_response__descriptor, &reply);
     if (r != 0)
         return r;
@@ -91,11 +87,28 @@ static int preview(struct plan *p, struct step *s) {
     return 0;
 }
 
+static void compare_pause(struct plan *p, struct step *s, enum schedule_pause was,
+                          struct buf *keys) {
+    static const char *const words[] = {"unknown", "true", "false"};
+    const struct schedule_change change = {"paused", words[was], words[s->pause], s->changes};
+
+    if (s->pause == was)
+        s->pause = SCHEDULE_PAUSE_UNSAID;
+    if (s->pause == SCHEDULE_PAUSE_UNSAID)
+        return;
+    must_print(keys, "%spaused", keys->len > 0 ? ", " : "");
+    s->changes = must_have(arena_memdup(p->arena, &change, sizeof(change)));
+}
+
 static void compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *stored) {
     struct buf b;
 
     buf_init(&b, DIFFERENCES_BYTES_MAX);
     schedule_spec_differences(stored->spec, s->spec, p->arena, &b);
+    s->redefined = b.len > 0;
+    if (s->redefined)
+        s->changes = schedule_spec_changes(stored->spec, s->spec, p->arena);
+    compare_pause(p, s, schedule_own_pause(stored), &b);
     if (b.len > 0) {
         s->action = ACTION_UPDATE;
         s->differences =
@@ -107,57 +120,67 @@ static void compare(struct plan *p, struct step *s, const Chronos__V1__Schedule 
     s->run_after_ms = s->action == ACTION_UPDATE ? 0 : stored->next_run_ms;
 }
 
-static int plan_one(struct plan *p, Chronos__V1__ScheduleSpec *spec) {
+static int plan_one(struct plan *p, size_t i) {
+    Chronos__V1__ScheduleSpec *spec = p->wanted->items[i];
+    bool stays_paused = false;
     struct step *s = add_step(p, ACTION_NONE, spec->name);
     Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     int r;
 
     s->spec = spec;
+    s->pause = p->wanted->pauses[i];
+    s->label = must_have(arena_printf(p->arena, "%s: %s", p->wanted->places[i], s->name));
     r = schedule_try_get(p->client, spec->name, &res, &e);
     if (r == RPC_NOT_FOUND) {
         s->action = ACTION_CREATE;
+        if (p->o->paused)
+            s->pause = SCHEDULE_PAUSE_ON;
     } else if (r != 0) {
-        return cli_fail(spec->name, &e);
+        return cli_fail(s->label, &e);
     } else {
         compare(p, s, res->schedule);
+        stays_paused =
+            res->schedule->paused && s->run_before_ms == 0 && s->pause != SCHEDULE_PAUSE_OFF;
         chronos__v1__schedule_response__free_unpacked(res, NULL);
     }
-    return s->action == ACTION_NONE ? 0 : preview(p, s);
-}
-
-static int compare_names(const void *name, const void *item) {
-    const Chronos__V1__ScheduleSpec *const *spec = item;
-
-    return strcmp(name, (*spec)->name);
-}
-
-static void keep_pruned(struct plan *p, const Chronos__V1__ScheduleSpec *spec) {
-    struct schedule_list *l = &p->pruned;
-
-    if ((l->count & (l->count - 1)) == 0) { /* the room is a power of two */
-        Chronos__V1__ScheduleSpec **grown =
-            must_have(arena_alloc(p->arena, (2 * l->count + 1) * sizeof(*grown)));
-
-        if (l->count > 0)
-            memcpy(grown, l->items, l->count * sizeof(*grown));
-        l->items = grown;
-    }
-    l->items[l->count++] = must_have(schedule_spec_copy(spec, p->arena));
+    r = s->action == ACTION_NONE ? 0 : preview(p, s);
+    if (stays_paused || s->pause == SCHEDULE_PAUSE_ON)
+        s->run_after_ms = 0;
+    return r;
 }
 
 static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
     struct plan *p = arg;
     struct step *s;
 
-    if (bsearch(stored->spec->name, p->wanted->items, p->wanted->count, sizeof(*p->wanted->items),
-                compare_names) ||
+    if (schedule_list_find(p->wanted, stored->spec->name) != SIZE_MAX ||
         (p->o->may_prune && !p->o->may_prune(p->o->arg, stored->spec)))
         return 0;
-    keep_pruned(p, stored->spec);
+    schedule_list_add(&p->pruned, schedule_spec_copy(stored->spec, p->arena), "",
+                      SCHEDULE_PAUSE_UNSAID, p->arena);
     s = add_step(p, ACTION_DELETE, stored->spec->name);
     s->version = stored->version;
     s->run_before_ms = stored->next_run_ms;
+    return 0;
+}
+
+/* The node checks each definition alone. It cannot know which others the plan makes or deletes. */
+static int check_followed(struct plan *p, const struct step *s) {
+    for (size_t i = 0; i < s->spec->n_after; i++) {
+        const char *name = s->spec->after[i];
+        Chronos__V1__ScheduleResponse *res = NULL;
+        struct client_error e;
+
+        if (schedule_list_find(p->wanted, name) != SIZE_MAX)
+            continue;
+        if (schedule_list_find(&p->pruned, name) != SIZE_MAX)
+            return cli_usage("%s: after: --prune would delete %.128s", s->label, name);
+        if (schedule_try_get(p->client, name, &res, &e) == 0)
+            chronos__v1__schedule_response__free_unpacked(res, NULL);
+        else if (e.code == RPC_NOT_FOUND)
+            return cli_usage("%s: after: there is no schedule %.128s", s->label, name);
+    }
     return 0;
 }
 
@@ -184,7 +207,7 @@ static int make_plan(struct plan *p) {
     int r = 0;
 
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++) {
-        r = plan_one(p, p->wanted->items[i]);
+        r = plan_one(p, i);
         if (r == EXIT_CODE_USAGE) {
             refused++;
             r = 0;
@@ -197,11 +220,44 @@ static int make_plan(struct plan *p) {
     }
     if (r == 0 && p->o->prune)
         r = schedule_each(p->client, &f, plan_prune, p);
+    for (size_t i = 0; r == 0 && i < p->wanted->count; i++)
+        r = check_followed(p, &p->steps[i]);
     return r == 0 ? order(p) : r;
 }
 
 /* ---- showing ----------------------------------------------------------------------------------
  */
+
+/* Each line of a text, behind @mark. */
+static void print_marked(char mark, const char *text) {
+    _cleanup_(freep) char *copy = must_have(strdup(text ? text : ""));
+
+    for (char *rest = copy; rest && *rest;) {
+        _cleanup_(freep) char *line = text_line(strsep(&rest, "\n"));
+
+        printf("      %c %s\n", mark, line);
+    }
+}
+
+static char *value_line(const char *text) {
+    return text_line(!text ? "(none)" : text[0] ? text : "\"\"");
+}
+
+void schedule_print_changes(const struct schedule_change *first) {
+    for (const struct schedule_change *c = first; c; c = c->next) {
+        _cleanup_(freep) char *key = text_line(c->key);
+        _cleanup_(freep) char *before = value_line(c->before);
+        _cleanup_(freep) char *after = value_line(c->after);
+
+        if ((c->before && strchr(c->before, '\n')) || (c->after && strchr(c->after, '\n'))) {
+            printf("    %s:\n", key);
+            print_marked('-', c->before);
+            print_marked('+', c->after);
+        } else {
+            printf("    %s: %s -> %s\n", key, before, after);
+        }
+    }
+}
 
 static void print_step(const struct step *s, bool colour) {
     char before[32], after[SCHEDULE_AFTER_BYTES];
@@ -218,7 +274,10 @@ static void print_step(const struct step *s, bool colour) {
     case ACTION_NONE:
         break;
     case ACTION_CREATE:
-        printf("  next run %s", after);
+        if (s->pause == SCHEDULE_PAUSE_ON)
+            printf("  paused");
+        else
+            printf("  next run %s", after);
         break;
     case ACTION_UPDATE:
         printf("  %s", s->differences);
@@ -230,6 +289,7 @@ static void print_step(const struct step *s, bool colour) {
         break;
     }
     putchar('\n');
+    schedule_print_changes(s->changes);
 }
 
 static size_t count_action(const struct plan *p, enum action a) {
@@ -259,12 +319,17 @@ static void print_json(const struct plan *p) {
 
     for (size_t i = 0; i < p->count; i++) {
         const struct step *s = &p->steps[i];
+        json_t *values = must_have(json_array());
 
-        cli_json_add(steps, json_pack("{s:s, s:s, s:s, s:I, s:I, s:b}", "name", s->name, "action",
-                                      action_names[s->action], "changes",
+        for (const struct schedule_change *c = s->changes; c; c = c->next)
+            cli_json_add(values, json_pack("{s:s, s:s?, s:s?}", "key", c->key, "old", c->before,
+                                           "new", c->after));
+        cli_json_add(steps, json_pack("{s:s, s:s, s:s, s:I, s:I, s:b, s:o}", "name", s->name,
+                                      "action", action_names[s->action], "changes",
                                       s->differences ? s->differences : "", "next_run_before_ms",
                                       (json_int_t) s->run_before_ms, "next_run_after_ms",
-                                      (json_int_t) s->run_after_ms, "failed", (int) s->failed));
+                                      (json_int_t) s->run_after_ms, "failed", (int) s->failed,
+                                      "values", values));
     }
     cli_print_json(json_pack("{s:o, s:b}", "plan", steps, "dry_run", (int) p->o->dry_run));
 }
@@ -282,16 +347,20 @@ static int take_step(struct plan *p, const struct step *s, struct client_error *
     case ACTION_NONE:
         break;
     case ACTION_CREATE:
-        r = schedule_try_create(p->client, s->spec, p->o->paused, cli_key(NULL, key), &res, e);
+        r = schedule_try_create(p->client, s->spec, s->pause == SCHEDULE_PAUSE_ON,
+                                cli_key(NULL, key), &res, e);
         break;
     case ACTION_UPDATE:
-        r = schedule_try_update(p->client, s->spec, s->version, &res, e);
+        if (s->redefined)
+            r = schedule_try_update(p->client, s->spec, s->version, &res, e);
+        if (r == 0 && s->pause != SCHEDULE_PAUSE_UNSAID)
+            r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, e);
         break;
     case ACTION_DELETE:
         r = schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);
         break;
     }
-    if (r == 0 && res)
+    if (res)
         chronos__v1__schedule_response__free_unpacked(res, NULL);
     return r;
 }
@@ -310,7 +379,7 @@ static size_t take_level(struct plan *p, uint32_t depth, bool deletes) {
             continue;
         s->failed = true;
         failed++;
-        r = cli_fail(label_of(p, s), &e);
+        r = cli_fail(s->label, &e);
         p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
     }
     return failed;
@@ -324,40 +393,31 @@ static void take_steps(struct plan *p) {
         deepest = MAX(deepest, p->steps[i].depth);
     for (uint32_t depth = 0; depth <= deepest; depth++)
         failed += take_level(p, depth, /* deletes= */ false);
+    if (failed > 0 && p->pruned.count > 0) { /* what failed may be the replacement of one */
+        for (size_t i = p->wanted->count; i < p->count; i++)
+            p->steps[i].failed = true;
+        fprintf(stderr, "chronos: %zu of the changes failed, so nothing was deleted\n", failed);
+        return;
+    }
     for (uint32_t depth = deepest + 1; depth > 0; depth--)
         failed += take_level(p, depth - 1, /* deletes= */ true);
     if (failed > 0)
         fprintf(stderr, "chronos: %zu of the changes failed; the others are done\n", failed);
 }
 
-static int compare_items(const void *a, const void *b) {
-    const Chronos__V1__ScheduleSpec *const *sa = a, *const *sb = b;
-
-    return strcmp((*sa)->name, (*sb)->name);
-}
-
-void schedule_list_sorted(const struct schedule_list *l, struct arena *arena,
-                          struct schedule_list *ret) {
-    *ret = (struct schedule_list){.count = l->count};
-    ret->items = must_have(arena_alloc(arena, (l->count + 1) * sizeof(*ret->items)));
-    if (l->count > 0) {
-        memcpy(ret->items, l->items, l->count * sizeof(*ret->items));
-        qsort(ret->items, l->count, sizeof(*ret->items), compare_items);
-    }
-}
-
 int schedule_carry_out(const struct schedule_plan_options *o, const struct schedule_list *l,
                        struct arena *arena) {
     _cleanup_(client_freep) struct client *c = NULL;
-    struct schedule_list wanted;
-    struct plan p = {.o = o, .arena = arena, .given = l, .wanted = &wanted};
+    struct schedule_list wanted = schedule_list_sorted(l, NULL, arena);
+    struct plan p = {.o = o, .arena = arena, .wanted = &wanted};
     int r = cli_connect(o->common, &c);
 
     if (r != 0)
         return r;
     p.client = c;
-    schedule_list_sorted(l, arena, &wanted);
     r = make_plan(&p);
+    if (o->check_only)
+        return r;
     if (r == 0 && o->common->output == CLI_TABLE)
         print_plan(&p);
     if (r == 0 && !o->dry_run)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #define VALUE_BYTES_MAX ((size_t) 16 * 1024 * 1024)
+#define JOINED_BYTES_MAX (16 * VALUE_BYTES_MAX)
 
 Chronos__V1__ScheduleSpec *schedule_spec_copy(const Chronos__V1__ScheduleSpec *spec,
                                               struct arena *arena) {
@@ -65,50 +66,128 @@ void schedule_spec_strip(Chronos__V1__ScheduleSpec *spec) {
 /* ---- differences ------------------------------------------------------------------------------
  */
 
-static int compare_texts(const void *a, const void *b) {
-    return strcmp(*(char *const *) a, *(char *const *) b);
+struct comparison {
+    struct arena *arena;
+    struct buf *keys;              /* gets the keys that differ, or NULL */
+    struct schedule_change **last; /* where the next change goes */
+};
+
+struct value {
+    const char *key, *text; /* the key is "" outside of a map */
+};
+
+/* Move the text of @b into @arena. */
+static const char *keep_text(struct buf *b, struct arena *arena) {
+    const char *text;
+
+    must_do(buf_append(b, "", 1));
+    text = must_have(arena_memdup(arena, b->data, b->len));
+    buf_done(b);
+    return text;
 }
 
-/* The values of a field as sorted texts "key=value": the order of a map means nothing, and that of
- * expressions neither. */
-static char **values_of(const struct schedule_field *f, const ProtobufCMessage *m,
-                        struct arena *arena, size_t *ret_count) {
-    size_t n = schedule_field_count(f, m);
-    char **values = must_have(arena_alloc(arena, (n + 1) * sizeof(char *)));
+static int compare_values(const void *a, const void *b) {
+    const struct value *x = a, *y = b;
+    int by_key = strcmp(x->key, y->key);
 
+    return by_key != 0 ? by_key : strcmp(x->text, y->text);
+}
+
+/* The values of a field, ended by one without a key. They are sorted: the order of a map means
+ * nothing, and that of expressions neither. */
+static const struct value *values_of(const struct schedule_field *f, const ProtobufCMessage *m,
+                                     struct arena *arena) {
+    static const struct value none = {0};
+    size_t n = schedule_field_count(f, m);
+    struct value *values;
+
+    if (n == 0)
+        return &none;
+    values = must_have(arena_zalloc(arena, (n + 1) * sizeof(*values)));
     for (size_t i = 0; i < n; i++) {
-        const char *key = "";
         struct buf b;
 
         buf_init(&b, VALUE_BYTES_MAX);
-        schedule_field_print(f, m, i, &key, &b);
-        values[i] = must_have(
-            arena_printf(arena, "%s=%.*s", key, (int) b.len, b.len ? (const char *) b.data : ""));
-        buf_done(&b);
+        values[i].key = "";
+        schedule_field_print(f, m, i, &values[i].key, &b);
+        values[i].text = keep_text(&b, arena);
     }
-    qsort(values, n, sizeof(char *), compare_texts);
-    *ret_count = n;
+    qsort(values, n, sizeof(*values), compare_values);
     return values;
 }
 
-static void note_difference(const char *prefix, const char *key, struct buf *out) {
-    must_do(buf_printf(out, "%s%s%s", out->len > 0 ? ", " : "", prefix, key));
+/* All values in one text, or the default that stands for none. */
+static const char *field_text(const struct schedule_field *f, const struct value *values,
+                              struct arena *arena) {
+    struct buf b;
+
+    if (!values->key && f->kind == SCHEDULE_BOOL)
+        return "false";
+    if (!values->key)
+        return f->choices ? f->choices[0] : f->def;
+    buf_init(&b, JOINED_BYTES_MAX);
+    for (const struct value *v = values; v->key; v++)
+        must_print(&b, "%s%s", v == values ? "" : "; ", v->text);
+    return keep_text(&b, arena);
 }
 
-static void compare_fields(const struct schedule_field *fields, size_t count, const char *prefix,
-                           const ProtobufCMessage *a, const ProtobufCMessage *b,
-                           struct arena *arena, struct buf *out) {
-    for (size_t i = 0; i < count; i++) {
-        size_t na, nb;
-        char **va = values_of(&fields[i], a, arena, &na),
-             **vb = values_of(&fields[i], b, arena, &nb);
-        bool same = na == nb;
+static const char *note_key(struct comparison *c, const char *prefix, const char *key) {
+    if (c->keys)
+        must_print(c->keys, "%s%s%s", c->keys->len > 0 ? ", " : "", prefix, key);
+    return must_have(arena_printf(c->arena, "%s%s", prefix, key));
+}
 
-        for (size_t k = 0; same && k < na; k++)
-            same = strcmp(va[k], vb[k]) == 0;
-        if (!same)
-            note_difference(prefix, fields[i].key, out);
+static void note_change(struct comparison *c, const char *key, const char *before,
+                        const char *after) {
+    const struct schedule_change change = {.key = key, .before = before, .after = after};
+
+    *c->last = must_have(arena_memdup(c->arena, &change, sizeof(change)));
+    c->last = &(*c->last)->next;
+}
+
+static void compare_maps(struct comparison *c, const char *key, const struct value *a,
+                         const struct value *b) {
+    while (a->key || b->key) {
+        int order = !a->key ? 1 : !b->key ? -1 : strcmp(a->key, b->key);
+        const char *name = order <= 0 ? a->key : b->key;
+        const char *before = order <= 0 ? (a++)->text : NULL;
+        const char *after = order >= 0 ? (b++)->text : NULL;
+
+        if (!before || !after || strcmp(before, after) != 0)
+            note_change(c, must_have(arena_printf(c->arena, "%s.%s", key, name)), before, after);
     }
+}
+
+static void compare_field(struct comparison *c, const char *prefix, const struct schedule_field *f,
+                          const ProtobufCMessage *a, const ProtobufCMessage *b) {
+    const struct value *va = values_of(f, a, c->arena), *vb = values_of(f, b, c->arena);
+    const char *key;
+    size_t i = 0;
+
+    while (va[i].key && vb[i].key && compare_values(&va[i], &vb[i]) == 0)
+        i++;
+    if (!va[i].key && !vb[i].key)
+        return;
+    key = note_key(c, prefix, f->key);
+    if (f->kind == SCHEDULE_MAP)
+        compare_maps(c, key, va, vb);
+    else
+        note_change(c, key, field_text(f, va, c->arena), field_text(f, vb, c->arena));
+}
+
+static const char *payload_text(const Chronos__V1__JobSpec *j, struct arena *arena) {
+    struct buf b;
+
+    if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL)
+        return j->shell;
+    if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
+        return NULL;
+    buf_init(&b, JOINED_BYTES_MAX);
+    must_print(&b, "[");
+    for (size_t i = 0; i < j->command->n_argv; i++)
+        must_print(&b, "%s%s", i > 0 ? ", " : "", j->command->argv[i]);
+    must_print(&b, "]");
+    return keep_text(&b, arena);
 }
 
 static bool same_payload(const Chronos__V1__JobSpec *a, const Chronos__V1__JobSpec *b) {
@@ -168,14 +247,32 @@ static Chronos__V1__ScheduleSpec *comparable(const Chronos__V1__ScheduleSpec *sp
     return copy;
 }
 
+static struct schedule_change *compare(const Chronos__V1__ScheduleSpec *a,
+                                       const Chronos__V1__ScheduleSpec *b, struct arena *arena,
+                                       struct buf *keys) {
+    struct schedule_change *first = NULL;
+    struct comparison c = {.arena = arena, .keys = keys, .last = &first};
+
+    a = comparable(a, arena);
+    b = comparable(b, arena);
+    for (size_t i = 0; i < schedule_fields_count; i++)
+        compare_field(&c, "", &schedule_fields[i], &a->base, &b->base);
+    if (!same_payload(a->job, b->job))
+        note_change(&c, note_key(&c, "job.", payload_key(b->job)), payload_text(a->job, arena),
+                    payload_text(b->job, arena));
+    for (size_t i = 0; i < schedule_job_fields_count; i++)
+        compare_field(&c, "job.", &schedule_job_fields[i], &a->job->base, &b->job->base);
+    return first;
+}
+
 void schedule_spec_differences(const Chronos__V1__ScheduleSpec *a,
                                const Chronos__V1__ScheduleSpec *b, struct arena *arena,
                                struct buf *out) {
-    Chronos__V1__ScheduleSpec *ca = comparable(a, arena), *cb = comparable(b, arena);
+    (void) compare(a, b, arena, out);
+}
 
-    compare_fields(schedule_fields, schedule_fields_count, "", &ca->base, &cb->base, arena, out);
-    if (!same_payload(ca->job, cb->job))
-        note_difference("job.", payload_key(cb->job), out);
-    compare_fields(schedule_job_fields, schedule_job_fields_count, "job.", &ca->job->base,
-                   &cb->job->base, arena, out);
+struct schedule_change *schedule_spec_changes(const Chronos__V1__ScheduleSpec *a,
+                                              const Chronos__V1__ScheduleSpec *b,
+                                              struct arena *arena) {
+    return compare(a, b, arena, NULL);
 }

@@ -318,26 +318,32 @@ static char **entry_part(const struct schedule_field *f, void *entry, unsigned p
     return at_offset(entry, f->entry->fields[part].offset);
 }
 
+void schedule_field_add(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
+                        const char *value, struct arena *arena) {
+    void *entry;
+
+    ASSERT(f->kind == SCHEDULE_MAP);
+    entry = must_have(arena_zalloc(arena, f->entry->sizeof_message));
+    protobuf_c_message_init(f->entry, entry);
+    *entry_part(f, entry, 0) = must_have(arena_strdup(arena, key));
+    *entry_part(f, entry, 1) = must_have(arena_strdup(arena, value));
+    append(f, make_holder(f, m, arena), &entry, arena);
+}
+
 void schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
                         const char *value, struct arena *arena) {
-    char *k = must_have(arena_strdup(arena, key)), *v = must_have(arena_strdup(arena, value));
     ProtobufCMessage *holder = make_holder(f, m, arena);
     size_t count = *(size_t *) at_offset(holder, f->count_offset);
     void **items = *(void ***) at_offset(holder, f->offset);
-    void *entry;
 
     ASSERT(f->kind == SCHEDULE_MAP);
     for (size_t i = 0; i < count; i++) {
         if (strcmp(*entry_part(f, items[i], 0), key) == 0) {
-            *entry_part(f, items[i], 1) = v;
+            *entry_part(f, items[i], 1) = must_have(arena_strdup(arena, value));
             return;
         }
     }
-    entry = must_have(arena_zalloc(arena, f->entry->sizeof_message));
-    protobuf_c_message_init(f->entry, entry);
-    *entry_part(f, entry, 0) = k;
-    *entry_part(f, entry, 1) = v;
-    append(f, holder, &entry, arena);
+    schedule_field_add(f, m, key, value, arena);
 }
 
 void schedule_field_clear(const struct schedule_field *f, ProtobufCMessage *m) {

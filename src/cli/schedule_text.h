@@ -87,6 +87,9 @@ int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, cons
 /* Put @key into a MAP, replacing its value when it is there. */
 void schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
                         const char *value, struct arena *arena);
+/* The same without the search, for a key that is known to be new. */
+void schedule_field_add(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
+                        const char *value, struct arena *arena);
 /* Back to what a new message has. */
 void schedule_field_clear(const struct schedule_field *f, ProtobufCMessage *m);
 /* Whether the value is the one that the node completes an absent one to. */
@@ -120,3 +123,15 @@ void schedule_spec_strip(Chronos__V1__ScheduleSpec *spec);
 void schedule_spec_differences(const Chronos__V1__ScheduleSpec *a,
                                const Chronos__V1__ScheduleSpec *b, struct arena *arena,
                                struct buf *out);
+
+/* One value that differs. NULL = it is absent on that side. */
+struct schedule_change {
+    const char *key; /* "cron", "job.env.LEVEL" */
+    const char *before, *after;
+    struct schedule_change *next;
+};
+
+/* The same differences with their values, in @arena. NULL = there is none. */
+struct schedule_change *schedule_spec_changes(const Chronos__V1__ScheduleSpec *a,
+                                              const Chronos__V1__ScheduleSpec *b,
+                                              struct arena *arena);

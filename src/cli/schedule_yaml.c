@@ -2,12 +2,13 @@
 #include "cli/schedule_yaml.h"
 
 #include "base/args.h"
+#include "base/map.h"
 #include "cli/must.h"
 #include "cli/schedule_day.h"
 #include "cli/yaml_tree.h"
 
-#include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 struct reader {
     struct yaml_tree tree;
@@ -23,6 +24,11 @@ static yaml_node_t *node(const struct reader *r, int id) {
     return yaml_tree_node(&r->tree, id);
 }
 
+/* Keys that begin with x- are the author's own. They hold anchors, or notes for other tools. */
+static bool is_extension(const char *key) {
+    return key && strncmp(key, "x-", 2) == 0;
+}
+
 /* ---- values -----------------------------------------------------------------------------------
  */
 
@@ -33,7 +39,12 @@ static int read_text(const struct reader *r, const struct schedule_field *f, Pro
 
     if (!text)
         return refuse(r, n, f->key, "must be one value");
-    return schedule_field_set(f, m, text, r->arena, &why) == 0 ? 0 : refuse(r, n, f->key, why.s);
+    if (schedule_field_set(f, m, text, r->arena, &why) != 0)
+        return refuse(r, n, f->key, why.s);
+    if (!f->def || f->kind == SCHEDULE_TEXT || schedule_field_count(f, m) > 0)
+        return 0;
+    errtext_set(&why, "zero would become the default, %s; write a larger value", f->def);
+    return refuse(r, n, f->key, why.s);
 }
 
 static int read_texts(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
@@ -52,6 +63,8 @@ static int read_texts(const struct reader *r, const struct schedule_field *f, Pr
 
 static int read_map(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
                     const yaml_node_t *n) {
+    _cleanup_(bytesmap_done) struct bytesmap seen = {0};
+
     if (n->type == YAML_SCALAR_NODE && n->data.scalar.length == 0)
         return 0; /* all its lines are comments */
     if (n->type != YAML_MAPPING_NODE)
@@ -59,16 +72,18 @@ static int read_map(const struct reader *r, const struct schedule_field *f, Prot
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start; p < n->data.mapping.pairs.top;
          p++) {
         const yaml_node_t *key = node(r, p->key), *value = node(r, p->value);
-        size_t before = schedule_field_count(f, m);
+        struct slice name;
 
         if (!yaml_tree_text(key) || !yaml_tree_text(value))
             return refuse(r, key, f->key, "names and values must be plain text");
         if (yaml_tree_is_null(value))
             return refuse(r, value, yaml_tree_text(key),
                           "has no value; quotes make a text of it, and \"\" an empty one");
-        schedule_field_put(f, m, yaml_tree_text(key), yaml_tree_text(value), r->arena);
-        if (schedule_field_count(f, m) == before)
+        name = slice_of(key->data.scalar.value, key->data.scalar.length);
+        if (bytesmap_get(&seen, name))
             return refuse(r, key, yaml_tree_text(key), "given twice; keep one");
+        must_do(bytesmap_put(&seen, name, m));
+        schedule_field_add(f, m, yaml_tree_text(key), yaml_tree_text(value), r->arena);
     }
     return 0;
 }
@@ -112,6 +127,8 @@ static int read_payload(const struct reader *r, Chronos__V1__JobSpec *job, const
                         const yaml_node_t *at, const yaml_node_t *n) {
     const char *text = yaml_tree_text(n);
 
+    if (yaml_tree_is_null(n))
+        return 0;
     if (job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
         return refuse(r, at, key, "give one of command, shell and noop");
     if (strcmp(key, "command") == 0)
@@ -123,7 +140,7 @@ static int read_payload(const struct reader *r, Chronos__V1__JobSpec *job, const
         job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
         return 0;
     }
-    if (strcmp(text, "true") != 0)
+    if (strcasecmp(text, "true") != 0)
         return refuse(r, n, key, "must be true, or left out");
     job->noop = must_have(arena_zalloc(r->arena, sizeof(*job->noop)));
     chronos__v1__noop__init(job->noop);
@@ -149,10 +166,9 @@ static int refuse_key(const struct reader *r, const yaml_node_t *at, const char 
         names[n++] = "noop";
     } else {
         names[n++] = "job";
+        names[n++] = "paused";
     }
     ASSERT(n <= ARRAY_LEN(names)); /* the tables are constant */
-    if (strcmp(key, "<<") == 0)
-        return refuse(r, at, key, "keys are not merged here; write them out");
     near = args_suggest(key, names, n);
     errtext_set(&why, "unknown key of a %s%s%s%s", job ? "job" : "schedule",
                 near ? "; did you mean " : "", near ? near : "", near ? "?" : "");
@@ -172,6 +188,8 @@ static int read_job(const struct reader *r, Chronos__V1__JobSpec *job, const yam
 
         if (!key)
             return refuse(r, at, "job", "a key must be plain text");
+        if (is_extension(key))
+            continue;
         if (yaml_tree_is_repeated(&r->tree, n, p, key))
             return refuse(r, at, key, "given twice; keep one");
         f = schedule_field_find(schedule_job_fields, schedule_job_fields_count, key);
@@ -190,19 +208,35 @@ static int read_job(const struct reader *r, Chronos__V1__JobSpec *job, const yam
 /* ---- schedules --------------------------------------------------------------------------------
  */
 
+static int read_pause(const struct reader *r, const yaml_node_t *n, enum schedule_pause *ret) {
+    const char *text = yaml_tree_text(n);
+
+    if (yaml_tree_is_null(n))
+        return 0;
+    if (!text || (strcasecmp(text, "true") != 0 && strcasecmp(text, "false") != 0))
+        return refuse(r, n, "paused", "is neither true nor false");
+    *ret = strcasecmp(text, "true") == 0 ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_OFF;
+    return 0;
+}
+
 static int read_pair(const struct reader *r, Chronos__V1__ScheduleSpec *spec,
-                     const yaml_node_t *mapping, const yaml_node_pair_t *p) {
+                     const yaml_node_t *mapping, const yaml_node_pair_t *p,
+                     enum schedule_pause *ret_pause) {
     const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
     const char *key = yaml_tree_text(at);
     const struct schedule_field *f;
 
     if (!key)
         return refuse(r, at, "schedule", "a key must be plain text");
+    if (is_extension(key))
+        return 0;
     if (yaml_tree_is_repeated(&r->tree, mapping, p, key))
         return refuse(r, at, key, "given twice; keep one");
     f = schedule_field_find(schedule_fields, schedule_fields_count, key);
     if (f)
         return read_field(r, f, &spec->base, value);
+    if (strcmp(key, "paused") == 0)
+        return read_pause(r, value, ret_pause);
     if (strcmp(key, "job") == 0)
         return read_job(r, spec->job, value);
     return refuse_key(r, at, key, /* job= */ false);
@@ -214,14 +248,16 @@ static const char *text_of(const struct reader *r, const yaml_node_t *mapping, c
          p < mapping->data.mapping.pairs.top; p++) {
         const char *name = yaml_tree_text(node(r, p->key));
 
-        if (name && strcmp(name, key) == 0)
+        if (name && strcmp(name, key) == 0 && !yaml_tree_is_null(node(r, p->value)))
             return yaml_tree_text(node(r, p->value));
     }
     return NULL;
 }
 
-static int read_schedule(const struct reader *r, const yaml_node_t *n,
-                         Chronos__V1__ScheduleSpec **ret) {
+static int read_schedule(const struct reader *r, const yaml_node_t *n, struct schedule_list *l) {
+    const char *place =
+        must_have(arena_printf(r->arena, "%.128s:%u", r->tree.name, yaml_tree_line(n)));
+    enum schedule_pause pause = SCHEDULE_PAUSE_UNSAID;
     Chronos__V1__ScheduleSpec *spec = must_have(arena_zalloc(r->arena, sizeof(*spec)));
     struct errtext why = {""};
     int rc = 0;
@@ -233,7 +269,7 @@ static int read_schedule(const struct reader *r, const yaml_node_t *n,
     chronos__v1__job_spec__init(spec->job);
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
          rc == 0 && p < n->data.mapping.pairs.top; p++)
-        rc = read_pair(r, spec, n, p);
+        rc = read_pair(r, spec, n, p, &pause);
     if (rc != 0)
         return rc;
     if (!spec->name[0])
@@ -241,33 +277,12 @@ static int read_schedule(const struct reader *r, const yaml_node_t *n,
     if (spec->n_cron == 0 && spec->n_after == 0)
         return refuse(
             r, n, spec->name,
-            "has no cron and no after; write cron: @manual for one that is only triggered");
+            "has no cron and no after; write cron: \"@manual\" for one that is only triggered");
     if (spec->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
         return refuse(r, n, spec->name, "has nothing to run: job needs command, shell or noop");
     if (schedule_days_settle(spec, text_of(r, n, "start"), text_of(r, n, "end"), &why) != 0)
         return refuse(r, n, spec->name, why.s);
-    *ret = spec;
-    return 0;
-}
-
-static int compare_names(const void *a, const void *b) {
-    const Chronos__V1__ScheduleSpec *const *sa = a, *const *sb = b;
-
-    return strcmp((*sa)->name, (*sb)->name);
-}
-
-static int check_unique(const struct reader *r, const yaml_node_t *at,
-                        const struct schedule_list *l) {
-    Chronos__V1__ScheduleSpec **sorted =
-        must_have(arena_alloc(r->arena, (l->count + 1) * sizeof(*sorted)));
-
-    if (l->count > 0)
-        memcpy(sorted, l->items, l->count * sizeof(*sorted));
-    qsort(sorted, l->count, sizeof(*sorted), compare_names);
-    for (size_t i = 1; i < l->count; i++) {
-        if (strcmp(sorted[i - 1]->name, sorted[i]->name) == 0)
-            return refuse(r, at, sorted[i]->name, "two schedules have this name");
-    }
+    schedule_list_add(l, spec, place, pause, r->arena);
     return 0;
 }
 
@@ -280,16 +295,9 @@ static int read_list(const struct reader *r, const yaml_node_t *n, struct schedu
     count = (size_t) (n->data.sequence.items.top - n->data.sequence.items.start);
     if (count > SCHEDULE_YAML_COUNT_MAX)
         return refuse(r, n, "schedules", "at most 100,000 in one file");
-    ret->items = must_have(arena_alloc(r->arena, (count + 1) * sizeof(*ret->items)));
-    ret->places = must_have(arena_alloc(r->arena, (count + 1) * sizeof(*ret->places)));
-    for (; rc == 0 && ret->count < count; ret->count++) {
-        const yaml_node_t *at = node(r, n->data.sequence.items.start[ret->count]);
-
-        ret->places[ret->count] =
-            must_have(arena_printf(r->arena, "%.128s:%u", r->tree.name, yaml_tree_line(at)));
-        rc = read_schedule(r, at, &ret->items[ret->count]);
-    }
-    return rc == 0 ? check_unique(r, n, ret) : rc;
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        rc = read_schedule(r, node(r, n->data.sequence.items.start[i]), ret);
+    return rc == 0 ? schedule_list_check_names(ret, r->arena, r->tree.reterr) : rc;
 }
 
 static int read_document(struct reader *r, struct schedule_list *ret) {
@@ -305,9 +313,12 @@ static int read_document(struct reader *r, struct schedule_list *ret) {
     for (const yaml_node_pair_t *p = root->data.mapping.pairs.start;
          p < root->data.mapping.pairs.top; p++) {
         key = node(r, p->key);
+        if (is_extension(yaml_tree_text(key)))
+            continue;
         if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
-            return refuse(r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
-                          "unknown key; the file has one, schedules");
+            return refuse(
+                r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
+                "unknown key; the file has schedules, and keys of your own that begin with x-");
         if (list)
             return refuse(r, key, "schedules", "given twice; keep one");
         list = node(r, p->value);

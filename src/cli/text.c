@@ -174,13 +174,28 @@ size_t text_terminal_columns(FILE *out) {
 
 /* ---- time ---------------------------------------------------------------------------------- */
 
-const char *text_time(int64_t ms, char out[32]) {
+static const char *print_time(int64_t ms, bool zoned, char out[32]) {
+    const char *chosen = getenv(TEXT_TIMES_VARIABLE);
+    bool local = chosen && strcmp(chosen, "local") == 0;
     time_t t = (time_t) (ms / 1000);
+    size_t len = 0;
     struct tm tm;
 
-    if (ms <= 0 || !gmtime_r(&t, &tm) || strftime(out, 32, "%Y-%m-%d %H:%M:%S", &tm) == 0)
+    if (ms > 0 && (local ? localtime_r(&t, &tm) : gmtime_r(&t, &tm)))
+        len = strftime(out, 32, "%Y-%m-%d %H:%M:%S", &tm);
+    if (len == 0)
         (void) snprintf(out, 32, "-");
+    else if (zoned || (chosen && chosen[0]))
+        (void) snprintf(out + len, 32 - len, " %s", local ? tm.tm_zone : "UTC");
     return out;
+}
+
+const char *text_time_zoned(int64_t ms, char out[32]) {
+    return print_time(ms, /* zoned= */ true, out);
+}
+
+const char *text_time(int64_t ms, char out[32]) {
+    return print_time(ms, isatty(STDOUT_FILENO), out);
 }
 
 const char *text_elapsed(int64_t ms, char out[32]) {
@@ -220,6 +235,7 @@ int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
     struct errtext ignored;
     uint64_t away = 0;
     char utc[32];
+    size_t len = strnlen(s, sizeof(utc) - 2);
 
     if (units_parse_duration(s, &away, &ignored) == 0 && away <= (uint64_t) now_ms) {
         *ret_ms = now_ms + (ahead ? (int64_t) away : -(int64_t) away);
@@ -227,7 +243,9 @@ int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
     }
     if (parse_time_of_day(s, now_ms, ahead, ret_ms))
         return 0;
-    (void) snprintf(utc, sizeof(utc), "%.30sZ", s); /* as tables show it */
+    if (len > 4 && strcmp(s + len - 4, " UTC") == 0)
+        len -= 4;
+    (void) snprintf(utc, sizeof(utc), "%.*sZ", (int) len, s); /* as tables show it */
     if (schedule_parse_instant(s, ret_ms, &ignored) == 0 ||
         schedule_parse_instant(utc, ret_ms, &ignored) == 0)
         return 0;

@@ -38,7 +38,13 @@ size_t text_width(const char *s);
 bool text_colour_wanted(FILE *out);      /* a terminal, NO_COLOR unset, TERM not dumb */
 size_t text_terminal_columns(FILE *out); /* 0 = not a terminal */
 
-/* "2026-07-01 12:34:56" in UTC, or "-" for 0. @out 32 bytes. */
+/* The variable that chooses the zone of times: "local" or "utc". --local and --utc set it. */
+#define TEXT_TIMES_VARIABLE "CHRONOS_TIMES"
+
+/* "2026-07-01 12:34:56 UTC" in the chosen zone, or "-" for 0. @out 32 bytes. */
+const char *text_time_zoned(int64_t ms, char out[32]);
+/* The same. It leaves " UTC" out when no zone was chosen and standard output is no terminal:
+ * scripts count the words of a line. */
 const char *text_time(int64_t ms, char out[32]);
 /* About how long: "850ms", "12.3s", "4m05s", "3h20m". @out 32 bytes. */
 const char *text_elapsed(int64_t ms, char out[32]);
@@ -69,7 +75,9 @@ struct table_column {
 struct table {
     const struct table_column *columns; /* borrowed */
     size_t columns_count;
-    char **cells; /* owned strings, row after row */
+    /* Titles of the columns that a narrow terminal leaves out, the least needed first. */
+    const char *spare; /* "PEERS,DIGEST", or NULL; borrowed */
+    char **cells;      /* owned strings, row after row */
     size_t cells_count;
     const char **colours; /* per cell an SGR code or NULL; borrowed constants */
 };
@@ -79,4 +87,8 @@ void table_done(struct table *t);
 /* Append one cell, escaped for one line; rows fill from left to right. @colour "31" or NULL.
  * Returns 0. */
 int table_add(struct table *t, const char *colour, const char *fmt, ...) _printf_(3, 4);
+/* Print it as wide as the terminal is. Files and pipes get all columns. */
 void table_print(const struct table *t, FILE *out);
+/* Print it within @columns; 0 = any width. Flexible cells are cut first, then spare columns are
+ * left out and named in a last line. Cells that are still too wide go on in the next line. */
+void table_print_within(const struct table *t, size_t columns, FILE *out);

@@ -1,10 +1,15 @@
 #include "cli/yaml_tree.h"
 
+#include "cli/yaml_compose.h"
+
 #include <errno.h>
+#include <jansson.h>
+#include <stdlib.h>
 #include <string.h>
 
 static int refuse_line(const struct yaml_tree *t, size_t line, const char *what, const char *why) {
-    errtext_set(t->reterr, "%.128s:%zu: %.128s: %.300s", t->name, line + 1, what, why);
+    errtext_set(t->reterr, "%.128s:%zu: %.128s: %.300s%s", t->name, line + 1, what, why,
+                t->has_hard_space ? " (the file has a no-break space behind a colon)" : "");
     return 1;
 }
 
@@ -50,14 +55,16 @@ static const char *explain(const yaml_parser_t *p, const char *line, size_t len)
         spaces++;
     if (p->error == YAML_READER_ERROR && strstr(p->problem, "UTF-8"))
         return "is not UTF-8; iconv -f latin1 -t utf-8 FILE makes it so";
+    if (p->error == YAML_READER_ERROR && memchr(line, '\0', len))
+        return "holds a NUL byte; is the file UTF-16?";
     if (spaces < len && line[spaces] == '\t')
         return "indent with spaces, not with tabs";
+    if (len >= 3 && memcmp(line, "```", 3) == 0)
+        return "this line is a fence of Markdown; remove it";
     if (has_value(line, len, '@'))
         return "a value that begins with @ needs quotes, as in \"@daily\"";
     if (has_value(line, len, '*'))
         return "a value that begins with * needs quotes, as in \"*/5 * * * *\"";
-    if (p->problem && strstr(p->problem, "second occurrence"))
-        return "an anchor (&) is given twice; give each its own name";
     if (p->problem && strstr(p->problem, "Unicode character escape"))
         return "write the character itself, not two halves of it such as \\ud83d\\ude80";
     return p->problem ? p->problem : "cannot be read";
@@ -73,71 +80,70 @@ static int refuse_syntax(const struct yaml_tree *t, const yaml_parser_t *p) {
     return refuse_line(t, line, "not YAML", explain(p, text, line_bytes(t, text)));
 }
 
-/* In a tree an alias is the node itself, and nobody could tell any more. */
-static int refuse_marks(const struct yaml_tree *t, const char *text, size_t len) {
-    yaml_parser_t p;
-    bool end = false;
-    int r = 0;
+/* The code of the escape at @p, such as \ud83d, or 0. The text is valid JSON. */
+static unsigned long escaped_code(const char *p) {
+    char digits[5] = "";
 
-    if (!yaml_parser_initialize(&p))
-        return -ENOMEM;
-    yaml_parser_set_input_string(&p, (const unsigned char *) text, len);
-    while (r == 0 && !end) {
-        yaml_token_t token;
-
-        if (!yaml_parser_scan(&p, &token)) {
-            r = refuse_syntax(t, &p);
-            break;
-        }
-        end = token.type == YAML_STREAM_END_TOKEN;
-        if (token.type == YAML_ANCHOR_TOKEN || token.type == YAML_ALIAS_TOKEN ||
-            token.type == YAML_TAG_TOKEN)
-            r = refuse_line(t, token.start_mark.line, "the file",
-                            "anchors, aliases and tags are not used here");
-        yaml_token_delete(&token);
-    }
-    yaml_parser_delete(&p);
-    return r;
+    if (p[0] != '\\' || p[1] != 'u')
+        return 0;
+    memcpy(digits, p + 2, 4);
+    return strtoul(digits, NULL, 16);
 }
 
-/* What comes after the first document must be nothing. */
-static int check_end(const struct yaml_tree *t, yaml_parser_t *p) {
-    yaml_document_t more;
-    const yaml_node_t *root;
-    int r = 0;
+/* JSON escapes an emoji as two halves, and YAML as one whole. Only in JSON is every backslash an
+ * escape, so other texts stay as they are. *ret_copy (free) holds the tree's new text. */
+static int join_halves(struct yaml_tree *t, char **ret_copy) {
+    const size_t half = strlen("\\ud83d");
+    size_t at = t->len >= 3 && memcmp(t->text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0, used = 0;
+    json_t *json;
+    char *copy;
 
-    if (!yaml_parser_load(p, &more))
-        return refuse_syntax(t, p);
-    root = yaml_document_get_root_node(&more);
-    if (root)
-        r = yaml_tree_refuse(t, root, "the file", "has a second document; keep one");
-    yaml_document_delete(&more);
-    return r;
+    if (t->len == 0 || !memmem(t->text, t->len, "\\u", 2))
+        return 0;
+    json = json_loadb(t->text + at, t->len - at, 0, NULL);
+    if (!json)
+        return 0;
+    json_decref(json);
+    copy = malloc(t->len);
+    if (!copy)
+        return -ENOMEM;
+    while (at < t->len) {
+        unsigned long high = escaped_code(t->text + at);
+
+        if (high >= 0xd800 && high < 0xdc00) {
+            unsigned long low = escaped_code(t->text + at + half);
+
+            used += (size_t) snprintf(copy + used, t->len - used, "\\U%08lx",
+                                      0x10000 + ((high & 0x3ff) << 10) + (low & 0x3ff));
+            at += 2 * half;
+            continue;
+        }
+        if (t->text[at] == '\\')
+            copy[used++] = t->text[at++];
+        copy[used++] = t->text[at++];
+    }
+    t->text = *ret_copy = copy;
+    t->len = used;
+    return 0;
 }
 
 int yaml_tree_load(struct yaml_tree *t, const char *name, const char *text, size_t len, bool plain,
                    struct errtext *reterr) {
+    _cleanup_(freep) char *copy = NULL;
     yaml_parser_t parser;
-    int r = 0;
+    int r = -ENOMEM;
 
-    t->name = name;
-    t->text = text;
-    t->len = len;
-    t->reterr = reterr;
-    if (plain)
-        r = refuse_marks(t, text, len);
-    if (r != 0)
-        return r;
-    if (!yaml_parser_initialize(&parser))
+    *t = (struct yaml_tree){.name = name, .text = text, .len = len, .reterr = reterr};
+    t->has_hard_space = len > 0 && memmem(text, len, ":\xc2\xa0", 3);
+    if (join_halves(t, &copy) < 0 || !yaml_parser_initialize(&parser))
         return -ENOMEM;
-    yaml_parser_set_input_string(&parser, (const unsigned char *) text, len);
-    if (yaml_parser_load(&parser, &t->document)) {
-        r = check_end(t, &parser);
-        if (r != 0)
-            yaml_tree_done(t);
-    } else {
+    yaml_parser_set_input_string(&parser, (const unsigned char *) t->text, t->len);
+    if (yaml_document_initialize(&t->document, NULL, NULL, NULL, 1, 1))
+        r = yaml_compose(t, &parser, plain);
+    if (r == YAML_COMPOSE_SYNTAX)
         r = refuse_syntax(t, &parser);
-    }
+    if (r != 0)
+        yaml_tree_done(t);
     yaml_parser_delete(&parser);
     return r;
 }

@@ -1,7 +1,7 @@
 /* A YAML file as a tree whose nodes know their lines: what the readers of the configuration and of
  * schedules have in common.
  *
- * libyaml composes the tree; its depth costs heap, not stack. What it is not: a judge of keys and
+ * Merge keys (<<) are resolved, and JSON is read as well. What it is not: a judge of keys and
  * values. Thread: any. */
 #pragma once
 
@@ -13,6 +13,7 @@ struct yaml_tree {
     const char *name; /* of the file, for messages */
     const char *text; /* until yaml_tree_load has returned */
     size_t len;
+    bool has_hard_space; /* web pages bring it, nobody sees it, and it ends no key */
     yaml_document_t document;
     struct errtext *reterr;
 };

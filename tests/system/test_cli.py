@@ -205,7 +205,6 @@ def test_errors(c, dev):
             ("a reserved variable", 2, ("job", "submit", "-e", "CHRONOS_X=1", "--", "true")),
             ("an empty user, of a variable that is not set", 2,
              ("job", "submit", "--user", "", "--", "true")),
-            ("output as JSON", 2, ("job", "logs", "-o", "json", "j11")),
             ("followed output as JSON", 2, ("job", "submit", "-f", "-o", "json", "--", "true")),
             ("an unknown option", 2, ("job", "list", "--nope")),
             ("an unknown command", 2, ("job", "frobnicate"))):

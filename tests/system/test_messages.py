@@ -166,11 +166,11 @@ def test_crontab(c, w):
     before = len(w.mails.mails)
     tab = pathlib.Path(w.cluster.directory, "crontab")
     tab.write_text("MAILTO=ann@example.com, root\n0 0 1 1 * echo lost; exit 9\n", encoding="utf-8")
-    plan = w.cli("schedule", "import", "--host", "h", "--dry-run", str(tab))
+    plan = w.cli("schedule", "import", "--host", "h", "--anywhere", "--dry-run", str(tab))
     c.check("the plan says so", "notifier ann-example.com  mails ann@example.com" in plan, plan)
     c.check("and makes nobody", "ann" not in w.cli("notify", "list"))
-    w.cli("schedule", "import", "--host", "h", str(tab))
-    plan = w.cli("schedule", "import", "--host", "h", str(tab))
+    w.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))
+    plan = w.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))
     c.check("there is nothing to do then", "0 to create, 0 to change" in plan and
             "notifier" not in plan, plan)
     w.job("--shell", "exit 1")
@@ -181,6 +181,11 @@ def test_crontab(c, w):
     checks.wait_for(lambda: len(w.mails.mails) > before, 10)
     got = [(m[1], "lost" in mail_of(m[2]).get_content()) for m in w.mails.mails[before:]]
     c.equal("one mail, of that entry", got, [(["ann@example.com"], True)])
+    tab.write_text("MAILTO=<ann@>\n0 0 1 1 * echo lost; exit 9\n", encoding="utf-8")
+    code, _, err = w.cluster.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))
+    c.check("an address that cannot be had is named, and the earlier one stays", code == 0 and
+            "gets no messages" in err and
+            "notify_to: ann-example.com" in w.cli("schedule", "export", name), err)
     w.cli("schedule", "delete", name)
     w.cli("notify", "delete", "ann-example.com")
 

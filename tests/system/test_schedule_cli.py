@@ -8,17 +8,21 @@ why; a file is applied as planned and what is exported applies as unchanged; a c
 goes out again, and its commands get their standard input, shell and variables. Method: run the
 binary against three real nodes and read its streams.
 """
+import base64
 import calendar
+import contextlib
 import json
 import os
 import pathlib
+import pty
+import subprocess
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent / "lib"))
 
 import checks  # noqa: E402
-from cluster import Cluster, cli, temporary_directory  # noqa: E402
+from cluster import BIN, Cluster, cli, temporary_directory  # noqa: E402
 
 
 def preview(*args):
@@ -128,6 +132,7 @@ def test_bad_input(c):
                        (["create", "x", "-c", "@daily", "--overlap", "x", "--", "ls"], "buffer_one"),
                        (["pause"], "--all"), (["backfill", "x"], "--from"),
                        (["apply"], "-f FILE"), (["apply", "-f", "/nonexistent"], "No such file"),
+                       (["apply", "--file=~/x"], "~ means no home"),
                        (["export", "--user-column"], "--crontab")):
         code, _, err = cli("schedule", *args)
         c.check(f"schedule {' '.join(args)}: a usage error", code == 2 and text in err, (code, err))
@@ -446,7 +451,7 @@ def test_crontab(c, world):
     column = ["--user-column"] if os.geteuid() == 0 else ["--user-column", "--without-users"]
     code, out, err = world.cli("schedule", "import", str(tab), *column, "--dry-run")
     c.check("import --dry-run", code == 0 and "4 to create" in out and "@reboot" in err and
-            "MAILTO" in err and "crontab:7:" in err, (code, out, err))
+            "mails ops@example.org" in out and "crontab:7:" in err, (code, out, err))
     code, out, err = world.cli("schedule", "import", str(tab), *column)
     c.check("import", code == 0 and "4 to create" in out, (code, out, err))
     code, out, _ = world.cli("schedule", "import", str(tab), *column)
@@ -468,8 +473,9 @@ def test_crontab(c, world):
     c.check("import: SHELL", runs["echo"] and
             runs["echo"]["output_text"] == "/bin/bash world WORLD\nin\n", runs["echo"])
     code, exported, err = world.cli("schedule", "export", "--crontab", "--user-column")
-    c.check("export --crontab", code == 0 and not err and "17 * * * * root cd / && echo hourly\n" in
-            exported and "CRON_TZ=Europe/Berlin\n" in exported, (exported, err))
+    c.check("export --crontab", code == 0 and "ignores CRON_TZ" in err and
+            "17 * * * * root cd / && echo hourly\n" in exported and
+            "CRON_TZ=Europe/Berlin\n" in exported, (exported, err))
     tab.write_text(exported, encoding="utf-8")
     code, out, err = world.cli("schedule", "import", str(tab), *column)
     c.check("export --crontab, import: nothing changes", code == 0 and "4 unchanged" in out,
@@ -497,7 +503,7 @@ def test_crontabs_of_hosts(c, world):
     def imported(text, host, *options, file=tab):
         file.write_text(text, encoding="utf-8")
         code, out, err = world.cli("schedule", "import", "--host", host, "--tz", "UTC", *options,
-                                   str(file if file == tab else directory / "cron.d"))
+                                   "--anywhere", str(file if file == tab else directory / "cron.d"))
         return out.splitlines()[-1] if code == 0 else (code, err)
 
     def schedules(host):
@@ -523,6 +529,9 @@ def test_crontabs_of_hosts(c, world):
     c.equal("another file", imported("1 1 * * * nobody /opt/z\n", "a", "--user-column",
                                      "--without-users", file=more),
             "1 to create, 0 to change, 0 to delete, 0 unchanged")
+    _, _, err = world.cli("schedule", "import", "-", "--host", "a", "--anywhere", "--dry-run",
+                          stdin=b"0 3 * * * /opt/x --b\n")
+    c.check("a copy under another name is pointed out", f"from {tab}; both run" in err, err)
     more.unlink()
     c.equal("that is gone from its directory", imported("", "a", file=directory / "cron.d/other"),
             "0 to create, 0 to change, 1 to delete, 0 unchanged")
@@ -533,6 +542,117 @@ def test_crontabs_of_hosts(c, world):
             "--user-column=false" in err, err)
     for host in "ab":
         imported("", host)
+
+
+def test_move_in(c, world):
+    """A crontab is tried beside cron, and then runs on its own host."""
+    def imported(text, *options):
+        return world.cli("schedule", "import", "-", "--tz", "UTC", *options, stdin=text)
+    tab, label = b"* * 1 1 * /bin/true\n\n# chronos: where\n30 2 1 1 * pwd\n", "crontab.host=node2"
+    code, _, err = imported(tab, "--host", "elsewhere")
+    c.check("a host without a worker is refused", code == 2 and "--worker ID" in err, err)
+    code, _, err = imported(b"0 1 * * * user-of-web1 /opt/x\n")
+    c.check("a user of another host is no program", code == 2 and "--user-column" in err, err)
+    code, out, err = imported(tab, "--host", "node2", "--paused")
+    c.check("the plan names pause and worker", code == 0 and "+ where  paused" in out and
+            "worker node2" in err, (out, err))
+    day = json.loads(world.cli("schedule", "preview", "--day", "-l", label, "--from", "2150-01-01",
+                               "-o", "json")[1])
+    c.equal("preview --day: all runs in order", (len(day), day[0]["utc"], day[151]),
+            (1441, "2150-01-01T00:00:00Z",
+             {"utc": "2150-01-01T02:30:00Z", "schedule": "where", "paused": True}))
+    c.check("export --crontab: cron does not run what is paused", "\n# paused: 30 2 1 1 * pwd\n" in
+            world.cli("schedule", "export", "--crontab", "where")[1])
+    c.equal("resume by label", world.cli("schedule", "resume", "-l", label)[1].count("resumed"), 2)
+    job = wait_job(world, world.cli("schedule", "trigger", "where")[1].strip())
+    c.equal("it runs on its host", (job["spec"]["host"], job["worker_id"]), ("node2", "node2"))
+    lines = world.cli("job", "logs", job["id"], "-o", "json")[1].splitlines()
+    c.equal("job logs -o json", b"".join(base64.b64decode(json.loads(x)["data"]) for x in lines),
+            job["output_text"].encode())
+    imported(tab, "--host", "node2", "--worker", "node3")
+    c.check("a chosen worker stays", "2 unchanged" in imported(tab, "--host", "node2")[1] and
+            get(world, "where")["spec"]["job"]["host"] == "node3")
+    imported(b"", "--host", "node2")
+
+
+KEPT = """schedules:
+  - name: kept
+    cron: "0 3 * * *"
+    labels:
+      repo: one
+    paused: true
+    job:
+      shell: |
+        set -e
+
+        echo "$A"
+      env:
+        A: old
+"""
+
+
+def test_repository(c, world):
+    """Pauses and scripts come back as they were written, and plans name values."""
+    def applied(text):
+        return world.cli("schedule", "apply", "-f", "-", "--prune", "-l", "repo=one",
+                         stdin=text.encode())
+    applied(KEPT)
+    c.equal("export: the pause and the block", world.cli("schedule", "export", "kept")[1], KEPT)
+    as_json = world.cli("schedule", "export", "kept", "-o", "json")[1]
+    c.check("export -o json: apply reads it", json.loads(as_json)["schedules"][0]["paused"] and
+            "1 unchanged" in applied(as_json)[1], as_json)
+    c.check("a file without the key leaves the pause",
+            "1 unchanged" in applied(KEPT.replace("    paused: true\n", ""))[1])
+    _, out, _ = applied(KEPT.replace("true", "false").replace("0 3", "0 4").replace("old", "new"))
+    c.check("the plan has old and new values", not get(world, "kept")["paused"] and
+            "    paused: true -> false\n    cron: 0 3 * * * -> 0 4 * * *\n"
+            "    job.env.A: old -> new\n" in out, out)
+    for what in (("schedule", "--all"), ("cluster",)):
+        world.cli(what[0], "pause", *what[1:])
+        c.check(f"export: {what[0]} pause of all is not a schedule's own",
+                get(world, "kept")["paused"] and
+                "paused" not in world.cli("schedule", "export", "kept")[1])
+        world.cli(what[0], "resume", *what[1:])
+    for fault in ("after: nothing", "after: kept", "cron: '@daily', notify_to: nobody"):
+        code, out, err = applied(f"schedules: [{{name: next, {fault}, job: {{noop: true}}}}]")
+        c.check(f"a replacement with {fault} deletes nothing", code == 2 and not out and
+                get(world, "kept"), (code, out, err))
+    _, out, _ = world.cli("schedule", "update", "kept", "--timeout", "1h")
+    c.check("update says what it changed", out.endswith("\n    job.run_timeout: 5m -> 1h\n"), out)
+    c.equal("delete -o json", json.loads(world.cli("schedule", "delete", "kept", "-o", "json")[1]),
+            {"deleted": "kept"})
+
+
+def on_terminal(world, *args):
+    """The lines on a terminal that tells no size, and so counts as 80 columns wide."""
+    ours, theirs = pty.openpty()
+    text = b""
+    with subprocess.Popen([BIN, *args, "-a", world.nodes[0].address], stdout=theirs,
+                          env={**os.environ, "NO_COLOR": "1"}):
+        os.close(theirs)
+        with contextlib.suppress(OSError):  # the end of a terminal is an error
+            while chunk := os.read(ours, 65536):
+                text += chunk
+    os.close(ours)
+    return text.decode().splitlines()
+
+
+def test_terminal(c, world):
+    """Lists fit a terminal and name the zone there. Pipes get it when they ask."""
+    name = "long" * 20
+    world.cli("schedule", "create", name, "-c", "@at 2150-01-01T00:00:00Z", "--", "echo", name)
+    wait_job(world, world.cli("schedule", "trigger", name)[1].strip())
+    for command in ("schedule list", f"schedule history {name}", "job list", "queue list", "audit",
+                    "cluster log", "token list", "schedule preview --day --from 2150-01-01",
+                    "schedule preview -c @daily -z America/Havana --from 2026-10-31"):
+        lines = on_terminal(world, *command.split())
+        c.check(f"{command[:30]}: 80 columns", lines and max(map(len, lines)) <= 80, lines)
+    c.check("a terminal has the zone",
+            any("2150-01-01 00:00 UTC" in x for x in on_terminal(world, "schedule", "list")))
+    for flags, want in (((), "00:00:00"), (("--utc",), "00:00:00 UTC"),
+                        (("--local",), "09:00:00 JST")):
+        _, out, _ = world.cli("schedule", "get", name, *flags, env={"TZ": "Asia/Tokyo"})
+        c.check(f"a pipe with {flags}", f"2150-01-01 {want}\n" in out, out)
 
 
 def test_offline_import(c):
@@ -548,7 +668,8 @@ def main():
     checks.run(test_preview_vectors, test_preview_forms, test_bad_input, test_describe,
                test_offline_import,
                *checks.bind(world, test_life, test_next_run, test_update_and_runs, test_apply,
-                             test_refused, test_crontab, test_crontabs_of_hosts),
+                             test_refused, test_crontab, test_crontabs_of_hosts,
+                             test_move_in, test_repository, test_terminal),
                on_failure=world.print_logs)
 
 

@@ -96,8 +96,11 @@ static void test_times(void **state) {
     struct errtext why = {""};
 
     (void) state;
+    assert_int_equal(unsetenv(TEXT_TIMES_VARIABLE), 0);
     assert_string_equal(text_time(0, out), "-");
-    assert_string_equal(text_time(1782909296000, out), "2026-07-01 12:34:56");
+    assert_string_equal(text_time_zoned(1782909296000, out), "2026-07-01 12:34:56 UTC");
+    assert_int_equal(text_parse_time(out, 0, false, &ms, &why), 0);
+    assert_int_equal(ms, 1782909296000);
     assert_string_equal(text_elapsed(850, out), "850ms");
     assert_string_equal(text_elapsed(12340, out), "12.3s");
     assert_string_equal(text_elapsed(245000, out), "4m05s");
@@ -280,12 +283,38 @@ static void test_repeatable(void **state) {
     assert_true(call_rule_repeatable(rule, &pause.base));
 }
 
+/* Goal: a narrow table loses spare columns and cuts flexible ones, but no name loses a letter. */
+static void test_narrow_table(void **state) {
+    static const struct table_column columns[] = {
+        {"NAME", TABLE_LEFT, false}, {"N", TABLE_RIGHT, false}, {"TEXT", TABLE_LEFT, true}};
+    struct table t;
+    char *text = NULL;
+    size_t len = 0;
+    FILE *f = open_memstream(&text, &len);
+
+    (void) state;
+    table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "N";
+    table_add(&t, NULL, "abcdefghijklmnopqrst");
+    table_add(&t, NULL, "7");
+    table_add(&t, NULL, "a text that is too long");
+    table_print_within(&t, 30, f);
+    assert_int_equal(fclose(f), 0);
+    assert_string_equal(text,
+                        "NAME              TEXT\n"
+                        "abcdefghijklmnop  a text th...\n"
+                        "qrst              \n"
+                        "(a wider window or a pipe shows N)\n");
+    free(text);
+    table_done(&t);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_escape),     cmocka_unit_test(test_table),
         cmocka_unit_test(test_times),      cmocka_unit_test(test_json),
         cmocka_unit_test(test_retry),      cmocka_unit_test(test_call_rules),
-        cmocka_unit_test(test_repeatable),
+        cmocka_unit_test(test_repeatable), cmocka_unit_test(test_narrow_table),
     };
 
     return cmocka_run_group_tests_name("cli_text", tests, NULL, NULL);

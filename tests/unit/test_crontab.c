@@ -291,6 +291,10 @@ static void test_refusals(void **state) {
         bool user_column;
     } cases[] = {
         {"0 */5 * * * * /opt/x --all\n", "cron has five", false},
+        {"0 0 3 * * 1-5 /opt/x\n", "cron has five", false},
+        {"? 4 * * * /opt/x\n", "cron has no ?", false},
+        {"0 4 * * * -q /opt/x\n", "only the option -n", false},
+        {"# old Mac\r0 4 * * * /opt/x\r", "carriage return", false},
         {"1~x * * * * /opt/x\n", "tab:1: 1~x: a time of cron's choice", false},
         {"5/15 * * * * /opt/x\n", "tab:1: 5/15: cron takes a step behind * or a range", false},
         {"0 5 * * * /opt/x --all\n", "this is no user", true},
@@ -490,6 +494,48 @@ static void test_plain_cron(void **state) {
     done(&r);
 }
 
+/* Goal: cron reads values with quotes. It has no escapes. Method: each kind of value. */
+static void test_quotes(void **state) {
+    struct result r;
+    struct buf out;
+    size_t left_out = 0;
+
+    (void) state;
+    read_well("A=say \"hi\"\nB=it's\nC=it's \"so\"\n@daily a\nD=\"it's\" so\n@daily b\n", false,
+              &r);
+    write_tab(&r, false, &out, &left_out);
+    assert_non_null(
+        strstr((const char *) out.data, "\nA='say \"hi\"'\nB=\"it's\"\nC=it's \"so\"\n"));
+    assert_int_equal(left_out, 1);
+    buf_done(&out);
+    done(&r);
+}
+
+/* Goal: memory grows with the lines, not with their square nor with lines times variables.
+ * Method: either would overflow the arena. */
+static void test_large(void **state) {
+    struct result r;
+    struct buf b;
+
+    (void) state;
+    buf_init(&b, ARENA_BYTES);
+    assert_int_equal(buf_append_str(&b, "# chronos: one\n"), 0);
+    for (int i = 0; i < 5000; i++)
+        assert_int_equal(buf_append_str(&b, "0 1 * * * x\n"), 0);
+    for (int i = 0; i < 256; i++)
+        assert_int_equal(buf_printf(&b, "\nV%d=x\n", i), 0);
+    for (int i = 0; i < 20000; i++)
+        assert_int_equal(buf_append_str(&b, "0 1 * * * x\n"), 0);
+    assert_int_equal(buf_append(&b, "", 1), 0);
+    read_well((const char *) b.data, false, &r);
+    assert_int_equal(r.l.count, 20001);
+    assert_int_equal(r.l.items[0]->n_cron, 5000);
+    assert_int_equal(r.l.items[20000]->job->n_env, 256);
+    assert_string_equal(strrchr(r.l.items[20000]->name, '-'), "-20000");
+    buf_done(&b);
+    done(&r);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_assignments),   cmocka_unit_test(test_user_column),
@@ -498,6 +544,7 @@ int main(void) {
         cmocka_unit_test(test_round_trip),    cmocka_unit_test(test_left_out),
         cmocka_unit_test(test_hosts),         cmocka_unit_test(test_dialects),
         cmocka_unit_test(test_all_faults),    cmocka_unit_test(test_plain_cron),
+        cmocka_unit_test(test_quotes),        cmocka_unit_test(test_large),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -321,6 +321,7 @@ static void expect_same_bytes(const ProtobufCMessage *a, const ProtobufCMessage 
 
 static void round_trip(struct rng *rng) {
     Chronos__V1__ScheduleSpec *specs[3];
+    struct schedule_list given = {0};
     struct schedule_list l = {0};
     struct errtext why = {""};
     struct arena arena;
@@ -331,14 +332,17 @@ static void round_trip(struct rng *rng) {
     for (size_t i = 0; i < ARRAY_LEN(specs); i++) {
         specs[i] = random_spec(rng, &arena, i);
         schedule_spec_strip(specs[i]);
+        schedule_list_add(&given, specs[i], "", i == 1 ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_UNSAID,
+                          &arena);
     }
-    schedule_yaml_write(&(struct schedule_list){.items = specs, .count = ARRAY_LEN(specs)}, &b);
+    schedule_yaml_write(&given, &b);
     if (schedule_yaml_read("f.yaml", (const char *) b.data, b.len, &arena, &l, &why) != 0)
         fail_msg("%s\n%.*s", why.s, (int) b.len, (const char *) b.data);
     assert_int_equal(l.count, ARRAY_LEN(specs));
     for (size_t i = 0; i < l.count; i++) {
         struct buf differences;
 
+        assert_int_equal(l.pauses[i], given.pauses[i]);
         expect_same_bytes(&specs[i]->base, &l.items[i]->base);
         buf_init(&differences, 4096);
         schedule_spec_differences(specs[i], l.items[i], &arena, &differences);
@@ -497,7 +501,18 @@ static void test_refusals(void **state) {
         {"schedules:\n- {name: a, cron: &d x}\n- {name: b, cron: &d y}\n",
          "an anchor (&) is given twice"},
         {"schedules: [{name: \"\\ud83d\\ude80\"}]\n", "write the character itself"},
-        {"schedules:\n- <<: {name: a}\n", "f.yaml:2: <<: keys are not merged here"},
+        {"schedules:\n- <<: a\n", "f.yaml:2: <<: takes a mapping"},
+        {"schedules:\n- <<: {}\n  <<: {}\n", "f.yaml:3: <<: given twice"},
+        {"schedules:\xc2\xa0[]\n", "no-break space"},
+        {"```yaml\n", "fence of Markdown"},
+        {"x-a: &a {<<: *a}\n", "an alias cannot stand inside of its anchor"},
+        {"schedules:\n- *a\n", "f.yaml:2: a: no anchor"},
+        {"schedules:\n- job:\n    shell: ! grep x y\n", "f.yaml:3: !: a value that begins with !"},
+        {"schedules:\n- paused: later\n", "f.yaml:2: paused: is neither"},
+        {"schedules:\n- job: {run_timeout: 0s}\n", "a longer time, or none"},
+        {"schedules:\n- catchup_window: 0s\n", "zero would become the default, 1h"},
+        {"schedules:\n- {name: a, cron: x, job: {shell: null}}\n", "has nothing to run"},
+        {"[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[", "nested more than 32 levels"},
         {"schedules:\n- name: a\n  job: {env: {A: ~}}\n", "f.yaml:3: A: has no value"},
         {"schedules:\n- name: a\n  job: {user: null}\n", "f.yaml:3: user: has no value"},
         {"schedules:\n- name: \"a\\0b\"\n", "must be one value"},
@@ -661,14 +676,62 @@ static void test_days(void **state) {
     }
 }
 
+/* Goal: merged keys and JSON mean what their long forms mean. Method: compare the two. */
+static void test_merges_and_json(void **state) {
+    static const char json[] =
+        "{\"x-\": 1, \"schedules\": [{\"name\": \"\\ud83c\\uDF19 \\\\ud83c\","
+        "\"cron\": \"x\", \"job\": {\"noop\": true}}]}";
+    struct schedule_list l = {0};
+    struct errtext why = {""};
+    struct arena arena;
+
+    (void) state;
+    expect_difference(BASE ", queue: own, user: first, env: {A: a, B: b}}",
+                      "x-a: &a {queue: a, user: first}, x-b: &b {<<: {env: {<<: {A: a}, B: b}}, "
+                      "user: second}, " BASE ", <<: [*a, *b], queue: own}",
+                      "");
+    arena_init(&arena, ARENA_BYTES);
+    assert_int_equal(read_text(json, &arena, &l, &why), 0);
+    assert_string_equal(l.items[0]->name, "\xf0\x9f\x8c\x99 \\ud83c");
+    arena_done(&arena);
+}
+
+/* Goal: a large map is read, and aliases cannot make a small file huge. Method: 100,000 variables,
+ * then 40 lines that each double the one before. */
+static void test_large(void **state) {
+    struct schedule_list l = {0};
+    struct errtext why = {""};
+    struct arena arena;
+    struct buf b;
+
+    (void) state;
+    arena_init(&arena, ARENA_BYTES);
+    buf_init(&b, ARENA_BYTES);
+    assert_int_equal(
+        buf_append_str(&b, "schedules:\n- name: a\n  cron: x\n  job:\n   shell: x\n   env:\n"), 0);
+    for (int i = 0; i < 100000; i++)
+        assert_int_equal(buf_printf(&b, "    V%d: x\n", i), 0);
+    assert_int_equal(schedule_yaml_read("f", (const char *) b.data, b.len, &arena, &l, &why), 0);
+    assert_int_equal(l.items[0]->job->n_env, 100000);
+    b.len = 0;
+    assert_int_equal(buf_append_str(&b, "- &a0 x\n"), 0);
+    for (int i = 0; i < 40; i++)
+        assert_int_equal(buf_printf(&b, "- &a%d [*a%d, *a%d]\n", i + 1, i, i), 0);
+    assert_int_equal(schedule_yaml_read("f", (const char *) b.data, b.len, &arena, &l, &why), 1);
+    assert_non_null(strstr(why.s, "when its aliases are written out"));
+    buf_done(&b);
+    arena_done(&arena);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_every_field), cmocka_unit_test(test_parts),
-        cmocka_unit_test(test_no_memory),   cmocka_unit_test(test_choices),
-        cmocka_unit_test(test_round_trip),  cmocka_unit_test(test_empty),
-        cmocka_unit_test(test_forms),       cmocka_unit_test(test_days),
-        cmocka_unit_test(test_refusals),    cmocka_unit_test(test_instants),
-        cmocka_unit_test(test_differences), cmocka_unit_test(test_documentation),
+        cmocka_unit_test(test_every_field),     cmocka_unit_test(test_parts),
+        cmocka_unit_test(test_no_memory),       cmocka_unit_test(test_choices),
+        cmocka_unit_test(test_round_trip),      cmocka_unit_test(test_empty),
+        cmocka_unit_test(test_forms),           cmocka_unit_test(test_days),
+        cmocka_unit_test(test_refusals),        cmocka_unit_test(test_instants),
+        cmocka_unit_test(test_differences),     cmocka_unit_test(test_documentation),
+        cmocka_unit_test(test_merges_and_json), cmocka_unit_test(test_large),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
