@@ -548,6 +548,7 @@ static int read_lines(struct reader *r, const char *text, size_t len) {
         }
         at += n + 1;
     }
+    r->reterr = reterr;
     if (faults > 0 && reterr)
         *reterr = first;
     return faults > 0;

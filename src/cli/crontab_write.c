@@ -180,13 +180,15 @@ static void append_escaped(struct buf *out, const char *text) {
 /* The quote around a value; NULL = cron cannot read it. Quotes keep spaces at the ends and an empty
  * value. Cron has no escapes: a quoted value ends at the next quote of its kind. */
 static const char *quote_for(const char *value) {
-    if (value[0] && !strpbrk(value, " \t\"'"))
+    size_t len = strlen(value);
+
+    if (len > 0 && !strpbrk(value, " \t\"'"))
         return "";
-    if (!strchr(value, '"'))
+    if (len == 0 || !strchr(value, '"'))
         return "\"";
     if (!strchr(value, '\''))
         return "'";
-    return strchr(" \t\"'", value[0]) || strchr(" \t", value[strlen(value) - 1]) ? NULL : "";
+    return strchr(" \t\"'", value[0]) || strchr(" \t", value[len - 1]) ? NULL : "";
 }
 
 static void say(struct writer *w, const char *name, const char **said, const char *value) {

@@ -36,7 +36,9 @@ struct composer {
 };
 
 static int refuse(const struct composer *c, const char *what, const char *why) {
-    return yaml_tree_refuse(c->tree, &(yaml_node_t){.start_mark = c->mark}, what, why);
+    const yaml_node_t at = {.start_mark = c->mark};
+
+    return yaml_tree_refuse(c->tree, &at, what, why);
 }
 
 static struct slice key_of(const char *text) {
