@@ -235,7 +235,7 @@ static int search(struct search *s, uint64_t *io_seq, const struct visit *v) {
         uint64_t found;
         bool whole = next_piece(s, piece, &found);
 
-        r = cursors_status(s);
+        r = store_seen(s->f, cursors_status(s));
         if (r < 0 || found == PIECE_NONE)
             return r;
         if (!whole) {

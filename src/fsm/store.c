@@ -340,9 +340,11 @@ int fsm_write_back(struct fsm *f) {
     ASSERT(!f->failed);
     if (f->written_index == f->applied_index)
         return 0;
-    r = write_overlay(f);
+    /* RocksDB refuses all writes once a compaction has met damage. Lists write back first, so a
+     * reader may be the one who hears of it. */
+    r = store_seen(f, write_overlay(f));
     index_end(f);
-    if (r == -ENOSPC || r == -EDQUOT)
+    if (r == -ENOSPC || r == -EDQUOT || r == ERR_CORRUPT)
         return r; /* a batch is written whole or not at all: the overlay still has all of it */
     if (r < 0) {
         f->failed = true;

@@ -3,6 +3,8 @@
  * over a good store the log brings it to the same state. */
 #include "fsm_script.h"
 
+#include "fsm/find.h"
+
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -165,7 +167,9 @@ static int see_schedule(void *arg, const struct fsm_schedule *s,
 }
 
 static int read_all(struct fsm *f) {
+    const struct fsm_query query = {.queue = "default"};
     struct arena arena;
+    uint64_t from = 1;
     int rc;
 
     arena_init(&arena, 1UL << 20);
@@ -176,8 +180,10 @@ static int read_all(struct fsm *f) {
         rc = fsm_scan_schedules(f, slice_of("", 0), &arena, see_schedule, NULL);
     if (rc == 0)
         rc = fsm_load_schedules(f, 0, &arena, see_schedule, NULL);
+    if (rc == 0)
+        rc = fsm_find_jobs(f, &query, &from, true, &arena, see_job, NULL);
     arena_done(&arena);
-    return rc;
+    return MIN(rc, 0);
 }
 
 /* From where the store is to entry @end. 0 with the digest, or the first error. */
@@ -332,11 +338,16 @@ static void test_spoiled_records(void **state) {
 static int read_over(struct kv *kv, long nth, int err, bool *ret_hit, bool *ret_damaged) {
     const struct fsm_options o = FSM_SCRIPT_OPTIONS;
     struct bad_kv bad = bad_kv_over(kv, 0, err);
+    const struct fsm_output *out;
     struct fsm *f = NULL;
     int rc;
 
     assert_int_equal(fsm_open(&bad.kv, &o, &f, NULL), 0);
     assert_false(fsm_store_damaged(f));
+    /* An empty entry, so that the first list has something to write back. */
+    assert_int_equal(
+        fsm_apply(f, fsm_applied_index(f) + 1, fsm_applied_term(f), (struct slice){0}, &out, NULL),
+        0);
     bad.left = nth;
     rc = read_all(f);
     *ret_hit = bad.hit;
