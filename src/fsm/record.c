@@ -377,7 +377,7 @@ static const struct wire_desc tick_fields[] = {
     [7] = F(record_tick, job_seq, U64),         [8] = F(record_tick, decided_at_ms, I64),
     [9] = F(record_tick, generation, U64),      [10] = F(record_tick, cause, I32),
     [11] = F(record_tick, clock_steps_ms, I64), [70] = F(record_tick, after, BYTES),
-    [80] = F(record_tick, promises, U32),
+    [80] = F(record_tick, promises, U32),       [81] = F(record_tick, alone, BOOL),
 };
 SHAPE(tick, record_tick);
 

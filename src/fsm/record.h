@@ -254,6 +254,7 @@ struct record_tick {
     int64_t clock_steps_ms;
     struct slice after; /* name */
     uint32_t promises;  /* see promises.c */
+    bool alone;         /* later ticks do not join this line */
 };
 
 struct record_audit {

@@ -103,7 +103,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
     if (rec.fired || rec.reason != o->reason || rec.cause != o->cause ||
         rec.job_seq != o->job_seq || rec.generation != f->work.rec.generation ||
         rec.last_tick_s >= o->tick_s || o->apart || !same(rec.after, o->after) ||
-        rec.promises != promises_not_run(f, o))
+        rec.promises != promises_not_run(f, o) || rec.alone)
         return 1;
     rec.last_tick_s = o->last_tick_s;
     rec.count += o->count;
@@ -204,6 +204,7 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     promises = rec.promises;
     rec = line_of(f, a, o);
     rec.promises = promises_joined(promises, rec.promises);
+    rec.alone = f->feature_level >= 3 && !o->fired;
     r = put_line(f, &rec, e);
     return r < 0 ? r : emit(f, o, ordinal);
 }

@@ -76,6 +76,7 @@ struct model_line { /* of the history */
     int64_t ran_ms, ended_ms; /* its run: when its first job began; when it ended */
     int ended;                /* its state then */
     bool waited, delayed;
+    bool alone; /* it may have broken a promise while it waited: no later tick joins it */
     unsigned promises, seen; /* of one that was not run; what a node had last */
 };
 

@@ -128,7 +128,7 @@ static bool joins(const struct model_line *last, const struct model_line *l) {
     return !l->fired && !by_hand(l->cause) && !last->fired && last->reason == l->reason &&
            last->cause == l->cause && last->job_seq == l->job_seq &&
            last->generation == l->generation && last->last_tick_s < l->tick_s &&
-           last->after == l->after && !l->apart && last->promises == l->promises;
+           last->after == l->after && !l->apart && last->promises == l->promises && !last->alone;
 }
 
 static uint64_t add_line(struct schedule_model *m, struct model_schedule *s, struct model_line l) {
@@ -192,6 +192,7 @@ static void complete_line(struct schedule_model *m, struct model_schedule *s, ui
     l.steps_ms = m->steps_ms;
     l.generation = s->generation;
     l.news = l.waited = true;
+    l.alone = m->level >= 3;
     l.seen = model_line_at(s, ordinal)->seen;
     if (l.fired) { /* with the deadlines that it had from the start */
         l.start_by_ms = model_line_at(s, ordinal)->start_by_ms;
