@@ -64,6 +64,7 @@ class Cluster(lib.Cluster):
         self.workers = workers
         self.clocks = clocks
         self.slow_library = None
+        self.token = ""
         self.network = network.Network(size + room)
         self.nodes = [Node(self, i + 1) for i in range(size)]
         for n in self.nodes:

@@ -98,6 +98,7 @@ def test_create_and_read(c, w):
             time.gmtime(made.next_run_ms // 1000)[1:6] == (12, 31, 23, 0, 0), made.next_run_ms)
     c.equal("nothing happened yet", (made.fired, made.skipped, made.HasField("last_tick")),
             (0, 0, False))
+    made.in_words = "at 00:00, on day 1 of the month, in January (Europe/Berlin)"  # only reads have it
     for n in w.nodes:
         got = n.client.schedule("GetSchedule", response="ScheduleResponse", name="first").schedule
         c.equal(f"node {n.id} says the same", got, made)
