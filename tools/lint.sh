@@ -3,6 +3,7 @@
 # tools/lint.sh check    report what would change
 # tools/lint.sh all      check, then clang-tidy and cppcheck over src/
 # tools/lint.sh files FILE...   the same for these files only; build/release has what they include
+# tools/lint.sh recent   check, and the same for the 30 sources that were changed last
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,18 +16,21 @@ if [[ $mode == files ]]; then
     [[ $# -gt 0 ]] || exit 0
     files=("$@")
     mapfile -t sources < <(printf '%s\n' "$@" | grep '^src/.*\.c$')
+elif [[ $mode == recent ]]; then
+    mapfile -t sources < <({ git diff --name-only HEAD; git log -100 --format= --name-only; } |
+        grep -xFf <(printf '%s\n' "${sources[@]}") | awk '!seen[$0]++ && ++n <= 30')
 fi
 case $mode in
 format)
     clang-format -i "${files[@]}"
     exit
     ;;
-check | all | files)
+check | all | files | recent)
     clang-format --dry-run --Werror "${files[@]}" || bad=1
     [[ $mode == check ]] && exit "$bad"
     ;;
 *)
-    echo "usage: tools/lint.sh format|check|all|files FILE..." >&2
+    echo "usage: tools/lint.sh format|check|all|recent|files FILE..." >&2
     exit 2
     ;;
 esac

@@ -140,6 +140,7 @@ for check in tests/tools/*.sh tests/tools/*.py; do
 done
 
 run tools.mutants tools/mutate.py --check
+run tools.lint tools/lint.sh recent
 
 # What reads the calendar, on other days: when all that is stored and remembered is older, in the night
 # before a leap day, and in that before a year without one that a rule of four would give one.
