@@ -202,7 +202,9 @@ static int judge(struct meta *m, struct errtext *reterr) {
         return refuse(reterr, "the files " META_NAME " and " META_COPY_NAME
                               " belong to different data directories (offset 24)");
     m->repaired = c->generation > f->generation;
-    m->state = m->repaired ? c->state : f->state;
+    /* Of two writes with one generation, only the one that reached the copy was told to anybody.
+     * The other was cut short and lost, and has come back with an old file. */
+    m->state = c->generation >= f->generation ? c->state : f->state;
     m->generation = MAX(c->generation, f->generation);
     return 0;
 }

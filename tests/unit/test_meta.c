@@ -419,12 +419,44 @@ static void test_nth_failure(void **state) {
     }
 }
 
+/* Goal: a vote that nobody heard of does not replace the one that was given in its place. Method:
+ * the first write is lost, and comes back with an old file after the second. */
+static void test_one_generation_twice(void **state) {
+    uint8_t before[2 * SLOT_BYTES], copy[sizeof(before)], unheard[sizeof(before)];
+    struct meta_state s;
+    struct sim_disk *d;
+    struct meta *m;
+
+    (void) state;
+    world_new(&d, &m);
+    keep(d, "meta", before);
+    keep(d, "meta-copy", copy);
+    assert_int_equal(meta_save(m, 9, 1, 0, NULL), 0);
+    m = meta_close(m);
+    keep(d, "meta", unheard);
+    put(d, "meta", before);
+    put(d, "meta-copy", copy);
+    assert_int_equal(meta_open(sim_disk_interface(d), &m, &s, NULL), 0);
+    assert_int_equal(meta_save(m, 9, 3, 0, NULL), 0);
+    m = meta_close(m);
+    put(d, "meta", unheard);
+    assert_int_equal(meta_open(sim_disk_interface(d), &m, &s, NULL), 0);
+    assert_int_equal(s.vote, 3);
+    (void) meta_close(m);
+    (void) sim_disk_free(d);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_round_trip),   cmocka_unit_test(test_cut_at_every_call),
-        cmocka_unit_test(test_failed_sync),  cmocka_unit_test(test_damage),
-        cmocka_unit_test(test_nth_failure),  cmocka_unit_test(test_before_incarnation),
-        cmocka_unit_test(test_inspect),      cmocka_unit_test(test_one_file),
+        cmocka_unit_test(test_one_generation_twice),
+        cmocka_unit_test(test_round_trip),
+        cmocka_unit_test(test_cut_at_every_call),
+        cmocka_unit_test(test_failed_sync),
+        cmocka_unit_test(test_damage),
+        cmocka_unit_test(test_nth_failure),
+        cmocka_unit_test(test_before_incarnation),
+        cmocka_unit_test(test_inspect),
+        cmocka_unit_test(test_one_file),
         cmocka_unit_test(test_log_position),
     };
 
