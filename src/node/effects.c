@@ -16,6 +16,8 @@
 #include <string.h>
 
 #define WAL_RECORDS_PER_CALL 64
+/* More than a record's header and padding: spare segments must grow faster than the log. */
+#define PREPARE_ENTRY_BYTES 64
 #define NO_SPACE_SAID_MS 10000
 /* The meta file is told where the log is durable so long after the first write that it does not
  * know: two small writes, between commits. */
@@ -196,8 +198,19 @@ static int run_prepare(struct replica *r, struct errtext *e) {
     return wal_prepare(r->wal, e);
 }
 
+/* One segment a job: deleting a file can take tens of milliseconds, and commits wait meanwhile.
+ * When nothing is to be kept, as after damage, all go at once. */
 static int run_release(struct replica *r, struct errtext *e) {
-    return wal_release(r->wal, r->persist.job_release_to, r->persist.job_release_keep, e);
+    struct persist *p = &r->persist;
+    uint64_t bytes = wal_bytes(r->wal), keep = p->job_release_keep;
+    int rc;
+
+    if (keep > 0)
+        keep = MAX(keep, bytes - wal_oldest_bytes(r->wal));
+    rc = wal_release(r->wal, p->job_release_to, keep, e);
+    p->release_goes_on = keep > p->job_release_keep && wal_base_index(r->wal) < p->job_release_to &&
+                         wal_bytes(r->wal) < bytes;
+    return rc;
 }
 
 /* What a torn write could look like ends here: damage before this place, or a file that is put back
@@ -257,8 +270,10 @@ static void commit_done(struct replica *r) {
     for (struct persist_batch *b = p->running; b; b = b->next) {
         ev.persisted_seq = b->seq;
         for (size_t i = 0; i < b->count; i++)
-            p->prepare_debt += b->entries[i].data ? b->entries[i].data->len : 0;
+            p->prepare_debt += PREPARE_ENTRY_BYTES + bytes_slice(b->entries[i].data).len;
     }
+    if (!p->wants_prepare) /* or all steps of the next spare would be due at once */
+        p->prepare_debt = 0;
     if (p->sync_ns > 0)
         buckets_add(&r->figures.sync, &buckets_short, p->sync_ns / NS_PER_US);
     batches_free(p->running);

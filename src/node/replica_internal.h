@@ -123,7 +123,8 @@ struct persist {
     bool busy;
     enum persist_kind kind;            /* of the job in flight, or of the last one */
     bool wants_prepare;                /* as wal_wants_prepare() said at the end of the last job */
-    size_t prepare_debt;               /* log bytes written since the last step of preparing */
+    bool release_goes_on;              /* the last release gave back one segment, and more may go */
+    size_t prepare_debt;               /* log bytes that preparing is behind */
     struct persist_batch *head, *tail; /* waiting for the next job */
     struct persist_batch *running;     /* of the job in flight */
     uint64_t durable_seq;

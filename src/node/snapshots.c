@@ -171,6 +171,8 @@ void snapshots_released(struct replica *r) {
     struct raft_event ev = {.type = RAFT_EV_COMPACTED};
 
     scrub_released(r);
+    if (r->persist.release_goes_on && !snapshots_installing(&r->snapshots))
+        release_log(r);
     if (log->base_index <= r->snapshots.compacted || snapshots_installing(&r->snapshots))
         return;
     r->snapshots.compacted = log->base_index;

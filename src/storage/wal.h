@@ -156,3 +156,5 @@ struct wal_position wal_synced_at(const struct wal *w); /* the same as a place *
 uint64_t wal_base_index(const struct wal *w);
 uint64_t wal_base_term(const struct wal *w);
 uint64_t wal_bytes(const struct wal *w); /* of all segments in use */
+/* The size of the oldest segment. */
+uint64_t wal_oldest_bytes(const struct wal *w);

@@ -23,6 +23,11 @@ static size_t releasable(const struct wal *w, uint64_t up_to, uint64_t keep_byte
     return n;
 }
 
+uint64_t wal_oldest_bytes(const struct wal *w) {
+    ASSERT(w->segs_count > 0);
+    return w->segs[0].h.segment_bytes;
+}
+
 static void forget_oldest(struct wal *w, size_t n) {
     ASSERT(n < w->segs_count);
     for (size_t i = 0; i < n; i++)

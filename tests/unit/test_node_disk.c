@@ -254,8 +254,68 @@ static void test_scrub_stops(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: a commit waits for one step of a spare segment at most, also after a time in which none was
+ * needed. Method: one disk job at a time, and a submit always waits. */
+static void test_spares_in_steps(void **state) {
+    static const uint8_t spec[48 * 1024];
+    static struct answer answers[140];
+    unsigned steps = 0, in_a_row = 0;
+    struct node_world w;
+
+    (void) state;
+    node_world_init(&w, 1);
+    w.options.wal.segment_bytes = 4 * WAL_PREPARE_STEP_BYTES;
+    w.options.wal.spare_segments = 2;
+    node_world_open(&w);
+    (void) node_world_lead(&w);
+    w.nodes[0].hold_disk = true;
+    for (size_t i = 0; i < ARRAY_LEN(answers); i++) {
+        struct bytes *command = log_submit(slice_of(spec, sizeof(spec)), "");
+
+        assert_int_equal(node_world_propose(&w, 0, command, 0, MONO_NEVER, &answers[i]), 0);
+        node_world_settle(&w);
+        in_a_row = w.nodes[0].replica->persist.kind == PERSIST_PREPARE ? in_a_row + 1 : 0;
+        assert_true(in_a_row <= 1);
+        steps += in_a_row;
+        assert_true(held_jobs_run(&w.nodes[0].jobs));
+    }
+    assert_true(steps >= 8); /* two of the three segments that were used are replaced by now */
+    w.nodes[0].hold_disk = false;
+    node_world_settle(&w);
+    node_world_close(&w);
+}
+
+/* Goal: a snapshot gives the log back one segment a disk job, until only what is to be kept is
+ * left. */
+static void test_release_in_steps(void **state) {
+    const uint32_t segment = 64 * 1024;
+    const struct persist *p;
+    struct node_world w;
+
+    (void) state;
+    node_world_init(&w, 1);
+    w.options.wal.segment_bytes = segment;
+    w.options.log_bytes_kept = 2 * segment;
+    node_world_open(&w);
+    (void) node_world_lead(&w);
+    p = &w.nodes[0].replica->persist;
+    submit_jobs(&w, 0, 60, 8 * 1024);
+    assert_true(p->log.bytes >= 8 * segment);
+    w.nodes[0].hold_disk = true;
+    replica_snapshot_now(w.nodes[0].replica);
+    node_world_settle(&w);
+    for (uint64_t before = p->log.bytes; held_jobs_run(&w.nodes[0].jobs); before = p->log.bytes) {
+        assert_true(p->log.bytes + segment >= before);
+        node_world_settle(&w);
+    }
+    assert_int_equal(p->log.bytes, 2 * segment);
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_release_in_steps),
+        cmocka_unit_test(test_spares_in_steps),
         cmocka_unit_test(test_disk_full),
         cmocka_unit_test(test_leader_without_room),
         cmocka_unit_test(test_elected_without_room),
