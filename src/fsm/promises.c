@@ -352,9 +352,11 @@ static int64_t long_of(const struct fsm *f, const struct record_promises *w) {
 }
 
 static int start_waiting(struct change *c, struct promised *x) {
-    if (x->ordinal != c->with.ordinal)
+    if (x->ordinal != c->ordinal)
         return 1;
     c->found = true;
+    c->outcomes = x->outcomes;
+    x->ordinal = c->with.ordinal;
     x->first = c->with.first;
     x->jobs = c->with.jobs;
     x->long_ms = c->with.long_ms;
@@ -371,8 +373,9 @@ static uint64_t count_jobs(const struct schedule_work *w, uint64_t first) {
 }
 
 int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
-                  bool waited) {
-    struct change c = {.f = f, .a = a, .with = {.tick_s = o->tick_s, .ordinal = ordinal}};
+                  uint64_t waited_in) {
+    struct change c = {
+        .f = f, .a = a, .ordinal = waited_in, .with = {.tick_s = o->tick_s, .ordinal = ordinal}};
     struct record_promises w;
     int64_t from_ms;
     int r = 0;
@@ -385,8 +388,10 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
         c.with.jobs = count_jobs(&f->work, o->job_seq);
         c.with.long_ms = long_of(f, &w);
     }
-    if (waited) { /* with the deadlines that it had from the start */
+    if (waited_in > 0) { /* with the deadlines that it had from the start */
         r = change_all(&c, start_waiting, NULL);
+        if (r == 0 && ordinal != waited_in)
+            r = history_note(f, a, ordinal, c.outcomes);
     } else if (!schedules_by_hand(o->cause)) {
         from_ms = o->tick_s * 1000 - f->clock_steps_ms +
                   delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work.rec.name), o->tick_s);

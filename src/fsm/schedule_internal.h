@@ -164,9 +164,10 @@ int health_list(struct fsm *f, struct fsm_schedule *s) _must_check_;
 
 /* The outcomes of promises for ticks that were to run and did not; 0: there are none. */
 unsigned promises_not_run(const struct fsm *f, const struct outcome *o);
-/* A tick runs, or is to: its line is @ordinal. @waited: it did, and now it runs. */
+/* A tick runs, or is to: its line is @ordinal. @waited_in: the line that it had while it waited; 0:
+ * it did not. */
 int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
-                  bool waited) _must_check_;
+                  uint64_t waited_in) _must_check_;
 /* One that waited comes to nothing. */
 int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
 /* A run is over: judge what is left, and say so in @end. */

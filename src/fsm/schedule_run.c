@@ -142,7 +142,7 @@ static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, 
     count_start(&f->work, cause);
     note_ran(f, tick_s, cause);
     r = history_add(f, a, &o, &ordinal);
-    return r < 0 ? r : promises_open(f, a, &o, ordinal, /* waited= */ false);
+    return r < 0 ? r : promises_open(f, a, &o, ordinal, /* waited_in= */ 0);
 }
 
 static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
@@ -156,7 +156,7 @@ static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     note_ran(f, tick_s, cause);
     r = history_add(f, a, &o, &wait.ordinal);
     if (r == 0)
-        r = promises_open(f, a, &o, wait.ordinal, /* waited= */ false);
+        r = promises_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);
     return r < 0 ? r : schedule_add_wait(&f->work, wait);
 }
 
@@ -197,6 +197,7 @@ int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) {
 static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
     struct schedule_wait wait = take_wait(&f->work);
     struct outcome o = outcome_of(wait.tick_s, wait.cause, REASON(BUFFERED));
+    uint64_t ordinal;
     int r;
 
     if (!schedules_by_hand(wait.cause)) {
@@ -214,8 +215,10 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
     if (o.job_seq == 0)
         return drop_wait(f, a, &wait, REASON(CAP));
     count_start(&f->work, wait.cause);
+    /* It gets a new line when it has waited for longer than its first one was kept. */
+    ordinal = wait.ordinal < f->work.rec.first_ordinal ? f->work.rec.next_ordinal : wait.ordinal;
     r = history_complete(f, a, wait.ordinal, &o);
-    return r < 0 ? r : promises_open(f, a, &o, wait.ordinal, /* waited= */ true);
+    return r < 0 ? r : promises_open(f, a, &o, ordinal, wait.ordinal);
 }
 
 int schedule_settle(struct fsm *f, struct apply *a) {

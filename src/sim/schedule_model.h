@@ -88,6 +88,8 @@ struct model_wait {
     int64_t tick_s;
     uint64_t ordinal;
     int cause;
+    int64_t start_by_ms, finish_by_ms; /* as in its line, which may go before it runs */
+    bool delayed;
 };
 
 struct model_pause {

@@ -29,6 +29,8 @@ void model_promise_line(const struct schedule_model *m, const struct model_sched
 
     if (m->level < LEVEL || by_hand(l->cause))
         return;
+    if (l->fired && l->waited)
+        return; /* it keeps the deadlines that it had from the start */
     l->delayed = l->fired && s->rule.delay_max_ms > 0;
     if (l->fired && !l->delayed) {
         l->start_by_ms = p->start_ms > 0 ? from_ms + p->start_ms + 1 : 0;

@@ -194,13 +194,7 @@ static void complete_line(struct schedule_model *m, struct model_schedule *s, ui
     l.news = l.waited = true;
     l.alone = m->level >= 3;
     l.seen = model_line_at(s, ordinal)->seen;
-    if (l.fired) { /* with the deadlines that it had from the start */
-        l.start_by_ms = model_line_at(s, ordinal)->start_by_ms;
-        l.finish_by_ms = model_line_at(s, ordinal)->finish_by_ms;
-        l.delayed = model_line_at(s, ordinal)->delayed;
-    } else {
-        model_promise_line(m, s, &l);
-    }
+    model_promise_line(m, s, &l);
     count_outcome(m, &l);
     if (!l.fired)
         s->skipped += l.count;
@@ -340,8 +334,13 @@ static void hold(struct schedule_model *m, struct model_schedule *s, int64_t tic
     s->waits = room(m->world, s->waits, s->waits_count, &s->waits_cap, sizeof(*s->waits));
     if (m->world->no_memory)
         return;
-    s->waits[s->waits_count++] =
-        (struct model_wait){.tick_s = tick_s, .cause = cause, .ordinal = model_add_line(m, s, l)};
+    model_promise_line(m, s, &l);
+    s->waits[s->waits_count++] = (struct model_wait){.tick_s = tick_s,
+                                                     .cause = cause,
+                                                     .ordinal = model_add_line(m, s, l),
+                                                     .start_by_ms = l.start_by_ms,
+                                                     .finish_by_ms = l.finish_by_ms,
+                                                     .delayed = l.delayed};
 }
 
 static struct model_wait take_wait(struct model_schedule *s) {
@@ -387,6 +386,10 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     s->fired++;
     s->runs_counted += !by_hand(x.cause);
     sim_count(m->world, SIM_STAT_TICKS_AFTER_WAIT);
+    l.waited = true;
+    l.start_by_ms = x.start_by_ms;
+    l.finish_by_ms = x.finish_by_ms;
+    l.delayed = x.delayed;
     complete_line(m, s, x.ordinal, l);
 }
 

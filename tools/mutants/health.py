@@ -21,7 +21,7 @@ MUTANTS = [
      "    x->finish_by_ms = 0;\n}", "    x->finish_by_ms = s->ended != 0 ? 0 : x->finish_by_ms + 1000;\n}",
      {"says": PROMISES + "|test_", "else": ["test_fsm_promises"]}),
     ("promise-of-a-waiting-tick-forgotten", "src/fsm/schedule_run.c",
-     "    if (r == 0)\n        r = promises_open(f, a, &o, wait.ordinal, /* waited= */ false);\n", "",
+     "    if (r == 0)\n        r = promises_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);\n", "",
      {"says": PROMISES + "|test_not_run", "else": ["test_fsm_promises"]}),
     ("promise-from-the-tick-without-its-delay", "src/fsm/promises.c",
      "delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work.rec.name), o->tick_s);", "0;",
