@@ -289,6 +289,8 @@ static char *make_name(struct reader *r, const char *user, const char *command) 
 /* ---- entries ----------------------------------------------------------------------------------
  */
 
+#define SIXTH_FIELD "a sixth field: cron has five, and no seconds"
+
 static int take_fields(struct reader *r, const char **p, const char **ret) {
     const char *fields[5];
     const char *why;
@@ -299,8 +301,6 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
             return refuse(r, "", "an entry has five fields and a command");
         fields[i] = take_word(r, p);
     }
-    if (**p == '*') /* as cronie has it */
-        return refuse(r, "", "a sixth field: cron has five, and no seconds");
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
     why = crontab_times(fields, r->arena, &out);
     *ret = must_have(arena_printf(r->arena, "%.*s", (int) out.len, (const char *) out.data));
@@ -318,6 +318,8 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
         *ret = take_word(r, p);
     else
         rc = take_fields(r, p, ret);
+    if (rc == 0 && **p == '*') /* as cronie has it */
+        return refuse(r, "", SIXTH_FIELD);
     if (rc != 0 || strcmp(*ret, "@reboot") == 0)
         return rc;
     rc = cron_parse(*ret, "", /* and_days= */ false, &c, &why);
@@ -428,8 +430,8 @@ static int take_user(struct reader *r, const char **p, const char **ret) {
                                         : "the command is missing");
     if (**p == '-')
         return refuse(r, take_word(r, p), "only the option -n can stand before a command");
-    if (strspn(*p, "0123456789*?,-") == strcspn(*p, " \t"))
-        return refuse(r, "", "a sixth field: cron has five, and no seconds");
+    if (**p == '*' || (**p != '%' && strspn(*p, "0123456789*?,-") == strcspn(*p, " \t%")))
+        return refuse(r, "", SIXTH_FIELD);
     return 0;
 }
 
