@@ -103,12 +103,16 @@ class RabbitMQ(Peer):
 
     def __init__(self, directory):
         super().__init__(directory)
-        ports = free_ports(2 * NODES)
+        ports = free_ports(2 * NODES + 1)
         self.address = f"127.0.0.1:{ports[0]}"
         (self.directory / ".erlang.cookie").write_text("peers")
         os.chmod(self.directory / ".erlang.cookie", 0o400)
         self.env = {**os.environ, "HOME": str(self.directory), "RABBITMQ_ENABLED_PLUGINS_FILE": "/dev/null",
                     "RABBITMQ_CONF_ENV_FILE": "/dev/null", "RABBITMQ_CONFIG_FILE": str(self.directory / "none")}
+        # Erlang would start this name server by itself, on all addresses, and leave it running.
+        self.env.update(ERL_EPMD_PORT=str(ports[-1]), ERL_EPMD_ADDRESS="127.0.0.1",
+                        RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="-kernel inet_dist_use_interface {127,0,0,1}")
+        self.start("epmd", ["epmd"], env=self.env)
         names = [f"peers{os.getpid()}n{i}@localhost" for i in range(NODES)]
         for i, name in enumerate(names):
             self.start(f"n{i}", ["/usr/lib/rabbitmq/bin/rabbitmq-server"], env={

@@ -1,8 +1,9 @@
 /* The load of `chronos bench`, on others: N calls outstanding, the next one when one was answered.
  *
- *   peer_load etcd HOST:PORT OUTSTANDING SECONDS       Put, 128 bytes, through this program's own
- * client peer_load rabbitmq HOST:PORT OUTSTANDING SECONDS   publish, deliver, ack, 128 bytes, a
- * quorum queue
+ *   peer_load etcd|rabbitmq HOST:PORT OUTSTANDING SECONDS
+ *
+ * etcd: Put, through this program's own client. RabbitMQ: publish, deliver and ack in a quorum
+ * queue. Values have 128 bytes.
  *
  * Prints {"per_s": ..., "p50_us": ..., "p99_us": ...}. The first second is not counted.
  * tools/peers.py starts those that it is for. Thread: one. */
