@@ -14,6 +14,7 @@ import signal
 import stat
 import sys
 import time
+import urllib.error
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent / "lib"))
@@ -126,14 +127,37 @@ def test_cut_off(c, world):
         lambda: code(lambda: last.client.list_page(timeout=1)) == grpc.StatusCode.OK, 10))
 
 
+def ask_everything(world, token):
+    """All that the API tells the holder of this token, refusals too."""
+    told = b""
+    for path in ("v1/jobs", "v1/schedules", "v1/queues", "v1/notifiers", "v1/cluster", "v1/cluster/log",
+                 "v1/audit", "v1/tokens", "v1/caller", "metrics"):
+        request = urllib.request.Request(f"http://{world.nodes[0].address}/{path}",
+                                         headers={"Authorization": f"Bearer {token}"})
+        try:
+            with urllib.request.urlopen(request, timeout=20) as answer:
+                told += answer.read()
+        except urllib.error.HTTPError as refusal:
+            told += refusal.read()
+    return told
+
+
 def test_secrets(c, world):
     """The canaries are real: every token that this script has seen."""
     tokens = [world.token, token_of(world, "canary", "--role", "operator", "--queue", "q")]
+    tokens += [token_of(world, f"canary-{role}", "--role", role) for role in ("viewer", "submitter", "admin")]
+    told = b"".join(ask_everything(world, token) for token in tokens)
+    c.check("the API tells of them", b"canary-viewer" in told, told[:300])
+    pathlib.Path(world.directory, "answers").write_bytes(told)
     tokens += [p.read_text("ascii").strip() for p in pathlib.Path(world.directory).rglob("*-token")]
     status, _, err = world.cli("backup", "create", f"{world.directory}/backup",
                                env={"CHRONOS_TOKEN": world.token})
     c.equal(f"a backup {err}", status, 0)
     code(rpc.Client(world.nodes[0].address, token=tokens[1][:-1] + "0").status)  # it is logged
+    lines = [pathlib.Path(f"/proc/{pid}/cmdline").read_bytes() for n in world.nodes
+             for pid in (n.pid, n.worker_pid)]
+    for n in world.nodes:
+        n.kill(signal.SIGABRT)  # what a crash leaves is searched, too
     forms = []
     for secret in {t.split("_")[2] for t in tokens}:
         raw = bytes.fromhex(secret)
@@ -143,9 +167,7 @@ def test_secrets(c, world):
              if p.is_file() and not p.name.endswith("-token")]
     found = [str(p) for p in files if any(f in p.read_bytes() for f in forms)]
     c.check(f"{len(forms)} forms of {len(forms) // 4} secrets are in none of {len(files)} files",
-            len(forms) >= 28 and not found, found)
-    lines = [pathlib.Path(f"/proc/{pid}/cmdline").read_bytes() for n in world.nodes
-             for pid in (n.pid, n.worker_pid)]
+            len(forms) >= 40 and not found, found)
     c.check("nor on a command line", not any(f in line for f in forms for line in lines), lines)
 
 
