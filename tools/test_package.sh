@@ -22,7 +22,8 @@ plain=$cache/bookworm.tar
 if [[ ! -f $plain ]]; then
     echo "Fetching a plain Debian 12"
     mkdir -p "$cache"
-    mmdebstrap --quiet --variant=minbase --include=systemd-sysv,dbus,iproute2 bookworm "$plain.new"
+    mmdebstrap --quiet --format=tar --variant=minbase --include=systemd-sysv,dbus,iproute2 bookworm \
+        "$plain.new"
     mv "$plain.new" "$plain"
 fi
 
