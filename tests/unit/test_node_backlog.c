@@ -66,6 +66,7 @@ static void test_plan_without_room(void **state) {
     assert_int_equal(node_world_submit(&w, 0, "k", 0, MONO_NEVER, &first), 0);
     node_world_settle(&w);
     assert_int_equal(first.code, FSM_OK);
+    scheduler_of(w.nodes[0].replica)->unoffered_index = UINT64_MAX; /* as if others waited */
     w.nodes[0].hold_disk = true;
     assert_int_equal(node_world_submit(&w, 0, "", 0, MONO_NEVER, &job), 0);
     node_world_settle(&w);
