@@ -361,13 +361,16 @@ enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage 
     if (v != ACCESS_YES || !access_token(call) || (req->n_env == 0 && req->n_args == 0))
         return v;
     r = fsm_schedule_find(f, slice_of(req->name, strlen(req->name)), &s);
-    if (r != 0)
+    if (r == FSM_READ_NOT_FOUND)
         return is_too_early(call, r) ? ACCESS_ASK : ACCESS_YES; /* the handler says it */
     arena_init(&arena, LOOK_BYTES_MAX);
-    if (fsm_read_schedule(f, s->seq, &arena, &rec) == 0)
+    if (r == 0)
+        r = fsm_read_schedule(f, s->seq, &arena, &rec);
+    if (r == 0)
         spec = chronos__v1__job_spec__unpack(arena_pb(&arena), rec->job.len, rec->job.data);
-    if (spec)
-        v = check_rights(call, spec, "the schedule's job");
+    if (!spec) /* the handler's own read might succeed, with no right checked */
+        api_fail_read(call, "a schedule", r < 0 ? r : -ENOMEM);
+    v = spec ? check_rights(call, spec, "the schedule's job") : ACCESS_NO;
     arena_done(&arena);
     return v;
 }
