@@ -205,17 +205,20 @@ static void call_end(struct rpc_call *c) {
     call_release(c);
 }
 
-/* The handler learns of it at once, or it would answer a dead call. What was not begun gets a
- * status; an answer that is under way may be stuck behind a client that does not read, and is cut
- * off. */
+/* The handler learns of it at once, or it would answer a dead call. The client is told by a status:
+ * of a reset it makes CANCELLED when its own clock is a moment behind. Only an answer with unsent
+ * messages is cut off, since it may be stuck behind a client that does not read. */
 static void call_expire(struct rpc_call *c) {
     if (c->method && c->method->kind == RPC_PLAIN) {
         rpc_plain_expire(c);
         return;
     }
-    if (c->stream.conn && !c->started) {
+    if (c->stream.conn && (!c->started || c->stream.out_waits)) {
         call_set_tail(c, RPC_DEADLINE_EXCEEDED, "Deadline Exceeded", NULL, 0);
-        call_answer_status(c);
+        if (c->started)
+            rpc_call_on_all_sent(&c->stream);
+        else
+            call_answer_status(c);
         h2_stream_leave(&c->stream, H2_KEEP);
     }
     h2_stream_leave(&c->stream, NGHTTP2_CANCEL);

@@ -266,8 +266,11 @@ def test_refusals(c, w):
     ends_with(9, "8", "headers above 16 KiB: RESOURCE_EXHAUSTED")
     con.call(11, more=[("grpc-timeout", "50m")], path="/chronos.v1.JobService/SubmitJob")
     ends_with(11, "4", "a request that does not end in its time: DEADLINE_EXCEEDED")
-    con.check(13)
-    ends_with(13, "0", "the connection serves on")
+    con.call(13, more=[("grpc-timeout", "300m")], path="/grpc.health.v1.Health/Watch")
+    con.send(DATA, END_STREAM, 13, bytes(5))
+    ends_with(13, "4", "so does a stream that has begun, and not with a reset")
+    con.check(15)
+    ends_with(15, "0", "the connection serves on")
 
 
 def message(data, packed=False):
