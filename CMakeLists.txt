@@ -45,6 +45,8 @@ target_compile_options(chronos_options INTERFACE
   $<$<CONFIG:RelWithDebInfo>:-D_FORTIFY_SOURCE=2> -fcf-protection)
 # Nothing here is a shared library. Without this gcc inlines no public function, not even in its own file.
 target_compile_options(chronos_options INTERFACE $<$<CONFIG:RelWithDebInfo>:-fno-semantic-interposition>)
+# Assertions name their file from the top of the tree, not by a path of the machine that built them.
+target_compile_options(chronos_options INTERFACE $<$<CONFIG:RelWithDebInfo>:-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=>)
 target_link_options(chronos_options INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
 target_include_directories(chronos_options INTERFACE ${CMAKE_SOURCE_DIR}/src)
 if(CHRONOS_SANITIZE)
