@@ -193,12 +193,10 @@ static bool has_ended(const struct api_logs *l) {
 /* The worker has no more. It knows of the attempt's end before the log does; the client hears of it
  * when GetJob knows it, too. */
 static void worker_is_done(struct api_logs *l) {
-    if (l->over)
+    if (l->over || (l->follow && has_ended(l)))
         conclude(l);
     else if (!l->follow) /* what it has written so far; more may have come since */
         send_end(l, /* end= */ false);
-    else if (has_ended(l))
-        conclude(l);
     else
         logs_set_state(l, LOGS_SETTLING);
 }

@@ -44,7 +44,7 @@ static int reserve_port(int *ret_fd, unsigned *ret_port) {
 }
 
 static int choose_ports(struct local_node *nodes, size_t count) {
-    int fds[2 * CLUSTER_NODES];
+    int fds[2 * CLUSTER_NODES] = {0};
     size_t n = 0;
     int r = 0;
 

@@ -17,8 +17,8 @@ struct cluster {
     bool lease_reads;
     uint64_t snapshot_interval_ms; /* 0 = the default */
     struct local_node nodes[CLUSTER_NODES];
-    pid_t orphans[CLUSTER_NODES]; /* workers whose server was killed; 0 = none. They live on and are
-                                     stopped last */
+    /* Workers whose server was killed; 0 = none. They live on and are stopped last. */
+    pid_t orphans[CLUSTER_NODES];
     char dir[PATH_MAX]; /* "" = none made */
 };
 

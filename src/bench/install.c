@@ -70,6 +70,7 @@ static int measure_before(struct install *in, uint64_t ms, struct bench_result *
     struct usage_mark mark;
     int r = bench_pause(b, SETTLE_MS);
 
+    ASSERT(in->sampler);
     if (r != BENCH_OK)
         return r;
     memset(in->sampler->peak, 0, sizeof(in->sampler->peak));

@@ -275,6 +275,7 @@ static int wait_first_tick(struct target *t, const uint64_t *fired_before, struc
     uint64_t begin = uv_hrtime(), followed_ns[BENCH_NODES_MAX] = {0};
     size_t killed = t->leader, leader = killed;
 
+    ASSERT(t->count > 0);
     for (size_t i = 0; uv_hrtime() - begin < FIRST_TICK_MS * NS_PER_MS; i++) {
         size_t node = leader != killed ? leader : i % t->count;
         uint64_t fired = 0, asked_ns = uv_hrtime();

@@ -226,7 +226,7 @@ static int write_webhook(const notice *x, const char *head, const char *why, str
         r = buf_append_str(b, ", \"output\": ");
     if (r == 0 && x->output.len > 0)
         r = json_quote(b, slice_of(x->output.data, x->output.len), OUTPUT_JSON_BYTES_MAX,
-                      /* head= */ false);
+                       /* head= */ false);
     return r == 0 ? buf_append_str(b, "}}") : r;
 }
 
@@ -262,7 +262,7 @@ static int write_slack(const notice *x, struct slice text, struct buf *b) {
         r = buf_append_str(b, "{\"text\": ");
     if (r == 0)
         r = json_quote(b, slice_of(plain.data, plain.len), NOTICE_BODY_BYTES_MAX - 100,
-                      /* head= */ true);
+                       /* head= */ true);
     buf_done(&plain);
     return r == 0 ? buf_append_str(b, "}") : r;
 }

@@ -380,7 +380,7 @@ int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) {
     r = fsm_write_back(f);
     if (r == 0)
         r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
-    if (r < 0)
+    if (r != 0)
         return r;
     r = bisect(it, ms, 1, f->next_seq, ret);
     it->ops->close(it);

@@ -158,6 +158,7 @@ static int persist_batches(struct replica *r, const struct persist_batch *first,
     struct mono begun;
     int rc = 0;
 
+    ASSERT(first);
     for (const struct persist_batch *b = first; b; b = b->next) {
         if (b->hard_state_changed)
             r->persist.saved = b->hard_state;
