@@ -117,13 +117,17 @@ if build asan; then
     unit "$asan" asan
 fi
 
+# The search of the model takes one processor, as do the next two phases.
+model/run.sh >"$logs/model.log" 2>&1 </dev/null &
+model_pid=$!
+
 # What has threads, under the thread sanitizer: only what it needs is built.
 phase "tsan"
 threads() {
     local names=(disk_queue kv_rocks_stage peer_net peer_net_bulk rpc rpc_chaos)
     cmake --preset tsan >/dev/null &&
         cmake --build --preset tsan --target "${names[@]/#/test_}" &&
-        TSAN_OPTIONS="suppressions=$PWD/tools/tsan.supp" \
+        TSAN_OPTIONS="suppressions=$PWD/tools/tsan.supp atexit_sleep_ms=0" \
             ctest --test-dir build/tsan --output-on-failure --timeout 300 \
             -R "^unit\.($(IFS='|'; echo "${names[*]}"))\$"
 }
@@ -186,8 +190,8 @@ if [[ -x $sim ]]; then
 else
     note sim.seeds 1
 fi
-phase "model"
-run model model/run.sh
+wait "$model_pid"
+note model $?
 tell "model of the protocol" "$logs/model.log"
 phase "coverage"
 run coverage tools/coverage.sh
