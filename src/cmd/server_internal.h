@@ -65,6 +65,14 @@ struct server_token {
     unsigned pause, last_pause; /* looks until the next try */
 };
 
+/* A new certificate on its way to the disk. */
+struct server_renewal {
+    struct disk_job job;
+    char *cert; /* owned; NULL: none is */
+    int result;
+    struct errtext why;
+};
+
 struct server {
     int argc;
     char **argv;
@@ -102,6 +110,7 @@ struct server {
     struct cert_authority authority;
     struct wall renew_at; /* of this node's certificate */
     uv_timer_t pki_timer;
+    struct server_renewal renewal;
     uv_timer_t tls_timer; /* looks when the certificate ends */
     struct api *api;
     struct supervise *worker;

@@ -189,15 +189,13 @@ static bool speaks_for(const struct cert_facts *f, const struct cert_subject *wh
 }
 
 static int sign_own(struct server *s, const struct cert_subject *who, struct cert_time now,
-                    struct errtext *why) {
-    _cleanup_(cert_freep) char *key = NULL, *request = NULL, *cert = NULL;
+                    char **ret_cert, struct errtext *why) {
+    _cleanup_(cert_freep) char *key = NULL, *request = NULL;
     int r = pki_dir_key(s->pki_dir, &key, why);
 
     if (r == 0)
         r = cert_new_request(key, &request);
-    if (r == 0)
-        r = cert_sign(&s->authority, request, who, now, &cert, why);
-    return r == 0 ? pki_dir_write(s->pki_dir, PKI_CERT, cert, why) : r;
+    return r == 0 ? cert_sign(&s->authority, request, who, now, ret_cert, why) : r;
 }
 
 /* By this host's clock and by the cluster's. They differ when one of them was set, or a machine has
@@ -212,8 +210,9 @@ static bool is_good(const struct cert_facts *f, struct cert_time now) {
     return now.earliest.ms >= f->begins.ms && now.latest.ms < cert_renew_at(f).ms;
 }
 
-/* See that the certificate is good now and for this node. 1 = a new one was signed. */
-static int refresh(struct server *s, struct errtext *why) {
+/* See that the certificate is good now and for this node. If it is not, *ret_new is a new one,
+ * which the caller writes. */
+static int refresh(struct server *s, char **ret_new, struct errtext *why) {
     struct cert_time now = time_now(s);
     _cleanup_(cert_freep) char *cert = NULL;
     struct cert_facts facts = {0};
@@ -229,10 +228,8 @@ static int refresh(struct server *s, struct errtext *why) {
     if (r == 0)
         r = cert_read(cert, &facts, why);
     if (r == PKI_DIR_NONE || (r == 0 && (!is_good(&facts, now) || !speaks_for(&facts, &who)))) {
-        r = sign_own(s, &who, now, why);
         cert = cert_free(cert);
-        if (r == 0)
-            r = pki_dir_read(s->pki_dir, PKI_CERT, &cert, why);
+        r = sign_own(s, &who, now, &cert, why);
         if (r == 0)
             r = cert_read(cert, &facts, why);
         is_fresh = true;
@@ -240,10 +237,12 @@ static int refresh(struct server *s, struct errtext *why) {
     if (r < 0)
         return r;
     s->renew_at = cert_renew_at(&facts);
-    return is_fresh;
+    *ret_new = is_fresh ? TAKE_PTR(cert) : NULL;
+    return 0;
 }
 
 int server_pki_start(struct server *s) {
+    _cleanup_(cert_freep) char *cert = NULL;
     struct errtext why = {0};
     int r;
 
@@ -251,7 +250,9 @@ int server_pki_start(struct server *s) {
         return 0;
     r = load_authority(s, &why);
     if (r == 0)
-        r = refresh(s, &why);
+        r = refresh(s, &cert, &why);
+    if (r == 0 && cert)
+        r = pki_dir_write(s->pki_dir, PKI_CERT, cert, &why);
     if (r >= 0)
         r = use_files(s);
     if (r < 0) {
@@ -263,24 +264,46 @@ int server_pki_start(struct server *s) {
 
 /* ---- renewal --------------------------------------------------------------------------------- */
 
+static void try_later(struct server *s) {
+    s->renew_at.ms = time_now(s).latest.ms + 3600 * 1000; /* there is a month left */
+    log_error(&s->log, "the certificate cannot be renewed; tried again in an hour", "reason=\"%s\"",
+              s->renewal.why.s);
+}
+
+/* Bulk thread: on a busy disk two syncs in the loop would cost a leader its term. */
+static void write_run(struct disk_job *job) {
+    struct server *s = CONTAINER_OF(job, struct server, renewal.job);
+
+    s->renewal.result = pki_dir_write(s->pki_dir, PKI_CERT, s->renewal.cert, &s->renewal.why);
+}
+
+static void write_done(struct disk_job *job) {
+    struct server *s = CONTAINER_OF(job, struct server, renewal.job);
+
+    s->renewal.cert = cert_free(s->renewal.cert);
+    if (s->state != SERVER_SERVING)
+        return;
+    if (s->renewal.result < 0) {
+        try_later(s);
+        return;
+    }
+    log_info(&s->log, "certificate renewed", "node=%" PRIu64, s->config.node.id);
+    server_tls_reload(s);
+}
+
 static void on_look(uv_timer_t *t) {
     struct server *s = t->data;
-    struct wall now = time_now(s).latest;
-    struct errtext why = {0};
-    int r;
+    struct env_disk_queue bulk;
 
-    if (now.ms < s->renew_at.ms)
+    if (s->state != SERVER_SERVING || s->renewal.cert || time_now(s).latest.ms < s->renew_at.ms)
         return;
-    r = refresh(s, &why);
-    if (r > 0) {
-        log_info(&s->log, "certificate renewed", "node=%" PRIu64, s->config.node.id);
-        server_tls_reload(s);
-    }
-    if (r >= 0)
+    s->renewal = (struct server_renewal){.job = {.run = write_run, .done = write_done}};
+    if (refresh(s, &s->renewal.cert, &s->renewal.why) < 0)
+        try_later(s);
+    if (!s->renewal.cert)
         return;
-    s->renew_at.ms = now.ms + 3600 * 1000; /* there is a month left */
-    log_error(&s->log, "the certificate cannot be renewed; tried again in an hour", "reason=\"%s\"",
-              why.s);
+    bulk = disk_queue_env(s->bulk_queue);
+    bulk.submit(bulk.ctx, &s->renewal.job);
 }
 
 void server_pki_watch(struct server *s) {

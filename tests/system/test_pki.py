@@ -61,7 +61,9 @@ class World:
         return processes.run(seconds=30, **self._on(host, words))
 
     def start(self, host, *words):
-        small = ["--wal.segment_bytes", "1MiB"] if words[1] == "server" else []
+        # Elections are counted: a busy machine must cause none.
+        small = ["--wal.segment_bytes", "1MiB", "--cluster.raft.election_timeout", "1s"] \
+            if words[1] == "server" else []
         with open(f"{self.hosts.directory}/log{host}", "ab") as log:
             self.running[host] = processes.start(stdout=log, stderr=log,
                                                  **self._on(host, [*words, *small]))
