@@ -105,8 +105,8 @@ void world_free(struct world *w) {
     w->client = rpc_client_free(w->client);
     w->halted = true;
     os_test_run_until(&w->loop, is_idle, w);
-    w->replica = replica_free(w->replica);
     w->queue = disk_queue_stop(w->queue); /* it may still write down who was refused */
+    w->replica = replica_free(w->replica);
     w->api = api_free(w->api);
     uv_close((uv_handle_t *) &w->prepare, NULL);
     uv_close((uv_handle_t *) &w->timer, NULL);
