@@ -98,11 +98,12 @@ struct jm_job {
     bool same_run; /* as the job before it: a run may have one on each worker */
     struct jm_limits limits;
     struct jm_place place;
-    int64_t line_ms;   /* its submit less its head start and the steps of the clock */
-    int64_t borne_ms;  /* a silence of its worker; 0: none beyond the lease */
-    bool last;         /* no other attempt may follow: silence alone ends nothing */
-    int64_t over_ms;   /* with last: when no process of it can live; -1: no such time */
-    uint64_t last_try; /* index of the newest assignment, refused or not */
+    int64_t line_ms;     /* its submit less its head start and the steps of the clock */
+    int64_t borne_ms;    /* a silence of its worker; 0: none beyond the lease */
+    bool last;           /* no other attempt may follow: silence alone ends nothing */
+    int64_t over_ms;     /* with last: when no process of it can live; -1: no such time */
+    uint64_t last_try;   /* index of the newest assignment, refused or not */
+    uint64_t offered_at; /* its newest attempt came of an offer: since which index it had waited */
     struct jm_times times;
     unsigned failures;
     int64_t starts_ms;     /* PENDING, but not before; 0 = it is ready */

@@ -220,10 +220,13 @@ static bool is_untried(const struct job_model *m, const struct jm_job *j) {
  * all up to where its term began, @j came to wait and @tried it in vain. Who waited by then had to
  * be chosen before, unless it was on its way in an earlier plan of this leader: that one is
  * committed earlier, too, since plans of one term keep their order and those of another are not
- * passed on. And unless @w could not start it. */
+ * passed on. And unless @w could not start it.
+ *
+ * A leader that applies a submit before its offer plans that job, too. The plan may come true after
+ * the offer's attempt was lost, but was made when the job first waited: at @waited. */
 static void check_order(struct job_model *m, const struct jm_job *j, const struct jm_worker *w,
-                        uint64_t tried) {
-    uint64_t known = MAX(MAX(j->updated_index, tried), m->term_began);
+                        uint64_t waited, uint64_t tried) {
+    uint64_t known = MAX(MAX(waited, tried), m->term_began);
 
     for (const struct jm_job *p = m->waiting; p; p = p->next)
         if (p->updated_index <= known && p->last_try <= known && jm_goes_before(m, p, j, known) &&
@@ -293,7 +296,8 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
         return result(FSM_WORKER_DRAINING, j->seq);
     if (!jm_may_have(w, j) || (refused_by(j, w) && is_untried(m, j)))
         return result(FSM_WORKER_GONE, j->seq);
-    check_order(m, j, w, tried);
+    check_order(m, j, w, tried < j->offered_at ? j->offered_at : j->updated_index, tried);
+    j->offered_at = x->newest > 0 ? j->updated_index : 0;
     check_attempts(m, j);
     m->offers_taken += x->newest > 0;
     m->placed += j->wants.require[0] || j->wants.host[0];
