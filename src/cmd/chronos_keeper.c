@@ -1,6 +1,6 @@
-/* The program that workers start for each attempt; `chronos` carries it along. */
+/* The program that holds the attempts of workers; `chronos` carries it along. */
 #include "keeper/keeper.h"
 
-int main(void) {
-    return keeper_run();
+int main(int argc, char **argv) {
+    return keeper_run(argc, argv);
 }

@@ -2,6 +2,7 @@
 #include "keeper/keeper_impl.h"
 
 #include "os/clock.h"
+#include "os/procstat.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,7 +19,16 @@
 /* How long a result waits for a worker that does not come back. */
 #define FORGET_MS (7ULL * 24 * 3600 * 1000)
 
-static struct keeper_state state_of(const struct keeper *k, enum keeper_news news, int error) {
+/* Read when it is first told: a program that ends at once saves the look into /proc. */
+static uint64_t start_ticks(struct keeper *k) {
+    struct procstat_ids ids;
+
+    if (k->start_ticks == 0 && k->pid != 0 && !k->exited && procstat_read_ids(k->pid, &ids) == 0)
+        k->start_ticks = ids.start_ticks;
+    return k->start_ticks;
+}
+
+static struct keeper_state state_of(struct keeper *k, enum keeper_news news, int error) {
     struct keeper_state s = {.type = news,
                              .head_bytes = sizeof(s),
                              .cause = k->cause,
@@ -29,7 +39,7 @@ static struct keeper_state state_of(const struct keeper *k, enum keeper_news new
                              .term_signal = k->end.term_signal,
                              .started_ms = k->started.ms,
                              .finished_ms = k->finished.ms,
-                             .start_ticks = k->start_ticks,
+                             .start_ticks = start_ticks(k),
                              .run_timeout_ms = k->plan.run_timeout_ms,
                              .lost_after_ms = k->plan.lost_after_ms,
                              .output_total = k->output.total,
@@ -114,7 +124,9 @@ void channel_readable(struct keeper *k) {
         keeper_contact(k, o.contact_ns);
         break;
     case KEEPER_DONE:
+    case KEEPER_STAY:
         k->dismissed = k->phase == KEEPER_PHASE_ENDED;
+        k->stays = k->dismissed && o.type == KEEPER_STAY;
         break;
     }
 }

@@ -2,7 +2,6 @@
 
 #include "os/clock.h"
 #include "os/descendants.h"
-#include "os/procstat.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -10,9 +9,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/signalfd.h>
-#include <sys/stat.h>
 #include <sys/timerfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -76,6 +73,17 @@ static void signal_all(struct keeper *k, int sig) {
         (void) kill(-group, SIGCONT); /* a stopped process gets its SIGTERM only when it goes on */
 }
 
+/* The open descriptor puts off freeing the directory's block until the close. Inside rmdir it would
+ * happen under the lock of the parent directory, for which all other keepers wait. */
+static bool remove_directory(const char *path) {
+    int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    bool gone = rmdir(path) == 0 || errno == ENOENT;
+
+    if (fd >= 0)
+        (void) close(fd);
+    return gone;
+}
+
 static void end(struct keeper *k) {
     for (int i = 0; i < DRAIN_READS_MAX && k->output_fd >= 0; i++)
         if (!read_output(k))
@@ -84,8 +92,7 @@ static void end(struct keeper *k) {
     output_close(&k->output);
     k->finished = clock_wall();
     k->run_end = k->grace_end = k->look_at = MONO_NEVER;
-    if (k->plan.own_cwd && rmdir(k->plan.cwd) < 0 && errno != ENOENT)
-        k->directory_left = true;
+    k->directory_left = k->plan.own_cwd && !remove_directory(k->plan.cwd);
     if (k->plan.cgroup[0]) {
         k->out_of_memory = cgroup_ran_out_of_memory(k->plan.cgroup);
         (void) !cgroup_remove(k->plan.cgroup);
@@ -234,15 +241,16 @@ static int wait_ms(const struct keeper *k) {
 
 /* --- life --- */
 
-/* Any of these means that the host or the service stops: the job goes elsewhere. */
-static const int stop_signals[] = {SIGTERM, SIGINT, SIGHUP, SIGQUIT};
-
+/* Any signal but SIGCHLD means that the host or the service stops: the job goes elsewhere. */
 static void on_signal(struct keeper *k) {
     struct signalfd_siginfo info;
 
-    while (read(k->signal_fd, &info, sizeof(info)) == (ssize_t) sizeof(info))
-        if (info.ssi_signo != SIGCHLD)
-            keeper_stop(k, KEEPER_CAUSE_RELEASED, KEEPER_NEVER);
+    while (read(k->signal_fd, &info, sizeof(info)) == (ssize_t) sizeof(info)) {
+        if (info.ssi_signo == SIGCHLD)
+            continue;
+        k->spent = true;
+        keeper_stop(k, KEEPER_CAUSE_RELEASED, KEEPER_NEVER);
+    }
     on_children(k);
 }
 
@@ -254,7 +262,6 @@ static void start(struct keeper *k) {
                                 .shares_files = k->plan.shares_files,
                                 .no_new_privileges = k->plan.no_new_privileges};
     struct spawn_result res = {.output_fd = -1};
-    struct procstat_ids ids;
     int r;
 
     (void) unlinkat(k->output_dir_fd, k->plan.output, 0); /* of another attempt, before a restore */
@@ -273,7 +280,6 @@ static void start(struct keeper *k) {
     }
     k->pid = res.pid;
     k->output_fd = res.output_fd;
-    k->start_ticks = procstat_read_ids(k->pid, &ids) == 0 ? ids.start_ticks : 0;
     move(k, KEEPER_EVENT_SPAWNED);
     k->tell_at = mono_add_ms(clock_mono(), TELL_MS);
     if (k->plan.run_timeout_ms != KEEPER_NEVER)
@@ -282,28 +288,7 @@ static void start(struct keeper *k) {
 
 /* 0 or -errno. */
 static int set_up(struct keeper *k) {
-    sigset_t set;
-    int r;
-
-    (void) umask(077);
-    (void) close_range(KEEPER_DATA_FD + 1, ~0U, 0);
-    (void) prctl(PR_SET_NAME, KEEPER_NAME);
-    (void) signal(SIGXFSZ, SIG_IGN); /* a limited file is output that cannot be kept */
-    r = spawn_init_reaper();
-    if (r == 0)
-        r = plan_read(KEEPER_PLAN_FD, &k->plan, &k->memory);
-    (void) close(KEEPER_PLAN_FD);
-    if (r < 0)
-        return r;
-    (void) sigemptyset(&set);
-    (void) sigaddset(&set, SIGCHLD);
-    for (size_t i = 0; i < ARRAY_LEN(stop_signals); i++)
-        (void) sigaddset(&set, stop_signals[i]);
-    (void) sigprocmask(SIG_SETMASK, &set, NULL);
-    k->signal_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     k->output_dir_fd = openat(KEEPER_DATA_FD, "output", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (k->signal_fd < 0)
-        return -errno;
     output_init(&k->output, k->output_dir_fd, k->plan.output, k->plan.output_limit_bytes);
     k->lease = (struct lease){.lease_ms = k->plan.lost_after_ms,
                               .renewed = {.ns = k->plan.contact_ns},
@@ -317,21 +302,31 @@ static int set_up(struct keeper *k) {
     return 0;
 }
 
-int keeper_run(void) {
-    struct keeper k = {.phase = KEEPER_PHASE_STARTING,
-                       .output_fd = -1,
-                       .lease_fd = -1,
-                       .channel = KEEPER_CHANNEL_FD,
-                       .listener = -1,
-                       .look_ms = LOOK_MS_MIN,
-                       .run_end = MONO_NEVER,
-                       .grace_end = MONO_NEVER,
-                       .look_at = MONO_NEVER,
-                       .tell_at = MONO_NEVER,
-                       .forget_at = MONO_NEVER};
+static void keeper_done(struct keeper *k) {
+    output_done(&k->output);
+    if (k->output_dir_fd >= 0)
+        (void) close(k->output_dir_fd);
+    if (k->lease_fd >= 0)
+        (void) close(k->lease_fd);
+}
+
+bool keeper_hold(const struct keeper_plan *plan, int signal_fd) {
+    _cleanup_(keeper_done) struct keeper k = {.plan = *plan,
+                                              .signal_fd = signal_fd,
+                                              .phase = KEEPER_PHASE_STARTING,
+                                              .output_fd = -1,
+                                              .lease_fd = -1,
+                                              .channel = KEEPER_CHANNEL_FD,
+                                              .listener = -1,
+                                              .look_ms = LOOK_MS_MIN,
+                                              .run_end = MONO_NEVER,
+                                              .grace_end = MONO_NEVER,
+                                              .look_at = MONO_NEVER,
+                                              .tell_at = MONO_NEVER,
+                                              .forget_at = MONO_NEVER};
 
     if (set_up(&k) < 0)
-        return 1; /* the worker sees the channel close */
+        return false; /* the worker sees the channel close */
     start(&k);
     while (!k.dismissed) {
         struct pollfd p[] = {{.fd = k.signal_fd, .events = POLLIN},
@@ -354,5 +349,5 @@ int keeper_run(void) {
         if (!k.dismissed)
             on_time(&k, clock_mono());
     }
-    return 0;
+    return k.stays && !k.spent;
 }

@@ -7,12 +7,12 @@
  *
  * It is a subreaper, so everything that the job ever started descends from it, and "no child is
  * left" means that nothing of the job runs. It dies with nothing: only its own death (SIGKILL)
- * takes the main process along. One thread, one attempt, no log: what is to be known is in struct
- * keeper_state. */
+ * takes the main process along. One thread, one attempt at a time, no log: what is to be known is
+ * in struct keeper_state. */
 #pragma once
 
 #include "keeper/plan.h"
 #include "keeper/wire.h"
 
 /* The whole life. The descriptors are those of wire.h. Returns the exit status of the process. */
-int keeper_run(void);
+int keeper_run(int argc, char **argv);

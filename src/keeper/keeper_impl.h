@@ -1,4 +1,5 @@
-/* The keeper's insides: keeper.c (the loop, processes, time) and channel.c (the worker). */
+/* The keeper's insides: keeper.c (the loop, processes, time) and channel.c (the worker)
+ * hold one attempt; life.c goes from one attempt to the next. */
 #pragma once
 
 #include "base/lease.h"
@@ -11,7 +12,6 @@
 
 struct keeper {
     struct keeper_plan plan;
-    void *memory; /* owned: what the plan points to */
     enum keeper_phase phase;
     uint32_t cause; /* enum keeper_cause */
 
@@ -40,19 +40,23 @@ struct keeper {
     struct lease lease;  /* the time without contact; counts on CLOCK_BOOTTIME */
     int lease_fd;        /* owned: a timer of that clock; -1 = silence ends nothing */
 
-    int signal_fd; /* owned */
+    int signal_fd; /* borrowed */
     int channel;   /* owned: to the worker; -1 = there is none */
     int listener;  /* owned: where the next worker comes; -1 = there is a channel, or no room */
     struct mono retry_at, forget_at;
     bool end_untold; /* the channel took no more when it was to be told */
     bool dismissed;
+    bool stays; /* the worker may have another attempt for it */
+    bool spent; /* it was asked to stop, or has lost its groups: it takes no other attempt */
 };
 
 /* prepare.c: before the program is started. 0 or -errno; then perhaps with a reason. */
 int prepare(struct keeper *k) _must_check_;
 void prepare_done(struct keeper *k); /* it was started, or will not be */
 
-/* keeper.c */
+/* keeper.c. Hold the attempt of @plan until its end is recorded. True when this process can take
+ * another one over the same channel. */
+bool keeper_hold(const struct keeper_plan *plan, int signal_fd);
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
 void keeper_contact(struct keeper *k, uint64_t contact_ns);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -169,4 +170,52 @@ int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) {
         return ERR_PROTO;
     *ret_memory = TAKE_PTR(all);
     return 0;
+}
+
+/* One byte with one descriptor. */
+struct envelope {
+    struct msghdr message;
+    struct iovec iov;
+    char byte;
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+};
+
+static void envelope_init(struct envelope *e) {
+    *e = (struct envelope){.iov = {.iov_base = &e->byte, .iov_len = 1},
+                           .message = {.msg_iov = &e->iov,
+                                       .msg_iovlen = 1,
+                                       .msg_control = e->control,
+                                       .msg_controllen = sizeof(e->control)}};
+}
+
+int plan_send(int channel, int fd) {
+    struct envelope e;
+    struct cmsghdr *c;
+
+    envelope_init(&e);
+    c = CMSG_FIRSTHDR(&e.message);
+    c->cmsg_len = CMSG_LEN(sizeof(fd));
+    c->cmsg_level = SOL_SOCKET;
+    c->cmsg_type = SCM_RIGHTS;
+    memcpy(CMSG_DATA(c), &fd, sizeof(fd));
+    return sendmsg(channel, &e.message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -errno : 0;
+}
+
+int plan_receive(int channel, struct keeper_plan *ret, void **ret_memory) {
+    const struct cmsghdr *c;
+    struct envelope e;
+    ssize_t n;
+    int fd, r;
+
+    envelope_init(&e);
+    n = recvmsg(channel, &e.message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    if (n <= 0)
+        return n < 0 ? -errno : ERR_CLOSED;
+    c = CMSG_FIRSTHDR(&e.message);
+    if (!c || c->cmsg_type != SCM_RIGHTS || c->cmsg_len != CMSG_LEN(sizeof(fd)))
+        return ERR_PROTO;
+    memcpy(&fd, CMSG_DATA(c), sizeof(fd));
+    r = plan_read(fd, ret, ret_memory);
+    (void) close(fd);
+    return r;
 }

@@ -34,3 +34,8 @@ struct keeper_plan {
 int plan_write(const struct keeper_plan *p, int *ret_fd) _must_check_;
 /* *ret_memory (free it) holds what @ret points to. 0, -errno, -ENOMEM, ERR_PROTO. */
 int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) _must_check_;
+/* Hand the descriptor of plan_write over a local socket, which would not take a large plan itself.
+ * Neither call waits. 0 or -errno; plan_receive as plan_read, and ERR_CLOSED at the channel's end.
+ */
+int plan_send(int channel, int fd) _must_check_;
+int plan_receive(int channel, struct keeper_plan *ret, void **ret_memory) _must_check_;

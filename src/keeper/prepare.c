@@ -103,6 +103,7 @@ static int read_variables(struct keeper *k) {
     size_t len = 0;
     int fd = open_as(&k->plan), r = fd < 0 ? fd : read_text(fd, &text, &len, &why);
 
+    k->spent |= k->plan.other_user;
     if (fd >= 0)
         (void) close(fd);
     if (r == 0)

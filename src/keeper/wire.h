@@ -11,13 +11,15 @@
 /* The only variable of a keeper's own environment: which data directory and attempt it belongs to,
  * as "<instance>/<key>". The next worker finds it by that. */
 #define KEEPER_ENV "CHRONOS_KEEPER"
+/* A keeper writes the key there and into its argument itself. It is started with this many spaces
+ * in both places. */
+#define KEEPER_KEY_ROOM 72
 /* In the worker's data directory: sockets of keepers that have lost their worker. */
 #define KEEPER_SOCKETS "keepers"
 
 /* What a keeper is started with. */
 #define KEEPER_CHANNEL_FD 3
-#define KEEPER_PLAN_FD 4
-#define KEEPER_DATA_FD 5
+#define KEEPER_DATA_FD 4
 
 #define KEEPER_NEVER UINT64_MAX /* of a time limit */
 
@@ -38,7 +40,8 @@ enum keeper_order_type {
     KEEPER_STOP = 1,    /* SIGTERM, and SIGKILL after the grace */
     KEEPER_KILL = 2,    /* SIGKILL */
     KEEPER_CONTACT = 3, /* the cluster knows that the worker lived at contact_ns */
-    KEEPER_DONE = 4     /* the end is recorded: the keeper may go */
+    KEEPER_DONE = 4,    /* the end is recorded: the keeper may go */
+    KEEPER_STAY = 5     /* as DONE, but another plan may follow. Only to a keeper of this worker */
 };
 
 struct keeper_order {
@@ -53,7 +56,8 @@ struct keeper_order {
 enum keeper_news {
     KEEPER_RUNS = 1,    /* the program has been started; not said of one that ends at once */
     KEEPER_TROUBLE = 2, /* output cannot be kept: error */
-    KEEPER_ENDED = 3 /* nothing of it runs any more; behind the head come the last bytes written */
+    KEEPER_ENDED = 3, /* nothing of it runs any more; behind the head come the last bytes written */
+    KEEPER_SPARE = 4  /* the answer to STAY: it waits for a plan. Has only the type */
 };
 
 #define KEEPER_FLAG_TRUNCATED 1U      /* more was written than is in the file */

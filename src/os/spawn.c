@@ -14,7 +14,6 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -291,15 +290,10 @@ static int move_above_stdio(int *fd) {
 
 static int run_child(struct child *c, pid_t *ret_pid, enum spawn_step *ret_step) {
     sigset_t all, old;
-    char *stack;
+    _Alignas(16) char stack[CHILD_STACK_BYTES]; /* this thread sleeps while the child uses it */
     pid_t pid;
     int error;
 
-    *ret_step = SPAWN_STEP_PREPARE;
-    stack = mmap(NULL, CHILD_STACK_BYTES, PROT_READ | PROT_WRITE,
-                 MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
-    if (stack == MAP_FAILED)
-        return -errno;
     /* No handler of ours may run in the child, on memory that is the worker's. */
     (void) sigfillset(&all);
     (void) pthread_sigmask(SIG_SETMASK, &all, &old);
@@ -307,7 +301,6 @@ static int run_child(struct child *c, pid_t *ret_pid, enum spawn_step *ret_step)
     pid = clone(child_main, stack + CHILD_STACK_BYTES, CLONE_VM | CLONE_VFORK | SIGCHLD, c);
     error = pid < 0 ? errno : c->error;
     (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
-    (void) munmap(stack, CHILD_STACK_BYTES);
     if (pid < 0)
         return -error;
     if (c->step != SPAWN_STEP_NONE) {

@@ -19,7 +19,7 @@
 /* The steps of a start, to say where it failed. */
 enum spawn_step {
     SPAWN_STEP_NONE,
-    SPAWN_STEP_PREPARE, /* pipe, stack, /dev/null: in this process */
+    SPAWN_STEP_PREPARE, /* pipe, /dev/null: in this process */
     SPAWN_STEP_CLONE,
     SPAWN_STEP_SESSION,
     SPAWN_STEP_STDIO,

@@ -26,6 +26,7 @@ struct attempt {
     bool no_keeper; /* none could be had: the worker's fault */
 
     struct orphan_keeper keeper; /* adopted; else its pid only */
+    bool adopted;                /* its keeper may be of another version */
     int channel;                 /* owned; -1 = not yet connected */
     uv_poll_t poll;
     bool poll_open;
@@ -259,6 +260,8 @@ static void take_news(struct attempt *a, const uint8_t *message, size_t bytes) {
         take_end(a, message + MIN(bytes, (size_t) s.head_bytes),
                  bytes - MIN(bytes, (size_t) s.head_bytes));
         break;
+    case KEEPER_SPARE: /* never while it holds an attempt */
+        break;
     }
 }
 
@@ -367,19 +370,27 @@ int attempt_adopt(const struct attempt_env *env, const struct orphan_keeper *k,
     if (!a)
         return -ENOMEM;
     a->keeper = *k;
+    a->adopted = true;
     move(a, ATTEMPT_TAKEN);
     (void) uv_timer_start(&a->timer, on_timer, 0, 0);
     *ret = a;
     return 0;
 }
 
-struct attempt *attempt_free(struct attempt *a) {
-    struct keeper_order done = {.type = KEEPER_DONE};
+static void dismiss(struct attempt *a) {
+    const struct keeper_order done = {.type = KEEPER_DONE};
 
+    if (!a->adopted && spares_add(a->env->spares, (struct spare){a->keeper.pid, a->channel}))
+        a->channel = -1;
+    else
+        (void) tell(a, &done);
+}
+
+struct attempt *attempt_free(struct attempt *a) {
     if (!a)
         return NULL;
-    if (a->state == ATTEMPT_ENDED)
-        (void) tell(a, &done);
+    if (a->state == ATTEMPT_ENDED && a->channel >= 0)
+        dismiss(a);
     a->freed = true;
     close_channel(a);
     free(a->tail);
@@ -415,7 +426,7 @@ int attempt_start(struct attempt *a, struct mono contact) {
     ref_key_text(&a->ref, key);
     ref_name(&a->ref, output);
     launch_set_start(l, clock_wall());
-    r = keepers_start(a->env->keepers, &plan, &a->keeper.pid, &a->channel);
+    r = keepers_start(a->env->keepers, a->env->spares, &plan, &a->keeper.pid, &a->channel);
     if (r < 0) {
         a->no_keeper = true;
         (void) snprintf(a->message, sizeof(a->message), "cannot start jobs%s: %s",

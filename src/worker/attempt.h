@@ -45,6 +45,7 @@ struct attempt_env {
     uv_loop_t *loop;
     const struct logger *log;
     const struct keepers *keepers;
+    struct spares *spares;
     const struct cgroups *cgroups;
     bool no_new_privileges; /* set-user-id programs in jobs run as the worker's user */
     /* The program runs; not called for one that ends at once. */
@@ -62,8 +63,8 @@ int attempt_new(const struct attempt_env *env, const struct ref *ref, struct lau
 /* KEPT, by a keeper of an earlier worker process. 0 or -ENOMEM. */
 int attempt_adopt(const struct attempt_env *env, const struct orphan_keeper *k,
                   struct attempt **ret) _must_check_;
-/* The keeper of an ended attempt goes; one of a running attempt goes on and waits for the next
- * worker. NULL allowed; returns NULL. */
+/* The keeper of an ended attempt goes or becomes a spare; one of a running attempt goes on and
+ * waits for the next worker. NULL allowed; returns NULL. */
 struct attempt *attempt_free(struct attempt *a);
 
 /* Start a keeper. @contact is when the cluster last knew of this worker. on_ended follows later,

@@ -115,16 +115,13 @@ void keepers_close(struct keepers *k) {
 /* --- starting one --- */
 
 /* Every other descriptor of this process closes by itself at the execve. */
-static int add_actions(posix_spawn_file_actions_t *a, const struct keepers *k, int channel,
-                       int plan) {
+static int add_actions(posix_spawn_file_actions_t *a, const struct keepers *k, int channel) {
     int r = 0;
 
     for (int fd = 0; r == 0 && fd <= STDERR_FILENO; fd++)
         r = posix_spawn_file_actions_addopen(a, fd, "/dev/null", O_RDWR, 0);
     if (r == 0)
         r = posix_spawn_file_actions_adddup2(a, channel, KEEPER_CHANNEL_FD);
-    if (r == 0)
-        r = posix_spawn_file_actions_adddup2(a, plan, KEEPER_PLAN_FD);
     if (r == 0)
         r = posix_spawn_file_actions_adddup2(a, k->data_fd, KEEPER_DATA_FD);
     return -r;
@@ -141,14 +138,16 @@ static int add_attributes(posix_spawnattr_t *a) {
                                             POSIX_SPAWN_SETSIGDEF);
 }
 
-static int run(const struct keepers *k, const char *key, int channel, int plan, pid_t *ret_pid) {
-    char env[sizeof(KEEPER_ENV) + 128];
+static int run(const struct keepers *k, int channel, pid_t *ret_pid) {
+    char key[KEEPER_KEY_ROOM + 1], env[sizeof(KEEPER_ENV) + 64 + sizeof(key)];
     const char *argv[] = {KEEPER_NAME, key, NULL}; /* the second one is for people */
     const char *envp[] = {env, NULL};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     int r;
 
+    STATIC_ASSERT(REF_KEY_TEXT_BYTES_MAX <= sizeof(key), "every key fits");
+    (void) snprintf(key, sizeof(key), "%*s", KEEPER_KEY_ROOM, "");
     (void) snprintf(env, sizeof(env), KEEPER_ENV "=%s/%s", k->instance, key);
     r = -posix_spawn_file_actions_init(&actions);
     if (r < 0)
@@ -157,7 +156,7 @@ static int run(const struct keepers *k, const char *key, int channel, int plan, 
     if (r == 0)
         r = add_attributes(&attributes);
     if (r == 0)
-        r = add_actions(&actions, k, channel, plan);
+        r = add_actions(&actions, k, channel);
     if (r == 0)
         r = -posix_spawn(ret_pid, k->program, &actions, &attributes,
                          (char *const *) (uintptr_t) argv, (char *const *) (uintptr_t) envp);
@@ -166,29 +165,42 @@ static int run(const struct keepers *k, const char *key, int channel, int plan, 
     return r;
 }
 
-int keepers_start(const struct keepers *k, const struct keeper_plan *plan, pid_t *ret_pid,
-                  int *ret_channel) {
-    int pair[2] = {-1, -1}, plan_fd = -1;
-    int r = plan_write(plan, &plan_fd);
+static int start_new(const struct keepers *k, int plan_fd, struct spare *ret) {
+    int pair[2], r;
 
-    if (r == 0 && socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) < 0)
-        r = -errno;
-    if (r == 0)
-        r = move_up(&plan_fd);
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) < 0)
+        return -errno;
+    r = plan_send(pair[0], plan_fd);
     if (r == 0)
         r = move_up(&pair[1]);
     if (r == 0)
-        r = run(k, plan->key, pair[1], plan_fd, ret_pid);
-    if (plan_fd >= 0)
-        (void) close(plan_fd);
-    if (pair[1] >= 0)
-        (void) close(pair[1]);
-    if (r < 0) {
-        if (pair[0] >= 0)
-            (void) close(pair[0]);
+        r = run(k, pair[1], &ret->pid);
+    (void) close(pair[1]);
+    if (r < 0)
+        (void) close(pair[0]);
+    else
+        ret->channel = pair[0];
+    return r;
+}
+
+int keepers_start(const struct keepers *k, struct spares *spares, const struct keeper_plan *plan,
+                  pid_t *ret_pid, int *ret_channel) {
+    struct spare keeper = {.channel = -1};
+    int plan_fd = -1, r;
+
+    /* A spare would start the job although the data directory is gone, and lose its output. */
+    if (access(k->program, F_OK) < 0)
+        return -errno;
+    r = plan_write(plan, &plan_fd);
+    if (r < 0)
         return r;
-    }
-    *ret_channel = pair[0];
+    if (!spares_hand(spares, plan_fd, &keeper))
+        r = start_new(k, plan_fd, &keeper);
+    (void) close(plan_fd);
+    if (r < 0)
+        return r;
+    *ret_pid = keeper.pid;
+    *ret_channel = keeper.channel;
     return 0;
 }
 

@@ -8,6 +8,7 @@
 #include "keeper/plan.h"
 #include "keeper/wire.h"
 #include "worker/ref.h"
+#include "worker/spares.h"
 
 #include <limits.h>
 #include <sys/types.h>
@@ -25,9 +26,10 @@ int keepers_open(struct keepers *k, int data_fd, const char *path,
                  const char *instance) _must_check_;
 void keepers_close(struct keepers *k); /* the keepers themselves go on */
 
-/* Start one for @plan. *ret_channel (close it) is non-blocking. 0 or -errno. */
-int keepers_start(const struct keepers *k, const struct keeper_plan *plan, pid_t *ret_pid,
-                  int *ret_channel) _must_check_;
+/* Give @plan to one of @spares, or to a new keeper. *ret_channel (close it) is non-blocking. 0 or
+ * -errno. */
+int keepers_start(const struct keepers *k, struct spares *spares, const struct keeper_plan *plan,
+                  pid_t *ret_pid, int *ret_channel) _must_check_;
 /* Connect to one that has lost its worker. 0; -errno: it does not listen (yet). */
 int keepers_connect(const struct keepers *k, const char *key, int *ret_channel) _must_check_;
 /* Remove the sockets of those that are gone: all but @keys. */

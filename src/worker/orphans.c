@@ -20,8 +20,10 @@
 
 /* --- what a process says of itself --- */
 
+enum mark { MARK_NONE, MARK_BLANK, MARK_ATTEMPT };
+
 /* The attempt that stands behind @prefix in an entry of the process's environment. */
-static bool read_mark(pid_t pid, const char *prefix, struct ref *ret) {
+static enum mark read_mark(pid_t pid, const char *prefix, struct ref *ret) {
     size_t len = strlen(prefix), used = 0;
     _cleanup_(freep) char *env = NULL;
     char path[48];
@@ -31,7 +33,7 @@ static bool read_mark(pid_t pid, const char *prefix, struct ref *ret) {
     (void) snprintf(path, sizeof(path), "/proc/%d/environ", (int) pid);
     fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
-        return false;
+        return MARK_NONE;
     env = malloc(ENVIRON_BYTES_MAX + 1);
     while (env && n > 0 && used < ENVIRON_BYTES_MAX) {
         n = read(fd, env + used, ENVIRON_BYTES_MAX - used);
@@ -39,12 +41,12 @@ static bool read_mark(pid_t pid, const char *prefix, struct ref *ret) {
     }
     (void) close(fd);
     if (!env)
-        return false;
+        return MARK_NONE;
     env[used] = '\0';
     for (size_t at = 0; at < used; at += strlen(env + at) + 1)
         if (strncmp(env + at, prefix, len) == 0)
-            return ref_from_key_text(env + at + len, ret) == 0;
-    return false;
+            return ref_from_key_text(env + at + len, ret) == 0 ? MARK_ATTEMPT : MARK_BLANK;
+    return MARK_NONE;
 }
 
 /* Each living process of the machine but this one. @each returns non-zero to end the walk; that is
@@ -74,13 +76,19 @@ struct keeper_search {
     char prefix[LAUNCH_MARK_BYTES_MAX];
     struct orphan_keeper *found; /* owned */
     size_t count, cap;
+    bool met_spare, kills_spares;
 };
 
 static int look_for_keeper(void *arg, const struct procstat_ids *ids) {
     struct keeper_search *s = arg;
-    struct ref ref;
+    struct ref ref, parents;
+    enum mark mark = read_mark(ids->pid, s->prefix, &ref);
 
-    if (!read_mark(ids->pid, s->prefix, &ref))
+    s->met_spare |= mark == MARK_BLANK;
+    if (mark == MARK_BLANK && s->kills_spares)
+        (void) kill(ids->pid, SIGKILL);
+    /* A job's process shows its keeper's environment until it has executed the program. */
+    if (mark != MARK_ATTEMPT || read_mark(ids->ppid, s->prefix, &parents) != MARK_NONE)
         return 0;
     if (s->count == s->cap) {
         size_t cap = s->cap ? s->cap * 2 : 16;
@@ -97,11 +105,19 @@ static int look_for_keeper(void *arg, const struct procstat_ids *ids) {
 }
 
 int orphans_find_keepers(const char *instance, struct orphan_keeper **ret) {
+    const struct timespec wait = {.tv_nsec = ROUND_MS * 1000000L};
     struct keeper_search s = {.found = NULL};
     int r;
 
     (void) snprintf(s.prefix, sizeof(s.prefix), "%s=%s/", KEEPER_ENV, instance);
     r = each_process(look_for_keeper, &s);
+    for (int i = 1; i <= ROUNDS_MAX && r == 0 && s.met_spare; i++) {
+        (void) nanosleep(&wait, NULL);
+        s.count = 0;
+        s.met_spare = false;
+        s.kills_spares = i == ROUNDS_MAX;
+        r = each_process(look_for_keeper, &s);
+    }
     if (r < 0) {
         free(s.found);
         return r;
@@ -151,7 +167,7 @@ static bool in_session(const struct kill_search *s, const struct procstat_ids *i
 static bool is_marked(const struct kill_search *s, pid_t pid) {
     struct ref ref;
 
-    if (!read_mark(pid, s->prefix, &ref))
+    if (read_mark(pid, s->prefix, &ref) != MARK_ATTEMPT)
         return false;
     return s->only ? memcmp(&ref, s->only, sizeof(ref)) == 0 : !s->is_kept(s->arg, &ref);
 }

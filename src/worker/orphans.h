@@ -19,7 +19,8 @@ struct orphan_keeper {
 };
 
 /* All keepers of the data directory @instance. *ret (free it) has as many as are returned. -errno,
- * -ENOMEM. */
+ * -ENOMEM. A keeper without an attempt may have an unread plan. This waits until each has ended or
+ * shows its attempt, and kills those that do neither within two seconds. */
 int orphans_find_keepers(const char *instance, struct orphan_keeper **ret) _must_check_;
 /* Whether it still is the process that was found. */
 bool orphans_keeper_lives(const struct orphan_keeper *k);

@@ -426,7 +426,8 @@ static int open_handles(struct worker *w, struct errtext *reterr) {
     (void) uv_timer_init(w->loop, &w->phase_timer);
     w->prepare.data = w->starter.data = w->phase_timer.data = w->parent.data = w;
     w->handles_ready = true;
-    w->handles_open += 4 + LOGREAD_HANDLES; /* with that of hold_off */
+    w->handles_open += 5 + LOGREAD_HANDLES; /* with those of hold_off and spares */
+    spares_init(&w->spares, w->loop);
     logread_init(&w->logread, w->loop, w->output_fd, &worker_logread_callbacks, w);
     hold_off_init(&w->hold_off, w->loop, worker_able, on_hold_off, w);
     (void) uv_prepare_start(&w->prepare, on_prepare);
@@ -473,6 +474,7 @@ static int set_up(struct worker *w, struct errtext *reterr) {
     w->attempt_env = (struct attempt_env){.loop = w->loop,
                                           .log = w->log,
                                           .keepers = &w->keepers,
+                                          .spares = &w->spares,
                                           .cgroups = &w->cgroups,
                                           .no_new_privileges = w->o.no_new_privileges,
                                           .on_runs = worker_on_runs,
@@ -573,6 +575,7 @@ static void close_fd(int fd) {
 
 static void close_handles(struct worker *w) {
     logread_done(&w->logread, on_closed, w);
+    spares_close(&w->spares, on_closed, w);
     hold_off_close(&w->hold_off, on_closed, w);
     uv_close((uv_handle_t *) &w->prepare, on_closed);
     uv_close((uv_handle_t *) &w->starter, on_closed);

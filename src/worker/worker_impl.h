@@ -63,6 +63,7 @@ struct worker {
     char instance[LAUNCH_INSTANCE_BYTES_MAX]; /* names the data directory in marks */
     struct launch_base launch_base;
     struct cgroups cgroups;
+    struct spares spares;
     struct keepers keepers;
     bool keepers_open;
     struct journal *journal; /* owned */
