@@ -62,8 +62,11 @@ struct sim_node *topology_await_leader(struct world *w, uint64_t slots, unsigned
     uint64_t late = w->now_ns + STATE_TIMEOUTS * TIMEOUT_NS;
     struct sim_node *n;
 
-    while (sim_world_may_step(w) && w->now_ns < late &&
-           (w->now_ns < until || leader_sends_state(w))) {
+    while (sim_world_may_step(w) && w->now_ns < late) {
+        if (leader_sends_state(w)) /* its first commit needs a round behind the state */
+            until = MAX(until, w->now_ns + 2 * TIMEOUT_NS);
+        if (w->now_ns >= until)
+            break;
         n = topology_leader(w);
         if (n && slots & NODE_BIT(n->slot))
             return n;
