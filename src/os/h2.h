@@ -16,6 +16,7 @@
 #include "base/timer_heap.h"
 #include "os/h1.h"
 #include "os/h2_feed.h"
+#include "os/h2_memory.h"
 #include "os/rpc_writeq.h"
 #include "os/tls.h"
 
@@ -74,6 +75,7 @@ struct h2_hub {
     size_t held_bytes, unsent_bytes;
     nghttp2_session_callbacks *callbacks; /* owned, as is the option */
     nghttp2_option *option;
+    struct h2_memory memory;
     struct tls_context *tls; /* borrowed; NULL: plain */
     uint8_t *opened;         /* owned; with TLS, what `in` was */
     uint8_t *in;             /* owned; every connection reads into it */

@@ -251,7 +251,8 @@ void h2_conn_flush(struct h2_conn *c) {
 /* --- reading --- */
 
 static int conn_new_session(struct h2_conn *c) {
-    const struct h2_role *role = c->hub->role;
+    struct h2_hub *h = c->hub;
+    const struct h2_role *role = h->role;
     nghttp2_settings_entry iv[] = {
         {role->is_server ? NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS : NGHTTP2_SETTINGS_ENABLE_PUSH,
          role->is_server ? role->streams_max : 0},
@@ -259,9 +260,10 @@ static int conn_new_session(struct h2_conn *c) {
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, (uint32_t) role->header_bytes_max},
         {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
     };
-    int r = role->is_server
-                ? nghttp2_session_server_new2(&c->session, c->hub->callbacks, c, c->hub->option)
-                : nghttp2_session_client_new2(&c->session, c->hub->callbacks, c, c->hub->option);
+    int r =
+        role->is_server
+            ? nghttp2_session_server_new3(&c->session, h->callbacks, c, h->option, &h->memory.mem)
+            : nghttp2_session_client_new3(&c->session, h->callbacks, c, h->option, &h->memory.mem);
 
     if (r == 0)
         r = nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, iv, ARRAY_LEN(iv));

@@ -156,6 +156,7 @@ void h2_hub_unref(struct h2_hub *h) {
         return;
     nghttp2_session_callbacks_del(h->callbacks);
     nghttp2_option_del(h->option);
+    h2_memory_done(&h->memory);
     timer_heap_done(&h->deadlines);
     free(h->opened);
     free(h->in);
@@ -197,6 +198,7 @@ int h2_hub_new(uv_loop_t *loop, const struct h2_role *role, void *owner, struct 
     list_init(&h->dirty);
     list_init(&h->events);
     list_init(&h->late);
+    h2_memory_init(&h->memory);
     timer_heap_init(&h->deadlines);
     r = hub_init(h);
     if (r < 0) {
