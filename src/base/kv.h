@@ -28,6 +28,11 @@ struct kv_ops {
     int (*get)(struct kv *kv, struct slice key, struct buf *out);
     /* All or nothing, in memory at once, durable later. Borrows everything for the call. */
     int (*write)(struct kv *kv, const struct kv_op *ops, size_t n);
+    /* As write, but the work may go on after the return. get and iterators see the batch at once. A
+     * flush covers it once a later write has returned 0. If it fails, it is
+     * kept: the next write, write_behind or iter_open tries it again first, and returns its error
+     * without doing anything else. */
+    int (*write_behind)(struct kv *kv, const struct kv_op *ops, size_t n);
     /* May run on another thread, beside reads and writes; covers what was written before the call.
      */
     int (*flush)(struct kv *kv);

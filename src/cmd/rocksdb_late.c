@@ -147,6 +147,7 @@ VOID(rocksdb_readoptions_set_fill_cache, (rocksdb_readoptions_t * a, unsigned ch
 VOID(rocksdb_readoptions_set_verify_checksums, (rocksdb_readoptions_t * a, unsigned char b), (a, b))
 VOID(rocksdb_set_options,
      (rocksdb_t * a, int b, const char *const *c, const char *const *d, char **e), (a, b, c, d, e))
+VOID(rocksdb_set_perf_level, (int a), (a))
 VOID(rocksdb_write,
      (rocksdb_t * a, const rocksdb_writeoptions_t *b, rocksdb_writebatch_t *c, char **d),
      (a, b, c, d))

@@ -1,13 +1,15 @@
 /* kv_rocks: the handle: one current store, perhaps a staged one beside it, and the switch.
  *
- * What it is not: a cache or a transaction layer.
+ * What it is not: a transaction layer.
  * Invariants: `store` is what reads and writes see, and changes only in stage_adopt, on the thread
  * that reads and writes; another thread holds a reference while it uses it, so that a flush, a
  * scrub or an iterator outlives a switch. dir.current is store->number, or stage->number between
  * commit and adopt. Thread: see the header; what is shared is under the mutex. */
 #include "os/kv_rocks.h"
 
+#include "os/kv_behind.h"
 #include "os/kv_dir.h"
+#include "os/kv_recent.h"
 #include "os/rocks_db.h"
 
 #include <errno.h>
@@ -23,7 +25,7 @@
 /* One opened database. */
 struct store {
     rocksdb_t *db;
-    rocksdb_writebatch_t *batch; /* reused: writes to one store belong to one thread */
+    rocksdb_writebatch_t *batch; /* reused: writes to one store come one at a time */
     uint64_t number;
     unsigned refs; /* under the handle's lock */
     bool doomed;   /* under the handle's lock: its directory goes with the last reference */
@@ -33,10 +35,12 @@ struct kv_rocks {
     struct kv kv;
     struct rocks_config config;
     struct kv_dir dir;
-    struct store *store; /* counted */
-    struct store *stage; /* counted; NULL unless between stage_begin and adopt or drop */
-    bool committed;      /* the stage is what the next open finds */
-    struct store *dead;  /* counted; the reaper's while it runs */
+    struct kv_behind *behind; /* owned; on its way into `store` */
+    struct kv_recent *recent; /* owned; of `store` */
+    struct store *store;      /* counted */
+    struct store *stage;      /* counted; NULL unless between stage_begin and adopt or drop */
+    bool committed;           /* the stage is what the next open finds */
+    struct store *dead;       /* counted; the reaper's while it runs */
     pthread_t reaper;
     bool reaping; /* the thread is to be joined */
     pthread_mutex_t lock;
@@ -195,12 +199,19 @@ static int store_flush(struct kv_rocks *k, struct store *s) {
 static int op_get(struct kv *kv, struct slice key, struct buf *out) {
     struct kv_rocks *k = rocks_of(kv);
     rocksdb_pinnableslice_t *p;
+    const struct kv_op *last;
+    struct slice recent;
     const char *value;
     char *err = NULL;
     size_t len = 0;
     int r;
 
     ASSERT(out);
+    if (kv_recent_find(k->recent, key, &recent))
+        return buf_append(out, recent.data, recent.len);
+    last = kv_behind_find(k->behind, key);
+    if (last)
+        return last->del ? KV_NOT_FOUND : buf_append(out, last->value.data, last->value.len);
     p = rocksdb_get_pinned(k->store->db, k->config.read, (const char *) key.data, key.len, &err);
     if (err)
         return fail(k, err);
@@ -212,10 +223,30 @@ static int op_get(struct kv *kv, struct slice key, struct buf *out) {
     return r;
 }
 
+static int write_current(void *ctx, const struct kv_op *ops, size_t n) {
+    struct kv_rocks *k = ctx;
+
+    rocksdb_set_perf_level(rocksdb_disable); /* of this thread: it would count each comparison */
+    return store_write(k, k->store, ops, n);
+}
+
+static int remember(struct kv_rocks *k, const struct kv_op *ops, size_t n, int result) {
+    for (size_t i = 0; result == 0 && i < n; i++)
+        kv_recent_note(k->recent, &ops[i]);
+    return result;
+}
+
 static int op_write(struct kv *kv, const struct kv_op *ops, size_t n) {
     struct kv_rocks *k = rocks_of(kv);
+    int r = kv_behind_settle(k->behind);
 
-    return store_write(k, k->store, ops, n);
+    return r < 0 ? r : remember(k, ops, n, write_current(k, ops, n));
+}
+
+static int op_write_behind(struct kv *kv, const struct kv_op *ops, size_t n) {
+    struct kv_rocks *k = rocks_of(kv);
+
+    return k->dir.read_only ? -EROFS : remember(k, ops, n, kv_behind_write(k->behind, ops, n));
 }
 
 static int op_flush(struct kv *kv) {
@@ -338,8 +369,11 @@ static const struct kv_iter_ops iter_ops = {
 static int op_iter_open(struct kv *kv, struct kv_iter **ret) {
     struct kv_rocks *k = rocks_of(kv);
     struct kv_rocks_iter *i;
+    int r = kv_behind_settle(k->behind);
 
     ASSERT(ret);
+    if (r < 0)
+        return r;
     i = malloc(sizeof(*i));
     if (!i)
         return -ENOMEM;
@@ -459,12 +493,14 @@ static int op_stage_adopt(struct kv *kv) {
     struct store *old = k->store;
 
     ASSERT(k->stage && k->committed);
+    kv_behind_drop(k->behind);
     (void) pthread_mutex_lock(&k->lock);
     k->store = k->stage;
     old->doomed = true;
     (void) pthread_mutex_unlock(&k->lock);
     k->stage = NULL;
     k->committed = false;
+    kv_recent_clear(k->recent);
     retire(k, old); /* a flush or scrub that still runs on it closes and deletes it later */
     return 0;
 }
@@ -477,6 +513,7 @@ static void op_close(struct kv *kv) {
     if (!kv)
         return;
     k = rocks_of(kv);
+    (void) kv_behind_free(k->behind);
     reaper_join(k);
     ASSERT(!k->store || k->store->refs == 1); /* no iterator is open, no flush runs */
     if (k->stage && !k->committed)
@@ -488,12 +525,14 @@ static void op_close(struct kv *kv) {
     rocks_config_done(&k->config);
     kv_dir_done(&k->dir);
     (void) pthread_mutex_destroy(&k->lock);
+    free(k->recent);
     free(k);
 }
 
 static const struct kv_ops rocks_ops = {
     .get = op_get,
     .write = op_write,
+    .write_behind = op_write_behind,
     .flush = op_flush,
     .verify = op_verify,
     .iter_open = op_iter_open,
@@ -519,6 +558,10 @@ static int open_any(const char *dir, bool read_only, struct kv **ret, struct err
     k->kv.ops = &rocks_ops;
     (void) pthread_mutex_init(&k->lock, NULL);
     r = kv_dir_open(&k->dir, dir, read_only, reterr);
+    k->recent = kv_recent_new();
+    k->behind = kv_behind_new(write_current, k);
+    if (r == 0 && (!k->recent || !k->behind))
+        r = -ENOMEM;
     if (r == 0)
         r = rocks_config_init(&k->config, reterr);
     if (r == 0 && !read_only)

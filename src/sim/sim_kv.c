@@ -45,6 +45,12 @@ static int op_write(struct kv *kv, const struct kv_op *ops, size_t n) {
     return k->dead ? ERR_CRASHED : k->inner->ops->write(k->inner, ops, n);
 }
 
+static int op_write_behind(struct kv *kv, const struct kv_op *ops, size_t n) {
+    struct sim_kv *k = sim_kv_of(kv);
+
+    return k->dead ? ERR_CRASHED : k->inner->ops->write_behind(k->inner, ops, n);
+}
+
 static int op_flush(struct kv *kv) {
     struct sim_kv *k = sim_kv_of(kv);
     int rc = enter(k, false, false);
@@ -116,6 +122,7 @@ int sim_kv_new(size_t auto_flush_batches, struct sim_kv **ret) {
     static const struct kv_ops ops = {
         .get = op_get,
         .write = op_write,
+        .write_behind = op_write_behind,
         .flush = op_flush,
         .verify = op_verify,
         .iter_open = op_iter_open,

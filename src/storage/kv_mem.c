@@ -33,6 +33,7 @@ struct kv_mem {
     struct batch *batches;  /* owned; not flushed yet, oldest first */
     size_t batches_count;
     size_t batches_cap;
+    bool last_behind; /* the newest batch came by write_behind: a flush leaves it out */
     size_t auto_flush;
     size_t iters_open;
 };
@@ -172,13 +173,27 @@ static int kv_mem_write(struct kv *kv, const struct kv_op *ops, size_t n) {
     apply(m->table, &p);
     m->batches[m->batches_count++] = p.batch;
     p.batch = (struct batch){0};
+    m->last_behind = false;
     if (m->auto_flush > 0 && m->batches_count >= m->auto_flush)
         drop_undo(m);
     return 0;
 }
 
+static int kv_mem_write_behind(struct kv *kv, const struct kv_op *ops, size_t n) {
+    int r = kv_mem_write(kv, ops, n);
+
+    kv_mem_of(kv)->last_behind |= r == 0;
+    return r;
+}
+
 static int kv_mem_flush(struct kv *kv) {
-    drop_undo(kv_mem_of(kv));
+    struct kv_mem *m = kv_mem_of(kv);
+    bool keeps_last = m->last_behind && m->batches_count > 0;
+    struct batch last = keeps_last ? m->batches[--m->batches_count] : (struct batch){0};
+
+    drop_undo(m);
+    if (keeps_last)
+        m->batches[m->batches_count++] = last;
     return 0;
 }
 
@@ -364,6 +379,7 @@ static int kv_mem_iter_open(struct kv *kv, struct kv_iter **ret) {
 static const struct kv_ops kv_mem_ops = {
     .get = kv_mem_get,
     .write = kv_mem_write,
+    .write_behind = kv_mem_write_behind,
     .flush = kv_mem_flush,
     .verify = kv_mem_verify,
     .iter_open = kv_mem_iter_open,

@@ -342,6 +342,7 @@ static uint64_t dead_bytes(struct kv *kv) {
 static const struct kv_ops dead_kv = {
     .get = dead_get,
     .write = dead_write,
+    .write_behind = dead_write,
     .flush = dead_call,
     .verify = dead_verify,
     .iter_open = dead_iter,
