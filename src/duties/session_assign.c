@@ -5,7 +5,7 @@
 #include "duties/session_internal.h"
 
 #include "fsm/job_id.h"
-#include "fsm/wire.h"
+#include "fsm/record.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -85,13 +85,13 @@ static bool is_newer(struct slice spec) {
 /* A worker would run a job without the fields that its program does not know: as another user, or
  * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
  * and another worker has its turn. */
-static ProtobufCBinaryData spec_for(const struct worker_session *s, ProtobufCBinaryData spec) {
+static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice spec) {
     static const uint8_t nothing[] = {12 << 3 | WIRE_LEN, 1, '-'};
 
-    if (s->level >= 2 || !is_newer(slice_of(spec.data, spec.len)))
-        return spec;
-    return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) nothing, /* packing reads only */
-                                 .len = sizeof(nothing)};
+    if (s->level < 2 && is_newer(spec))
+        spec = slice_of(nothing, sizeof(nothing));
+    return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) spec.data, /* packing reads only */
+                                 .len = spec.len};
 }
 
 /* NULL: the record could not be read. */
@@ -99,10 +99,11 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
                                                              const struct fsm_job *j) {
     Chronos__Internal__V1__AssignmentBytes *a = arena_alloc(&s->arena, sizeof(*a));
     Chronos__Internal__V1__AssignmentBytes__Ref *ref = arena_alloc(&s->arena, sizeof(*ref));
-    Chronos__Internal__V1__JobRecord *rec = NULL;
+    struct record_job rec;
     char *id = arena_alloc(&s->arena, JOB_ID_BYTES_MAX);
 
-    if (!a || !ref || !id || fsm_read_job(replica_fsm(s->replica), j->seq, &s->arena, &rec) != 0)
+    if (!a || !ref || !id ||
+        fsm_read_job_flat(replica_fsm(s->replica), j->seq, &s->arena, &rec) != 0)
         return NULL;
     chronos__internal__v1__assignment_bytes__init(a);
     chronos__internal__v1__assignment_bytes__ref__init(ref);
@@ -111,12 +112,14 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     ref->attempt = j->attempt;
     ref->fencing_token = j->fencing_token;
     a->attempt = ref;
-    a->spec = spec_for(s, rec->spec);
-    a->schedule_id = rec->schedule;
-    a->tick_ms = rec->tick_s * 1000;
-    a->schedule_generation = rec->schedule_generation;
+    a->spec = spec_for(s, rec.spec);
+    if (rec.schedule.len > 0)
+        a->schedule_id = arena_printf(&s->arena, "%.*s", (int) rec.schedule.len,
+                                      (const char *) rec.schedule.data);
+    a->tick_ms = rec.tick_s * 1000;
+    a->schedule_generation = rec.schedule_generation;
     a->lost_after_ms = fsm_job_lost_after_ms(j);
-    return a;
+    return a->schedule_id ? a : NULL;
 }
 
 /* One message from the front of the list, from *at on; *at is where the next one begins. */

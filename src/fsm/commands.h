@@ -2,7 +2,7 @@
 #pragma once
 
 #include "fsm/command.h"
-#include "fsm/record.h"
+#include "fsm/item.h"
 
 struct apply;
 struct fsm;

@@ -157,7 +157,8 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
         return;
     }
     /* Specifications come from checked requests; one that cannot be read has no times. */
-    if (f->feature_level < 2 || record_decode(&record_shape_times, rec->spec, &t, &at) < 0)
+    if (f->feature_level < 2 ||
+        record_decode(&record_shape_times, record_job_options(rec), &t, &at) < 0)
         return;
     if (from == S_NONE)
         begin(f, a, &t, rec);

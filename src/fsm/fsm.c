@@ -2,6 +2,7 @@
  * fsm_open.c. Thread: the loop. */
 #include "fsm/fsm_internal.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -237,6 +238,20 @@ int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
     return store_read_record(f, record_job_key(seq, key),
                              &chronos__internal__v1__job_record__descriptor, arena,
                              (ProtobufCMessage **) (void *) ret);
+}
+
+int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena, struct record_job *ret) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice bytes;
+    size_t at;
+    int r = store_read(f, record_job_key(seq, key), &bytes);
+
+    if (r != 0)
+        return r == STORE_NOT_FOUND ? FSM_READ_NOT_FOUND : r;
+    bytes.data = arena_memdup(arena, bytes.data, bytes.len);
+    if (!bytes.data)
+        return -ENOMEM;
+    return record_decode(&record_shape_job, bytes, ret, &at) < 0 ? ERR_CORRUPT : 0;
 }
 
 int fsm_read_queue(struct fsm *f, const char *name, struct arena *arena,

@@ -301,6 +301,9 @@ bool fsm_wants_write_back(const struct fsm *f);
  * log still has all of it: try again; ERR_CORRUPT: nothing has changed, and fsm_store_damaged() is
  * true; other errors: the state machine is of no use any more. */
 int fsm_write_back(struct fsm *f) _must_check_;
+/* The same without waiting for the store (write_behind in base/kv.h). A flush of the store needs
+ * fsm_write_back() first. */
+int fsm_write_behind(struct fsm *f) _must_check_;
 /* The applied index contained in the last write-back. */
 uint64_t fsm_written_index(const struct fsm *f);
 
@@ -389,6 +392,11 @@ enum { FSM_READ_NOT_FOUND = 1 };
 /* The record of any job, unpacked into @arena. 0, FSM_READ_NOT_FOUND, ERR_CORRUPT, -ENOMEM, kv. */
 int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
                  Chronos__Internal__V1__JobRecord **ret) _must_check_;
+/* The same as a plain struct (fsm/record.h) over a copy in @arena, which is several times quicker.
+ */
+struct record_job;
+int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena,
+                      struct record_job *ret) _must_check_;
 int fsm_read_queue(struct fsm *f, const char *name, struct arena *arena,
                    Chronos__Internal__V1__QueueRecord **ret) _must_check_;
 int fsm_read_worker(struct fsm *f, const char *id, struct arena *arena,

@@ -10,7 +10,7 @@
 #include "fsm/job_index_internal.h"
 #include "fsm/job_state.h"
 #include "fsm/overlay.h"
-#include "fsm/record.h"
+#include "fsm/item.h"
 #include "fsm/schedule_follow_internal.h"
 
 #include "base/map.h"
@@ -169,6 +169,7 @@ struct fsm {
 
     /* Records not yet in the kv store. */
     struct overlay overlay;
+    bool written_behind; /* the store may still work on the last write-back */
     uint64_t written_index;
     struct kv_op *ops; /* owned scratch of write-backs */
     size_t ops_cap;

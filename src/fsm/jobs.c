@@ -326,12 +326,12 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
 }
 
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
-    int r = wants_load(j, rec->spec);
+    int r = wants_load(j, record_job_options(rec));
 
     if (r == 0)
         r = queues_enter(f, j, rec);
     if (r == 0)
-        r = unique_take(f, j, rec->spec);
+        r = unique_take(f, j, record_job_options(rec));
     return r;
 }
 
@@ -382,6 +382,7 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
     j->max_attempts = rec->max_attempts;
     *ret_seq = seq;
     rec->created_steps_ms = f->clock_steps_ms;
+    rec->plain_bytes = wire_bytes_below(rec->spec, RECORD_OPTIONS_FIELD);
     r = jobs_read_spec(f, j, rec);
     if (r < 0)
         return r;

@@ -1,11 +1,10 @@
 #include "fsm/overlay.h"
 
+#include "base/key_hash.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define XXH_INLINE_ALL
-#include <xxhash.h>
 
 #define BUCKETS_MIN 1024UL
 #define BUCKETS_KEPT_MAX 65536UL /* a table grown by one huge batch is not kept */
@@ -53,7 +52,7 @@ static struct overlay_entry *find(const struct overlay *o, struct slice key, uin
 struct overlay_entry *overlay_find(const struct overlay *o, struct slice key) {
     ASSERT(o);
     ASSERT(key.len > 0);
-    return find(o, key, XXH3_64bits(key.data, key.len));
+    return find(o, key, key_hash(key));
 }
 
 static void link_bucket(struct overlay_entry **buckets, size_t n, struct overlay_entry *e) {
@@ -78,7 +77,7 @@ static int grow(struct overlay *o) {
 }
 
 int overlay_obtain(struct overlay *o, struct slice key, struct overlay_entry **ret) {
-    uint64_t hash = XXH3_64bits(key.data, key.len);
+    uint64_t hash = key_hash(key);
     struct overlay_entry *e = find(o, key, hash);
 
     ASSERT(key.len > 0);

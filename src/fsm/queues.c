@@ -83,7 +83,7 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     if (!q)
         return -ENOMEM;
     /* Specifications come from checked requests; one that cannot be read names no key. */
-    if (record_decode(&record_shape_lining, rec->spec, &s, &at) < 0)
+    if (record_decode(&record_shape_lining, record_job_options(rec), &s, &at) < 0)
         s = (struct record_lining){0};
     s.limit_key = text_cut(s.limit_key, FSM_LIMIT_KEY_BYTES_MAX);
     j->lane = lane_of(f, q, s.limit_key);

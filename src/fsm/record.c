@@ -1,5 +1,8 @@
 #include "fsm/record.h"
 
+#include "fsm/item.h"
+#include "fsm/wire_field.h"
+
 #include <string.h>
 
 #define F(s, m, k) WIRE_FIELD(s, m, WIRE_KIND_##k)
@@ -617,8 +620,26 @@ int record_decode(const struct record_shape *shape, struct slice bytes, void *ou
     return wire_decode(bytes, shape->table, shape->len, out, ret_offset);
 }
 
+/* Every node writes a job's record at each transition, so its loops are unrolled. */
+static size_t job_bytes_max(const void *in) {
+    size_t n = 0;
+
+#pragma GCC unroll 128
+    for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
+        n += wire_field_bytes_max(job_fields[i], in);
+    return n;
+}
+
+static uint8_t *job_put(const void *in, uint8_t *p) {
+#pragma GCC unroll 128
+    for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
+        p = wire_field_put(job_fields[i], (uint32_t) i, in, p);
+    return p;
+}
+
 int record_encode(const struct record_shape *shape, const void *in, struct buf *b) {
-    size_t room = wire_encode_bytes_max(shape->table, shape->len, in);
+    bool is_job = shape == &record_shape_job;
+    size_t room = is_job ? job_bytes_max(in) : wire_encode_bytes_max(shape->table, shape->len, in);
     uint8_t *end;
     int r;
 
@@ -628,7 +649,7 @@ int record_encode(const struct record_shape *shape, const void *in, struct buf *
     r = buf_reserve(b, room);
     if (r < 0)
         return r;
-    end = wire_encode(shape->table, shape->len, in, b->data);
+    end = is_job ? job_put(in, b->data) : wire_encode(shape->table, shape->len, in, b->data);
     b->len = (size_t) (end - b->data);
     ASSERT(b->len <= room);
     return 0;

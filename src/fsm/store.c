@@ -309,7 +309,7 @@ int store_reserve_ops(struct fsm *f, size_t n) {
 }
 
 /* All that changed, as one batch. */
-static int write_overlay(struct fsm *f) {
+static int write_overlay(struct fsm *f, bool behind) {
     size_t n = 0;
     int r;
 
@@ -330,19 +330,21 @@ static int write_overlay(struct fsm *f) {
         (struct kv_op){.key = slice_of("m", 1), .value = slice_of(f->encode.data, f->encode.len)};
     r = index_write(f, f->applied_index, &n);
     ASSERT(n <= f->ops_cap);
-    return r < 0 ? r : f->kv->ops->write(f->kv, f->ops, n);
+    if (r < 0)
+        return r;
+    return (behind ? f->kv->ops->write_behind : f->kv->ops->write)(f->kv, f->ops, n);
 }
 
-int fsm_write_back(struct fsm *f) {
+static int write_back(struct fsm *f, bool behind) {
     int r;
 
     ASSERT(f);
     ASSERT(!f->failed);
-    if (f->written_index == f->applied_index)
+    if (f->written_index == f->applied_index && !f->written_behind)
         return 0;
     /* RocksDB refuses all writes once a compaction has met damage. Lists write back first, so a
      * reader may be the one who hears of it. */
-    r = store_seen(f, write_overlay(f));
+    r = store_seen(f, write_overlay(f, behind));
     index_end(f);
     if (r == -ENOSPC || r == -EDQUOT || r == ERR_CORRUPT)
         return r; /* a batch is written whole or not at all: the overlay still has all of it */
@@ -352,8 +354,17 @@ int fsm_write_back(struct fsm *f) {
     }
     overlay_clear(&f->overlay);
     f->written_index = f->applied_index;
+    f->written_behind = behind;
     f->index.known_seq = f->next_seq;
     return 0;
+}
+
+int fsm_write_back(struct fsm *f) {
+    return write_back(f, false);
+}
+
+int fsm_write_behind(struct fsm *f) {
+    return write_back(f, true);
 }
 
 bool fsm_wants_write_back(const struct fsm *f) {

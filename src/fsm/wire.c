@@ -1,16 +1,13 @@
 #include "fsm/wire.h"
 
 #include "base/codec.h"
+#include "fsm/wire_field.h"
 
 #include <string.h>
 
-#define FIELD_OVERHEAD_MAX 15 /* a 5-byte tag and a 10-byte number or length */
-
 /* Every node reads several records for each transition. The helpers take and return the position,
  * NULL when the bytes are malformed, and are inlined, so that it stays in a register. */
-#define INLINE static inline __attribute__((always_inline))
-
-INLINE const uint8_t *read_varint(const uint8_t *p, const uint8_t *end, uint64_t *ret) {
+WIRE_INLINE const uint8_t *read_varint(const uint8_t *p, const uint8_t *end, uint64_t *ret) {
     uint64_t v = 0;
 
     if (p < end && *p < 0x80) { /* most tags, lengths and enums */
@@ -29,7 +26,7 @@ INLINE const uint8_t *read_varint(const uint8_t *p, const uint8_t *end, uint64_t
     return NULL;
 }
 
-INLINE const uint8_t *read_field(const uint8_t *p, const uint8_t *end, struct wire_field *f) {
+WIRE_INLINE const uint8_t *read_field(const uint8_t *p, const uint8_t *end, struct wire_field *f) {
     uint64_t tag = 0, len = 0;
 
     p = read_varint(p, end, &tag);
@@ -75,7 +72,7 @@ int wire_next(struct wire_reader *r, struct wire_field *ret) {
 }
 
 /* False: @f has another wire type than @kind needs. That is another schema, not a detail. */
-INLINE bool store(enum wire_kind kind, const struct wire_field *f, void *at) {
+WIRE_INLINE bool store(enum wire_kind kind, const struct wire_field *f, void *at) {
     uint32_t low = (uint32_t) f->value;
 
     if (f->type == WIRE_LEN) {
@@ -116,19 +113,8 @@ int wire_decode(struct slice msg, const struct wire_desc *table, size_t table_le
     return 0;
 }
 
-uint8_t *wire_put_varint(uint8_t *p, uint64_t v) {
-    for (; v >= 0x80; v >>= 7)
-        *p++ = (uint8_t) (v | 0x80);
-    *p++ = (uint8_t) v;
-    return p;
-}
-
-static uint8_t *put_tag(uint8_t *p, uint32_t number, enum wire_type type) {
-    return wire_put_varint(p, ((uint64_t) number << 3) | (uint64_t) type);
-}
-
 uint8_t *wire_put_bytes(uint8_t *p, uint32_t number, struct slice s) {
-    p = put_tag(p, number, WIRE_LEN);
+    p = wire_field_tag(p, number, WIRE_LEN);
     p = wire_put_varint(p, s.len);
     if (s.len > 0)
         memcpy(p, s.data, s.len);
@@ -136,67 +122,27 @@ uint8_t *wire_put_bytes(uint8_t *p, uint32_t number, struct slice s) {
 }
 
 size_t wire_encode_bytes_max(const struct wire_desc *table, size_t table_len, const void *in) {
-    size_t n = table_len * FIELD_OVERHEAD_MAX;
+    size_t n = 0;
 
-    for (size_t i = 0; i < table_len; i++) {
-        const void *at = (const char *) in + table[i].offset;
-
-        if (table[i].kind == WIRE_KIND_BYTES)
-            n += ((const struct slice *) at)->len;
-    }
+    for (size_t i = 1; i < table_len; i++)
+        n += wire_field_bytes_max(table[i], in);
     return n;
-}
-
-/* The number as proto3 puts it on the wire: signed ones are sign-extended to 64 bits. Of bytes,
- * their length. 0: the field is left out. */
-INLINE uint64_t load(enum wire_kind kind, const void *at) {
-    uint64_t v = 0;
-    int32_t i = 0;
-    uint32_t u = 0;
-
-    switch (kind) {
-    case WIRE_KIND_I32:
-        memcpy(&i, at, sizeof(i));
-        return (uint64_t) (int64_t) i;
-    case WIRE_KIND_U32:
-        memcpy(&u, at, sizeof(u));
-        return u;
-    case WIRE_KIND_U64:
-    case WIRE_KIND_I64:
-    case WIRE_KIND_FIXED64:
-        memcpy(&v, at, sizeof(v));
-        return v;
-    case WIRE_KIND_BOOL:
-        return *(const bool *) at ? 1 : 0;
-    case WIRE_KIND_BYTES:
-        return ((const struct slice *) at)->len;
-    case WIRE_KIND_NONE:
-    case WIRE_KIND_NESTED:
-        break;
-    }
-    return 0;
 }
 
 uint8_t *wire_encode(const struct wire_desc *table, size_t table_len, const void *in, uint8_t *p) {
     ASSERT(table);
     ASSERT(p);
-    for (size_t i = 1; i < table_len; i++) {
-        enum wire_kind kind = (enum wire_kind) table[i].kind;
-        const void *at = (const char *) in + table[i].offset;
-        uint64_t v = load(kind, at);
-
-        if (v == 0)
-            continue;
-        if (kind == WIRE_KIND_BYTES) {
-            p = wire_put_bytes(p, (uint32_t) i, *(const struct slice *) at);
-        } else if (kind == WIRE_KIND_FIXED64) {
-            p = put_tag(p, (uint32_t) i, WIRE_FIXED64);
-            put_le64(p, v);
-            p += 8;
-        } else {
-            p = put_tag(p, (uint32_t) i, WIRE_VARINT);
-            p = wire_put_varint(p, v);
-        }
-    }
+    for (size_t i = 1; i < table_len; i++)
+        p = wire_field_put(table[i], (uint32_t) i, in, p);
     return p;
+}
+
+size_t wire_bytes_below(struct slice msg, uint32_t number) {
+    struct wire_reader r = wire_reader_of(msg);
+    struct wire_field f;
+    const uint8_t *next;
+
+    while (r.p != r.end && (next = read_field(r.p, r.end, &f)) && f.number < number)
+        r.p = next;
+    return wire_offset(&r);
 }

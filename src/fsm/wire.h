@@ -48,6 +48,9 @@ static inline size_t wire_offset(const struct wire_reader *r) {
     return (size_t) (r->p - r->begin);
 }
 
+/* How many bytes at the start of @msg are well-formed fields with numbers below @number. */
+size_t wire_bytes_below(struct slice msg, uint32_t number);
+
 enum wire_kind {
     WIRE_KIND_NONE = 0, /* not a field of this message: skipped when read */
     WIRE_KIND_U32,      /* varint -> uint32_t */
@@ -81,7 +84,13 @@ uint8_t *wire_encode(const struct wire_desc *table, size_t table_len, const void
 
 /* Tag, length and content of one LEN field; the room needed is at most 15 + len bytes. */
 uint8_t *wire_put_bytes(uint8_t *p, uint32_t number, struct slice s);
-uint8_t *wire_put_varint(uint8_t *p, uint64_t v);
+
+static inline uint8_t *wire_put_varint(uint8_t *p, uint64_t v) {
+    for (; v >= 0x80; v >>= 7)
+        *p++ = (uint8_t) (v | 0x80);
+    *p++ = (uint8_t) v;
+    return p;
+}
 
 static inline size_t wire_varint_bytes(uint64_t v) {
     size_t n = 1;

@@ -128,6 +128,7 @@ static int quiet_iter_open(struct kv *kv, struct kv_iter **ret) {
 static const struct kv_ops quiet_ops = {
     .get = quiet_get,
     .write = quiet_write,
+    .write_behind = quiet_write,
     .iter_open = quiet_iter_open,
 };
 
@@ -163,7 +164,7 @@ static void apply(struct world *w, struct bytes *b) {
     counting = true;
     r = fixture_apply(&w->x, b);
     if (r == 0 && fsm_wants_write_back(w->x.f))
-        r = fsm_write_back(w->x.f);
+        r = fsm_write_behind(w->x.f);
     counting = false;
     assert_int_equal(r, 0);
     for (size_t i = 0; i < w->x.out->results_count; i++)

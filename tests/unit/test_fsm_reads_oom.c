@@ -17,7 +17,7 @@
 #include "fsm/job_id.h"
 #include "fsm/numbers.h"
 #include "fsm/overlay.h"
-#include "fsm/record.h"
+#include "fsm/item.h"
 #include "nth_memory.h"
 
 #define JOBS 30
@@ -152,7 +152,9 @@ static int reads_scenario(void *arg) {
     int rc;
 
     arena_init(&arena, 1UL << 20);
-    rc = fsm_read_job(r->x.f, 1, &arena, &job);
+    rc = fsm_read_job_flat(r->x.f, 1, &arena, &(struct record_job){0});
+    if (rc == 0)
+        rc = fsm_read_job(r->x.f, 1, &arena, &job);
     if (rc == 0)
         rc = fsm_read_worker(r->x.f, "w1", &arena, &worker);
     if (rc == 0)
