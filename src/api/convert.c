@@ -2,21 +2,12 @@
 
 #include "api/api_impl.h"
 #include "base/units.h"
+#include "fsm/wire.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-
-/* protobuf-c wants non-const strings although packing only reads them. */
-static char *borrow(const char *s) {
-    union {
-        const char *in;
-        char *out;
-    } u = {.in = s};
-
-    return u.out;
-}
 
 struct convert_facts convert_facts_of(const struct fsm *f, uint64_t seq) {
     return (struct convert_facts){.silent_since_ms = fsm_job_silent_since_ms(f, seq),
@@ -97,24 +88,43 @@ struct bytes *convert_job_response(uint64_t seq, const Chronos__Internal__V1__Jo
     return api_pack(&resp.base);
 }
 
-void convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event, char id[],
-                   Chronos__V1__JobEvent *ret) {
-    ASSERT(event);
-    ASSERT(event->job_seq > 0);
+struct flat_event {
+    uint64_t index;
+    int64_t at_ms;
+    struct slice job_id, worker_id;
+    struct fsm_event e;
+};
+
+#define F(member, kind) WIRE_FIELD(flat_event, member, WIRE_KIND_##kind)
+static const struct wire_desc event_fields[] = {
+    [1] = F(index, U64),
+    [2] = F(job_id, BYTES),
+    [3] = F(e.from, I32),
+    [4] = F(e.to, I32),
+    [5] = F(e.attempt, U32),
+    [6] = F(worker_id, BYTES),
+    [7] = F(e.fencing_token, U64),
+    [8] = F(at_ms, I64),
+    [9] = F(e.failure_reason, I32),
+    [10] = F(e.exit_code, I32),
+    [11] = F(e.term_signal, I32),
+    [12] = F(e.cancel_requested, BOOL),
+};
+
+struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,
+                           uint8_t out[CONVERT_EVENT_BYTES_MAX]) {
+    struct flat_event flat = {.index = index, .at_ms = at_ms, .e = *event};
+    char id[JOB_ID_BYTES_MAX];
+    const uint8_t *end;
+
     job_id_format(event->job_seq, id);
-    chronos__v1__job_event__init(ret);
-    ret->index = index;
-    ret->job_id = id;
-    ret->from = event->from;
-    ret->to = event->to;
-    ret->attempt = event->attempt;
-    ret->worker_id = borrow(event->worker_id);
-    ret->fencing_token = event->fencing_token;
-    ret->at_ms = at_ms;
-    ret->failure_reason = event->failure_reason;
-    ret->exit_code = event->exit_code;
-    ret->term_signal = event->term_signal;
-    ret->cancel_requested = event->cancel_requested;
+    flat.job_id = slice_of(id, strlen(id));
+    flat.worker_id = slice_of(event->worker_id, strlen(event->worker_id));
+    /* A tag of one byte and a number of ten for each field. */
+    ASSERT(ARRAY_LEN(event_fields) * 11 + sizeof(id) + flat.worker_id.len <=
+           CONVERT_EVENT_BYTES_MAX);
+    end = wire_encode(event_fields, ARRAY_LEN(event_fields), &flat, out);
+    return slice_of(out, (size_t) (end - out));
 }
 
 const char *convert_state_name(Chronos__V1__JobState state) {

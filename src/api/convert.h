@@ -37,9 +37,11 @@ void convert_job(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
 struct bytes *convert_job_response(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
                                    struct convert_facts facts, uint64_t index) _must_check_;
 
-/* @id has room for JOB_ID_BYTES_MAX and is referred to by @ret, as is @event. */
-void convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event, char id[],
-                   Chronos__V1__JobEvent *ret);
+/* A chronos.v1.JobEvent, encoded. Every watch gets three for each job, and protobuf-c is slow at
+ * small messages. The result points into @out. */
+#define CONVERT_EVENT_BYTES_MAX 384
+struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,
+                           uint8_t out[CONVERT_EVENT_BYTES_MAX]);
 
 /* "PENDING", ...; never NULL. */
 const char *convert_state_name(Chronos__V1__JobState state);

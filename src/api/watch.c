@@ -12,13 +12,19 @@
 #include "api/convert.h"
 #include "base/chain.h"
 #include "fsm/job_id.h"
+#include "fsm/wire.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define WATCH_EVENTS_PER_MESSAGE 512
 #define WATCH_JOB_IDS_MAX 1000
+/* Fields of WatchJobsResponse, and the room for a tag with a number or length. */
+#define RESPONSE_INDEX 1
+#define RESPONSE_EVENTS 2
+#define FIELD_HEAD_BYTES_MAX 11
 
 /*           barrier needed            barrier answered
  * (new) ------> WAITING ---------------> OPEN ------queue full-----> BLOCKED
@@ -84,15 +90,25 @@ static void end_out_of_range(struct api_watch *w, uint64_t oldest) {
              w->cursor, oldest);
 }
 
-/* Write one message. Moves to BLOCKED when the queue is full, to ENDED without memory. */
-static void send_message(struct api_watch *w, Chronos__V1__JobEvent **events, size_t count) {
-    Chronos__V1__WatchJobsResponse resp = CHRONOS__V1__WATCH_JOBS_RESPONSE__INIT;
-    int r;
+/* NULL without memory. */
+static struct bytes *encode_response(uint64_t index, struct slice events) {
+    struct bytes *b = bytes_new(1 + wire_varint_bytes(index) + events.len);
+    uint8_t *at;
 
-    resp.index = w->cursor;
-    resp.events = events;
-    resp.n_events = count;
-    r = api_write(w->call, &resp.base);
+    if (!b)
+        return NULL;
+    b->data[0] = RESPONSE_INDEX << 3 | WIRE_VARINT;
+    at = wire_put_varint(b->data + 1, index);
+    if (events.len > 0)
+        memcpy(at, events.data, events.len);
+    return b;
+}
+
+/* Write one message. Moves to BLOCKED when the queue is full, to ENDED without memory. */
+static void send_message(struct api_watch *w, struct slice events) {
+    _cleanup_(bytes_unrefp) struct bytes *b = encode_response(w->cursor, events);
+    int r = b ? api_write_encoded(w->call, b) : -ENOMEM;
+
     w->last_write = replica_now(w->api->replica);
     if (r < 0) {
         watch_set_state(w, WATCH_ENDED);
@@ -102,37 +118,27 @@ static void send_message(struct api_watch *w, Chronos__V1__JobEvent **events, si
     }
 }
 
-struct event_slot {
-    Chronos__V1__JobEvent event;
-    char id[JOB_ID_BYTES_MAX];
-};
-
-/* Convert what the client wants of @count events. 0 or -ENOMEM. */
+/* Encode what the client wants of @count events, as fields of a response. 0 or negative. */
 static int pick(struct api_watch *w, const struct replica_event *events, size_t count,
-                Chronos__V1__JobEvent ***ret, size_t *ret_count) {
+                struct buf *out) {
     const struct fsm_token *token = access_token(w->call);
-    struct arena *arena = &w->api->scratch;
-    struct event_slot *slots;
-    size_t n = 0;
 
-    arena_clear(arena);
-    *ret_count = 0;
-    if (count == 0)
-        return 0;
-    slots = arena_alloc(arena, count * sizeof(*slots));
-    *ret = arena_alloc(arena, count * sizeof(**ret));
-    if (!slots || !*ret)
-        return -ENOMEM;
     for (size_t i = 0; i < count; i++) {
-        if (events[i].index <= w->cursor || !wants(w, events[i].event.job_seq) ||
-            !access_sees_number(w->api, token, events[i].event.job_seq))
+        const struct replica_event *e = &events[i];
+        uint8_t room[CONVERT_EVENT_BYTES_MAX];
+        struct slice event;
+        int r;
+
+        if (e->index <= w->cursor || !wants(w, e->event.job_seq) ||
+            !access_sees_number(w->api, token, e->event.job_seq))
             continue;
-        convert_event(events[i].index, events[i].at_ms, &events[i].event, slots[n].id,
-                      &slots[n].event);
-        (*ret)[n] = &slots[n].event;
-        n++;
+        event = convert_event(e->index, e->at_ms, &e->event, room);
+        r = buf_reserve(out, FIELD_HEAD_BYTES_MAX + event.len);
+        if (r < 0)
+            return r;
+        out->len =
+            (size_t) (wire_put_bytes(out->data + out->len, RESPONSE_EVENTS, event) - out->data);
     }
-    *ret_count = n;
     return 0;
 }
 
@@ -140,8 +146,8 @@ static int pick(struct api_watch *w, const struct replica_event *events, size_t 
 static void pump(struct api_watch *w) {
     while (w->state == WATCH_OPEN) {
         const struct replica_event *events = NULL;
-        Chronos__V1__JobEvent **picked = NULL;
-        size_t count = 0, picked_count = 0;
+        _cleanup_(buf_done) struct buf picked = {.max = w->api->scratch.max_bytes};
+        size_t count = 0;
         uint64_t index = 0;
         int r;
 
@@ -151,14 +157,14 @@ static void pump(struct api_watch *w) {
             end_out_of_range(w, index);
             return;
         }
-        if (r < 0 || pick(w, events, count, &picked, &picked_count) < 0) {
+        if (r < 0 || pick(w, events, count, &picked) < 0) {
             watch_set_state(w, WATCH_ENDED);
             api_fail_memory(w->call);
             return;
         }
         w->cursor = MAX(w->cursor, index);
-        if (picked_count > 0)
-            send_message(w, picked, picked_count);
+        if (picked.len > 0)
+            send_message(w, slice_of(picked.data, picked.len));
         if (count == 0)
             return;
     }
@@ -175,7 +181,7 @@ void watch_tick(struct api *a, struct mono now) {
             pump(w); /* entries without events move the cursor, too */
         if (w->state == WATCH_OPEN &&
             mono_diff_ns(now, w->last_write) >= a->o.sign_of_life_ms * NS_PER_MS)
-            send_message(w, NULL, 0);
+            send_message(w, slice_of(NULL, 0));
     }
 }
 
@@ -197,7 +203,8 @@ static void open_at(struct api_watch *w, uint64_t cursor) {
         end_out_of_range(w, replica_events_oldest(w->api->replica));
         return;
     }
-    send_message(w, NULL, 0); /* tells the client where it stands before anything happens */
+    send_message(w,
+                 slice_of(NULL, 0)); /* tells the client where it stands before anything happens */
     pump(w);
 }
 

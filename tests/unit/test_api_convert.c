@@ -155,23 +155,27 @@ static void test_event(void **state) {
         .exit_code = 1,
         .term_signal = 11,
     };
-    Chronos__V1__JobEvent out;
-    char id[JOB_ID_BYTES_MAX];
+    Chronos__V1__JobEvent *out;
+    uint8_t room[CONVERT_EVENT_BYTES_MAX];
+    struct slice bytes = convert_event(77, 88, &ev, room);
 
     (void) state;
-    convert_event(77, 88, &ev, id, &out);
-    assert_int_equal(out.index, 77);
-    assert_int_equal(out.at_ms, 88);
-    assert_string_equal(out.job_id, "j11");
-    assert_int_equal(out.from, ev.from);
-    assert_int_equal(out.to, ev.to);
-    assert_int_equal(out.attempt, 3);
-    assert_string_equal(out.worker_id, "w9");
-    assert_int_equal(out.fencing_token, 44);
-    assert_true(out.cancel_requested);
-    assert_int_equal(out.failure_reason, ev.failure_reason);
-    assert_int_equal(out.exit_code, 1);
-    assert_int_equal(out.term_signal, 11);
+    out = chronos__v1__job_event__unpack(NULL, bytes.len, bytes.data);
+    assert_non_null(out);
+    assert_int_equal(out->base.descriptor->n_fields, 12); /* a new one needs its row */
+    assert_int_equal(out->index, 77);
+    assert_int_equal(out->at_ms, 88);
+    assert_string_equal(out->job_id, "j11");
+    assert_int_equal(out->from, ev.from);
+    assert_int_equal(out->to, ev.to);
+    assert_int_equal(out->attempt, 3);
+    assert_string_equal(out->worker_id, "w9");
+    assert_int_equal(out->fencing_token, 44);
+    assert_true(out->cancel_requested);
+    assert_int_equal(out->failure_reason, ev.failure_reason);
+    assert_int_equal(out->exit_code, 1);
+    assert_int_equal(out->term_signal, 11);
+    chronos__v1__job_event__free_unpacked(out, NULL);
 }
 
 /* Goal: exactly the three ended states are terminal, and each state has its name. */
