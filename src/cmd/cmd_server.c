@@ -52,8 +52,7 @@ static void turn(struct server *s) {
 static void on_timer(uv_timer_t *t) {
     struct server *s = t->data;
 
-    s->timer_at = MONO_NEVER;
-    turn(s);
+    s->timer_at = MONO_NEVER; /* the turn follows in on_prepare, when answers have left */
 }
 
 static void arm_timer(struct server *s) {

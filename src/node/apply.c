@@ -7,6 +7,8 @@
 
 #include <errno.h>
 
+/* Of entries. Less is applied in microseconds, and what it causes can share the turn's commit. */
+#define LONG_BYTES 1024
 #define WEIGHT_PER_TURN (2 * TICKER_ITEMS_MAX)
 
 /* A backlog of many schedules is applied in slices as well: what changed one, and the jobs that it
@@ -75,6 +77,17 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
     return 0;
 }
 
+bool apply_is_long(const struct replica *r) {
+    uint64_t index = fsm_applied_index(r->fsm);
+    size_t bytes = 0;
+
+    if (r->failed || snapshots_installing(&r->snapshots))
+        return false;
+    while (index < r->apply_target && bytes < LONG_BYTES)
+        bytes += bytes_slice(raft_entry_at(r->raft, ++index)->data).len;
+    return bytes >= LONG_BYTES;
+}
+
 void apply_committed(struct replica *r) {
     uint64_t applied = fsm_applied_index(r->fsm);
     struct raft_event ev = {.type = RAFT_EV_APPLIED};
@@ -95,7 +108,7 @@ void apply_committed(struct replica *r) {
         applied++;
     }
     if (fsm_wants_write_back(r->fsm)) {
-        int rc = fsm_write_back(r->fsm);
+        int rc = fsm_write_behind(r->fsm);
 
         /* On a full disk the overlay grows with the log, which has its own end. */
         if (rc < 0 && rc != -ENOSPC && rc != -EDQUOT) {

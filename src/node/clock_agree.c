@@ -1,12 +1,16 @@
 /* What several clocks agree on. */
 #include "node/clock_agree.h"
 
-#include <stdlib.h>
+/* Several times a turn, for a handful of clocks: qsort() is much slower at that size. */
+static void sort(int64_t *clocks, size_t count) {
+    for (size_t i = 1; i < count; i++) {
+        int64_t clock = clocks[i];
+        size_t at = i;
 
-static int compare(const void *a, const void *b) {
-    int64_t x = *(const int64_t *) a, y = *(const int64_t *) b;
-
-    return (x > y) - (x < y);
+        for (; at > 0 && clocks[at - 1] > clock; at--)
+            clocks[at] = clocks[at - 1];
+        clocks[at] = clock;
+    }
 }
 
 struct clock_agreement clocks_agree(int64_t *clocks, size_t count, bool has_own, int64_t own_ms,
@@ -15,8 +19,7 @@ struct clock_agreement clocks_agree(int64_t *clocks, size_t count, bool has_own,
     size_t best_size = 0;
 
     ASSERT(majority > 0);
-    if (count > 0)
-        qsort(clocks, count, sizeof(clocks[0]), compare);
+    sort(clocks, count);
     for (size_t first = 0; first < count; first++) {
         size_t end = first + 1;
         bool own;
@@ -37,7 +40,7 @@ struct clock_agreement clocks_agree(int64_t *clocks, size_t count, bool has_own,
 
 int64_t clocks_middle(int64_t *clocks, size_t count) {
     ASSERT(count > 0);
-    qsort(clocks, count, sizeof(clocks[0]), compare);
+    sort(clocks, count);
     return count % 2 == 1 ? clocks[count / 2] : clocks[count / 2 - 1] / 2 + clocks[count / 2] / 2;
 }
 

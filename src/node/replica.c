@@ -475,6 +475,14 @@ static void fire_timeouts(struct replica *r) {
     peers_send_facts(r);
 }
 
+/* Peers first: a follower's way to its own disk is the longer one. */
+static void hand_over(struct replica *r) {
+    if (r->failed)
+        return;
+    peers_flush(r);
+    persist_start(r);
+}
+
 void replica_turn(struct replica *r) {
     uint64_t took_ns;
 
@@ -491,6 +499,8 @@ void replica_turn(struct replica *r) {
     for (int round = 0; round < TURN_ROUNDS_MAX; round++) {
         proposals_drain(r);
         reads_drain(r);
+        if (apply_is_long(r))
+            hand_over(r);
         apply_committed(r);
         if (r->failed)
             return; /* damage met by apply: the state may be asked nothing any more */
@@ -505,8 +515,7 @@ void replica_turn(struct replica *r) {
     }
     transfers_turn(r);
     events_notify(r);
-    peers_flush(r);
-    persist_start(r);
+    hand_over(r);
     took_ns = mono_diff_ns(r->env.clock.mono(r->env.clock.ctx), r->now);
     r->turn_max_us = MAX(r->turn_max_us, took_ns / 1000);
 }

@@ -382,6 +382,8 @@ void events_free(struct replica *r);
 
 /* apply.c */
 void apply_committed(struct replica *r);
+/* Whether so much waits to be applied that peers and disk should get their work first. */
+bool apply_is_long(const struct replica *r);
 
 /* peers.c */
 void peer_init(struct peer *p, uint64_t id);
