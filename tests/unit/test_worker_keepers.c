@@ -3,6 +3,7 @@
 #include "worker_node.h"
 
 #include "keeper/wire.h"
+#include "os/procstat.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -312,6 +313,117 @@ static void test_keep_jobs(void **state) {
     node_finish(&s.n, &s.p);
 }
 
+static bool is_dead(void *arg) {
+    struct procstat_ids ids;
+
+    return procstat_read_ids(*(const pid_t *) arg, &ids) < 0 || ids.state == 'Z';
+}
+
+/* It shows no attempt and waits; on a slow machine its time may be over already. */
+static bool is_spare_or_dead(void *arg) {
+    char path[40], line[sizeof(KEEPER_NAME) + KEEPER_KEY_ROOM + 1] = "";
+    struct procstat_ids ids;
+    int fd;
+
+    (void) snprintf(path, sizeof(path), "/proc/%d/cmdline", (int) *(const pid_t *) arg);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void) !read(fd, line, sizeof(line) - 1);
+        (void) close(fd);
+    }
+    return is_dead(arg) || (strcmp(line + sizeof(KEEPER_NAME), "spare") == 0 &&
+                            procstat_read_ids(*(const pid_t *) arg, &ids) == 0 && ids.state == 'S');
+}
+
+/* Run a job that leaves a file and a daemon, and finds no file. Returns its keeper. */
+static pid_t leave_spare(struct scene *s, const char *job) {
+    const struct node_report *r;
+    char line[200], *rest = NULL;
+    pid_t keeper;
+
+    (void) snprintf(line, sizeof(line),
+                    "echo $PPID; ls; touch left; (setsid sh -c 'sleep 1000; :' %s &)", s->needle);
+    node_assign_shell(&s->n, job, line);
+    r = node_wait_report(&s->n, job);
+    assert_int_equal(r->outcome, COMPLETED);
+    keeper = (pid_t) strtol(r->tail, &rest, 10);
+    assert_true(keeper > 1);
+    assert_string_equal(rest, "\n");
+    assert_int_equal(worker_count_processes(s->needle), 0);
+    node_wait(s->n.loop, is_spare_or_dead, &keeper, "the keeper is a spare");
+    return keeper;
+}
+
+/* Goal: a keeper holds one attempt after the other, and nothing of one reaches the next. A spare
+ * that was killed costs no attempt, and one without work goes. */
+static void test_spares(void **state) {
+    pid_t keeper = 0;
+    int again = 0;
+    struct scene s;
+
+    (void) state;
+    begin(&s, NULL, 0);
+    for (int i = 0; i < 10; i++) {
+        pid_t before = keeper;
+        char job[16];
+
+        (void) snprintf(job, sizeof(job), "s%d", i);
+        keeper = leave_spare(&s, job);
+        again += keeper == before;
+    }
+    assert_true(again > 0);
+    (void) kill(keeper, SIGKILL);
+    node_wait(s.n.loop, is_dead, &keeper, "the spare is killed");
+    keeper = leave_spare(&s, "after");
+    node_wait(s.n.loop, is_dead, &keeper, "the spare goes");
+    node_finish(&s.n, &s.p);
+}
+
+/* The worker is killed while a stopped spare has not read the plan of the job "unread". */
+static pid_t leave_unread_plan(struct scene *s) {
+    pid_t keeper = leave_spare(s, "first");
+    char line[200];
+
+    (void) kill(keeper, SIGSTOP);
+    (void) snprintf(line, sizeof(line), "until test -e %s; do sleep 0.02; done; exit 3", s->go);
+    node_assign_shell(&s->n, "unread", line);
+    node_assign_shell(&s->n, "behind", "true");
+    (void) node_wait_report(&s->n, "behind");
+    kill_worker(&s->p);
+    return keeper;
+}
+
+/* Goal: a plan that was sent is run although its worker has died, and the next worker has the job.
+ */
+static void test_unread_plan_runs(void **state) {
+    struct scene s;
+
+    (void) state;
+    begin(&s, NULL, 0);
+    (void) kill(leave_unread_plan(&s), SIGCONT);
+    start_again(&s.n, &s.p);
+    assert_string_equal(s.n.running, "unread/1 ");
+    touch(s.go);
+    assert_int_equal(node_wait_report(&s.n, "unread")->exit_code, 3);
+    node_finish(&s.n, &s.p);
+}
+
+/* Goal: a spare that stays stopped cannot begin an attempt which the next worker has called gone.
+ */
+static void test_unread_plan_is_ended(void **state) {
+    struct scene s;
+    pid_t keeper;
+
+    (void) state;
+    begin(&s, NULL, 0);
+    keeper = leave_unread_plan(&s);
+    start_again(&s.n, &s.p);
+    node_wait(s.n.loop, is_dead, &keeper, "the spare is killed");
+    touch(s.go); /* on a slow machine the spare's time was over, and a new keeper has the job */
+    assert_string_equal(s.n.running[0] ? s.n.running : s.n.gone, "unread/1 ");
+    node_finish(&s.n, &s.p);
+}
+
 /* Programs that hide from whoever wants to end them: %s is the file that says they run, and their
  * needle. */
 static const char *const menu[] = {
@@ -406,7 +518,8 @@ int main(int argc, char **argv) {
         cmocka_unit_test(test_keeper_killed),    cmocka_unit_test(test_both_killed),
         cmocka_unit_test(test_silence),          cmocka_unit_test(test_assigned_too_late),
         cmocka_unit_test(test_keep_jobs),        cmocka_unit_test(test_menu_cancelled),
-        cmocka_unit_test(test_menu_worker_gone),
+        cmocka_unit_test(test_menu_worker_gone), cmocka_unit_test(test_spares),
+        cmocka_unit_test(test_unread_plan_runs), cmocka_unit_test(test_unread_plan_is_ended),
     };
 
     return worker_tests_main(argc, argv, tests, ARRAY_LEN(tests));
