@@ -22,6 +22,7 @@
 struct beat {
     uint64_t node; /* where the worker's stream ends */
     uint64_t incarnation, sequence;
+    bool draining;
     char worker_id[FSM_WORKER_NAME_BYTES_MAX + 1];
 };
 
@@ -41,6 +42,10 @@ static void answer(struct replica *r, const struct beat *x) {
 
     if (!leases_hold(r, x->worker_id, x->incarnation))
         return; /* lost meanwhile */
+    /* The answer tells a stopping worker that no more jobs come. The lease may be younger than the
+     * beat, which waited here during an election or until the worker's registration was applied. */
+    if (x->draining)
+        leases_drain(r, x->worker_id);
     if (x->node == replica_settings(r)->id) {
         worker_session_beaten(r, x->worker_id, x->incarnation, x->sequence);
         return;
@@ -87,7 +92,7 @@ static void turn(struct replica *r) {
 }
 
 void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_t incarnation,
-                uint64_t sequence) {
+                uint64_t sequence, bool draining) {
     struct beats *b = beats_of(r);
 
     if (b->count == BEATS_MAX)
@@ -101,8 +106,8 @@ void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_
         b->items = bigger;
         b->cap = cap;
     }
-    b->items[b->count] =
-        (struct beat){.node = node, .incarnation = incarnation, .sequence = sequence};
+    b->items[b->count] = (struct beat){
+        .node = node, .incarnation = incarnation, .sequence = sequence, .draining = draining};
     (void) snprintf(b->items[b->count++].worker_id, sizeof(b->items->worker_id), "%s", worker_id);
     replica_want_turn(r);
 }

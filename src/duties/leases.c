@@ -209,6 +209,13 @@ bool leases_alive(struct replica *r, const struct fsm_worker *w) {
            mono_diff_ns(replica_turn_at(r), l->last_beat) < lease_ns(r);
 }
 
+void leases_drain(struct replica *r, const char *worker_id) {
+    struct lease *l = lease_find(r, worker_id);
+
+    ASSERT(l);
+    l->draining = true;
+}
+
 bool leases_draining(struct replica *r, const struct fsm_worker *w) {
     const struct lease *l = lease_find(r, w->id);
 
@@ -377,7 +384,7 @@ static void leases_message(struct replica *r, uint64_t from,
         const Chronos__Internal__V1__WorkerBeat *b = m->worker_beats[i];
 
         leases_beat(r, b->worker_id, b->incarnation, b->draining, b->trouble);
-        beats_take(r, from, b->worker_id, b->incarnation, b->sequence);
+        beats_take(r, from, b->worker_id, b->incarnation, b->sequence, b->draining);
     }
 }
 

@@ -6,6 +6,8 @@
 /* Leader: a beat of a worker, which has a lease here. */
 void leases_beat(struct replica *r, const char *worker_id, uint64_t incarnation, bool draining,
                  const char *trouble);
+/* Leader: the worker, whose lease holds, is stopping. */
+void leases_drain(struct replica *r, const char *worker_id);
 /* Leader: the worker is registered, and its lease is not being ended. */
 bool leases_hold(struct replica *r, const char *worker_id, uint64_t incarnation);
 bool leases_alive(struct replica *r, const struct fsm_worker *w);

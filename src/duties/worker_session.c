@@ -133,7 +133,8 @@ static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHear
         return;
     if (raft_role(replica_raft(r)) == RAFT_LEADER) {
         leases_beat(r, s->worker_id, s->incarnation, h->draining, h->trouble);
-        beats_take(r, replica_settings(r)->id, s->worker_id, s->incarnation, h->sequence);
+        beats_take(r, replica_settings(r)->id, s->worker_id, s->incarnation, h->sequence,
+                   h->draining);
         return;
     }
     beat.worker_id = s->worker_id;

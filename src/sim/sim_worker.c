@@ -495,8 +495,10 @@ void sim_worker_wake(struct sim_worker *wk) {
         m.heartbeat = &b;
         b.sequence = ++wk->beats;
         b.draining = wk->stopping;
-        if (wk->stopping && wk->stop_beat == 0)
+        if (wk->stopping && wk->stop_beat == 0 && wk->known_at == 0) {
             wk->stop_beat = b.sequence;
+            wk->known_by = w->result->stats[SIM_STAT_ELECTIONS];
+        }
         lease_sent(&wk->lease, b.sequence, sim_clock_worker(wk));
         send_to_node(wk, &m);
         wk->next_beat = w->now_ns + wk->world->beat_ns;

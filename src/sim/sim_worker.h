@@ -72,7 +72,7 @@ struct sim_worker {
     uint64_t stop_at;
     uint64_t stop_beat;     /* of the stream: the first that said so; 0 = none yet */
     uint64_t known_at;      /* by the leader; 0 = not yet */
-    uint64_t known_by;      /* elections then */
+    uint64_t known_by;      /* elections at stop_beat: an answer may outlive its leader */
     uint64_t nothing_after; /* no token above; 0 = not settled */
 };
 

@@ -231,7 +231,6 @@ void sim_worker_stop_known(struct sim_worker *wk, uint64_t beat) {
     if (!wk->stopping || wk->stop_beat == 0 || beat < wk->stop_beat || wk->known_at != 0)
         return;
     wk->known_at = w->now_ns;
-    wk->known_by = w->result->stats[SIM_STAT_ELECTIONS];
     sim_worker_wake_in(wk, PLANNED_NS);
 }
 

@@ -10,6 +10,7 @@
 
 #include <cmocka.h>
 
+#include "duties/duties.h"
 #include "duties/logs.h"
 #include "node/replica_internal.h"
 
@@ -431,14 +432,13 @@ static void test_hello_before_the_end(void **state) {
 
 /* Goal: a worker that says it is stopping gets nothing more, and another one gets it. Method: it
  * says so in a heartbeat, then a job is submitted, then a second worker comes. */
-static void test_worker_that_stops(void **state) {
+static void stop_worker(bool leases_begin_anew) {
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
     Chronos__V1__WorkerHeartbeat beat = CHRONOS__V1__WORKER_HEARTBEAT__INIT;
     struct stream stopping, other;
     struct node_world w;
     struct answer a;
 
-    (void) state;
     (void) node_world_begin(&w, 1);
     stream_open(&stopping, w.nodes[0].replica);
     stream_hello(&stopping, "v", 1, 2);
@@ -448,7 +448,10 @@ static void test_worker_that_stops(void **state) {
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_HEARTBEAT;
     m.heartbeat = &beat;
     stream_send(&stopping, &m);
+    if (leases_begin_anew)
+        leases_duty.led(w.nodes[0].replica);
     node_world_settle(&w);
+    assert_non_null(stream_last(&stopping, MSG(HEARTBEAT_ACK)));
     assert_int_equal(node_world_submit(&w, 0, "", 0, MONO_NEVER, &a), 0);
     node_world_settle(&w);
     assert_null(stream_last(&stopping, MSG(ASSIGN)));
@@ -460,6 +463,12 @@ static void test_worker_that_stops(void **state) {
     stream_close(&stopping);
     stream_close(&other);
     node_world_close(&w);
+}
+
+static void test_worker_that_stops(void **state) {
+    (void) state;
+    stop_worker(false);
+    stop_worker(true); /* as when the node is elected again before it answers the heartbeat */
 }
 
 static void last_chunk(void *arg, const struct logs_chunk *chunk) {

@@ -35,6 +35,7 @@ MUTANTS = [
      {"says": "ms and not lost, its lease is|^test_node_sessions", "else": ["test_node_sessions"]}),
     # Simulated workers do not stop in good order.
     ("worker-own-drain-forgotten", "src/duties/leases.c", "    l->draining |= draining; /* no way back but a new process */\n", "    (void) draining;\n",
+     "src/duties/leases.c", "    l->draining = true;\n", "",
      {"says": "test_worker_that_stops", "by": ["test_node_sessions"]}),
     # Simulated workers take all that they are sent at once, so no assignment ever waits in a session.
     ("session-kill-before-the-assignment", "src/duties/session_assign.c",
