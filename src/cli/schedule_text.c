@@ -226,6 +226,10 @@ static int parse_length(const char *text, uint64_t *ret, struct errtext *reterr)
     memcpy(times, text, len - 1);
     times[len - 1] = '\0';
     r = units_parse_milli(times, &milli, reterr);
+    if (r == 0 && milli <= 1000) {
+        errtext_set(reterr, "\"%s\": a multiple of the usual time is more than 1x, as 3x is", text);
+        return ERR_CONFIG;
+    }
     if (r == 0)
         *ret = (uint64_t) - (int64_t) milli;
     return r;

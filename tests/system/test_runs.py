@@ -73,6 +73,8 @@ def test_broken(c):
 def test_codes(c):
     w = Cluster(1)
     create(w, "long", "while [ ! -e go ]; do sleep 0.05; done", "--longer-than", "100ms")
+    c.check("a multiple that promises nothing is refused",
+            "more than 1x" in create(w, "never", "true", "--longer-than", "0x")[2])
     c.equal("all is well", w.cli("check")[0], 0)
     w.cli("schedule", "trigger", "long")
     c.require("check: a warning for what takes too long",
