@@ -33,9 +33,10 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
     const struct fsm_output *out = NULL;
     struct slice command = {0};
     uint64_t origin = 0;
-    struct errtext why = {0};
+    struct errtext why;
     int rc;
 
+    why.s[0] = '\0';
     if (e->type == RAFT_ENTRY_COMMAND) {
         struct slice data = bytes_slice(e->data);
 

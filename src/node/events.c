@@ -83,12 +83,13 @@ void events_add(struct replica *r, uint64_t index, const struct fsm_output *out)
     }
     for (size_t i = 0; i < out->events_count; i++) {
         struct replica_event *e = &c->events[c->count++];
+        size_t len = strnlen(out->events[i].worker_id, sizeof(e->worker_id) - 1);
 
         e->index = index;
         e->at_ms = out->now_ms;
         e->event = out->events[i];
-        (void) strncpy(e->worker_id, out->events[i].worker_id, sizeof(e->worker_id) - 1);
-        e->worker_id[sizeof(e->worker_id) - 1] = '\0';
+        memcpy(e->worker_id, out->events[i].worker_id, len);
+        e->worker_id[len] = '\0';
         e->event.worker_id = e->worker_id;
     }
     ev->added = true;

@@ -344,7 +344,7 @@ static void call_look(struct rpc_call *c) {
 static void call_await(struct rpc_call *c) {
     struct mono at = c->deadline;
 
-    if (c->arrive_by.ns == 0)
+    if (c->state == RPC_CALL_ARRIVING && c->arrive_by.ns == 0)
         c->arrive_by = mono_add_ns((struct mono){.ns = uv_hrtime()}, CALL_ARRIVAL_NS);
     if (c->state == RPC_CALL_ARRIVING)
         at = mono_min(at, c->arrive_by);

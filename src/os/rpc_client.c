@@ -143,6 +143,8 @@ static void answer_from_status(struct rpc_stream *s, struct answer *a, const cha
 static void answer_from_end(struct rpc_stream *s, struct answer *a) {
     const char *status = rpc_wire_find_pair(&s->tail, "grpc-status");
 
+    a->res = (struct rpc_result){0}; /* the rest is a kilobyte, and is read only where it is set */
+    a->text.s[0] = '\0';
     if (status) {
         answer_from_status(s, a, status);
     } else if (s->stream.closed && s->stream.error == H2_LOST) {
@@ -236,7 +238,7 @@ static bool call_read(struct rpc_stream *s) {
 
 static void call_look(struct rpc_stream *s) {
     struct h2_stream *st = &s->stream;
-    struct answer a = {0};
+    struct answer a;
 
     if (!s->cancelled && !call_read(s))
         return;

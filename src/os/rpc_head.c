@@ -82,7 +82,7 @@ void rpc_call_on_header(struct h2_stream *st, struct slice name, struct slice va
         take_type(c, value);
     else if (is_word(name, "grpc-timeout"))
         take_timeout(c, value);
-    else if (name.len > 0 && name.data[0] != ':')
+    else if (name.len > 0 && name.data[0] != ':' && !is_word(name, "te"))
         keep_pair(c, name, value);
     else if (!c->method && is_word(name, ":authority"))
         keep(c, "host", value);

@@ -2,8 +2,6 @@
 
 #include "base/time.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #define TIMEOUT_DIGITS_MAX 8
@@ -66,14 +64,20 @@ int rpc_wire_parse_timeout(struct slice text, uint64_t *ret_ns) {
 
 void rpc_wire_print_timeout(uint64_t ms, char out[RPC_WIRE_TIMEOUT_CHARS_MAX]) {
     uint64_t value = ms;
+    size_t digits = 1;
     char unit = 'm';
 
     if (value > TIMEOUT_VALUE_MAX) {
         value = ms / 1000 + 1;
         unit = 'S';
     }
-    (void) snprintf(out, RPC_WIRE_TIMEOUT_CHARS_MAX, "%u%c",
-                    (unsigned) MIN(value, (uint64_t) TIMEOUT_VALUE_MAX), unit);
+    value = MIN(value, (uint64_t) TIMEOUT_VALUE_MAX);
+    for (uint64_t rest = value; rest >= 10; rest /= 10)
+        digits++;
+    out[digits] = unit;
+    out[digits + 1] = '\0';
+    for (; digits > 0; value /= 10) /* every call has one, and snprintf is slow */
+        out[--digits] = (char) ('0' + value % 10);
 }
 
 /* --- status messages --- */

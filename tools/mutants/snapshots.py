@@ -19,6 +19,8 @@ MUTANTS = [
      "    uint64_t to = r->snapshots.durable_index;", "    uint64_t to = fsm_applied_index(r->fsm);"),
     ("snap-flush-index-before-write-back", "src/node/snapshots.c",
      "    s->result = kv->ops->flush(kv);", "    s->result = s->taken % 3 == 1 ? 0 : kv->ops->flush(kv);"),
+    ("snap-flush-misses-what-is-written-behind", "src/fsm/store.c",
+     "    f->written_behind = behind;", "    f->written_behind = false;"),
     ("snap-view-without-write-back (M37)", "src/node/snapshot_view.c",
      "    rc = fsm_write_back(r->fsm);\n    if (rc == 0)\n        rc = header_write(r, v);", "    rc = header_write(r, v);"),
     ("snap-config-missing", "src/raft/snapshot.c",
