@@ -4,6 +4,7 @@
 
 #include "fsm/schedules.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #define ON_TIME_MS 2000
@@ -44,6 +45,11 @@ static bool backlog_goes_on(const struct model_schedule *s, int64_t tick_s) {
     return false;
 }
 
+/* A plan may wait for room in the log while a step of the time goes in before it. */
+static int64_t leapt_ms(const struct schedule_model *m) {
+    return llabs(m->stamp_ms - m->leap_at_ms) <= LATE_SLACK_MS ? m->leap_ms : 0;
+}
+
 /* What becomes of late ticks, as far as the entry alone can tell. Its stamp is not before the plan
  * was made. */
 static void check_reason(struct schedule_model *m, const struct model_schedule *s,
@@ -59,7 +65,8 @@ static void check_reason(struct schedule_model *m, const struct model_schedule *
         return; /* decided by the policies of before an edit, perhaps */
     if (reason < TICK_REASON(WINDOW) && s->rule.missed == MISSED_IS(SKIP))
         wrong(m, s, last_s, "runs late although none that is late is to run");
-    if (reason < TICK_REASON(WINDOW) && late_ms > oldest_run_ms(s) && !backlog_goes_on(s, last_s))
+    if (reason < TICK_REASON(WINDOW) && late_ms - leapt_ms(m) > oldest_run_ms(s) &&
+        !backlog_goes_on(s, last_s))
         wrong(m, s, last_s, "runs although it is older than the window");
     if (reason == TICK_REASON(WINDOW) && late_ms <= s->rule.window_ms)
         wrong(m, s, last_s, "taken for older than the window");
@@ -166,10 +173,21 @@ static uint64_t left(const struct model_schedule *s) {
     return s->max_runs == 0 ? UINT64_MAX : used < s->max_runs ? s->max_runs - used : 0;
 }
 
+/* A clock ahead has passed the end of its pause. Nodes show the pause again when the schedule next
+ * changes. Promises change it at times that the model does not follow; its ticks are compared all
+ * the same. */
+static bool pause_is_unsure(const struct schedule_model *m, const struct model_pause *p) {
+    int64_t end_ms = p->on ? p->until_ms : p->ran_out ? p->resumed_ms : 0;
+
+    return m->world->promises && m->now_ms < end_ms && end_ms <= m->latest_ms;
+}
+
 static void check_view(struct schedule_model *m, struct sim_node *n, const struct model_schedule *s,
                        const struct fsm_schedule *v) {
     struct world *w = m->world;
     const struct fsm *f = replica_fsm(n->replica);
+    bool paused = (s->pause.on && (s->pause.until_ms == 0 || m->now_ms < s->pause.until_ms)) ||
+                  (m->pause.on && (m->pause.until_ms == 0 || m->now_ms < m->pause.until_ms));
 
     if (!v || v->seq != s->seq) {
         differs(w, n, s, "schedule", v ? v->seq : 0, s->seq);
@@ -187,10 +205,8 @@ static void check_view(struct schedule_model *m, struct sim_node *n, const struc
         differs(w, n, s, "broken", v->broken, s->failures > 0);
     if (v->runs_left != left(s))
         differs(w, n, s, "runs left", v->runs_left, left(s));
-    if (fsm_schedule_paused(f, v, m->now_ms) !=
-        ((s->pause.on && (s->pause.until_ms == 0 || m->now_ms < s->pause.until_ms)) ||
-         (m->pause.on && (m->pause.until_ms == 0 || m->now_ms < m->pause.until_ms))))
-        differs(w, n, s, "paused", !model_paused(m, s, m->now_ms), model_paused(m, s, m->now_ms));
+    if (fsm_schedule_paused(f, v, m->now_ms) != paused && !pause_is_unsure(m, &s->pause))
+        differs(w, n, s, "paused", !paused, paused);
 }
 
 /* By name, unless that one is gone. */

@@ -539,6 +539,11 @@ static void apply(struct schedule_model *m, uint64_t index) {
         if (m->stamp_ms > (int64_t) (known >> 8) + 1000)
             m->odd_until = m->world->now_ns + ODD_NS;
         m->stamp_ms = (int64_t) (known >> 8);
+        m->latest_ms = MAX(m->latest_ms, m->stamp_ms);
+        if ((known & 255) == TAG_STEP_CLOCK && m->stamp_ms > m->now_ms) {
+            m->leap_ms = m->stamp_ms - m->now_ms;
+            m->leap_at_ms = m->stamp_ms;
+        }
         m->now_ms = (known & 255) == TAG_STEP_CLOCK ? m->stamp_ms : MAX(m->now_ms, m->stamp_ms);
     }
     m->term = term;

@@ -197,15 +197,17 @@ struct model_job {
 
 struct schedule_model {
     struct world *world;
-    uint64_t index;         /* applied so far */
-    bool lost;              /* transitions that no node told: nothing can be compared any more */
-    int64_t now_ms;         /* the newest stamp */
-    int64_t stamp_ms;       /* of the entry being applied, as it is */
-    int64_t steps_ms;       /* sum of StepClock */
-    uint64_t odd_until;     /* the world's time: stamps went back not long before */
-    unsigned level;         /* feature level */
-    uint64_t level_3_index; /* since when it is 3 */
-    bool other_clock;       /* another node made the plan, or the clock may have gone back since */
+    uint64_t index;    /* applied so far */
+    bool lost;         /* transitions that no node told: nothing can be compared any more */
+    int64_t now_ms;    /* the newest stamp */
+    int64_t stamp_ms;  /* of the entry being applied, as it is */
+    int64_t steps_ms;  /* sum of StepClock */
+    int64_t latest_ms; /* of all stamps, also of those before the time was set back */
+    int64_t leap_ms, leap_at_ms; /* how far the time was last set ahead, and to what */
+    uint64_t odd_until;          /* the world's time: stamps went back not long before */
+    unsigned level;              /* feature level */
+    uint64_t level_3_index;      /* since when it is 3 */
+    bool other_clock; /* another node made the plan, or the clock may have gone back since */
     uint64_t last_seq;
     struct model_schedule *first;
     struct model_pause pause; /* of all */
