@@ -27,7 +27,7 @@ void cluster_clock_init(struct replica *r) {
 
 void cluster_clock_forget(struct replica *r) {
     r->clock.settled = false;
-    r->clock.wanted_ms = 0;
+    r->clock.wanted_ms = r->clock.unapplied_ms = 0;
 }
 
 /* ---- the clocks ------------------------------------------------------------------------------ */
@@ -179,13 +179,10 @@ bool cluster_clock_steps(const struct replica *r) {
            fsm_applied_index(r->fsm) < r->clock.step_index;
 }
 
-void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
+static void follow_step(struct replica *r, uint64_t index, int64_t now_ms) {
     struct cluster_clock *c = &r->clock;
     int64_t stamp_ms, late_ms;
 
-    log_warn(r->env.log, "the cluster's time was set", "now_ms=%lld", (long long) now_ms);
-    if (raft_role(r->raft) == RAFT_LEADER && c->step_term == raft_term(r->raft))
-        return; /* its own: followed since it was appended */
     look(r);
     stamp_ms = now_ms - mono_ms(c->mono);
     late_ms = c->agreement.agreed ? c->agreement.ms - stamp_ms : -1;
@@ -195,7 +192,45 @@ void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
         move_to(c, stamp_ms);
 }
 
+void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
+    struct cluster_clock *c = &r->clock;
+    bool followed = raft_role(r->raft) == RAFT_LEADER && c->step_term == raft_term(r->raft);
+
+    log_warn(r->env.log, "the cluster's time was set", "now_ms=%lld", (long long) now_ms);
+    if (!followed) /* else since it was appended, or since the election */
+        follow_step(r, index, now_ms);
+    if (!followed || index == c->step_index)
+        c->unapplied_ms = 0;
+}
+
 /* ---- leading --------------------------------------------------------------------------------- */
+
+/* A stamp that is ahead of the log's steps makes everything older by the difference, and
+ * idempotency keys expire. A step that this node appended in an earlier term may be lost, and one
+ * of its predecessor may not be applied yet. */
+void cluster_clock_led(struct replica *r) {
+    struct cluster_clock *c = &r->clock;
+
+    if (c->unapplied_ms != 0)
+        move_to(c, c->offset_ms - c->unapplied_ms);
+    c->unapplied_ms = 0;
+    for (uint64_t i = raft_last_index(r->raft); i > fsm_applied_index(r->fsm); i--) {
+        struct slice command = replica_command_at(r, i);
+        struct command_view v;
+        int64_t before_ms;
+
+        if (command.len == 0 || command_parse(command, &v, NULL) < 0 ||
+            v.kind != CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK)
+            continue;
+        look(r);
+        before_ms = c->offset_ms;
+        follow_step(r, i, v.now_ms);
+        c->unapplied_ms = c->offset_ms - before_ms;
+        c->step_index = i;
+        c->step_term = raft_term(r->raft);
+        return;
+    }
+}
 
 /* An entry on its own, stamped with the new time. Nobody waits for it. */
 static struct bytes *encode_step(int64_t by_ms, struct wall now) {
@@ -234,6 +269,7 @@ static void tell_step(struct replica *r) {
     entry.data = encode_step(now_ms - before_ms, (struct wall){.ms = now_ms});
     if (entry.data && proposals_append(r, &entry, 1, &result, &c->step_index, &c->step_term)) {
         c->told_ms = 0;
+        c->unapplied_ms = offset_ms - c->offset_ms;
         move_to(c, offset_ms);
     }
     bytes_unref(entry.data); /* not taken: tried again the next time */

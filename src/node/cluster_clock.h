@@ -22,7 +22,8 @@ struct cluster_clock {
     bool settled;      /* a majority's clocks were heard: from here on a difference is a step */
     struct clock_agreement agreement; /* as of the last look */
     int64_t wanted_ms;                /* the step that the log must tell of first; 0 = none */
-    uint64_t step_index, step_term;   /* StepClock of this leader, perhaps not applied yet */
+    uint64_t step_index, step_term;   /* a leader's last StepClock, perhaps not applied yet */
+    int64_t unapplied_ms;  /* what of offset_ms comes from steps that are not applied yet */
     uint64_t old_index;    /* the log's end at the start: how old these entries are is not known */
     struct mono odd_since; /* the own clock is not among those that agree; MONO_NEVER = it is */
     struct mono hand_over_at; /* leadership is not given away again before */
@@ -41,6 +42,9 @@ uint64_t cluster_clock_own(const struct replica *r);
 struct wall cluster_clock_now(struct replica *r);
 /* A leader's StepClock is in the log and not applied yet. */
 bool cluster_clock_steps(const struct replica *r);
+/* The node was elected. It stamps before it has applied its log, so its time becomes that of the
+ * log's end. */
+void cluster_clock_led(struct replica *r);
 /* Entry @index was applied, which set the time: follow it. */
 void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms);
 /* What a leader does about clocks: a step goes into the log before anything is stamped with the new

@@ -516,6 +516,8 @@ static void note_role(struct replica *r) {
              (unsigned long long) raft_term(r->raft), (unsigned long long) raft_leader(r->raft));
     if (leads != r->was_leader) {
         r->was_leader = leads;
+        if (leads)
+            cluster_clock_led(r);
         duties_led(r);
     }
     proposals_leader_changed(r);

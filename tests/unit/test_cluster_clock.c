@@ -146,11 +146,77 @@ static void test_step_read_again(void **state) {
     cluster_free(c);
 }
 
+/* All clocks are set, and each node tells the others. */
+static void set_clocks(struct node_world *c, int64_t off_ms) {
+    for (unsigned i = 0; i < 3; i++) {
+        c->nodes[i].wall_off_ms = off_ms;
+        c->nodes[i].replica->facts_at = (struct mono){0};
+    }
+    node_world_run(c, 5);
+}
+
+/* Ages are stamps less the sum of steps. If they leapt, every idempotency key would be forgotten.
+ */
+static void assert_nothing_aged(struct node_world *c, unsigned slot) {
+    int64_t off_ms = stamp_off(c, slot) - fsm_clock_steps_ms(replica_fsm(c->nodes[slot].replica));
+
+    if (llabs(off_ms) > SLACK_MS)
+        fail_msg("ages are off by %lld ms", (long long) off_ms);
+}
+
+/* A new leader has its predecessor's step in its log, and stamps before it has applied it. */
+static void test_step_inherited(void **state) {
+    struct node_world *c = cluster_new(3);
+    unsigned first = node_world_lead(c);
+    struct answer answers[2];
+
+    (void) state;
+    node_world_run(c, 2000);
+    for (unsigned i = 1; i < 3; i++)
+        c->nodes[(first + i) % 3].hold_disk = true;
+    set_clocks(c, -3 * DAY_MS);
+    assert_true(cluster_clock_steps(c->nodes[first].replica));
+    node_world_cut_off(c, first, true);
+    for (unsigned i = 1; i < 3; i++) {
+        c->nodes[(first + i) % 3].hold_disk = false;
+        assert_int_equal(node_world_submit(c, (first + i) % 3, "key", REPLICA_RETRY_SAFE,
+                                           MONO_NEVER, &answers[i - 1]),
+                         0);
+    }
+    node_world_run(c, 2000);
+    assert_true(answers[0].count == 1 && answers[1].count == 1);
+    assert_nothing_aged(c, node_world_lead(c));
+    cluster_free(c);
+}
+
+/* A leader's step reaches nobody, the clocks are set back, and the node leads again. */
+static void test_step_lost(void **state) {
+    struct node_world *c = cluster_new(3);
+    unsigned first = node_world_lead(c);
+    const struct raft_event back = {.type = RAFT_EV_TRANSFER, .transfer_to = c->nodes[first].id};
+
+    (void) state;
+    node_world_run(c, 2000);
+    c->cut[first][(first + 1) % 3] = c->cut[first][(first + 2) % 3] = true;
+    set_clocks(c, 3 * DAY_MS);
+    assert_true(cluster_clock_steps(c->nodes[first].replica));
+    set_clocks(c, 0);
+    node_world_run(c, 2000);
+    node_world_cut_off(c, first, false);
+    node_world_run(c, 2000);
+    assert_int_equal(replica_step(c->nodes[node_world_lead(c)].replica, &back, NULL), 0);
+    node_world_run(c, 2000);
+    assert_int_equal(node_world_lead(c), first);
+    assert_nothing_aged(c, first);
+    cluster_free(c);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_leader_is_off),   cmocka_unit_test(test_nobody_better),
         cmocka_unit_test(test_cold_start),      cmocka_unit_test(test_single),
-        cmocka_unit_test(test_step_read_again),
+        cmocka_unit_test(test_step_read_again), cmocka_unit_test(test_step_inherited),
+        cmocka_unit_test(test_step_lost),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
