@@ -46,3 +46,18 @@ bool checker_all_in_vain(const struct fsm *f) {
     }
     return true;
 }
+
+bool checker_any_times_out(const struct fsm *f) {
+    uint64_t left = fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING);
+
+    for (uint64_t seq = fsm_next_seq(f); left > 0 && seq > 0; seq--) {
+        const struct fsm_job *j = fsm_job_find(f, seq);
+
+        if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
+            continue;
+        if (j->due_pos > 0 && nobody_may_have(f, j))
+            return true;
+        left--;
+    }
+    return false;
+}

@@ -366,11 +366,25 @@ static void run_until(struct world *w, uint64_t until) {
         sim_world_step(w);
 }
 
+/* Jobs that follow each other wait for their timeouts one after the other, a minute each. */
+static bool waits_for_timeouts(const struct world *w) {
+    for (unsigned i = 0; i < w->nodes_count; i++) {
+        const struct sim_node *n = &w->nodes[i];
+
+        if (n->up && sim_world_counts(w, n) && checker_any_times_out(replica_fsm(n->replica)))
+            return true;
+    }
+    return false;
+}
+
 static void settle(struct world *w, uint64_t healed_at) {
+    uint64_t until = healed_at + HEAL_NS;
     bool asked = false;
 
-    while (sim_world_may_step(w) && w->now_ns < healed_at + HEAL_NS && !settled(w)) {
+    while (sim_world_may_step(w) && w->now_ns < until && !settled(w)) {
         sim_world_step(w);
+        if (w->now_ns >= until && until < healed_at + 4 * HEAL_NS && waits_for_timeouts(w))
+            until += HEAL_NS;
         if (asked || w->now_ns < healed_at + ANSWER_WITHIN_NS)
             continue;
         asked = true;

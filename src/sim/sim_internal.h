@@ -583,6 +583,8 @@ bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j);
 /* Job @seq waits for what may never come; and all that wait do. */
 bool checker_in_vain(const struct fsm *f, uint64_t seq);
 bool checker_all_in_vain(const struct fsm *f);
+/* A job that no worker may have waits for its time to run out. */
+bool checker_any_times_out(const struct fsm *f);
 
 /* sim_schedules.c */
 struct bytes *sim_schedules_draw(struct world *w, struct sim_node *n, unsigned *ret_flags);
