@@ -51,12 +51,15 @@ static bool hold_next(const struct life *l) {
 static bool wait_as_spare(const struct life *l) {
     struct pollfd p = {.fd = KEEPER_CHANNEL_FD, .events = POLLIN};
     const uint32_t spare = KEEPER_SPARE;
+    struct signalfd_siginfo info;
 
     show_key(l, "spare");
     if (send(p.fd, &spare, sizeof(spare), MSG_NOSIGNAL) < 0)
         return false;
     while (poll(&p, 1, -1) < 0 && errno == EINTR)
         continue;
+    while (read(l->signal_fd, &info, sizeof(info)) > 0)
+        continue; /* a signal for the spare must not stop the next job */
     return true;
 }
 

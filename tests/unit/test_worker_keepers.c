@@ -355,7 +355,7 @@ static pid_t leave_spare(struct scene *s, const char *job) {
 }
 
 /* Goal: a keeper holds one attempt after the other, and nothing of one reaches the next. A spare
- * that was killed costs no attempt, and one without work goes. */
+ * that gets a signal costs no attempt, and one without work goes. */
 static void test_spares(void **state) {
     pid_t keeper = 0;
     int again = 0;
@@ -372,6 +372,8 @@ static void test_spares(void **state) {
         again += keeper == before;
     }
     assert_true(again > 0);
+    (void) kill(keeper, SIGTERM);
+    keeper = leave_spare(&s, "signalled");
     (void) kill(keeper, SIGKILL);
     node_wait(s.n.loop, is_dead, &keeper, "the spare is killed");
     keeper = leave_spare(&s, "after");
