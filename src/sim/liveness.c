@@ -190,6 +190,7 @@ static void break_for_good(struct world *w) {
 
 void liveness_end_faults(struct world *w) {
     faults_heal_network(w);
+    sim_net_drop_backlogs(w);
     w->loss_permille = w->dup_permille = w->slow_permille = 0;
     w->damage_one_in = w->cut_one_in = 0;
     for (unsigned i = 0; i < w->workers_count; i++)

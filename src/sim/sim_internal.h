@@ -478,6 +478,9 @@ void sim_net_started(struct sim_node *n);
 /* All its connections break: it died, or (@to >= 0) the one to @to alone. */
 void sim_net_died(struct sim_node *n);
 void sim_net_break(struct sim_node *n, unsigned to);
+/* Breaks the connections on which a slow link still has seconds of work. The arrival of a large
+ * message is fixed when it is sent, so the fault would outlast its healing. */
+void sim_net_drop_backlogs(struct world *w);
 /* The receiver has ended the connection of @from to @to. */
 void sim_net_closed_by_receiver(struct world *w, unsigned from, unsigned to);
 /* Nothing gets through at present, for whatever reason. */

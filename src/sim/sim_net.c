@@ -64,6 +64,17 @@ void sim_net_break(struct sim_node *n, unsigned to) {
     break_link(n->world, n->slot, to, 0, rng_chance(&n->world->rng, LINGER_PERMILLE));
 }
 
+void sim_net_drop_backlogs(struct world *w) {
+    for (unsigned from = 0; from < w->nodes_count; from++) {
+        for (unsigned to = 0; to < w->nodes_count; to++) {
+            if (w->links[from][to].busy_until <= w->now_ns + BACKLOG_MAX_NS)
+                continue;
+            w->links[from][to].busy_until = 0;
+            break_link(w, from, to, 0, false);
+        }
+    }
+}
+
 void sim_net_closed_by_receiver(struct world *w, unsigned from, unsigned to) {
     break_link(w, from, to, rng_range(&w->rng, 0, 2 * NS_PER_MS), false);
 }
