@@ -26,8 +26,10 @@ static bool members_know(const struct api_call *call) {
 static void name_of(const struct api_call *call, char out[FSM_AUDIT_NAME_BYTES_MAX + 1]) {
     const char *token = api_caller(call).name;
 
-    if (token[0] != '\0' || !rpc_call_client_subject(call->rpc, out, FSM_AUDIT_NAME_BYTES_MAX + 1))
+    if (token[0] != '\0')
         (void) snprintf(out, FSM_AUDIT_NAME_BYTES_MAX + 1, "%s", token);
+    else if (!rpc_call_client_subject(call->rpc, out, FSM_AUDIT_NAME_BYTES_MAX + 1))
+        out[0] = '\0';
 }
 
 bool audit_caller(const struct api_call *call, struct audit_caller *ret) {
