@@ -16,7 +16,12 @@ enum disk_open_flags {
     DISK_CREATE = 1 << 0, /* create when missing (mode 0600) */
     DISK_EXCL = 1 << 1,   /* with CREATE: fail with -EEXIST when it exists */
     DISK_RDONLY = 1 << 2,
+    /* Reads and writes may bypass the system's cache. Their offsets, lengths and buffers should be
+     * multiples of DISK_BLOCK_BYTES. Only datasync makes them durable, as without it. */
+    DISK_DIRECT = 1 << 3,
 };
+
+#define DISK_BLOCK_BYTES 4096U
 
 struct disk_ops {
     int (*open)(void *ctx, const char *name, int flags, struct disk_file **ret_file);

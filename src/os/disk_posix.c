@@ -25,6 +25,7 @@ struct disk_posix {
 
 struct disk_file {
     int fd;
+    bool direct; /* O_DIRECT is set */
 };
 
 /* pwrite of more than this returns short anyway (0x7ffff000 in Linux). */
@@ -45,6 +46,20 @@ static void assert_plain_name(const char *name) {
     ASSERT(strcmp(name, DISK_POSIX_LOCK_NAME) != 0);
 }
 
+/* False when the file system has no direct I/O, or when it was as wanted already. */
+static bool set_direct(struct disk_file *f, bool direct) {
+    if (f->direct == direct || fcntl(f->fd, F_SETFL, O_NONBLOCK | (direct ? O_DIRECT : 0)) < 0)
+        return false;
+    f->direct = direct;
+    return true;
+}
+
+/* EINVAL means that direct I/O needs another alignment: the device has larger blocks, or a short
+ * write has left a part of one. Nothing was done, and the cache takes any alignment. */
+static bool may_try_again(struct disk_file *f) {
+    return errno == EINTR || (errno == EINVAL && set_direct(f, false));
+}
+
 static int op_open(void *ctx, const char *name, int flags, struct disk_file **ret_file) {
     struct disk_posix *d = self_of(ctx);
     _cleanup_(freep) struct disk_file *f = NULL;
@@ -60,7 +75,7 @@ static int op_open(void *ctx, const char *name, int flags, struct disk_file **re
         oflags |= O_CREAT;
     if (flags & DISK_EXCL)
         oflags |= O_EXCL;
-    f = malloc(sizeof(*f));
+    f = calloc(1, sizeof(*f));
     if (!f)
         return -ENOMEM;
     do
@@ -68,6 +83,8 @@ static int op_open(void *ctx, const char *name, int flags, struct disk_file **re
     while (f->fd < 0 && errno == EINTR);
     if (f->fd < 0)
         return -errno;
+    /* Not by open(2): a file system without it would fail that after creating the file. */
+    (void) set_direct(f, (flags & DISK_DIRECT) != 0);
     *ret_file = TAKE_PTR(f);
     return 0;
 }
@@ -103,7 +120,7 @@ static int op_pread(void *ctx, struct disk_file *f, uint64_t off, void *buf, siz
         return -EINVAL;
     do
         n = pread(f->fd, buf, MIN(len, DISK_POSIX_IO_BYTES_MAX), (off_t) off);
-    while (n < 0 && errno == EINTR);
+    while (n < 0 && may_try_again(f));
     if (n < 0)
         return -errno;
     *ret_n = (size_t) n;
@@ -120,7 +137,7 @@ static int op_pwrite(void *ctx, struct disk_file *f, uint64_t off, const void *b
         return -EFBIG;
     do
         n = pwrite(f->fd, buf, MIN(len, DISK_POSIX_IO_BYTES_MAX), (off_t) off);
-    while (n < 0 && errno == EINTR);
+    while (n < 0 && may_try_again(f));
     if (n < 0)
         return -errno;
     if (n == 0 && len > 0)

@@ -228,12 +228,6 @@ int wal_append(struct wal *w, const struct wal_record *recs, size_t n, struct er
         if (r < 0)
             return r;
     }
-    if (n > 0) {
-        int r = wal_flush(w, reterr);
-
-        if (r < 0)
-            return r;
-    }
     wal_check(w);
     return 0;
 }
@@ -351,7 +345,7 @@ struct wal *wal_close(struct wal *w) {
         free(w->segs[i].marks);
     free(w->segs);
     free(w->spares);
-    free(w->stage);
+    free(w->memory);
     free(w->window);
     free(w);
     return NULL;

@@ -69,7 +69,7 @@ int wal_open(const struct disk *disk, const struct wal_options *o,
 struct wal *wal_close(struct wal *w); /* NULL allowed; does not sync */
 DEFINE_CLEANUP(struct wal *, wal_close);
 
-/* Write records (not yet durable). The first must be wal_last_index() + 1. After any negative
+/* Add records. They reach the file with the next wal_sync at the latest. The first must be wal_last_index() + 1. After any negative
  * result the log is closed for writing and the process must stop. */
 int wal_append(struct wal *w, const struct wal_record *recs, size_t n,
                struct errtext *reterr) _must_check_;

@@ -55,6 +55,15 @@ int wal_files_parse_spare(const char *name, uint64_t *ret_id) {
     return parse_hex_name(name, "spare-", ".wal", ret_id);
 }
 
+/* Each direct write waits for the device, so they are as large as a step. */
+static int write_zeros(struct wal *w, struct disk_file *f, uint32_t from, uint32_t to) {
+    int r = 0;
+
+    for (uint32_t at = from; at < to && r == 0; at += w->zeros_bytes)
+        r = io_write_full(&w->disk, f, at, w->zeros, MIN(to - at, w->zeros_bytes));
+    return r;
+}
+
 /* Zero-filled with written zeros, not fallocate: a commit into written blocks changes no file
  * system metadata and takes half the time. */
 static int fill_file(struct wal *w, const char *name, int flags, uint32_t bytes) {
@@ -62,13 +71,13 @@ static int fill_file(struct wal *w, const char *name, int flags, uint32_t bytes)
     struct disk_file *f = NULL;
     int r;
 
-    r = ops->open(w->disk.ctx, name, flags, &f);
+    r = ops->open(w->disk.ctx, name, flags | DISK_DIRECT, &f);
     if (r < 0)
         return r;
     if (flags & DISK_CREATE)
         r = ops->truncate(w->disk.ctx, f, 0);
     if (r >= 0)
-        r = io_write_zeros(&w->disk, f, 0, bytes);
+        r = write_zeros(w, f, 0, bytes);
     if (r >= 0)
         r = ops->datasync(w->disk.ctx, f);
     f = io_close(&w->disk, f);
@@ -120,14 +129,14 @@ int wal_files_build_spare(struct wal *w, uint32_t *budget, uint64_t *ret_id,
 
     ASSERT(*budget > 0);
     if (!w->build) {
-        r = ops->open(w->disk.ctx, WAL_TEMP_NAME, DISK_CREATE, &w->build);
+        r = ops->open(w->disk.ctx, WAL_TEMP_NAME, DISK_CREATE | DISK_DIRECT, &w->build);
         if (r >= 0)
             r = ops->truncate(w->disk.ctx, w->build, 0);
         w->build_bytes = 0;
     }
     n = MIN(*budget, w->o.segment_bytes - w->build_bytes);
     if (r >= 0)
-        r = io_write_zeros(&w->disk, w->build, w->build_bytes, w->build_bytes + n);
+        r = write_zeros(w, w->build, w->build_bytes, w->build_bytes + n);
     if (r >= 0)
         r = ops->datasync(w->disk.ctx, w->build);
     if (r < 0)
@@ -231,7 +240,7 @@ int wal_files_begin(struct wal *w, struct wal_segment_header *h, uint32_t min_by
         return r;
     }
     wal_files_spare_name(name, *ret_spare_id);
-    r = w->disk.ops->open(w->disk.ctx, name, 0, &w->active);
+    r = w->disk.ops->open(w->disk.ctx, name, DISK_DIRECT, &w->active);
     if (r >= 0)
         r = spare_use(w, name, w->active, bytes, &use);
     if (r < 0)

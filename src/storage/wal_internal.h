@@ -18,6 +18,7 @@
 #define WAL_SEGMENTS_MAX (1U << 20)
 #define WAL_BLOCK_BYTES 4096U
 
+STATIC_ASSERT(WAL_BLOCK_BYTES % DISK_BLOCK_BYTES == 0, "segments are written with DISK_DIRECT");
 STATIC_ASSERT(WAL_STAGE_BYTES % WAL_BLOCK_BYTES == 0, "whole blocks are written");
 
 struct wal_mark {
@@ -66,7 +67,10 @@ struct wal {
     struct wal_cursor cur;
 
     struct disk_file *active; /* owned; the last of segs */
-    uint8_t *stage;           /* owned; file bytes from stage_offset, a multiple of 4096 */
+    uint8_t *memory;          /* owned; holds the next two, aligned for DISK_DIRECT */
+    const uint8_t *zeros;     /* zeros_bytes of them, for new segments */
+    uint8_t *stage;           /* file bytes from stage_offset, a multiple of 4096 */
+    uint32_t zeros_bytes;
     uint32_t stage_offset;
     uint32_t stage_len;
     bool stage_dirty;      /* has bytes the file does not have */

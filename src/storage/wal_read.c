@@ -45,6 +45,9 @@ static int load_window(struct wal *w, const struct wal_segment *s, uint32_t offs
     int r;
 
     ASSERT(offset < s->end);
+    r = wal_flush(w, reterr); /* the newest records may still be in the stage */
+    if (r < 0)
+        return r;
     if (w->window_cap < want) {
         uint8_t *window = (uint8_t *) realloc(w->window, want);
 

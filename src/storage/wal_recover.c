@@ -578,9 +578,12 @@ static int wal_new(const struct disk *disk, const struct wal_options *o, struct 
         return -ENOMEM;
     w->disk = *disk;
     w->o = *o;
-    w->stage = (uint8_t *) malloc(WAL_STAGE_BYTES);
-    if (!w->stage)
+    w->zeros_bytes = MIN(o->segment_bytes, WAL_PREPARE_STEP_BYTES);
+    w->memory = (uint8_t *) calloc(1, WAL_BLOCK_BYTES + WAL_STAGE_BYTES + w->zeros_bytes);
+    if (!w->memory)
         return -ENOMEM;
+    w->stage = w->memory + (WAL_BLOCK_BYTES - (uintptr_t) w->memory % WAL_BLOCK_BYTES);
+    w->zeros = w->stage + WAL_STAGE_BYTES;
     *ret = TAKE_PTR(w);
     return 0;
 }

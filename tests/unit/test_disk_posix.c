@@ -217,11 +217,45 @@ static void test_read_only(void **state) {
     os_test_rmdir(dir);
 }
 
+/* Goal: a file with DISK_DIRECT and a plain handle of it see the same bytes, and a write that is
+ * not aligned succeeds too. Method: the reader has the old bytes in the system's cache. */
+static void test_direct(void **state) {
+    static _Alignas(DISK_BLOCK_BYTES) uint8_t block[DISK_BLOCK_BYTES];
+    struct disk_file *direct = NULL, *plain = NULL;
+    struct disk_posix *d = NULL;
+    char dir[64], got[4];
+    struct disk disk;
+    size_t n = 0;
+
+    (void) state;
+    os_test_dir(dir);
+    assert_int_equal(disk_posix_open(dir, &d, &disk, NULL), 0);
+    assert_int_equal(disk.ops->open(disk.ctx, "x", DISK_CREATE | DISK_DIRECT, &direct), 0);
+    assert_int_equal(disk.ops->open(disk.ctx, "x", DISK_RDONLY, &plain), 0);
+    for (int letter = 'a'; letter <= 'c'; letter++) {
+        memset(block, letter, sizeof(block));
+        assert_int_equal(disk.ops->pwrite(disk.ctx, direct, 0, block, sizeof(block), &n), 0);
+        assert_int_equal(n, sizeof(block));
+        assert_int_equal(disk.ops->pread(disk.ctx, plain, 100, got, sizeof(got), &n), 0);
+        assert_memory_equal(got, block, sizeof(got));
+    }
+    assert_int_equal(disk.ops->pwrite(disk.ctx, direct, 101, "zz", 2, &n), 0);
+    assert_int_equal(n, 2);
+    assert_int_equal(disk.ops->datasync(disk.ctx, direct), 0);
+    assert_int_equal(disk.ops->pread(disk.ctx, plain, 100, got, sizeof(got), &n), 0);
+    assert_memory_equal(got, "czzc", sizeof(got));
+    disk.ops->close(disk.ctx, plain);
+    disk.ops->close(disk.ctx, direct);
+    d = disk_posix_close(d);
+    os_test_rmdir(dir);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_operations), cmocka_unit_test(test_lock),
         cmocka_unit_test(test_refusals),   cmocka_unit_test(test_cloexec),
         cmocka_unit_test(test_space),      cmocka_unit_test(test_read_only),
+        cmocka_unit_test(test_direct),
     };
 
     return cmocka_run_group_tests_name("disk_posix", tests, NULL, NULL);

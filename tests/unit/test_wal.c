@@ -626,6 +626,33 @@ static void test_release_names_what_is_there(void **state) {
     }
 }
 
+/* Goal: a commit is one write, however many appends it has, since a direct write waits for the
+ * device. Records that are not written yet can be read and cut all the same. */
+static void test_one_write_a_commit(void **state) {
+    static struct world w;
+    uint64_t writes, term = 0;
+
+    (void) state;
+    world_init(&w);
+    assert_int_equal(world_open(&w), 0);
+    writes = sim_disk_count(w.disk, SIM_DISK_PWRITE);
+    for (int i = 0; i < 10; i++)
+        assert_int_equal(world_stage(&w, 1, 10, 200), 0);
+    assert_int_equal(world_sync(&w), 0);
+    assert_int_equal(sim_disk_count(w.disk, SIM_DISK_PWRITE), writes + 1);
+
+    assert_int_equal(world_stage(&w, 2, 10, 200), 0);
+    assert_int_equal(wal_read(w.wal, 95, SIZE_MAX, world_compare, &w, &w.err), 0);
+    assert_false(w.bad_content);
+    assert_int_equal(w.got_last, 110);
+
+    assert_int_equal(world_stage(&w, 3, 10, 200), 0);
+    assert_int_equal(wal_truncate(w.wal, 115, &w.err), 0);
+    assert_int_equal(wal_term(w.wal, 114, &term, &w.err), 0);
+    assert_int_equal(term, 3);
+    world_done(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_release_names_what_is_there),
@@ -642,6 +669,7 @@ int main(void) {
         cmocka_unit_test(test_newest_old_or_damaged),
         cmocka_unit_test(test_state_index),
         cmocka_unit_test(test_group_commit),
+        cmocka_unit_test(test_one_write_a_commit),
         cmocka_unit_test(test_record_is_bound_to_its_place),
         cmocka_unit_test(test_use_number_grows),
         cmocka_unit_test(test_unknown_spare_is_zeroed),

@@ -14,6 +14,7 @@
 #include "sim/sim_disk.h"
 #include "storage/wal.h"
 #include "storage/wal_format.h"
+#include "storage/wal_internal.h"
 
 #define WORLD_MAX 4096U
 #define WORLD_SEGMENT_BYTES (64U * 1024)
@@ -169,8 +170,8 @@ _unused_ static int world_reset(struct world *w, uint64_t index, uint64_t term) 
     return 0;
 }
 
-/* Append @n records of @len bytes in one batch. */
-_unused_ static int world_append(struct world *w, uint64_t term, size_t n, uint32_t len) {
+/* Append @n records of @len bytes in one batch. They may stay in memory. */
+_unused_ static int world_stage(struct world *w, uint64_t term, size_t n, uint32_t len) {
     struct wal_record recs[128];
     uint8_t *data = (uint8_t *) malloc(n * len + 1);
     int r;
@@ -190,6 +191,13 @@ _unused_ static int world_append(struct world *w, uint64_t term, size_t n, uint3
     r = wal_append(w->wal, recs, n, &w->err);
     free(data);
     return r;
+}
+
+/* The same, and they reach the file, where a crash can tear them. */
+_unused_ static int world_append(struct world *w, uint64_t term, size_t n, uint32_t len) {
+    int r = world_stage(w, term, n, len);
+
+    return r == 0 ? wal_flush(w->wal, &w->err) : r;
 }
 
 _unused_ static int world_sync(struct world *w) {
