@@ -251,20 +251,35 @@ static bool strike(struct sim_disk *d, struct rng *rng, const struct damage_copy
     return false;
 }
 
+/* Nothing reads the zeros that fill a record up to 8 bytes. A change there is no damage, and must
+ * not be taken for the place where damage begins. */
+static void restore_padding(uint8_t *now, const struct damage_copy *before) {
+    for (uint64_t at = SEGMENT_HEADER; at + RECORD_HEADER <= before->len;) {
+        uint64_t end = at + RECORD_HEADER + get_le32(before->bytes + at);
+
+        at = (end + 7) / 8 * 8;
+        if (at <= before->len)
+            memcpy(now + end, before->bytes + end, at - end);
+    }
+}
+
 /* What a block has in common with what it replaced is no damage: a sector that begins in what is
- * durable may differ only behind it, where a log may take it for the end of a torn write. */
-static void mark_changed(struct sim_disk *d, const struct damage_copy *before, struct damage *dmg) {
+ * durable may differ only behind it, where a log may take it for the end of a torn write.
+ * False: nothing has changed. */
+static bool mark_changed(struct sim_disk *d, const struct damage_copy *before, struct damage *dmg) {
     uint64_t len = 0, from = 0;
-    const uint8_t *now = sim_disk_bytes(d, dmg->file, &len);
+    uint8_t *now = sim_disk_bytes(d, dmg->file, &len);
 
     ASSERT(now && len == before->len);
+    if (is_segment(dmg->file))
+        restore_padding(now, before);
     while (from < len && now[from] == before->bytes[from])
         from++;
     while (len > from && now[len - 1] == before->bytes[len - 1])
         len--;
-    ASSERT(len > from);
     dmg->offset = from;
     dmg->end = len;
+    return len > from;
 }
 
 bool damage_do(struct sim_disk *d, struct rng *rng, const struct damage_copy *copy,
@@ -275,11 +290,7 @@ bool damage_do(struct sim_disk *d, struct rng *rng, const struct damage_copy *co
 
     if (in_place && !damage_copy_file(d, dmg->file, &before))
         return false;
-    if (!strike(d, rng, copy, dmg))
-        return false;
-    if (in_place)
-        mark_changed(d, &before, dmg);
-    return true;
+    return strike(d, rng, copy, dmg) && (!in_place || mark_changed(d, &before, dmg));
 }
 
 /* ---- copies ---------------------------------------------------------------------------------- */

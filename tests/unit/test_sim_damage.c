@@ -52,8 +52,37 @@ static void test_place(void **state) {
     assert_true(within > 0); /* some block was alike at its beginning */
 }
 
+/* Goal: damage never begins in the padding of a record, which nothing reads. Method: rot in a
+ * segment whose records have one byte of data and seven of padding. */
+static void test_not_in_padding(void **state) {
+    enum { FIRST = 4096, RECORD = 48, USED = 41 };
+    static uint8_t content[FIRST + 100 * RECORD];
+    struct rng rng = rng_seed(12);
+    unsigned struck = 0;
+
+    (void) state;
+    for (size_t at = FIRST; at < sizeof(content); at += RECORD)
+        content[at] = content[at + USED - 1] = 1;
+    for (unsigned i = 0; i < ROUNDS; i++) {
+        struct damage_copy none = {0};
+        struct sim_disk *d = NULL;
+        struct damage dmg;
+
+        assert_int_equal(sim_disk_new(&d), 0);
+        assert_true(sim_disk_put(d, "wal-1.log", content, sizeof(content)));
+        assert_true(damage_draw(d, &rng, DAMAGE_BIT_ROT, &none, false, &dmg));
+        if (damage_do(d, &rng, &none, &dmg) && dmg.offset >= FIRST) {
+            assert_true((dmg.offset - FIRST) % RECORD < USED);
+            struck++;
+        }
+        d = sim_disk_free(d);
+    }
+    assert_true(struck > ROUNDS / 4);
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_place)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_place),
+                                       cmocka_unit_test(test_not_in_padding)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
