@@ -47,7 +47,8 @@ void topology_slow_follower(struct world *w) {
     for (unsigned i = 0; i < ROUNDS_MAX && !w->failed; i++) {
         for (unsigned k = 0; k < w->nodes_count; k++)
             topology_cut(w, n->slot, k, true);
-        for (unsigned k = 0; k < 20 && !w->failed && !left_behind(l, n); k++)
+        topology_wait(w, 1); /* entries that are on their way still arrive */
+        for (unsigned k = 1; k < 20 && !w->failed && !left_behind(l, n); k++)
             topology_wait(w, 1);
         needed += left_behind(l, n);
         for (unsigned k = 0; k < w->nodes_count; k++)
