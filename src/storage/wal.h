@@ -69,8 +69,9 @@ int wal_open(const struct disk *disk, const struct wal_options *o,
 struct wal *wal_close(struct wal *w); /* NULL allowed; does not sync */
 DEFINE_CLEANUP(struct wal *, wal_close);
 
-/* Add records. They reach the file with the next wal_sync at the latest. The first must be wal_last_index() + 1. After any negative
- * result the log is closed for writing and the process must stop. */
+/* Add records. They reach the file with the next wal_sync at the latest. The first must be
+ * wal_last_index() + 1. After any negative result the log is closed for writing and the process
+ * must stop. */
 int wal_append(struct wal *w, const struct wal_record *recs, size_t n,
                struct errtext *reterr) _must_check_;
 /* Cut all records with index >= @from (> the index before wal_first_index(); asserted); durable

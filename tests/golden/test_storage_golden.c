@@ -434,9 +434,9 @@ static struct sim_disk *log_new(struct wal **ret) {
 }
 
 static void log_save(struct sim_disk *d, struct wal *w, const char *folder) {
-    w = wal_close(w);
+    (void) wal_close(w);
     disk_save(d, folder);
-    d = sim_disk_free(d);
+    (void) sim_disk_free(d);
 }
 
 /* An orderly life: several segments, entries of all sizes, a conflict, a release, a seal. */

@@ -102,8 +102,7 @@ static void put_head(struct kv *kv, uint64_t next_seq, uint64_t done, uint64_t b
 
     must("head", kv->ops->get(kv, op.key, &b), NULL);
     m = chronos__internal__v1__state_meta__unpack(NULL, b.len, b.data);
-    if (!m)
-        must("head", ERR_CORRUPT, NULL);
+    ASSERT(m);
     m->next_job_seq = next_seq;
     m->jobs_by_state[STATE(COMPLETED)] += done;
     m->jobs_by_state[STATE(FAILED)] += bad;

@@ -371,7 +371,7 @@ struct bytes *cmd_settle(uint64_t notifier, uint64_t notice, enum fsm_notice_out
 
     item.notifier = notifier;
     item.notice = notice;
-    item.outcome = outcome;
+    item.outcome = (int32_t) outcome;
     item.why = pb_text("no answer");
     item.retry_after_ms = retry_after_ms;
     return COMMAND_OF(SETTLE_NOTICES, SettleNotices, item, now_ms);

@@ -43,10 +43,11 @@ void submit_jobs(struct node_world *w, unsigned slot, unsigned n, size_t bytes) 
 
     while (n > 0) {
         unsigned now = MIN(n, BATCH);
+        const struct answer *last = answers + now - 1;
 
         for (unsigned i = 0; i < now; i++)
             submit_one(w, slot, bytes, &answers[i]);
-        for (int ms = 0; ms < 1000 && answers[now - 1].count == 0; ms++)
+        for (int ms = 0; ms < 1000 && last->count == 0; ms++)
             node_world_run(w, 1);
         for (unsigned i = 0; i < now; i++) {
             assert_int_equal(answers[i].count, 1);

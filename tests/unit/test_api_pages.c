@@ -222,7 +222,7 @@ static void test_statuses(void **state) {
     assert_int_equal(s.code, RPC_UNAVAILABLE);
     assert_non_null(strstr(e.s, "within 1500 ms"));
     /* The answer is on its way 50 ms or a tenth before the client gives up; never in the past. */
-    assert_true(status_answer_by(MONO_NEVER, (struct mono){7}).ns == MONO_NEVER.ns);
+    assert_int_equal(status_answer_by(MONO_NEVER, (struct mono){7}).ns, UINT64_MAX);
     assert_true(status_answer_by((struct mono){3 * NS_PER_S}, (struct mono){NS_PER_S}).ns ==
                 2950 * NS_PER_MS);
     assert_true(status_answer_by((struct mono){1100 * NS_PER_MS}, (struct mono){NS_PER_S}).ns ==

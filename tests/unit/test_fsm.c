@@ -280,8 +280,8 @@ static void test_idempotency(void **state) {
     x.now_ms += 1;
     assert_int_equal(fixture_do(&x, cmd_submit("a", key, "g", 1, x.now_ms)), FSM_OK);
     assert_int_equal(x.out->results[0].job_seq, 2);
-    for (char c = '2'; c <= '4'; c++) { /* the bound is 3: the oldest goes */
-        key[1] = c;
+    for (int c = '2'; c <= '4'; c++) { /* the bound is 3: the oldest goes */
+        key[1] = (char) c;
         assert_int_equal(fixture_do(&x, cmd_submit("a", key, "h", 1, x.now_ms)), FSM_OK);
         fsm_check_invariants(x.f);
     }

@@ -96,14 +96,14 @@ static char *text(const char *s) {
 static int timetables_of(struct zones *z, struct timetable *t[2]) {
     Chronos__V1__ScheduleSpec a = CHRONOS__V1__SCHEDULE_SPEC__INIT, b = a;
     char *often[] = {text("*/5 * * * *"), text("30 2 * * *")}, *seldom[] = {text("0 * * * *")};
-    char * not [] = {text("* * 24 12 *")};
+    char *excluded[] = {text("* * 24 12 *")};
     int rc;
 
     a.name = b.name = text("s");
     a.time_zone = text("Europe/Berlin");
     a.cron = often;
     a.n_cron = 2;
-    a.exclude = not ;
+    a.exclude = excluded;
     a.n_exclude = 1;
     b.cron = seldom;
     b.n_cron = 1;

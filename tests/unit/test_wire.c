@@ -61,14 +61,12 @@ static void test_garbage(void **state) {
     (void) state;
     for (size_t round = 0; round < 20000; round++) {
         size_t len = (size_t) rng_below(&r, 24);
-        uint8_t *data = malloc(len + 1);
+        uint8_t *data = malloc(len > 0 ? len : 1);
         struct wire_reader s;
         struct wire_field f;
         size_t fields = 0;
         int n;
 
-        assert_non_null(data);
-        data = realloc(data, len > 0 ? len : 1);
         assert_non_null(data);
         for (size_t i = 0; i < len; i++)
             data[i] = (uint8_t) rng_next(&r);

@@ -32,7 +32,7 @@ struct dir {
 };
 
 static void dir_open(struct dir *d) {
-    (void) snprintf(d->path, sizeof(d->path), "/tmp/chronos-parts-XXXXXX");
+    *d = (struct dir){.path = "/tmp/chronos-parts-XXXXXX"};
     assert_non_null(mkdtemp(d->path));
     d->fd = open(d->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     assert_true(d->fd >= 0);

@@ -397,6 +397,7 @@ void worker_start(struct worker_process *p, const char *dir, const int *ports, s
     for (size_t i = 0; i < ports_count; i++)
         used += (size_t) snprintf(nodes + used, sizeof(nodes) - used, "%s127.0.0.1:%d",
                                   i ? "," : "", ports[i]);
+    /* cppcheck-suppress ctuuninitvar ; it is written here, not read */
     (void) snprintf(p->dir, sizeof(p->dir), "%s", dir ? dir : "/tmp/chronos-worker-XXXXXX");
     if (!dir)
         assert_non_null(mkdtemp(p->dir));
