@@ -52,6 +52,10 @@ target_include_directories(chronos_options INTERFACE ${CMAKE_SOURCE_DIR}/src)
 if(CHRONOS_SANITIZE)
   target_compile_options(chronos_options INTERFACE -fsanitize=${CHRONOS_SANITIZE} -fno-sanitize-recover=all)
   target_link_options(chronos_options INTERFACE -fsanitize=${CHRONOS_SANITIZE})
+  # Reports need only files and lines. Full debug information makes compiling and linking slower.
+  foreach(type DEBUG RELWITHDEBINFO)
+    string(REGEX REPLACE "-g( |$)" "-g1\\1" CMAKE_C_FLAGS_${type} "${CMAKE_C_FLAGS_${type}}")
+  endforeach()
 endif()
 
 set(CHRONOS_WARNINGS -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion
