@@ -155,7 +155,9 @@ static void look(struct replica *r) {
         move_to(c, c->own_ms);
     else
         move_to(c, clocks_choose(clocks, n, fsm_last_now_ms(r->fsm) - mono_ms(c->mono)));
-    c->settled = voters > 0 && n > voters / 2;
+    /* The choice rests on the last stamp, and only a leader's state surely has that. An older one
+     * lets a clock win that is behind, and the node would later set the cluster's time to it. */
+    c->settled = voters > 0 && n > voters / 2 && replica_leads(r);
 }
 
 struct wall cluster_clock_now(struct replica *r) {
@@ -225,6 +227,7 @@ void cluster_clock_led(struct replica *r) {
         look(r);
         before_ms = c->offset_ms;
         follow_step(r, i, v.now_ms);
+        c->settled = c->settled || i > c->old_index; /* no choice among clocks may undo it */
         c->unapplied_ms = c->offset_ms - before_ms;
         c->step_index = i;
         c->step_term = raft_term(r->raft);

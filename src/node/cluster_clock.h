@@ -19,7 +19,7 @@ struct cluster_clock {
     bool own_read;
     int64_t offset_ms; /* cluster time less the monotonic clock */
     int64_t told_ms;   /* the latest time that was told: only a step goes behind it */
-    bool settled;      /* a majority's clocks were heard: from here on a difference is a step */
+    bool settled;      /* the time is agreed or chosen: from here on a difference is a step */
     struct clock_agreement agreement; /* as of the last look */
     int64_t wanted_ms;                /* the step that the log must tell of first; 0 = none */
     uint64_t step_index, step_term;   /* a leader's last StepClock, perhaps not applied yet */

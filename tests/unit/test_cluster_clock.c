@@ -113,6 +113,29 @@ static void test_cold_start(void **state) {
     }
 }
 
+/* Two of three nodes start, and the clock of one is behind. Only the end of the log tells which is
+ * right, and their states do not have it yet. */
+static void test_cold_start_without_agreement(void **state) {
+    (void) state;
+    for (unsigned wrong = 0; wrong < 2; wrong++) {
+        struct node_world *c = cluster_new(3);
+
+        assert_right(c, node_world_lead(c));
+        node_world_run(c, 200);
+        for (unsigned i = 0; i < 3; i++)
+            node_world_stop(c, i);
+        c->nodes[wrong].wall_off_ms = -DAY_MS;
+        for (unsigned i = 0; i < 2; i++) {
+            c->nodes[i].kv->ops->close(c->nodes[i].kv);
+            assert_int_equal(kv_mem_new(0, &c->nodes[i].kv), 0);
+            cluster_restart(c, i);
+        }
+        node_world_run(c, 3000);
+        assert_right(c, node_world_lead(c));
+        cluster_free(c);
+    }
+}
+
 /* One node alone is its own majority. */
 static void test_single(void **state) {
     struct node_world *c = cluster_new(1);
@@ -216,7 +239,7 @@ int main(void) {
         cmocka_unit_test(test_leader_is_off),   cmocka_unit_test(test_nobody_better),
         cmocka_unit_test(test_cold_start),      cmocka_unit_test(test_single),
         cmocka_unit_test(test_step_read_again), cmocka_unit_test(test_step_inherited),
-        cmocka_unit_test(test_step_lost),
+        cmocka_unit_test(test_step_lost),       cmocka_unit_test(test_cold_start_without_agreement),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -143,4 +143,8 @@ MUTANTS = [
     ("clock-of-the-leader-alone", "src/node/clock_agree.c",
      "        if (end - first < majority || end - first < best_size ||", "        if (!own || end - first < best_size ||",
      {"says": "the time of the log is", "sim": ["--scenario", "wrong-clocks"]}),
+    # The simulator meets this once in 100,000 worlds.
+    ("clock-chosen-by-an-old-state", "src/node/cluster_clock.c",
+     "n > voters / 2 && replica_leads(r);", "n > voters / 2;",
+     {"says": "test_cold_start_without_agreement", "by": ["test_cluster_clock"]}),
 ]
