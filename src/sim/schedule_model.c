@@ -12,12 +12,10 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define ENTRY_HEAD_BYTES 16    /* what the node puts before a command */
-#define BODY_TAG_AT 18         /* behind the version field */
-#define ORIGIN_ID_SHIFT 48     /* of the number that the head ends with: the node above it */
-#define TAG_SUBMIT_JOB 0x12    /* field 2 */
-#define TAG_SET_LEVEL 0x5a     /* field 11; those about schedules have higher tags */
-#define TAG_STEP_CLOCK 0x9a    /* field 19 */
+#define ENTRY_HEAD_BYTES 16 /* what the node puts before a command */
+#define BODY_TAG_AT 18      /* behind the version field */
+#define ORIGIN_ID_SHIFT 48  /* of the number that the head ends with: the node above it */
+#define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
 #define ODD_NS (10 * NS_PER_S) /* longer than a plan waits */
 #define KEY_KEPT_MS (24LL * 3600 * 1000)
 #define S_PENDING CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING
@@ -86,6 +84,15 @@ struct model_schedule *model_by_name(struct schedule_model *m, const char *name)
     return s;
 }
 
+/* The field number of a command's body. Its tag has two bytes from field 16 on. */
+static unsigned body_of(const struct bytes *b) {
+    const uint8_t *tag = b->data + BODY_TAG_AT;
+    unsigned body = (tag[0] < 0x80 ? tag[0] : (tag[0] & 0x7fU) | (unsigned) tag[1] << 7) >> 3;
+
+    ASSERT(body <= 255); /* it is kept in one byte */
+    return body;
+}
+
 /* The stamp is the last 8 bytes of every command; kept together with what command it is. */
 void schedule_model_entry(struct schedule_model *m, const struct raft_entry *e) {
     uint64_t key = checker_entry_key(e->index, e->term), known;
@@ -94,10 +101,10 @@ void schedule_model_entry(struct schedule_model *m, const struct raft_entry *e) 
 
     if (e->type != RAFT_ENTRY_COMMAND || b->len < BODY_TAG_AT + 9 || u64map_get(&m->stamps, key))
         return;
-    known = get_le64(b->data + b->len - 8) << 8 | b->data[BODY_TAG_AT];
+    known = get_le64(b->data + b->len - 8) << 8 | body_of(b);
     if (u64map_put(&m->stamps, key, (void *) (uintptr_t) known) < 0)
         w->no_memory = true;
-    if (b->data[BODY_TAG_AT] < TAG_SET_LEVEL)
+    if (body_of(b) < BODY(SET_FEATURE_LEVEL)) /* those about schedules have higher numbers */
         return;
     if (u64map_put(&m->entries, key, bytes_ref(e->data)) < 0)
         w->no_memory = true;
@@ -109,7 +116,7 @@ bool schedule_model_stepped(const struct schedule_model *m, uint64_t after, uint
     for (uint64_t i = after + 1; i <= upto && i < c->committed_cap; i++) {
         uint64_t key = checker_entry_key(i, c->committed[i].term);
 
-        if (((uint64_t) (uintptr_t) u64map_get(&m->stamps, key) & 255) == TAG_STEP_CLOCK)
+        if (((uint64_t) (uintptr_t) u64map_get(&m->stamps, key) & 255) == BODY(STEP_CLOCK))
             return true;
     }
     return false;
@@ -455,47 +462,47 @@ static void command(struct schedule_model *m, const struct bytes *b) {
         sim_fail(m->world, "entry %llu: malformed command", (unsigned long long) m->index);
         return;
     }
-    if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PROCESS_TICKS) {
+    if (c->body_case == BODY(PROCESS_TICKS)) {
         for (size_t i = 0; i < c->process_ticks->n_items; i++)
             process(m, c->process_ticks->items[i]);
         return;
     }
-    if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_FEATURE_LEVEL) {
+    if (c->body_case == BODY(SET_FEATURE_LEVEL)) {
         set_level(m, c->set_feature_level->level);
         return;
     }
-    if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK) {
+    if (c->body_case == BODY(STEP_CLOCK)) {
         sim_count(m->world, SIM_STAT_CLOCK_STEPS);
         m->steps_ms += c->step_clock->by_ms;
         m->pause.resumed_ms = MIN(m->pause.resumed_ms, m->now_ms);
         return;
     }
-    if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REWIND_SCHEDULES) {
+    if (c->body_case == BODY(REWIND_SCHEDULES)) {
         for (size_t i = 0; i < c->rewind_schedules->n_items; i++)
             model_rewind(m, schedule_model_find(m, c->rewind_schedules->items[i]->schedule_seq));
         return;
     }
-    if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_SCHEDULE_ALARM) {
+    if (c->body_case == BODY(SET_SCHEDULE_ALARM)) {
         sim_fail(m->world, "entry %llu: alarm on schedule %llu: %s", (unsigned long long) m->index,
                  (unsigned long long) c->set_schedule_alarm->schedule_seq,
                  c->set_schedule_alarm->text);
         return;
     }
-    if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_WORK)
+    if (c->body_case == BODY(PAUSE_WORK))
         set_pause(m, &m->work, c->pause_work->on, 0);
-    else if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PUT_SCHEDULE)
+    else if (c->body_case == BODY(PUT_SCHEDULE))
         code = put(m, c->put_schedule, &seq);
-    else if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DELETE_SCHEDULE)
+    else if (c->body_case == BODY(DELETE_SCHEDULE))
         code = delete (m, c->delete_schedule, &seq);
-    else if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_SCHEDULE)
+    else if (c->body_case == BODY(PAUSE_SCHEDULE))
         code = pause(m, c->pause_schedule, &seq);
-    else if (c->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_RUN_SCHEDULE)
+    else if (c->body_case == BODY(RUN_SCHEDULE))
         code = run(m, c->run_schedule, &seq);
     answer(m, m->index, code, seq, "model");
 }
 
 /* What the command itself did not explain: ends of runs, and what follows from them. */
-static void transitions(struct schedule_model *m, unsigned tag) {
+static void transitions(struct schedule_model *m, unsigned body) {
     while (m->events_at < m->events_count && !m->world->failed) {
         const struct fsm_event *e = &m->events[m->events_at].event;
         struct model_job *j = u64map_get(&m->jobs, e->job_seq);
@@ -505,7 +512,7 @@ static void transitions(struct schedule_model *m, unsigned tag) {
             continue;
         }
         m->events_at++;
-        if (e->from == 0 && tag != TAG_SUBMIT_JOB)
+        if (e->from == 0 && body != BODY(SUBMIT_JOB))
             sim_fail(m->world, "entry %llu: job %llu is made although nobody asked for it",
                      (unsigned long long) m->index, (unsigned long long) e->job_seq);
         if (!j && (int) e->to == S_COMPLETED)
@@ -540,11 +547,11 @@ static void apply(struct schedule_model *m, uint64_t index) {
             m->odd_until = m->world->now_ns + ODD_NS;
         m->stamp_ms = (int64_t) (known >> 8);
         m->latest_ms = MAX(m->latest_ms, m->stamp_ms);
-        if ((known & 255) == TAG_STEP_CLOCK && m->stamp_ms > m->now_ms) {
+        if ((known & 255) == BODY(STEP_CLOCK) && m->stamp_ms > m->now_ms) {
             m->leap_ms = m->stamp_ms - m->now_ms;
             m->leap_at_ms = m->stamp_ms;
         }
-        m->now_ms = (known & 255) == TAG_STEP_CLOCK ? m->stamp_ms : MAX(m->now_ms, m->stamp_ms);
+        m->now_ms = (known & 255) == BODY(STEP_CLOCK) ? m->stamp_ms : MAX(m->now_ms, m->stamp_ms);
     }
     m->term = term;
     if (b)
