@@ -232,6 +232,8 @@ void raft_config_push(struct raft *r, uint64_t index, const struct raft_config *
     if (r->role == RAFT_LEADER) {
         raft_progress_rebuild(r);
         raft_lease_void(r);
+        /* Reads may have waited for a voter that counts no more. No other answer would come. */
+        raft_read_index_progress(r);
     }
 }
 

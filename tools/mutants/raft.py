@@ -233,4 +233,8 @@ MUTANTS = [
     ("raft-restart-forgets-a-lease", "src/raft/raft.c",
      "    r->no_vote_before = mono_add_ns(now, o->election_timeout_min_ns);\n", "    r->no_vote_before = now;\n",
      {"says": "was committed before it began"}),
+    # The simulator meets this once in 100,000 worlds.
+    ("read-waits-for-a-removed-voter", "src/raft/config.c",
+     "        raft_read_index_progress(r);\n", "",
+     {"says": "read_index_fewer_voters", "by": ["test_raft_golden tests/golden/raft/read_index_fewer_voters.txt"]}),
 ]
