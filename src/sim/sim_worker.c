@@ -403,6 +403,7 @@ void sim_worker_receive(struct sim_worker *wk, struct bytes *message) {
         return;
     }
     message_taken(wk);
+    wk->heard_at = w->now_ns;
     sim_worker_check_lease(wk);
     if (!wk->session)
         return; /* left just now */
@@ -459,6 +460,14 @@ static void report(struct sim_worker *wk, struct sim_attempt *a) {
         wk->session_gen + 1; /* again only on a new stream: the node answers or ends it */
 }
 
+/* A real worker leaves after one and a half heartbeats. This one waits longer, so that worlds also
+ * see what comes late on an old stream. */
+static bool node_is_silent(const struct sim_worker *wk) {
+    const struct world *w = wk->world;
+
+    return wk->welcomed && w->now_ns > MAX(wk->heard_at, wk->to_worker_at) + 2 * w->lease_ns;
+}
+
 void sim_worker_wake(struct sim_worker *wk) {
     struct world *w = wk->world;
 
@@ -475,7 +484,7 @@ void sim_worker_wake(struct sim_worker *wk) {
     for (struct sim_attempt *a = wk->attempts; a; a = a->next)
         if (sim_attempt_lives(a) && !a->lease_lost && w->now_ns >= a->ends_at)
             attempt_ends(wk, a);
-    if (wk->session && wk->session_ended)
+    if (wk->session && (wk->session_ended || node_is_silent(wk)))
         sim_worker_leave(wk);
     if (!wk->session) {
         if (!sim_worker_holds_back(wk) && w->now_ns >= wk->connect_at)
