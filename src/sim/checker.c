@@ -132,6 +132,7 @@ static bool log_entry(struct world *w, struct sim_node *n, const struct raft_ent
 
     *g = (struct ghost_entry){.term = e->term, .hash = XXH3_64bits(h, sizeof(h)) | 1};
     g->config_index = e->index > 1 ? n->chain[e->index - 1].config_index : 0;
+    n->grown_term = raft_term(replica_raft(n->replica));
     schedule_model_entry(c->schedules, e);
     checker_model_entry(w, e);
     check_first_of_term(w, n, e);

@@ -82,7 +82,10 @@ static void sent_vote(struct world *w, struct sim_node *n, const wire_message *m
                  (unsigned long long) m->to);
         return;
     }
-    if (durable_before(n, m->term, &term, &index) && (term << 32 | index) > asked)
+    /* A vote waits for the disk. Meanwhile a leader of its term, or a later one, may have brought
+     * older entries that the vote was not judged by. */
+    if (n->grown_term < m->term && durable_before(n, m->term, &term, &index) &&
+        (term << 32 | index) > asked)
         sim_fail(w,
                  "node %u has entry %llu of term %llu and votes for node %llu with entry %llu of "
                  "term %llu",

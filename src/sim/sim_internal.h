@@ -156,6 +156,7 @@ struct sim_node {
     uint64_t isolated_term; /* when it was cut off from all others, 0 = it is not */
     uint64_t isolated_life;
     /* what the checkers remember */
+    uint64_t grown_term;              /* in which its log got an entry last */
     uint64_t sent_term;               /* the highest any message promised; survives crashes */
     uint64_t acked_index, acked_term; /* newest entry it acknowledged; survives crashes */
     uint64_t last_in_memory;          /* at the crash */
