@@ -8,6 +8,7 @@
 #include "sim/checker_model.h"
 
 #include "fsm/wire.h"
+#include "node/duty.h"
 
 #include <string.h>
 
@@ -207,8 +208,9 @@ void checker_duties(struct world *w, struct sim_node *n) {
     const struct raft *r = replica_raft(n->replica);
     uint64_t now = sim_clock_mono(n).ns;
 
-    if (raft_role(r) != RAFT_LEADER || n->leads_term != raft_term(r)) {
-        n->leads_term = raft_role(r) == RAFT_LEADER ? raft_term(r) : 0;
+    /* Duties count from when a leader has its state. After a start it knows no worker before. */
+    if (!replica_leads(n->replica) || n->leads_term != raft_term(r)) {
+        n->leads_term = replica_leads(n->replica) ? raft_term(r) : 0;
         n->leads_at = now;
         n->waits = n->hands_over = (struct sim_duty){0};
         memset(n->silent, 0, sizeof(n->silent));
