@@ -10,12 +10,15 @@
 #include <errno.h>
 #include <stdlib.h>
 
-/* Node ids are small, so the top byte of an origin is free for the attempt. */
-static uint64_t seen_key(uint64_t origin, uint32_t attempt) {
-    return origin ^ (uint64_t) attempt << 56;
+/* This attempt was handled, or a later one: then its sender waits for this one no more. */
+static bool is_seen(const struct forwards *fs, uint64_t origin, uint32_t attempt) {
+    return attempt < (uintptr_t) u64map_get(&fs->seen, origin);
 }
 
-static int seen_add(struct forwards *fs, uint64_t key) {
+/* A proposal takes one place, however often it is sent. While no leader is known that is hundreds
+ * of times, and would push out what a late copy must still be recognised by. */
+static int seen_add(struct forwards *fs, uint64_t origin, uint32_t attempt) {
+    bool is_new = !u64map_get(&fs->seen, origin);
     int rc;
 
     if (!fs->seen_ring) {
@@ -23,12 +26,12 @@ static int seen_add(struct forwards *fs, uint64_t key) {
         if (!fs->seen_ring)
             return -ENOMEM;
     }
-    rc = u64map_put(&fs->seen, key, fs);
-    if (rc < 0)
+    rc = u64map_put(&fs->seen, origin, (void *) ((uintptr_t) attempt + 1));
+    if (rc < 0 || !is_new)
         return rc;
     if (fs->seen_ring[fs->seen_next] != 0)
         (void) u64map_del(&fs->seen, fs->seen_ring[fs->seen_next]);
-    fs->seen_ring[fs->seen_next] = key;
+    fs->seen_ring[fs->seen_next] = origin;
     fs->seen_next = (fs->seen_next + 1) % FORWARD_SEEN_MAX;
     return 0;
 }
@@ -47,7 +50,6 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
                           const Chronos__Internal__V1__ForwardProposal *m) {
     struct forwards *fs = &r->forwards;
     struct slice data = slice_of(m->command.data, m->command.len);
-    uint64_t key = seen_key(m->id, m->attempt);
     struct forwarded_in *f;
     struct errtext why;
 
@@ -56,7 +58,7 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
         r->bad_messages++;
         return;
     }
-    if (u64map_get(&fs->seen, key))
+    if (is_seen(fs, m->id, m->attempt))
         return;
     if (command_check(slice_of(data.data + ENTRY_HEADER_BYTES, data.len - ENTRY_HEADER_BYTES),
                       &why) < 0) {
@@ -77,7 +79,7 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
     f = &fs->inbox[fs->inbox_count];
     *f = (struct forwarded_in){.from = from, .id = m->id, .attempt = m->attempt};
     f->data = bytes_copy(data.data, data.len);
-    if (!f->data || seen_add(fs, key) < 0) {
+    if (!f->data || seen_add(fs, m->id, m->attempt) < 0) {
         (void) bytes_unref(f->data);
         return;
     }

@@ -85,8 +85,8 @@ struct forwarded_in {
 struct forwards {
     struct forwarded_in *inbox; /* owned; waiting for this turn's drain */
     size_t inbox_count, inbox_cap;
-    /* Sendings (origin and attempt) handled here, newest FORWARD_SEEN_MAX: a repeated one is not
-     * appended again, nor refused after it had been appended. */
+    /* For the newest FORWARD_SEEN_MAX origins: the highest attempt handled here, plus one. A late
+     * copy is not appended again, nor after it was refused, nor refused after it was appended. */
     struct u64map seen;
     uint64_t *seen_ring; /* owned; FORWARD_SEEN_MAX slots, 0 = empty */
     size_t seen_next;

@@ -101,6 +101,40 @@ static void test_forwarded(void **state) {
     node_world_close(&w);
 }
 
+/* True when @r takes this sending of a forwarded proposal for new. */
+static bool takes_forward(struct replica *r, uint64_t origin, uint32_t attempt) {
+    Chronos__Internal__V1__ForwardProposal m = CHRONOS__INTERNAL__V1__FORWARD_PROPOSAL__INIT;
+    _cleanup_(bytes_unrefp) struct bytes *command = log_cancel(77);
+    _cleanup_(bytes_unrefp) struct bytes *data = proposals_wrap(command, origin);
+    size_t before = r->forwards.inbox_count;
+
+    assert_non_null(data);
+    m.id = origin;
+    m.attempt = attempt;
+    m.command = (ProtobufCBinaryData){.data = data->data, .len = data->len};
+    forwards_on_proposal(r, origin >> ORIGIN_COUNTER_BITS, &m);
+    return r->forwards.inbox_count > before;
+}
+
+/* Goal: a late copy of a forwarded proposal is known, however often another one was tried
+ * meanwhile. Its client may have been told that nothing was done. */
+static void test_late_copy(void **state) {
+    const uint64_t first = 2ULL << ORIGIN_COUNTER_BITS | 1, other = first + 1;
+    struct node_world w;
+    struct replica *r;
+
+    (void) state;
+    (void) node_world_begin(&w, 3);
+    r = w.nodes[0].replica;
+    assert_true(takes_forward(r, first, 2));
+    for (uint32_t attempt = 1; attempt <= FORWARD_SEEN_MAX + 1; attempt++)
+        assert_true(takes_forward(r, other, attempt));
+    assert_false(takes_forward(r, first, 2));
+    assert_false(takes_forward(r, first, 1));
+    assert_true(takes_forward(r, first, 3));
+    node_world_close(&w);
+}
+
 /* Goal: what may not be applied twice is not sent again when its leader is lost; what may, is, and
  * is applied once. Method: the leader is cut off with both on the way; a new leader comes. */
 static void test_leader_lost(void **state) {
@@ -246,6 +280,7 @@ int main(void) {
         cmocka_unit_test(test_channel_full_and_no_leader),
         cmocka_unit_test(test_unknown_at_own_deadline),
         cmocka_unit_test(test_forwarded),
+        cmocka_unit_test(test_late_copy),
         cmocka_unit_test(test_leader_lost),
         cmocka_unit_test(test_no_of_one_try),
         cmocka_unit_test(test_lost_entry_proposed_again),

@@ -49,7 +49,7 @@ MUTANTS = [
      "if (p->state == PROPOSAL_FORWARDED && p->flags & REPLICA_RETRY_SAFE) {", "if (p->state == PROPOSAL_APPENDED) {",
      {"says": "made more than one job \\(keyed="}),
     ("node-forward-twice", "src/node/forwards.c",
-     "    if (u64map_get(&fs->seen, key))\n        return;\n", "",
+     "    if (is_seen(fs, m->id, m->attempt))\n        return;\n", "",
      {"says": "was answered job"}),
     ("node-deadline-not-submitted", "src/node/proposals.c",
      "bool never_taken = p->state == PROPOSAL_QUEUED && !p->maybe_taken;", "bool never_taken = p->state != PROPOSAL_APPENDED;",
