@@ -263,8 +263,7 @@ int history_rewind(struct fsm *f, struct apply *a, int64_t now_s, int64_t *ret_s
         if (rec.generation != w->rec.generation || rec.last_tick_s <= now_s)
             break;
         if (rec.fired) { /* noted before, unless that was at feature level 1 */
-            if (!ran_has(w, rec.tick_s))
-                ran_add(w, -1, rec.tick_s);
+            ran_add(w, -1, rec.tick_s);
             continue;
         }
         *ret_s = MIN(*ret_s, rec.tick_s - 1);

@@ -65,7 +65,7 @@ bool ran_read(struct schedule_work *w, struct slice packed) _must_check_;
 /* Into w->rec.ran. */
 void ran_pack(struct schedule_work *w);
 bool ran_has(const struct schedule_work *w, int64_t tick_s);
-/* @tick_s is not in it. @before_s: the tick before it, when that one is known. */
+/* @before_s: the tick before it, when that one is known. */
 void ran_add(struct schedule_work *w, int64_t before_s, int64_t tick_s);
 /* It comes to nothing after all. */
 void ran_remove(struct schedule_work *w, int64_t tick_s);

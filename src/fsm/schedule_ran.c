@@ -49,11 +49,20 @@ bool ran_has(const struct schedule_work *w, int64_t tick_s) {
     return n > 0 && tick_s <= w->ran[n - 1].last_s;
 }
 
+/* The next ticks to be decided lie between pair @i and the one behind it. */
+static bool now_follows(const struct schedule_work *w, size_t i) {
+    return w->ran[i].last_s <= w->rec.watermark_s && w->rec.watermark_s < w->ran[i + 1].first_s;
+}
+
 static void insert(struct schedule_work *w, size_t at, struct schedule_ran x) {
     if (w->ran_count == SCHEDULE_RAN_MAX) {
-        /* The two oldest on one side of @x: between it and a pair ahead of it nothing ran. */
-        size_t m = at >= 2 ? 0 : at;
+        size_t m = 0;
 
+        /* The two oldest that have neither @x nor now between them. Across now they would silence
+         * the schedule for as long as the clock was ahead. */
+        while (m + 1 == at || now_follows(w, m))
+            m++;
+        ASSERT(m + 1 < w->ran_count);
         w->ran[m].last_s = w->ran[m + 1].last_s;
         w->ran_count--;
         memmove(w->ran + m + 1, w->ran + m + 2, (w->ran_count - m - 1) * sizeof(w->ran[0]));
@@ -67,8 +76,11 @@ static void insert(struct schedule_work *w, size_t at, struct schedule_ran x) {
 void ran_add(struct schedule_work *w, int64_t before_s, int64_t tick_s) {
     size_t n = begun(w, tick_s);
 
-    ASSERT(!ran_has(w, tick_s));
     ASSERT(tick_s >= 0);
+    /* Pairs may have become one across this tick while it was decided: each tick that was dropped
+     * for it splits a pair. */
+    if (ran_has(w, tick_s))
+        return;
     if (n > 0 && w->ran[n - 1].last_s == before_s)
         w->ran[n - 1].last_s = tick_s;
     else

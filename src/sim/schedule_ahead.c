@@ -18,8 +18,8 @@ static void drop(struct model_schedule *s, size_t i) {
     memmove(s->ran + i, s->ran + i + 1, (s->ran_count - i) * sizeof(s->ran[0]));
 }
 
-/* There is room for one too many. Then two become one: the oldest two on one side of @x, so that
- * nothing is taken for run between what ran of late and what ran ahead of it. */
+/* There is room for one too many. Then two become one: the oldest two beside each other but for
+ * @x, so that nothing is taken for run between what ran of late and what ran ahead of it. */
 static void put(struct model_schedule *s, struct model_ran x) {
     size_t at = 0, older, newer;
 
@@ -30,7 +30,10 @@ static void put(struct model_schedule *s, struct model_ran x) {
     s->ran_count++;
     if (s->ran_count <= MODEL_RAN_MAX)
         return;
-    older = s->ran_count - 1 - at >= 2 ? s->ran_count - 1 : at - 1;
+    older = s->ran_count - 1;
+    while (older == at || older - 1 == at ||
+           (s->ran[older].to_s <= s->watermark_s && s->watermark_s < s->ran[older - 1].from_s))
+        older--;
     newer = older - 1;
     s->ran[newer].from_s = s->ran[older].from_s;
     drop(s, older);
@@ -39,6 +42,8 @@ static void put(struct model_schedule *s, struct model_ran x) {
 static void add(struct model_schedule *s, int64_t before_s, int64_t tick_s) {
     size_t i = 0;
 
+    if (model_has_run(s, tick_s))
+        return;
     while (i < s->ran_count && s->ran[i].from_s > tick_s)
         i++;
     if (i < s->ran_count && s->ran[i].to_s == before_s)

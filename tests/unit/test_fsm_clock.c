@@ -224,6 +224,32 @@ static void test_many_gaps(void **state) {
     steps_end(&x);
 }
 
+/* Goal: ticks that waited ahead are dropped, and each leaves a gap. The time between now and them
+ * is not taken for run. Method: the policy becomes one that drops what waits. */
+static void test_many_dropped(void **state) {
+    const struct put_args newest_wins = {.name = "s", .overlap = P_(CANCEL_OTHER), .replace = true};
+    struct fixture x;
+    uint64_t seq, made;
+
+    (void) state;
+    begin(&x);
+    seq = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(BUFFER_ALL)});
+    (void) steps_run_job(&x, steps_tick(&x, seq, 1010)->job_seq);
+    step(&x, AHEAD_MS);
+    assert_int_equal(steps_tick_as(&x, seq, 1010 + AHEAD_S, R_(MISSED)), FSM_OK);
+    for (int64_t i = 1; i <= 20; i++)
+        (void) steps_tick(&x, seq, 1010 + AHEAD_S + 10 * i);
+    step(&x, -AHEAD_MS);
+    assert_int_equal(rewind_to_now(&x, seq), FSM_OK);
+    assert_int_equal(fixture_do(&x, cmd_put_schedule(&newest_wins, x.now_ms)), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, seq, 1300, R_(ON_TIME)), FSM_OK);
+    end_all(&x, seq);
+    made = jobs_made(&x);
+    (void) steps_tick(&x, seq, 1310);
+    assert_int_equal(jobs_made(&x), made + 1);
+    steps_end(&x);
+}
+
 /* Goal: a key is remembered for 24 hours, however the clock is set meanwhile. */
 static void test_keys(void **state) {
     struct fixture x;
@@ -309,7 +335,7 @@ int main(void) {
         cmocka_unit_test(test_ranges),    cmocka_unit_test(test_from_level_one),
         cmocka_unit_test(test_many_gaps), cmocka_unit_test(test_keys),
         cmocka_unit_test(test_drains),    cmocka_unit_test(test_pauses),
-        cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_refused),   cmocka_unit_test(test_many_dropped),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

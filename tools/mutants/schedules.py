@@ -93,4 +93,8 @@ MUTANTS = [
     ("ticker-lost-plan-not-made-anew", "src/sched/ticker_plan.c",
      "    if (e->watermark_s != x->watermark_s) {\n        entry_rewind(t, e);", "    if (e->watermark_s != x->watermark_s) {",
      {"by": ["test_ticker", "test_ticker_walks"]}),
+    # The simulator meets this once in 100,000 worlds.
+    ("ran-merged-across-now", "src/fsm/schedule_ran.c",
+     "m + 1 == at || now_follows(w, m)", "m + 1 == at || (false && now_follows(w, m))",
+     {"says": "test_many_dropped", "by": ["test_fsm_clock"]}),
 ]
