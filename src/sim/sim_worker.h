@@ -56,7 +56,7 @@ struct sim_worker {
     bool welcomed;
     uint64_t to_worker_at, from_worker_at; /* a stream keeps its order */
     uint64_t next_beat;
-    uint64_t heard_at; /* the last message of its node */
+    uint64_t heard_at;      /* the last message of its node */
     uint64_t beats;         /* on this stream */
     struct lease lease;     /* production's arithmetic, over a clock of its own */
     struct mono hello_sent; /* by that clock */
