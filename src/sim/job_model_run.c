@@ -209,8 +209,8 @@ static bool is_untried(const struct job_model *m, const struct jm_job *j) {
     for (const struct jm_worker *w = m->workers; w; w = w->next) {
         int64_t until_ms;
 
-        if (!w->lost && !job_model_drains(m, w, &until_ms) && !refused_by(j, w) &&
-            jm_may_have(w, j))
+        if (!w->lost && !w->old_process && !job_model_drains(m, w, &until_ms) &&
+            !refused_by(j, w) && jm_may_have(w, j))
             return true;
     }
     return false;
