@@ -57,14 +57,13 @@ const struct fsm_token *access_token(const struct api_call *call);
 /* For some queues or schedules only. */
 bool access_is_scoped(const struct fsm_token *t);
 bool access_sees_queue(const struct fsm_token *t, const char *queue);
-/* @schedule: whose run it is; "" = of none. */
-bool access_sees_job(const struct fsm_token *t, const char *queue, const char *schedule);
+bool access_sees_job(const struct fsm_token *t, const struct record_job *rec);
 bool access_sees_schedule(const struct fsm_token *t, const char *name, const char *queue);
 /* The same of a job of which only the number is known; false also when it cannot be read. */
 bool access_sees_number(struct api *a, const struct fsm_token *t, uint64_t seq);
 /* Values of environment variables, in @spec, which is encoded and stays as it is where they may be
  * seen; else it is another one in @arena. 0, ERR_CORRUPT, -ENOMEM. */
-int access_hide_values(const struct fsm_token *t, ProtobufCBinaryData *spec,
+int access_hide_values(const struct fsm_token *t, struct slice *spec,
                        struct arena *arena) _must_check_;
 void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec);
 bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right);

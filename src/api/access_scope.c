@@ -30,14 +30,14 @@ bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right) 
 }
 
 /* Whether @text is what @pattern says, whose "*" stand for any characters. */
-static bool matches(struct slice pattern, const char *text) {
+static bool matches(struct slice pattern, struct slice text) {
     size_t at = 0, star = SIZE_MAX, from = 0, i = 0;
 
-    while (text[i] != '\0') {
+    while (i < text.len) {
         if (at < pattern.len && pattern.data[at] == '*') {
             star = at++;
             from = i;
-        } else if (at < pattern.len && pattern.data[at] == (uint8_t) text[i]) {
+        } else if (at < pattern.len && pattern.data[at] == text.data[i]) {
             at++;
             i++;
         } else if (star != SIZE_MAX) {
@@ -53,7 +53,7 @@ static bool matches(struct slice pattern, const char *text) {
 }
 
 /* One of the words of @list. */
-static bool is_one_of(const char *list, const char *text) {
+static bool is_one_of(const char *list, struct slice text) {
     for (const char *p = list; *p != '\0'; p += *p == ' ') {
         size_t len = strcspn(p, " ");
 
@@ -65,20 +65,22 @@ static bool is_one_of(const char *list, const char *text) {
 }
 
 bool access_sees_queue(const struct fsm_token *t, const char *queue) {
-    return !access_is_scoped(t) || is_one_of(t->queues, queue);
+    return !access_is_scoped(t) || is_one_of(t->queues, slice_of_text(queue));
 }
 
-bool access_sees_job(const struct fsm_token *t, const char *queue, const char *schedule) {
+bool access_sees_job(const struct fsm_token *t, const struct record_job *rec) {
     if (!access_is_scoped(t))
         return true;
     if (t->queues[0] != '\0')
-        return is_one_of(t->queues, queue);
-    return schedule[0] != '\0' && is_one_of(t->schedules, schedule);
+        return is_one_of(t->queues, rec->queue);
+    return rec->schedule.len > 0 && is_one_of(t->schedules, rec->schedule);
 }
 
 bool access_sees_schedule(const struct fsm_token *t, const char *name, const char *queue) {
-    return !access_is_scoped(t) || ((t->schedules[0] == '\0' || is_one_of(t->schedules, name)) &&
-                                    (t->queues[0] == '\0' || is_one_of(t->queues, queue)));
+    if (!access_is_scoped(t))
+        return true;
+    return (t->schedules[0] == '\0' || is_one_of(t->schedules, slice_of_text(name))) &&
+           (t->queues[0] == '\0' || is_one_of(t->queues, slice_of_text(queue)));
 }
 
 /* ---- values of variables --------------------------------------------------------------------- */
@@ -90,8 +92,9 @@ void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec) {
         spec->env[i]->value = (char *) (uintptr_t) HIDDEN; /* packing only reads it */
 }
 
-int access_hide_values(const struct fsm_token *t, ProtobufCBinaryData *spec, struct arena *arena) {
+int access_hide_values(const struct fsm_token *t, struct slice *spec, struct arena *arena) {
     Chronos__V1__JobSpec *s;
+    uint8_t *hidden;
 
     if (access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
         return 0;
@@ -99,11 +102,10 @@ int access_hide_values(const struct fsm_token *t, ProtobufCBinaryData *spec, str
     if (!s)
         return ERR_CORRUPT;
     access_hide_spec(t, s);
-    spec->len = chronos__v1__job_spec__get_packed_size(s);
-    spec->data = arena_alloc(arena, spec->len + 1);
-    if (!spec->data)
+    hidden = arena_alloc(arena, chronos__v1__job_spec__get_packed_size(s) + 1);
+    if (!hidden)
         return -ENOMEM;
-    (void) chronos__v1__job_spec__pack(s, spec->data);
+    *spec = slice_of(hidden, chronos__v1__job_spec__pack(s, hidden));
     return 0;
 }
 
@@ -111,13 +113,13 @@ int access_hide_values(const struct fsm_token *t, ProtobufCBinaryData *spec, str
 
 /* 0; FSM_READ_NOT_FOUND: it is not there, or not @t's; negative. */
 static int look_job(struct api *a, const struct fsm_token *t, uint64_t seq) {
-    Chronos__Internal__V1__JobRecord *rec;
+    struct record_job rec;
     struct arena arena; /* that of the api holds the request */
     int r;
 
     arena_init(&arena, LOOK_BYTES_MAX);
-    r = fsm_read_job(replica_fsm(a->replica), seq, &arena, &rec);
-    if (r == 0 && !access_sees_job(t, rec->queue, rec->schedule))
+    r = fsm_read_job_flat(replica_fsm(a->replica), seq, &arena, &rec);
+    if (r == 0 && !access_sees_job(t, &rec))
         r = FSM_READ_NOT_FOUND;
     arena_done(&arena);
     return r;

@@ -4,26 +4,21 @@
  * Thread: the loop's. */
 #include "api/api_impl.h"
 
-#include "api/access.h"
 #include "api/convert.h"
 #include "fsm/job_id.h"
 
 static void answer(struct api_call *call, uint64_t index, bool was_terminal) {
     struct api *a = call->api;
-    Chronos__Internal__V1__JobRecord *rec;
-    int r = fsm_read_job(replica_fsm(a->replica), call->seq, &a->scratch, &rec);
+    struct record_job rec;
+    int r = fsm_read_job_flat(replica_fsm(a->replica), call->seq, &a->scratch, &rec);
 
-    if (r == 0)
-        r = access_hide_values(access_token(call), &rec->spec, &a->scratch);
     if (r != 0)
         convert_fail_read(call, call->seq, r);
-    else if (was_terminal && rec->state != CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED)
+    else if (was_terminal && rec.state != CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED)
         api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already ended, as %s",
-                 convert_state_name(rec->state));
+                 convert_state_name((Chronos__V1__JobState) rec.state));
     else
-        api_reply(call, convert_job_response(call->seq, rec,
-                                             convert_facts_of(replica_fsm(a->replica), call->seq),
-                                             index));
+        convert_reply_job(call, &rec, index);
 }
 
 static void on_done(struct api_call *call, const struct replica_proposed *res) {

@@ -1,8 +1,9 @@
 #include "api/convert.h"
 
+#include "api/access.h"
 #include "api/api_impl.h"
 #include "base/units.h"
-#include "fsm/wire.h"
+#include "fsm/wire_field.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -14,79 +15,142 @@ struct convert_facts convert_facts_of(const struct fsm *f, uint64_t seq) {
                                   .clock_steps_ms = fsm_clock_steps_ms(f)};
 }
 
-/* What happens to it by time, and after its end. */
-static void convert_tries(const Chronos__Internal__V1__JobRecord *rec, int64_t clock_steps_ms,
-                          struct convert_ids *ids, Chronos__Internal__V1__RawJob *ret) {
-    if (rec->run_at_ms != 0)
-        ret->starts_at_ms = rec->run_at_ms;
-    else if (rec->wait_until_ms != 0)
-        ret->starts_at_ms = rec->wait_until_ms + clock_steps_ms;
-    if (rec->end_by_ms > 0)
-        ret->ends_by_ms = rec->end_by_ms + clock_steps_ms;
-    ret->failures = rec->failures;
-    if (rec->retry_of != 0) {
-        job_id_format(rec->retry_of, ids->retry_of);
-        ret->retry_of = ids->retry_of;
-    }
-    if (rec->retried_as != 0) {
-        job_id_format(rec->retried_as, ids->retried_as);
-        ret->retried_as = ids->retried_as;
-    }
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+/* A chronos.v1.Job: the record, and what the message has beside it. */
+struct flat_job {
+    struct record_job rec;
+    struct slice id, retry_of, retried_as;
+    int64_t tick_ms, unreachable_since_ms, starts_at_ms, ends_by_ms;
+};
+
+#define J(member, kind) WIRE_FIELD(flat_job, member, WIRE_KIND_##kind)
+static const struct wire_desc job_fields[] = {
+    [1] = J(id, BYTES),
+    [2] = J(rec.spec, BYTES),
+    [3] = J(rec.state, I32),
+    [4] = J(rec.attempt, U32),
+    [5] = J(rec.worker_id, BYTES),
+    [6] = J(rec.fencing_token, U64),
+    [7] = J(rec.cancel_requested, BOOL),
+    [8] = J(rec.created_at_ms, I64),
+    [9] = J(rec.started_at_ms, I64),
+    [10] = J(rec.finished_at_ms, I64),
+    [11] = J(rec.exit_code, I32),
+    [12] = J(rec.term_signal, I32),
+    [13] = J(rec.failure_reason, I32),
+    [14] = J(rec.failure_message, BYTES),
+    [15] = J(rec.output_tail, BYTES),
+    [16] = J(rec.output_bytes, U64),
+    [17] = J(rec.output_truncated, BOOL),
+    [18] = J(rec.created_index, U64),
+    [19] = J(rec.updated_index, U64),
+    [20] = J(rec.schedule, BYTES),
+    [21] = J(tick_ms, I64),
+    [22] = J(unreachable_since_ms, I64),
+    [24] = J(starts_at_ms, I64),
+    [25] = J(rec.failures, U32),
+    [26] = J(retry_of, BYTES),
+    [27] = J(retried_as, BYTES),
+    [28] = J(ends_by_ms, I64),
+    [29] = J(rec.submitted_by, BYTES),
+    [30] = J(rec.cancelled_by, BYTES),
+};
+#define JOB_EARLIER_ATTEMPTS 23
+#define JOB_AFTER 35
+
+static struct slice id_of(uint64_t seq, char out[JOB_ID_BYTES_MAX]) {
+    if (seq == 0)
+        return slice_of(NULL, 0);
+    job_id_format(seq, out);
+    return slice_of_text(out);
 }
 
-void convert_job(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
-                 struct convert_facts facts, struct convert_ids *ids,
-                 Chronos__Internal__V1__RawJob *ret) {
+/* A record keeps a list as a message whose field 1 is repeated; a job has the items as its own
+ * field
+ * @number. Each grows by one byte at most. Returns the end, or NULL when @list is malformed. */
+static uint8_t *put_list(uint8_t *p, uint32_t number, struct slice list) {
+    struct wire_reader items = wire_reader_of(list);
+    struct wire_field item;
+    int r;
+
+    while ((r = wire_next(&items, &item)) == 0) {
+        if (item.number == 1 && item.type != WIRE_LEN)
+            return NULL;
+        if (item.number == 1)
+            p = wire_put_bytes(p, number, item.bytes);
+    }
+    return r == WIRE_END ? p : NULL;
+}
+
+/* The loops are unrolled: see wire_field.h. */
+static int job_encode(const struct flat_job *job, struct arena *arena, struct slice *ret) {
+    size_t room = 2 * (job->rec.earlier.len + job->rec.after.len);
+    uint8_t *begin, *p;
+
+#pragma GCC unroll 64
+    for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
+        room += wire_field_bytes_max(job_fields[i], job);
+    p = begin = arena_alloc(arena, room);
+    if (!begin)
+        return -ENOMEM;
+#pragma GCC unroll 64
+    for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
+        p = wire_field_put(job_fields[i], (uint32_t) i, job, p);
+    p = put_list(p, JOB_EARLIER_ATTEMPTS, job->rec.earlier);
+    p = p ? put_list(p, JOB_AFTER, job->rec.after) : NULL;
+    if (!p)
+        return ERR_CORRUPT;
+    ASSERT((size_t) (p - begin) <= room);
+    *ret = slice_of(begin, (size_t) (p - begin));
+    return 0;
+}
+
+int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts facts,
+                struct arena *arena, struct slice *ret) {
+    char id[JOB_ID_BYTES_MAX], retry_of[JOB_ID_BYTES_MAX], retried_as[JOB_ID_BYTES_MAX];
+    struct flat_job job = {.rec = *rec,
+                           .id = id_of(seq, id),
+                           .retry_of = id_of(rec->retry_of, retry_of),
+                           .retried_as = id_of(rec->retried_as, retried_as),
+                           .tick_ms = rec->tick_s * 1000,
+                           .unreachable_since_ms = facts.silent_since_ms};
+
     ASSERT(seq > 0);
-    ASSERT(rec);
-    job_id_format(seq, ids->id);
-    chronos__internal__v1__raw_job__init(ret);
-    ret->id = ids->id;
-    ret->unreachable_since_ms = facts.silent_since_ms;
-    convert_tries(rec, facts.clock_steps_ms, ids, ret);
-    ret->spec = rec->spec;
-    ret->state = rec->state;
-    ret->attempt = rec->attempt;
-    ret->worker_id = rec->worker_id;
-    ret->fencing_token = rec->fencing_token;
-    ret->cancel_requested = rec->cancel_requested;
-    ret->created_at_ms = rec->created_at_ms;
-    ret->started_at_ms = rec->started_at_ms;
-    ret->finished_at_ms = rec->finished_at_ms;
-    ret->exit_code = rec->exit_code;
-    ret->term_signal = rec->term_signal;
-    ret->failure_reason = rec->failure_reason;
-    ret->failure_message = rec->failure_message;
-    ret->output_tail = rec->output_tail;
-    ret->output_bytes = rec->output_bytes;
-    ret->output_truncated = rec->output_truncated;
-    ret->created_index = rec->created_index;
-    ret->updated_index = rec->updated_index;
-    ret->schedule = rec->schedule;
-    ret->submitted_by = rec->submitted_by;
-    ret->cancelled_by = rec->cancelled_by;
-    ret->tick_ms = rec->tick_s * 1000;
-    if (rec->after) {
-        ret->n_after = rec->after->n_ids;
-        ret->after = rec->after->ids;
-    }
-    if (rec->earlier) {
-        ret->n_earlier_attempts = rec->earlier->n_items;
-        ret->earlier_attempts = rec->earlier->items;
-    }
+    if (rec->run_at_ms != 0)
+        job.starts_at_ms = rec->run_at_ms;
+    else if (rec->wait_until_ms != 0)
+        job.starts_at_ms = rec->wait_until_ms + facts.clock_steps_ms;
+    if (rec->end_by_ms > 0)
+        job.ends_by_ms = rec->end_by_ms + facts.clock_steps_ms;
+    return job_encode(&job, arena, ret);
 }
 
-struct bytes *convert_job_response(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
-                                   struct convert_facts facts, uint64_t index) {
-    Chronos__Internal__V1__RawJobResponse resp = CHRONOS__INTERNAL__V1__RAW_JOB_RESPONSE__INIT;
-    Chronos__Internal__V1__RawJob job;
-    struct convert_ids ids;
+struct bytes *convert_job_response(struct slice job, uint64_t index) {
+    struct bytes *b =
+        bytes_new(2 + wire_varint_bytes(job.len) + job.len + wire_varint_bytes(index));
 
-    convert_job(seq, rec, facts, &ids, &job);
-    resp.job = &job;
-    resp.index = index;
-    return api_pack(&resp.base);
+    if (b)
+        (void) wire_put_varint(wire_field_tag(wire_put_bytes(b->data, 1, job), 2, WIRE_VARINT),
+                               index);
+    return b;
 }
+
+void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t index) {
+    struct api *a = call->api;
+    struct slice job;
+    int r = access_hide_values(access_token(call), &rec->spec, &a->scratch);
+
+    if (r == 0)
+        r = convert_job(call->seq, rec, convert_facts_of(replica_fsm(a->replica), call->seq),
+                        &a->scratch, &job);
+    if (r == 0)
+        api_reply(call, convert_job_response(job, index));
+    else
+        convert_fail_read(call, call->seq, r);
+}
+
+/* ---- events and states ----------------------------------------------------------------------- */
 
 struct flat_event {
     uint64_t index;
@@ -117,9 +181,8 @@ struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event
     char id[JOB_ID_BYTES_MAX];
     const uint8_t *end;
 
-    job_id_format(event->job_seq, id);
-    flat.job_id = slice_of(id, strlen(id));
-    flat.worker_id = slice_of(event->worker_id, strlen(event->worker_id));
+    flat.job_id = id_of(event->job_seq, id);
+    flat.worker_id = slice_of_text(event->worker_id);
     /* A tag of one byte and a number of ten for each field. */
     ASSERT(ARRAY_LEN(event_fields) * 11 + sizeof(id) + flat.worker_id.len <=
            CONVERT_EVENT_BYTES_MAX);

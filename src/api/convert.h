@@ -1,25 +1,18 @@
 /* Records of the state machine -> messages of chronos.v1.
  *
- * The specification inside a record is never decoded: proto/chronos/internal/v1/raw.proto has twins
- * of the public messages whose specification is bytes.
+ * Jobs and events are written field by field (fsm/wire.h): protobuf-c takes several times as long.
+ * The specification inside a record is passed on as it was submitted.
  * Thread: the loop's. */
 #pragma once
 
 #include "fsm/fsm.h"
 #include "fsm/job_id.h"
+#include "fsm/record.h"
 #include "os/rpc_server.h"
 
-#include "chronos/internal/v1/raw.pb-c.h"
 #include "chronos/v1/job.pb-c.h"
 
 struct api_call;
-
-/* The ids of a job and of those that it points to. */
-struct convert_ids {
-    char id[JOB_ID_BYTES_MAX];
-    char retry_of[JOB_ID_BYTES_MAX];
-    char retried_as[JOB_ID_BYTES_MAX];
-};
 
 /* What a record does not hold. */
 struct convert_facts {
@@ -28,17 +21,16 @@ struct convert_facts {
 };
 struct convert_facts convert_facts_of(const struct fsm *f, uint64_t seq);
 
-/* A view of @rec, borrowing its strings and @ids; both must outlive it. */
-void convert_job(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
-                 struct convert_facts facts, struct convert_ids *ids,
-                 Chronos__Internal__V1__RawJob *ret);
+/* A chronos.v1.Job, encoded in @arena. 0, ERR_CORRUPT, -ENOMEM. */
+int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts facts,
+                struct arena *arena, struct slice *ret) _must_check_;
 
 /* An encoded GetJobResponse (CancelJobResponse is the same); NULL when memory is out. */
-struct bytes *convert_job_response(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
-                                   struct convert_facts facts, uint64_t index) _must_check_;
+struct bytes *convert_job_response(struct slice job, uint64_t index) _must_check_;
+/* Answer @call with its job. Values that the caller may not see are taken out of @rec. */
+void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t index);
 
-/* A chronos.v1.JobEvent, encoded. Every watch gets three for each job, and protobuf-c is slow at
- * small messages. The result points into @out. */
+/* A chronos.v1.JobEvent, encoded. The result points into @out. */
 #define CONVERT_EVENT_BYTES_MAX 384
 struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,
                            uint8_t out[CONVERT_EVENT_BYTES_MAX]);

@@ -187,10 +187,6 @@ static bool spec_contains(struct slice spec, const char *text) {
     return false;
 }
 
-static bool equals(struct slice s, const char *text) {
-    return s.len == strlen(text) && memcmp(s.data, text, s.len) == 0;
-}
-
 static bool is_label(struct slice entry, const struct fsm_label *l) {
     struct wire_reader r = wire_reader_of(entry);
     struct slice key = slice_of("", 0), value = slice_of("", 0);
@@ -202,7 +198,7 @@ static bool is_label(struct slice entry, const struct fsm_label *l) {
         if (f.number == MAP_VALUE && f.type == WIRE_LEN)
             value = f.bytes;
     }
-    return equals(key, l->key) && equals(value, l->value);
+    return slice_is(key, l->key) && slice_is(value, l->value);
 }
 
 static bool spec_has_label(struct slice spec, const struct fsm_label *l) {
@@ -215,25 +211,23 @@ static bool spec_has_label(struct slice spec, const struct fsm_label *l) {
     return false;
 }
 
-enum job_filter_verdict job_filter_apply(const struct job_filter *f,
-                                         const Chronos__Internal__V1__JobRecord *rec) {
+enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struct record_job *rec) {
     if (rec->created_at_ms < f->created_after_ms)
         return f->ascending ? JOB_FILTER_SKIP : JOB_FILTER_STOP;
     if (rec->created_at_ms >= f->created_before_ms)
         return f->ascending ? JOB_FILTER_STOP : JOB_FILTER_SKIP;
     if (f->states != 0 && !(f->states >> ((unsigned) rec->state & 31) & 1u))
         return JOB_FILTER_SKIP;
-    if (f->worker_id && strcmp(f->worker_id, rec->worker_id) != 0)
+    if (f->worker_id && !slice_is(rec->worker_id, f->worker_id))
         return JOB_FILTER_SKIP;
-    if (f->queue && strcmp(f->queue, rec->queue) != 0)
+    if (f->queue && !slice_is(rec->queue, f->queue))
         return JOB_FILTER_SKIP;
-    if (f->schedule && strcmp(f->schedule, rec->schedule) != 0)
+    if (f->schedule && !slice_is(rec->schedule, f->schedule))
         return JOB_FILTER_SKIP;
-    if (f->command_contains &&
-        !spec_contains(slice_of(rec->spec.data, rec->spec.len), f->command_contains))
+    if (f->command_contains && !spec_contains(rec->spec, f->command_contains))
         return JOB_FILTER_SKIP;
     for (size_t i = 0; i < f->labels_count; i++)
-        if (!spec_has_label(slice_of(rec->spec.data, rec->spec.len), &f->labels[i]))
+        if (!spec_has_label(rec->spec, &f->labels[i]))
             return JOB_FILTER_SKIP;
     return JOB_FILTER_TAKE;
 }

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "base/defs.h"
+#include "fsm/record.h"
 
-#include "chronos/internal/v1/command.pb-c.h"
 #include "chronos/v1/job_service.pb-c.h"
 
 #define JOB_FILTER_TEXT_BYTES_MAX 1024
@@ -48,5 +48,4 @@ enum job_filter_verdict {
     JOB_FILTER_STOP,
 };
 
-enum job_filter_verdict job_filter_apply(const struct job_filter *f,
-                                         const Chronos__Internal__V1__JobRecord *rec);
+enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struct record_job *rec);

@@ -45,19 +45,21 @@ static void list_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_B
 
 /* ---- the scan -------------------------------------------------------------------------------- */
 
-static int add_job(struct api_list *l, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
-    Chronos__Internal__V1__RawJob job;
-    struct convert_ids ids;
-    int r;
+static int add_job(struct api_list *l, uint64_t seq, const struct record_job *rec) {
+    struct api *a = l->l.api;
+    struct record_job shown = *rec;
+    struct slice job;
+    int r = access_hide_values(l->token, &shown.spec, &a->scratch);
 
-    convert_job(seq, rec, convert_facts_of(replica_fsm(l->l.api->replica), seq), &ids, &job);
+    if (r < 0)
+        return r;
     if (!l->with_output)
-        job.output_tail = (ProtobufCBinaryData){0};
-    r = access_hide_values(l->token, &job.spec, &l->l.api->scratch);
-    return r < 0 ? r : listing_add(&l->l, &job.base);
+        shown.output_tail = slice_of(NULL, 0);
+    r = convert_job(seq, &shown, convert_facts_of(replica_fsm(a->replica), seq), &a->scratch, &job);
+    return r < 0 ? r : listing_add(&l->l, job);
 }
 
-static int on_record(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int on_record(void *arg, uint64_t seq, const struct record_job *rec) {
     struct api_list *l = arg;
     int r;
 
@@ -65,7 +67,7 @@ static int on_record(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRe
     case JOB_FILTER_STOP:
         return 1;
     case JOB_FILTER_TAKE:
-        if (!access_sees_job(l->token, rec->queue, rec->schedule))
+        if (!access_sees_job(l->token, rec))
             break;
         r = add_job(l, seq, rec);
         if (r > 0)

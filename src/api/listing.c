@@ -2,6 +2,7 @@
 
 #include "fsm/wire.h"
 
+#include <errno.h>
 #include <string.h>
 
 #define PAGE_BYTES_MAX (3UL * 1024 * 1024) /* below the 4 MiB that clients accept by default */
@@ -20,25 +21,25 @@ void listing_free(struct listing *l) {
 
 /* ---- the page -------------------------------------------------------------------------------- */
 
-int listing_add(struct listing *l, const ProtobufCMessage *m) {
-    size_t bytes = protobuf_c_message_get_packed_size(m);
-    uint8_t *p, *start;
+int listing_add(struct listing *l, struct slice record) {
     int r;
 
-    if (l->count == l->page_size || (l->count > 0 && l->page.len + bytes > PAGE_BYTES_MAX)) {
+    if (l->count == l->page_size || (l->count > 0 && l->page.len + record.len > PAGE_BYTES_MAX)) {
         l->outcome = LISTING_PAGE_FULL;
         return 1;
     }
-    r = buf_reserve(&l->page, bytes + 16);
+    r = buf_reserve(&l->page, record.len + 16);
     if (r < 0)
         return r;
-    start = p = l->page.data + l->page.len;
-    *p++ = 1 << 3 | WIRE_LEN;
-    p = wire_put_varint(p, bytes);
-    p += protobuf_c_message_pack(m, p);
-    l->page.len += (size_t) (p - start);
+    l->page.len = (size_t) (wire_put_bytes(l->page.data + l->page.len, 1, record) - l->page.data);
     l->count++;
     return 0;
+}
+
+int listing_add_message(struct listing *l, const ProtobufCMessage *m) {
+    uint8_t *packed = arena_alloc(&l->api->scratch, protobuf_c_message_get_packed_size(m) + 1);
+
+    return packed ? listing_add(l, slice_of(packed, protobuf_c_message_pack(m, packed))) : -ENOMEM;
 }
 
 static void answer(struct listing *l) {

@@ -61,7 +61,8 @@ void listing_init(struct listing *l, const struct listing_kind *kind, struct api
 /* Run it, on state as fresh as @consistency wants it. @l belongs to itself from here on. */
 void listing_start(struct listing *l, Chronos__V1__Consistency consistency);
 void listing_free(struct listing *l);
-/* Append one record to the page. 0; 1 = the page has no room for it; -ENOMEM, ERR_LIMIT. */
-int listing_add(struct listing *l, const ProtobufCMessage *m) _must_check_;
+/* Append one encoded record to the page. 0; 1 = the page has no room for it; -ENOMEM, ERR_LIMIT. */
+int listing_add(struct listing *l, struct slice record) _must_check_;
+int listing_add_message(struct listing *l, const ProtobufCMessage *m) _must_check_;
 /* After each record: true when the slice is over. */
 bool listing_pause(struct listing *l);

@@ -2,23 +2,18 @@
  * Thread: the loop's. */
 #include "api/api_impl.h"
 
-#include "api/access.h"
 #include "api/convert.h"
 
 static void answer(struct api_call *call, void *request) {
     struct api *a = call->api;
-    Chronos__Internal__V1__JobRecord *rec;
-    int r = fsm_read_job(replica_fsm(a->replica), call->seq, &a->scratch, &rec);
+    struct record_job rec;
+    int r = fsm_read_job_flat(replica_fsm(a->replica), call->seq, &a->scratch, &rec);
 
     (void) request;
-    if (r == 0)
-        r = access_hide_values(access_token(call), &rec->spec, &a->scratch);
     if (r != 0)
         convert_fail_read(call, call->seq, r);
     else
-        api_reply(call, convert_job_response(call->seq, rec,
-                                             convert_facts_of(replica_fsm(a->replica), call->seq),
-                                             call->index));
+        convert_reply_job(call, &rec, call->index);
 }
 
 void read_on_get(struct api_call *call, void *request) {

@@ -103,7 +103,7 @@ static int take(struct schedule_rpc_list *l, const struct fsm_schedule *s,
         return 0;
     if (l->req->with_recent)
         r = schedule_rpc_view_recent(l->l.api, rec, &l->l.api->scratch, v);
-    return r < 0 ? r : listing_add(&l->l, &v->base);
+    return r < 0 ? r : listing_add_message(&l->l, &v->base);
 }
 
 static int on_record(void *arg, const struct fsm_schedule *s,

@@ -8,6 +8,8 @@
 
 #include "base/defs.h"
 
+#include <string.h>
+
 struct bytes {
     uint32_t refs;
     uint32_t len;
@@ -38,6 +40,14 @@ struct slice {
 
 static inline struct slice slice_of(const void *data, size_t len) {
     return (struct slice){.data = (const uint8_t *) data, .len = len};
+}
+
+static inline struct slice slice_of_text(const char *text) {
+    return slice_of(text, strlen(text));
+}
+
+static inline bool slice_is(struct slice s, const char *text) {
+    return s.len == strlen(text) && (s.len == 0 || memcmp(s.data, text, s.len) == 0);
 }
 
 static inline struct slice bytes_slice(const struct bytes *b) {

@@ -166,7 +166,7 @@ static int join(const struct search *s, uint64_t piece, struct index_set *ret) {
 
 struct visit {
     struct arena *arena;
-    int (*each)(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec);
+    fsm_job_visitor *each;
     void *arg;
 };
 
@@ -192,7 +192,7 @@ static int visit_set(const struct search *s, const struct index_set *set, uint64
     if (seq / FIND_SET_JOBS == piece)
         place = seq % FIND_SET_JOBS;
     while ((place = next_member(set, place, s->ascending)) < FIND_SET_JOBS) {
-        Chronos__Internal__V1__JobRecord *rec;
+        struct record_job rec;
         int r;
 
         seq = piece * FIND_SET_JOBS + place;
@@ -200,11 +200,11 @@ static int visit_set(const struct search *s, const struct index_set *set, uint64
         if (seq < s->f->index.from_seq)
             continue; /* the scan's */
         arena_clear(v->arena);
-        r = fsm_read_job(s->f, seq, v->arena, &rec);
+        r = fsm_read_job_flat(s->f, seq, v->arena, &rec);
         if (r == FSM_READ_NOT_FOUND)
             return ERR_CORRUPT; /* they are written together */
         if (r == 0)
-            r = v->each(v->arg, seq, rec);
+            r = v->each(v->arg, seq, &rec);
         if (r != 0)
             return r < 0 ? r : FSM_FIND_STOPPED;
     }
@@ -281,7 +281,7 @@ struct until {
     bool stopped, reached;
 };
 
-static int each_scanned(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int each_scanned(void *arg, uint64_t seq, const struct record_job *rec) {
     struct until *u = arg;
     int r;
 
@@ -306,9 +306,7 @@ static int scan(struct fsm *f, uint64_t from_seq, bool ascending, uint64_t end,
 }
 
 int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bool ascending,
-                  struct arena *arena,
-                  int (*each)(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec),
-                  void *arg) {
+                  struct arena *arena, fsm_job_visitor *each, void *arg) {
     const struct visit v = {.arena = arena, .each = each, .arg = arg};
     struct search s = {.f = f, .ascending = ascending};
     uint64_t covered = f->index.from_seq;

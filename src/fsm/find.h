@@ -13,6 +13,7 @@
 #pragma once
 
 #include "fsm/fsm.h"
+#include "fsm/record.h"
 
 #define FIND_SET_JOBS 4096  /* jobs in one piece of a set */
 #define FIND_LABELS_MAX 8   /* in one search */
@@ -43,9 +44,7 @@ enum fsm_find {
  * until @each returns non-zero (a negative result is returned). The arena is cleared before each
  * record. Does a write-back first. An enum fsm_find, or negative as fsm_scan_jobs(). */
 int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bool ascending,
-                  struct arena *arena,
-                  int (*each)(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec),
-                  void *arg) _must_check_;
+                  struct arena *arena, fsm_job_visitor *each, void *arg) _must_check_;
 
 enum { FSM_TIMES_UNSURE = 1 };
 /* The first job that was created at @ms or later; the next one's number when there is none. 0;

@@ -240,18 +240,24 @@ int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
                              (ProtobufCMessage **) (void *) ret);
 }
 
-int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena, struct record_job *ret) {
-    uint8_t key[RECORD_JOB_KEY_BYTES];
-    struct slice bytes;
+/* The copy outlives the store's next read. */
+static int decode_job(struct slice bytes, struct arena *arena, struct record_job *ret) {
     size_t at;
-    int r = store_read(f, record_job_key(seq, key), &bytes);
 
-    if (r != 0)
-        return r == STORE_NOT_FOUND ? FSM_READ_NOT_FOUND : r;
     bytes.data = arena_memdup(arena, bytes.data, bytes.len);
     if (!bytes.data)
         return -ENOMEM;
     return record_decode(&record_shape_job, bytes, ret, &at) < 0 ? ERR_CORRUPT : 0;
+}
+
+int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena, struct record_job *ret) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice bytes;
+    int r = store_read(f, record_job_key(seq, key), &bytes);
+
+    if (r != 0)
+        return r == STORE_NOT_FOUND ? FSM_READ_NOT_FOUND : r;
+    return decode_job(bytes, arena, ret);
 }
 
 int fsm_read_queue(struct fsm *f, const char *name, struct arena *arena,
@@ -289,8 +295,7 @@ static bool at_job(const struct kv_iter *it) {
 }
 
 static int scan(struct kv_iter *it, uint64_t from_seq, bool ascending, struct arena *arena,
-                int (*each)(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec),
-                void *arg) {
+                fsm_job_visitor *each, void *arg) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     int r;
 
@@ -300,16 +305,15 @@ static int scan(struct kv_iter *it, uint64_t from_seq, bool ascending, struct ar
         it->ops->seek_for_prev(it, record_job_key(from_seq, key));
     for (; at_job(it); ascending ? it->ops->next(it) : it->ops->prev(it)) {
         uint64_t seq = get_be64(it->ops->key(it).data + 1);
-        ProtobufCMessage *m;
+        struct record_job rec;
 
         if (seq == 0)
             return ERR_CORRUPT; /* numbers begin at 1 */
         arena_clear(arena);
-        r = store_unpack(&chronos__internal__v1__job_record__descriptor, it->ops->value(it), arena,
-                         &m);
+        r = decode_job(it->ops->value(it), arena, &rec);
         if (r < 0)
             return r;
-        r = each(arg, seq, (const Chronos__Internal__V1__JobRecord *) (const void *) m);
+        r = each(arg, seq, &rec);
         if (r != 0)
             return r < 0 ? r : 0;
     }
@@ -317,8 +321,7 @@ static int scan(struct kv_iter *it, uint64_t from_seq, bool ascending, struct ar
 }
 
 int fsm_scan_jobs(struct fsm *f, uint64_t from_seq, bool ascending, struct arena *arena,
-                  int (*each)(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec),
-                  void *arg) {
+                  fsm_job_visitor *each, void *arg) {
     struct kv_iter *it;
     int r;
 

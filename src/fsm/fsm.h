@@ -412,12 +412,12 @@ struct fsm_join {
  * there is no such token; errors as of fsm_read_job. */
 int fsm_check_join(struct fsm *f, const struct fsm_join *j, int64_t now_ms, struct arena *arena,
                    const char **ret_why) _must_check_;
+typedef int fsm_job_visitor(void *arg, uint64_t seq, const struct record_job *rec);
 /* Visit records in the order of sequence numbers from @from_seq (inclusive), upwards or downwards,
  * until @each returns non-zero (then returned when negative, 0 when positive). The arena is cleared
  * before each record. Does a write-back first. */
 int fsm_scan_jobs(struct fsm *f, uint64_t from_seq, bool ascending, struct arena *arena,
-                  int (*each)(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec),
-                  void *arg) _must_check_;
+                  fsm_job_visitor *each, void *arg) _must_check_;
 
 /* A read found that the store does not give back what was written to it (its checksums; the read
  * returned ERR_CORRUPT): the disk of this node. Stays true. The caller ends the node, whose place

@@ -10,16 +10,12 @@ static const char *const event_names[] = {
     [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
 };
 
-static bool is_word(struct slice s, const char *word) {
-    return s.len == strlen(word) && memcmp(s.data, word, s.len) == 0;
-}
-
 /* The bit of a word of `when`; 0: it is none. */
 static unsigned event_bit(struct slice word) {
     for (unsigned i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_FINISHED; i++)
-        if (is_word(word, event_names[i]))
+        if (slice_is(word, event_names[i]))
             return 1U << i;
-    return is_word(word, "none") ? NOTIFY_NEVER : 0;
+    return slice_is(word, "none") ? NOTIFY_NEVER : 0;
 }
 
 static bool take(const struct wire_field *f, struct notify_rule *r) {
@@ -84,7 +80,7 @@ void notify_rule_finish(struct notify_rule *r) {
 
 bool notify_rule_names(const struct notify_rule *r, const char *notifier) {
     for (size_t i = 0; i < r->to_count; i++)
-        if (is_word(r->to[i], notifier))
+        if (slice_is(r->to[i], notifier))
             return true;
     return false;
 }

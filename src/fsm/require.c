@@ -118,18 +118,14 @@ int require_next(struct require_reader *r, struct require_term *ret, struct errt
 
 /* ---- matching -------------------------------------------------------------------------------- */
 
-static bool same(struct slice a, const char *b) {
-    return a.len == strlen(b) && memcmp(a.data, b, a.len) == 0;
-}
-
 /* NULL: it has no such label. */
 static const char *value_of(const struct require_labels *l, struct slice key) {
-    if (same(key, "worker"))
+    if (slice_is(key, "worker"))
         return l->worker;
     for (const char *p = l->labels; p && *p;) {
         const char *value = p + strlen(p) + 1;
 
-        if (same(key, p))
+        if (slice_is(key, p))
             return value;
         p = value + strlen(value) + 1;
     }
@@ -146,7 +142,7 @@ static bool is_in(struct slice values, const char *value) {
             p++;
         while (last > p && (last[-1] == ' ' || last[-1] == '\t'))
             last--;
-        if (same(slice_of(p, (size_t) (last - p)), value))
+        if (slice_is(slice_of(p, (size_t) (last - p)), value))
             return true;
         p = comma ? comma + 1 : end;
     }

@@ -8,10 +8,6 @@
 
 #include <string.h>
 
-static bool is_word(struct slice s, const char *word) {
-    return s.len == strlen(word) && memcmp(s.data, word, s.len) == 0;
-}
-
 /* "application/grpc", also with "+proto" or parameters. */
 static bool is_grpc(struct slice type) {
     static const char want[] = "application/grpc";
@@ -37,8 +33,8 @@ static void keep(struct rpc_call *c, const char *name, struct slice value) {
 }
 
 static void take_method(struct rpc_call *c, struct slice method) {
-    c->is_post = is_word(method, "POST");
-    c->is_head = is_word(method, "HEAD");
+    c->is_post = slice_is(method, "POST");
+    c->is_head = slice_is(method, "HEAD");
     if (!c->is_post)
         keep(c, ":method", method);
 }
@@ -74,18 +70,18 @@ void rpc_call_on_header(struct h2_stream *st, struct slice name, struct slice va
     c->header_bytes += name.len + value.len + 32;
     if (c->header_bytes > c->calls->hub->role->header_bytes_max)
         return;
-    if (is_word(name, ":path"))
+    if (slice_is(name, ":path"))
         take_path(c, value);
-    else if (is_word(name, ":method"))
+    else if (slice_is(name, ":method"))
         take_method(c, value);
-    else if (is_word(name, "content-type"))
+    else if (slice_is(name, "content-type"))
         take_type(c, value);
-    else if (is_word(name, "grpc-timeout"))
+    else if (slice_is(name, "grpc-timeout"))
         take_timeout(c, value);
-    else if (name.len > 0 && name.data[0] != ':' && !is_word(name, "te"))
+    else if (name.len > 0 && name.data[0] != ':' && !slice_is(name, "te"))
         keep_pair(c, name, value);
-    else if (!c->method && is_word(name, ":authority"))
+    else if (!c->method && slice_is(name, ":authority"))
         keep(c, "host", value);
-    if (is_word(name, "grpc-encoding"))
-        c->packed = is_word(value, "gzip");
+    if (slice_is(name, "grpc-encoding"))
+        c->packed = slice_is(value, "gzip");
 }

@@ -4,6 +4,8 @@
 #include "sim/checker_numbers.h"
 #include "sim/schedule_model.h"
 
+#include "fsm/record.h"
+
 #include <stdlib.h>
 #include <string.h>
 
@@ -303,7 +305,7 @@ struct job_scan {
     uint8_t jobs_of_op[SIM_OPS_MAX];
 };
 
-static bool result_kept(const struct job_ghost *g, const Chronos__Internal__V1__JobRecord *rec) {
+static bool result_kept(const struct job_ghost *g, const struct record_job *rec) {
     if (g->result_token == 0)
         return true;
     if (rec->fencing_token != g->result_token)
@@ -329,7 +331,7 @@ static bool waits_for_rate(const struct world *w, uint64_t seq) {
 }
 
 /* Which submit a job came from: sim_client.c puts the number into the name. */
-static int each_job(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int each_job(void *arg, uint64_t seq, const struct record_job *rec) {
     struct job_scan *scan = arg;
     struct world *w = scan->w;
     const struct job_ghost *g = u64map_get(&w->checker.job_state, seq);

@@ -41,7 +41,7 @@ static bool pass(struct search *s, uint64_t seq) {
     return true;
 }
 
-static int each(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int each(void *arg, uint64_t seq, const struct record_job *rec) {
     struct search *s = arg;
 
     (void) rec; /* compared with the model elsewhere */

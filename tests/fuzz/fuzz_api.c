@@ -54,10 +54,8 @@ static void fuzz_list(struct arena *arena, struct slice in) {
     if (!req)
         return;
     if (job_filter_init(&f, req, &e) == 0) {
-        Chronos__Internal__V1__JobRecord rec = CHRONOS__INTERNAL__V1__JOB_RECORD__INIT;
+        const struct record_job rec = {.spec = in}; /* any bytes as a specification */
 
-        rec.spec.data = (uint8_t *) (uintptr_t) in.data; /* any bytes as a specification */
-        rec.spec.len = in.len;
         (void) job_filter_apply(&f, &rec);
         (void) job_filter_hash(&f);
     }

@@ -76,7 +76,7 @@ static void mend_head(struct kv *kv) {
     buf_done(&head);
 }
 
-static int see_job(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int see_job(void *arg, uint64_t seq, const struct record_job *rec) {
     ASSERT(seq > 0 && rec);
     (*(size_t *) arg)++;
     return 0;

@@ -124,7 +124,7 @@ static void test_script(void **state) {
     fixture_done(&x);
 }
 
-static int count_job(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int count_job(void *arg, uint64_t seq, const struct record_job *rec) {
     uint64_t *count = arg;
 
     (void) seq;

@@ -143,7 +143,7 @@ static void fill(struct kv *kv, uint64_t first, uint64_t count) {
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
-static int each(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int each(void *arg, uint64_t seq, const struct record_job *rec) {
     uint64_t *left = arg;
 
     (void) seq;

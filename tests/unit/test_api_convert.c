@@ -1,6 +1,5 @@
-/* Goal: the raw twins are the public messages on the wire, and a record becomes the job it
- * describes. Method: compare the two descriptors field by field; encode a full record and read it
- * as a Job. */
+/* Goal: records and events become the public messages that describe them. Method: convert a full
+ * record, and read the result with protobuf-c. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,36 +12,6 @@
 #include "chronos/v1/job_service.pb-c.h"
 #include "fsm/job_id.h"
 
-static void compare(const ProtobufCMessageDescriptor *raw, const ProtobufCMessageDescriptor *public,
-                    const char *bytes_field) {
-    assert_int_equal(raw->n_fields, public->n_fields);
-    for (unsigned i = 0; i < raw->n_fields; i++) {
-        const ProtobufCFieldDescriptor *a = &raw->fields[i], *b = &public->fields[i];
-
-        assert_int_equal(a->id, b->id);
-        assert_string_equal(a->name, b->name);
-        assert_int_equal(a->label, b->label);
-        if (bytes_field && strcmp(a->name, bytes_field) == 0) {
-            assert_int_equal(a->type, PROTOBUF_C_TYPE_BYTES);
-            assert_int_equal(b->type, PROTOBUF_C_TYPE_MESSAGE);
-        } else {
-            assert_int_equal(a->type, b->type);
-        }
-    }
-}
-
-/* Goal: nobody changes one schema and forgets the other. */
-static void test_twins(void **state) {
-    (void) state;
-    compare(&chronos__internal__v1__raw_job__descriptor, &chronos__v1__job__descriptor, "spec");
-    compare(&chronos__internal__v1__raw_job_response__descriptor,
-            &chronos__v1__get_job_response__descriptor, NULL);
-    compare(&chronos__internal__v1__raw_job_response__descriptor,
-            &chronos__v1__cancel_job_response__descriptor, NULL);
-    compare(&chronos__internal__v1__raw_list_jobs_response__descriptor,
-            &chronos__v1__list_jobs_response__descriptor, NULL);
-}
-
 static char *mutable(const char *s) {
     return (char *) (uintptr_t) s; /* protobuf-c has no const strings */
 }
@@ -52,6 +21,8 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
         CHRONOS__INTERNAL__V1__EARLIER_ATTEMPTS__INIT;
     static Chronos__V1__EarlierAttempt first = CHRONOS__V1__EARLIER_ATTEMPT__INIT;
     static Chronos__V1__EarlierAttempt *items[] = {&first};
+    static Chronos__Internal__V1__FollowedJobs after = CHRONOS__INTERNAL__V1__FOLLOWED_JOBS__INIT;
+    static char *ids[2];
     static uint8_t spec[] = {0x12, 4, 't', 'r', 'u', 'e'}; /* shell: "true" */
     static uint8_t tail[] = "output";
 
@@ -89,6 +60,33 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
     earlier.items = items;
     earlier.n_items = ARRAY_LEN(items);
     rec->earlier = &earlier;
+    ids[0] = mutable("j12");
+    ids[1] = mutable("j13");
+    after.ids = ids;
+    after.n_ids = ARRAY_LEN(ids);
+    rec->after = &after;
+    rec->submitted_by = mutable("ann");
+    rec->cancelled_by = mutable("bob");
+}
+
+/* As a node does it: from the record's stored bytes. */
+static struct bytes *respond(const Chronos__Internal__V1__JobRecord *rec,
+                             struct convert_facts facts) {
+    uint8_t stored[512];
+    struct record_job flat;
+    struct arena arena;
+    struct slice job;
+    struct bytes *b;
+    size_t len = protobuf_c_message_get_packed_size(&rec->base), at;
+
+    assert_in_range(len, 1, sizeof(stored));
+    (void) protobuf_c_message_pack(&rec->base, stored);
+    assert_int_equal(record_decode(&record_shape_job, slice_of(stored, len), &flat, &at), 0);
+    arena_init(&arena, 1UL << 20);
+    assert_int_equal(convert_job(33, &flat, facts, &arena, &job), 0);
+    b = convert_job_response(job, 500);
+    arena_done(&arena);
+    return b;
 }
 
 /* Goal: every field of the record arrives in the public message. */
@@ -101,12 +99,14 @@ static void test_record_to_job(void **state) {
 
     (void) state;
     fill(&rec);
-    b = convert_job_response(33, &rec, facts, 500);
+    b = respond(&rec, facts);
     assert_non_null(b);
     resp = chronos__v1__get_job_response__unpack(NULL, b->len, b->data);
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
+    assert_int_equal(j->base.descriptor->n_fields, 31); /* a new one needs its row */
+    assert_int_equal(j->base.n_unknown_fields, 0);
     assert_string_equal(j->id, "j211");
     assert_int_equal(j->spec->payload_case, CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL);
     assert_string_equal(j->spec->shell, "true");
@@ -137,8 +137,51 @@ static void test_record_to_job(void **state) {
     assert_int_equal(j->n_earlier_attempts, 1);
     assert_string_equal(j->earlier_attempts[0]->worker_id, "w0");
     assert_int_equal(j->earlier_attempts[0]->end, CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED);
+    assert_int_equal(j->n_after, 2);
+    assert_string_equal(j->after[0], "j12");
+    assert_string_equal(j->after[1], "j13");
+    assert_int_equal(j->unreachable_since_ms, 77);
+    assert_string_equal(j->submitted_by, "ann");
+    assert_string_equal(j->cancelled_by, "bob");
     chronos__v1__get_job_response__free_unpacked(resp, NULL);
     (void) bytes_unref(b);
+}
+
+/* Goal: the answer to a cancel has the fields of the answer to a read, as both are written alike.
+ */
+static void test_cancel_response(void **state) {
+    Chronos__Internal__V1__JobRecord rec = CHRONOS__INTERNAL__V1__JOB_RECORD__INIT;
+    Chronos__V1__CancelJobResponse *resp;
+    struct bytes *b;
+
+    (void) state;
+    fill(&rec);
+    rec.run_at_ms = 5000; /* goes before wait_until_ms, and does not move with the clock */
+    b = respond(&rec, (struct convert_facts){.clock_steps_ms = 1000});
+    assert_non_null(b);
+    resp = chronos__v1__cancel_job_response__unpack(NULL, b->len, b->data);
+    assert_non_null(resp);
+    assert_int_equal(resp->index, 500);
+    assert_int_equal(resp->job->starts_at_ms, 5000);
+    chronos__v1__cancel_job_response__free_unpacked(resp, NULL);
+    (void) bytes_unref(b);
+}
+
+/* Goal: a list that is cut short, or has a number for an item, is not passed on to the client. */
+static void test_malformed_lists(void **state) {
+    static const uint8_t cut[] = {0x0a, 5, 'j'}, number[] = {0x08, 1};
+    const struct record_job records[] = {{.earlier = slice_of(cut, sizeof(cut))},
+                                         {.after = slice_of(cut, sizeof(cut))},
+                                         {.after = slice_of(number, sizeof(number))}};
+    struct arena arena;
+    struct slice job;
+
+    (void) state;
+    arena_init(&arena, 1UL << 20);
+    for (size_t i = 0; i < ARRAY_LEN(records); i++)
+        assert_int_equal(convert_job(1, &records[i], (struct convert_facts){0}, &arena, &job),
+                         ERR_CORRUPT);
+    arena_done(&arena);
 }
 
 /* Goal: an event keeps all that it says. */
@@ -195,9 +238,8 @@ static void test_states(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_twins),
-        cmocka_unit_test(test_record_to_job),
-        cmocka_unit_test(test_event),
+        cmocka_unit_test(test_record_to_job),   cmocka_unit_test(test_cancel_response),
+        cmocka_unit_test(test_malformed_lists), cmocka_unit_test(test_event),
         cmocka_unit_test(test_states),
     };
 

@@ -140,22 +140,22 @@ static void test_list(void **state) {
 }
 
 static int convert_scenario(void *arg) {
-    Chronos__Internal__V1__JobRecord rec = CHRONOS__INTERNAL__V1__JOB_RECORD__INIT;
-    struct bytes *b;
+    const struct record_job rec = {.worker_id = slice_of_text("w1")};
+    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
+    struct arena arena;
+    struct slice job;
 
     (void) arg;
-    rec.worker_id = text("w1");
-    rec.state = CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
-    b = convert_job_response(7, &rec, (struct convert_facts){0}, 9);
-    if (!b)
-        return -ENOMEM;
-    (void) bytes_unref(b);
-    return 0;
+    arena_init(&arena, 1UL << 20);
+    if (convert_job(7, &rec, (struct convert_facts){0}, &arena, &job) == 0)
+        b = convert_job_response(job, 9);
+    arena_done(&arena);
+    return b ? 0 : -ENOMEM;
 }
 
 static void test_convert(void **state) {
     (void) state;
-    assert_true(nth_memory_loop(convert_scenario, NULL) >= 1);
+    assert_true(nth_memory_loop(convert_scenario, NULL) >= 2);
 }
 
 /* ---- schedules ---------------------------------------------------------------------------------

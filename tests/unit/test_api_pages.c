@@ -67,17 +67,15 @@ static enum job_filter_verdict verdict(const Chronos__V1__ListJobsRequest *req) 
                              'e',  'e', 'd',  'l', 'e', 0x3a, 10,   0x0a, 2,    'd', 'b',
                              0x12, 4,   'm',  'a', 'i', 'n',  0x3a, 3,    0x0a, 1,   'x',
                              0x62, 6,   'p',  'e', 'o', 'p',  'l',  'e'};
-    Chronos__Internal__V1__JobRecord rec = CHRONOS__INTERNAL__V1__JOB_RECORD__INIT;
+    const struct record_job rec = {.spec = slice_of(spec, sizeof(spec)),
+                                   .state = CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING,
+                                   .worker_id = slice_of_text("w1"),
+                                   .queue = slice_of_text("fast"),
+                                   .created_at_ms = 1000};
     enum job_filter_verdict v;
     struct job_filter f;
     struct errtext e;
 
-    rec.spec.data = spec;
-    rec.spec.len = sizeof(spec);
-    rec.state = CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
-    rec.worker_id = mutable("w1");
-    rec.queue = mutable("fast");
-    rec.created_at_ms = 1000;
     assert_int_equal(job_filter_init(&f, req, &e), 0);
     v = job_filter_apply(&f, &rec);
     job_filter_done(&f);

@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "fsm/record.h"
+
 #define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define O(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
 #define R(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
@@ -343,7 +345,7 @@ static void test_time_and_empty(void **state) {
     fixture_done(&x);
 }
 
-static int count_one(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int count_one(void *arg, uint64_t seq, const struct record_job *rec) {
     uint64_t *seen = arg;
 
     assert_int_equal(rec->state, S(PENDING));

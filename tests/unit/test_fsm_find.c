@@ -188,7 +188,7 @@ struct seen {
     uint64_t stop_after;
 };
 
-static int see(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int see(void *arg, uint64_t seq, const struct record_job *rec) {
     struct seen *s = arg;
     const struct known *k = &s->w->jobs[seq];
 

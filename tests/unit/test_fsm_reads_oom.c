@@ -30,7 +30,7 @@ struct reads {
     uint8_t digest[16];
 };
 
-static int count_job(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int count_job(void *arg, uint64_t seq, const struct record_job *rec) {
     assert_true(seq > 0 && rec->state > 0);
     (*(unsigned *) arg)++;
     return 0;

@@ -153,7 +153,7 @@ static struct bad_kv bad_kv_over(struct kv *below, long nth, int err) {
 /* ---- the script, everything written back at once, and then read ---------------------------------
  */
 
-static int see_job(void *arg, uint64_t seq, const Chronos__Internal__V1__JobRecord *rec) {
+static int see_job(void *arg, uint64_t seq, const struct record_job *rec) {
     (void) arg;
     assert_true(seq > 0 && rec);
     return 0;
