@@ -182,6 +182,24 @@ static bool pause_is_unsure(const struct schedule_model *m, const struct model_p
     return m->world->promises && m->now_ms < end_ms && end_ms <= m->latest_ms;
 }
 
+/* Somebody lifted its pause while the clock was ahead. The next change of the schedule moves that
+ * instant to its own time, which decides what ticks were paused. The model does not know when a
+ * promise changes the schedule, so it takes the instant from the node. */
+static void follow_resume(struct schedule_model *m, struct sim_node *n, struct model_schedule *s) {
+    Chronos__Internal__V1__ScheduleRecord *rec = NULL;
+    struct model_pause *p = &s->pause;
+    struct world *w = m->world;
+
+    if (!w->promises || p->resumed_ms <= m->now_ms || (p->ran_out && !p->on))
+        return;
+    arena_clear(&w->arena);
+    if (fsm_read_schedule(replica_fsm(n->replica), s->seq, &w->arena, &rec) != 0 ||
+        rec->resumed_ms > m->now_ms)
+        return;
+    p->resumed_ms = rec->resumed_ms;
+    p->ran_out = false;
+}
+
 static void check_view(struct schedule_model *m, struct sim_node *n, const struct model_schedule *s,
                        const struct fsm_schedule *v) {
     struct world *w = m->world;
@@ -258,6 +276,7 @@ void checker_schedules(struct world *w, struct sim_node *n, bool all) {
         return;
     v = fsm_schedule_first(replica_fsm(n->replica));
     for (struct model_schedule *s = m->first; s && !w->failed; s = s->next) {
+        follow_resume(m, n, s);
         check_view(m, n, s, v);
         if (s->news || all)
             checker_health(m, n, s);
