@@ -9,7 +9,7 @@
  * schedule_rpc_runs.c    what became of runs
  * schedule_rpc_recent.c  which ticks were not run of late
  * schedule_rpc_after.c   those that follow others, in words
- * explain.c           one line about a job or a schedule
+ * explain_schedule.c     one line about a schedule
  * Thread: the loop's. */
 #pragma once
 
