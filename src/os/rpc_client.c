@@ -236,6 +236,15 @@ static bool call_read(struct rpc_stream *s) {
     return s->channel != NULL;
 }
 
+/* A call that still waits for a connection says what became of the last one. */
+static void call_expire(struct rpc_stream *s) {
+    struct errtext e = {"Deadline Exceeded"};
+
+    if (!s->stream.conn && s->channel->why[0] != '\0')
+        errtext_set(&e, "Deadline Exceeded: %s", s->channel->why);
+    call_fail(s, RPC_DEADLINE_EXCEEDED, e.s);
+}
+
 static void call_look(struct rpc_stream *s) {
     struct h2_stream *st = &s->stream;
     struct answer a;
@@ -248,7 +257,7 @@ static void call_look(struct rpc_stream *s) {
         answer_from_end(s, &a);
         call_answer(s, &a);
     } else if (st->expired) {
-        call_fail(s, RPC_DEADLINE_EXCEEDED, "Deadline Exceeded");
+        call_expire(s);
     } else if (st->room) {
         st->room = false;
         if (!s->is_unary && s->callbacks.on_writable)

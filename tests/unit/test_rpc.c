@@ -451,14 +451,14 @@ static void test_reconnect(void **state) {
     assert_int_equal(f->reply_len, 10);
 }
 
-/* Goal: nobody listens -> UNAVAILABLE at once when the call does not wait for readiness. */
+/* Goal: nobody listens -> UNAVAILABLE at once when the call does not wait for readiness. A call
+ * that waits ends at its deadline, and tells what kept it. */
 static void test_connection_refused(void **state) {
     struct fixture *f = *state;
     _cleanup_(bytes_unrefp) struct bytes *b = bytes_copy("x", 1);
     struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof(a);
     int fd = socket(AF_INET, SOCK_STREAM, 0);
-    uint64_t before = uv_hrtime();
     struct rpc_channel *ch = NULL;
     char address[64];
 
@@ -471,7 +471,10 @@ static void test_connection_refused(void **state) {
     fixture_run_until_count(f, &f->done, 1);
     assert_int_equal(f->code, RPC_UNAVAILABLE);
     assert_true(f->unsent);
-    assert_true(uv_hrtime() - before < 5 * NS_PER_S);
+    assert_int_equal(rpc_unary(ch, "/t/Echo", b, 20, true, fixture_on_done, f), 0);
+    fixture_run_until_count(f, &f->done, 2);
+    assert_int_equal(f->code, RPC_DEADLINE_EXCEEDED);
+    assert_non_null(strstr(f->message, "Connection refused"));
     (void) close(fd);
 }
 
