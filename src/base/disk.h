@@ -19,6 +19,8 @@ enum disk_open_flags {
     /* Reads and writes may bypass the system's cache. Their offsets, lengths and buffers should be
      * multiples of DISK_BLOCK_BYTES. Only datasync makes them durable, as without it. */
     DISK_DIRECT = 1 << 3,
+    /* The system forgets what it has cached of the file, so the next reads ask the device. */
+    DISK_FRESH = 1 << 4,
 };
 
 #define DISK_BLOCK_BYTES 4096U

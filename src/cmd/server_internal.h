@@ -79,6 +79,7 @@ struct server {
     struct config config;
     struct log_sink sink;
     struct logger log;
+    struct logger disk_log; /* a copy for the disk thread: a reload changes `log` */
     uv_loop_t loop;
     uv_prepare_t prepare;
     uv_check_t check;

@@ -188,6 +188,12 @@ static int start_replica(struct server *s, const struct env *env) {
     return rc;
 }
 
+/* Thread: the disk's, or the loop's at the start. */
+static void on_log_cached(void *arg, int error) {
+    log_info(arg, "the log is written through the page cache",
+             "reason=\"direct I/O is refused: %s\"", err_name(error));
+}
+
 static int start_storage(struct server *s, struct disk *ret_disk) {
     struct errtext why = {0};
     char path[4096];
@@ -200,6 +206,8 @@ static int start_storage(struct server *s, struct disk *ret_disk) {
         server_fail(s, "cannot open the data directory", rc, &why);
         return rc;
     }
+    s->disk_log = s->log;
+    disk_posix_on_cached(s->disk, on_log_cached, &s->disk_log);
     rc = server_pki_join(s);
     if (rc == 0)
         rc = server_identity(s, ret_disk); /* before anything else is created */

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,6 +22,9 @@ struct disk_posix {
     int dir_fd;
     int lock_fd;    /* -1: read only */
     bool read_only; /* another process may own the directory: nothing is created or changed */
+    void (*on_cached)(void *arg, int error);
+    void *on_cached_arg;
+    atomic_bool told_cached;
 };
 
 struct disk_file {
@@ -54,10 +58,18 @@ static bool set_direct(struct disk_file *f, bool direct) {
     return true;
 }
 
+static void tell_cached(struct disk_posix *d, int error) {
+    if (d->on_cached && !atomic_exchange(&d->told_cached, true))
+        d->on_cached(d->on_cached_arg, error);
+}
+
 /* EINVAL means that direct I/O needs another alignment: the device has larger blocks, or a short
  * write has left a part of one. Nothing was done, and the cache takes any alignment. */
-static bool may_try_again(struct disk_file *f) {
-    return errno == EINTR || (errno == EINVAL && set_direct(f, false));
+static bool may_try_again(struct disk_posix *d, struct disk_file *f) {
+    if (errno != EINVAL || !set_direct(f, false))
+        return errno == EINTR;
+    tell_cached(d, -EINVAL);
+    return true;
 }
 
 static int op_open(void *ctx, const char *name, int flags, struct disk_file **ret_file) {
@@ -84,7 +96,10 @@ static int op_open(void *ctx, const char *name, int flags, struct disk_file **re
     if (f->fd < 0)
         return -errno;
     /* Not by open(2): a file system without it would fail that after creating the file. */
-    (void) set_direct(f, (flags & DISK_DIRECT) != 0);
+    if ((flags & DISK_DIRECT) && !set_direct(f, true))
+        tell_cached(d, -errno);
+    if (flags & DISK_FRESH) /* fails only for what is no regular file, and its first read tells */
+        (void) posix_fadvise(f->fd, 0, 0, POSIX_FADV_DONTNEED);
     *ret_file = TAKE_PTR(f);
     return 0;
 }
@@ -114,13 +129,12 @@ static int op_pread(void *ctx, struct disk_file *f, uint64_t off, void *buf, siz
                     size_t *ret_n) {
     ssize_t n;
 
-    (void) self_of(ctx);
     ASSERT(f);
     if (off > INT64_MAX)
         return -EINVAL;
     do
         n = pread(f->fd, buf, MIN(len, DISK_POSIX_IO_BYTES_MAX), (off_t) off);
-    while (n < 0 && may_try_again(f));
+    while (n < 0 && may_try_again(self_of(ctx), f));
     if (n < 0)
         return -errno;
     *ret_n = (size_t) n;
@@ -131,13 +145,12 @@ static int op_pwrite(void *ctx, struct disk_file *f, uint64_t off, const void *b
                      size_t *ret_n) {
     ssize_t n;
 
-    (void) self_of(ctx);
     ASSERT(f);
     if (off > INT64_MAX)
         return -EFBIG;
     do
         n = pwrite(f->fd, buf, MIN(len, DISK_POSIX_IO_BYTES_MAX), (off_t) off);
-    while (n < 0 && may_try_again(f));
+    while (n < 0 && may_try_again(self_of(ctx), f));
     if (n < 0)
         return -errno;
     if (n == 0 && len > 0)
@@ -433,6 +446,11 @@ int disk_posix_open_read_only(const char *dir, struct disk_posix **ret, struct d
     *ret_disk = (struct disk){.ops = &posix_ops, .ctx = d};
     *ret = TAKE_PTR(d);
     return 0;
+}
+
+void disk_posix_on_cached(struct disk_posix *d, void (*tell)(void *arg, int error), void *arg) {
+    d->on_cached = tell;
+    d->on_cached_arg = arg;
 }
 
 struct disk_posix *disk_posix_close(struct disk_posix *d) {

@@ -33,6 +33,10 @@ int disk_posix_open(const char *dir, struct disk_posix **ret, struct disk *ret_d
 int disk_posix_open_read_only(const char *dir, struct disk_posix **ret, struct disk *ret_disk,
                               struct errtext *reterr) _must_check_;
 
+/* @tell is called once, by the thread that finds it out, when a file with DISK_DIRECT goes through
+ * the cache after all. Set it before the first file is opened. */
+void disk_posix_on_cached(struct disk_posix *d, void (*tell)(void *arg, int error), void *arg);
+
 /* Release the lock and free. All files must be closed before. NULL allowed; returns NULL. */
 struct disk_posix *disk_posix_close(struct disk_posix *d);
 DEFINE_CLEANUP(struct disk_posix *, disk_posix_close);

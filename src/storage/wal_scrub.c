@@ -19,7 +19,8 @@ static int damaged(const struct wal_segment *s, uint64_t offset, const char *wha
     return ERR_CORRUPT;
 }
 
-/* The header block must be what was written, and the file as long as it says. */
+/* The header block must be what was written, and the file as long as it says. This begins a
+ * segment's round: pages that an earlier round left in the cache would hide damage on the disk. */
 static int check_header(struct wal *w, const struct wal_segment *s, struct errtext *reterr) {
     uint8_t want[WAL_HEADER_BYTES];
     uint8_t got[WAL_HEADER_BYTES];
@@ -30,7 +31,7 @@ static int check_header(struct wal *w, const struct wal_segment *s, struct errte
     int r;
 
     wal_files_segment_name(name, s->h.seq);
-    r = w->disk.ops->open(w->disk.ctx, name, DISK_RDONLY, &f);
+    r = w->disk.ops->open(w->disk.ctx, name, DISK_RDONLY | DISK_FRESH, &f);
     if (r == -ENOENT)
         return damaged(s, 0, "segment file is missing", reterr);
     if (r >= 0)

@@ -4,6 +4,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/wait.h>
 
@@ -217,8 +220,29 @@ static void test_read_only(void **state) {
     os_test_rmdir(dir);
 }
 
-/* Goal: a file with DISK_DIRECT and a plain handle of it see the same bytes, and a write that is
- * not aligned succeeds too. Method: the reader has the old bytes in the system's cache. */
+static void count_cached(void *arg, int error) {
+    assert_int_equal(error, -EINVAL);
+    (*(int *) arg)++;
+}
+
+/* Asks the kernel itself: some file systems take direct writes of any alignment. */
+static bool takes_odd_direct_writes(const char *dir) {
+    char path[128];
+    bool takes;
+    int fd;
+
+    (void) snprintf(path, sizeof(path), "%s/probe", dir);
+    fd = open(path, O_WRONLY | O_CREAT | O_DIRECT | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return false;
+    takes = pwrite(fd, "zz", 2, 101) == 2;
+    assert_int_equal(close(fd), 0);
+    return takes;
+}
+
+/* Goal: a file with DISK_DIRECT and a plain handle of it see the same bytes. A write that is not
+ * aligned succeeds too, and the owner hears once that the cache is used. Method: the reader has the
+ * old bytes in the system's cache. */
 static void test_direct(void **state) {
     static _Alignas(DISK_BLOCK_BYTES) uint8_t block[DISK_BLOCK_BYTES];
     struct disk_file *direct = NULL, *plain = NULL;
@@ -226,10 +250,12 @@ static void test_direct(void **state) {
     char dir[64], got[4];
     struct disk disk;
     size_t n = 0;
+    int told = 0;
 
     (void) state;
     os_test_dir(dir);
     assert_int_equal(disk_posix_open(dir, &d, &disk, NULL), 0);
+    disk_posix_on_cached(d, count_cached, &told);
     assert_int_equal(disk.ops->open(disk.ctx, "x", DISK_CREATE | DISK_DIRECT, &direct), 0);
     assert_int_equal(disk.ops->open(disk.ctx, "x", DISK_RDONLY, &plain), 0);
     for (int letter = 'a'; letter <= 'c'; letter++) {
@@ -246,8 +272,56 @@ static void test_direct(void **state) {
     assert_memory_equal(got, "czzc", sizeof(got));
     disk.ops->close(disk.ctx, plain);
     disk.ops->close(disk.ctx, direct);
+    assert_int_equal(disk.ops->open(disk.ctx, "x", DISK_DIRECT, &direct), 0);
+    assert_int_equal(disk.ops->pwrite(disk.ctx, direct, 101, "yy", 2, &n), 0);
+    disk.ops->close(disk.ctx, direct);
+    assert_int_equal(told, takes_odd_direct_writes(dir) ? 0 : 1);
     d = disk_posix_close(d);
     os_test_rmdir(dir);
+}
+
+static bool is_cached(int fd) {
+    void *page = mmap(NULL, 1, PROT_READ, MAP_SHARED, fd, 0);
+    unsigned char resident = 0;
+
+    assert_true(page != MAP_FAILED);
+    assert_int_equal(mincore(page, 1, &resident), 0);
+    assert_int_equal(munmap(page, 1), 0);
+    return resident & 1;
+}
+
+/* Goal: DISK_FRESH takes a file out of the system's cache. Method: the file's page is read into the
+ * cache before each try, since the kernel keeps a page that it is busy with. */
+static void test_fresh(void **state) {
+    struct disk_posix *d = NULL;
+    char dir[64], path[128], byte;
+    bool cached = true;
+    struct statfs fs;
+    struct disk disk;
+    int fd;
+
+    (void) state;
+    os_test_dir(dir);
+    assert_int_equal(disk_posix_open(dir, &d, &disk, NULL), 0);
+    (void) snprintf(path, sizeof(path), "%s/x", dir);
+    fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    assert_true(fd >= 0 && write(fd, "a", 1) == 1 && fsync(fd) == 0);
+    assert_int_equal(fstatfs(fd, &fs), 0);
+    for (int i = 0; i < 100 && cached; i++) {
+        struct disk_file *f = NULL;
+
+        assert_int_equal(pread(fd, &byte, 1, 0), 1);
+        assert_int_equal(disk.ops->open(disk.ctx, "x", DISK_RDONLY | DISK_FRESH, &f), 0);
+        disk.ops->close(disk.ctx, f);
+        cached = is_cached(fd);
+    }
+    assert_int_equal(close(fd), 0);
+    d = disk_posix_close(d);
+    os_test_rmdir(dir);
+    /* Elsewhere the cache may be the file's only place (tmpfs), or not be the kernel's. */
+    if (cached && fs.f_type != EXT4_SUPER_MAGIC && fs.f_type != XFS_SUPER_MAGIC)
+        skip();
+    assert_false(cached);
 }
 
 int main(void) {
@@ -255,7 +329,7 @@ int main(void) {
         cmocka_unit_test(test_operations), cmocka_unit_test(test_lock),
         cmocka_unit_test(test_refusals),   cmocka_unit_test(test_cloexec),
         cmocka_unit_test(test_space),      cmocka_unit_test(test_read_only),
-        cmocka_unit_test(test_direct),
+        cmocka_unit_test(test_direct),     cmocka_unit_test(test_fresh),
     };
 
     return cmocka_run_group_tests_name("disk_posix", tests, NULL, NULL);
