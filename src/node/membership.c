@@ -59,13 +59,17 @@ const char *membership_of(const struct raft_config *config, const struct raft_me
     return "learner";
 }
 
-bool membership_is_live(struct replica *r, uint64_t id) {
+static bool answered_within(struct replica *r, uint64_t id, uint64_t ns) {
     struct raft_peer_status st;
 
     if (id == r->o.id)
         return true;
     return raft_peer_status(r->raft, id, &st) == 0 && st.contacted &&
-           mono_diff_ns(r->now, st.last_contact) < r->o.peer_liveness_ns;
+           mono_diff_ns(r->now, st.last_contact) < ns;
+}
+
+bool membership_is_live(struct replica *r, uint64_t id) {
+    return answered_within(r, id, r->o.peer_liveness_ns);
 }
 
 bool membership_is_unheard(struct replica *r, uint64_t id) {
@@ -151,17 +155,23 @@ static bool judge_closed(struct replica *r, struct change_verdict *v) {
     return false;
 }
 
-/* @id is to vote no more: somebody must, and most of them must be there. */
+/* @id is to vote no more: somebody must, and most of them must be there. A node that has just died
+ * is still shown as alive for some seconds. Counting it would stop the cluster until it is back. */
 static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v) {
     const struct raft_config *c = &v->config;
-    size_t voters = 0, live = 0, unheard = 0;
+    uint64_t lately_ns = MIN(r->o.raft.election_timeout_max_ns, r->o.peer_liveness_ns);
+    size_t voters = 0, live = 0, in_doubt = 0;
 
     for (size_t i = 0; i < c->count; i++) {
-        if (!(c->members[i].flags & RAFT_MEMBER_VOTER) || c->members[i].id == id)
+        const struct raft_member *m = &c->members[i];
+
+        if (!(m->flags & RAFT_MEMBER_VOTER) || m->id == id)
             continue;
         voters++;
-        unheard += membership_is_unheard(r, c->members[i].id);
-        live += membership_is_live(r, c->members[i].id);
+        if (answered_within(r, m->id, lately_ns))
+            live++;
+        else
+            in_doubt += membership_is_unheard(r, m->id) || membership_is_live(r, m->id);
     }
     if (voters == 0) {
         membership_refuse(v, CODE_FAILED_PRECONDITION,
@@ -169,7 +179,7 @@ static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v)
         return false;
     }
     if (2 * live <= voters) {
-        v->settling = unheard > 0;
+        v->settling = in_doubt > 0;
         membership_refuse(
             v, CODE_FAILED_PRECONDITION,
             "without node %llu only %zu of %zu voters would be alive, which is no majority: "

@@ -85,8 +85,8 @@ struct change_verdict {
     uint32_t code; /* canonical gRPC code; 0 = go on */
     char message[400];
     bool changed; /* propose @config */
-    /* Refused for a change that the leader is finishing, or because a leader that is new has not
-     * heard of everybody yet: soon it may not be. */
+    /* Refused for a change that the leader is finishing, or because a voter has not answered
+     * a new leader yet, or not for a moment: soon it may not be. */
     bool settling;
     struct raft_config config;
     uint64_t index; /* !changed: of the configuration that already is so */

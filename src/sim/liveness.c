@@ -378,6 +378,12 @@ static bool waits_for_timeouts(const struct world *w) {
     return false;
 }
 
+/* The operator has asked for a change before the healing, and it has taken away a voter that the
+ * others need: one of them had died too shortly before for the leader to know. */
+static bool lost_by_change(const struct world *w, bool changing) {
+    return changing && sim_operator_quorum_lost(w);
+}
+
 static void settle(struct world *w, uint64_t healed_at) {
     uint64_t until = healed_at + HEAL_NS;
     bool asked = false;
@@ -391,8 +397,6 @@ static void settle(struct world *w, uint64_t healed_at) {
         asked = true;
         check_answered(w, healed_at);
     }
-    if (!w->failed && !settled(w))
-        not_settled(w);
 }
 
 static uint64_t draw_quiet(struct world *w) {
@@ -428,17 +432,23 @@ static unsigned count_gone(const struct world *w) {
 }
 
 /* All that is under way comes to an end, with one leader for ever after. */
-void liveness_check(struct world *w) {
+bool liveness_check(struct world *w) {
     /* One that flaps for good had its term before: to take it over is no growth. */
     uint64_t healed_at = w->now_ns, term = highest_term(w, true);
     uint64_t transfers = w->result->stats[SIM_STAT_TRANSFERS], quiet_ns = draw_quiet(w);
     unsigned gone = count_gone(w);
+    bool changing = w->changes_pending > 0;
 
     while (sim_world_may_step(w) && w->now_ns < healed_at + LEADER_WITHIN_NS && !has_leader(w))
         sim_world_step(w);
-    if (sim_world_may_step(w) && !has_leader(w))
+    if (sim_world_may_step(w) && !has_leader(w) && !lost_by_change(w, changing))
         sim_fail(w, "liveness: no leader ten election timeouts after healing");
     settle(w, healed_at);
+    if (!w->failed && !settled(w)) {
+        if (lost_by_change(w, changing))
+            return false;
+        not_settled(w);
+    }
     /* What was under way before healing may still start an election, and what was lost on the way
      * end a lease, until the next beat. */
     run_until(w, healed_at + MAX(LEADER_WITHIN_NS, w->beat_ns + NS_PER_S));
@@ -453,4 +463,5 @@ void liveness_check(struct world *w) {
     healed_at = w->now_ns;
     while (sim_world_may_step(w) && w->now_ns < healed_at + SETTLE_NS && !settled(w))
         sim_world_step(w);
+    return true;
 }

@@ -386,10 +386,11 @@ void sim_queues_place(const struct world *w, uint64_t number, Chronos__V1__JobSp
 void liveness_end_faults(struct world *w);
 /* The same for good, perhaps but for a minority. */
 void liveness_heal(struct world *w);
-void liveness_check(struct world *w);
-/* A leader whose majority needs a follower that must be sent the state first takes its time. */
+/* False: a change that was under way has cost the quorum, and there is no end to be judged. */
+bool liveness_check(struct world *w);
 /* Those of @core, a bit for each id, whose votes can be relied on. */
 uint64_t liveness_sure_voters(const struct world *w, uint64_t core);
+/* A leader whose majority needs a follower that must be sent the state first takes its time. */
 bool liveness_sends_snapshot(const struct world *w, const struct raft *r);
 /* A member with the disk it came with, and healed: what the end is judged by. */
 bool sim_world_counts(const struct world *w, const struct sim_node *n);

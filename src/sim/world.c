@@ -440,10 +440,8 @@ int sim_run(const struct sim_options *o, struct sim_result *ret) {
     alive = !w->restored; /* else its scenario has judged it */
     if (!w->failed && !w->no_memory && alive) {
         liveness_heal(w);
-        alive = !sim_operator_quorum_lost(w);
-        if (alive)
-            liveness_check(w);
-        else
+        alive = !sim_operator_quorum_lost(w) && liveness_check(w);
+        if (!alive)
             sim_count(w, SIM_STAT_QUORUMS_LOST);
     }
     if (!w->failed && !w->no_memory && alive)

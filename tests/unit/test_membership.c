@@ -280,6 +280,19 @@ static void test_refused(void **state) {
     cluster_free(c);
 }
 
+/* Goal: a voter that has just died, and is still shown as alive, is not counted on for the majority
+ * that is left after a removal. */
+static void test_removal_after_a_death(void **state) {
+    struct node_world *c = cluster_new(3);
+    unsigned leader = node_world_lead(c), f = (leader + 1) % 3;
+
+    (void) state;
+    node_world_stop(c, (leader + 2) % 3);
+    node_world_run(c, 400);
+    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, f + 1), 9, "1 of 2 voters would be alive");
+    cluster_free(c);
+}
+
 /* Goal: the last voter stays. */
 static void test_last_voter(void **state) {
     struct node_world *c = cluster_new(1);
@@ -588,6 +601,7 @@ int main(void) {
         cmocka_unit_test(test_leader_removes_itself),
         cmocka_unit_test(test_replace),
         cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_removal_after_a_death),
         cmocka_unit_test(test_last_voter),
         cmocka_unit_test(test_caught_up),
         cmocka_unit_test(test_settling),

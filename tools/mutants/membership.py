@@ -50,6 +50,9 @@ MUTANTS = [
     # The operator of the simulated world seldom asks for just this.
     ("member-removed-below-a-live-majority", "src/node/membership.c", "    if (2 * live <= voters) {", "    if (2 * live < voters) {",
      {"by": ["test_membership"]}),
+    ("member-just-dead-is-counted", "src/node/membership.c",
+     "        if (answered_within(r, m->id, lately_ns))", "        if (answered_within(r, m->id, 10 * lately_ns))",
+     {"by": ["test_membership"]}),
     ("member-address-of-another", "src/node/newcomer.c",
      "        if (m->id == id || strcmp(address_of(r, m), c->peer_address) != 0)\n            continue;", "        if (m->id > 0)\n            continue;",
      {"by": ["test_membership"]}),
