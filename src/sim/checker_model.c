@@ -67,6 +67,9 @@ void checker_model_entry(struct world *w, const struct raft_entry *e) {
         return;
     if (u64map_put(&c->entries, key, bytes_ref(e->data)) < 0)
         w->no_memory = true;
+    if (e->type == RAFT_ENTRY_COMMAND && e->data->len > ENTRY_HEAD_BYTES)
+        checker_note_declaration(
+            w, key, slice_of(e->data->data + ENTRY_HEAD_BYTES, e->data->len - ENTRY_HEAD_BYTES));
 }
 
 static bool apply_config(struct world *w, uint64_t index, uint64_t key) {

@@ -3,6 +3,8 @@
  * Thread: one. */
 #include "sim/checker_model.h"
 
+#include "fsm/command.h"
+
 #define SLACK_NS (2 * NS_PER_S) /* of clocks that differ, and of the way to who tells */
 
 /* The time limit of any job, with its grace and the margin behind it: sim_client_limits(). */
@@ -35,12 +37,39 @@ static bool is_known(const struct world *w, uint64_t seq, uint64_t token) {
     return j && j->token == token && j->borne_ms > 0 && !w->old_workers && w->journals_lost == 0;
 }
 
+void checker_note_declaration(struct world *w, uint64_t key, struct slice command) {
+    Chronos__Internal__V1__LoseWorker *lose;
+    struct command_view view;
+    struct errtext why;
+
+    if (command_parse(command, &view, &why) < 0 ||
+        view.kind != CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER)
+        return;
+    lose = chronos__internal__v1__lose_worker__unpack(NULL, view.body.len, view.body.data);
+    if (!lose) {
+        w->no_memory = true;
+        return;
+    }
+    if (lose->n_items == 1 && lose->items[0]->declared)
+        (void) checker_remember(w, &w->checker.declarations, key, 1);
+    chronos__internal__v1__lose_worker__free_unpacked(lose, NULL);
+}
+
+/* An operator's word ends all attempts that the worker has by then, also those that the operator
+ * has not seen. */
+static bool is_declaration(const struct world *w, uint64_t index) {
+    const struct checker *c = &w->checker;
+
+    return index < c->committed_cap &&
+           u64map_get(&c->declarations, checker_entry_key(index, c->committed[index].term));
+}
+
 void checker_given_up(struct world *w, const struct job_ghost *g, const struct replica_event *e) {
     uint64_t seq = e->event.job_seq, token = e->event.fencing_token;
     const struct sim_worker *wk = NULL;
     const struct sim_attempt *a = find(w, seq, token, &wk);
 
-    if (w->restored || g->declared || is_over(w, g))
+    if (w->restored || is_declaration(w, e->index) || is_over(w, g))
         return;
     if (a && !a->gone && a->lost_after_ms < 0 &&
         a->outcome != CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
@@ -49,11 +78,4 @@ void checker_given_up(struct world *w, const struct job_ghost *g, const struct r
     if (!a && is_known(w, seq, token) && !u64map_get(&w->checker.started, seq << 36 ^ token))
         sim_fail(w, "job %llu may not run again and is given up, although it never ran",
                  (unsigned long long) seq);
-}
-
-void checker_declared(struct world *w, uint64_t seq) {
-    struct job_ghost *g = u64map_get(&w->checker.job_state, seq);
-
-    if (g)
-        g->declared = true;
 }

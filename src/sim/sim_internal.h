@@ -208,6 +208,7 @@ struct checker {
     struct u64map contested;     /* terms counted as such */
     struct u64map events_hash;   /* index -> hash of the events it made */
     struct u64map started;       /* job and token -> worker and incarnation that runs it */
+    struct u64map declarations;  /* index and term of entries that declare a worker lost */
     struct u64map job_state;     /* job -> struct job_ghost */
     uint64_t acked_index;        /* highest index acknowledged to any client */
     struct u64map configs;       /* index and term -> struct raft_config, owned */
@@ -230,7 +231,6 @@ struct job_ghost {
     int result_outcome;
     int state;
     uint64_t assigned_at; /* when it was first told */
-    bool declared;        /* the operator said that nothing of it runs */
 };
 
 /* The greatest that anybody was ever given. */
@@ -573,7 +573,8 @@ void checker_final(struct world *w);
 /* checker_silence.c */
 /* @e: the job fails, for its worker is lost. */
 void checker_given_up(struct world *w, const struct job_ghost *g, const struct replica_event *e);
-void checker_declared(struct world *w, uint64_t seq);
+/* The @command of an entry that some node has in its log; @key: checker_entry_key(). */
+void checker_note_declaration(struct world *w, uint64_t key, struct slice command);
 
 /* checker_duties.c */
 void checker_duties(struct world *w, struct sim_node *n);

@@ -304,8 +304,6 @@ static void declare(struct world *w, struct sim_node *n, const struct fsm_worker
     struct bytes *command = NULL;
 
     sim_trace(w, "operator: declares %s lost", k->id);
-    for (const struct fsm_job *j = k->first_job; j; j = j->worker_next)
-        checker_declared(w, j->seq);
     item.worker_id = k->id;
     item.incarnation = k->incarnation;
     item.declared = true;
