@@ -52,7 +52,7 @@ MUTANTS = [
      {"by": ["test_membership"]}),
     ("member-just-dead-is-counted", "src/node/membership.c",
      "        if (answered_within(r, m->id, lately_ns))", "        if (answered_within(r, m->id, 10 * lately_ns))",
-     {"by": ["test_membership"]}),
+     {"by": ["test_membership"], "says": "test_removal_after_a_death"}),
     ("member-address-of-another", "src/node/newcomer.c",
      "        if (m->id == id || strcmp(address_of(r, m), c->peer_address) != 0)\n            continue;", "        if (m->id > 0)\n            continue;",
      {"by": ["test_membership"]}),
