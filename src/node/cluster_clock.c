@@ -253,6 +253,20 @@ static struct bytes *encode_step(int64_t by_ms, struct wall now) {
     return data;
 }
 
+/* The latest stamp of the entries that are not applied yet; 0 = there is none. */
+static int64_t latest_unapplied_ms(const struct replica *r) {
+    int64_t latest_ms = 0;
+
+    for (uint64_t i = raft_last_index(r->raft); i > fsm_applied_index(r->fsm); i--) {
+        struct slice command = replica_command_at(r, i);
+        struct command_view v;
+
+        if (command.len > 0 && command_parse(command, &v, NULL) == 0)
+            latest_ms = MAX(latest_ms, v.now_ms);
+    }
+    return latest_ms;
+}
+
 /* The log tells of a step before anything is stamped with the new time. So does a leader that finds
  * the last stamp in the future: one whose clock was wrong led before it, or a backup is as old. */
 static void tell_step(struct replica *r) {
@@ -264,6 +278,10 @@ static void tell_step(struct replica *r) {
 
     if (fsm_feature_level(r->fsm) < 2 || now_ms <= 0 || cluster_clock_steps(r))
         return;
+    /* A new leader may have stamped by another clock before it chose this one. A step that is
+     * measured without those stamps is too short, and every wait grows by the difference. */
+    if (llabs(now_ms - before_ms) > CLOCK_STEP_MS)
+        before_ms = MAX(before_ms, latest_unapplied_ms(r));
     if (llabs(now_ms - before_ms) <= CLOCK_STEP_MS) {
         if (c->wanted_ms != 0)
             move_to(c, offset_ms); /* the log is there already */

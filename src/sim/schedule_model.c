@@ -446,6 +446,14 @@ static void set_level(struct schedule_model *m, unsigned level) {
         m->level_3_index = m->index;
 }
 
+/* Waits and ages are times less the sum of steps. That must not go back, or they grow by it. */
+static void check_step(struct schedule_model *m, int64_t by_ms) {
+    if (m->now_ms - by_ms < m->before_ms)
+        sim_fail(m->world, "entry %llu moves the time by %lld ms and tells of a step of %lld ms",
+                 (unsigned long long) m->index, (long long) (m->now_ms - m->before_ms),
+                 (long long) by_ms);
+}
+
 static void command(struct schedule_model *m, const struct bytes *b) {
     Chronos__Internal__V1__LogCommand *c;
     uint64_t seq = 0, origin = get_le64(b->data + 8) >> ORIGIN_ID_SHIFT;
@@ -473,6 +481,7 @@ static void command(struct schedule_model *m, const struct bytes *b) {
     }
     if (c->body_case == BODY(STEP_CLOCK)) {
         sim_count(m->world, SIM_STAT_CLOCK_STEPS);
+        check_step(m, c->step_clock->by_ms);
         m->steps_ms += c->step_clock->by_ms;
         m->pause.resumed_ms = MIN(m->pause.resumed_ms, m->now_ms);
         return;
@@ -551,6 +560,7 @@ static void apply(struct schedule_model *m, uint64_t index) {
             m->leap_ms = m->stamp_ms - m->now_ms;
             m->leap_at_ms = m->stamp_ms;
         }
+        m->before_ms = m->now_ms;
         m->now_ms = (known & 255) == BODY(STEP_CLOCK) ? m->stamp_ms : MAX(m->now_ms, m->stamp_ms);
     }
     m->term = term;

@@ -202,6 +202,7 @@ struct schedule_model {
     int64_t now_ms;    /* the newest stamp */
     int64_t stamp_ms;  /* of the entry being applied, as it is */
     int64_t steps_ms;  /* sum of StepClock */
+    int64_t before_ms; /* now_ms before the last stamp */
     int64_t latest_ms; /* of all stamps, also of those before the time was set back */
     int64_t leap_ms, leap_at_ms; /* how far the time was last set ahead, and to what */
     uint64_t odd_until;          /* the world's time: stamps went back not long before */

@@ -144,6 +144,9 @@ MUTANTS = [
      "        if (end - first < majority || end - first < best_size ||", "        if (!own || end - first < best_size ||",
      {"says": "the time of the log is", "sim": ["--scenario", "wrong-clocks"]}),
     # The simulator meets this once in 100,000 worlds.
+    ("clock-step-without-unapplied-stamps", "src/node/cluster_clock.c",
+     "MAX(before_ms, latest_unapplied_ms(r));", "MAX(before_ms, 0 * latest_unapplied_ms(r));",
+     {"says": "tells of a step of"}),
     ("clock-chosen-by-an-old-state", "src/node/cluster_clock.c",
      "n > voters / 2 && replica_leads(r);", "n > voters / 2;",
      {"says": "test_cold_start_without_agreement", "by": ["test_cluster_clock"]}),
