@@ -66,9 +66,8 @@ static struct slice id_of(uint64_t seq, char out[JOB_ID_BYTES_MAX]) {
     return slice_of_text(out);
 }
 
-/* A record keeps a list as a message whose field 1 is repeated; a job has the items as its own
- * field
- * @number. Each grows by one byte at most. Returns the end, or NULL when @list is malformed. */
+/* A record keeps a list as a message whose field 1 is repeated. A job has the items as its own
+ * field @number, which adds one byte to each. Returns the end, or NULL when @list is malformed. */
 static uint8_t *put_list(uint8_t *p, uint32_t number, struct slice list) {
     struct wire_reader items = wire_reader_of(list);
     struct wire_field item;
