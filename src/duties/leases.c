@@ -308,8 +308,7 @@ static bool names_worker(struct slice command, const char *worker_id) {
 /* Its hello is in the log and not applied yet: a sign of life. A loss behind it would take away
  * what the worker is given in between, which it runs under its new lease. */
 static bool said_hello(const struct replica *r, const char *worker_id) {
-    for (uint64_t i = raft_last_index(replica_raft(r)); i > fsm_applied_index(replica_fsm(r));
-         i--) {
+    for (uint64_t i = raft_last_index(replica_raft(r)); i >= replica_first_unapplied(r); i--) {
         struct slice command = replica_command_at(r, i);
 
         if (command.len > 0 && names_worker(command, worker_id))

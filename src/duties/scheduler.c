@@ -163,11 +163,11 @@ static void plan_waiting(struct replica *r, struct scheduler *s) {
     look_later(r, s, live.now_ms);
 }
 
-/* Jobs that the entries behind @after up to @last submit. Counting ends above FSM_OFFERS_MAX. */
-static size_t count_submitted(const struct replica *r, uint64_t after, uint64_t last) {
+/* Jobs that the entries from @first to @last submit. Counting ends above FSM_OFFERS_MAX. */
+static size_t count_submitted(const struct replica *r, uint64_t first, uint64_t last) {
     size_t jobs = 0;
 
-    for (uint64_t index = after + 1; index <= last && jobs <= FSM_OFFERS_MAX; index++) {
+    for (uint64_t index = first; index <= last && jobs <= FSM_OFFERS_MAX; index++) {
         struct slice command = replica_command_at(r, index);
         struct command_view v;
 
@@ -184,7 +184,8 @@ static void offer_to_new(struct replica *r, struct scheduler *s) {
     Chronos__Internal__V1__AssignJobItem items[FSM_OFFERS_MAX];
     uint64_t last = raft_last_index(replica_raft(r)), applied = replica_applied(r), plan = 0;
     struct fsm *f = replica_fsm(r);
-    size_t jobs = count_submitted(r, MAX(s->seen_index, applied), last), n = 0;
+    size_t jobs = count_submitted(r, MAX(s->seen_index + 1, replica_first_unapplied(r)), last);
+    size_t n = 0;
     int rc = 0;
 
     s->seen_index = last;

@@ -216,7 +216,7 @@ void cluster_clock_led(struct replica *r) {
     if (c->unapplied_ms != 0)
         move_to(c, c->offset_ms - c->unapplied_ms);
     c->unapplied_ms = 0;
-    for (uint64_t i = raft_last_index(r->raft); i > fsm_applied_index(r->fsm); i--) {
+    for (uint64_t i = raft_last_index(r->raft); i >= replica_first_unapplied(r); i--) {
         struct slice command = replica_command_at(r, i);
         struct command_view v;
         int64_t before_ms;
@@ -257,7 +257,7 @@ static struct bytes *encode_step(int64_t by_ms, struct wall now) {
 static int64_t latest_unapplied_ms(const struct replica *r) {
     int64_t latest_ms = 0;
 
-    for (uint64_t i = raft_last_index(r->raft); i > fsm_applied_index(r->fsm); i--) {
+    for (uint64_t i = raft_last_index(r->raft); i >= replica_first_unapplied(r); i--) {
         struct slice command = replica_command_at(r, i);
         struct command_view v;
 

@@ -204,10 +204,15 @@ bool replica_offer_proposals(struct replica *r) {
     return !r->proposals.internal.head && r->forwards.inbox_count == 0;
 }
 
+uint64_t replica_first_unapplied(const struct replica *r) {
+    return MAX(fsm_applied_index(r->fsm) + 1, raft_first_in_memory(r->raft));
+}
+
 struct slice replica_command_at(const struct replica *r, uint64_t index) {
     const struct raft_entry *e = raft_entry_at(r->raft, index);
 
-    if (!e || e->type != RAFT_ENTRY_COMMAND || !e->data || e->data->len <= ENTRY_HEADER_BYTES)
+    ASSERT(index >= raft_first_in_memory(r->raft) && index <= raft_last_index(r->raft));
+    if (e->type != RAFT_ENTRY_COMMAND || !e->data || e->data->len <= ENTRY_HEADER_BYTES)
         return slice_of(NULL, 0);
     return slice_of(e->data->data + ENTRY_HEADER_BYTES, e->data->len - ENTRY_HEADER_BYTES);
 }

@@ -84,8 +84,12 @@ size_t replica_proposals_count(const struct replica *r);
 /* Leader: all that was proposed so far goes into the log now, before what is proposed from now on.
  * False: some of it had no room. */
 bool replica_offer_proposals(struct replica *r);
-/* The command of an entry that is in memory; empty when it is none. Borrowed until it is applied.
- */
+/* Where a walk over the entries that are not applied yet begins. It is not always the one after the
+ * applied index: while a snapshot is installed, the log begins behind that snapshot. After a
+ * restore the two are 10^14 apart, and a walk between them would never end. */
+uint64_t replica_first_unapplied(const struct replica *r);
+/* The command of an entry, which must be in memory; empty when it is none. Borrowed until it is
+ * applied. */
 struct slice replica_command_at(const struct replica *r, uint64_t index);
 /* Who should lead when this node should not: live, caught up, not drained, with a right clock if
  * one has it; 0 = nobody. */

@@ -60,15 +60,14 @@ static void other_disk_text(uint64_t id, struct errtext *reterr) {
  * here only; what it would send to an erased disk could then win an election against what is
  * committed. */
 static bool bound_in_log(struct replica *r, uint64_t id, uint8_t ret_disk[16]) {
-    for (uint64_t i = raft_last_index(r->raft); i > fsm_applied_index(r->fsm); i--) {
-        const struct raft_entry *e = raft_entry_at(r->raft, i);
+    for (uint64_t i = raft_last_index(r->raft); i >= replica_first_unapplied(r); i--) {
+        struct slice command = replica_command_at(r, i);
         Chronos__Internal__V1__LogCommand *cmd;
         bool found;
 
-        if (!e || e->type != RAFT_ENTRY_COMMAND || !e->data || e->data->len <= ENTRY_HEADER_BYTES)
+        if (command.len == 0)
             continue;
-        cmd = chronos__internal__v1__log_command__unpack(NULL, e->data->len - ENTRY_HEADER_BYTES,
-                                                         e->data->data + ENTRY_HEADER_BYTES);
+        cmd = chronos__internal__v1__log_command__unpack(NULL, command.len, command.data);
         found = cmd && cmd->body_case == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NODE &&
                 cmd->set_node->node_id == id && cmd->set_node->disk.len == 16;
         if (found)

@@ -195,6 +195,43 @@ static void test_new_node(void **state) {
     node_world_close(&w);
 }
 
+/* Until @n has accepted a snapshot. The disk job that switches its state waits. */
+static void hold_in_install(struct node_world *w, struct node_world_node *n) {
+    n->bulk_counted = true;
+    for (int i = 0; i < 2000 && !n->replica->receive.active; i++) {
+        n->bulk_budget = 0;
+        node_world_step(w);
+    }
+    n->hold_disk = true;
+    n->bulk_counted = false;
+    for (int i = 0; i < 2000 && !snapshots_installing(&n->replica->snapshots); i++)
+        node_world_step(w);
+    assert_true(snapshots_installing(&n->replica->snapshots));
+}
+
+/* Goal: a peer's hello during an install looks at no entry that the snapshot stands for. After a
+ * restore there are 10^14 of those. Method: replica_command_at() aborts at such an entry. */
+static void test_hello_in_install(void **state) {
+    struct replica_hello h = {.node_id = 7, .disk = {1}, .peer_address = "n7:7"};
+    struct errtext why = {0};
+    struct node_world_node *n;
+    struct node_world w;
+    struct lag l;
+    bool final;
+
+    (void) state;
+    lag_begin_new(&l, &w, 60);
+    n = &w.nodes[l.follower];
+    lag_heal(&l);
+    hold_in_install(&w, n);
+    assert_int_equal(fsm_applied_index(n->replica->fsm), 0);
+    assert_true(replica_first_unapplied(n->replica) > l.index);
+    assert_int_equal(replica_check_hello(n->replica, &h, &final, &why), 0);
+    n->hold_disk = false;
+    lag_wait_equal(&l);
+    node_world_close(&w);
+}
+
 /* What is there before: an old state, nothing, or an old state whose log goes on for longer than
  * the snapshot, with entries that nobody else has. */
 enum install_over { OVER_OLD, OVER_NOTHING, OVER_TAIL, OVERS };
@@ -232,16 +269,7 @@ static bool crash_in_install(enum install_over over, uint64_t nth, enum sim_disk
     n = &w.nodes[l.follower];
     before = fsm_applied_index(n->replica->fsm);
     lag_heal(&l);
-    n->bulk_counted = true;
-    for (int i = 0; i < 2000 && !n->replica->receive.active; i++) {
-        n->bulk_budget = 0;
-        node_world_step(&w);
-    }
-    n->hold_disk = true; /* all but the job that switches */
-    n->bulk_counted = false;
-    for (int i = 0; i < 2000 && !snapshots_installing(&n->replica->snapshots); i++)
-        node_world_step(&w);
-    assert_true(snapshots_installing(&n->replica->snapshots));
+    hold_in_install(&w, n);
     n->may_fail = true;
     sim_disk_set_fault(n->disk, (struct sim_disk_fault){.op = SIM_DISK_ANY,
                                                         .nth = nth,
@@ -399,6 +427,7 @@ int main(void) {
         cmocka_unit_test(test_memory_of_large_entries),
         cmocka_unit_test(test_follower_behind_the_log),
         cmocka_unit_test(test_new_node),
+        cmocka_unit_test(test_hello_in_install),
         cmocka_unit_test(test_crash_in_install),
         cmocka_unit_test(test_lost_log_after_install),
         cmocka_unit_test(test_lost_state),

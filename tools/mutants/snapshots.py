@@ -96,4 +96,7 @@ MUTANTS = [
     ("receive-late-beginning-stays", "src/node/snapshot_receive.c",
      "x->index != 0 && x->index <= raft_commit(r->raft)", "false",
      {"by": ["test_node_transfers"], "says": "test_late_beginning"}),
+    ("hello-walks-through-the-snapshot", "src/node/identity.c",
+     "i >= replica_first_unapplied(r)", "i > fsm_applied_index(r->fsm)",
+     {"says": "assertion.*index >= raft_first_in_memory"}),
 ]
