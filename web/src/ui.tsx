@@ -1,7 +1,7 @@
 /* Small parts that all pages share. */
 import { signal } from '@preact/signals';
 import type { ComponentChildren, JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { ApiError } from './api';
 import type { Loaded } from './load';
 import { plain, relativeText, timeText, type Tone } from './words';
@@ -208,11 +208,18 @@ export function Facts({ rows, isWide = false }: { rows: [string, ComponentChildr
 /* A dialog of the browser's own: it keeps the focus inside, and Escape closes it. */
 export function Dialog(props: { title: string; onClose: () => void; children: ComponentChildren }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => {
-    dialog.current?.showModal();
+  // Before the next key: an effect after the paint would leave that key to the page behind.
+  useLayoutEffect(() => {
+    const element = dialog.current;
+    element?.showModal();
+    return () => element?.close(); // gives the focus back, which removing it does not
   }, []);
+  // "cancel" comes with the key and "close" a frame later, when another dialog may be open already.
+  const closed = (event: Event): void => {
+    if (event.target instanceof Node && event.target.isConnected) props.onClose();
+  };
   return (
-    <dialog ref={dialog} onClose={props.onClose} aria-labelledby="dialog-title">
+    <dialog ref={dialog} onCancel={closed} onClose={closed} aria-labelledby="dialog-title">
       <h2 id="dialog-title">{plain(props.title)}</h2>
       {props.children}
     </dialog>

@@ -101,9 +101,17 @@ async function otherValues() {
   await button('Run with other values').focus();
   await page.keyboard.press('Enter');
   await see(page.getByRole('dialog'));
-  await page.keyboard.press('Escape');
+  // The browser tells of a closed dialog a frame later. A key that comes before that must not be lost.
+  for (let i = 0; i < 10; i++) {
+    await page.keyboard.press('Escape');
+    await page.keyboard.press('Enter');
+    await page.evaluate(() => new Promise((done) => window.requestAnimationFrame(() => window.requestAnimationFrame(done))));
+    assert.equal(await page.getByRole('dialog').count(), 1, 'Escape and Enter open the dialog again');
+  }
+  await page.getByRole('dialog').getByRole('button', { name: 'Close' }).press('Enter');
   await page.getByRole('dialog').waitFor({ state: 'detached' });
-  await page.keyboard.press('Enter');
+  await page.keyboard.press('Enter'); // the focus is back on the button that opened it
+  await see(page.getByRole('dialog'));
   await page.getByLabel('Further arguments').focus();
   await page.keyboard.type('and "blue"');
   await page.keyboard.press('Tab');
