@@ -330,6 +330,10 @@ bool after_is_untold(const struct fsm *f, uint64_t seq) {
     return l && l->untold;
 }
 
+uint64_t after_first_untold(const struct fsm *f) {
+    return f->after.untold_count > 0 ? f->after.untold[0] : UINT64_MAX;
+}
+
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec) {
     const struct after_follower *x = u64map_get(&f->after.followers, seq);
     struct wire_reader ids = wire_reader_of(rec->after);

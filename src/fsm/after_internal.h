@@ -53,6 +53,8 @@ int after_settle(struct fsm *f, struct apply *a) _must_check_;
 /* DueJobs: those that had no room before. */
 int after_resume(struct fsm *f, struct apply *a) _must_check_;
 bool after_is_untold(const struct fsm *f, uint64_t seq);
+/* The least number of those; UINT64_MAX: there is none. Only between commands. */
+uint64_t after_first_untold(const struct fsm *f);
 void after_free(struct fsm *f);
 /* The links of @seq are those of its record. */
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec);

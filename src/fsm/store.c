@@ -229,15 +229,29 @@ int store_read_record(struct fsm *f, struct slice key, const ProtobufCMessageDes
     return store_unpack(type, value, arena, ret);
 }
 
+/* The least number of a job that a start must read. This looks at each job in memory. */
+static uint64_t least_active_seq(const struct fsm *f) {
+    uint64_t least = MIN(f->next_seq, after_first_untold(f));
+    struct seqmap_pos pos = {0};
+    const struct fsm_job *j;
+
+    while ((j = seqmap_next(&f->jobs, &pos)))
+        least = MIN(least, j->seq);
+    return least;
+}
+
 /* Where fsm_open begins to read: the oldest job that has not ended, or whose end its followers have
  * not been told, or one before it. Each number is passed once, and only a few in one call, so that
  * no call is long when very many jobs have ended behind an old one. */
 static uint64_t first_active_seq(struct fsm *f) {
     for (unsigned i = 0; i < OLDEST_STEPS_MAX && f->oldest_seq < f->next_seq; i++) {
         if (seqmap_get(&f->jobs, f->oldest_seq) || after_is_untold(f, f->oldest_seq))
-            break;
+            return f->oldest_seq;
         f->oldest_seq++;
     }
+    /* A restore skips some 10^14 numbers, and counting would never get past them. */
+    if (f->oldest_seq <= f->begun_index)
+        f->oldest_seq = least_active_seq(f);
     return f->oldest_seq;
 }
 

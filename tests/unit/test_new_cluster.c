@@ -5,6 +5,7 @@
  * for. Method: a state machine over the store in memory, rewritten as restore and recover do it. */
 #include "schedule_fixture.h"
 
+#include "fsm/fsm_internal.h"
 #include "node/new_cluster.h"
 
 #include <setjmp.h>
@@ -83,6 +84,34 @@ static void test_numbers_and_worker(void **state) {
     fixture_done(&x);
 }
 
+static void cancel_and_write(struct fixture *x, uint64_t seq) {
+    assert_int_equal(fixture_do(x, cmd_cancel(seq, x->now_ms)), FSM_OK);
+    assert_int_equal(fsm_write_back(x->f), 0);
+}
+
+/* Goal: the oldest unfinished job is found behind the gap that a restore leaves in the numbers. A
+ * start reads all jobs from that one on, also those that have ended. */
+static void test_oldest_passes_the_gap(void **state) {
+    struct new_cluster n;
+    struct fixture x;
+
+    (void) state;
+    old_state(&x);
+    n = renew(&x, NULL);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(fixture_submit(&x, 1), FSM_OK);
+    cancel_and_write(&x, n.index + 1);
+    assert_int_equal(fixture_do(&x, cmd_lose("w1", 7, x.now_ms)), FSM_OK);
+    cancel_and_write(&x, 1);
+    assert_int_equal(x.f->oldest_seq, 2);
+    cancel_and_write(&x, 2);
+    assert_int_equal(x.f->oldest_seq, n.index + 2);
+    fixture_reopen(&x);
+    assert_int_equal(fsm_jobs_count(x.f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING), 2);
+    fsm_check_invariants(x.f);
+    fixture_done(&x);
+}
+
 static void test_paused(void **state) {
     struct fsm_work_pause pause;
     struct fixture x;
@@ -144,6 +173,7 @@ static void test_clock(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_numbers_and_worker),
+        cmocka_unit_test(test_oldest_passes_the_gap),
         cmocka_unit_test(test_paused),
         cmocka_unit_test(test_clock),
     };

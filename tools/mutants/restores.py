@@ -24,4 +24,7 @@ MUTANTS = [
     ("pause-lets-schedules-fire", "src/fsm/schedule_run.c",
      "in_pause(f->work_pause.paused, 0, f->work_pause.resumed_ms, at_ms)", "false",
      {"by": ["test_new_cluster"]}),
+    # It costs time only: each start reads all jobs since the restore.
+    ("restore-oldest-job-stays-in-the-gap", "src/fsm/store.c", "if (f->oldest_seq <= f->begun_index)", "if (false)",
+     {"by": ["test_new_cluster"], "says": "test_oldest_passes_the_gap"}),
 ]
