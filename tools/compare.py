@@ -44,8 +44,8 @@ WITH_TLS = BETWEEN_BUILDS[:2]
 def bench(binary, figure, directory, more=(), env=None):
     done = subprocess.run([binary, "bench", "--quick", "--dir", directory, "--json", "-", *figure.arguments, *more],
                           env={**os.environ, **(env or {})}, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        sys.exit(f"compare: {binary} bench {' '.join(figure.arguments)}: {done.stderr.strip()}")
+    if done.returncode != 0 or not done.stdout.startswith("["):
+        sys.exit(f"compare: {binary} bench {' '.join(figure.arguments)} gave no figures. {done.stderr.strip()}")
     return next(row[figure.field] for row in json.loads(done.stdout)
                 if row["name"] == figure.name and figure.concurrency in (None, row["concurrency"]))
 
