@@ -40,10 +40,12 @@ static void scheduler_reset(struct replica *r) {
     replica_want_turn(r);
 }
 
-/* What could change the answer: a job became ready, a slot free, a worker came or went. */
+/* What could change the answer: a job became ready, a slot free, a worker came or went. A step of
+ * the time moves the instant at which a paused or rate-limited queue opens. */
 static void scheduler_applied(struct replica *r, const struct fsm_output *out) {
-    bool woken =
-        out->workers_changed || out->nodes_changed || out->work_pause_changed || out->jobs_released;
+    bool woken = out->workers_changed || out->nodes_changed || out->work_pause_changed ||
+                 out->jobs_released ||
+                 out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK;
 
     for (size_t i = 0; i < out->events_count && !woken; i++) {
         const struct fsm_event *e = &out->events[i];

@@ -13,6 +13,8 @@
 #include "node/new_cluster.h"
 #include "node/replica_internal.h"
 
+#include "log_commands.h"
+
 /* More than a leader may have under way at a time. */
 #define LOST_PLANS 6
 
@@ -186,11 +188,44 @@ static void test_old_jobs_wait_after_restore(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: a queue that only the time keeps closed opens when the time is set. Method: it is paused
+ * for an hour, and then the clock leaps two hours ahead. */
+static void test_step_opens_a_queue(void **state) {
+    Chronos__Internal__V1__SetQueue pause = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    const int64_t hour_ms = 3600000;
+    struct node_world w;
+    struct replica *r;
+    struct answer a;
+    struct stream s;
+
+    (void) state;
+    (void) node_world_begin(&w, 1);
+    r = w.nodes[0].replica;
+    stream_open(&s, r);
+    stream_hello(&s, "w", 1, 1);
+    node_world_run(&w, 1000);
+    pause.name = pb_text("default");
+    pause.fields = 1U << 9;
+    pause.paused = true;
+    pause.paused_until_ms = replica_wall(r).ms + hour_ms;
+    assert_int_equal(node_world_propose(&w, 0, COMMAND(SET_QUEUE, pause, 0), 0, MONO_NEVER, &a), 0);
+    node_world_settle(&w);
+    assert_int_equal(node_world_submit(&w, 0, "", 0, MONO_NEVER, &a), 0);
+    node_world_run(&w, 1000);
+    assert_int_equal(fsm_worker_find(replica_fsm(r), "w")->running, 0);
+    w.nodes[0].wall_off_ms = 2 * hour_ms;
+    node_world_run(&w, 2000);
+    assert_int_equal(fsm_worker_find(replica_fsm(r), "w")->running, 1);
+    stream_close(&s);
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_old_jobs_wait_after_restore),
         cmocka_unit_test(test_one_commit),
         cmocka_unit_test(test_lost_plans_are_over),
+        cmocka_unit_test(test_step_opens_a_queue),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -18,4 +18,8 @@ MUTANTS = [
     ("queue-turn-not-taken", "src/fsm/lines.c",
      "        l->turn = ++f->turns;", "        l->turn = f->turns;",
      {"says": "test_fair", "by": ["test_fsm_queues"]}),
+    # About one world in 100,000 has nothing else that wakes the scheduler.
+    ("queue-stays-closed-after-a-step", "src/duties/scheduler.c",
+     "out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK", "false",
+     {"says": "test_step_opens_a_queue", "by": ["test_node_scheduler"]}),
 ]
