@@ -165,6 +165,10 @@ int replica_change_membership(struct replica *r, const struct replica_change *c,
     return 0;
 }
 
+size_t replica_changes_count(const struct replica *r) {
+    return r->membership.ops_count;
+}
+
 int replica_request_transfer(struct replica *r, uint64_t to, struct mono deadline,
                              replica_change_fn done, void *arg) {
     struct change_op *op = op_new(r, deadline);

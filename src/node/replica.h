@@ -217,6 +217,8 @@ typedef void (*replica_change_fn)(void *arg, uint32_t code, const char *message,
 /* Ask the leader, on any node, to change the membership. 0: @done will be called once. -ENOMEM. */
 int replica_change_membership(struct replica *r, const struct replica_change *c,
                               struct mono deadline, replica_change_fn done, void *arg) _must_check_;
+/* Changes and transfers that this node has been asked for and has not answered, also by peers. */
+size_t replica_changes_count(const struct replica *r);
 /* Ask the leader, on any node, to hand over; @done once another (or the asked one) leads. */
 int replica_request_transfer(struct replica *r, uint64_t to, struct mono deadline,
                              replica_change_fn done, void *arg) _must_check_;

@@ -378,6 +378,15 @@ static bool waits_for_timeouts(const struct world *w) {
     return false;
 }
 
+/* The leader may still hold a request whose caller was told that the outcome is unknown. */
+static bool is_changing(const struct world *w) {
+    for (unsigned i = 0; i < w->nodes_count; i++) {
+        if (w->nodes[i].up && replica_changes_count(w->nodes[i].replica) > 0)
+            return true;
+    }
+    return w->changes_pending > 0;
+}
+
 /* The operator has asked for a change before the healing, and it has taken away a voter that the
  * others need: one of them had died too shortly before for the leader to know. */
 static bool lost_by_change(const struct world *w, bool changing) {
@@ -437,7 +446,7 @@ bool liveness_check(struct world *w) {
     uint64_t healed_at = w->now_ns, term = highest_term(w, true);
     uint64_t transfers = w->result->stats[SIM_STAT_TRANSFERS], quiet_ns = draw_quiet(w);
     unsigned gone = count_gone(w);
-    bool changing = w->changes_pending > 0;
+    bool changing = is_changing(w);
 
     while (sim_world_may_step(w) && w->now_ns < healed_at + LEADER_WITHIN_NS && !has_leader(w))
         sim_world_step(w);
