@@ -198,7 +198,11 @@ void checker_hello(struct world *w, struct sim_node *n, const struct sim_node *o
 }
 
 void checker_stopped(struct world *w, struct sim_node *n, const char *why) {
-    if (!n->wiped && !(w->checker.ids_removed >> (n->slot + 1) & 1))
+    /* A leader may commit a removal, tell of it and stop in one turn. Then only the operator's
+     * answer shows the commit. */
+    uint64_t removed = w->checker.ids_removed | w->checker.ids_told_removed;
+
+    if (!n->wiped && !(removed >> (n->slot + 1) & 1))
         sim_fail(w, "node %u stops although it belongs to the cluster: %s", n->slot + 1, why);
     sim_count(w, SIM_STAT_NODES_STOPPED);
 }
