@@ -280,26 +280,36 @@ static void refuse_page(struct page_call *p, const struct page *page, const char
 }
 
 /* It shows a token that is not good here. */
-static void refuse_page_token(struct page_call *p, const struct page *page, struct http_answer *a) {
+static enum access_verdict refuse_page_token(struct page_call *p, const struct page *page,
+                                             struct http_answer *a) {
     struct guesses *g = &p->api->access->guesses;
     uint64_t origin = http_request_origin(p->request);
     struct mono now = {uv_hrtime()};
     uint64_t wait_ms = guesses_wait_ms(g, origin, now);
     char seconds[24];
 
-    if (wait_ms == 0) {
-        (void) guesses_note(g, origin, now);
-        refuse_page(p, page, "", 401, a, "the token is not good here\n");
-        return;
+    if (wait_ms > 0) {
+        (void) snprintf(seconds, sizeof(seconds), "%" PRIu64, (wait_ms + 999) / 1000);
+        refuse_page(p, page, "", 429, a,
+                    "this address has shown too many tokens that are not good\n");
+        http_answer_add(a, "retry-after", seconds);
+        return ACCESS_NO;
     }
-    (void) snprintf(seconds, sizeof(seconds), "%" PRIu64, (wait_ms + 999) / 1000);
-    refuse_page(p, page, "", 429, a, "this address has shown too many tokens that are not good\n");
-    http_answer_add(a, "retry-after", seconds);
+    if (p->state == PAGE_STATE_LOCAL)
+        return ACCESS_ASK; /* it may have been made a moment ago */
+    (void) guesses_note(g, origin, now);
+    if (p->state == PAGE_STATE_FRESH)
+        refuse_page(p, page, "", 401, a, "the token is not good here\n");
+    else
+        refuse_page(p, page, "", 503, a,
+                    "this node does not know the token, and cannot ask the leader about it\n");
+    return ACCESS_NO;
 }
 
-/* As of the cluster's status, which a node shows that has no contact with the others: what it knows
- * of tokens decides. */
-bool access_check_page(struct page_call *p, const struct page *page, struct http_answer *a) {
+/* A node without contact to the others must still show its metrics, like its status. So a token
+ * that is good here is taken without asking the leader. */
+enum access_verdict access_check_page(struct page_call *p, const struct page *page,
+                                      struct http_answer *a) {
     char room[WEB_TOKEN_BYTES_MAX];
     const char *text = web_guard_token(p->request, room);
     enum fsm_role wanted = role_of(page->right);
@@ -307,28 +317,27 @@ bool access_check_page(struct page_call *p, const struct page *page, struct http
 
     ASSERT(page->right != API_NOBODY);
     if (page->right == API_ANYBODY)
-        return true;
+        return ACCESS_YES;
     if (fsm_access(replica_fsm(p->api->replica)) != FSM_ACCESS_TOKENS) {
-        if (p->api->closing)
-            http_answer_text(a, 503, "this cluster is being formed, and will ask for tokens\n");
-        return !p->api->closing;
+        if (!p->api->closing)
+            return ACCESS_YES;
+        http_answer_text(a, 503, "this cluster is being formed, and will ask for tokens\n");
+        return ACCESS_NO;
     }
     if (!text) {
         refuse_page(p, page, "", 401, a, "this cluster asks for a token\n");
-        return false;
+        return ACCESS_NO;
     }
     t = identify(p->api, text);
-    if (!t) {
-        refuse_page_token(p, page, a);
-        return false;
-    }
+    if (!t)
+        return refuse_page_token(p, page, a);
     if (t->role == FSM_ROLE_WORKER || t->role < wanted ||
         (!page->for_some && access_is_scoped(t))) {
         refuse_page(p, page, t->name, 403, a, "the token does not allow this\n");
-        return false;
+        return ACCESS_NO;
     }
     p->token = t;
-    return true;
+    return ACCESS_YES;
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */

@@ -40,8 +40,10 @@ struct access *access_free(struct access *x); /* NULL allowed; returns NULL */
 
 /* Whether it may call its method at all. */
 enum access_verdict access_check(struct api_call *call);
-/* The same for a page, which is for reading. True: @p->token is set; false: @a says why not. */
-bool access_check_page(struct page_call *p, const struct page *page, struct http_answer *a);
+/* The same for a page, which is for reading. ACCESS_YES: @p->token is set. ACCESS_NO: @a says why.
+ * ACCESS_ASK comes only with PAGE_STATE_LOCAL. */
+enum access_verdict access_check_page(struct page_call *p, const struct page *page,
+                                      struct http_answer *a);
 /* It showed a secret that is none, in whatever form. True: its address has done so too often, and
  * the call was told to wait; false: it is to be refused in the caller's own words. */
 bool access_is_guessing(struct api_call *call);

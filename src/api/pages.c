@@ -19,7 +19,7 @@ const struct page pages[] = {
 /* clang-format on */
 const size_t pages_count = ARRAY_LEN(pages);
 
-static const struct page *find(const char *path) {
+const struct page *pages_find(const char *path) {
     for (size_t i = 0; i < pages_count; i++) {
         const char *own = pages[i].path;
 
@@ -29,23 +29,27 @@ static const struct page *find(const char *path) {
     return NULL;
 }
 
-bool pages_answer(struct api *a, const struct http_request *q, struct rpc_call *rpc) {
-    struct page_call call = {.api = a, .request = q};
-    const struct page *p = find(q->path);
+bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
+                  enum page_state state) {
+    struct http_request q = rpc_call_http(rpc);
+    struct page_call call = {.api = a, .request = &q, .state = state};
     _cleanup_(http_answer_done) struct http_answer answer = {0};
     const char *why = NULL;
-    unsigned status = p && p->right != API_ANYBODY ? web_guard(a, q, &why) : 0;
+    unsigned status = page->right != API_ANYBODY ? web_guard(a, &q, &why) : 0;
 
-    if (!p)
-        return false;
     http_answer_init(&answer);
     if (status != 0) {
         http_answer_text(&answer, status, why);
-    } else if (strcmp(q->method, "GET") != 0) {
+    } else if (strcmp(q.method, "GET") != 0) {
         http_answer_text(&answer, 405, "only GET\n");
         http_answer_add(&answer, "allow", "GET, HEAD");
-    } else if (access_check_page(&call, p, &answer)) {
-        p->get(&call, &answer);
+    } else {
+        enum access_verdict verdict = access_check_page(&call, page, &answer);
+
+        if (verdict == ACCESS_ASK)
+            return false;
+        if (verdict == ACCESS_YES)
+            page->get(&call, &answer);
     }
     rpc_call_answer(rpc, &answer);
     return true;

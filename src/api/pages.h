@@ -11,10 +11,18 @@
 struct api;
 struct fsm_token;
 
+/* How new this node's state is known to be. */
+enum page_state {
+    PAGE_STATE_LOCAL,  /* the leader was not asked */
+    PAGE_STATE_FRESH,  /* at least as new as the request */
+    PAGE_STATE_CUT_OFF /* the leader could not be asked */
+};
+
 /* Everything is borrowed for the call. */
 struct page_call {
     struct api *api;
     const struct http_request *request;
+    enum page_state state;
     const struct fsm_token *token; /* the caller's; NULL: may see everything, or anybody may */
 };
 
@@ -34,8 +42,12 @@ struct page {
 extern const struct page pages[];
 extern const size_t pages_count;
 
-/* False: there is no such page, and @rpc has no answer yet. */
-bool pages_answer(struct api *a, const struct http_request *q, struct rpc_call *rpc);
+/* NULL: there is no such page. */
+const struct page *pages_find(const char *path);
+/* Answer @rpc with @page. False, only with PAGE_STATE_LOCAL: there is no answer yet, because this
+ * node does not know the caller's token. Ask the leader, and call again. */
+bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
+                  enum page_state state);
 
 /* ---- the pages, one file per group ----------------------------------------------------------- */
 

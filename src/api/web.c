@@ -8,6 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Well below the 10 s after which Prometheus gives up a scrape. */
+#define PAGE_ASK_MS 2000
+
 /* ---- the object ------------------------------------------------------------------------------ */
 
 static struct web_call *web_new(struct api *a, struct rpc_call *rpc, const struct route *route) {
@@ -114,16 +117,49 @@ static void call_method(struct api *a, struct rpc_call *rpc, const struct http_r
         web_run(w, m->route->service, m->route->method);
 }
 
+static void on_page_fresh(void *arg, enum replica_status status, uint64_t index) {
+    struct web_call *w = arg;
+    const struct page *page = TAKE_PTR(w->page);
+
+    (void) index;
+    if (w->rpc)
+        (void) pages_answer(w->api, page, w->rpc,
+                            status == REPLICA_OK ? PAGE_STATE_FRESH : PAGE_STATE_CUT_OFF);
+    else
+        web_free(w);
+}
+
+static void show_page(struct api *a, struct rpc_call *rpc, const struct page *page) {
+    struct web_call *w;
+
+    if (pages_answer(a, page, rpc, PAGE_STATE_LOCAL))
+        return;
+    w = web_new(a, rpc, NULL);
+    if (!w) {
+        refuse(rpc, 503, "this node is out of memory");
+        return;
+    }
+    rpc_call_set_user(rpc, w);
+    if (replica_read(a->replica, mono_add_ms(replica_now(a->replica), PAGE_ASK_MS), on_page_fresh,
+                     w) == 0)
+        w->page = page;
+    else
+        (void) pages_answer(a, page, rpc, PAGE_STATE_CUT_OFF);
+}
+
 void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body) {
     struct http_request q = rpc_call_http(rpc);
+    const struct page *page = pages_find(q.path);
     const char *why = NULL;
     struct api *a = ctx;
     struct route_match m;
     unsigned status;
 
     rpc_call_set_user(rpc, NULL);
-    if (pages_answer(a, &q, rpc))
+    if (page) {
+        show_page(a, rpc, page);
         return;
+    }
     routes_find(q.method, q.path, &m);
     status = web_guard(a, &q, &why);
     if (status != 0)
@@ -163,7 +199,9 @@ void web_on_gone(void *ctx, struct rpc_call *rpc) {
         return;
     if (w->call)
         api_call_gone(w->call);
-    web_free(w);
+    w->rpc = NULL;
+    if (!w->page) /* else the replica still has it */
+        web_free(w);
 }
 
 void web_tick(struct api *a, struct mono now) {

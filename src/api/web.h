@@ -14,20 +14,23 @@
 
 #include <jansson.h>
 
+struct page;
+
 /* What is to be done when the call that runs now is over: see web_wait.c. */
 enum web_next { WEB_NOTHING, WEB_LOOK, WEB_WATCH };
 
 struct web_call {
     struct api *api;
-    struct rpc_call *rpc;
-    struct api_call *call; /* of the method; NULL: none runs */
-    const struct route *route;
-    struct buf request;   /* the method's message */
-    char *token;          /* owned: what was shown otherwise than in the header, or NULL */
-    bool has_version;     /* the client names the version that it knows */
-    bool in_events;       /* a stream's messages become server-sent events */
-    bool began;           /* the answer's first part is on its way */
-    struct mono said;     /* when something was written last */
+    struct rpc_call *rpc;      /* NULL: the client has gone while its page waited */
+    struct api_call *call;     /* of the method; NULL: none runs */
+    const struct route *route; /* NULL for a page */
+    const struct page *page;   /* waits for the leader's word on its token; NULL: none does */
+    struct buf request;        /* the method's message */
+    char *token;               /* owned: what was shown otherwise than in the header, or NULL */
+    bool has_version;          /* the client names the version that it knows */
+    bool in_events;            /* a stream's messages become server-sent events */
+    bool began;                /* the answer's first part is on its way */
+    struct mono said;          /* when something was written last */
     struct mono wait_end; /* the answer is a job that has ended; MONO_NEVER: it is not waited for */
     enum web_next next;
     bool watches;   /* the call that runs is for the waiting only */

@@ -2,12 +2,14 @@
 """Nobody gets into a closed cluster without a token, and its work goes on.
 
 Goal: a cluster that is formed closed refuses every call without a token from the first moment, on
-every node; a revoked token opens none of them after a second, and ends its streams; a node without
-contact says no more than how it is; secrets are in no file but their own, no log, no backup and no
-command line; an open cluster is as it was, and closing it costs no running job. Method: real
-servers, called with tokens that the command line made.
+every node; a new token opens all of them at once, a revoked one none after a second, and its streams
+end; a node without contact says no more than how it is; secrets are in no file but their own, no log,
+no backup and no command line; an open cluster is as it was, and closing it costs no running job.
+Method: real servers, called with tokens that the command line made.
 """
 import base64
+import contextlib
+import http.client
 import os
 import pathlib
 import signal
@@ -24,7 +26,7 @@ import grpc  # noqa: E402
 import checks  # noqa: E402
 import processes  # noqa: E402
 import rpc  # noqa: E402
-from cluster import BIN, Cluster, temporary_directory  # noqa: E402
+from cluster import BIN, Cluster, cli, temporary_directory  # noqa: E402
 
 DENIED = grpc.StatusCode.UNAUTHENTICATED
 
@@ -109,6 +111,34 @@ def test_revoked(c, world):
     c.check(f"as soon: {took * 1000:.0f} ms", took < 2 * checks.patience(), took)
 
 
+def page_of(connection, path, token, meanwhile=lambda: None):
+    """The status of the answer."""
+    connection.request("GET", path, headers={"Authorization": f"Bearer {token}"})
+    meanwhile()
+    answer = connection.getresponse()
+    answer.read()
+    return answer.status
+
+
+def test_behind(c, world):
+    """The request is there before the node has heard of its token."""
+    for number, path in enumerate(("/metrics", "/openapi.json", "/v1/jobs")):
+        leader = world.leader()
+        late = next(n for n in world.nodes if n is not leader)
+        with contextlib.closing(http.client.HTTPConnection(late.address, timeout=30)) as connection:
+            c.equal(f"{path}: a known token", page_of(connection, path, world.token), 200)
+            late.freeze()
+            try:
+                status, out, err = cli("token", "create", f"new{number}", "--role", "viewer",
+                                       address=leader.address, env={"CHRONOS_TOKEN": world.token})
+                c.require("a token is made without the node", status == 0, err)
+                c.equal(f"{path}: the node takes it",
+                        page_of(connection, path, out.strip(), late.thaw), 200)
+            finally:
+                late.thaw()
+            c.equal(f"{path}: but none that nobody has made", page_of(connection, path, "chr_no"), 401)
+
+
 def test_cut_off(c, world):
     """What is refused is refused by the node's own doubt: its state would answer at once."""
     last = world.nodes[2]
@@ -120,6 +150,12 @@ def test_cut_off(c, world):
             lambda: code(lambda: last.client.list_page(consistency=1, timeout=1)) !=
             grpc.StatusCode.OK, 10))
         c.equal("but how it is", code(lambda: last.client.status(local=True)), grpc.StatusCode.OK)
+        with contextlib.closing(http.client.HTTPConnection(last.address)) as impatient:
+            impatient.request("GET", "/metrics", headers={"Authorization": "Bearer chr_no"})
+        with contextlib.closing(http.client.HTTPConnection(last.address, timeout=30)) as connection:
+            c.equal("and its metrics", page_of(connection, "/metrics", world.token), 200)
+            c.equal("it cannot judge a token that it does not know",
+                    page_of(connection, "/metrics", "chr_no"), 503)
     finally:
         for n in others:
             n.thaw()
@@ -208,8 +244,8 @@ def test_closed_later(c):
 
 def main():
     world = Cluster(3, flags=("--security.tokens", "--log.level", "debug"), start=False)
-    checks.run(*checks.bind(world, test_formed_closed, test_worker, test_revoked, test_cut_off,
-                             test_secrets),
+    checks.run(*checks.bind(world, test_formed_closed, test_worker, test_revoked, test_behind,
+                             test_cut_off, test_secrets),
                test_closed_later, on_failure=world.print_logs)
 
 
