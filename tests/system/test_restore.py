@@ -154,7 +154,9 @@ def test_still_running(c):
 def test_drill(c):
     old = Cluster(1)
     path = old.directory + "/backup"
-    code, _, err = old.cli("schedule", "create", "often", "--cron", "@every 1s", "--", "true")
+    # The backup may hold a run under way. That is waited for, and would make later ticks overlaps.
+    code, _, err = old.cli("schedule", "create", "often", "--cron", "@every 1s", "--overlap", "allow",
+                           "--", "true")
     c.require("a schedule", code == 0, err)
     c.require("it fires", checks.wait_for(lambda: old.nodes[0].client.list(), 10, 0.1))
     c.require("backup", old.cli("backup", "create", path)[0] == 0)
