@@ -11,6 +11,7 @@
 #   make soak       the simulator with fresh seeds (SECONDS=600; else without end); keeps what fails
 #                   (PART=schedules: schedules on real processes, leaders killed)
 #   make chaos      real processes under faults of network, disks, clocks (FULL=1: hours; ONLY=NAME)
+#   make races      the system tests with late connections and disks (ROUNDS=1; ONLY=tokens)
 #   make fuzz       each fuzz target for SECONDS=60 (TARGET=wal)
 #   make coverage   lines and branches that the tests reach of raft, storage, fsm and sched
 #   make model      the models of the protocol, searched by spin (FULL=1: larger bounds)
@@ -32,10 +33,11 @@ FULL ?=
 JOBS ?= $(shell nproc)
 ARGS ?=
 PEERS ?=
+ROUNDS ?= 1
 PART ?= sim
 BUILD = build/release
 
-.PHONY: all release sim packages run check test bench mutants soak chaos fuzz coverage model valgrind limits deb test-package format lint install clean
+.PHONY: all release sim packages run check test bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -76,6 +78,11 @@ soak: packages
 chaos: packages
 	@$(MAKE) --no-print-directory sim
 	@tools/chaos.sh $(BUILD)/chronos $(if $(FULL),--full) $(if $(ONLY),--only '$(ONLY)')
+
+races: packages
+	@test -f $(BUILD)/build.ninja || cmake --preset release
+	@cmake --build --preset release
+	@tools/races.sh $(BUILD)/chronos $(ROUNDS) $(ONLY)
 
 fuzz: packages
 	@JOBS=$(JOBS) tools/fuzz.sh $(or $(SECONDS),60) $(TARGET)
