@@ -55,7 +55,7 @@ void cluster_on_declare_lost(struct api_call *call, void *request) {
         return;
     /* The command is older than this use of it. */
     if (fsm_feature_level(replica_fsm(call->api->replica)) < 2) {
-        api_fail_unsent(call, STATUS_WRITE, ERR_VERSION);
+        api_fail_error(call, ERR_VERSION);
         return;
     }
     item.worker_id = req->worker_id;
