@@ -70,14 +70,6 @@ const struct route routes[] = {
     {ROW("POST", "/v1/notifiers/{name}/test", NOTIFY, "TestNotifier")},
     {ROW("POST", "/v1/notifiers/{name}/secret", NOTIFY, "ChangeNotifierSecret")},
 
-    {ROW("GET", "/v1/notifiers", NOTIFY, "ListNotifiers")},
-    {ROW("POST", "/v1/notifiers", NOTIFY, "CreateNotifier")},
-    {ROW("PUT", "/v1/notifiers/rule", NOTIFY, "SetNotifyRule")},
-    {ROW("GET", "/v1/notifiers/{name}", NOTIFY, "GetNotifier")},
-    {ROW("DELETE", "/v1/notifiers/{name}", NOTIFY, "DeleteNotifier")},
-    {ROW("POST", "/v1/notifiers/{name}/test", NOTIFY, "TestNotifier")},
-    {ROW("POST", "/v1/notifiers/{name}/secret", NOTIFY, "ChangeNotifierSecret")},
-
     {ROW("GET", "/v1/cluster", CLUSTER, "GetClusterStatus")},
     {ROW("GET", "/v1/cluster/log", CLUSTER, "ListLogEntries")},
     {ROW("GET", "/v1/cluster/backup", CLUSTER, "CreateBackup"),
