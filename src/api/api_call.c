@@ -33,14 +33,20 @@ struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_se
     return call;
 }
 
+static void drop_data(struct api_call *call) {
+    if (call->data_free)
+        call->data_free(call->data);
+    call->data = NULL;
+    call->data_free = NULL;
+}
+
 static void call_free(struct api_call *call) {
     struct api *a = call->api;
 
     ASSERT(!call->rpc && !call->waiting);
     ASSERT(a->calls_count > 0);
     a->calls_count--;
-    if (call->data_free)
-        call->data_free(call->data);
+    drop_data(call);
     if (call->kept)
         free((void *) (uintptr_t) call->request.data);
     if (a->calls_free_count >= CALLS_POOL_MAX) {
@@ -106,6 +112,7 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     }
     access_confirm(call->api, call->started);
     call->is_fresh = true;
+    drop_data(call);
     start(call);
 }
 
@@ -121,6 +128,14 @@ static void ask(struct api_call *call) {
     r = replica_read(call->api->replica, call->deadline, on_fresh, api_wait(call));
     if (r != 0)
         api_fail_unsent(call, STATUS_READ, r);
+}
+
+bool api_look_again(struct api_call *call) {
+    /* A call that has waited for a read or a command has seen all that came before it. */
+    if (call->resumed || call->served->method->kind != RPC_UNARY)
+        return false;
+    ask(call);
+    return true;
 }
 
 /* The request of @call is here: may it be, and what does it say? */
@@ -300,6 +315,7 @@ static void waited(struct api_call *call) {
 
 bool api_resume(struct api_call *call) {
     waited(call);
+    call->resumed = true;
     if (!call->rpc) {
         call_free(call);
         return false;
@@ -310,6 +326,8 @@ bool api_resume(struct api_call *call) {
 
 void api_fail_error(struct api_call *call, int r) {
     ASSERT(r < 0);
+    if (r == ERR_VERSION && api_look_again(call))
+        return;
     if (r == ERR_LIMIT)
         api_fail(call, RPC_INVALID_ARGUMENT, "the request is too large for one log entry");
     else if (r == -ENOMEM)

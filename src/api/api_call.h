@@ -29,6 +29,7 @@ struct api_call {
     struct web_call *web;      /* it came as plain HTTP; NULL: as gRPC */
     bool ended;                /* answered or gone: there is nothing more to say */
     bool waiting;              /* the replica will call back */
+    bool resumed;              /* it has done so once */
     struct mono started;
     struct mono deadline; /* a little before the client's; MONO_NEVER when none */
     struct slice request; /* as it came; borrowed until the handler returns, or kept */
@@ -59,6 +60,10 @@ struct api_call {
  * scratch arena that has nothing else. What was given once is given with each further read. */
 void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void *request,
               api_handler *then);
+/* For a handler that is about to refuse because this node's state lacks something. True: the state
+ * may be too old to say so. The handler then returns without an answer, and is called anew, without
+ * its call->data, when the state is fresh. False: the refusal is right. */
+bool api_look_again(struct api_call *call) _must_check_;
 /* Put a command into the log and run @then when it is applied; a call whose command is not, or
  * whose fate nobody knows, is failed in words. @flags: replica_propose's. */
 void api_propose(struct api_call *call, const Chronos__Internal__V1__LogCommand *cmd,
@@ -76,7 +81,7 @@ const struct fsm_result *api_result(struct api_call *call, const struct replica_
 struct api_call *api_wait(struct api_call *call);
 bool api_resume(struct api_call *call) _must_check_;
 void api_fail_unsent(struct api_call *call, enum status_kind kind, int r);
-/* A negative error of making or putting a question. */
+/* A negative error of making or putting a question. ERR_VERSION goes through api_look_again(). */
 void api_fail_error(struct api_call *call, int r);
 
 /* ---- answers --------------------------------------------------------------------------------- */

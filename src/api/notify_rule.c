@@ -16,11 +16,13 @@ static bool is_event(const char *word) {
     return false;
 }
 
-/* 0; 1: the call was failed. */
+/* 0; 1: the call was failed, or begins anew. */
 static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field) {
     const struct fsm *f = replica_fsm(call->api->replica);
 
     if (fsm_feature_level(f) < FSM_NOTICES_LEVEL) {
+        if (api_look_again(call))
+            return 1;
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "%s: not all members of the cluster know this yet: upgrade them first "
                  "(feature_level in the cluster's status)",
@@ -29,6 +31,8 @@ static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, con
     }
     for (size_t i = 0; i < rule->n_to; i++)
         if (strcmp(rule->to[i], "none") != 0 && !fsm_notifier_find(f, rule->to[i])) {
+            if (api_look_again(call))
+                return 1;
             api_fail(call, RPC_INVALID_ARGUMENT,
                      "%s.to[%zu]: there is no notifier %.64s: make it first, with \"chronos notify "
                      "create\"",

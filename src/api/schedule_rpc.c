@@ -72,6 +72,8 @@ int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__
 int schedule_rpc_needs_level_2(struct api_call *call, const char *field) {
     if (fsm_feature_level(replica_fsm(call->api->replica)) >= 2)
         return 0;
+    if (api_look_again(call))
+        return 1;
     api_fail(call, RPC_FAILED_PRECONDITION,
              "%s: not all members of the cluster know this yet: upgrade them first (feature_level "
              "in the cluster's status)",
@@ -150,14 +152,17 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     int r = validate_schedule(spec, &o, &a->scratch, ret, &e);
 
     if (r == 0) {
+        uint32_t level = fsm_feature_level(replica_fsm(a->replica));
         struct errtext why = {0};
 
-        r = validate_job_level(spec->job, fsm_feature_level(replica_fsm(a->replica)), &why);
+        r = validate_job_level(spec->job, level, &why);
         if (r != 0) /* "spec.user: ..." of the job */
             errtext_set(&e, "spec.job%.500s", why.s + strlen("spec"));
+        else
+            r = validate_schedule_level(spec, level, &e);
+        if (r != 0 && api_look_again(call))
+            return 1;
     }
-    if (r == 0)
-        r = validate_schedule_level(spec, fsm_feature_level(replica_fsm(a->replica)), &e);
     if (r == 0)
         r = validate_schedule_pack(spec, &a->scratch, ret_packed, &e);
     if (r > 0)

@@ -104,13 +104,15 @@ char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct aren
 void schedule_rpc_fail_after(struct api_call *call, const char *name);
 void schedule_rpc_fail_read(struct api_call *call, const char *what, int r);
 
-/* Fail the call when members of the cluster do not know @field yet. 0; 1: the call was failed. */
+/* Fail the call when members of the cluster do not know @field yet. 0; 1: the call was failed, or
+ * begins anew (api_look_again). */
 int schedule_rpc_needs_level_2(struct api_call *call, const char *field) _must_check_;
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
 /* Check a definition as a write does, complete and pack it into the scratch arena. @is_new: refuse
- * one that would never fire. *ret is owned by the caller. 0; 1: the call was failed. */
+ * one that would never fire. *ret is owned by the caller. 0; 1: the call was failed, or begins
+ * anew. */
 int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
                            struct timetable **ret, struct schedule_packed *ret_packed) _must_check_;
 

@@ -156,19 +156,23 @@ static void propose(struct api_call *call, const struct submit_item *items, size
         api_fail_error(call, r);
 }
 
-/* 0; VALIDATE_BAD with its text; -ENOMEM. */
-static int check_item(struct api *a, const Chronos__V1__SubmitJobRequest *req,
+/* The call begins anew: api_look_again(). */
+enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
+
+/* 0; VALIDATE_BAD with its text; LOOKS_AGAIN; -ENOMEM. */
+static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest *req,
                       struct submit_item *ret, struct errtext *reterr) {
+    struct api *a = call->api;
     int r;
 
     r = validate_job_key(req->idempotency_key, reterr);
     if (r != 0)
         return r;
     r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
-    if (r == 0)
-        r = validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr);
     if (r != 0)
         return r;
+    if (validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr) != 0)
+        return api_look_again(call) ? LOOKS_AGAIN : VALIDATE_BAD;
     ret->spec = req->spec;
     ret->key = req->idempotency_key;
     return 0;
@@ -177,8 +181,10 @@ static int check_item(struct api *a, const Chronos__V1__SubmitJobRequest *req,
 void submit_on_job(struct api_call *call, void *request) {
     struct submit_item item;
     struct errtext e;
-    int r = check_item(call->api, request, &item, &e);
+    int r = check_item(call, request, &item, &e);
 
+    if (r == LOOKS_AGAIN)
+        return;
     if (r > 0)
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     else if (r < 0)
@@ -304,17 +310,17 @@ static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct b
     return 0;
 }
 
-/* Check all items: those that are fine go to @items. 0 or -ENOMEM. */
-static int batch_check(struct api *a, const Chronos__V1__SubmitJobsRequest *req, struct batch *b,
-                       struct submit_item *items) {
+/* Check all items: those that are fine go to @items. 0, LOOKS_AGAIN or -ENOMEM. */
+static int batch_check(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
+                       struct batch *b, struct submit_item *items) {
     for (size_t i = 0; i < req->n_jobs; i++) {
         struct errtext e;
-        int r = move_places(a, req->jobs[i]->spec, b, i, &e);
+        int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
 
         if (r == 0)
-            r = check_item(a, req->jobs[i], &items[b->submitted], &e);
+            r = check_item(call, req->jobs[i], &items[b->submitted], &e);
 
-        if (r < 0)
+        if (r < 0 || r == LOOKS_AGAIN)
             return r;
         if (r == 0) {
             b->submitted++;
@@ -332,6 +338,7 @@ void submit_on_jobs(struct api_call *call, void *request) {
     struct api *a = call->api;
     struct submit_item *items;
     struct batch *b;
+    int r;
 
     if (req->n_jobs == 0 || req->n_jobs > a->o.jobs_per_call_max) {
         api_fail(call, RPC_INVALID_ARGUMENT, "jobs: must have 1 to %zu elements, has %zu",
@@ -345,7 +352,10 @@ void submit_on_jobs(struct api_call *call, void *request) {
         call->data = b;
         call->data_free = batch_free;
     }
-    if (!items || !b || batch_check(a, req, b, items) < 0)
+    r = items && b ? batch_check(call, req, b, items) : -ENOMEM;
+    if (r == LOOKS_AGAIN)
+        return;
+    if (r < 0)
         api_fail_memory(call);
     else if (b->submitted > 0)
         propose(call, items, b->submitted, on_jobs_done);
