@@ -110,8 +110,15 @@ def test_status(c, cluster):
     checks.wait_for(lambda: cluster.leader().client.status().jobs_running == 0, 10)
     same, text = cluster.digests_equal()
     c.check("digests are equal", same, text)
-    views = [n.client.status() for n in cluster.nodes]
-    c.equal("the status is the same from every node", len({comparable(v) for v in views}), 1)
+    views = []
+
+    def agree():
+        """What the leader knows of the others may change between two calls: their last answers
+        are still on the way, or their free disk space has changed."""
+        views[:] = [n.client.status() for n in cluster.nodes]
+        return (len({comparable(v) for v in views}) == 1 and
+                all(n.match_index == views[0].log_last_index for n in views[0].nodes))
+    c.check("the status is the same from every node", checks.wait_for(agree, 10), views)
     v = views[0]
     c.check("it is the leader's", v.answered_by == v.leader_id)
     c.check("three nodes are alive, one leads", len(v.nodes) == 3 and

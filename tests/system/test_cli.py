@@ -64,10 +64,14 @@ class Dev:
         return self.process.returncode, out, err.decode(), time.monotonic() - begun
 
 
+def left_of(pids):
+    """{pid: command line}. A process has none any more while the kernel takes it down."""
+    return {p: line for p in pids if (line := processes.command_line(p))}
+
+
 def test_dev(c):
     dev = Dev()
     c.require("dev: ready", dev.lines and dev.lines[-1] == {"ready": True}, dev.lines)
-    print(f"#       ready after {dev.seconds:.2f} s")
     print(f"#       ready after {dev.seconds:.2f} s")
     c.check("dev: one line a node", [n["id"] for n in dev.nodes] == [1, 2, 3] and
             [n["address"] for n in dev.nodes] == [f"127.0.0.1:{dev.base + 10 * i}" for i in (0, 1, 2)]
@@ -85,7 +89,7 @@ def test_dev(c):
     code, out, err, seconds = dev.end()
     c.check("dev: Ctrl-C ends it with 0", code == 0 and out == b"", (code, out, err))
     c.check("dev: within 10 s", seconds < 10, f"{seconds:.1f} s")
-    left = {p: processes.command_line(p) for p in before if processes.alive(p)}
+    left = left_of(before)
     c.check("dev: no process is left, jobs included", not left, left)
     c.check("dev: its temporary directory is gone",
             not any(os.path.exists(n["data_dir"]) for n in dev.nodes))
@@ -115,7 +119,7 @@ def test_dev_data(c):
     code, _, err, _ = dev.end(signal.SIGTERM)
     c.check("data: SIGTERM ends it; it told of the dead node", code == 0 and "node 2" in err,
             (code, err))
-    left = [p for p in pids if processes.alive(p)]
+    left = left_of(pids)
     c.check("data: no process is left", not left, left)
     dev = Dev("--data", directory)
     c.require("data: ready again", dev.lines[-1:] == [{"ready": True}],
@@ -392,7 +396,7 @@ def test_names(c, dev):
 def test_end(c, dev):
     code, _, err, _ = dev.end()
     c.check("dev ends with 0 although a node was killed", code == 0, (code, err))
-    left = [p for p in dev.pids() if processes.alive(p)]
+    left = left_of(dev.pids())
     c.check("and no process is left", not left, left)
 
 

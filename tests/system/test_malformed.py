@@ -158,10 +158,10 @@ def peer_streams(rng, cluster_id, to):
     return bytes(whole)
 
 
-def send(port, data, read=True):
-    """Send in one or two pieces, read what comes for a moment, close or reset."""
+def send(port, data, read=True, seconds=0.02):
+    """Send in one or two pieces, read what comes in so many seconds, close or reset."""
     with socket.socket() as s:
-        s.settimeout(0.02)
+        s.settimeout(seconds)
         try:
             s.connect(("127.0.0.1", port))
             s.sendall(data[:len(data) // 2])
@@ -275,7 +275,6 @@ def test_grpc_bodies(c, w):
     c.equal("a message of 5 MiB is refused", send_big(5), "RESOURCE_EXHAUSTED")
     w.check(c, "garbage in messages", rss)
     c.equal("a message of 600 MiB is refused", send_big(600), "RESOURCE_EXHAUSTED")
-    # gRPC collects a message before it judges its length; the server's memory quota bounds it.
     now = processes.rss_kib(w.follower.pid)
     c.check("a message of 600 MiB: memory is bounded", now < 400 * 1024, f"{now} KiB")
 
@@ -287,7 +286,7 @@ def test_peer_port(c, w):
         for i in range(STREAMS):
             send(n.peer_port, peer_streams(rng, w.cluster_id, n.id), read=i % 8 == 0)
     w.check(c, f"{2 * STREAMS} streams at the peer ports", rss)
-    answer = send(w.leader.peer_port, hello(bytes(16), 2, w.leader.id))
+    answer = send(w.leader.peer_port, hello(bytes(16), 2, w.leader.id), seconds=10)
     c.check("a stranger's handshake is rejected with a reason",
             answer[:4] == b"CHRP" and answer[5] == REJECT and len(answer) > 25, answer)
 
