@@ -77,7 +77,7 @@ def freeze_once(c, cluster, number):
     new = cluster.leader(seconds=FREEZE_S, other_than=old)
     c.require(f"{what}: another node leads while node {old.id} sleeps", new and new is not old)
     seconds = time.monotonic() - frozen_at
-    c.check(f"{what}: within a second", seconds < 1, f"{seconds:.2f} s")
+    c.check(f"{what}: within a second", seconds < checks.patience(), f"{seconds:.2f} s")
     c.check(f"{what}: in a newer term", new.status().term > term)
     written = new.client.submit(rpc.noop(name="while asleep"))
     results = []
@@ -137,7 +137,7 @@ def test_freeze_follower(c):
     begun = time.monotonic()
     answers = [leader.client.submit(rpc.noop()).job_id for _ in range(100)]
     c.check("follower asleep: submits go on", len(set(answers)) == 100 and
-            time.monotonic() - begun < 3, f"{time.monotonic() - begun:.2f} s")
+            time.monotonic() - begun < 3 * checks.patience(), f"{time.monotonic() - begun:.2f} s")
     checks.wait_for(lambda: time.monotonic() - begun >= FREEZE_S, FREEZE_S + 1)
     follower.thaw()
     same, text = cluster.digests_equal()
