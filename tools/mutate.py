@@ -31,6 +31,7 @@ import mutants
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 COPIED = ("src", "proto", "cmake", "docs", "tests", "CMakeLists.txt", "CMakePresets.json")
+LINKED = ("web",)  # the build needs it, no mutant changes it, and its packages are large
 SLICES = (200, 800, 1000, 2000)  # seeds of one process; the last again and again
 SLICE_S = 100  # of an unchanged tree a few; after that it is asked whether it still lives
 OTHERS_MAX = 20  # failures by other rules than the bug's own, until its own is given up
@@ -115,6 +116,9 @@ def sync(tree, files):
                 full = os.path.join(folder, name)
                 if os.path.relpath(full, tree) not in files:
                     os.unlink(full)
+    for top in LINKED:
+        if not os.path.islink(os.path.join(tree, top)):
+            os.symlink(os.path.join(ROOT, top), os.path.join(tree, top))
 
 
 def configure(tree):
@@ -137,7 +141,7 @@ def prepare(tree, files, targets):
     if stop.is_set():
         sys.exit("interrupted")
     if code != 0:
-        sys.exit("the unchanged tree does not compile:\n" + out[-4000:])
+        sys.exit("the unchanged tree does not compile:\n" + out[max(out.find("FAILED:"), 0):][:4000])
     shutil.copy2(tree + "/build/chronos-sim", tree + "/build/unchanged-sim")
 
 
@@ -346,7 +350,7 @@ def chosen_of(all_mutants, only):
 
 
 def check(all_mutants, files):
-    """Fast: texts that have gone, names twice, bugs twice, known bugs without an entry."""
+    """Fast: texts that have gone, names twice, bugs twice, known bugs without an entry, folders that trees lack."""
     wrong, names, trees = [], set(), {}
     for m in all_mutants:
         edited = {}
@@ -368,6 +372,9 @@ def check(all_mutants, files):
             wrong.append("%d %s: is the same bug as %d %s" % (m.number, m.name, twin.number, twin.name))
     known = {m.known for m in all_mutants} | {k for k, _ in mutants.NOT_APPLICABLE}
     wrong += ["M%d has no mutant" % n for n in range(1, 51) if "M%d" % n not in known]
+    needed = {top.decode() for path, text in files.items() if path.endswith(("CMakeLists.txt", ".cmake"))
+              for top in re.findall(rb"\$\{CMAKE_SOURCE_DIR\}/(\w+)/", text)}
+    wrong += ["the build needs %s/: add it to COPIED or LINKED" % top for top in sorted(needed - set(COPIED + LINKED))]
     return wrong
 
 
