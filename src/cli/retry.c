@@ -33,9 +33,8 @@ bool retry_next(struct retry *r, struct mono now, const struct retry_answer *a, 
     /* The hint is about the node that gave it; one that was not asked yet need not wait. */
     if (a->next == CALL_SAME_NODE || r->attempts % nodes == 0)
         delay = MAX(delay, a->retry_after_ms);
-    /* A node that answers just before the deadline says what is true; a try without time for an
-     * answer would only hide that behind the client's own "Deadline Exceeded". */
-    if (a->was_slow)
+    /* A try without time for an answer would turn what a node has said into "outcome unknown". */
+    if (a->was_slow || delay > 0)
         least = RETRY_LEAST_MS;
     if (mono_reached(mono_add_ms(now, delay + least), r->deadline))
         return false;

@@ -13,7 +13,7 @@
 
 #define RETRY_BASE_MS 40
 #define RETRY_CAP_MS 1000
-#define RETRY_LEAST_MS 100 /* time left that is worth a try after DEADLINE_EXCEEDED */
+#define RETRY_LEAST_MS 100 /* time left that is worth a try after a pause or a slow answer */
 
 struct retry {
     struct mono deadline;

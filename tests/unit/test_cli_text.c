@@ -210,6 +210,13 @@ static void test_retry(void **state) {
     assert_false(retry_next(&r, now, &a, 3, &delay));
     now = (struct mono){.ns = r.deadline.ns - 500 * NS_PER_MS};
     assert_true(retry_next(&r, now, &a, 3, &delay));
+    /* Nor does a pause end so late that the next try could not be answered. A node that was not
+     * asked yet is asked all the same. */
+    r.attempts = 0;
+    a = (struct retry_answer){.next = CALL_NEXT_NODE, .retry_after_ms = 499};
+    assert_false(retry_next(&r, now, &a, 1, &delay));
+    now = (struct mono){.ns = r.deadline.ns - 50 * NS_PER_MS};
+    assert_true(retry_next(&r, now, &a, 3, &delay));
     now = (struct mono){.ns = 0};
     /* The pause that a node asks for is its own: the others are asked at once. */
     r.attempts = 0;
