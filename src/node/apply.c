@@ -84,8 +84,12 @@ bool apply_is_long(const struct replica *r) {
 
     if (r->failed || snapshots_installing(&r->snapshots))
         return false;
-    while (index < r->apply_target && bytes < LONG_BYTES)
-        bytes += bytes_slice(raft_entry_at(r->raft, ++index)->data).len;
+    while (index < r->apply_target && bytes < LONG_BYTES) {
+        const struct raft_entry *e = raft_entry_at(r->raft, ++index);
+
+        ASSERT(e);
+        bytes += bytes_slice(e->data).len;
+    }
     return bytes >= LONG_BYTES;
 }
 

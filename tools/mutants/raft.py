@@ -229,7 +229,7 @@ MUTANTS = [
      {"says": "test_memory_of_large_entries", "by": ["test_node_snapshots"]}),
     ("raft-drops-what-is-not-applied", "src/raft/step.c", "    uint64_t upto = MAX(r->log.prev_index, r->applied - MIN(r->applied, kept));", "    uint64_t upto = MAX(r->log.prev_index, r->commit - MIN(r->commit, kept));",
      "src/raft/step.c", "    ASSERT(r->log.prev_index <= MAX(r->applied, raft_snapshot_pending(r)));\n", "",
-     {"says": "assertion e in apply_committed"}),
+     {"says": "assertion e in apply_(committed|is_long)"}),
     ("raft-restart-forgets-a-lease", "src/raft/raft.c",
      "    r->no_vote_before = mono_add_ns(now, o->election_timeout_min_ns);\n", "    r->no_vote_before = now;\n",
      {"says": "was committed before it began"}),
