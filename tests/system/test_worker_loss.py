@@ -26,8 +26,8 @@ NOTE = 'echo "$CHRONOS_ATTEMPT $CHRONOS_FENCING_TOKEN $$" >> '
 
 
 class World:
-    def __init__(self):
-        self.cluster = Cluster(3, flags=FLAGS)
+    def __init__(self, *flags):
+        self.cluster = Cluster(3, flags=FLAGS + flags)
         self.count = 0
 
     def file(self):
@@ -129,6 +129,11 @@ def test_worker_killed(c):
     w.cluster.stop()
 
 
+def is_a_lease(seconds):
+    """It counts from the last heartbeat that the leader has heard, which may be some time ago."""
+    return LEASE_S / 2 < seconds < LEASE_S + 2 * checks.patience()
+
+
 def test_host_lost(c):
     """All processes die together, as when a machine is lost: the silence decides."""
     w = World()
@@ -140,14 +145,13 @@ def test_host_lost(c):
 
     first, path, node = w.follower_job(submit)
     start = w.cluster.leader().client.status().applied_index + 1
-    node.lose_host()
     lost_at = time.monotonic()
+    node.lose_host()
     job = w.wait_state(first.id, rpc.TERMINAL)
     seconds = time.monotonic() - lost_at
     c.require("host lost: the job ends", job)
     check_retried(c, "host lost", first, job, path)
-    c.check("host lost: it waited for the lease, not much longer", LEASE_S - 0.4 < seconds <
-            LEASE_S + 2, f"{seconds:.2f} s")
+    c.check("host lost: it waited for the lease, not much longer", is_a_lease(seconds), f"{seconds:.2f} s")
     c.check("host lost: it ran on another worker", job.worker_id != first.worker_id)
     types = log_types(w, start)
     c.check("host lost: the loss is a log entry", any("LoseWorker" in s for _, _, s in types), types)
@@ -192,7 +196,7 @@ def test_worker_frozen(c):
             not of_attempt(short_id, 1) and not of_attempt(long_job.id, 1))
     seconds = time.monotonic() - frozen_at
     c.check("frozen: after the lease, not before and not much later",
-            LEASE_S - 0.4 < seconds < LEASE_S + 2, f"{seconds:.2f} s")
+            is_a_lease(seconds), f"{seconds:.2f} s")
     c.check("frozen: elsewhere, with a greater token", second.worker_id != short_job.worker_id and
             second.fencing_token > short_job.fencing_token, second)
     types = log_types(w, start)
@@ -267,7 +271,7 @@ def worker_status(w, worker_id):
 def test_drain(c):
     """SIGTERM to a worker: it gets no more work while what it runs may go on, loses nothing, and
     is live again once its server has started it again."""
-    w = World()
+    w = World("--worker.drain_timeout", "2m")  # it must outlast 30 other jobs
     w.file()
     go = w.file()
 

@@ -11,7 +11,7 @@ import rpc
 from checks import Abort, wait_for
 
 S = rpc.schedule_pb
-CALLS = 64  # under way at a time
+CALLS = 192  # under way at a time; a node lets 256 wait
 LINE = ('echo "{what} $CHRONOS_SCHEDULE_ID $CHRONOS_SCHEDULED_AT $CHRONOS_JOB_ID $CHRONOS_ATTEMPT"'
         ' >> {path}')
 MISSED = (S.MISSED_POLICY_ONCE, S.MISSED_POLICY_ALL, S.MISSED_POLICY_ONCE, S.MISSED_POLICY_SKIP)
