@@ -10,6 +10,7 @@
 #define STATE_TIMEOUTS 200 /* as long as a state is sent */
 #define ALONE_TIMEOUTS 1000
 #define COMMIT_TIMEOUTS 200
+#define RESTART_ROUNDS 8
 #define SETTLE_NS (20 * NS_PER_S)
 
 /* ---- tools ----------------------------------------------------------------------------------- */
@@ -346,6 +347,38 @@ static void isolated(struct world *w) {
         topology_hold(w, ELECT_TIMEOUTS);
 }
 
+/* A leader reads by a lease that rests on one follower. That follower restarts at once, beside a
+ * node that has been asking for votes. Its vote must wait until the lease is over. */
+static void quick_restart(struct world *w) {
+    for (unsigned round = 0; round < RESTART_ROUNDS && topology_quiesce(w); round++) {
+        struct sim_node *l = topology_await_leader(w, EVERYBODY, ELECT_TIMEOUTS), *eager, *voter;
+
+        if (!l)
+            return;
+        eager = topology_other(w, l);
+        voter = &w->nodes[0 + 1 + 2 - l->slot - eager->slot];
+        w->idle = true; /* a node with a shorter log would get no vote */
+        topology_cut(w, l->slot, eager->slot, true);
+        topology_wait(w, 2);
+        w->idle = false;
+        w->busy = true;
+        isolate(w, l);
+        if (voter->up) {
+            sim_node_crash(voter, /* power_cut= */ false);
+            sim_push(w, NS_PER_MS, SIM_NODE_RESTART, voter->slot, 0, voter->life, NULL);
+        }
+        topology_wait(w, 2);
+        w->busy = false;
+        for (unsigned i = 0; i < w->nodes_count; i++)
+            topology_cut(w, l->slot, i, false);
+        topology_wait(w, ELECT_TIMEOUTS / 2);
+    }
+}
+
+static void quick_restart_draw(struct world *w) {
+    w->node_options.raft.lease_reads = true;
+}
+
 /* ---- the table ------------------------------------------------------------------------------- */
 
 struct entry {
@@ -353,7 +386,7 @@ struct entry {
     unsigned nodes[2]; /* one of them, at the start */
     void (*run)(struct world *w);
     void (*draw)(struct world *w); /* settings it needs; may be NULL */
-    enum sim_stat stat;
+    enum sim_stat stat;            /* SIM_STATS: none, for one that no seed draws */
 };
 
 static const struct entry entries[] = {
@@ -442,18 +475,24 @@ static const struct entry entries[] = {
      topology_wrong_clocks,
      topology_time_draw,
      SIM_STAT_PLAYED_CLOCKS},
+    {{"quick-restart", "3 nodes; the follower that a leader's lease rests on restarts at once"},
+     {3, 3},
+     quick_restart,
+     quick_restart_draw,
+     SIM_STATS},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is
  * another story for few seeds. */
 #define OWN_FIRST 13
+#define OWN_LAST 16      /* later ones are played by --scenario only, and change no seed's story */
 #define OWN_PERMILLE 110 /* of ordinary worlds */
 
 /* 0: none. */
 static unsigned draw_own(const struct world *w) {
     struct rng rng = rng_seed(w->o.seed ^ 0x746f706fULL);
     bool some = rng_chance(&rng, OWN_PERMILLE);
-    size_t i = rng_range(&rng, OWN_FIRST, ARRAY_LEN(entries) - 1);
+    size_t i = rng_range(&rng, OWN_FIRST, OWN_LAST);
 
     return some ? (unsigned) i + 1 : 0;
 }
@@ -514,7 +553,8 @@ void topology_run(struct world *w) {
     topology_wait(w, ELECT_TIMEOUTS);
     if (w->failed || !topology_leader(w))
         return;
-    sim_count(w, e->stat);
+    if (e->stat != SIM_STATS)
+        sim_count(w, e->stat);
     e->run(w);
     w->idle = w->busy = false;
 }

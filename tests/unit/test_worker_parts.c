@@ -232,6 +232,11 @@ static void test_lease(void **state) {
     assert_int_equal(l.pending_count, 0);
     lease_acked(&l, 2);
     assert_int_equal(lease_end(&l).ns, at(30000).ns);
+    lease_sent(&l, 4, at(16000));
+    lease_drop_pending(&l); /* its stream has ended: no answer is about it any more */
+    lease_sent(&l, 5, at(20000));
+    lease_acked(&l, 0);
+    assert_int_equal(lease_end(&l).ns, at(35000).ns);
 }
 
 /* Goal: the tail is the last 64 KiB for every pattern of writes, and the file the first `limit`

@@ -9,7 +9,7 @@ ANY_RULE = {
     "answer-version-not-compared", "answer-version-repeats", "answer-vote-forgotten", "api-last-page-without-an-end",
     "api-page-of-any-bytes", "api-page-of-one-more", "cron-gap-not-moved", "cron-repeated-hour-twice",
     "fsm-cancel-twice-told-twice", "fsm-damage-forgotten", "fsm-deleted-record-comes-back",
-    "fsm-existing-key-answers-another-job", "fsm-late-hello-of-another-process", "fsm-lose-the-successor",
+    "fsm-existing-key-answers-another-job", "fsm-late-hello-of-another-process",
     "fsm-older-hello-taken", "fsm-open-forgets-a-registration", "fsm-open-forgets-the-cancel",
     "fsm-open-forgets-the-token", "fsm-open-numbers-anew", "fsm-record-not-written-back", "member-added-as-a-voter",
     "member-address-of-another", "member-answered-before-committed", "member-answered-while-open",

@@ -66,7 +66,9 @@ MUTANTS = [
      {"says": "is not as it must be \\(runs"}),
     ("fsm-unheld-attempt-kept", "src/fsm/apply_register_worker.c", "            r = jobs_lose(f, a, j, NULL);", "            r = names(&n->gone, j) ? jobs_lose(f, a, j, NULL) : 0;",
      {"says": "transitions after"}),
-    ("fsm-lose-the-successor", "src/fsm/apply_lose_worker.c", "    if ((w->incarnation != s->incarnation && !(s->declared && s->incarnation == 0)) ||", "    if ("),
+    # No world of 8,000 shows it.
+    ("fsm-lose-the-successor", "src/fsm/apply_lose_worker.c", "    if ((w->incarnation != s->incarnation && !(s->declared && s->incarnation == 0)) ||", "    if (",
+     {"says": "test_release_and_loss", "by": ["test_fsm"]}),
     ("fsm-lost-worker-keeps-a-job", "src/fsm/apply_lose_worker.c", "    for (struct fsm_job *j = w->first_job; j; j = next) {", "    for (struct fsm_job *j = w->first_job; j && w->running > 1; j = next) {",
      {"says": "transitions after"}),
     ("fsm-open-forgets-the-cancel", "src/fsm/fsm_open.c", "    j->cancel_requested = rec.cancel_requested;\n", ""),
@@ -142,9 +144,10 @@ MUTANTS = [
     ("fsm-job-goes-before-its-key", "src/fsm/retention.c",
      "    due = MAX(due, keyed_ms);\n", "    (void) keyed_ms;\n",
      {"says": "a key still names it|counts .* jobs in state|is missing"}),
+    # No world of 7,000 shows it.
     ("fsm-clock-makes-jobs-old", "src/fsm/retention.c",
      "rec->finished_at_ms - rec->ended_steps_ms", "rec->finished_at_ms",
-     {"says": "counts .* jobs in state|is missing"}),
+     {"says": "test_clock", "by": ["test_fsm_retention"]}),
     ("fsm-last-run-goes", "src/fsm/retention.c",
      "due != NEVER && s->newer < s->last)", "due != NEVER && s->newer + 1 < s->last)",
      {"says": "counts .* jobs in state|is missing"}),

@@ -232,7 +232,7 @@ MUTANTS = [
      {"says": "assertion e in apply_(committed|is_long)"}),
     ("raft-restart-forgets-a-lease", "src/raft/raft.c",
      "    r->no_vote_before = mono_add_ns(now, o->election_timeout_min_ns);\n", "    r->no_vote_before = now;\n",
-     {"says": "was committed before it began"}),
+     {"says": "was committed before it began", "sim": ["--scenario", "quick-restart"]}),
     # The simulator meets this once in 100,000 worlds.
     ("read-waits-for-a-removed-voter", "src/raft/config.c",
      "        raft_read_index_progress(r);\n", "",

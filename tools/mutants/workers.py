@@ -68,8 +68,9 @@ MUTANTS = [
     ("worker-lease-beyond-its-end", "src/base/lease.c",
      "l->lease_ms - l->lease_ms / 10 - margin_ms", "l->lease_ms + 2 * margin_ms",
      {"says": "of it runs at worker"}),
+    # Old beats only make a lease shorter, and no world of 7,000 shows it.
     ("worker-lease-of-another-stream", "src/base/lease.c", "    l->pending_count = 0;", "    (void) l;",
-     {"says": "liveness: a worker was lost although nothing happened"}),
+     {"says": "test_lease", "by": ["test_worker_parts"]}),
     # Beats must be lost between two that are not, and the lease end before the next.
     ("worker-lease-from-the-newest-beat", "src/base/lease.c",
      "    renew(l, l->pending[i].sent);", "    renew(l, l->pending[l->pending_count - 1].sent);",
@@ -87,11 +88,11 @@ MUTANTS = [
     ("lease-ends-before-a-hello-in-the-log", "src/duties/leases.c",
      "behind || said_hello(r, l->worker_id)", "behind",
      {"by": ["test_node_sessions"], "says": "test_hello_before_the_end"}),
-    # About one seed in 5,000 has such a moment.
+    # About one seed in 5,000 has such a moment, and each change of the worlds moves it to other seeds.
     ("lease-renewed-by-whoever-takes-itself-for-the-leader", "src/duties/beats.c",
      "    if (replica_read(r, MONO_NEVER, on_confirmed, r) == 0)\n        b->asked = b->count;\n    else\n",
      "    b->asked = b->count;\n    on_confirmed(r, REPLICA_OK, 0);\n    if (b->asked > 0)\n",
-     {"says": "while attempt", "sim": ["--seed", "920005808"]}),
+     {"says": "test_leader_cut_off", "by": ["test_node_beats"]}),
     ("worker-hello-of-a-node-behind-the-level", "src/fsm/apply_register_worker.c",
      "is_cut_short(f, s) || ", "",
      {"says": "worker worker1 is not as it must be", "sim": ["--seed", "951031876"]}),
