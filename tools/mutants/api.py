@@ -3,7 +3,7 @@
 MUTANTS = [
     ("api-page-of-one-more", "src/api/listing.c", "    if (l->count == l->page_size ||", "    if (l->count > l->page_size ||",
      {"by": ["test_api_calls"]}),
-    ("api-page-of-any-bytes", "src/api/listing.c", "(l->count > 0 && l->page.len + record.len > PAGE_BYTES_MAX)", "(l->count > 0 && bytes > PAGE_BYTES_MAX)",
+    ("api-page-of-any-bytes", "src/api/listing.c", "(l->count > 0 && l->page.len + record.len > PAGE_BYTES_MAX)", "(l->count > 0 && record.len > PAGE_BYTES_MAX)",
      {"by": ["test_api_calls"]}),
     ("api-last-page-without-an-end", "src/api/listing.c", "    if (l->outcome != LISTING_END)\n        l->kind->token(l, token);", "    l->kind->token(l, token);",
      {"by": ["test_api_calls"]}),
@@ -15,5 +15,5 @@ MUTANTS = [
     ("cli-too-large-is-tried-again", "src/cli/call_rule.c", "return a->has_hint ? CALL_NEXT_NODE : CALL_GIVE_UP;", "return CALL_NEXT_NODE;",
      {"by": ["test_cli_text"], "says": "test_call_rules"}),
     ("node-follower-refuses-for-its-own-disk", "src/node/proposals.c", "    if (!(flags & REPLICA_INTERNAL) && raft_role(r->raft) == RAFT_LEADER &&\n        disk_space_refuses", "    if (!(flags & REPLICA_INTERNAL) &&\n        disk_space_refuses",
-     {"by": ["test_node_disk"], "says": "test_follower_without_room"}),
+     {"by": ["test_node_disk"], "says": "test_(leader|follower)_without_room"}),
 ]

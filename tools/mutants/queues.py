@@ -17,7 +17,7 @@ MUTANTS = [
      {"says": "transitions after|must be|assertion queues_match"}),
     ("queue-turn-not-taken", "src/fsm/lines.c",
      "        l->turn = ++f->turns;", "        l->turn = f->turns;",
-     {"says": "test_fair", "by": ["test_fsm_queues"]}),
+     {"says": "test_fair|order_before.* in hang_below", "by": ["test_fsm_queues"]}),
     # About one world in 100,000 has nothing else that wakes the scheduler.
     ("queue-stays-closed-after-a-step", "src/duties/scheduler.c",
      "out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK", "false",
