@@ -526,6 +526,11 @@ void sim_client_burst(struct world *w, struct sim_node *n, unsigned count) {
     sim_node_turn(n);
 }
 
+void sim_client_read(struct world *w, struct sim_node *n) {
+    read_job(&w->clients[0], n);
+    sim_node_turn(n);
+}
+
 void sim_client_act(struct sim_client *c) {
     struct world *w = c->world;
     struct sim_node *n = any_node(w);

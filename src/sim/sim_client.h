@@ -79,6 +79,8 @@ void sim_client_act(struct sim_client *c);
 void sim_client_check_deadlines(struct world *w);
 /* Many submits at one node. */
 void sim_client_burst(struct world *w, struct sim_node *n, unsigned count);
+/* One linearizable read at @n, which is up. */
+void sim_client_read(struct world *w, struct sim_node *n);
 
 /* ---- for sim_client*.c and scenarios ----------------------------------------------------------
  */

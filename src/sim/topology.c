@@ -10,7 +10,8 @@
 #define STATE_TIMEOUTS 200 /* as long as a state is sent */
 #define ALONE_TIMEOUTS 1000
 #define COMMIT_TIMEOUTS 200
-#define RESTART_ROUNDS 8
+#define RESTART_ROUNDS 4
+#define CAMPAIGN_SOON_NS (60 * NS_PER_MS)
 #define SETTLE_NS (20 * NS_PER_S)
 
 /* ---- tools ----------------------------------------------------------------------------------- */
@@ -347,28 +348,63 @@ static void isolated(struct world *w) {
         topology_hold(w, ELECT_TIMEOUTS);
 }
 
-/* A leader reads by a lease that rests on one follower. That follower restarts at once, beside a
- * node that has been asking for votes. Its vote must wait until the lease is over. */
+/* Until @n is about to ask for votes again. */
+static void await_campaign(struct world *w, const struct sim_node *n) {
+    uint64_t until = w->now_ns + TIMEOUT_NS;
+
+    while (sim_world_may_step(w) && w->now_ns < until && n->up &&
+           mono_diff_ns(raft_deadline(replica_raft(n->replica)), replica_now(n->replica)) >
+               CAMPAIGN_SOON_NS)
+        sim_world_step(w);
+}
+
+/* A leader's lease rests on one follower. That follower restarts at once, beside a node that asks
+ * for votes. Its vote must wait until the lease is over, or the last read here would be stale. */
+static void restart_under_lease(struct world *w, struct sim_node *leader) {
+    struct sim_node *eager = topology_other(w, leader);
+    struct sim_node *voter = &w->nodes[0 + 1 + 2 - leader->slot - eager->slot];
+    struct sim_link *link = &w->links[leader->slot][voter->slot];
+    uint64_t committed, until;
+    bool was_told;
+
+    topology_cut(w, leader->slot, eager->slot, true);
+    topology_wait(w, 1);
+    await_campaign(w, eager);
+    if (!leader->up || !voter->up)
+        return;
+    sim_client_read(w, leader); /* its round begins the lease */
+    run_until(w, w->now_ns + CAMPAIGN_SOON_NS / 4);
+    isolate(w, leader);
+    if (!voter->up)
+        return;
+    /* The reset of the connection does not cross the cut. It would end the lease. */
+    was_told = link->told_up;
+    link->told_up = false;
+    sim_node_crash(voter, /* power_cut= */ false);
+    link->told_up = was_told;
+    sim_push(w, 2 * TIMEOUT_NS, SIM_LINK_DOWN, leader->slot, voter->slot, leader->life, NULL);
+    sim_push(w, NS_PER_MS, SIM_NODE_RESTART, voter->slot, 0, voter->life, NULL);
+    run_until(w, w->now_ns + 3 * NS_PER_MS);
+    /* Left to themselves the two would mostly connect after the lease. */
+    sim_push(w, 0, SIM_LINK, eager->slot, voter->slot, eager->life, NULL);
+    sim_push(w, 0, SIM_LINK, voter->slot, eager->slot, voter->life, NULL);
+    committed = w->checker.committed_count;
+    until = w->now_ns + 2 * TIMEOUT_NS;
+    while (sim_world_may_step(w) && w->now_ns < until && w->checker.committed_count == committed)
+        sim_world_step(w);
+    if (sim_world_may_step(w) && leader->up)
+        sim_client_read(w, leader);
+}
+
 static void quick_restart(struct world *w) {
     for (unsigned round = 0; round < RESTART_ROUNDS && topology_quiesce(w); round++) {
-        struct sim_node *l = topology_await_leader(w, EVERYBODY, ELECT_TIMEOUTS), *eager, *voter;
+        struct sim_node *l = topology_await_leader(w, EVERYBODY, ELECT_TIMEOUTS);
 
         if (!l)
             return;
-        eager = topology_other(w, l);
-        voter = &w->nodes[0 + 1 + 2 - l->slot - eager->slot];
         w->idle = true; /* a node with a shorter log would get no vote */
-        topology_cut(w, l->slot, eager->slot, true);
-        topology_wait(w, 2);
+        restart_under_lease(w, l);
         w->idle = false;
-        w->busy = true;
-        isolate(w, l);
-        if (voter->up) {
-            sim_node_crash(voter, /* power_cut= */ false);
-            sim_push(w, NS_PER_MS, SIM_NODE_RESTART, voter->slot, 0, voter->life, NULL);
-        }
-        topology_wait(w, 2);
-        w->busy = false;
         for (unsigned i = 0; i < w->nodes_count; i++)
             topology_cut(w, l->slot, i, false);
         topology_wait(w, ELECT_TIMEOUTS / 2);
@@ -377,6 +413,7 @@ static void quick_restart(struct world *w) {
 
 static void quick_restart_draw(struct world *w) {
     w->node_options.raft.lease_reads = true;
+    w->mono_ppm_max = MIN(w->mono_ppm_max, w->node_options.raft.lease_drift_ppm / 2);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */

@@ -171,7 +171,8 @@ static void test_clock(void **state) {
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(steps_ms); i++) {
         struct fixture x;
-        uint64_t old, young;
+        uint64_t old, young, later;
+        int64_t ended_ms;
 
         begin(&x);
         x.now_ms = 1000 * DAY_MS;
@@ -183,6 +184,10 @@ static void test_clock(void **state) {
         assert_int_equal(fixture_do(&x, cmd_step_clock(steps_ms[i], x.now_ms)), FSM_OK);
         check_stay(&x, old, x.now_ms, DAY_MS);
         check_stay(&x, young, x.now_ms, DAY_MS);
+        later = ended_job(&x, SUCCESS, ""); /* the step is no part of its age */
+        ended_ms = x.now_ms;
+        live_until(&x, ended_ms + 2 * DAY_MS - 1);
+        check_stay(&x, later, ended_ms, 2 * DAY_MS);
         steps_end(&x);
     }
 }
