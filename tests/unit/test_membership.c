@@ -456,6 +456,29 @@ static void test_one_at_a_time(void **state) {
     cluster_free(c);
 }
 
+/* Goal: a change that is asked for again is not called done before it is committed; the next leader
+ * might take it back. Method: all messages wait while the leader is asked twice. */
+static void test_asked_twice(void **state) {
+    struct node_world *c = cluster_new(3);
+    unsigned leader = node_world_lead(c);
+    struct replica_change change = add(c, 3);
+    struct change_answer first, second;
+
+    (void) state;
+    node_world_run(c, 1000);
+    c->hold_delivery = true;
+    cluster_change_start(c, leader, &change, &first);
+    node_world_settle(c);
+    cluster_change_start(c, leader, &change, &second);
+    node_world_settle(c);
+    assert_int_equal(first.count + second.count, 0);
+    c->hold_delivery = false;
+    node_world_run(c, 100);
+    assert_ok(first, true);
+    assert_ok(second, false);
+    cluster_free(c);
+}
+
 /* Goal: a promotion goes on under the next leader. Method: the leader stops after the learner was
  * added and before it is there. */
 static void test_next_leader_goes_on(void **state) {
@@ -608,6 +631,7 @@ int main(void) {
         cmocka_unit_test(test_removal_not_applied),
         cmocka_unit_test(test_new_leader_waits),
         cmocka_unit_test(test_one_at_a_time),
+        cmocka_unit_test(test_asked_twice),
         cmocka_unit_test(test_next_leader_goes_on),
         cmocka_unit_test(test_leader_lost),
         cmocka_unit_test(test_grow_and_shrink),

@@ -14,7 +14,7 @@ MUTANTS = [
      {"says": "transitions after|must be"}),
     ("queue-rate-forgets-at-a-restart", "src/fsm/queue_record.c",
      "        q->rate.starts[i] = get_le32(rec->rate_parts.data + 4 * i);", "        q->rate.starts[i] = 0;",
-     {"says": "transitions after|must be|assertion queues_match"}),
+     {"says": "transitions after|must be|assertion queues_match", "else": ["test_fsm_queues"]}),
     ("queue-turn-not-taken", "src/fsm/lines.c",
      "        l->turn = ++f->turns;", "        l->turn = f->turns;",
      {"says": "test_fair|order_before.* in hang_below", "by": ["test_fsm_queues"]}),

@@ -45,7 +45,8 @@ MUTANTS = [
     ("meta-new-file-name-not-synced", "src/storage/meta.c", "        r = disk->ops->sync_dir(disk->ctx);\n", "        r = 0;\n",
      "src/storage/meta.c", "    r = m->disk.ops->sync_dir(m->disk.ctx);\n", "    r = 0;\n",
      {"by": ["test_meta"]}),
-    ("meta-old-copy-of-the-file-believed", "src/storage/meta.c", "    m->repaired = c->generation > f->generation;", "    m->repaired = false;"),
+    ("meta-old-copy-of-the-file-believed", "src/storage/meta.c", "    m->repaired = c->generation > f->generation;", "    m->repaired = false;",
+     {"else": ["test_meta"]}),
     ("wal-missing-newest-segment-not-missed", "src/storage/wal_recover.c", "    return newest >= seq ? 0 : bad(r,", "    return newest >= seq || seq > 0 ? 0 : bad(r,"),
     # Most old copies are of segments that a restart has replaced since.
     ("wal-old-newest-segment-taken-for-torn", "src/storage/wal_recover.c", "    if (end == at->end && c.crc == at->crc)", "    if (end <= at->end || c.crc == at->crc)",
