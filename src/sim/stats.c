@@ -119,6 +119,7 @@ static const char *const names[] = {
     [SIM_STAT_RESTORES] = "clusters restored",
     [SIM_STAT_PLAYED_OUTAGE] = "scenarios outage",
     [SIM_STAT_PLAYED_CLOCKS] = "scenarios wrong-clocks",
+    [SIM_STAT_PLAYED_QUICK_RESTART] = "scenarios quick-restart",
     [SIM_STAT_OUTAGES] = "outages of all nodes",
     [SIM_STAT_OUTAGES_LONG] = "outages of a day or more",
     [SIM_STAT_KEYS_AGED] = "keys used again after a day",
@@ -262,11 +263,12 @@ static const struct {
     enum sim_stat stat;
     enum sim_stat_kind kind;
 } kinds[] = {
-    {SIM_STAT_STREAMS_ENDED_FULL, SIM_STAT_INFORMATIVE}, /* seldom */
-    {SIM_STAT_INSTALLS_STALE, SIM_STAT_INFORMATIVE},     /* the follower was served meanwhile */
-    {SIM_STAT_INSTALLS_REFUSED, SIM_STAT_INFORMATIVE},   /* a receiver that dies says nothing */
-    {SIM_STAT_DAMAGE_READ, SIM_STAT_INFORMATIVE},        /* the scrub and a start are sooner */
-    {SIM_STAT_DAMAGE_TAILS_LOST, SIM_STAT_INFORMATIVE},  /* the atlas allows it, no more */
+    {SIM_STAT_PLAYED_QUICK_RESTART, SIM_STAT_INFORMATIVE}, /* no seed draws it */
+    {SIM_STAT_STREAMS_ENDED_FULL, SIM_STAT_INFORMATIVE},   /* seldom */
+    {SIM_STAT_INSTALLS_STALE, SIM_STAT_INFORMATIVE},       /* the follower was served meanwhile */
+    {SIM_STAT_INSTALLS_REFUSED, SIM_STAT_INFORMATIVE},     /* a receiver that dies says nothing */
+    {SIM_STAT_DAMAGE_READ, SIM_STAT_INFORMATIVE},          /* the scrub and a start are sooner */
+    {SIM_STAT_DAMAGE_TAILS_LOST, SIM_STAT_INFORMATIVE},    /* the atlas allows it, no more */
     {SIM_STAT_PLANS_REFUSED, SIM_STAT_INFORMATIVE}, /* a clock set back between plan and stamp */
     {SIM_STAT_QUORUMS_LOST, SIM_STAT_INFORMATIVE},  /* nothing is promised to them */
     {SIM_STAT_WORKERS_FORGOTTEN, SIM_STAT_INFORMATIVE}, /* few are lost for long */

@@ -258,7 +258,7 @@ static void draw_order(struct world *w, unsigned order[SIM_SLOTS_MAX]) {
 }
 
 static void neighbours(struct world *w, bool circle) {
-    unsigned order[SIM_SLOTS_MAX], n = w->nodes_count;
+    unsigned order[SIM_SLOTS_MAX] = {0}, n = w->nodes_count;
     struct sim_node *l;
 
     if (!topology_quiesce(w))
@@ -423,7 +423,7 @@ struct entry {
     unsigned nodes[2]; /* one of them, at the start */
     void (*run)(struct world *w);
     void (*draw)(struct world *w); /* settings it needs; may be NULL */
-    enum sim_stat stat;            /* SIM_STATS: none, for one that no seed draws */
+    enum sim_stat stat;
 };
 
 static const struct entry entries[] = {
@@ -516,7 +516,7 @@ static const struct entry entries[] = {
      {3, 3},
      quick_restart,
      quick_restart_draw,
-     SIM_STATS},
+     SIM_STAT_PLAYED_QUICK_RESTART},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is
@@ -590,8 +590,7 @@ void topology_run(struct world *w) {
     topology_wait(w, ELECT_TIMEOUTS);
     if (w->failed || !topology_leader(w))
         return;
-    if (e->stat != SIM_STATS)
-        sim_count(w, e->stat);
+    sim_count(w, e->stat);
     e->run(w);
     w->idle = w->busy = false;
 }

@@ -138,6 +138,7 @@ enum sim_stat {
     SIM_STAT_PLAYED_RESTORE,
     SIM_STAT_PLAYED_OUTAGE,
     SIM_STAT_PLAYED_CLOCKS,
+    SIM_STAT_PLAYED_QUICK_RESTART,
     SIM_STAT_RESTORES,     /* new clusters of a backup */
     SIM_STAT_OUTAGES,      /* of all nodes at once */
     SIM_STAT_OUTAGES_LONG, /* of a day or more */
