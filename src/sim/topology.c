@@ -362,6 +362,7 @@ static void await_campaign(struct world *w, const struct sim_node *n) {
  * for votes. Its vote must wait until the lease is over, or the last read here would be stale. */
 static void restart_under_lease(struct world *w, struct sim_node *leader) {
     struct sim_node *eager = topology_other(w, leader);
+    /* The third of the slots 0, 1 and 2. */
     struct sim_node *voter = &w->nodes[0 + 1 + 2 - leader->slot - eager->slot];
     struct sim_link *link = &w->links[leader->slot][voter->slot];
     uint64_t committed, until;
