@@ -6,7 +6,7 @@ chronos_folder(base DEPS proto LIBS PkgConfig::XXHASH)
 # level 1
 chronos_folder(raft DEPS base proto)
 chronos_folder(storage DEPS base)
-chronos_folder(os DEPS base proto LIBS PkgConfig::UV PkgConfig::ROCKSDB PkgConfig::NGHTTP2 PkgConfig::OPENSSL PkgConfig::ZLIB llhttp Threads::Threads)
+chronos_folder(os DEPS base proto LIBS PkgConfig::UV PkgConfig::ROCKSDB PkgConfig::NGHTTP2 PkgConfig::OPENSSL PkgConfig::ZLIB PkgConfig::CURL llhttp Threads::Threads)
 # level 2
 chronos_folder(fsm DEPS base proto)
 chronos_folder(keeper DEPS os base)

@@ -1,5 +1,6 @@
 #include "api/error_details.h"
 
+#include "base/base64.h"
 #include "base/buf.h"
 #include "fsm/wire.h"
 
@@ -58,22 +59,6 @@ static int encode(unsigned code, const char *text, size_t field_len, struct buf 
     return r == 0 ? put_buf(status, 3, &any) : r;
 }
 
-/* Without padding, as the specification of gRPC asks for. */
-static void base64(const struct buf *in, char *out) {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    uint32_t bits = 0;
-    unsigned have = 0;
-
-    for (size_t i = 0; i < in->len; i++) {
-        bits = bits << 8 | in->data[i];
-        for (have += 8; have >= 6; have -= 6)
-            *out++ = digits[bits >> (have - 6) & 63];
-    }
-    if (have > 0)
-        *out++ = digits[bits << (6 - have) & 63];
-    *out = '\0';
-}
-
 /* "spec.env["A"]": the length before ": "; 0 when the text begins with something else. */
 size_t error_details_field(const char *text) {
     const char *end = strstr(text, ": ");
@@ -97,6 +82,7 @@ bool error_details_of(unsigned code, const char *text, char ret[ERROR_DETAILS_BY
 
     if (field_len == 0 || encode(code, text, field_len, &status) < 0)
         return false;
-    base64(&status, ret);
+    (void) base64_encode(status.data, status.len, ret);
+    ret[strcspn(ret, "=")] = '\0'; /* gRPC asks for unpadded base64 */
     return true;
 }

@@ -12,7 +12,6 @@
 #include "chronos/v1/join_service.pb-c.h"
 
 #include <ctype.h>
-#include <openssl/crypto.h>
 #include <string.h>
 
 #define HOSTS_MAX (CERT_HOSTS_MAX - 2) /* beside those of this very host */
@@ -260,7 +259,7 @@ static void on_look(struct api_call *call, void *request) {
 static void free_request(void *data) {
     struct bytes *b = data;
 
-    OPENSSL_cleanse(b->data, b->len); /* it has the secret */
+    explicit_bzero(b->data, b->len); /* contains the secret */
     (void) bytes_unref(b);
 }
 

@@ -1,12 +1,13 @@
 #include "base/address.h"
 
+#include "base/units.h"
+
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <string.h>
 
-#define HOST_BYTES_MAX 256
-
 /* Without brackets and port. An address that is too long is none of those asked for. */
-static void host_of(const char *address, char out[HOST_BYTES_MAX]) {
+static void host_of(const char *address, char out[ADDRESS_HOST_BYTES_MAX]) {
     const char *end = strrchr(address, ':');
     size_t len;
 
@@ -17,7 +18,7 @@ static void host_of(const char *address, char out[HOST_BYTES_MAX]) {
         end = NULL; /* an IPv6 address alone */
     }
     len = end ? (size_t) (end - address) : strlen(address);
-    if (len >= HOST_BYTES_MAX)
+    if (len >= ADDRESS_HOST_BYTES_MAX)
         len = 0;
     memcpy(out, address, len);
     out[len] = '\0';
@@ -38,7 +39,7 @@ static bool is_v4(const char *host, uint32_t *ret) {
 }
 
 bool address_is_loopback(const char *address) {
-    char host[HOST_BYTES_MAX];
+    char host[ADDRESS_HOST_BYTES_MAX];
     struct in6_addr v6;
     uint32_t v4;
 
@@ -51,7 +52,7 @@ bool address_is_loopback(const char *address) {
 }
 
 bool address_is_wildcard(const char *address) {
-    char host[HOST_BYTES_MAX];
+    char host[ADDRESS_HOST_BYTES_MAX];
     struct in6_addr v6;
     uint32_t v4;
 
@@ -59,4 +60,39 @@ bool address_is_wildcard(const char *address) {
     if (is_v4(host, &v4))
         return v4 == 0;
     return inet_pton(AF_INET6, host, &v6) == 1 && IN6_IS_ADDR_UNSPECIFIED(&v6);
+}
+
+/* Accepts the characters of DNS names and of IP addresses, including a zone: fe80::1%eth0. */
+static bool is_host(const char *host, size_t len) {
+    for (size_t i = 0; i < len; i++)
+        if (!isalnum((unsigned char) host[i]) && !strchr(".-_:%", host[i]))
+            return false;
+    return len > 0 && len < ADDRESS_HOST_BYTES_MAX;
+}
+
+int address_split(const char *address, char *ret_host, uint16_t *ret_port, struct errtext *reterr) {
+    const char *colon = strrchr(address, ':');
+    const char *host = address;
+    size_t len = colon ? (size_t) (colon - address) : 0;
+    uint64_t port = 0;
+    struct errtext ignored;
+
+    if (len >= 2 && host[0] == '[' && host[len - 1] == ']') {
+        host++;
+        len -= 2;
+    } else if (memchr(host, ':', len)) {
+        len = 0; /* an IPv6 address without brackets: the port is ambiguous */
+    }
+    if (!colon || !is_host(host, len) || units_parse_uint(colon + 1, &port, &ignored) != 0 ||
+        port == 0 || port > UINT16_MAX) {
+        errtext_set(reterr,
+                    "\"%.128s\" is not HOST:PORT; write it like 127.0.0.1:7400 or [::1]:7400 "
+                    "with a port from 1 to 65535",
+                    address);
+        return 1;
+    }
+    memcpy(ret_host, host, len);
+    ret_host[len] = '\0';
+    *ret_port = (uint16_t) port;
+    return 0;
 }

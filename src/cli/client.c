@@ -1,7 +1,7 @@
 #include "cli/client.h"
 
+#include "base/address.h"
 #include "cli/call_rule.h"
-#include "cli/config.h"
 #include "base/exit_code.h"
 #include "cli/retry.h"
 
@@ -80,7 +80,7 @@ static int add_addresses(struct client *c, const char *addresses, struct errtext
         int r;
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
-        r = config_split_address(one, host, &port, reterr);
+        r = address_split(one, host, &port, reterr);
         if (r != 0)
             return r;
         r = add_node(c, one, &index);
@@ -251,7 +251,7 @@ static void choose_next(struct client *c, const struct outcome *o, enum call_nex
 
     if (next == CALL_SAME_NODE)
         return;
-    if (o->leader[0] && config_split_address(o->leader, host, &port, &ignored) == 0 &&
+    if (o->leader[0] && address_split(o->leader, host, &port, &ignored) == 0 &&
         strcmp(o->leader, c->nodes[c->current].address) != 0 &&
         add_node(c, o->leader, &index) == 0) {
         c->current = index;

@@ -2,6 +2,7 @@
  * who leads. Each is one call that any node passes on to the leader. */
 #include "cli/cmd_cluster.h"
 
+#include "base/address.h"
 #include "base/units.h"
 #include "cli/common.h"
 #include "cli/config.h"
@@ -35,7 +36,7 @@ static int check_address(const char *what, const char *text) {
     struct errtext why;
     uint16_t port;
 
-    if (config_split_address(text, host, &port, &why) != 0)
+    if (address_split(text, host, &port, &why) != 0)
         return cli_usage("%s: %s", what, why.s);
     return EXIT_CODE_OK;
 }

@@ -1,4 +1,5 @@
 /* `chronos restore`: a backup becomes the data directory of the only node of a new cluster. */
+#include "base/address.h"
 #include "cli/backup_file.h"
 #include "cli/cmd_backup.h"
 #include "cli/common.h"
@@ -50,7 +51,7 @@ static int check_values(const struct restore_values *v) {
         struct errtext why;
         uint16_t port;
 
-        if (addresses[i] && config_split_address(addresses[i], host, &port, &why) != 0)
+        if (addresses[i] && address_split(addresses[i], host, &port, &why) != 0)
             return cli_usage("%s: %s", names[i], why.s);
     }
     return EXIT_CODE_OK;

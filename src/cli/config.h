@@ -190,8 +190,3 @@ void config_print(const struct config *c, FILE *out);
 
 /* Why an even number of members is a poor choice, or "" for an odd one. @out: 512 bytes. */
 const char *config_even_size_warning(size_t members_count, char out[512]);
-
-/* Split "host:port" or "[v6]:port". 0, or 1 = *reterr says what would be right.
- * @ret_host 256 bytes, without brackets. */
-int config_split_address(const char *address, char *ret_host, uint16_t *ret_port,
-                         struct errtext *reterr) _must_check_;

@@ -45,42 +45,6 @@ static int refuse(const struct config *c, const char *setting, struct errtext *r
 
 /* ---- addresses ----------------------------------------------------------------------------- */
 
-/* Letters of names and of both kinds of addresses, with a zone: fe80::1%eth0. */
-static bool is_host(const char *host, size_t len) {
-    for (size_t i = 0; i < len; i++)
-        if (!isalnum((unsigned char) host[i]) && !strchr(".-_:%", host[i]))
-            return false;
-    return len > 0 && len < HOST_BYTES_MAX;
-}
-
-int config_split_address(const char *address, char *ret_host, uint16_t *ret_port,
-                         struct errtext *reterr) {
-    const char *colon = strrchr(address, ':');
-    const char *host = address;
-    size_t len = colon ? (size_t) (colon - address) : 0;
-    uint64_t port = 0;
-    struct errtext ignored;
-
-    if (len >= 2 && host[0] == '[' && host[len - 1] == ']') {
-        host++;
-        len -= 2;
-    } else if (memchr(host, ':', len)) {
-        len = 0; /* an IPv6 address without brackets: where it ends is a guess */
-    }
-    if (!colon || !is_host(host, len) || units_parse_uint(colon + 1, &port, &ignored) != 0 ||
-        port == 0 || port > UINT16_MAX) {
-        errtext_set(reterr,
-                    "\"%.128s\" is not HOST:PORT; write it like 127.0.0.1:7400 or [::1]:7400 "
-                    "with a port from 1 to 65535",
-                    address);
-        return 1;
-    }
-    memcpy(ret_host, host, len);
-    ret_host[len] = '\0';
-    *ret_port = (uint16_t) port;
-    return 0;
-}
-
 static int check_join(const struct config *c, struct errtext *reterr) {
     const char *p = c->join;
     struct errtext why;
@@ -99,7 +63,7 @@ static int check_join(const struct config *c, struct errtext *reterr) {
         uint16_t port;
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
-        if (config_split_address(one, host, &port, &why) != 0) {
+        if (address_split(one, host, &port, &why) != 0) {
             errtext_set(reterr, "--join: %s", why.s);
             return 1;
         }
@@ -124,7 +88,7 @@ static int check_listen(const struct config *c, const char *setting, const char 
     struct errtext why;
     uint16_t port;
 
-    if (config_split_address(address, host, &port, &why) != 0)
+    if (address_split(address, host, &port, &why) != 0)
         return refuse(c, setting, reterr, why.s);
     if (address_is_loopback(host) || c->security.insecure_bind || c->tls.own)
         return 0;
@@ -182,12 +146,12 @@ static int check_ports(const struct config *c, struct errtext *reterr) {
         r = check_listen(c, "node.peer_listen", c->node.peer_listen, reterr);
     if (r != 0)
         return r;
-    if (config_split_address(c->node.advertise, host, &port, &why) != 0)
+    if (address_split(c->node.advertise, host, &port, &why) != 0)
         return refuse(c, "node.advertise", reterr, why.s);
-    if (config_split_address(c->node.advertise_peer, host, &port, &why) != 0)
+    if (address_split(c->node.advertise_peer, host, &port, &why) != 0)
         return refuse(c, "node.advertise_peer", reterr, why.s);
-    if (config_split_address(c->node.listen, host, &port, &why) != 0 ||
-        config_split_address(c->node.peer_listen, peer_host, &peer_port, &why) != 0)
+    if (address_split(c->node.listen, host, &port, &why) != 0 ||
+        address_split(c->node.peer_listen, peer_host, &peer_port, &why) != 0)
         return refuse(c, "node.listen", reterr, why.s);
     if (port == peer_port && strcmp(host, peer_host) == 0) {
         errtext_set(&why,
@@ -240,10 +204,10 @@ static int check_members(const struct config *c, struct errtext *reterr) {
         char host[HOST_BYTES_MAX];
         struct errtext why;
         uint16_t port;
-        int r = config_split_address(m->address, host, &port, &why);
+        int r = address_split(m->address, host, &port, &why);
 
         if (r == 0 && m->client_address[0])
-            r = config_split_address(m->client_address, host, &port, &why);
+            r = address_split(m->client_address, host, &port, &why);
         if (r == 0 && strcmp(m->address, m->client_address) == 0) {
             errtext_set(&why, "address and client_address are the same; they are two ports");
             r = 1;
@@ -356,7 +320,7 @@ static int fill_peer_listen(struct config *c) {
     uint16_t port;
 
     if (!c->tls.own || is_text(c->node.peer_listen) || find_self(c) || !is_text(c->node.listen) ||
-        config_split_address(c->node.listen, host, &port, &ignored) != 0)
+        address_split(c->node.listen, host, &port, &ignored) != 0)
         return 0;
     c->node.peer_listen = address_of(c, host, DEFAULT_PEER_PORT);
     return c->node.peer_listen ? 0 : -ENOMEM;

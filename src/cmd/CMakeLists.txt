@@ -7,13 +7,6 @@ if(chronos_main)
   target_link_libraries(chronos PRIVATE chronos_warnings chronos_cli chronos_bench chronos_api chronos_worker chronos_node chronos_os)
   set_source_files_properties(cmd_server.c server_start.c PROPERTIES
     COMPILE_DEFINITIONS CHRONOS_VERSION="${PROJECT_VERSION}")
-  # RocksDB is loaded by those who need it: rocksdb_late.c.
-  find_library(ROCKSDB_LIBRARY rocksdb REQUIRED)
-  execute_process(COMMAND ${CMAKE_OBJDUMP} -p ${ROCKSDB_LIBRARY} OUTPUT_VARIABLE rocksdb_header
-    COMMAND_ERROR_IS_FATAL ANY)
-  string(REGEX MATCH "SONAME +([^\n ]+)" soname "${rocksdb_header}")
-  set_source_files_properties(rocksdb_late.c PROPERTIES
-    COMPILE_DEFINITIONS ROCKSDB_SONAME="${CMAKE_MATCH_1}")
   target_link_options(chronos PRIVATE -Wl,--as-needed)
   install(TARGETS chronos RUNTIME DESTINATION bin)
 endif()

@@ -9,7 +9,6 @@
 #include "base/exit_code.h"
 #include "cmd/server_internal.h"
 #include "os/clock.h"
-#include "os/start_pages.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -167,7 +166,6 @@ static int run(struct server *s) {
     server_notify_serving(s);
     if (s->stop_wanted)
         server_stop(s);
-    start_pages_release();
     (void) uv_run(&s->loop, UV_RUN_DEFAULT);
     (void) uv_loop_close(&s->loop);
     return s->exit_code;

@@ -39,8 +39,8 @@ static void add_host(const struct server *s, struct join_self *self, const char 
     struct errtext ignored;
     uint16_t port;
 
-    if (!host || config_split_address(address, host, &port, &ignored) != 0 ||
-        address_is_wildcard(host) || self->hosts_count == JOIN_HOSTS_MAX)
+    if (!host || address_split(address, host, &port, &ignored) != 0 || address_is_wildcard(host) ||
+        self->hosts_count == JOIN_HOSTS_MAX)
         return;
     for (size_t i = 0; i < self->hosts_count; i++)
         if (strcmp(self->hosts[i], host) == 0)

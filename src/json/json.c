@@ -1,5 +1,6 @@
 #include "json/json.h"
 
+#include "base/base64.h"
 #include "base/buf.h"
 #include "json/json_read.h"
 
@@ -10,31 +11,9 @@
 #define JSON_DEPTH_MAX 8
 
 static json_t *base64(const ProtobufCBinaryData *d) {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    struct buf b;
-    json_t *j = NULL;
-    int r = 0;
+    _cleanup_(freep) char *text = malloc(BASE64_BYTES(d->len));
 
-    buf_init(&b, SIZE_MAX / 2);
-    for (size_t i = 0; r == 0 && i < d->len; i += 3) {
-        size_t left = d->len - i;
-        uint32_t v = (uint32_t) d->data[i] << 16;
-        char q[4];
-
-        if (left > 1)
-            v |= (uint32_t) d->data[i + 1] << 8;
-        if (left > 2)
-            v |= d->data[i + 2];
-        q[0] = digits[v >> 18];
-        q[1] = digits[(v >> 12) & 63];
-        q[2] = left > 1 ? digits[(v >> 6) & 63] : '=';
-        q[3] = left > 2 ? digits[v & 63] : '=';
-        r = buf_append(&b, q, sizeof(q));
-    }
-    if (r == 0)
-        j = json_stringn(b.data ? (const char *) b.data : "", b.len);
-    buf_done(&b);
-    return j;
+    return text ? json_stringn(text, base64_encode(d->data, d->len, text)) : NULL;
 }
 
 json_t *json_text(const uint8_t *data, size_t len) {

@@ -5,7 +5,6 @@
  * under the mutex; "the thread's" by it alone. */
 #include "os/sender.h"
 
-#include "os/curl_load.h"
 #include "os/sender_guard.h"
 #include "os/sender_mail.h"
 #include "os/sender_sign.h"
@@ -14,6 +13,7 @@
 #include "base/arena.h"
 #include "base/url.h"
 
+#include <curl/curl.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -54,14 +54,12 @@ struct sender {
     pthread_t thread;
     bool started;
     pthread_mutex_t lock;
-    pthread_cond_t work; /* the thread waits here until it has a multi */
     /* the thread's */
-    struct curl_load curl;
     struct letter *under_way;
     struct curl_slist *resolve;
     /* shared */
     struct letter *queued, *done; /* newest first, oldest first */
-    CURLM *multi;                 /* NULL: the thread has not begun, or cannot */
+    CURLM *multi;                 /* NULL until the first message is sent */
     bool stopping;
 };
 
@@ -133,7 +131,7 @@ static curl_socket_t on_open_socket(void *arg, curlsocktype purpose, struct curl
 
 static bool add_header(struct letter *l, const char *name, const char *value) {
     char *text = arena_printf(&l->arena, "%s: %s", name, value);
-    struct curl_slist *longer = text ? l->sender->curl.slist_append(l->headers, text) : NULL;
+    struct curl_slist *longer = text ? curl_slist_append(l->headers, text) : NULL;
 
     if (!longer)
         return false;
@@ -142,7 +140,7 @@ static bool add_header(struct letter *l, const char *name, const char *value) {
 }
 
 /* Options fail only without memory, which shows when the letter is sent. */
-#define SET(l, option, value) ((void) (l)->sender->curl.easy_setopt((l)->easy, option, value))
+#define SET(l, option, value) ((void) curl_easy_setopt((l)->easy, option, value))
 
 static bool set_web(struct letter *l) {
     char signatures[SENDER_SIGNATURES_BYTES], seconds[32];
@@ -180,7 +178,7 @@ static bool set_mail(struct letter *l) {
 
     if (!from || !to || sender_mail_write(&l->m, s->o.mail_from, &l->mail) < 0)
         return false;
-    l->to = s->curl.slist_append(NULL, to);
+    l->to = curl_slist_append(NULL, to);
     SET(l, CURLOPT_URL, s->o.smtp);
     SET(l, CURLOPT_PROTOCOLS_STR, "smtp,smtps");
     /* A password leaves only encrypted; without one a server that can encrypt is asked to. */
@@ -201,7 +199,7 @@ static bool begin(struct letter *l) {
     struct sender *s = l->sender;
     char *agent = arena_printf(&l->arena, "Chronos/%s", s->o.version);
 
-    l->easy = s->curl.easy_init();
+    l->easy = curl_easy_init();
     if (!l->easy || !agent)
         return false;
     SET(l, CURLOPT_PRIVATE, l);
@@ -219,7 +217,7 @@ static bool begin(struct letter *l) {
     if (s->o.ca_file)
         SET(l, CURLOPT_CAINFO, s->o.ca_file);
     return (l->m.to[0] ? set_mail(l) : set_web(l)) &&
-           s->curl.multi_add_handle(s->multi, l->easy) == CURLM_OK;
+           curl_multi_add_handle(s->multi, l->easy) == CURLM_OK;
 }
 
 /* ---- what became of it ----------------------------------------------------------------------- */
@@ -239,7 +237,7 @@ static void judge_web(struct letter *l, long status) {
     curl_off_t wait_s = 0;
 
     (void) url_site(l->m.url, site, sizeof(site));
-    (void) l->sender->curl.easy_getinfo(l->easy, CURLINFO_RETRY_AFTER, &wait_s);
+    (void) curl_easy_getinfo(l->easy, CURLINFO_RETRY_AFTER, &wait_s);
     if (wait_s > 0)
         l->result.retry_after_ms = MIN(wait_s, RETRY_AFTER_MS_MAX / 1000) * 1000;
     if (status >= 200 && status < 300)
@@ -258,12 +256,11 @@ static void judge_web(struct letter *l, long status) {
 }
 
 static void judge(struct letter *l, CURLcode rc) {
-    const struct curl_load *curl = &l->sender->curl;
-    const char *error = l->error[0] ? l->error : curl->easy_strerror(rc);
+    const char *error = l->error[0] ? l->error : curl_easy_strerror(rc);
     long status = 0;
     char site[128];
 
-    (void) curl->easy_getinfo(l->easy, CURLINFO_RESPONSE_CODE, &status);
+    (void) curl_easy_getinfo(l->easy, CURLINFO_RESPONSE_CODE, &status);
     if (l->m.to[0]) {
         /* 5yz is for good (RFC 5321, 4.2.1), as a rule because the address is wrong. */
         if (rc == CURLE_OK)
@@ -295,11 +292,11 @@ static void finish(struct letter *l) {
     if (*at)
         *at = l->next;
     if (l->easy) {
-        (void) s->curl.multi_remove_handle(s->multi, l->easy);
-        s->curl.easy_cleanup(l->easy);
+        (void) curl_multi_remove_handle(s->multi, l->easy);
+        curl_easy_cleanup(l->easy);
     }
-    s->curl.slist_free_all(l->headers);
-    s->curl.slist_free_all(l->to);
+    curl_slist_free_all(l->headers);
+    curl_slist_free_all(l->to);
     l->easy = NULL;
     l->headers = l->to = NULL;
     l->next = NULL;
@@ -342,40 +339,22 @@ static bool take_queued(struct sender *s) {
     return !stopping;
 }
 
-/* Without the library every letter fails, with the reason, until the node ends. */
-static void fail_all(struct sender *s, const struct errtext *why) {
-    (void) pthread_mutex_lock(&s->lock);
-    while (!s->stopping) {
-        while (s->queued) {
-            struct letter *l = s->queued;
-
-            s->queued = l->next;
-            say(l, ENV_SENT_FAILED, "%s", why->s);
-            l->next = s->done;
-            s->done = l;
-            wake_send(&s->wake);
-        }
-        (void) pthread_cond_wait(&s->work, &s->lock);
-    }
-    (void) pthread_mutex_unlock(&s->lock);
-}
-
 static void work(struct sender *s) {
     while (take_queued(s)) {
         CURLMsg *msg;
         int n = 0;
 
-        (void) s->curl.multi_perform(s->multi, &n);
-        while ((msg = s->curl.multi_info_read(s->multi, &n))) {
+        (void) curl_multi_perform(s->multi, &n);
+        while ((msg = curl_multi_info_read(s->multi, &n))) {
             char *l = NULL;
 
             if (msg->msg != CURLMSG_DONE)
                 continue;
-            (void) s->curl.easy_getinfo(msg->easy_handle, CURLINFO_PRIVATE, &l);
+            (void) curl_easy_getinfo(msg->easy_handle, CURLINFO_PRIVATE, &l);
             judge((struct letter *) (void *) l, msg->data.result);
             finish((struct letter *) (void *) l);
         }
-        (void) s->curl.multi_poll(s->multi, NULL, 0, 60 * 1000, NULL);
+        (void) curl_multi_poll(s->multi, NULL, 0, 60 * 1000, NULL);
     }
     while (s->under_way)
         finish(s->under_way);
@@ -383,23 +362,11 @@ static void work(struct sender *s) {
 
 static void *thread_main(void *arg) {
     struct sender *s = arg;
-    struct errtext why = {"out of memory"};
-    CURLM *multi = NULL;
 
-    if (curl_load(&s->curl, &why) == 0)
-        multi = s->curl.multi_init();
-    if (!multi) {
-        fail_all(s, &why);
-        return NULL;
-    }
     if (s->o.resolve)
-        s->resolve = s->curl.slist_append(NULL, s->o.resolve);
-    (void) pthread_mutex_lock(&s->lock);
-    s->multi = multi;
-    (void) pthread_mutex_unlock(&s->lock);
+        s->resolve = curl_slist_append(NULL, s->o.resolve);
     work(s);
-    s->curl.slist_free_all(s->resolve);
-    (void) s->curl.multi_cleanup(multi);
+    curl_slist_free_all(s->resolve);
     return NULL;
 }
 
@@ -408,6 +375,10 @@ static int start_thread(struct sender *s) {
     sigset_t all, old;
     int r;
 
+    if (!s->multi && curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK)
+        s->multi = curl_multi_init();
+    if (!s->multi)
+        return -ENOMEM;
     (void) sigfillset(&all);
     (void) pthread_sigmask(SIG_SETMASK, &all, &old);
     r = pthread_create(&s->thread, NULL, thread_main, s);
@@ -438,8 +409,7 @@ static void on_wake(struct wake *w) {
 /* With the lock held. */
 static void tell_thread(struct sender *s) {
     if (s->multi)
-        (void) s->curl.multi_wakeup(s->multi);
-    (void) pthread_cond_signal(&s->work);
+        (void) curl_multi_wakeup(s->multi);
 }
 
 static int env_send(void *ctx, const struct env_message *m, env_sent_fn done, void *arg) {
@@ -496,7 +466,8 @@ static const char *copy(struct sender *s, const char *text, bool *ok) {
 static void on_closed(struct wake *w) {
     struct sender *s = CONTAINER_OF(w, struct sender, wake);
 
-    (void) pthread_cond_destroy(&s->work);
+    if (s->multi)
+        (void) curl_multi_cleanup(s->multi);
     (void) pthread_mutex_destroy(&s->lock);
     arena_done(&s->arena);
     free(s);
@@ -529,7 +500,6 @@ int sender_new(uv_loop_t *loop, const struct sender_options *o, struct sender **
         return r;
     }
     (void) pthread_mutex_init(&s->lock, NULL);
-    (void) pthread_cond_init(&s->work, NULL);
     *ret = s;
     return 0;
 }

@@ -1,6 +1,7 @@
 #include "os/sender_mail.h"
 
-#include <openssl/evp.h>
+#include "base/base64.h"
+
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -9,10 +10,10 @@
 #define WORD_BYTES 42 /* of a subject: with what stands around it the word stays below 75 */
 
 static int write_base64(struct buf *out, const uint8_t *data, size_t len) {
-    unsigned char text[LINE_BYTES / 3 * 4 + 1];
+    char text[BASE64_BYTES(LINE_BYTES)];
 
     ASSERT(len <= LINE_BYTES);
-    return buf_append(out, text, (size_t) EVP_EncodeBlock(text, data, (int) len));
+    return buf_append(out, text, base64_encode(data, len, text));
 }
 
 /* As words of RFC 2047, none of which cuts a character. */

@@ -3,6 +3,7 @@
  * their way to a terminal lose every control character. The first byte chooses. */
 #include "fuzz.h"
 
+#include "base/address.h"
 #include "api/message_check.h"
 #include "base/units.h"
 #include "cli/config.h"
@@ -98,14 +99,14 @@ static void address(const char *s) {
     struct errtext why = {""};
     char host[256], out[300], again[256];
     uint16_t port = 0, port_again = 0;
-    int rc = config_split_address(s, host, &port, &why);
+    int rc = address_split(s, host, &port, &why);
 
     if (rc != 0) {
         fuzz_reason(&why);
         return;
     }
     (void) snprintf(out, sizeof(out), strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port);
-    rc = config_split_address(out, again, &port_again, &why);
+    rc = address_split(out, again, &port_again, &why);
     ASSERT(rc == 0 && port == port_again && strcmp(host, again) == 0);
 }
 
