@@ -48,7 +48,7 @@ target_compile_options(chronos_options INTERFACE
 target_compile_options(chronos_options INTERFACE $<$<CONFIG:RelWithDebInfo>:-fno-semantic-interposition>)
 # Assertions name their file from the top of the tree, not by a path of the machine that built them.
 target_compile_options(chronos_options INTERFACE $<$<CONFIG:RelWithDebInfo>:-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=>)
-target_link_options(chronos_options INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
+target_link_options(chronos_options INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack,--as-needed)
 target_include_directories(chronos_options INTERFACE ${CMAKE_SOURCE_DIR}/src)
 if(CHRONOS_SANITIZE)
   target_compile_options(chronos_options INTERFACE -fsanitize=${CHRONOS_SANITIZE} -fno-sanitize-recover=all)
@@ -75,4 +75,4 @@ if(CHRONOS_TESTS)
   add_subdirectory(tests)
 endif()
 
-include(cmake/install.cmake) # the program itself: src/cmd
+include(cmake/install.cmake)

@@ -1,7 +1,7 @@
 /* The steps of a server, and a server that takes them in any order.
  *
  * Each `inline` that begins with a capital letter is a step; model/steps.def lists them, and the
- * simulator's src/sim/conformance_steps.c has a guard of the same name for each. A word in capitals
+ * simulator's tests/sim/checkers/conformance_steps.c has a guard of the same name for each. A word in capitals
  * in an #ifdef is a mutation: the model with one rule broken (model/run.sh, list of mutations). */
 #ifndef TERMS
 #define TERMS 3

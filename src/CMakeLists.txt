@@ -1,43 +1,33 @@
-# The layers, lowest first. A folder may depend only on folders of lower levels
-# (docs/ARCHITECTURE.md; tests/tools/check_layers.py proves it on the includes).
+# One static library for each top-level folder, lowest layer first. tests/lint/check_layers.py
+# checks the includes against the same order, and against the finer order inside each folder.
+chronos_library(base DEPS proto LIBS PkgConfig::XXHASH)
+chronos_library(lib DEPS base LIBS PkgConfig::JANSSON PkgConfig::YAML)
+chronos_library(core DEPS lib)
+chronos_library(platform DEPS base LIBS PkgConfig::UV PkgConfig::ROCKSDB PkgConfig::OPENSSL Threads::Threads)
+chronos_library(net DEPS platform lib LIBS PkgConfig::NGHTTP2 PkgConfig::ZLIB PkgConfig::CURL llhttp)
+chronos_library(common DEPS net core)
+chronos_library(worker DEPS common)
+chronos_library(cli DEPS common)
+chronos_library(server DEPS worker common)
 
-# level 0
-chronos_folder(base DEPS proto LIBS PkgConfig::XXHASH)
-# level 1
-chronos_folder(raft DEPS base proto)
-chronos_folder(storage DEPS base)
-chronos_folder(os DEPS base proto LIBS PkgConfig::UV PkgConfig::ROCKSDB PkgConfig::NGHTTP2 PkgConfig::OPENSSL PkgConfig::ZLIB PkgConfig::CURL llhttp Threads::Threads)
-# level 2
-chronos_folder(fsm DEPS base proto)
-chronos_folder(keeper DEPS os base)
-# level 3
-chronos_folder(json DEPS fsm base proto LIBS PkgConfig::JANSSON)
-chronos_folder(sched DEPS fsm base proto)
-# level 4
-chronos_folder(node DEPS sched fsm raft storage base proto)
-# level 5
-chronos_folder(duties DEPS node sched fsm raft base proto)
-# level 6
-chronos_folder(api DEPS json duties node os base proto)
-chronos_folder(worker DEPS sched fsm keeper os base proto)
-chronos_folder(sim DEPS duties node storage base proto)
-chronos_folder(cli DEPS json node sched fsm storage raft os base proto LIBS PkgConfig::JANSSON PkgConfig::YAML)
-chronos_folder(bench DEPS fsm os base proto)
-# level 7
-add_subdirectory(cmd)
+add_executable(chronos main/chronos.c)
+set_target_properties(chronos PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
+target_link_libraries(chronos PRIVATE chronos_warnings chronos_cli chronos_server chronos_worker)
+install(TARGETS chronos RUNTIME DESTINATION bin)
 
-# Tests spend their time in these folders, and sanitizers make code that is not optimized very slow.
+# Tests spend most of their time in these libraries, and unoptimized code is very slow under ASan.
 if(CHRONOS_SANITIZE MATCHES address AND CMAKE_BUILD_TYPE STREQUAL Debug)
-  foreach(folder base raft storage fsm sched)
-    target_compile_options(chronos_${folder} PRIVATE -O1)
+  foreach(library base lib core)
+    target_compile_options(chronos_${library} PRIVATE -O1)
   endforeach()
 endif()
 
 # Each attempt has a keeper, a program of its own: small, quick to start, and brought along inside
 # `chronos`. Sanitizers need the shared C library.
-file(GLOB keeper_sources CONFIGURE_DEPENDS keeper/*.c)
-add_executable(chronos-keeper cmd/chronos_keeper.c ${keeper_sources} os/cgroup.c os/clock.c os/descendants.c
-  os/procstat.c os/spawn.c base/defs.c base/err.c base/lease.c)
+file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
+add_executable(chronos-keeper main/chronos_keeper.c ${keeper_sources} platform/os/clock.c
+  platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
+  base/defs.c base/err.c lib/domain/lease.c)
 set_target_properties(chronos-keeper PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 target_link_libraries(chronos-keeper PRIVATE chronos_warnings chronos_options)
 if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)
@@ -49,7 +39,8 @@ set_source_files_properties(worker/keeper_image.c PROPERTIES
 add_dependencies(chronos_worker chronos-keeper)
 
 # Only those that tell it: another version compiles nothing else anew.
-set_source_files_properties(node/replica.c worker/worker_session.c cli/cmd_version.c cli/manual.c PROPERTIES
+set_source_files_properties(core/node/replica.c worker/worker_session.c cli/cmd_version.c cli/manual.c
+  server/cmd_server.c server/server_start.c PROPERTIES
   COMPILE_DEFINITIONS CHRONOS_VERSION="${PROJECT_VERSION}")
 
 # The dashboard is made by node, while the compiler works; without node or its packages its files are empty.
@@ -60,5 +51,5 @@ file(GLOB dashboard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/* ${CM
 add_custom_command(OUTPUT ${dashboard_files} COMMAND ${CMAKE_SOURCE_DIR}/web/build.sh ${dashboard}
   DEPENDS ${dashboard_sources} COMMENT "Making the dashboard" VERBATIM)
 add_custom_target(dashboard DEPENDS ${dashboard_files})
-set_source_files_properties(api/dashboard_files.c PROPERTIES
+set_source_files_properties(server/api/http/dashboard_files.c PROPERTIES
   COMPILE_DEFINITIONS DASHBOARD_DIRECTORY="${dashboard}" OBJECT_DEPENDS "${dashboard_files}")

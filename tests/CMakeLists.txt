@@ -1,9 +1,41 @@
-# For tests that include unit/nth_memory.h.
-set(nth_memory -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=strdup)
+# The simulator. It links neither platform nor net, so a system call in core is a link error.
+set(sim_main sim/chronos_sim.c sim/sim_arguments.c sim/sim_history.c sim/sim_range.c sim/sim_report.c)
+chronos_library(sim DEPS core EXCLUDE ${sim_main})
+target_include_directories(chronos_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
+add_executable(chronos-sim ${sim_main})
+set_target_properties(chronos-sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
+target_link_libraries(chronos-sim PRIVATE chronos_warnings chronos_sim)
 
-# Each module's tests register themselves in tests/unit/*.cmake, so that work on one module touches
-# no shared list.
-file(GLOB lists CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/unit/*.cmake ${CMAKE_CURRENT_SOURCE_DIR}/golden/*.cmake ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/*.cmake ${CMAKE_CURRENT_SOURCE_DIR}/peers/*.cmake)
-foreach(l ${lists})
-  include(${l})
+# Every unit/FOLDER/.../test_NAME.c becomes the program test_NAME and the ctest case unit.NAME. It is
+# linked with the library of FOLDER. All other C files in unit/ are fixtures, unless listed in `helpers`.
+file(GLOB_RECURSE fixtures CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} unit/*.c)
+set(unit_tests ${fixtures})
+list(FILTER unit_tests INCLUDE REGEX "/test_[^/]*$")
+# Programs that system tests run.
+set(helpers unit/lib/cron/cron_next_lines.c unit/net/rpc/interop_server.c)
+list(REMOVE_ITEM fixtures ${unit_tests} ${helpers})
+
+add_library(chronos_fixtures STATIC ${fixtures})
+target_link_libraries(chronos_fixtures PRIVATE chronos_warnings PUBLIC chronos_sim PkgConfig::CMOCKA)
+target_compile_definitions(chronos_fixtures PUBLIC CHRONOS_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+
+foreach(source ${unit_tests})
+  string(REGEX MATCH "^unit/([a-z]+)/(.*/)?test_(.*)\\.c$" matched ${source})
+  set(folder ${CMAKE_MATCH_1})
+  set(name ${CMAKE_MATCH_3})
+  chronos_test_program(test_${name} ${source} DEPS ${folder})
+  add_test(NAME unit.${name} COMMAND test_${name})
 endforeach()
+chronos_test_program(cron_next_lines unit/lib/cron/cron_next_lines.c DEPS platform)
+chronos_test_program(interop_server unit/net/rpc/interop_server.c DEPS net)
+
+# These tests make allocations fail (unit/base/nth_memory.h), or count them.
+foreach(name api_oom api_reflection api_submit fsm_memory fsm_oom fsm_reads_oom kv_mem raft_oom raft_parts_oom
+    sched_oom snapshot_format storage_oom wal_faults)
+  target_link_options(test_${name} PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=strdup)
+endforeach()
+target_link_options(test_fsm_memory PRIVATE -Wl,--wrap=free)
+
+include(golden/golden.cmake)
+include(fuzz/fuzz.cmake)
+include(bench/bench.cmake)

@@ -6,7 +6,7 @@
 Looked at is what differs from COMMIT; else from main, or from the commit before when nothing does:
 
 - the unit and golden tests of the release build that contain it, in code or as their script
-- the checks of tests/tools that take some seconds
+- the checks of tests/lint that take some seconds
 - 300 seeds of the simulator
 - clang-format, clang-tidy and cppcheck of the changed files
 
@@ -26,7 +26,7 @@ SEEDS = "1-300"
 # check_sim.py runs more seeds than all else here, check_packages.sh is about the machine, and
 # check_touched.py wants all tests built, check_package.py packages the program.
 LEFT_OUT = ("check_sim.py", "check_packages.sh", "check_touched.py", "check_package.py")
-COMPILED = re.compile(r"(src|proto|tests/(unit|golden))/.*\.(c|h|proto)$|(.*/)?CMakeLists\.txt$|.*\.cmake$")
+COMPILED = re.compile(r"(src|proto|tests/(unit|golden|sim))/.*\.(c|h|proto)$|(.*/)?CMakeLists\.txt$|.*\.cmake$")
 
 
 def output(*command):
@@ -149,7 +149,7 @@ def start_tests(tests):
 
 
 def start_checks():
-    folder = os.path.join(ROOT, "tests/tools")
+    folder = os.path.join(ROOT, "tests/lint")
     return [Part(name, "/usr/bin/python3" if name.endswith(".py") else "bash", os.path.join(folder, name),
                  "build/release")
             for name in sorted(os.listdir(folder)) if re.match(r"check_\w+\.(py|sh)$", name) and name not in LEFT_OUT]

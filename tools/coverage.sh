@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 
 build=build/coverage
 goal=95
-folders=(raft storage fsm sched)
+folders=(core/raft core/storage core/fsm core/scheduler lib/cron)
 seeds=${CHRONOS_COVERAGE_SEEDS:-1-300}
 log=$build/run.log
 
@@ -37,7 +37,7 @@ $build/chronos-sim --seeds "$seeds" >>$log 2>&1 || { tail -n 5 $log; exit 1; }
 report() { # options of gcovr
     local paths=()
     for folder in "${folders[@]}"; do
-        paths+=("$build/src/CMakeFiles/chronos_$folder.dir")
+        paths+=("$build/src/CMakeFiles/chronos_${folder%%/*}.dir/$folder")
     done
     gcovr --root . --object-directory $build --filter "src/($(IFS='|'; echo "${folders[*]}"))/" \
         --exclude-unreachable-branches --exclude-lines-by-pattern '.*unreachable:.*' \

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 
 mapfile -t files < <(git ls-files 'src/*.c' 'src/*.h' 'tests/*.c' 'tests/*.h')
 mapfile -t tests < <(git ls-files 'tests/unit/*.c' 'tests/golden/*.c' 'tests/fuzz/*.c')
-mapfile -t sources < <(git ls-files 'src/*.c')
+mapfile -t sources < <(git ls-files 'src/*.c' 'tests/sim/*.c')
 sources+=("${tests[@]}")
 bad=0
 mode=${1:-all}
@@ -56,5 +56,5 @@ tidy src "$checks" || bad=1
 tidy tests "$checks,-clang-analyzer-*" || bad=1
 # memleak and uninitvar: it sees neither _cleanup_ nor compound literals behind a macro.
 cppcheck --quiet --std=c17 --enable=warning,portability,performance --inline-suppr \
-    --suppress=missingIncludeSystem --suppress=memleak --suppress=legacyUninitvar --error-exitcode=1 -D_GNU_SOURCE -Isrc "${sources[@]}" || bad=1
+    --suppress=missingIncludeSystem --suppress=memleak --suppress=legacyUninitvar --error-exitcode=1 -D_GNU_SOURCE -Isrc -Itests "${sources[@]}" || bad=1
 exit "$bad"

@@ -199,7 +199,7 @@ def main():
     options = parser.parse_args()
     binary = str(pathlib.Path(options.binary).resolve())
     build = pathlib.Path(binary).parent
-    subprocess.run([ROOT / "tools/packages.sh"], env={**os.environ, "CHRONOS_PACKAGES": "tests/peers/packages.txt"},
+    subprocess.run([ROOT / "tools/packages.sh"], env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"},
                    check=True)
     subprocess.run(["cmake", str(build)], stdout=subprocess.DEVNULL, check=True)
     subprocess.run(["cmake", "--build", str(build), "--target", "peer_load"], stdout=subprocess.DEVNULL, check=True)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the system tests with connections and disks that are late by turns (tests/system/lib/lag.c):
 #
-#   tools/races.sh CHRONOS [ROUNDS [NAME...]]     NAME: "tokens" for tests/system/test_tokens.py
+#   tools/races.sh CHRONOS [ROUNDS [NAME...]]     NAME: "tokens" for tests/system/security/test_tokens.py
 #
 # LANES tests run at once (4). Logs of what failed stay in build/races. Ends with "N passed, N failed".
 set -euo pipefail
@@ -13,10 +13,10 @@ cd "$(dirname "$0")/.."
 
 if [[ ${#names[@]} -eq 0 ]]; then
     # Those that name CHRONOS_ADDRESSES want a running cluster.
-    mapfile -t names < <(grep -L CHRONOS_ADDRESSES tests/system/test_*.py | sed 's/.*test_//; s/\.py$//')
+    mapfile -t names < <(grep -L CHRONOS_ADDRESSES tests/system/*/test_*.py | sed 's/.*test_//; s/\.py$//')
 fi
 for name in "${names[@]}"; do
-    [[ -f tests/system/test_$name.py ]] || { echo "there is no tests/system/test_$name.py" >&2; exit 2; }
+    compgen -G "tests/system/*/test_$name.py" >/dev/null || { echo "there is no system test named $name" >&2; exit 2; }
 done
 
 directory=$(mktemp -d)
@@ -28,7 +28,7 @@ mkdir -p build/races
 one() { # name seed
     local log=build/races/$1.$2.log
     if LD_PRELOAD=$directory/lag.so LAG_SEED=$2 timeout -k 10 900 \
-        /usr/bin/python3 "tests/system/test_$1.py" "$chronos" >"$log" 2>&1 </dev/null; then
+        /usr/bin/python3 tests/system/*/"test_$1.py" "$chronos" >"$log" 2>&1 </dev/null; then
         echo "ok      $1, seed $2"
         rm "$log"
     else

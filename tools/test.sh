@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs every test there is and ends with "N passed, N failed".
 #
-# Each ctest case, each check of tests/tools, each run of the simulator, each fuzz target, each system
+# Each ctest case, each check of tests/lint, each run of the simulator, each fuzz target, each system
 # test and each case of chaos counts as one. A build that fails counts as one failure, and what needs
 # it is counted as failed too, never skipped. Logs of what failed stay in build/test-logs.
 set -uo pipefail
@@ -135,7 +135,7 @@ run tsan.os threads
 
 phase "checks of the tree"
 shopt -s nullglob
-for check in tests/tools/*.sh tests/tools/*.py; do
+for check in tests/lint/*.sh tests/lint/*.py; do
     name=tools.$(basename "$check")
     case $check in
     *.py) run "$name" /usr/bin/python3 "$check" "$release" ;;
@@ -240,7 +240,7 @@ system() { # name file interpreter...
     fi
 }
 
-for test in tests/system/test_*.sh tests/system/test_*.py; do
+for test in tests/system/*/test_*.sh tests/system/*/test_*.py; do
     if [[ ! -x $test ]]; then
         note "system.$(basename "$test").executable" 1 "$test" # or it would never run
         continue
@@ -253,7 +253,7 @@ done
 
 # Those that read the calendar once more, when all that is stored is older.
 for test in golden schedules schedule_cli; do
-    system "system.test_$test.later" "tests/system/test_$test.py" \
+    system "system.test_$test.later" tests/system/*/"test_$test.py" \
         tools/at_time.sh "${days[0]}" /usr/bin/python3
 done
 
@@ -267,10 +267,10 @@ javascript() { # name folder script
         echo "not run  $name: node and its packages (npm ci in $js) are not here"
     fi
 }
-javascript system.client_js tests/system/client_js test_client.js
-javascript system.interop_js tests/system/client_js test_interop.js
-javascript system.cron_js tests/system/cron_js test_cron.js
-javascript system.openapi_js tests/system/openapi_js test_openapi.js
+javascript system.client_js tests/system/api/client_js test_client.js
+javascript system.interop_js tests/system/api/client_js test_interop.js
+javascript system.cron_js tests/system/schedules/cron_js test_cron.js
+javascript system.openapi_js tests/system/api/openapi_js test_openapi.js
 while [[ ${#lanes[@]} -gt 0 ]]; do
     finish
 done

@@ -1,4 +1,4 @@
-/* Makes the files that a node serves at / (src/api/dashboard.c): one page, one script, one style sheet, one icon, each
+/* Makes the files that a node serves at / (src/server/api/http/dashboard.c): one page, one script, one style sheet, one icon, each
  * compressed. Usage: node build.js DIRECTORY */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

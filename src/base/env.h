@@ -1,8 +1,8 @@
 /* The effects a replica may have on the world, as tables of functions.
  *
- * node/ receives one struct env; cmd/ fills it from os/, sim/ from its world of fakes. raft/, fsm/
- * and sched/ get no env at all: time and randomness reach them as arguments.
- * All callbacks into the node happen on the node's own loop thread. */
+ * node/ receives one struct env. The server fills it from platform/, and the simulator with fakes.
+ * raft/, fsm/ and scheduler/ get no env at all: time and randomness reach them as arguments. All
+ * callbacks into the node happen on the node's own loop thread. */
 #pragma once
 
 #include "base/bytes.h"
@@ -58,7 +58,8 @@ struct env_peers {
 };
 
 /* The zone files of this machine. Small and cached by the system, so that reading one on the loop
- * is no wait; sched/zones.h parses and keeps them. All NULL: there are none, UTC needs no file. */
+ * is no wait; lib/cron/zones.h parses and keeps them. All NULL: there are none, UTC needs no file.
+ */
 struct env_zones {
     /* The bytes of the zone's TZif file with a reference for the caller; none at all (length 0)
      * means UTC for ever. *ret_stamp is another number, never 0, whenever the file has changed.

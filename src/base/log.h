@@ -1,5 +1,5 @@
 /* Structured logging through a context pointer: no global logger, so that two nodes in one process
- * keep their lines apart. Only node/, api/, worker/, cli/ and cmd/ log; lower folders return
+ * keep their lines apart. Only node/, api/, worker/, cli/ and server/ log; lower folders return
  * errors.
  *
  * A line is a message plus key=value fields. Never pass a secret as a field.

@@ -1,7 +1,7 @@
 /* Whether a text is the address of a web server that Chronos may be told to call.
  *
  * Only what can be seen in the text is checked; which host it leads to is known when a connection
- * is made (os/sender_guard.h). Pure. */
+ * is made (net/outbound/sender_guard.h). Pure. */
 #pragma once
 
 #include "base/err.h"

@@ -1,7 +1,7 @@
 /* The commands that this folder brings; main() hangs them into its tree. */
 #pragma once
 
-#include "base/args.h"
+#include "lib/args/args.h"
 
 extern const struct arg_command cmd_job;
 extern const struct arg_command cmd_schedule;

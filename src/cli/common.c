@@ -1,6 +1,6 @@
 #include "cli/common.h"
 
-#include "cli/login.h"
+#include "common/client/login.h"
 #include "cli/must.h"
 
 #include <errno.h>

@@ -2,9 +2,9 @@
  * Thread: the caller's. */
 #pragma once
 
-#include "base/args.h"
-#include "cli/client.h"
-#include "json/json.h"
+#include "lib/args/args.h"
+#include "common/client/client.h"
+#include "lib/codec/json.h"
 #include "cli/text.h"
 
 #define CLI_ADDRESS_DEFAULT "127.0.0.1:7400"

@@ -1,9 +1,9 @@
 #include "cli/complete.h"
 
-#include "base/args_complete.h"
-#include "cli/cli_job.h"
-#include "cli/cli_schedule.h"
-#include "cli/login.h"
+#include "lib/args/args_complete.h"
+#include "cli/job/cli_job.h"
+#include "cli/schedule/cli_schedule.h"
+#include "common/client/login.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/queue_service.pb-c.h"

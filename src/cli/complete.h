@@ -5,7 +5,7 @@
  * what is being typed. Thread: the caller's. */
 #pragma once
 
-#include "base/args.h"
+#include "lib/args/args.h"
 
 /* The script for "bash", "zsh" or "fish". False: there is none for @shell. */
 bool complete_script(const char *shell, FILE *out);

@@ -2,7 +2,7 @@
 #include "cli/field_options.h"
 
 #include "cli/must.h"
-#include "cli/schedule_day.h"
+#include "cli/specfile/schedule_day.h"
 
 #include <string.h>
 

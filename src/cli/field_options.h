@@ -6,7 +6,7 @@
 #pragma once
 
 #include "cli/common.h"
-#include "cli/schedule_text.h"
+#include "cli/specfile/schedule_text.h"
 
 #define FIELD_OPTIONS_MAX 64 /* fields of either table */
 

@@ -1,6 +1,6 @@
 #include "cli/manual.h"
 
-#include "base/args_man.h"
+#include "lib/args/args_man.h"
 #include "cli/must.h"
 
 #include "base/buf.h"

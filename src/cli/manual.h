@@ -2,7 +2,7 @@
  * Thread: the caller's. */
 #pragma once
 
-#include "base/args.h"
+#include "lib/args/args.h"
 
 /* Write chronos.1 and a page for each command of @root, with its subcommands, into the directory
  * @dir, which exists. Returns the exit code after printing what went wrong. */

@@ -3,7 +3,7 @@
 #include "cli/common.h"
 #include "cli/field_options.h"
 #include "cli/must.h"
-#include "cli/schedule_text.h"
+#include "cli/specfile/schedule_text.h"
 
 #include <string.h>
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/arena.h"
-#include "base/args.h"
+#include "lib/args/args.h"
 
 #include "chronos/v1/notify.pb-c.h"
 

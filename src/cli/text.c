@@ -2,7 +2,7 @@
 
 #include "base/units.h"
 #include "cli/must.h"
-#include "cli/schedule_text.h"
+#include "cli/specfile/schedule_text.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,8 +1,8 @@
 #include "worker/attempt.h"
 
 #include "base/units.h"
-#include "os/clock.h"
-#include "os/spawn.h"
+#include "platform/os/clock.h"
+#include "platform/process/spawn.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* One attempt of this worker, whose processes are held by a keeper (keeper/keeper.h).
+/* One attempt of this worker, whose processes are held by a keeper (worker/keeper/keeper.h).
  *
  * What it is: the worker's end of the conversation with that keeper.
  * What it is not: it knows no process and keeps no report and no journal; the owner does.
@@ -15,7 +15,7 @@
 #pragma once
 
 #include "base/log.h"
-#include "keeper/wire.h"
+#include "worker/keeper/wire.h"
 #include "worker/keepers.h"
 #include "worker/launch.h"
 #include "worker/orphans.h"

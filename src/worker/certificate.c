@@ -1,10 +1,10 @@
 #include "worker/certificate.h"
 
-#include "os/cert.h"
-#include "os/clock.h"
-#include "os/join.h"
-#include "os/pki_dir.h"
-#include "os/rpc_client.h"
+#include "platform/crypto/cert.h"
+#include "platform/os/clock.h"
+#include "common/client/join.h"
+#include "platform/crypto/pki_dir.h"
+#include "net/rpc/rpc_client.h"
 
 #include "chronos/v1/join_service.pb-c.h"
 

@@ -1,11 +1,11 @@
 /* A worker's own certificate: got with a join token, kept in DATA_DIR/pki, replaced in time.
  *
- * What it is not: TLS; connections read the files (os/tls.h), told by the environment.
+ * What it is not: TLS; connections read the files (platform/crypto/tls.h), told by the environment.
  * Thread: the loop's. */
 #pragma once
 
 #include "base/log.h"
-#include "os/join_token.h"
+#include "platform/crypto/join_token.h"
 
 #include <uv.h>
 

@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "os/cgroup.h"
+#include "platform/process/cgroup.h"
 
 #include <limits.h>
 

@@ -1,12 +1,12 @@
 /* Starting keepers and finding them again.
  *
- * Each attempt has a keeper, a process of its own that outlives this one (keeper/keeper.h). Here is
- * what the worker does to have one, and to get back those of the worker before it.
- * Thread: the loop. */
+ * Each attempt has a keeper, a process of its own that outlives this one (worker/keeper/keeper.h).
+ * Here is what the worker does to have one, and to get back those of the worker before it. Thread:
+ * the loop. */
 #pragma once
 
-#include "keeper/plan.h"
-#include "keeper/wire.h"
+#include "worker/keeper/plan.h"
+#include "worker/keeper/wire.h"
 #include "worker/ref.h"
 #include "worker/spares.h"
 

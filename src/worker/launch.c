@@ -1,6 +1,6 @@
 #include "worker/launch.h"
 
-#include "sched/civil.h"
+#include "lib/cron/civil.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -10,7 +10,7 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/time.h"
-#include "keeper/wire.h"
+#include "worker/keeper/wire.h"
 #include "worker/cgroups.h"
 #include "worker/ref.h"
 #include "worker/run_as.h"

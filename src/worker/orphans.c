@@ -1,7 +1,7 @@
 #include "worker/orphans.h"
 
-#include "keeper/wire.h"
-#include "os/procstat.h"
+#include "worker/keeper/wire.h"
+#include "platform/process/procstat.h"
 #include "worker/launch.h"
 
 #include <dirent.h>

@@ -1,7 +1,7 @@
 #include "worker/reports.h"
 
 #include "base/chain.h"
-#include "fsm/wire.h"
+#include "lib/codec/wire.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -10,7 +10,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
-#include "os/spawn.h"
+#include "platform/process/spawn.h"
 
 #define RUN_AS_NAME_BYTES_MAX 64
 

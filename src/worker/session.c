@@ -1,8 +1,8 @@
 #include "worker/session.h"
 
 #include "base/arena.h"
-#include "os/clock.h"
-#include "os/token.h"
+#include "platform/os/clock.h"
+#include "platform/crypto/token.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -18,10 +18,10 @@
  * only in HELLO_SENT and ACTIVE. Thread: the loop. */
 #pragma once
 
-#include "base/lease.h"
+#include "lib/domain/lease.h"
 #include "base/log.h"
 #include "base/rand.h"
-#include "os/rpc_client.h"
+#include "net/rpc/rpc_client.h"
 #include "worker/ref.h"
 
 enum session_state {

@@ -1,7 +1,7 @@
 #include "worker/spares.h"
 
-#include "keeper/plan.h"
-#include "keeper/wire.h"
+#include "worker/keeper/plan.h"
+#include "worker/keeper/wire.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Keepers whose attempt is over and that wait for another (keeper/life.c).
+/* Keepers whose attempt is over and that wait for another (worker/keeper/life.c).
  *
  * A spare ends when its channel is closed. That happens after one to two seconds without work,
  * so an idle worker has none. Thread: the loop. */

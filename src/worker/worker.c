@@ -1,7 +1,7 @@
 #include "worker/worker.h"
 
-#include "os/host_state.h"
-#include "os/spawn.h"
+#include "platform/os/host_state.h"
+#include "platform/process/spawn.h"
 #include "worker/worker_impl.h"
 
 #include <errno.h>

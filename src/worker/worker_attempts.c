@@ -1,6 +1,6 @@
 /* What the worker does with assignments, and with the ends of attempts. */
 #include "base/chain.h"
-#include "os/clock.h"
+#include "platform/os/clock.h"
 #include "worker/worker_impl.h"
 
 #include <errno.h>

@@ -3,9 +3,9 @@
 
 #include "base/exit_code.h"
 #include "base/units.h"
-#include "os/log_sink.h"
-#include "os/node_dir.h"
-#include "os/notify.h"
+#include "platform/os/log_sink.h"
+#include "common/client/node_dir.h"
+#include "platform/os/notify.h"
 #include "worker/certificate.h"
 #include "worker/session.h"
 #include "worker/worker.h"

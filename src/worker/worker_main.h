@@ -2,6 +2,6 @@
  * Exit codes: 0 stopped as asked, 1 failed, 2 wrong usage. */
 #pragma once
 
-#include "base/args.h"
+#include "lib/args/args.h"
 
 extern const struct arg_command worker_command;

@@ -12,8 +12,6 @@ import nodes
 from checks import wait_for
 from world import HEAL_S, World
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system"))
-
 ALL = []
 
 

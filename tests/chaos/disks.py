@@ -9,7 +9,7 @@ import grpc
 import mounts
 from checks import Abort, wait_for
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/storage"))
 from test_slow_disk import build_shim  # noqa: E402  pylint: disable=wrong-import-position
 
 

@@ -81,7 +81,7 @@ class History:
                 o.begun > begun_ns and o.ended < ended_ns]
 
     def export(self, path):
-        """As src/sim/history.h wants it, for the other judge. Returns the number of lines."""
+        """As tests/sim/checkers/history.h wants it, for the other judge. Returns the number of lines."""
         clients, states, written = {}, {1: "pending", 2: "running", 3: "completed", 4: "failed",
                                         5: "cancelled"}, 0
         with open(path, "w", encoding="ascii") as f:

@@ -3,10 +3,10 @@
  * whole configuration. Words are separated by NUL bytes; those of the command come first. */
 #include "fuzz.h"
 
-#include "base/args.h"
-#include "cli/cmd_backup.h"
+#include "lib/args/args.h"
+#include "cli/host/cmd_backup.h"
 #include "cli/commands.h"
-#include "cli/config.h"
+#include "common/config/config.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,9 +7,9 @@
 #include "fuzz.h"
 
 #include "base/crc32c.h"
-#include "cli/backup_file.h"
-#include "storage/kv_mem.h"
-#include "storage/snapshot_format.h"
+#include "common/backup/backup_file.h"
+#include "core/storage/kv_mem.h"
+#include "core/storage/snapshot_format.h"
 
 #include <stdlib.h>
 

@@ -4,9 +4,9 @@
  * records. */
 #include "fuzz.h"
 
-#include "fsm/command.h"
-#include "fsm/fsm.h"
-#include "storage/kv_mem.h"
+#include "core/fsm/command.h"
+#include "core/fsm/fsm.h"
+#include "core/storage/kv_mem.h"
 
 #include "base/codec.h"
 

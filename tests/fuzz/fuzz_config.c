@@ -2,7 +2,7 @@
  * YAML that reads back to the same text. */
 #include "fuzz.h"
 
-#include "cli/config.h"
+#include "common/config/config.h"
 
 #include <stdlib.h>
 #include <string.h>

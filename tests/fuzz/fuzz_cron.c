@@ -3,7 +3,7 @@
  * must be strictly ascending, match by cron_matches where nothing was moved, and end. */
 #include "fuzz.h"
 
-#include "sched/cron.h"
+#include "lib/cron/cron.h"
 
 #include "base/codec.h"
 

@@ -3,7 +3,7 @@
  * schedules as were not left out. */
 #include "fuzz.h"
 
-#include "cli/crontab.h"
+#include "cli/specfile/crontab.h"
 
 #include <string.h>
 

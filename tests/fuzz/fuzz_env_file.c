@@ -1,9 +1,10 @@
-/* Fuzzes the reader of files of variables (keeper/env_file.h): what is read are names that may be
- * set, each with a value, inside the memory that the reader owns. What is refused names its line.
+/* Fuzzes the reader of files of variables (worker/keeper/env_file.h): what is read are names that
+ * may be set, each with a value, inside the memory that the reader owns. What is refused names its
+ * line.
  */
 #include "fuzz.h"
 
-#include "keeper/env_file.h"
+#include "worker/keeper/env_file.h"
 
 #include <string.h>
 

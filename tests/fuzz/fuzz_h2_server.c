@@ -4,7 +4,7 @@
  * that every HTTP/2 client sends, unless the first byte is odd. */
 #include "fuzz.h"
 
-#include "os/rpc_server.h"
+#include "net/rpc/rpc_server.h"
 
 #include <arpa/inet.h>
 #include <string.h>

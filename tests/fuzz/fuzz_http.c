@@ -5,10 +5,10 @@
  * more. */
 #include "fuzz.h"
 
-#include "api/message_check.h"
-#include "api/web.h"
-#include "os/h1.h"
-#include "os/rpc_wire.h"
+#include "server/api/message_check.h"
+#include "server/api/http/web.h"
+#include "net/rpc/h1.h"
+#include "net/rpc/rpc_wire.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,8 +2,8 @@
  * value; any bytes as a JSON string are valid UTF-8. The first byte chooses. */
 #include "fuzz.h"
 
-#include "api/message_check.h"
-#include "json/json.h"
+#include "server/api/message_check.h"
+#include "lib/codec/json.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/job_service.pb-c.h"

@@ -4,8 +4,8 @@
 #include "fuzz.h"
 
 #include "base/crc32c.h"
-#include "sim/sim_disk.h"
-#include "storage/meta.h"
+#include "sim/fakes/sim_disk.h"
+#include "core/storage/meta.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
  * contradicts itself, and what is accepted encodes back to the same bytes. */
 #include "fuzz.h"
 
-#include "base/peer_frame.h"
+#include "lib/codec/peer_frame.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -7,7 +7,7 @@
  * calls of clients, time. One replica of three is real; what it sends is thrown away. */
 #include "fuzz.h"
 
-#include "node_world.h"
+#include "unit/core/node/node_world.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 

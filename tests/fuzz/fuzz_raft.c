@@ -7,7 +7,7 @@
  * of the contract (raft.h) is kept: batches are made durable and entries applied in order. */
 #include "fuzz.h"
 
-#include "raft/raft.h"
+#include "core/raft/raft.h"
 
 #include <stdlib.h>
 

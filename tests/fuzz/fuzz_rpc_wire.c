@@ -2,7 +2,7 @@
  */
 #include "fuzz.h"
 
-#include "os/rpc_wire.h"
+#include "net/rpc/rpc_wire.h"
 
 #include <string.h>
 

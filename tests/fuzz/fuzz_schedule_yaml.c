@@ -2,7 +2,7 @@
  * accepts is written as YAML that reads back to definitions without a difference. */
 #include "fuzz.h"
 
-#include "cli/schedule_yaml.h"
+#include "cli/specfile/schedule_yaml.h"
 
 #include <string.h>
 

@@ -9,7 +9,7 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
-#include "storage/snapshot_format.h"
+#include "core/storage/snapshot_format.h"
 
 static bool inside(struct slice in, struct slice s) {
     return s.len == 0 || (s.data >= in.data && s.data + s.len <= in.data + in.len);

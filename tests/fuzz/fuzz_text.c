@@ -4,13 +4,13 @@
 #include "fuzz.h"
 
 #include "base/address.h"
-#include "api/message_check.h"
+#include "server/api/message_check.h"
 #include "base/units.h"
-#include "cli/config.h"
-#include "cli/schedule_text.h"
+#include "common/config/config.h"
+#include "cli/specfile/schedule_text.h"
 #include "cli/text.h"
-#include "fsm/job_id.h"
-#include "sched/civil.h"
+#include "lib/domain/job_id.h"
+#include "lib/cron/civil.h"
 
 #include <stdlib.h>
 

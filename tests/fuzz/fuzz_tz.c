@@ -3,8 +3,8 @@
  * instant must have a period. */
 #include "fuzz.h"
 
-#include "sched/cron.h"
-#include "sched/zones.h"
+#include "lib/cron/cron.h"
+#include "lib/cron/zones.h"
 
 #include <string.h>
 

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/codec.h"
-#include "sim/sim_disk.h"
+#include "sim/fakes/sim_disk.h"
 
 #define SEGMENT_BYTES (16U * 1024)
 

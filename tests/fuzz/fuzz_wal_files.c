@@ -7,7 +7,7 @@
 #include "wal_seen.h"
 
 #include "base/rand.h"
-#include "sim/sim_disk.h"
+#include "sim/fakes/sim_disk.h"
 
 #include <errno.h>
 #include <inttypes.h>

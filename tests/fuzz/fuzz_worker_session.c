@@ -5,11 +5,11 @@
  * is well-formed, jobs, time, a full or a broken stream. */
 #include "fuzz.h"
 
-#include "node_world.h"
+#include "unit/core/node/node_world.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
-#include "duties/worker_session.h"
-#include "fsm/job_id.h"
+#include "core/controllers/worker_session.h"
+#include "lib/domain/job_id.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -56,7 +56,7 @@ static void reopen(struct node_world *w, struct end *e) {
 }
 
 static void send(struct end *e, struct slice message) {
-    if (!e->ended) /* as api/worker_stream.c */
+    if (!e->ended) /* as server/api/cluster/worker_stream.c */
         worker_session_message(e->session, message);
 }
 

@@ -3,8 +3,8 @@
 
 #include "fuzz.h"
 
-#include "storage/wal.h"
-#include "storage/wal_format.h"
+#include "core/storage/wal.h"
+#include "core/storage/wal_format.h"
 
 struct wal_seen {
     uint32_t file_bytes; /* of the longest file */

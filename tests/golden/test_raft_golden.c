@@ -42,7 +42,7 @@
 
 #include <cmocka.h>
 
-#include "raft_world.h"
+#include "unit/core/raft/raft_world.h"
 
 #define ARGS_MAX 32
 

@@ -8,10 +8,10 @@
  *
  * With CHRONOS_GOLDEN_REWRITE=1 it writes a new DIR for a new release instead. It overwrites
  * nothing: a file that exists is an error. */
-#include "schedule_fixture.h"
+#include "unit/core/fsm/schedule_fixture.h"
 
 #include "base/codec.h"
-#include "fsm/find.h"
+#include "core/fsm/index/find.h"
 
 #include <inttypes.h>
 #include <setjmp.h>

@@ -10,15 +10,15 @@
  * Everything is read from a copy in memory: opening a log writes. With CHRONOS_GOLDEN_REWRITE=1 it
  * writes a new DIR for a new release instead, and overwrites nothing; a second argument names the
  * records of the state to write the snapshot from (golden/state/RELEASE/records.bin). */
-#include "fsm_fixture.h"
+#include "unit/core/fsm/fsm_fixture.h"
 
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/rand.h"
-#include "sim/sim_disk.h"
-#include "storage/meta.h"
-#include "storage/snapshot_format.h"
-#include "storage/wal.h"
+#include "sim/fakes/sim_disk.h"
+#include "core/storage/meta.h"
+#include "core/storage/snapshot_format.h"
+#include "core/storage/wal.h"
 
 #include <dirent.h>
 #include <inttypes.h>

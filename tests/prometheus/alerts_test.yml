@@ -1,5 +1,5 @@
 # Each alert of examples/prometheus/alerts.yml once where it must be raised, and once where it must not,
-# though something like it happens. tests/tools/check_alerts.py runs this with "promtool test rules".
+# though something like it happens. tests/lint/check_alerts.py runs this with "promtool test rules".
 # "1x20" is a value that stays for 20 further steps, "_" a missing one, "0+5x9" a growing one.
 
 rule_files:

@@ -13,12 +13,12 @@ foreach(t calls schedule_calls admin queues access metrics web)
 endforeach()
 
 # Not a test: processor time per submit, run by hand.
-add_executable(bench_api EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/unit/bench_api.c)
+add_executable(bench_api EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/bench/bench_api.c)
 target_link_libraries(bench_api PRIVATE chronos_warnings chronos_api chronos_fsm)
 
 # Not a test: processor time of a page of metrics, run by hand.
-add_executable(bench_metrics EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/unit/bench_metrics.c
-  ${CMAKE_SOURCE_DIR}/tests/unit/api_world.c ${CMAKE_SOURCE_DIR}/tests/unit/fsm_fixture.c
-  ${CMAKE_SOURCE_DIR}/tests/unit/schedule_fixture.c)
+add_executable(bench_metrics EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/bench/bench_metrics.c
+  ${CMAKE_SOURCE_DIR}/tests/unit/server/api_world.c ${CMAKE_SOURCE_DIR}/tests/unit/core/fsm/fsm_fixture.c
+  ${CMAKE_SOURCE_DIR}/tests/unit/core/fsm/schedule_fixture.c)
 target_link_libraries(bench_metrics PRIVATE chronos_warnings chronos_api chronos_duties chronos_node chronos_fsm
   chronos_storage chronos_os PkgConfig::CMOCKA)

@@ -50,9 +50,9 @@ chronos_unit_test(fsm_memory DEPS fsm storage SOURCES unit/fsm_fixture.c unit/sc
   LINK_OPTIONS -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=free,--wrap=strdup)
 
 # Not a test: processor time per job life, run by hand.
-add_executable(bench_fsm EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/unit/bench_fsm.c)
+add_executable(bench_fsm EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/bench/bench_fsm.c)
 target_link_libraries(bench_fsm PRIVATE chronos_warnings chronos_fsm chronos_storage)
 
 # Not a test: how quickly jobs are found among millions, run by hand.
-add_executable(bench_lists EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/unit/bench_lists.c)
+add_executable(bench_lists EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/tests/bench/bench_lists.c)
 target_link_libraries(bench_lists PRIVATE chronos_warnings chronos_fsm chronos_os)

@@ -1,5 +1,5 @@
-set(node_world unit/node_world.c unit/node_stream.c ${CMAKE_SOURCE_DIR}/src/sim/sim_disk.c
-    ${CMAKE_SOURCE_DIR}/src/sim/sim_disk_faults.c)
+set(node_world unit/node_world.c unit/node_stream.c ${CMAKE_SOURCE_DIR}/tests/sim/fakes/sim_disk.c
+    ${CMAKE_SOURCE_DIR}/tests/sim/fakes/sim_disk_faults.c)
 foreach(t duties proposals reads events peers sessions beats silence backlog drain scheduler unmatched)
   chronos_unit_test(node_${t} DEPS duties node storage base SOURCES ${node_world})
 endforeach()

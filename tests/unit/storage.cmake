@@ -1,5 +1,5 @@
 # The simulated disk is compiled in directly: the simulator around it is not needed here.
-set(sim_disk ${CMAKE_SOURCE_DIR}/src/sim/sim_disk.c ${CMAKE_SOURCE_DIR}/src/sim/sim_disk_faults.c)
+set(sim_disk ${CMAKE_SOURCE_DIR}/tests/sim/fakes/sim_disk.c ${CMAKE_SOURCE_DIR}/tests/sim/fakes/sim_disk_faults.c)
 chronos_unit_test(sim_disk DEPS base SOURCES ${sim_disk})
 chronos_unit_test(wal DEPS storage base SOURCES ${sim_disk})
 chronos_unit_test(wal_faults DEPS storage base SOURCES ${sim_disk} LINK_OPTIONS ${nth_memory})

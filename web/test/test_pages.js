@@ -3,7 +3,7 @@
  * Goal: what is broken is seen first, can be read, run again and paused; whoever only looks is offered nothing else; every
  * page can be used with the keyboard and read by screen readers, in both themes; users' text stays text. Method: Chromium
  * against the node at CHRONOS_ADDRESS, whose schedules and jobs the command line CHRONOS_BIN makes. Nothing waits for a time,
- * only for what is to be seen. Usage: tests/system/test_pages.py starts node and this. */
+ * only for what is to be seen. Usage: tests/system/api/test_pages.py starts node and this. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';

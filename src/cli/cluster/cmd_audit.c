@@ -1,0 +1,189 @@
+/* `chronos audit`: who changed what, when, from where, and what came of it. */
+#include "cli/cluster/cmd_audit.h"
+#include "cli/commands.h"
+#include "cli/common.h"
+#include "cli/must.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#define PAGE_SIZE 1000
+#define POLL_S 1
+
+struct audit_values {
+    struct cli_common common;
+    const char *since;
+    const char *by;
+    const char *object;
+    uint64_t after;
+    bool refused;
+    bool follow;
+};
+
+static const struct table_column columns[] = {
+    {"TIME", TABLE_LEFT, false}, {"WHO", TABLE_LEFT, true},    {"FROM", TABLE_LEFT, true},
+    {"CALL", TABLE_LEFT, false}, {"OBJECT", TABLE_LEFT, true}, {"RESULT", TABLE_LEFT, true},
+};
+
+static const char *object_text(const Chronos__V1__AuditEntry *e, char *out, size_t bytes) {
+    char more[48] = "";
+
+    if (e->more > 0)
+        (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", e->more);
+    (void) snprintf(out, bytes, "%s%s%s%s", e->kind, e->object[0] ? " " : "", e->object, more);
+    return out;
+}
+
+static const char *result_text(const Chronos__V1__AuditEntry *e, char *out, size_t bytes) {
+    if (!e->refused[0])
+        return "done";
+    (void) snprintf(out, bytes, "refused: %s", e->refused);
+    return out;
+}
+
+static void add_row(struct table *t, const Chronos__V1__AuditEntry *e) {
+    char when[32], object[512], result[512];
+
+    table_add(t, NULL, "%s", text_time(e->at_ms, when));
+    table_add(t, NULL, "%s", e->name[0] ? e->name : "-");
+    table_add(t, NULL, "%s", e->address[0] ? e->address : "-");
+    table_add(t, NULL, "%s%s%s", e->method, e->detail[0] ? " " : "", e->detail);
+    table_add(t, NULL, "%s", object_text(e, object, sizeof(object)));
+    table_add(t, e->refused[0] ? "33" : NULL, "%s", result_text(e, result, sizeof(result)));
+}
+
+/* While one follows, a line has to be whole by itself. */
+static void print_line(const Chronos__V1__AuditEntry *e) {
+    char when[32], object[512], result[512], text[2048];
+    _cleanup_(freep) char *line = NULL;
+
+    (void) snprintf(text, sizeof(text), "%s  %s  %s  %s%s%s  %s  %s", text_time(e->at_ms, when),
+                    e->name[0] ? e->name : "-", e->address[0] ? e->address : "-", e->method,
+                    e->detail[0] ? " " : "", e->detail, object_text(e, object, sizeof(object)),
+                    result_text(e, result, sizeof(result)));
+    line = text_line(text);
+    puts(line);
+}
+
+void audit_print_json(json_t *j) {
+    if (json_print(must_have(j), /* pretty= */ false, stdout) == -ENOMEM)
+        must_do(-ENOMEM); /* of an output that fails main() tells */
+    json_decref(j);
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+/* All there is now, behind req->after_index, which moves on. 0 or the exit code. */
+static int show_all(struct client *c, const struct audit_values *v,
+                    Chronos__V1__ListAuditRequest *req, struct table *t) {
+    char *token = NULL;
+    int r = 0;
+
+    do {
+        Chronos__V1__ListAuditResponse *res;
+        ProtobufCMessage *reply = NULL;
+        struct client_error e;
+
+        req->page_token = token ? token : (char *) (uintptr_t) "";
+        r = client_call(c, "/chronos.v1.ClusterService/ListAudit", &req->base,
+                        &chronos__v1__list_audit_response__descriptor, &reply, &e);
+        free(token);
+        if (r != 0)
+            return cli_fail("audit", &e);
+        res = (Chronos__V1__ListAuditResponse *) reply;
+        for (size_t i = 0; i < res->n_entries; i++) {
+            if (v->common.output == CLI_JSON)
+                audit_print_json(json_from_message(&res->entries[i]->base));
+            else if (v->follow)
+                print_line(res->entries[i]);
+            else
+                add_row(t, res->entries[i]);
+        }
+        token = cli_page_token(res->next_page_token);
+        if (!token)
+            req->after_index = MAX(req->after_index, res->index);
+        protobuf_c_message_free_unpacked(reply, NULL);
+    } while (token);
+    return 0;
+}
+
+static int show_changes(struct client *c, const struct audit_values *v) {
+    Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;
+    struct table t;
+    int r = 0;
+
+    if (v->since)
+        r = cli_time("since", v->since, /* ahead= */ false, &req.since_ms);
+    if (r != 0)
+        return r;
+    req.after_index = v->after;
+    req.name = (char *) (uintptr_t) (v->by ? v->by : "");
+    req.object = (char *) (uintptr_t) (v->object ? v->object : "");
+    req.page_size = PAGE_SIZE;
+    table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "FROM";
+    r = show_all(c, v, &req, &t);
+    while (r == 0 && v->follow && fflush(stdout) == 0) { /* until nobody reads any more */
+        const struct timespec pause = {.tv_sec = POLL_S};
+
+        (void) nanosleep(&pause, NULL);
+        r = show_all(c, v, &req, &t);
+    }
+    if (r == 0 && !v->follow && v->common.output != CLI_JSON)
+        table_print(&t, stdout);
+    table_done(&t);
+    return r;
+}
+
+static int run(void *values, char **rest, size_t rest_count) {
+    const struct audit_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r;
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (v->refused && (v->since || v->by || v->object || v->after > 0 || v->follow))
+        return cli_usage("--refused goes with no other choice");
+    r = cli_connect(&v->common, &c);
+    if (r != 0)
+        return r;
+    return v->refused ? audit_show_refused(c, &v->common) : show_changes(c, v);
+}
+
+#define AT(field) offsetof(struct audit_values, field)
+
+static const struct arg_option options[] = {
+    {"since", 0, ARG_STRING, "TIME", "only from then on: 1d (ago), 2026-07-01T12:00:00Z", NULL,
+     NULL, AT(since), 0, 0},
+    {"by", 0, ARG_STRING, "NAME",
+     "only by this token or certificate; without names, from this host", NULL, NULL, AT(by), 0, 0},
+    {"object", 0, ARG_STRING, "NAME", "only about this schedule, queue, job, worker ...", NULL,
+     NULL, AT(object), 0, 0},
+    {"after", 0, ARG_UINT, "INDEX", "only behind this entry of the log (index in JSON)", NULL, NULL,
+     AT(after), 0, INT64_MAX},
+    {"follow", 'f', ARG_FLAG, NULL, "go on showing what is changed", NULL, NULL, AT(follow), 0, 0},
+    {"refused", 0, ARG_FLAG, NULL, "show calls that nodes have refused instead", NULL, NULL,
+     AT(refused), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_audit = {
+    .name = "audit",
+    .summary = "show who changed what, newest last",
+    .details =
+        "Submits are not listed: \"chronos job get\" says who submitted a job. With --output json "
+        "each\nline is one change.",
+    .examples =
+        "  chronos audit --since 1d\n"
+        "  chronos audit --object report\n"
+        "  chronos audit --follow -o json",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .values_bytes = sizeof(struct audit_values),
+    .run = run,
+};

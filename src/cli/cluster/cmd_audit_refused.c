@@ -1,0 +1,146 @@
+/* `chronos audit --refused`: each node has a file of its own, so each of them is asked. */
+#include "cli/cluster/cmd_audit.h"
+
+#include "cli/must.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct refused {
+    const struct cli_common *common;
+    struct call *calls; /* owned */
+    size_t count, cap;
+};
+
+/* One line of a node's file. */
+struct call {
+    json_t *fields; /* owned */
+    json_int_t at_ms;
+    size_t place; /* as it came: what happened at one instant stays in order */
+};
+
+static const struct table_column columns[] = {
+    {"TIME", TABLE_LEFT, false}, {"NODE", TABLE_RIGHT, false}, {"WHO", TABLE_LEFT, true},
+    {"FROM", TABLE_LEFT, true},  {"CALL", TABLE_LEFT, false},  {"REFUSED", TABLE_LEFT, true},
+};
+
+static int compare(const void *a, const void *b) {
+    const struct call *x = a, *y = b;
+
+    if (x->at_ms != y->at_ms)
+        return x->at_ms < y->at_ms ? -1 : 1;
+    return (x->place > y->place) - (x->place < y->place);
+}
+
+static void add(struct refused *all, const char *line, uint64_t node_id) {
+    json_t *fields = json_loads(line, 0, NULL);
+
+    if (!json_is_object(fields)) { /* a line that a crash has cut */
+        json_decref(fields);
+        return;
+    }
+    if (all->count == all->cap) {
+        all->cap = all->cap ? 2 * all->cap : 256;
+        all->calls = must_have(reallocarray(all->calls, all->cap, sizeof(*all->calls)));
+    }
+    must_do(json_object_set_new(fields, "node", json_integer((json_int_t) node_id)));
+    all->calls[all->count] =
+        (struct call){.fields = fields,
+                      .at_ms = json_integer_value(json_object_get(fields, "at_ms")),
+                      .place = all->count};
+    all->count++;
+}
+
+/* What the nodes at @address have. A node that does not answer is told, and the others are shown.
+ */
+static int ask(struct refused *all, const char *address) {
+    struct cli_common common = *all->common;
+    Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__ListAuditResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r;
+
+    common.address = address;
+    r = cli_connect(&common, &c);
+    if (r != 0)
+        return r;
+    req.refused = true;
+    if (client_call(c, "/chronos.v1.ClusterService/ListAudit", &req.base,
+                    &chronos__v1__list_audit_response__descriptor, &reply, &e) != 0)
+        return cli_fail(address, &e);
+    res = (Chronos__V1__ListAuditResponse *) reply;
+    for (size_t i = 0; i < res->n_refused_calls; i++)
+        add(all, res->refused_calls[i], res->node_id);
+    protobuf_c_message_free_unpacked(reply, NULL);
+    return 0;
+}
+
+static const char *text_of(const json_t *fields, const char *key) {
+    const char *s = json_string_value(json_object_get(fields, key));
+
+    return s && s[0] ? s : "-";
+}
+
+static void add_row(struct table *t, const struct call *c) {
+    json_int_t left_out = json_integer_value(json_object_get(c->fields, "left_out"));
+    char when[32];
+
+    table_add(t, NULL, "%s", text_time(c->at_ms, when));
+    table_add(t, NULL, "%" JSON_INTEGER_FORMAT,
+              json_integer_value(json_object_get(c->fields, "node")));
+    table_add(t, NULL, "%s", text_of(c->fields, "name"));
+    table_add(t, NULL, "%s", text_of(c->fields, "address"));
+    table_add(t, NULL, "%s", text_of(c->fields, "method"));
+    if (left_out > 0)
+        table_add(t, NULL, "%" JSON_INTEGER_FORMAT " more, which were too many to keep", left_out);
+    else
+        table_add(t, NULL, "%s", text_of(c->fields, "reason"));
+}
+
+static void print(struct refused *all) {
+    struct table t;
+
+    if (all->count > 0)
+        qsort(all->calls, all->count, sizeof(*all->calls), compare);
+    table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "NODE,WHO";
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->common->output == CLI_JSON)
+            audit_print_json(json_incref(all->calls[i].fields));
+        else
+            add_row(&t, &all->calls[i]);
+    }
+    if (all->common->output != CLI_JSON)
+        table_print(&t, stdout);
+    table_done(&t);
+}
+
+int audit_show_refused(struct client *c, const struct cli_common *common) {
+    Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    const Chronos__V1__GetClusterStatusResponse *s;
+    struct refused all = {.common = common};
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r = 0;
+
+    if (client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
+                    &chronos__v1__get_cluster_status_response__descriptor, &reply, &e) != 0)
+        return cli_fail("audit", &e);
+    s = (const Chronos__V1__GetClusterStatusResponse *) reply;
+    for (size_t i = 0; i < s->n_nodes; i++) {
+        int one = s->nodes[i]->client_address[0] ? ask(&all, s->nodes[i]->client_address) : 0;
+
+        r = r ? r : one;
+    }
+    print(&all);
+    for (size_t i = 0; i < all.count; i++)
+        json_decref(all.calls[i].fields);
+    free(all.calls);
+    protobuf_c_message_free_unpacked(reply, NULL);
+    return r;
+}

@@ -1,0 +1,331 @@
+/* `chronos check`: is all well? One line and an exit code, as plugins of monitoring systems give
+ * them.
+ *
+ * 0 fine, 1 warning, 2 critical, 3 unknown. That no node answers is critical: the service is away,
+ * and that is what it is asked about. Unknown is only what cannot be judged: a wrong command line,
+ * a name that no schedule has, a token that is not good. */
+#include "cli/schedule/cli_schedule.h"
+#include "cli/commands.h"
+#include "cli/must.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum status { FINE, WARNING, CRITICAL, UNKNOWN, STATUSES };
+
+static const char *const status_names[STATUSES] = {"OK", "WARNING", "CRITICAL", "UNKNOWN"};
+/* The worst is told: what is certainly wrong goes before what nobody knows. */
+static const int weights[STATUSES] = {0, 1, 3, 2};
+
+struct check_values {
+    struct cli_common common;
+};
+
+struct problem {
+    enum status status;
+    char *about; /* "schedule backup", "cluster"; owned, as is the text */
+    char *text;
+};
+
+struct check {
+    struct client *client;
+    struct problem *problems; /* owned */
+    size_t count, cap;
+    /* For graphs; those of the cluster only when all of it was looked at. */
+    bool whole;
+    uint64_t schedules, broken, late, missed;
+    uint64_t nodes, nodes_alive, workers, workers_alive, pending, running;
+};
+
+/* ---- what was found -------------------------------------------------------------------------- */
+
+/* One line of plain text: a "|" would begin the numbers for graphs. */
+static char *plain(const char *text) {
+    char *line = text_line(text);
+
+    for (char *p = line; *p; p++)
+        *p = *p == '|' ? '/' : *p;
+    return line;
+}
+
+static void add(struct check *c, enum status status, const char *about, const char *fmt, ...)
+    _printf_(4, 5);
+
+static void add(struct check *c, enum status status, const char *about, const char *fmt, ...) {
+    char text[2048];
+    va_list ap;
+
+    va_start(ap, fmt);
+    (void) vsnprintf(text, sizeof(text), fmt, ap);
+    va_end(ap);
+    if (c->count == c->cap) {
+        c->cap = MAX(2 * c->cap, (size_t) 16);
+        c->problems = must_have(realloc(c->problems, c->cap * sizeof(*c->problems)));
+    }
+    c->problems[c->count++] =
+        (struct problem){.status = status, .about = plain(about), .text = plain(text)};
+}
+
+static void done(struct check *c) {
+    ASSERT(c->problems || c->count == 0);
+    for (size_t i = 0; i < c->count; i++) {
+        free(c->problems[i].about);
+        free(c->problems[i].text);
+    }
+    free(c->problems);
+    c->client = client_free(c->client);
+}
+
+/* A call failed: is it the cluster's fault, or ours? */
+static void add_failure(struct check *c, const char *about, const struct client_error *e) {
+    bool refused = e->code == RPC_UNAUTHENTICATED || e->code == RPC_PERMISSION_DENIED ||
+                   e->code == RPC_INVALID_ARGUMENT || e->code == RPC_UNIMPLEMENTED;
+
+    add(c, refused ? UNKNOWN : CRITICAL, about, "%s (%s)", e->message, rpc_code_name(e->code));
+}
+
+/* ---- schedules ------------------------------------------------------------------------------- */
+
+static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const char *about) {
+    char result[64], when[32], late[256];
+
+    if (schedule_is_broken(s)) {
+        c->broken++;
+        add(c, CRITICAL, about, "%" PRIu64 " run%s failed in a row since %s%s%s%s%s",
+            s->consecutive_failures, s->consecutive_failures == 1 ? "" : "s",
+            text_time(s->broken_since_ms, when), s->last_run ? ": " : "",
+            s->last_run ? schedule_run_text(s->last_run, result, sizeof(result)) : "",
+            s->last_run && s->last_run->last_line[0] ? ": " : "",
+            s->last_run ? s->last_run->last_line : "");
+    }
+    for (size_t i = 0; i < s->n_late_runs; i++) {
+        const Chronos__V1__Promises *p = s->late_runs[i]->promises;
+        bool only_long = p && p->start != CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN &&
+                         p->finish != CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN;
+
+        c->late++;
+        add(c, only_long ? WARNING : CRITICAL, about, "%s",
+            schedule_late_text(s->late_runs[i], late, sizeof(late)));
+    }
+}
+
+static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
+    struct check *c = arg;
+    char about[160];
+
+    (void) snprintf(about, sizeof(about), "schedule %.128s", s->spec->name);
+    if (s->alarm[0])
+        add(c, CRITICAL, about, "it does not fire: %s", s->alarm);
+    look_at_runs(c, s, about);
+    if (s->missed > 0) {
+        c->missed += s->missed;
+        add(c, WARNING, about,
+            "%" PRIu64 " tick%s did not run; \"chronos schedule missed\" says why", s->missed,
+            s->missed == 1 ? "" : "s");
+    }
+    return 0;
+}
+
+static void look_at_name(struct check *c, const char *name) {
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+    int r = schedule_try_get(c->client, name, &res, &e);
+
+    if (r == RPC_NOT_FOUND || r == RPC_INVALID_ARGUMENT) {
+        add(c, UNKNOWN, name, "there is no schedule of this name");
+    } else if (r != 0) {
+        add_failure(c, name, &e);
+    } else {
+        c->schedules++;
+        (void) look_at_schedule(c, res->schedule);
+        chronos__v1__schedule_response__free_unpacked(res, NULL);
+    }
+}
+
+/* Only those that are not well come over the wire, however many there are. */
+static void look_at_all(struct check *c) {
+    Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
+    Chronos__V1__ListSchedulesResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+
+    req.only_unwell = true;
+    req.page_size = 1000;
+    if (schedule_try(c->client, "ListSchedules", &req.base,
+                     &chronos__v1__list_schedules_response__descriptor, &reply, &e) != 0) {
+        add_failure(c, "schedules", &e);
+        return;
+    }
+    res = (Chronos__V1__ListSchedulesResponse *) reply;
+    for (size_t i = 0; i < res->n_schedules; i++)
+        (void) look_at_schedule(c, res->schedules[i]);
+    if (res->next_page_token[0])
+        add(c, CRITICAL, "schedules", "there are more that are not well: chronos schedule list");
+    chronos__v1__list_schedules_response__free_unpacked(res, NULL);
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
+    char about[160], when[32];
+
+    c->workers = s->n_workers;
+    for (size_t i = 0; i < s->n_workers; i++) {
+        const Chronos__V1__WorkerStatus *w = s->workers[i];
+
+        c->workers_alive += w->is_alive != 0;
+        (void) snprintf(about, sizeof(about), "worker %.128s", w->id);
+        if (strcmp(w->state, "lost") == 0)
+            add(c, WARNING, about, "lost since %s", text_time(w->silent_since_ms, when));
+    }
+    if (c->workers_alive == 0)
+        add(c, CRITICAL, "cluster", "no worker takes jobs");
+}
+
+static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
+    c->whole = true;
+    c->schedules = s->schedules;
+    c->pending = s->jobs_pending;
+    c->running = s->jobs_running;
+    c->nodes = s->n_nodes;
+    for (size_t i = 0; i < s->n_nodes; i++)
+        c->nodes_alive += s->nodes[i]->is_alive != 0;
+    if (s->leader_id == 0) {
+        add(c, CRITICAL, "cluster", "no leader: too few nodes for a majority reach each other");
+        return; /* what a node alone says of the others is old */
+    }
+    for (size_t i = 0; i < s->n_alarms; i++)
+        add(c, strstr(s->alarms[i], "disk_full") ? CRITICAL : WARNING, "cluster", "%s",
+            s->alarms[i]);
+    if (s->work_paused)
+        add(c, WARNING, "cluster", "all work is paused%s%s", s->work_pause_reason[0] ? ": " : "",
+            s->work_pause_reason);
+    look_at_workers(c, s);
+}
+
+/* False: it makes no sense to ask further. */
+static bool ask_cluster(struct check *c) {
+    Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    Chronos__V1__GetClusterStatusResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    bool led;
+
+    if (client_call(c->client, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
+                    &chronos__v1__get_cluster_status_response__descriptor, &reply, &e) != 0) {
+        add_failure(c, "cluster", &e);
+        return false;
+    }
+    res = (Chronos__V1__GetClusterStatusResponse *) reply;
+    look_at_cluster(c, res);
+    led = res->leader_id != 0;
+    chronos__v1__get_cluster_status_response__free_unpacked(res, NULL);
+    return led;
+}
+
+/* ---- the answer ------------------------------------------------------------------------------ */
+
+/* The first of the worst, or NULL. */
+static const struct problem *worst(const struct check *c) {
+    const struct problem *p = NULL;
+
+    for (size_t i = 0; i < c->count; i++)
+        if (!p || weights[c->problems[i].status] > weights[p->status])
+            p = &c->problems[i];
+    return p;
+}
+
+static void print_numbers(const struct check *c) {
+    printf(" | schedules=%" PRIu64 " broken=%" PRIu64 " late=%" PRIu64 " missed=%" PRIu64,
+           c->schedules, c->broken, c->late, c->missed);
+    if (c->whole)
+        printf(" nodes=%" PRIu64 " nodes_alive=%" PRIu64 " workers=%" PRIu64
+               " workers_alive=%" PRIu64 " pending=%" PRIu64 " running=%" PRIu64,
+               c->nodes, c->nodes_alive, c->workers, c->workers_alive, c->pending, c->running);
+    putchar('\n');
+}
+
+static void print_text(const struct check *c, const struct problem *first) {
+    if (!first)
+        printf("CHRONOS OK: %" PRIu64 " schedule%s", c->schedules, c->schedules == 1 ? "" : "s");
+    else
+        printf("CHRONOS %s: %s: %s", status_names[first->status], first->about, first->text);
+    if (c->count > 1)
+        printf(" (and %zu more)", c->count - 1);
+    print_numbers(c);
+    for (size_t i = 0; c->count > 1 && i < c->count; i++)
+        printf("%s: %s: %s\n", status_names[c->problems[i].status], c->problems[i].about,
+               c->problems[i].text);
+}
+
+static void print_json(const struct check *c, enum status status) {
+    json_t *problems = must_have(json_array());
+
+    ASSERT(c->problems || c->count == 0);
+    for (size_t i = 0; i < c->count; i++)
+        cli_json_add(problems,
+                     json_pack("{s:s, s:s, s:s}", "status", status_names[c->problems[i].status],
+                               "about", c->problems[i].about, "text", c->problems[i].text));
+    cli_print_json(json_pack("{s:s, s:i, s:o, s:I, s:I, s:I, s:I}", "status", status_names[status],
+                             "code", (int) status, "problems", problems, "schedules",
+                             (json_int_t) c->schedules, "broken", (json_int_t) c->broken, "late",
+                             (json_int_t) c->late, "missed", (json_int_t) c->missed));
+}
+
+static int run(void *values, char **rest, size_t rest_count) {
+    const struct check_values *v = values;
+    const struct problem *first;
+    struct check c = {0};
+    enum status status;
+
+    if (cli_connect(&v->common, &c.client) != 0)
+        return UNKNOWN; /* it was said why */
+    if (rest_count == 0 && ask_cluster(&c))
+        look_at_all(&c);
+    for (size_t i = 0; i < rest_count; i++)
+        look_at_name(&c, rest[i]);
+    first = worst(&c);
+    status = first ? first->status : FINE;
+    if (v->common.output == CLI_JSON)
+        print_json(&c, status);
+    else
+        print_text(&c, first);
+    done(&c);
+    return (int) status;
+}
+
+static const struct arg_option options[] = {
+    {"address", 'a', ARG_STRING, "HOST:PORT[,...]",
+     "any nodes of the cluster (default: CHRONOS_ADDRESS or 127.0.0.1:7400)", NULL, NULL,
+     offsetof(struct cli_common, address), 0, 0},
+    {"timeout", 0, ARG_DURATION, "TIME", "give up after this long, repetitions included", "5s",
+     NULL, offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},
+    CLI_OUTPUT_OPTION,
+    CLI_LOCAL_OPTION,
+    CLI_UTC_OPTION,
+};
+
+const struct arg_command cmd_check = {
+    .name = "check",
+    .summary = "say whether all is well, for monitoring systems",
+    .positional = "[SCHEDULE...]",
+    .details =
+        "One line, then one for each thing that is wrong. Exit codes, as plugins of Nagios, "
+        "Icinga\n"
+        "and others have them: 0 fine, 1 warning, 2 critical (also when no node answers),\n"
+        "3 unknown. With names only these schedules are looked at.",
+    .examples =
+        "  chronos check\n"
+        "  chronos check backup report\n"
+        "  chronos check -a 10.0.0.1:7400,10.0.0.2:7400 --timeout 3s",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .values_bytes = sizeof(struct check_values),
+    .rest_max = 1000,
+    .usage_code = UNKNOWN,
+    .run = run,
+};

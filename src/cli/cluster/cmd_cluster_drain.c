@@ -1,0 +1,280 @@
+/* `chronos cluster drain, undrain`: no new work for a node's workers or for one worker. */
+#include "cli/cluster/cmd_cluster.h"
+
+#include "cli/common.h"
+#include "cli/cluster/drain_jobs.h"
+#include "cli/must.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#define WAIT_POLL_MS 200
+#define LAST_WORD_MS 5000    /* before the attempts are ended; half of a shorter drain */
+#define WAIT_BEYOND_MS 30000 /* the drain's own end, reports and leadership included */
+
+struct drain_values {
+    struct cli_common common;
+    const char *worker;
+    uint64_t drain_ms;
+    bool wait;
+};
+
+/* Exactly one of node and worker. */
+static int target(const struct drain_values *v, char **rest, size_t rest_count,
+                  Chronos__V1__SetDrainRequest *req) {
+    if ((rest_count == 1) == (v->worker != NULL))
+        return cli_usage("name a node by its id, or a worker with --worker ID, not both");
+    if (v->worker && !v->worker[0])
+        return cli_usage("--worker: is empty; \"chronos cluster status\" lists the workers");
+    if (v->worker) {
+        req->worker_id = (char *) (uintptr_t) v->worker;
+        return EXIT_CODE_OK;
+    }
+    return cluster_parse_node(rest[0], &req->node_id);
+}
+
+static int set_drain(const struct drain_values *v, const char *what,
+                     const Chronos__V1__SetDrainRequest *req, Chronos__V1__SetDrainResponse **ret) {
+    return cluster_call(&v->common, what, "SetDrain", &req->base,
+                        &chronos__v1__set_drain_response__descriptor, (ProtobufCMessage **) ret);
+}
+
+static void print_target(const Chronos__V1__SetDrainRequest *req) {
+    if (req->node_id > 0)
+        printf("Node %" PRIu64, req->node_id);
+    else
+        printf("Worker %s", req->worker_id);
+}
+
+/* ---- waiting ------------------------------------------------------------------------------- */
+
+static bool is_meant(const Chronos__V1__SetDrainRequest *req, const Chronos__V1__WorkerStatus *w) {
+    return req->node_id > 0 ? w->node_id == req->node_id : strcmp(w->id, req->worker_id) == 0;
+}
+
+/* Whether another voter could take over from the drained node. */
+static bool has_successor(const Chronos__V1__SetDrainRequest *req,
+                          const Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < s->n_nodes; i++) {
+        const Chronos__V1__NodeStatus *n = s->nodes[i];
+
+        if (n->id != req->node_id && !n->draining && strcmp(n->membership, "voter") == 0)
+            return true;
+    }
+    return false;
+}
+
+/* What the drain waits for; NULL: it is over. */
+static const char *what_lasts(const Chronos__V1__SetDrainRequest *req,
+                              const Chronos__V1__GetClusterStatusResponse *s) {
+    if (s->leader_id == 0)
+        return "no leader is known, so nobody can say what runs";
+    for (size_t i = 0; i < s->n_workers; i++) {
+        if (is_meant(req, s->workers[i]) && s->workers[i]->running > 0)
+            return "attempts still run; \"chronos cluster status\" shows where";
+    }
+    if (s->leader_id != req->node_id)
+        return NULL;
+    if (has_successor(req, s))
+        return "the node still leads: no other one has taken over";
+    fprintf(stderr, "Node %" PRIu64 " leads on: there is no other that could.\n", req->node_id);
+    return NULL;
+}
+
+/* Name once more, shortly before they are ended, what still runs. */
+static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest *req,
+                     bool *warned) {
+    int64_t before = MIN((int64_t) LAST_WORD_MS, req->timeout_ms / 2);
+    int r;
+
+    if (*warned || cli_now_ms() < jobs->until_ms - before)
+        return 0;
+    *warned = true;
+    r = drain_jobs_look(jobs, req);
+    if (r == 0)
+        drain_jobs_warn(jobs, /* last= */ true);
+    return r;
+}
+
+static int wait_drained(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
+                        struct drain_jobs *jobs) {
+    const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
+    bool warned = false;
+
+    while (true) {
+        Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+        Chronos__V1__GetClusterStatusResponse *s = NULL;
+        const char *lasts;
+        int r = cluster_call(&v->common, "cluster drain", "GetClusterStatus", &ask.base,
+                             &chronos__v1__get_cluster_status_response__descriptor,
+                             (ProtobufCMessage **) &s);
+
+        if (r != EXIT_CODE_OK)
+            return r;
+        lasts = what_lasts(req, s);
+        protobuf_c_message_free_unpacked(&s->base, NULL);
+        if (!lasts)
+            return EXIT_CODE_OK;
+        r = last_word(jobs, req, &warned);
+        if (r != EXIT_CODE_OK)
+            return r;
+        if (cli_now_ms() >= jobs->until_ms + WAIT_BEYOND_MS) {
+            fprintf(stderr, "chronos: cluster drain: %s\n", lasts);
+            return EXIT_CODE_UNAVAILABLE;
+        }
+        (void) nanosleep(&pause, NULL);
+    }
+}
+
+static void print_drained(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
+                          const Chronos__V1__SetDrainResponse *res, const struct drain_jobs *jobs,
+                          bool alone) {
+    json_t *o;
+
+    if (v->common.output != CLI_JSON) {
+        print_target(req);
+        printf(" is drained.\n");
+        drain_jobs_print(jobs);
+        return;
+    }
+    o = must_have(json_from_message(&res->base));
+    if (json_object_set_new(o, "all_ended_by_themselves", json_boolean(alone)) != 0 ||
+        json_object_set_new(o, "jobs", drain_jobs_json(jobs)) != 0)
+        must_do(-ENOMEM);
+    cli_print_json(o);
+}
+
+/* The jobs are looked at on both sides of the order: before it some may still begin there, and
+ * after it a short drain may be over. */
+static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__SetDrainResponse *res = NULL;
+    struct drain_jobs jobs = {0};
+    bool alone = true;
+    int r = cli_connect(&v->common, &c);
+
+    jobs.client = c;
+    if (r == EXIT_CODE_OK)
+        r = drain_jobs_look(&jobs, req);
+    if (r == EXIT_CODE_OK)
+        r = set_drain(v, "cluster drain", req, &res);
+    jobs.until_ms = cli_now_ms() + req->timeout_ms;
+    if (r == EXIT_CODE_OK)
+        r = drain_jobs_look(&jobs, req);
+    if (r == EXIT_CODE_OK)
+        drain_jobs_warn(&jobs, /* last= */ false);
+    if (r == EXIT_CODE_OK)
+        r = wait_drained(v, req, &jobs);
+    if (r == EXIT_CODE_OK)
+        r = drain_jobs_settle(&jobs, &alone);
+    if (r == EXIT_CODE_OK)
+        print_drained(v, req, res, &jobs, alone);
+    if (res)
+        protobuf_c_message_free_unpacked(&res->base, NULL);
+    drain_jobs_done(&jobs);
+    return r == EXIT_CODE_OK && !alone ? EXIT_CODE_FAILED : r;
+}
+
+/* ---- commands ------------------------------------------------------------------------------ */
+
+static int run_drain(void *values, char **rest, size_t rest_count) {
+    const struct drain_values *v = values;
+    Chronos__V1__SetDrainRequest req = CHRONOS__V1__SET_DRAIN_REQUEST__INIT;
+    Chronos__V1__SetDrainResponse *res = NULL;
+    int r = target(v, rest, rest_count, &req);
+
+    if (r != EXIT_CODE_OK)
+        return r;
+    req.on = true;
+    req.timeout_ms = (int64_t) v->drain_ms;
+    if (v->wait)
+        return drain_and_wait(v, &req);
+    r = set_drain(v, "cluster drain", &req, &res);
+    if (r == EXIT_CODE_OK && v->common.output == CLI_JSON) {
+        r = cli_print_message(&res->base);
+    } else if (r == EXIT_CODE_OK) {
+        print_target(&req);
+        printf(" gets no new work.\n");
+    }
+    if (res)
+        protobuf_c_message_free_unpacked(&res->base, NULL);
+    return r;
+}
+
+static int run_undrain(void *values, char **rest, size_t rest_count) {
+    const struct drain_values *v = values;
+    Chronos__V1__SetDrainRequest req = CHRONOS__V1__SET_DRAIN_REQUEST__INIT;
+    Chronos__V1__SetDrainResponse *res = NULL;
+    int r = target(v, rest, rest_count, &req);
+
+    if (r == EXIT_CODE_OK)
+        r = set_drain(v, "cluster undrain", &req, &res);
+    if (r != EXIT_CODE_OK)
+        return r;
+    if (v->common.output == CLI_JSON) {
+        r = cli_print_message(&res->base);
+    } else {
+        print_target(&req);
+        printf(" gets work again.\n");
+    }
+    protobuf_c_message_free_unpacked(&res->base, NULL);
+    return r;
+}
+
+#define WORKER_OPTION                                                                              \
+    {                                                                                              \
+        "worker", 0, ARG_STRING, "ID", "this worker, wherever it is connected", NULL, NULL,        \
+            offsetof(struct drain_values, worker), 0, 0                                            \
+    }
+
+/* The time limit of the call is called otherwise: here --timeout is the drain's. At least 1 ms: 0
+ * asks the cluster for its default. */
+static const struct arg_option drain_options[] = {
+    WORKER_OPTION,
+    {"timeout", 0, ARG_DURATION, "TIME",
+     "running attempts may finish for so long, then they are "
+     "released for other workers",
+     "30s", NULL, offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
+    {"wait", 0, ARG_FLAG, NULL, "wait until nothing runs there and it does not lead", NULL, NULL,
+     offsetof(struct drain_values, wait), 0, 0},
+    CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
+};
+
+const struct arg_command cmd_cluster_drain = {
+    .name = "drain",
+    .summary = "no new work for a node's workers, or for one worker",
+    .positional = "[NODE]",
+    .details =
+        "Leadership moves away from the node first. Attempts that do not end within --timeout are\n"
+        "released: they run elsewhere, and no attempt is counted. It holds until undrain, also "
+        "over\n"
+        "restarts. With --wait the jobs that may outlast it are named at once and again before "
+        "they\n"
+        "are ended, then what became of each; the exit code is 1 when not all ended by themselves.",
+    .examples =
+        "  chronos cluster drain 2 --wait\n"
+        "  chronos cluster drain --worker gpu-7 --timeout 5m",
+    .options = drain_options,
+    .options_count = ARRAY_LEN(drain_options),
+    .values_bytes = sizeof(struct drain_values),
+    .rest_max = 1,
+    .run = run_drain,
+};
+
+static const struct arg_option undrain_options[] = {WORKER_OPTION, CLI_COMMON_OPTIONS};
+
+const struct arg_command cmd_cluster_undrain = {
+    .name = "undrain",
+    .summary = "give a drained node's workers, or one worker, work again",
+    .positional = "[NODE]",
+    .examples = "  chronos cluster undrain 2\n  chronos cluster undrain --worker gpu-7",
+    .options = undrain_options,
+    .options_count = ARRAY_LEN(undrain_options),
+    .values_bytes = sizeof(struct drain_values),
+    .rest_max = 1,
+    .run = run_undrain,
+};

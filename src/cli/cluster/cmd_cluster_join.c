@@ -1,0 +1,124 @@
+/* `chronos cluster join-token`: let new machines in. */
+#include "cli/cluster/cmd_cluster.h"
+
+#include "cli/common.h"
+#include "platform/crypto/join_token.h"
+
+#include "chronos/v1/join_service.pb-c.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+struct join_values {
+    struct cli_common common;
+    uint32_t kind; /* in the order of kind_names */
+    uint64_t ttl_ms;
+    uint64_t uses;
+};
+
+static const char *const kind_names[] = {"node", "worker", NULL};
+
+/* The addresses that others can be told, one after the other. */
+static void take_addresses(const Chronos__V1__CreateJoinTokenResponse *res, struct join_token *t) {
+    size_t len = 0;
+
+    for (size_t i = 0; i < res->n_addresses; i++) {
+        size_t room = sizeof(t->addresses) - len;
+        int n = snprintf(t->addresses + len, room, "%s%s", len > 0 ? "," : "", res->addresses[i]);
+
+        if (n < 0 || (size_t) n >= room) {
+            t->addresses[len] = '\0';
+            return;
+        }
+        len += (size_t) n;
+    }
+}
+
+static int print_token(const struct join_values *v, const Chronos__V1__CreateJoinTokenResponse *res,
+                       struct join_token *t) {
+    char text[JOIN_TOKEN_TEXT_BYTES];
+    json_int_t expires_ms;
+
+    if (res->authority_sha256.len != sizeof(t->authority)) {
+        fputs("chronos: cluster join-token: the node's answer is not whole\n", stderr);
+        return EXIT_CODE_FAILED;
+    }
+    memcpy(t->authority, res->authority_sha256.data, sizeof(t->authority));
+    take_addresses(res, t);
+    join_token_print(t, text);
+    expires_ms = cli_now_ms() + (int64_t) v->ttl_ms;
+    if (v->common.output == CLI_JSON)
+        return cli_print_json(json_pack("{s:s, s:s, s:I, s:I}", "token", text, "for",
+                                        kind_names[v->kind], "expires_at_ms", expires_ms, "uses",
+                                        (json_int_t) v->uses));
+    puts(text);
+    if (isatty(STDERR_FILENO))
+        fprintf(stderr, "On the new machine: chronos %s --join TOKEN\n",
+                v->kind == 0 ? "server" : "worker");
+    return EXIT_CODE_OK;
+}
+
+static int run_join_token(void *values, char **rest, size_t rest_count) {
+    const struct join_values *v = values;
+    Chronos__V1__CreateJoinTokenRequest req = CHRONOS__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
+    Chronos__V1__CreateJoinTokenResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct client_error e;
+    struct join_token t = {0};
+    uint8_t hash[32];
+    int r;
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (getrandom(t.secret, sizeof(t.secret), 0) != (ssize_t) sizeof(t.secret))
+        return cli_fail_errno(-errno);
+    r = join_token_hash(t.secret, hash);
+    if (r < 0)
+        return cli_fail_errno(r);
+    r = cli_connect(&v->common, &c);
+    if (r != 0)
+        return r;
+    req.secret_sha256 = (ProtobufCBinaryData){.len = sizeof(hash), .data = hash};
+    req.kind = v->kind == 0 ? CHRONOS__V1__MACHINE_KIND__MACHINE_NODE
+                            : CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER;
+    req.ttl_ms = (int64_t) v->ttl_ms;
+    req.uses = (uint32_t) v->uses;
+    if (client_call(c, "/chronos.v1.JoinService/CreateJoinToken", &req.base,
+                    &chronos__v1__create_join_token_response__descriptor,
+                    (ProtobufCMessage **) &res, &e) != 0)
+        return cli_fail("cluster join-token", &e);
+    r = print_token(v, res, &t);
+    chronos__v1__create_join_token_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static const struct arg_option join_options[] = {
+    {"for", 0, ARG_CHOICE, NULL, "what the new machines are to be", "node", kind_names,
+     offsetof(struct join_values, kind), 0, 0},
+    {"ttl", 0, ARG_DURATION, "TIME", "how long the token is good for, at most 7d", "15m", NULL,
+     offsetof(struct join_values, ttl_ms), 1000, 7ULL * 24 * 3600 * 1000},
+    {"uses", 0, ARG_UINT, "N", "how many machines it lets in, at most 50", "1", NULL,
+     offsetof(struct join_values, uses), 1, 50},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_cluster_join_token = {
+    .name = "join-token",
+    .summary = "let new machines in",
+    .details =
+        "Prints one string, which is all that a new machine needs: where the cluster is, how to\n"
+        "know it, and a secret. Give it to \"chronos server --join\" or \"chronos worker "
+        "--join\".\n"
+        "Whoever has it can come in until it is used or has expired. For clusters that made their\n"
+        "certificates themselves.",
+    .examples =
+        "  chronos cluster join-token --uses 2\n"
+        "  chronos cluster join-token --for worker --ttl 1h",
+    .options = join_options,
+    .options_count = ARRAY_LEN(join_options),
+    .values_bytes = sizeof(struct join_values),
+    .run = run_join_token,
+};

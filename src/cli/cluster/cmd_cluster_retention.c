@@ -1,0 +1,211 @@
+/* `chronos cluster retention, forget-worker`: what the cluster need not remember. */
+#include "cli/cluster/cmd_cluster.h"
+
+#include "base/units.h"
+#include "cli/common.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+struct retention_values {
+    struct cli_common common;
+    const char *ended, *failed, *runs, *last_runs, *max_jobs, *max_size;
+};
+
+/* One rule as it is given: "none" is -1, nothing is 0. */
+struct rule {
+    const char *option, *text;
+    int (*parse)(const char *text, uint64_t *ret, struct errtext *reterr);
+    int64_t *ret;
+};
+
+static int parse_rule(const struct rule *u) {
+    struct errtext why = {0};
+    uint64_t value = 0;
+
+    if (!u->text || !u->text[0])
+        return 0;
+    if (strcmp(u->text, "none") == 0) {
+        *u->ret = -1;
+        return 0;
+    }
+    if (u->parse(u->text, &value, &why) != 0)
+        return cli_usage("--%s: %s, or none", u->option, why.s);
+    if (value == 0 || value > INT64_MAX)
+        return cli_usage("--%s: must be greater than 0; none = no bound", u->option);
+    *u->ret = (int64_t) value;
+    return 0;
+}
+
+static void print_time(const char *what, int64_t ms) {
+    char text[UNITS_TEXT_BYTES_MAX];
+
+    printf("%-24s %s\n", what, ms > 0 ? units_print_duration((uint64_t) ms, text) : "for ever");
+}
+
+static void print_count(const char *what, int64_t n) {
+    if (n > 0)
+        printf("%-24s %" PRId64 "\n", what, n);
+    else
+        printf("%-24s none\n", what);
+}
+
+static void print_rules(const Chronos__V1__Retention *t) {
+    char text[UNITS_TEXT_BYTES_MAX];
+
+    print_time("Ended jobs stay", t->ended_ms);
+    print_time("Failed jobs stay", t->failed_ms);
+    print_time("Runs of schedules stay", t->runs_ms);
+    print_count("Newest runs always kept", t->last_runs);
+    print_count("Ended jobs at most", t->max_jobs);
+    printf("%-24s %s\n", "Their size at most",
+           t->max_bytes > 0 ? units_print_size((uint64_t) t->max_bytes, text) : "none");
+}
+
+static int print_status(const ProtobufCMessage *m) {
+    const Chronos__V1__GetClusterStatusResponse *s =
+        (const Chronos__V1__GetClusterStatusResponse *) m;
+
+    if (!s->retention) {
+        printf("The asked node is of a release that keeps all jobs.\n");
+        return 0;
+    }
+    print_rules(s->retention);
+    printf("Now there are %" PRIu64 " ended jobs of %" PRIu64 " KiB; %" PRIu64 " were removed.\n",
+           s->jobs_completed + s->jobs_failed + s->jobs_cancelled, (s->ended_bytes + 1023) >> 10,
+           s->jobs_removed);
+    return 0;
+}
+
+static int show(const struct cli_common *common) {
+    const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+
+    return cli_query(common, "cluster retention", "/chronos.v1.ClusterService/GetClusterStatus",
+                     &req.base, &chronos__v1__get_cluster_status_response__descriptor,
+                     print_status);
+}
+
+static int run_retention(void *values, char **rest, size_t rest_count) {
+    const struct retention_values *v = values;
+    Chronos__V1__SetRetentionRequest req = CHRONOS__V1__SET_RETENTION_REQUEST__INIT;
+    Chronos__V1__Retention t = CHRONOS__V1__RETENTION__INIT;
+    Chronos__V1__SetRetentionResponse *res = NULL;
+    const struct rule rules[] = {
+        {"ended", v->ended, units_parse_duration, &t.ended_ms},
+        {"failed", v->failed, units_parse_duration, &t.failed_ms},
+        {"runs", v->runs, units_parse_duration, &t.runs_ms},
+        {"last-runs", v->last_runs, units_parse_uint, &t.last_runs},
+        {"max-jobs", v->max_jobs, units_parse_uint, &t.max_jobs},
+        {"max-size", v->max_size, units_parse_size, &t.max_bytes},
+    };
+    bool any = false;
+    int r;
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    for (size_t i = 0; i < ARRAY_LEN(rules); i++) {
+        r = parse_rule(&rules[i]);
+        if (r != 0)
+            return r;
+        any = any || *rules[i].ret != 0;
+    }
+    if (!any)
+        return show(&v->common);
+    req.retention = &t;
+    r = cluster_call(&v->common, "cluster retention", "SetRetention", &req.base,
+                     &chronos__v1__set_retention_response__descriptor, (ProtobufCMessage **) &res);
+    if (r != EXIT_CODE_OK)
+        return r;
+    if (v->common.output == CLI_JSON)
+        r = cli_print_message(&res->base);
+    else if (res->retention)
+        print_rules(res->retention);
+    protobuf_c_message_free_unpacked(&res->base, NULL);
+    return r;
+}
+
+#define RULE(name, value, help, field)                                                             \
+    { name, 0, ARG_STRING, value, help, "", NULL, offsetof(struct retention_values, field), 0, 0 }
+
+static const struct arg_option retention_options[] = {
+    RULE("ended", "TIME", "remove completed and cancelled jobs so long after their end", ended),
+    RULE("failed", "TIME", "remove failed jobs so long after their end", failed),
+    RULE("runs", "TIME", "remove runs of schedules so long after their end", runs),
+    RULE("last-runs", "N", "but keep so many of a schedule's newest", last_runs),
+    RULE("max-jobs", "N", "keep at most so many ended jobs; the oldest go first", max_jobs),
+    RULE("max-size", "SIZE", "or so many bytes of them, like 10GiB", max_size),
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_cluster_retention = {
+    .name = "retention",
+    .summary = "show or set how long ended jobs are kept",
+    .details =
+        "What is not given stays as it is; none lifts a bound. A new cluster keeps ended jobs for\n"
+        "7 days, failed ones and runs of schedules for 30, and the last 100 runs of each "
+        "schedule.\n"
+        "A schedule and a queue may say their own: --remove-after of schedule create and queue "
+        "set.",
+    .examples =
+        "  chronos cluster retention\n"
+        "  chronos cluster retention --ended 2d --failed 90d\n"
+        "  chronos cluster retention --max-size 10GiB\n"
+        "  chronos cluster retention --ended none",
+    .options = retention_options,
+    .options_count = ARRAY_LEN(retention_options),
+    .values_bytes = sizeof(struct retention_values),
+    .run = run_retention,
+};
+
+/* ---- workers ----------------------------------------------------------------------------------
+ */
+
+struct forget_values {
+    struct cli_common common;
+};
+
+static int run_forget(void *values, char **rest, size_t rest_count) {
+    const struct forget_values *v = values;
+    Chronos__V1__ForgetWorkerRequest req = CHRONOS__V1__FORGET_WORKER_REQUEST__INIT;
+    Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    ProtobufCMessage *res = NULL;
+    struct client_error e;
+    int r = cli_connect(&v->common, &c);
+
+    ASSERT(rest_count == 1);
+    if (r != 0)
+        return r;
+    req.worker_id = rest[0];
+    r = client_call(c, "/chronos.v1.ClusterService/ForgetWorker", &req.base,
+                    &chronos__v1__forget_worker_response__descriptor, &res, &e);
+    /* A try that was not answered has forgotten it: this one finds nobody. */
+    if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
+        return cli_fail("cluster forget-worker", &e);
+    r = EXIT_CODE_OK;
+    if (v->common.output == CLI_JSON)
+        r = cli_print_message(res ? res : &done.base);
+    else
+        printf("Worker %s is forgotten.\n", req.worker_id);
+    protobuf_c_message_free_unpacked(res, NULL);
+    return r;
+}
+
+static const struct arg_option forget_options[] = {CLI_COMMON_OPTIONS};
+
+const struct arg_command cmd_cluster_forget_worker = {
+    .name = "forget-worker",
+    .summary = "take a lost worker off the list for good",
+    .positional = "WORKER",
+    .details =
+        "Refused while the worker is in touch or has jobs. One that comes back registers as new.",
+    .examples = "  chronos cluster forget-worker web1",
+    .options = forget_options,
+    .options_count = ARRAY_LEN(forget_options),
+    .values_bytes = sizeof(struct forget_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_forget,
+};

@@ -1,0 +1,197 @@
+/* `chronos login, logout`: the address and token of the commands that follow. */
+#include "cli/commands.h"
+#include "cli/common.h"
+#include "common/client/login.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include "chronos/v1/access_service.pb-c.h"
+
+struct login_values {
+    struct cli_common common;
+    const char *token_file;
+};
+
+/* ---- the token ------------------------------------------------------------------------------- */
+
+/* A line of standard input, which a terminal does not show. 0 or an exit code. */
+static int ask(char out[TOKEN_TEXT_BYTES]) {
+    char line[TOKEN_TEXT_BYTES + 16] = "";
+    struct termios old, quiet;
+    bool is_terminal = tcgetattr(STDIN_FILENO, &old) == 0;
+    struct token t;
+    int r = 0;
+
+    if (is_terminal) {
+        quiet = old;
+        quiet.c_lflag &= ~(tcflag_t) ECHO;
+        fputs("Token: ", stderr);
+        (void) tcsetattr(STDIN_FILENO, TCSAFLUSH, &quiet);
+    }
+    if (!fgets(line, sizeof(line), stdin))
+        line[0] = '\0';
+    if (is_terminal) {
+        (void) tcsetattr(STDIN_FILENO, TCSAFLUSH, &old);
+        fputc('\n', stderr);
+    }
+    line[strcspn(line, "\r\n")] = '\0';
+    if (token_parse(line, &t) == 0)
+        token_print(&t, out);
+    else
+        r = cli_usage("login: that is no token, as in chr_ID_SECRET");
+    explicit_bzero(line, sizeof(line));
+    explicit_bzero(&t, sizeof(t));
+    return r;
+}
+
+static int take_token(const struct login_values *v, char out[TOKEN_TEXT_BYTES]) {
+    const char *given = getenv("CHRONOS_TOKEN");
+    int r;
+
+    if (!v->token_file && given && strlen(given) < TOKEN_TEXT_BYTES) {
+        (void) snprintf(out, TOKEN_TEXT_BYTES, "%s", given);
+        return 0;
+    }
+    if (!v->token_file)
+        return ask(out);
+    r = token_file_read(v->token_file, out);
+    if (r == ERR_PROTO)
+        return cli_usage("--token-file %s: its first line is no token", v->token_file);
+    if (r < 0) {
+        fprintf(stderr, "chronos: --token-file %s: %s\n", v->token_file, strerror(-r));
+        return EXIT_CODE_FAILED;
+    }
+    return 0;
+}
+
+/* ---- login ----------------------------------------------------------------------------------- */
+
+static int keep(const struct cli_common *common, struct login *l) {
+    const char *ca = getenv("CHRONOS_TLS_CA");
+    int r;
+
+    (void) snprintf(l->address, sizeof(l->address), "%s", common->address);
+    if (ca && ca[0] != '\0' && !realpath(ca, l->ca)) {
+        fprintf(stderr, "chronos: CHRONOS_TLS_CA=%s: %s\n", ca, strerror(errno));
+        return EXIT_CODE_FAILED;
+    }
+    r = login_write(l);
+    if (r == 0)
+        return 0;
+    fprintf(stderr, "chronos: the token cannot be kept: %s\n", strerror(-r));
+    return EXIT_CODE_FAILED;
+}
+
+static int greet(const struct cli_common *common) {
+    const Chronos__V1__GetCallerRequest req = CHRONOS__V1__GET_CALLER_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__GetCallerResponse *res = NULL;
+    struct client_error e;
+    int r = cli_connect(common, &c);
+
+    if (r != 0)
+        return r;
+    if (client_call(c, "/chronos.v1.AccessService/GetCaller", &req.base,
+                    &chronos__v1__get_caller_response__descriptor, (ProtobufCMessage **) &res,
+                    &e) != 0)
+        return cli_fail("login", &e);
+    if (common->output == CLI_JSON)
+        cli_print_json(json_pack("{s:s, s:s?}", "address", common->address, "name",
+                                 res->token ? res->token->name : NULL));
+    else if (res->token)
+        printf("Logged in at %s as %s.\n", common->address, res->token->name);
+    else
+        printf("Logged in at %s, which asks nobody for a token.\n", common->address);
+    chronos__v1__get_caller_response__free_unpacked(res, NULL);
+    return 0;
+}
+
+static int run_login(void *values, char **rest, size_t rest_count) {
+    struct login_values *v = values;
+    struct login l = {0}, here = {0};
+    int r;
+
+    if (rest_count > 0)
+        v->common.address = rest[0];
+    if (!v->common.address || !v->common.address[0])
+        v->common.address = getenv("CHRONOS_ADDRESS");
+    if (!v->common.address || !v->common.address[0])
+        v->common.address = login_local(&here);
+    if (!v->common.address || !v->common.address[0])
+        v->common.address = CLI_ADDRESS_DEFAULT;
+    if (strlen(v->common.address) >= sizeof(l.address) || strpbrk(v->common.address, "\r\n"))
+        return cli_usage("login: the addresses are too long");
+    r = take_token(v, l.token);
+    /* From here on as any command that finds it there. */
+    if (r == 0 && setenv("CHRONOS_TOKEN", l.token, 1) < 0)
+        r = cli_fail_errno(-errno);
+    if (r == 0)
+        r = greet(&v->common);
+    if (r == 0)
+        r = keep(&v->common, &l);
+    explicit_bzero(&l, sizeof(l));
+    return r;
+}
+
+static const struct arg_option login_options[] = {
+    {"token-file", 0, ARG_STRING, "FILE", "its first line is the token (default: ask for it)", NULL,
+     NULL, offsetof(struct login_values, token_file), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_login = {
+    .name = "login",
+    .summary = "keep address and token for the commands that follow",
+    .positional = "[HOST:PORT[,...]]",
+    .details =
+        "The token is tried first. It is kept, with the address and CHRONOS_TLS_CA, in a file "
+        "that\n"
+        "only you can read, and shown to no other address. CHRONOS_TOKEN goes before it. Beside a\n"
+        "node's chronos-data no option is needed: all is there.",
+    .examples =
+        "  chronos login 10.0.0.1:7400\n"
+        "  chronos login --token-file /var/lib/chronos/admin-token",
+    .options = login_options,
+    .options_count = ARRAY_LEN(login_options),
+    .values_bytes = sizeof(struct login_values),
+    .rest_max = 1,
+    .run = run_login,
+};
+
+/* ---- logout ---------------------------------------------------------------------------------- */
+
+static int run_logout(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    char path[PATH_MAX];
+    int r = login_path(path);
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (r == 0 && unlink(path) < 0)
+        r = -errno;
+    if (r < 0 && r != -ENOENT) {
+        fprintf(stderr, "chronos: %s: %s\n", path, strerror(-r));
+        return EXIT_CODE_FAILED;
+    }
+    if (common->output == CLI_JSON)
+        return cli_print_json(json_pack("{s:b}", "logged_out", r == 0));
+    puts(r == 0 ? "Logged out. The token is still good: chronos token revoke."
+                : "Nobody was logged in.");
+    return EXIT_CODE_OK;
+}
+
+static const struct arg_option logout_options[] = {CLI_OUTPUT_OPTION};
+
+const struct arg_command cmd_logout = {
+    .name = "logout",
+    .summary = "forget what login has kept",
+    .examples = "  chronos logout",
+    .options = logout_options,
+    .options_count = ARRAY_LEN(logout_options),
+    .values_bytes = sizeof(struct cli_common),
+    .run = run_logout,
+};

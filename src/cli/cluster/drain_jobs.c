@@ -1,0 +1,211 @@
+#include "cli/cluster/drain_jobs.h"
+
+#include "cli/job/cli_job.h"
+#include "cli/must.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define PAGE_SIZE 1000
+#define COMMAND_BYTES 200
+
+struct drain_job {
+    struct drain_job *next;
+    char id[32];
+    char command[COMMAND_BYTES];
+    char worker[128];
+    uint64_t token;  /* of the attempt that the drain meets */
+    int64_t ends_ms; /* at the latest, by its own time limit; INT64_MAX: it has none */
+    bool once;       /* it may not begin again */
+    bool running;    /* when it was looked at last */
+    bool alone;      /* ended by itself; set by drain_jobs_settle, as the next one */
+    char outcome[256];
+};
+
+void drain_jobs_done(struct drain_jobs *d) {
+    while (d->first) {
+        struct drain_job *next = d->first->next;
+
+        free(d->first);
+        d->first = next;
+    }
+    d->count = 0;
+}
+
+static struct drain_job *find(const struct drain_jobs *d, const char *id) {
+    struct drain_job *j = d->first;
+
+    while (j && strcmp(j->id, id) != 0)
+        j = j->next;
+    return j;
+}
+
+/* ---- which run there ------------------------------------------------------------------------- */
+
+static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
+    struct drain_job *j = find(d, job->id);
+
+    if (!j) {
+        j = must_have(calloc(1, sizeof(*j)));
+        j->next = d->first;
+        d->first = j;
+        d->count++;
+    }
+    (void) snprintf(j->id, sizeof(j->id), "%s", job->id);
+    (void) snprintf(j->worker, sizeof(j->worker), "%s", job->worker_id);
+    (void) cli_job_command_text(job->spec, j->command, sizeof(j->command));
+    j->token = job->fencing_token;
+    j->once = job->spec->max_attempts == 1;
+    j->ends_ms = job->spec->run_timeout_ms > 0 && job->started_at_ms > 0
+                     ? job->started_at_ms + job->spec->run_timeout_ms
+                     : INT64_MAX;
+    j->running = true;
+}
+
+static int look_at_worker(struct drain_jobs *d, const char *worker) {
+    Chronos__V1__JobState running = CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
+    Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
+    char *token = NULL;
+    int r = 0;
+
+    req.page_size = PAGE_SIZE;
+    req.states = &running;
+    req.n_states = 1;
+    req.worker_id = (char *) (uintptr_t) worker;
+    req.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+    do {
+        Chronos__V1__ListJobsResponse *res = NULL;
+        struct client_error e;
+
+        if (token)
+            req.page_token = token;
+        if (client_call(d->client, "/chronos.v1.JobService/ListJobs", &req.base,
+                        &chronos__v1__list_jobs_response__descriptor, (ProtobufCMessage **) &res,
+                        &e) != 0) {
+            r = cli_fail("cluster drain", &e);
+            break;
+        }
+        for (size_t i = 0; i < res->n_jobs; i++)
+            note(d, res->jobs[i]);
+        free(token);
+        token = cli_page_token(res->next_page_token);
+        chronos__v1__list_jobs_response__free_unpacked(res, NULL);
+    } while (token);
+    free(token);
+    return r;
+}
+
+int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) {
+    Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    Chronos__V1__GetClusterStatusResponse *s = NULL;
+    struct client_error e;
+    int r = 0;
+
+    for (struct drain_job *j = d->first; j; j = j->next)
+        j->running = false;
+    if (req->node_id == 0)
+        return look_at_worker(d, req->worker_id);
+    if (client_call(d->client, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
+                    &chronos__v1__get_cluster_status_response__descriptor, (ProtobufCMessage **) &s,
+                    &e) != 0)
+        return cli_fail("cluster drain", &e);
+    for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
+        if (s->workers[i]->node_id == req->node_id && s->workers[i]->running > 0)
+            r = look_at_worker(d, s->workers[i]->id);
+    }
+    protobuf_c_message_free_unpacked(&s->base, NULL);
+    return r;
+}
+
+/* ---- naming them ----------------------------------------------------------------------------- */
+
+void drain_jobs_warn(struct drain_jobs *d, bool last) {
+    static const struct table_column columns[] = {{"JOB", TABLE_LEFT, false},
+                                                  {"WORKER", TABLE_LEFT, true},
+                                                  {"THEN", TABLE_LEFT, false},
+                                                  {"COMMAND", TABLE_LEFT, true}};
+    char left[32];
+    struct table t;
+    size_t n = 0;
+
+    table_init(&t, columns, ARRAY_LEN(columns));
+    for (const struct drain_job *j = d->first; j; j = j->next) {
+        if (!j->running || j->ends_ms <= d->until_ms)
+            continue;
+        n++;
+        table_add(&t, NULL, "%s", j->id);
+        table_add(&t, NULL, "%s", j->worker);
+        table_add(&t, NULL, "%s", j->once ? "fails: --max-attempts is 1" : "runs elsewhere");
+        table_add(&t, NULL, "%s", j->command);
+    }
+    if (n > 0) {
+        fprintf(stderr,
+                last ? "Still running; ended in %s:\n" : "May outlast the drain; ended in %s:\n",
+                text_elapsed(MAX(d->until_ms - cli_now_ms(), (int64_t) 0), left));
+        table_print(&t, stderr);
+        (void) fflush(stderr);
+    }
+    table_done(&t);
+}
+
+/* ---- what became of them --------------------------------------------------------------------- */
+
+static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
+    char result[128];
+    bool same = now->fencing_token == j->token;
+    bool lost = now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+
+    j->alone = same && cli_job_state_is_terminal(now->state) && !lost;
+    (void) cli_job_result_text(now, result, sizeof(result));
+    if (j->alone)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", cli_job_state_name(now->state),
+                        result[0] ? ": " : "", result);
+    else if (same && lost)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "ended by the drain; failed: %s",
+                        now->failure_message[0] ? now->failure_message : "--max-attempts is 1");
+    else if (same && now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "still running on %s", now->worker_id);
+    else if (now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "ended by the drain; waits for a worker");
+    else
+        (void) snprintf(j->outcome, sizeof(j->outcome), "ended by the drain; begun again on %s: %s",
+                        now->worker_id, cli_job_state_name(now->state));
+}
+
+int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) {
+    bool alone = true;
+
+    for (struct drain_job *j = d->first; j; j = j->next) {
+        Chronos__V1__GetJobResponse *res = NULL;
+        int r = cli_job_fetch(d->client, j->id, &res);
+
+        if (r != 0)
+            return r;
+        judge(j, res->job);
+        alone = alone && j->alone;
+        protobuf_c_message_free_unpacked(&res->base, NULL);
+    }
+    *ret_alone = alone;
+    return 0;
+}
+
+void drain_jobs_print(const struct drain_jobs *d) {
+    size_t alone = 0;
+
+    for (const struct drain_job *j = d->first; j; j = j->next) {
+        alone += j->alone;
+        if (!j->alone)
+            printf("%s %s\n", j->id, j->outcome);
+    }
+    if (d->count > 0)
+        printf("%zu of %zu jobs ended by themselves.\n", alone, d->count);
+}
+
+json_t *drain_jobs_json(const struct drain_jobs *d) {
+    json_t *all = must_have(json_array());
+
+    for (const struct drain_job *j = d->first; j; j = j->next)
+        cli_json_add(all, json_pack("{s:s, s:s, s:b, s:s}", "job_id", j->id, "worker_id", j->worker,
+                                    "ended_by_itself", j->alone, "outcome", j->outcome));
+    return all;
+}

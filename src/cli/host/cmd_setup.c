@@ -1,0 +1,346 @@
+/* `chronos setup`: the files from which the services of a machine start.
+ *
+ *   DIR/chronos.yaml  settings of the node
+ *   DIR/server.env    how it comes into its cluster at its first start; has the join token
+ *   DIR/worker.env    options of the worker
+ *
+ * What can be known is not asked. What is there already is never replaced unless that was said, and
+ * then kept beside the new one. */
+#include "base/address.h"
+#include "cli/commands.h"
+#include "cli/common.h"
+#include "platform/os/files.h"
+#include "platform/crypto/join_token.h"
+#include "platform/os/own_address.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define CONFIG_DIR "/etc/chronos"
+#define NODE_DATA_DIR "/var/lib/chronos"
+#define TEXT_BYTES 4096
+#define CLIENT_PORT 7400
+
+struct setup_values {
+    struct cli_common common;
+    const char *address, *users, *dir;
+    bool replace;
+};
+
+struct setup_file {
+    const char *name;
+    mode_t mode;
+    char text[TEXT_BYTES];
+};
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+static int fail(const char *path, int error) {
+    fprintf(stderr, "chronos setup: %s: %s%s\n", path, strerror(error),
+            error == EACCES || error == EPERM ? "; run it as root" : "");
+    return EXIT_CODE_FAILED;
+}
+
+static void path_of(const struct setup_values *v, const struct setup_file *f, const char *end,
+                    char out[PATH_MAX]) {
+    (void) snprintf(out, PATH_MAX, "%s/%s%s", v->dir, f->name, end);
+}
+
+/* 0, or the exit code when this machine is configured and nobody said that it may be anew. */
+static int check_free(const struct setup_values *v, const struct setup_file *files, size_t count) {
+    char path[PATH_MAX];
+
+    for (size_t i = 0; i < count && !v->replace; i++) {
+        path_of(v, &files[i], "", path);
+        if (access(path, F_OK) == 0) {
+            fprintf(stderr,
+                    "chronos setup: %s is there already, and nothing was changed.\n"
+                    "--replace writes it anew and keeps this one as %s.old\n",
+                    path, path);
+            return EXIT_CODE_FAILED;
+        }
+    }
+    return 0;
+}
+
+/* Under another name first: a service never reads half a file. */
+static int write_file(const struct setup_values *v, const struct setup_file *f) {
+    char path[PATH_MAX], fresh[PATH_MAX], old[PATH_MAX];
+    int fd, r;
+
+    path_of(v, f, "", path);
+    path_of(v, f, ".new", fresh);
+    path_of(v, f, ".old", old);
+    (void) unlink(fresh);
+    fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, f->mode);
+    if (fd < 0)
+        return fail(fresh, errno);
+    r = fchmod(fd, f->mode) < 0 ? -errno : files_write_all(fd, f->text, strlen(f->text));
+    if (r == 0 && fsync(fd) < 0)
+        r = -errno;
+    if (close(fd) < 0 && r == 0)
+        r = -errno;
+    if (r == 0 && rename(path, old) < 0 && errno != ENOENT)
+        r = -errno;
+    if (r == 0 && rename(fresh, path) < 0)
+        r = -errno;
+    if (r == 0)
+        return 0;
+    (void) unlink(fresh);
+    return fail(path, -r);
+}
+
+static int write_files(const struct setup_values *v, const struct setup_file *files, size_t count) {
+    int r = check_free(v, files, count);
+
+    if (r == 0 && mkdir(v->dir, 0755) < 0 && errno != EEXIST)
+        r = fail(v->dir, errno);
+    for (size_t i = 0; r == 0 && i < count; i++)
+        r = write_file(v, &files[i]);
+    return r;
+}
+
+/* ---- what stands in them --------------------------------------------------------------------- */
+
+/* A word that systemd, a shell and YAML all leave alone. */
+static bool is_plain(const char *text, const char *more) {
+    for (const char *p = text; *p; p++) {
+        bool letter =
+            (*p >= 'a' && *p <= 'z') || (*p >= 'A' && *p <= 'Z') || (*p >= '0' && *p <= '9');
+
+        if (!letter && !strchr(more, *p))
+            return false;
+    }
+    return text[0] != '\0';
+}
+
+/* An address or a name that others can mean this machine by, without a port. */
+static bool is_host(const char *text) {
+    struct in6_addr ignored;
+
+    if (address_is_loopback(text) || address_is_wildcard(text))
+        return false;
+    return strchr(text, ':') ? inet_pton(AF_INET6, text, &ignored) == 1 : is_plain(text, ".-");
+}
+
+static int check(const struct setup_values *v, const char *token) {
+    struct join_token t;
+    struct errtext why = {""};
+
+    if (v->users[0] && !is_plain(v->users, "._-,*"))
+        return cli_usage(
+            "setup: --users %.64s: names with commas between them, as in "
+            "--users backup,deploy; or '*' for all but root",
+            v->users);
+    if (token && join_token_parse(token, &t, &why) != 0)
+        return cli_usage("setup: the join token: %s", why.s);
+    explicit_bzero(&t, sizeof(t));
+    return 0;
+}
+
+static void fill_yaml(struct setup_file *f, const char *listen) {
+    *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644};
+    (void) snprintf(
+        f->text, sizeof(f->text),
+        "# Settings of this node, written by \"chronos setup\". All there are, with their\n"
+        "# meaning: chronos server --help. After a change: systemctl restart chronos\n"
+        "node:\n"
+        "  data_dir: " NODE_DATA_DIR "\n%s%s%s",
+        listen[0] ? "  listen: \"" : "", listen, listen[0] ? "\"\n" : "");
+}
+
+static void fill_server(struct setup_file *f, const char *how, const char *token) {
+    *f = (struct setup_file){.name = "server.env", .mode = 0600};
+    (void) snprintf(
+        f->text, sizeof(f->text),
+        "# How this node comes into its cluster at its first start; later ones ignore it.\n"
+        "CHRONOS_SERVER_OPTIONS=\"%s%s\"\n",
+        how, token);
+}
+
+static void fill_worker(struct setup_file *f, const struct setup_values *v, const char *where) {
+    *f = (struct setup_file){.name = "worker.env", .mode = 0600};
+    (void) snprintf(
+        f->text, sizeof(f->text),
+        "# Options of \"chronos worker\". After a change: systemctl restart chronos-worker\n"
+        "# --users: whom jobs may ask to run as. The others run as chronos-jobs.\n"
+        "CHRONOS_WORKER_OPTIONS=\"%s%s%s\"\n",
+        where, v->users[0] ? " --users " : "", v->users);
+}
+
+/* ---- the next command ------------------------------------------------------------------------ */
+
+static void say_next(const struct setup_values *v, const char *services, const char *by_hand) {
+    if (v->common.output == CLI_JSON)
+        cli_print_json(
+            json_pack("{s:s, s:s, s:s}", "dir", v->dir, "services", services, "command", by_hand));
+    if (access("/run/systemd/system", F_OK) == 0)
+        fprintf(cli_prose(v->common.output),
+                "Start it, now and with the machine:\n  systemctl enable --now %s\n", services);
+    else
+        fprintf(cli_prose(v->common.output), "There is no systemd here. Start it with:\n  %s\n",
+                by_hand);
+}
+
+static int run_first(void *values, char **rest, size_t rest_count) {
+    const struct setup_values *v = values;
+    struct setup_file files[3];
+    char found[512], listen[512 + 16];
+    const char *host = v->address;
+    int r = check(v, NULL);
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (r != 0)
+        return r;
+    if (!host) {
+        size_t count = own_address_list(found, sizeof(found));
+
+        if (count != 1)
+            return cli_usage(
+                "setup first: this machine has %s%s. Say by which one the others reach "
+                "it, as in --address 10.0.0.1",
+                count == 0 ? "no address but its own loopback" : "several addresses: ", found);
+        host = found;
+    }
+    if (!is_host(host))
+        return cli_usage(
+            "setup first: --address %.128s: the address or name, without a port, by "
+            "which other machines reach this one",
+            host);
+    (void) snprintf(listen, sizeof(listen), strchr(host, ':') ? "[%s]:%d" : "%s:%d", host,
+                    CLIENT_PORT);
+    fill_yaml(&files[0], listen);
+    fill_server(&files[1], "--bootstrap", "");
+    fill_worker(&files[2], v, "--beside " NODE_DATA_DIR);
+    r = write_files(v, files, ARRAY_LEN(files));
+    if (r != 0)
+        return r;
+    fprintf(cli_prose(v->common.output),
+            "This machine is set up as the first node of a cluster, at %s.\n", listen);
+    say_next(v, "chronos chronos-worker",
+             "chronos server --bootstrap --config " CONFIG_DIR "/chronos.yaml");
+    fprintf(cli_prose(v->common.output),
+            "Then let the others in:\n  chronos cluster join-token --uses 2\n");
+    return 0;
+}
+
+static int run_node(void *values, char **rest, size_t rest_count) {
+    const struct setup_values *v = values;
+    struct setup_file files[3];
+    int r = check(v, rest[0]);
+
+    ASSERT(rest_count == 1);
+    if (r != 0)
+        return r;
+    fill_yaml(&files[0], "");
+    fill_server(&files[1], "--join ", rest[0]);
+    fill_worker(&files[2], v, "--beside " NODE_DATA_DIR);
+    r = write_files(v, files, ARRAY_LEN(files));
+    explicit_bzero(files, sizeof(files));
+    if (r != 0)
+        return r;
+    fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
+    say_next(v, "chronos chronos-worker",
+             "chronos server --join TOKEN --config " CONFIG_DIR "/chronos.yaml");
+    return 0;
+}
+
+static int run_worker(void *values, char **rest, size_t rest_count) {
+    const struct setup_values *v = values;
+    struct setup_file file;
+    char where[JOIN_TOKEN_TEXT_BYTES + 16];
+    int r = check(v, rest[0]);
+
+    ASSERT(rest_count == 1);
+    if (r != 0)
+        return r;
+    (void) snprintf(where, sizeof(where), "--join %s", rest[0]);
+    fill_worker(&file, v, where);
+    r = write_files(v, &file, 1);
+    explicit_bzero(&file, sizeof(file));
+    explicit_bzero(where, sizeof(where));
+    if (r != 0)
+        return r;
+    fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
+    say_next(v, "chronos-worker",
+             "chronos worker --join TOKEN --data-dir " NODE_DATA_DIR "-worker");
+    return 0;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+#define AT(field) offsetof(struct setup_values, field)
+/* clang-format off */
+#define COMMON_OPTIONS                                                                             \
+    {"users", 0, ARG_STRING, "NAME[,NAME...]",                                                     \
+     "users that jobs may ask to run as (\"*\": all but root; default: none)", "", NULL,           \
+     AT(users), 0, 0},                                                                             \
+    {"replace", 0, ARG_FLAG, NULL, "write the files anew, and keep the old as FILE.old", NULL,     \
+     NULL, AT(replace), 0, 0},                                                                     \
+    {"dir", 0, ARG_STRING, "DIR", "where the files go", CONFIG_DIR, NULL, AT(dir), 0, 0}
+/* clang-format on */
+
+static const struct arg_option first_options[] = {
+    {"address", 0, ARG_STRING, "HOST",
+     "by which other machines reach this one (default: its only address)", NULL, NULL, AT(address),
+     0, 0},
+    COMMON_OPTIONS,
+    CLI_OUTPUT_OPTION,
+};
+static const struct arg_option other_options[] = {COMMON_OPTIONS, CLI_OUTPUT_OPTION};
+
+static const struct arg_command first = {
+    .name = "first",
+    .summary = "the first node of a new cluster",
+    .examples =
+        "  chronos setup first\n  chronos setup first --address 10.0.0.1 --users backup,deploy",
+    .options = first_options,
+    .options_count = ARRAY_LEN(first_options),
+    .values_bytes = sizeof(struct setup_values),
+    .run = run_first,
+};
+static const struct arg_command node = {
+    .name = "node",
+    .summary = "another node of a cluster",
+    .positional = "TOKEN",
+    .details = "TOKEN is what \"chronos cluster join-token\" prints on any node.",
+    .examples = "  chronos setup node TOKEN",
+    .options = other_options,
+    .options_count = ARRAY_LEN(other_options),
+    .values_bytes = sizeof(struct setup_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_node,
+};
+static const struct arg_command worker = {
+    .name = "worker",
+    .summary = "a machine that only runs jobs",
+    .positional = "TOKEN",
+    .details = "TOKEN is what \"chronos cluster join-token --for worker\" prints on any node.",
+    .examples = "  chronos setup worker TOKEN --users '*'",
+    .options = other_options,
+    .options_count = ARRAY_LEN(other_options),
+    .values_bytes = sizeof(struct setup_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_worker,
+};
+static const struct arg_command *const children[] = {&first, &node, &worker, NULL};
+
+const struct arg_command cmd_setup = {
+    .name = "setup",
+    .summary = "write the configuration of this machine's services",
+    .details = "For the services chronos and chronos-worker: it writes " CONFIG_DIR
+               ", starts nothing, and\n"
+               "says the next command.",
+    .examples =
+        "  chronos setup first            # on the first machine\n"
+        "  chronos setup node TOKEN       # on the others",
+    .children = children,
+};

@@ -1,0 +1,46 @@
+#include "cli/host/fresh.h"
+
+#include "cli/common.h"
+
+#include "platform/os/clock.h"
+#include "platform/os/random.h"
+
+#include <string.h>
+
+int fresh_cluster(struct new_cluster *n) {
+    struct random_os random;
+    int rc = random_os_init(&random);
+
+    for (size_t i = 0; rc == 0 && i < sizeof(n->cluster_id); i += sizeof(uint64_t)) {
+        /* Never all zero: that means none. */
+        uint64_t a = random_os_next(&random) | 1, b = random_os_next(&random) | 1;
+
+        memcpy(n->cluster_id + i, &a, sizeof(a));
+        memcpy(n->disk + i, &b, sizeof(b));
+    }
+    n->now = clock_wall();
+    return rc;
+}
+
+int fresh_clock_check(const struct new_cluster *n, const struct numbers_known *known,
+                      const char *what, struct errtext *reterr) {
+    char now[32], seen[32];
+    uint64_t first;
+    int r = numbers_begin(known, n->now, n->sure, &first);
+
+    if (r == 0)
+        return 0;
+    if (r == NUMBERS_CLOCK_BEYOND)
+        errtext_set(reterr,
+                    "this machine's clock shows %s, which cannot be: numbers of the new cluster "
+                    "follow the time; set the clock first",
+                    text_time_zoned(n->now.ms, now));
+    else
+        errtext_set(reterr,
+                    "this machine's clock shows %s, but %s has seen %s. Numbers of the new "
+                    "cluster follow the time, so that no job id and no fencing token is given "
+                    "twice: set the clock first, or add --clock-is-right if it is",
+                    text_time_zoned(n->now.ms, now), what,
+                    text_time_zoned(numbers_seen_ms(known), seen));
+    return ERR_CONFIG;
+}

@@ -1,0 +1,327 @@
+#include "cli/job/cli_job.h"
+
+#include "base/units.h"
+#include "cli/field_options.h"
+#include "cli/must.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <strings.h>
+
+#define LABEL_COLUMNS 10
+
+static const char *const state_names[] = {"Unknown",   "Pending", "Running",
+                                          "Completed", "Failed",  "Cancelled"};
+static const char *const state_colours[] = {NULL, "33", "36", "32", "31", "35"};
+
+const char *cli_job_state_name(Chronos__V1__JobState s) {
+    return (size_t) s < ARRAY_LEN(state_names) ? state_names[s] : state_names[0];
+}
+
+const char *cli_job_state_colour(Chronos__V1__JobState s) {
+    return (size_t) s < ARRAY_LEN(state_colours) ? state_colours[s] : NULL;
+}
+
+bool cli_job_state_from_name(const char *s, Chronos__V1__JobState *ret) {
+    for (size_t i = 1; i < ARRAY_LEN(state_names); i++) {
+        if (strcasecmp(s, state_names[i]) == 0) {
+            *ret = (Chronos__V1__JobState) i;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool cli_job_state_is_terminal(Chronos__V1__JobState s) {
+    return s == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
+           s == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED ||
+           s == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED;
+}
+
+/* Append @s as far as there is room. */
+static size_t append_text(char *out, size_t bytes, size_t used, const char *s) {
+    size_t len = MIN(strlen(s), bytes - 1 - used);
+
+    ASSERT(used < bytes);
+    memcpy(out + used, s, len);
+    out[used + len] = '\0';
+    return used + len;
+}
+
+/* Append @word, in single quotes when a shell would read it as something else. */
+static size_t append_word(char *out, size_t bytes, size_t used, const char *word) {
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+        "0123456789_@%+=:,./-";
+    size_t len = strlen(word);
+
+    if (len > 0 && strspn(word, plain) == len)
+        return append_text(out, bytes, used, word);
+    used = append_text(out, bytes, used, "'");
+    for (size_t i = 0; i < len && used + 1 < bytes; i++) {
+        char one[] = {word[i], '\0'};
+
+        used = append_text(out, bytes, used, word[i] == '\'' ? "'\\''" : one);
+    }
+    return append_text(out, bytes, used, "'");
+}
+
+const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, size_t bytes) {
+    size_t used = 0;
+
+    ASSERT(bytes >= 16);
+    out[0] = '\0';
+    if (!spec)
+        return out;
+    switch (spec->payload_case) {
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND:
+        for (size_t i = 0; i < spec->command->n_argv && used + 1 < bytes; i++) {
+            if (i > 0)
+                used = append_text(out, bytes, used, " ");
+            used = append_word(out, bytes, used, spec->command->argv[i]);
+        }
+        break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:
+        (void) snprintf(out, bytes, "%s", spec->shell);
+        break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
+        (void) snprintf(out, bytes, "(noop)");
+        break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
+    case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
+        break;
+    }
+    return out;
+}
+
+const char *cli_job_failure_text(Chronos__V1__FailureReason reason, int32_t exit_code,
+                                 int32_t term_signal, char *out, size_t bytes) {
+    static const char *const reasons[] = {"failed",
+                                          "",
+                                          "",
+                                          "timeout",
+                                          "could not start",
+                                          "worker lost",
+                                          "output limit",
+                                          "out of memory",
+                                          "queue timeout",
+                                          "total timeout"};
+
+    if (reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE)
+        (void) snprintf(out, bytes, "exit code %d", exit_code);
+    else if (reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL)
+        (void) snprintf(out, bytes, "signal %d", term_signal);
+    else
+        (void) snprintf(out, bytes, "%s",
+                        reasons[(size_t) reason < ARRAY_LEN(reasons) ? (size_t) reason : 0]);
+    return out;
+}
+
+const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t bytes) {
+    char when[32];
+
+    out[0] = '\0';
+    if (j->starts_at_ms > 0)
+        (void) snprintf(out, bytes, "%s %s", j->failures > 0 ? "failed, again" : "starts",
+                        text_time(j->starts_at_ms, when));
+    if (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED)
+        (void) snprintf(out, bytes, "exit code 0");
+    if (j->unreachable_since_ms > 0)
+        (void) snprintf(out, bytes, "worker unreachable");
+    return j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
+               ? cli_job_failure_text(j->failure_reason, j->exit_code, j->term_signal, out, bytes)
+               : out;
+}
+
+int cli_job_fail(const char *id, const struct client_error *e) {
+    int r = cli_fail(id, e);
+
+    if (e->code == RPC_INVALID_ARGUMENT && strncmp(e->message, "job_id", strlen("job_id")) == 0)
+        return EXIT_CODE_NOT_FOUND;
+    return r;
+}
+
+int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
+    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+
+    req.job_id = (char *) (uintptr_t) id;
+    if (client_call(c, "/chronos.v1.JobService/GetJob", &req.base,
+                    &chronos__v1__get_job_response__descriptor, &reply, &e) != 0)
+        return cli_job_fail(id, &e);
+    *ret = (Chronos__V1__GetJobResponse *) reply;
+    if ((*ret)->job)
+        return EXIT_CODE_OK;
+    chronos__v1__get_job_response__free_unpacked(*ret, NULL);
+    *ret = NULL;
+    e = (struct client_error){.code = RPC_INTERNAL, .message = "the node's answer holds no job"};
+    return cli_job_fail(id, &e);
+}
+
+/* ---- one job in full ----------------------------------------------------------------------- */
+
+/* Why not all output was kept. */
+static const char *cut_text(const Chronos__V1__Job *j) {
+    if (!j->output_truncated || j->output_tail.len == j->output_bytes)
+        return "";
+    return j->spec && j->output_bytes <= j->spec->output_limit_bytes
+               ? "; its worker's disk did not take all"
+               : ", cut at the limit";
+}
+
+static void print_tail(const Chronos__V1__Job *j) {
+    struct text_escape e = {0};
+    struct buf b;
+
+    if (j->output_tail.len == 0)
+        return;
+    buf_init(&b, 4 * j->output_tail.len + 64);
+    must_do(text_escape(&e, j->output_tail.data, j->output_tail.len, /* one_line= */ false, &b));
+    must_do(text_escape_end(&e, &b));
+    printf("\nOutput (%zu of %" PRIu64 " bytes%s):\n", j->output_tail.len, j->output_bytes,
+           cut_text(j));
+    (void) fwrite(b.data, 1, b.len, stdout);
+    if (b.data[b.len - 1] != '\n')
+        putchar('\n');
+    buf_done(&b);
+}
+
+static void print_limits(const Chronos__V1__JobSpec *s) {
+    char text[256] = "", one[UNITS_TEXT_BYTES_MAX];
+    size_t n = 0;
+
+    if (s->memory_bytes > 0)
+        n += (size_t) snprintf(text, sizeof(text), ", %s of memory",
+                               units_print_size(s->memory_bytes, one));
+    if (s->cpu_milli > 0)
+        n += (size_t) snprintf(text + n, sizeof(text) - n, ", %s processors",
+                               units_print_milli(s->cpu_milli, one));
+    if (s->tasks > 0)
+        n += (size_t) snprintf(text + n, sizeof(text) - n, ", %" PRIu32 " tasks", s->tasks);
+    if (n > 0 && s->limits_optional)
+        (void) snprintf(text + n, sizeof(text) - n, ", where the host can hold them");
+    if (n > 0)
+        text_field(LABEL_COLUMNS, "Limits", text + 2);
+}
+
+/* What stands in no line of its own and is not at its default. */
+static void print_others(const Chronos__V1__JobSpec *s) {
+    static const char *const elsewhere[] = {"name",   "env",    "env_file",    "user",
+                                            "queue",  "cpus",   "tasks",       "working_dir",
+                                            "memory", "labels", "run_timeout", "limits_optional"};
+
+    for (size_t i = 0; i < schedule_job_fields_count; i++) {
+        const struct schedule_field *f = &schedule_job_fields[i];
+        bool skip = schedule_field_is_default(f, &s->base);
+
+        for (size_t k = 0; k < ARRAY_LEN(elsewhere); k++)
+            skip = skip || strcmp(f->key, elsewhere[k]) == 0;
+        if (!skip)
+            field_options_print(LABEL_COLUMNS, f->key, f, &s->base);
+    }
+    field_options_print(LABEL_COLUMNS, "Labels", schedule_field_of("labels", /* job= */ true),
+                        &s->base);
+}
+
+static void print_spec(const Chronos__V1__JobSpec *s) {
+    char text[2048];
+
+    if (!s)
+        return;
+    text_field(LABEL_COLUMNS, "Name", s->name);
+    text_field(LABEL_COLUMNS, "Command", cli_job_command_text(s, text, sizeof(text)));
+    text_field(LABEL_COLUMNS, "Queue", s->queue);
+    text_field(LABEL_COLUMNS, "User", s->user);
+    text_field(LABEL_COLUMNS, "Directory", s->working_dir);
+    text_field(LABEL_COLUMNS, "Variables", s->env_file);
+    print_limits(s);
+    if (s->run_timeout_ms != 0)
+        text_field(LABEL_COLUMNS, "Time limit",
+                   s->run_timeout_ms > 0 ? units_print_duration((uint64_t) s->run_timeout_ms, text)
+                                         : "none");
+    print_others(s);
+}
+
+static void print_run(const Chronos__V1__Job *j) {
+    char text[512], when[32];
+
+    text_field(LABEL_COLUMNS, "Created", text_time(j->created_at_ms, when));
+    text_field(LABEL_COLUMNS, "By", j->submitted_by);
+    if (j->attempt > 0) {
+        (void) snprintf(text, sizeof(text), "%u on %s, fencing token %" PRIu64, j->attempt,
+                        j->worker_id, j->fencing_token);
+        text_field(LABEL_COLUMNS, "Attempt", text);
+    }
+    if (j->started_at_ms > 0)
+        text_field(LABEL_COLUMNS, "Started", text_time(j->started_at_ms, when));
+    if (j->finished_at_ms > 0)
+        text_field(LABEL_COLUMNS, "Finished", text_time(j->finished_at_ms, when));
+    if (j->finished_at_ms > 0 && j->started_at_ms > 0)
+        text_field(LABEL_COLUMNS, "Took", text_elapsed(j->finished_at_ms - j->started_at_ms, when));
+    text_field(LABEL_COLUMNS, "Result", cli_job_result_text(j, text, sizeof(text)));
+    text_field(LABEL_COLUMNS, "Because", j->failure_message);
+    text_field(LABEL_COLUMNS, "Cancelled", j->cancelled_by);
+    text_field(LABEL_COLUMNS, "Runs again", j->retry_of);
+    text_field(LABEL_COLUMNS, "Again as", j->retried_as);
+}
+
+static const char *end_name(Chronos__V1__AttemptEnd end) {
+    static const char *const names[] = {"ended", "lost with its worker", "given back",
+                                        "could not start", "failed"};
+
+    return (size_t) end < ARRAY_LEN(names) ? names[end] : names[0];
+}
+
+/* "given back, signal 15 (the worker is stopping)"; why it could not start says it all. */
+static const char *end_text(const Chronos__V1__EarlierAttempt *x, char *out, size_t bytes) {
+    bool said = x->message[0] != '\0';
+    char how[32] = "";
+
+    if (x->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED && said)
+        return x->message;
+    if (x->term_signal != 0)
+        (void) snprintf(how, sizeof(how), ", signal %d", x->term_signal);
+    else if (x->exit_code != 0)
+        (void) snprintf(how, sizeof(how), ", exit code %d", x->exit_code);
+    (void) snprintf(out, bytes, "%s%s%s%s%s", end_name(x->end), how, said ? " (" : "", x->message,
+                    said ? ")" : "");
+    return out;
+}
+
+static void print_earlier(const Chronos__V1__Job *j) {
+
+    for (size_t i = 0; i < j->n_earlier_attempts; i++) {
+        const Chronos__V1__EarlierAttempt *x = j->earlier_attempts[i];
+        char text[512], end[320], when[32], took[32];
+
+        (void) snprintf(text, sizeof(text), "%u on %s, %s, %s: %s", x->attempt, x->worker_id,
+                        text_time(x->started_at_ms, when),
+                        text_elapsed(x->finished_at_ms - x->started_at_ms, took),
+                        end_text(x, end, sizeof(end)));
+        text_field(LABEL_COLUMNS, i == 0 ? "Earlier" : "", text);
+    }
+}
+
+int cli_job_print(const Chronos__V1__Job *j, uint32_t output) {
+    const char *colour;
+    char when[32];
+
+    if (output == CLI_JSON) {
+        cli_print_json(json_from_message(&j->base));
+        return EXIT_CODE_OK;
+    }
+    text_field(LABEL_COLUMNS, "Job", j->id);
+    colour = text_colour_wanted(stdout) ? cli_job_state_colour(j->state) : NULL;
+    printf("%-10s %s%s%s%s%s%s\n", "State", colour ? "\x1b[" : "", colour ? colour : "",
+           colour ? "m" : "", cli_job_state_name(j->state), colour ? "\x1b[0m" : "",
+           j->cancel_requested && !cli_job_state_is_terminal(j->state) ? " (being cancelled)" : "");
+    if (j->unreachable_since_ms > 0)
+        printf("%-10s since %s; \"chronos why %s\" says what follows\n", "Unreached",
+               text_time(j->unreachable_since_ms, when), j->id);
+    print_spec(j->spec);
+    print_run(j);
+    print_earlier(j);
+    print_tail(j);
+    return EXIT_CODE_OK;
+}

@@ -1,0 +1,198 @@
+/* `chronos job list`: pages until the limit, as one table or one JSON document. */
+#include "cli/job/cli_job.h"
+#include "cli/job/job_filter.h"
+#include "cli/must.h"
+
+#include <stdlib.h>
+
+#define PAGE_SIZE_MAX 1000
+#define LIST_STATES_MAX 5
+#define COMMAND_TEXT_BYTES 512
+#define TEXTS_BYTES_MAX (1UL << 20)
+
+struct list_values {
+    struct job_filter filter;
+    struct arg_list states;
+    const char *worker;
+    uint64_t limit;
+    bool all;
+    bool oldest_first;
+    bool stale;
+};
+
+struct listing {
+    const struct list_values *v;
+    Chronos__V1__ListJobsRequest req;
+    Chronos__V1__JobState states[LIST_STATES_MAX];
+    struct arena texts; /* of the labels */
+    struct table table;
+    json_t *jobs; /* owned array; JSON only */
+    uint64_t count;
+    uint64_t index;
+    char *token; /* owned: the next page, NULL = done */
+    int64_t now_ms;
+};
+
+static const struct table_column columns[] = {
+    {"ID", TABLE_LEFT, false},    {"STATE", TABLE_LEFT, false},  {"QUEUE", TABLE_LEFT, true},
+    {"TRY", TABLE_RIGHT, false},  {"WORKER", TABLE_LEFT, true},  {"CREATED", TABLE_LEFT, false},
+    {"TOOK", TABLE_RIGHT, false}, {"RESULT", TABLE_LEFT, false}, {"COMMAND", TABLE_LEFT, true},
+};
+
+/* How long it ran, or has been running. */
+static const char *took(const struct listing *l, const Chronos__V1__Job *j, char out[32]) {
+    if (j->started_at_ms == 0)
+        return "-";
+    if (j->finished_at_ms > 0)
+        return text_elapsed(j->finished_at_ms - j->started_at_ms, out);
+    if (j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+        return "-";
+    return text_elapsed(MAX(l->now_ms - j->started_at_ms, (int64_t) 0), out);
+}
+
+static void add_row(struct listing *l, const Chronos__V1__Job *j) {
+    char command[COMMAND_TEXT_BYTES], result[128], created[32], elapsed[32];
+    const char *queue = j->spec && j->spec->queue[0] ? j->spec->queue : "default";
+    struct table *t = &l->table;
+
+    table_add(t, NULL, "%s", j->id);
+    (void) cli_job_command_text(j->spec, command, sizeof(command));
+    (void) cli_job_result_text(j, result, sizeof(result));
+    table_add(t, cli_job_state_colour(j->state), "%s", cli_job_state_name(j->state));
+    table_add(t, NULL, "%s", queue);
+    table_add(t, NULL, "%u", j->attempt);
+    table_add(t, NULL, "%s", j->worker_id[0] ? j->worker_id : "-");
+    table_add(t, NULL, "%s", text_time(j->created_at_ms, created));
+    table_add(t, NULL, "%s", took(l, j, elapsed));
+    table_add(t, NULL, "%s", result[0] ? result : "-");
+    table_add(t, NULL, "%s", command);
+}
+
+static void add_job(struct listing *l, const Chronos__V1__Job *j) {
+    l->count++;
+    if (l->jobs)
+        cli_json_add(l->jobs, json_from_message(&j->base));
+    else
+        add_row(l, j);
+}
+
+/* 0, or the exit code after printing why. */
+static int fetch_page(struct client *c, struct listing *l) {
+    uint64_t left = l->v->all ? PAGE_SIZE_MAX : l->v->limit - l->count;
+    Chronos__V1__ListJobsResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+
+    l->req.page_size = (uint32_t) MIN(left, (uint64_t) PAGE_SIZE_MAX);
+    l->req.page_token = l->token ? l->token : (char *) (uintptr_t) "";
+    if (client_call(c, "/chronos.v1.JobService/ListJobs", &l->req.base,
+                    &chronos__v1__list_jobs_response__descriptor, &reply, &e) != 0)
+        return cli_fail("list", &e);
+    res = (Chronos__V1__ListJobsResponse *) reply;
+    l->index = res->index;
+    for (size_t i = 0; i < res->n_jobs; i++)
+        add_job(l, res->jobs[i]);
+    free(l->token);
+    l->token = cli_page_token(res->next_page_token);
+    chronos__v1__list_jobs_response__free_unpacked(res, NULL);
+    return 0;
+}
+
+static void print_listing(struct listing *l) {
+    if (l->jobs) {
+        cli_print_json(json_pack("{s:O, s:s, s:I}", "jobs", l->jobs, "next_page_token",
+                                 l->token ? l->token : "", "index", (json_int_t) l->index));
+        return;
+    }
+    table_print(&l->table, stdout);
+    (void) fflush(stdout); /* the note comes after the table, whatever stdout is */
+    if (l->token)
+        fprintf(stderr, "There are more; --limit N or --all shows them.\n");
+}
+
+/* The filters into the request. 0 or the exit code. */
+static int fill(struct listing *l) {
+    const struct list_values *v = l->v;
+
+    if (v->states.count > LIST_STATES_MAX)
+        return cli_usage("--state: at most %d", LIST_STATES_MAX);
+    for (size_t i = 0; i < v->states.count; i++) {
+        if (!cli_job_state_from_name(v->states.items[i], &l->states[i]))
+            return cli_usage(
+                "--state %.32s: must be pending, running, completed, failed or "
+                "cancelled",
+                v->states.items[i]);
+    }
+    l->req.states = l->states;
+    l->req.n_states = v->states.count;
+    l->req.worker_id = (char *) (uintptr_t) (v->worker ? v->worker : "");
+    l->req.oldest_first = v->oldest_first;
+    l->req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
+                                  : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+    return job_filter_fill(&v->filter, &l->req, &l->texts);
+}
+
+static int run(void *values, char **rest, size_t rest_count) {
+    struct listing l = {.v = values, .now_ms = cli_now_ms()};
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r;
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    chronos__v1__list_jobs_request__init(&l.req);
+    table_init(&l.table, columns, ARRAY_LEN(columns));
+    l.table.spare = "TRY,QUEUE,WORKER,TOOK";
+    arena_init(&l.texts, TEXTS_BYTES_MAX);
+    r = fill(&l);
+    if (r == 0)
+        r = cli_connect(&l.v->filter.common, &c);
+    if (r == 0)
+        r = job_filter_check(c, &l.req);
+    if (r == 0 && l.v->filter.common.output == CLI_JSON)
+        l.jobs = must_have(json_array());
+    if (r == 0) {
+        do
+            r = fetch_page(c, &l);
+        while (r == 0 && l.token && (l.v->all || l.count < l.v->limit));
+    }
+    if (r == 0)
+        print_listing(&l);
+    json_decref(l.jobs);
+    free(l.token);
+    arena_done(&l.texts);
+    table_done(&l.table);
+    return r;
+}
+
+#define AT(field) offsetof(struct list_values, field)
+
+static const struct arg_group *const groups[] = {&job_filter_options, NULL};
+
+static const struct arg_option options[] = {
+    {"state", 's', ARG_LIST, "STATE", "pending, running, completed, failed or cancelled", NULL,
+     NULL, AT(states), 0, 0},
+    {"worker", 0, ARG_STRING, "ID", "only jobs whose current or last attempt is on this worker",
+     NULL, NULL, AT(worker), 0, 0},
+    {"limit", 'n', ARG_UINT, "N", "show at most this many", "50", NULL, AT(limit), 1, 1000000},
+    {"all", 0, ARG_FLAG, NULL, "show all, without a limit", NULL, NULL, AT(all), 0, 0},
+    {"oldest-first", 0, ARG_FLAG, NULL, "list the oldest first", NULL, NULL, AT(oldest_first), 0,
+     0},
+    {"stale", 0, ARG_FLAG, NULL, "show what the asked node knows, without asking the leader", NULL,
+     NULL, AT(stale), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_job_list = {
+    .name = "list",
+    .summary = "list jobs, newest first",
+    .examples =
+        "  chronos job list\n"
+        "  chronos job list -s running -s pending\n"
+        "  chronos job list -s failed -q ceph -l db=main\n"
+        "  chronos job list --contains backup --since 24h -o json",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .groups = groups,
+    .values_bytes = sizeof(struct list_values),
+    .run = run,
+};

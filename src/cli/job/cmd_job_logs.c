@@ -1,0 +1,225 @@
+/* `chronos job logs`: the output of an attempt. Raw bytes for files and pipes, escaped for
+ * terminals. */
+#include "cli/job/cli_job.h"
+#include "cli/schedule/cli_schedule.h"
+#include "cli/must.h"
+
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <unistd.h>
+
+struct copier {
+    const char *id;
+    uint32_t attempt; /* fixed by the first message, so that a resumed stream stays with it */
+    uint64_t offset;  /* next byte wanted */
+    bool escape, json;
+    struct text_escape escape_state;
+    bool moved;
+    bool ended;
+};
+
+static void write_all(const void *data, size_t len) {
+    must_do(fwrite(data, 1, len, stdout) == len && fflush(stdout) == 0 ? 0 : -EIO);
+}
+
+static void write_out(struct copier *c, const uint8_t *data, size_t len) {
+    struct buf b;
+
+    if (!c->escape) {
+        write_all(data, len);
+        return;
+    }
+    buf_init(&b, 4 * len + 64);
+    must_do(text_escape(&c->escape_state, data, len, /* one_line= */ false, &b));
+    write_all(b.data, b.len);
+    buf_done(&b);
+}
+
+/* Where something is missing the reader is told, and why. */
+static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsResponse *m) {
+    const char *why = m->tail_only
+                          ? ": the worker is out of reach or its disk did not take them; what "
+                            "follows is the end that is kept with the result"
+                          : "";
+
+    if (m->offset > c->offset && m->data.len > 0)
+        fprintf(stderr, "chronos: %" PRIu64 " bytes before this are not available%s\n",
+                m->offset - c->offset, why);
+    else if (m->tail_only && m->end && m->data.len == 0 && c->offset == 0)
+        fprintf(stderr, "chronos: the worker is out of reach, and nothing was kept elsewhere\n");
+}
+
+/* One line for the last @len bytes of @m. */
+static void write_json(const Chronos__V1__GetJobLogsResponse *m, size_t len) {
+    Chronos__V1__GetJobLogsResponse rest = *m;
+    json_t *j;
+
+    if (len < m->data.len) {
+        rest.offset += m->data.len - len;
+        rest.data = (ProtobufCBinaryData){.len = len, .data = m->data.data + m->data.len - len};
+    }
+    j = json_from_message(&rest.base);
+    must_do(json_print(j, /* pretty= */ false, stdout));
+    must_do(fflush(stdout) == 0 ? 0 : -EIO);
+    json_decref(j);
+}
+
+static int on_chunk(void *arg, const ProtobufCMessage *message) {
+    const Chronos__V1__GetJobLogsResponse *m = (const void *) message;
+    struct copier *c = arg;
+    const uint8_t *data = m->data.data;
+    size_t len = m->data.len;
+
+    c->moved = true;
+    if (m->attempt > 0)
+        c->attempt = m->attempt;
+    tell_gap(c, m);
+    if (m->offset < c->offset) {
+        /* A resumed stream may repeat what we have. */
+        size_t skip = MIN((size_t) (c->offset - m->offset), len);
+
+        data += skip;
+        len -= skip;
+    }
+    if (c->json && (len > 0 || m->end))
+        write_json(m, len);
+    else if (len > 0)
+        write_out(c, data, len);
+    c->offset = MAX(c->offset, m->offset + m->data.len);
+    c->ended = m->end;
+    return c->ended ? 1 : 0;
+}
+
+static int copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow,
+                     bool json) {
+    struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO), .json = json};
+    const struct client_stream_handler h = {.on_message = on_chunk, .arg = &c};
+    struct client_error e = {.code = RPC_OK};
+
+    client_stream_start(client);
+    while (true) {
+        Chronos__V1__GetJobLogsRequest req = CHRONOS__V1__GET_JOB_LOGS_REQUEST__INIT;
+        int r;
+
+        req.job_id = (char *) (uintptr_t) id;
+        req.attempt = c.attempt;
+        req.offset = c.offset;
+        req.follow = follow;
+        c.moved = false;
+        r = client_stream(client, "/chronos.v1.JobService/GetJobLogs", &req.base,
+                          &chronos__v1__get_job_logs_response__descriptor, &h, &e);
+        if (r == 0)
+            break;
+        if (!client_stream_retry(client, &e, c.moved, &h))
+            return cli_job_fail(id, &e);
+    }
+    if (c.escape_state.pending_len > 0) {
+        struct buf b;
+
+        buf_init(&b, 64);
+        must_do(text_escape_end(&c.escape_state, &b));
+        write_all(b.data, b.len);
+        buf_done(&b);
+    }
+    return EXIT_CODE_OK;
+}
+
+int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) {
+    return copy_logs(c, id, attempt, follow, /* json= */ false);
+}
+
+struct logs_values {
+    struct cli_common common;
+    bool follow;
+    uint64_t attempt;
+};
+
+/* Whoever followed an attempt that was given back or lost has not seen the job's end. */
+static int tell_rest(struct client *c, const char *id) {
+    Chronos__V1__GetJobResponse *reply = NULL;
+    int r = cli_job_fetch(c, id, &reply);
+
+    if (r != 0)
+        return r;
+    if (!cli_job_state_is_terminal(reply->job->state))
+        fprintf(stderr,
+                "chronos: this attempt has ended, the job goes on: \"chronos job logs -f %s\"\n",
+                reply->job->id);
+    chronos__v1__get_job_response__free_unpacked(reply, NULL);
+    return EXIT_CODE_OK;
+}
+
+/* What cannot be a job's id is a schedule's name: its newest run, one that goes on before others.
+ */
+static int find_run(struct client *c, const char *name, char id[JOB_ID_BYTES_MAX]) {
+    Chronos__V1__ScheduleResponse *res = NULL;
+    const Chronos__V1__Schedule *s;
+    struct client_error e;
+    const char *run = "";
+    int r = schedule_try_get(c, name, &res, &e);
+
+    if (r != 0)
+        return cli_job_fail(name, &e);
+    s = res->schedule;
+    if (s->n_open_job_ids > 0)
+        run = s->open_job_ids[s->n_open_job_ids - 1];
+    else if (s->last_run)
+        run = s->last_run->job_id;
+    else if (s->last_tick && s->last_tick->fired) /* before the cluster knew its runs */
+        run = s->last_tick->job_id;
+    (void) snprintf(id, JOB_ID_BYTES_MAX, "%s", run);
+    if (run[0] == '\0')
+        fprintf(stderr, "chronos: %s: this schedule has not run yet\n", name);
+    else
+        fprintf(stderr, "chronos: run %s of %s\n", id, name);
+    r = run[0] == '\0' ? EXIT_CODE_NOT_FOUND : 0;
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int run(void *values, char **rest, size_t rest_count) {
+    const struct logs_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    const char *job = rest[0];
+    char id[JOB_ID_BYTES_MAX];
+    uint64_t seq;
+    int r;
+
+    ASSERT(rest_count == 1);
+    r = cli_connect(&v->common, &c);
+    if (r == 0 && job_id_parse(job, &seq) != 0) {
+        r = find_run(c, job, id);
+        job = id;
+    }
+    if (r == 0)
+        r = copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON);
+    return r == 0 && v->follow && v->attempt == 0 ? tell_rest(c, job) : r;
+}
+
+static const struct arg_option options[] = {
+    CLI_COMMON_OPTIONS,
+    {"follow", 'f', ARG_FLAG, NULL, "stay until the attempt ends", NULL, NULL,
+     offsetof(struct logs_values, follow), 0, 0},
+    {"attempt", 0, ARG_UINT, "N", "which attempt (default: the latest)", NULL, NULL,
+     offsetof(struct logs_values, attempt), 0, UINT32_MAX},
+};
+
+const struct arg_command cmd_job_logs = {
+    .name = "logs",
+    .summary = "print the output of a job, or of a schedule's last run",
+    .positional = "JOB|SCHEDULE",
+    .details = "Raw bytes go to files and pipes; on a terminal control characters are escaped.",
+    .examples =
+        "  chronos job logs j21a\n"
+        "  chronos job logs -f j21a\n"
+        "  chronos job logs backup\n"
+        "  chronos job logs --attempt 1 j21a > first-attempt.txt",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .values_bytes = sizeof(struct logs_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run,
+};

@@ -1,0 +1,218 @@
+/* `chronos job retry`: run jobs again that failed or were cancelled, named or found by a filter.
+ * The node makes each of them once, so the same command can be given again. */
+#include "cli/job/cli_job.h"
+#include "cli/job/job_filter.h"
+#include "cli/must.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define CALL_IDS_MAX 1000
+#define PAGE_SIZE 1000
+#define TEXTS_BYTES_MAX (1UL << 20)
+#define IDS_MAX 100000 /* named at the command line */
+
+struct retry_values {
+    struct job_filter filter;
+    bool failed;
+    bool dry_run;
+};
+
+struct ids {
+    char **items; /* owned, as each of them */
+    size_t count, cap;
+};
+
+static void ids_done(struct ids *l) {
+    for (size_t i = 0; i < l->count; i++)
+        free(l->items[i]);
+    free(l->items);
+}
+
+static void ids_add(struct ids *l, const char *id) {
+    if (l->count == l->cap) {
+        l->cap = l->cap ? l->cap * 2 : 64;
+        l->items = must_have(realloc(l->items, l->cap * sizeof(*l->items)));
+    }
+    l->items[l->count++] = must_have(strdup(id));
+}
+
+/* ---- which ----------------------------------------------------------------------------------- */
+
+static void tell_plan(const Chronos__V1__Job *j) {
+    char command[256], result[128];
+
+    printf("%s  %s  %s\n", j->id, cli_job_result_text(j, result, sizeof(result)),
+           cli_job_command_text(j->spec, command, sizeof(command)));
+}
+
+static int fetch_page(struct client *c, const struct retry_values *v,
+                      Chronos__V1__ListJobsRequest *req, struct ids *ids, char **token) {
+    Chronos__V1__ListJobsResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+
+    req->page_token = *token ? *token : (char *) (uintptr_t) "";
+    if (client_call(c, "/chronos.v1.JobService/ListJobs", &req->base,
+                    &chronos__v1__list_jobs_response__descriptor, &reply, &e) != 0)
+        return cli_fail("retry", &e);
+    res = (Chronos__V1__ListJobsResponse *) reply;
+    for (size_t i = 0; i < res->n_jobs; i++) {
+        if (res->jobs[i]->retried_as[0])
+            continue; /* it has its new job */
+        ids_add(ids, res->jobs[i]->id);
+        if (v->dry_run && v->filter.common.output == CLI_TABLE)
+            tell_plan(res->jobs[i]);
+    }
+    free(*token);
+    *token = cli_page_token(res->next_page_token);
+    chronos__v1__list_jobs_response__free_unpacked(res, NULL);
+    return 0;
+}
+
+/* All pages first: what is run again meanwhile would be found, too. Oldest first, as they came. */
+static int find(struct client *c, const struct retry_values *v, struct ids *ids) {
+    Chronos__V1__JobState failed[] = {CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED};
+    Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
+    struct arena texts;
+    char *token = NULL;
+    int r;
+
+    req.states = failed;
+    req.n_states = ARRAY_LEN(failed);
+    req.page_size = PAGE_SIZE;
+    req.oldest_first = true;
+    arena_init(&texts, TEXTS_BYTES_MAX);
+    r = job_filter_fill(&v->filter, &req, &texts);
+    if (r == 0)
+        r = job_filter_check(c, &req);
+    while (r == 0) {
+        r = fetch_page(c, v, &req, ids, &token);
+        if (!token)
+            break;
+    }
+    arena_done(&texts);
+    free(token);
+    return r;
+}
+
+/* ---- again ----------------------------------------------------------------------------------- */
+
+struct outcome {
+    json_t *jobs;  /* owned; JSON only */
+    size_t failed; /* jobs that are not run again */
+};
+
+static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJobResult *res) {
+    if (res->code != RPC_OK) {
+        o->failed++;
+        fprintf(stderr, "chronos: %s: %s\n", id, res->message);
+    } else if (o->jobs) {
+        cli_json_add(o->jobs, json_pack("{s:s, s:s, s:b}", "retry_of", id, "job_id", res->job_id,
+                                        "existing", res->existing));
+    } else {
+        printf("%s  %s %s\n", id, res->existing ? "was run again before as" : "is run again as",
+               res->job_id);
+    }
+}
+
+/* One call; *ret_done: how many of them it came to. 0 or the exit code. */
+static int retry_some(struct client *c, char **ids, size_t count, struct outcome *o,
+                      size_t *ret_done) {
+    Chronos__V1__RetryJobsRequest req = CHRONOS__V1__RETRY_JOBS_REQUEST__INIT;
+    Chronos__V1__RetryJobsResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+
+    req.job_ids = ids;
+    req.n_job_ids = MIN(count, (size_t) CALL_IDS_MAX);
+    if (client_call(c, "/chronos.v1.JobService/RetryJobs", &req.base,
+                    &chronos__v1__retry_jobs_response__descriptor, &reply, &e) != 0)
+        return cli_fail("retry", &e);
+    res = (Chronos__V1__RetryJobsResponse *) reply;
+    *ret_done = 0;
+    while (*ret_done < MIN(res->n_results, req.n_job_ids) &&
+           res->results[*ret_done]->code != RPC_RESOURCE_EXHAUSTED) {
+        tell(o, ids[*ret_done], res->results[*ret_done]);
+        (*ret_done)++;
+    }
+    chronos__v1__retry_jobs_response__free_unpacked(res, NULL);
+    if (*ret_done > 0)
+        return 0;
+    e = (struct client_error){.code = RPC_INTERNAL,
+                              .message = "the node's answer says nothing of the jobs"};
+    return cli_fail("retry", &e);
+}
+
+static int retry_all(struct client *c, const struct retry_values *v, char **ids, size_t count) {
+    struct outcome o = {.jobs =
+                            v->filter.common.output == CLI_JSON ? must_have(json_array()) : NULL};
+    size_t done = 0, some = 0;
+    int r = 0;
+
+    for (; r == 0 && !v->dry_run && done < count; done += some)
+        r = retry_some(c, ids + done, count - done, &o, &some);
+    for (size_t i = 0; v->dry_run && o.jobs && i < count; i++)
+        cli_json_add(o.jobs, json_pack("{s:s}", "retry_of", ids[i]));
+    if (o.jobs)
+        cli_print_json(o.jobs); /* also what was done before a failure */
+    else if (v->dry_run)
+        fprintf(stderr, "%zu job%s would be run again\n", count, count == 1 ? "" : "s");
+    else if (count == 0)
+        fprintf(stderr, "No job was found that failed and was not run again.\n");
+    return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
+}
+
+static bool has_filter(const struct retry_values *v) {
+    const struct job_filter *f = &v->filter;
+
+    return f->since || f->until || f->queue || f->contains || f->schedule || f->labels.count > 0;
+}
+
+static int run(void *values, char **rest, size_t rest_count) {
+    const struct retry_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct ids found = {0};
+    int r;
+
+    if ((rest_count > 0) == v->failed)
+        return cli_usage("name the jobs, or give --failed with filters");
+    if (!v->failed && (has_filter(v) || v->dry_run))
+        return cli_usage("filters and --dry-run go with --failed, not with ids");
+    r = cli_connect(&v->filter.common, &c);
+    if (r == 0 && v->failed)
+        r = find(c, v, &found);
+    if (r == 0)
+        r = retry_all(c, v, v->failed ? found.items : rest, v->failed ? found.count : rest_count);
+    ids_done(&found);
+    return r;
+}
+
+#define AT(field) offsetof(struct retry_values, field)
+
+static const struct arg_group *const groups[] = {&job_filter_options, NULL};
+
+static const struct arg_option options[] = {
+    {"failed", 'f', ARG_FLAG, NULL, "all failed jobs that the filters leave", NULL, NULL,
+     AT(failed), 0, 0},
+    {"dry-run", 0, ARG_FLAG, NULL, "only show which", NULL, NULL, AT(dry_run), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_job_retry = {
+    .name = "retry",
+    .summary = "run failed or cancelled jobs again, as new jobs",
+    .positional = "[ID...]",
+    .details =
+        "Each job is run again once, however often this is called. The new job points to the "
+        "old one.",
+    .examples =
+        "  chronos job retry j21a j21b\n"
+        "  chronos job retry --failed --since 03:00 --label db=main --dry-run",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .groups = groups,
+    .values_bytes = sizeof(struct retry_values),
+    .rest_max = IDS_MAX,
+    .run = run,
+};

@@ -1,0 +1,182 @@
+/* `chronos job submit`. Every submit carries an idempotency key, so that repeating it is safe. */
+#include "cli/job/cli_job.h"
+#include "cli/field_options.h"
+#include "cli/job/job_level.h"
+
+#define JOB_TEXT_MAX 1024
+#define ARENA_BYTES ((size_t) 64 * 1024 * 1024)
+
+struct submit_values {
+    struct field_options fields;
+    bool wait;
+    bool follow;
+    const char *key;
+};
+
+/* Completed is success; what else has ended is a failure of the command line too. */
+static int exit_of(const Chronos__V1__Job *j) {
+    return j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ? EXIT_CODE_OK
+                                                                   : EXIT_CODE_FAILED;
+}
+
+/* "j21a Failed: could not start: env_file /etc/x: No such file or directory" */
+static void tell_end(const Chronos__V1__Job *j) {
+    bool failed = j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED;
+    _cleanup_(freep) char *why = text_line(failed ? j->failure_message : "");
+    char text[JOB_TEXT_MAX];
+
+    fprintf(stderr, "%s %s%s%s%s%s\n", j->id, cli_job_state_name(j->state), failed ? ": " : "",
+            failed ? cli_job_result_text(j, text, sizeof(text)) : "", why[0] ? ": " : "", why);
+}
+
+/* Stream each attempt's output as it is written, until the job has ended. */
+static int follow(struct client *c, const char *id) {
+    uint32_t seen = 0;
+
+    while (true) {
+        Chronos__V1__GetJobResponse *reply = NULL;
+        int r = cli_job_wait(c, id, seen, /* progress= */ true, &reply);
+        bool ended;
+        uint32_t attempt;
+
+        if (r != 0)
+            return r;
+        attempt = reply->job->attempt;
+        ended = cli_job_state_is_terminal(reply->job->state);
+        r = exit_of(reply->job);
+        if (ended && attempt <= seen)
+            tell_end(reply->job);
+        chronos__v1__get_job_response__free_unpacked(reply, NULL);
+        if (ended && attempt <= seen)
+            return r;
+        seen = attempt;
+        /* A failure here was printed; the job itself still decides the exit code. */
+        (void) !cli_job_copy_logs(c, id, attempt, /* follow= */ true);
+    }
+}
+
+static int wait_end(struct client *c, const char *id, uint32_t output) {
+    Chronos__V1__GetJobResponse *reply = NULL;
+    int r = cli_job_wait(c, id, UINT32_MAX, /* progress= */ true, &reply);
+    int printed;
+
+    if (r != 0)
+        return r;
+    printed = cli_job_print(reply->job, output);
+    r = exit_of(reply->job);
+    chronos__v1__get_job_response__free_unpacked(reply, NULL);
+    return printed != 0 ? printed : r;
+}
+
+/* Those of --on each: success is that of all. */
+static int wait_all(struct client *c, const Chronos__V1__SubmitJobResponse *res, uint32_t output) {
+    int worst = EXIT_CODE_OK;
+
+    for (size_t i = 0; i < res->n_job_ids; i++) {
+        int r = wait_end(c, res->job_ids[i], output);
+
+        worst = r != EXIT_CODE_OK ? r : worst;
+        if (output != CLI_JSON && i + 1 < res->n_job_ids)
+            printf("\n");
+    }
+    return worst;
+}
+
+static int after_submit(struct client *c, const struct submit_values *v,
+                        const Chronos__V1__SubmitJobResponse *res) {
+    if (v->follow) {
+        fprintf(stderr, "job %s\n", res->job_id);
+        return follow(c, res->job_id);
+    }
+    if (v->wait && res->n_job_ids == 0)
+        return wait_end(c, res->job_id, v->fields.common.output);
+    if (v->wait)
+        return wait_all(c, res, v->fields.common.output);
+    if (v->fields.common.output == CLI_JSON)
+        return cli_print_message(&res->base);
+    if (res->n_job_ids == 0)
+        printf("%s\n", res->job_id);
+    for (size_t i = 0; i < res->n_job_ids; i++)
+        printf("%s\n", res->job_ids[i]);
+    return EXIT_CODE_OK;
+}
+
+static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobRequest *req) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r = cli_connect(&v->fields.common, &c);
+
+    if (r != 0)
+        return r;
+    r = job_level_check(c, req->spec, &e);
+    if (r == 0)
+        r = client_call(c, "/chronos.v1.JobService/SubmitJob", &req->base,
+                        &chronos__v1__submit_job_response__descriptor, &reply, &e);
+    if (r != 0)
+        return cli_fail_keyed("submit", &e, req->idempotency_key);
+    r = after_submit(c, v, (const Chronos__V1__SubmitJobResponse *) reply);
+    protobuf_c_message_free_unpacked(reply, NULL);
+    return r;
+}
+
+static int run(void *values, char **rest, size_t rest_count) {
+    Chronos__V1__SubmitJobRequest req = CHRONOS__V1__SUBMIT_JOB_REQUEST__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    const struct submit_values *v = values;
+    char key[CLI_KEY_BYTES];
+    struct arena arena;
+    int r;
+
+    if (v->follow && v->fields.common.output == CLI_JSON)
+        return cli_usage("--follow prints the job's output as it is; for JSON: --wait");
+    arena_init(&arena, ARENA_BYTES);
+    r = field_options_apply(&v->fields, /* schedule= */ NULL, &spec, rest, rest_count, &arena);
+    if (r == 0 && v->follow && spec.run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        r = cli_usage("--follow prints the output of one job; with --on each: --wait");
+    if (r == 0 && spec.payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
+        r = cli_usage("what should run? chronos job submit -- COMMAND [ARGUMENT...]");
+    if (r == 0) {
+        req.spec = &spec;
+        req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
+        r = submit(v, &req);
+    }
+    arena_done(&arena);
+    return r;
+}
+
+static const struct arg_group *const groups[] = {&field_options_job, NULL};
+
+static const struct arg_option options[] = {
+    {"wait", 'w', ARG_FLAG, NULL, "wait for the end; exit 0 only when it completed", NULL, NULL,
+     offsetof(struct submit_values, wait), 0, 0},
+    {"follow", 'f', ARG_FLAG, NULL, "print its output while it runs; implies --wait", NULL, NULL,
+     offsetof(struct submit_values, follow), 0, 0},
+    {"idempotency-key", 0, ARG_STRING, "KEY",
+     "the same key submits the same job only once (default: random)", NULL, NULL,
+     offsetof(struct submit_values, key), 0, 0},
+    CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
+};
+
+const struct arg_command cmd_job_submit = {
+    .name = "submit",
+    .summary = "submit a command",
+    .positional = "-- COMMAND [ARGUMENT...]",
+    .details = "Prints the job's id once it is durable on a majority of the nodes.",
+    .examples =
+        "  chronos job submit -- echo hello\n"
+        "  chronos job submit --wait -- /usr/bin/make -C /srv/site\n"
+        "  chronos job submit --follow --shell 'du -sh /var/* | sort -h'\n"
+        "  chronos job submit --user backup --memory 512M --env-file /etc/backup.env -- "
+        "/opt/backup\n"
+        "  chronos job submit --unique reindex --head-start 10m -- reindex\n"
+        "  chronos job submit --on each --require zone=a --user root -- apt-get -y upgrade\n"
+        "  chronos job submit -n backup -q nightly -e LEVEL=9 -t 1h -- /opt/backup.sh",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .groups = groups,
+    .values_bytes = sizeof(struct submit_values),
+    .rest_max = SIZE_MAX,
+    .rest_after_first = true,
+    .run = run,
+};

@@ -1,0 +1,541 @@
+/* `chronos queue`: limits of queues, and what is in them. */
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/common.h"
+#include "cli/notify_options.h"
+#include "cli/specfile/schedule_text.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "chronos/v1/queue_service.pb-c.h"
+
+#define SERVICE "/chronos.v1.QueueService/"
+#define COLUMNS 16
+#define NAMES_MAX 1000
+#define PAGE_SIZE 1000
+#define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
+
+/* ---- a queue in words ------------------------------------------------------------------------ */
+
+static const char *limit_text(uint64_t n, char out[32]) {
+    if (n == 0)
+        return "-";
+    (void) snprintf(out, 32, "%" PRIu64, n);
+    return out;
+}
+
+static const char *rate_text(const Chronos__V1__Rate *r, char out[64]) {
+    char period[UNITS_TEXT_BYTES_MAX];
+
+    if (!r)
+        return "-";
+    (void) snprintf(out, 64, "%" PRIu32 "/%s", r->starts,
+                    units_print_duration((uint64_t) r->period_ms, period));
+    return out;
+}
+
+static const char *size_text(uint64_t bytes, char out[UNITS_TEXT_BYTES_MAX]) {
+    return bytes > 0 ? units_print_size(bytes, out) : "-";
+}
+
+static const char *stay_text(int64_t ms, char out[UNITS_TEXT_BYTES_MAX]) {
+    if (ms == 0)
+        return "as the cluster has it";
+    return ms < 0 ? "for ever" : units_print_duration((uint64_t) ms, out);
+}
+
+static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
+    char at[32];
+
+    if (!q->paused || q->paused_until_ms == 0)
+        return q->paused ? "paused" : "open";
+    (void) snprintf(out, 64, "paused until %s", text_time(q->paused_until_ms, at));
+    return out;
+}
+
+static int print_queue(const Chronos__V1__Queue *q) {
+    const Chronos__V1__QueueSettings *s = q->settings;
+    char a[64], b[32];
+    int r = text_field(COLUMNS, "queue", q->name);
+
+    if (r == 0)
+        r = text_field(COLUMNS, "state", state_text(q, a));
+    if (r == 0)
+        r = text_field(COLUMNS, "reason", q->pause_reason);
+    if (r < 0)
+        return r;
+    printf("%-*s%" PRIu64 " of %s\n", COLUMNS, "running", q->running,
+           s->max_running ? limit_text(s->max_running, b) : "any number");
+    printf("%-*s%" PRIu64 " of %s\n", COLUMNS, "waiting", q->pending,
+           s->max_pending ? limit_text(s->max_pending, b) : "any number");
+    printf("%-*s%s\n", COLUMNS, "running per key", limit_text(s->max_running_per_key, b));
+    printf("%-*s%s\n", COLUMNS, "rate", rate_text(s->rate, a));
+    printf("%-*s%s\n", COLUMNS, "order", s->fair ? "keys take turns" : "the oldest job first");
+    printf("%-*s%s\n", COLUMNS, "ended jobs stay", stay_text(s->remove_after_ms, a));
+    if (s->keep_jobs_max > 0)
+        printf("%-*sthe last %" PRIu64 "\n", COLUMNS, "of them", s->keep_jobs_max);
+    if (s->keep_bytes_max > 0)
+        printf("%-*s%s\n", COLUMNS, "in at most", size_text(s->keep_bytes_max, a));
+    notify_options_print(COLUMNS, s->notify);
+    return 0;
+}
+
+/* ---- calls ----------------------------------------------------------------------------------- */
+
+static int call(struct client *c, const char *what, const char *path, const ProtobufCMessage *req,
+                const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret) {
+    struct client_error e;
+
+    return client_call(c, path, req, reply, ret, &e) == 0 ? EXIT_CODE_OK : cli_fail(what, &e);
+}
+
+/* A change of one queue; its new state is the answer. */
+static int change(struct client *c, const char *name, const char *path, const ProtobufCMessage *req,
+                  uint32_t output) {
+    Chronos__V1__SetQueueResponse *res = NULL;
+    int r = call(c, name, path, req, &chronos__v1__set_queue_response__descriptor,
+                 (ProtobufCMessage **) &res);
+
+    if (r != EXIT_CODE_OK)
+        return r;
+    if (output == CLI_JSON)
+        r = cli_print_message(&res->base);
+    else if (res->queue && res->queue->settings)
+        r = print_queue(res->queue);
+    chronos__v1__set_queue_response__free_unpacked(res, NULL);
+    return r < 0 ? cli_fail_errno(r) : r;
+}
+
+/* ---- set ------------------------------------------------------------------------------------- */
+
+struct set_values {
+    struct cli_common common;
+    const char *max_running, *per_key, *max_pending, *rate, *fair;
+    const char *remove_after, *keep_jobs_max, *keep_size_max;
+    struct notify_options notify;
+};
+
+/* A number, or "none". NULL: leave it as it is. 0 or a usage error. */
+static int parse_limit(const char *option, const char *text, uint64_t max, uint64_t *ret) {
+    char *end;
+
+    *ret = 0;
+    if (!text || strcmp(text, "none") == 0)
+        return 0;
+    *ret = strtoull(text, &end, 10);
+    if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && *ret > 0 && *ret <= max)
+        return 0;
+    return cli_usage("--%s: must be a number from 1 on, or none", option);
+}
+
+/* "100/1m" */
+static int parse_rate(const char *text, Chronos__V1__Rate *ret) {
+    struct errtext why;
+    uint64_t ms = 0;
+    char *end;
+    unsigned long long n = strtoull(text, &end, 10);
+
+    if (text[0] < '0' || text[0] > '9' || *end != '/' || n == 0 || n > UINT32_MAX ||
+        units_parse_duration(end + 1, &ms, &why) != 0 || ms == 0 || ms > INT64_MAX)
+        return cli_usage("--rate: must be starts/time such as 100/1m, or none");
+    ret->starts = (uint32_t) n;
+    ret->period_ms = (int64_t) ms;
+    return 0;
+}
+
+/* How long ended jobs stay. */
+static int fill_stay(const struct set_values *v, Chronos__V1__QueueSettings *s) {
+    struct errtext why = {""};
+    uint64_t ms = 0;
+    int r = parse_limit("keep-jobs-max", v->keep_jobs_max, INT64_MAX, &s->keep_jobs_max);
+
+    if (r != 0)
+        return r;
+    if (v->keep_size_max && strcmp(v->keep_size_max, "none") != 0 &&
+        units_parse_size(v->keep_size_max, &s->keep_bytes_max, &why) != 0)
+        return cli_usage("--keep-size-max: %s, or none", why.s);
+    if (!v->remove_after || strcmp(v->remove_after, "default") == 0)
+        return 0;
+    s->remove_after_ms = -1;
+    if (strcmp(v->remove_after, "none") == 0)
+        return 0;
+    if (units_parse_duration(v->remove_after, &ms, &why) != 0 || ms == 0 || ms > INT64_MAX)
+        return cli_usage("--remove-after: must be a time such as 2d, none (for ever) or default");
+    s->remove_after_ms = (int64_t) ms;
+    return 0;
+}
+
+static int fill_settings(const struct set_values *v, Chronos__V1__QueueSettings *s,
+                         Chronos__V1__Rate *rate) {
+    uint64_t n;
+    int r = parse_limit("max-running", v->max_running, UINT32_MAX, &n);
+
+    s->max_running = (uint32_t) n;
+    if (r == 0)
+        r = parse_limit("per-key", v->per_key, UINT32_MAX, &n);
+    s->max_running_per_key = (uint32_t) n;
+    if (r == 0)
+        r = parse_limit("max-pending", v->max_pending, UINT64_MAX, &s->max_pending);
+    if (r == 0 && v->rate && strcmp(v->rate, "none") != 0) {
+        r = parse_rate(v->rate, rate);
+        s->rate = rate;
+    }
+    s->fair = v->fair && strcmp(v->fair, "true") == 0;
+    return r == 0 ? fill_stay(v, s) : r;
+}
+
+/* The rule as it is, with what was given over it. */
+static int take_notify(struct client *c, const struct set_values *v, char *name,
+                       struct arena *arena, Chronos__V1__QueueSettings *s) {
+    Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
+    Chronos__V1__GetQueueResponse *res = NULL;
+    int r;
+
+    if (!notify_options_given(&v->notify))
+        return 0;
+    req.name = name;
+    r = call(c, name, SERVICE "GetQueue", &req.base, &chronos__v1__get_queue_response__descriptor,
+             (ProtobufCMessage **) &res);
+    if (r != EXIT_CODE_OK)
+        return r;
+    s->notify = res->queue && res->queue->settings ? res->queue->settings->notify : NULL;
+    r = notify_options_take(&v->notify, "notify-", arena, &s->notify);
+    chronos__v1__get_queue_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int run_set(void *values, char **rest, size_t rest_count) {
+    const struct set_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__SetQueueRequest req = CHRONOS__V1__SET_QUEUE_REQUEST__INIT;
+    Chronos__V1__QueueSettings settings = CHRONOS__V1__QUEUE_SETTINGS__INIT;
+    Chronos__V1__Rate rate = CHRONOS__V1__RATE__INIT;
+    const struct {
+        bool given;
+        const char *name;
+    } all[] = {
+        {v->max_running != NULL, "max_running"},
+        {v->per_key != NULL, "max_running_per_key"},
+        {v->fair != NULL, "fair"},
+        {v->max_pending != NULL, "max_pending"},
+        {v->rate != NULL, "rate"},
+        {v->remove_after != NULL, "remove_after_ms"},
+        {v->keep_jobs_max != NULL, "keep_jobs_max"},
+        {v->keep_size_max != NULL, "keep_bytes_max"},
+        {notify_options_given(&v->notify), "notify"},
+    };
+    char *fields[ARRAY_LEN(all)];
+    struct arena arena;
+    int r = fill_settings(v, &settings, &rate);
+
+    ASSERT(rest_count == 1);
+    if (r != 0)
+        return r;
+    for (size_t i = 0; i < ARRAY_LEN(all); i++)
+        if (all[i].given)
+            fields[req.n_fields++] = (char *) (uintptr_t) all[i].name; /* packing reads only */
+    if (req.n_fields == 0)
+        return cli_usage("what is to change? For instance --max-running 10");
+    r = cli_connect(&v->common, &c);
+    if (r != 0)
+        return r;
+    req.name = rest[0];
+    req.settings = &settings;
+    req.fields = fields;
+    arena_init(&arena, ARENA_BYTES_MAX);
+    r = take_notify(c, v, rest[0], &arena, &settings);
+    if (r == 0)
+        r = change(c, rest[0], SERVICE "SetQueue", &req.base, v->common.output);
+    arena_done(&arena);
+    return r;
+}
+
+#define SET_AT(field) offsetof(struct set_values, field)
+
+static const struct arg_option set_options[] = {
+    {"max-running", 0, ARG_STRING, "N", "jobs that run at a time; none = any number", NULL, NULL,
+     SET_AT(max_running), 0, 0},
+    {"per-key", 0, ARG_STRING, "N", "the same for jobs with one --limit-key", NULL, NULL,
+     SET_AT(per_key), 0, 0},
+    {"rate", 0, ARG_STRING, "N/TIME", "jobs that start within any such time: 100/1m; or none", NULL,
+     NULL, SET_AT(rate), 0, 0},
+    {"fair", 0, ARG_SWITCH, NULL, "keys take turns, whoever submitted how much; or =false", NULL,
+     NULL, SET_AT(fair), 0, 0},
+    {"max-pending", 0, ARG_STRING, "N", "refuse submits while so many wait; or none", NULL, NULL,
+     SET_AT(max_pending), 0, 0},
+    {"remove-after", 0, ARG_STRING, "TIME",
+     "remove ended jobs after so long; none = never; default = as the cluster does", NULL, NULL,
+     SET_AT(remove_after), 0, 0},
+    {"keep-jobs-max", 0, ARG_STRING, "N", "keep only the last so many that ended; or none", NULL,
+     NULL, SET_AT(keep_jobs_max), 0, 0},
+    {"keep-size-max", 0, ARG_STRING, "SIZE", "nor more than take so much, like 1GiB; or none", NULL,
+     NULL, SET_AT(keep_size_max), 0, 0},
+    NOTIFY_OPTIONS("notify-", SET_AT(notify)),
+    CLI_COMMON_OPTIONS,
+};
+
+static const struct arg_command cmd_queue_set = {
+    .name = "set",
+    .summary = "limit what a queue starts and keeps",
+    .positional = "NAME",
+    .details =
+        "What is not named stays as it is. Jobs over a limit wait, and hold up no others; what "
+        "runs\n"
+        "goes on. The limits hold for the whole cluster. How long runs of schedules stay is said "
+        "with\n"
+        "their schedule.",
+    .examples =
+        "  chronos queue set ceph --max-running 10 --rate 100/1m\n"
+        "  chronos queue set mail --per-key 2 --fair --max-pending 100000\n"
+        "  chronos queue set ceph --rate none\n"
+        "  chronos queue set scratch --remove-after 1h --keep-jobs-max 10000",
+    .options = set_options,
+    .options_count = ARRAY_LEN(set_options),
+    .values_bytes = sizeof(struct set_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_set,
+};
+
+/* ---- pause and resume ------------------------------------------------------------------------ */
+
+struct pause_values {
+    struct cli_common common;
+    const char *until, *reason;
+};
+
+/* "2h" from now, or an instant. */
+static int parse_until(const char *text, int64_t *ret_ms) {
+    struct errtext why = {""};
+    uint64_t ms = 0;
+
+    if (units_parse_duration(text, &ms, &why) == 0 && ms <= INT64_MAX / 2) {
+        *ret_ms = cli_now_ms() + (int64_t) ms;
+        return 0;
+    }
+    if (schedule_parse_instant(text, ret_ms, &why) != 0)
+        return cli_usage("--until: %s, or 2h (from now)", why.s);
+    return 0;
+}
+
+static int run_pause(void *values, char **rest, size_t rest_count) {
+    const struct pause_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__PauseQueueRequest req = CHRONOS__V1__PAUSE_QUEUE_REQUEST__INIT;
+    int worst = v->until ? parse_until(v->until, &req.until_ms) : 0;
+
+    if (worst == 0)
+        worst = cli_connect(&v->common, &c);
+    req.reason = (char *) (uintptr_t) v->reason; /* packing reads only */
+    for (size_t i = 0; c && i < rest_count; i++) {
+        int r;
+
+        req.name = rest[i];
+        r = change(c, rest[i], SERVICE "PauseQueue", &req.base, v->common.output);
+        worst = worst == EXIT_CODE_OK ? r : worst;
+    }
+    return worst;
+}
+
+static int run_resume(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__ResumeQueueRequest req = CHRONOS__V1__RESUME_QUEUE_REQUEST__INIT;
+    int worst = cli_connect(common, &c);
+
+    for (size_t i = 0; c && i < rest_count; i++) {
+        int r;
+
+        req.name = rest[i];
+        r = change(c, rest[i], SERVICE "ResumeQueue", &req.base, common->output);
+        worst = worst == EXIT_CODE_OK ? r : worst;
+    }
+    return worst;
+}
+
+static const struct arg_option pause_options[] = {
+    {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
+     NULL, offsetof(struct pause_values, until), 0, 0},
+    {"reason", 0, ARG_STRING, "TEXT", "shown to others", "", NULL,
+     offsetof(struct pause_values, reason), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+static const struct arg_command cmd_queue_pause = {
+    .name = "pause",
+    .summary = "start nothing of a queue for a while",
+    .positional = "NAME...",
+    .details = "Submits are taken and wait. What runs goes on.",
+    .examples = "  chronos queue pause ceph --until 2h --reason 'disks are rebalanced'",
+    .options = pause_options,
+    .options_count = ARRAY_LEN(pause_options),
+    .values_bytes = sizeof(struct pause_values),
+    .rest_min = 1,
+    .rest_max = NAMES_MAX,
+    .run = run_pause,
+};
+
+struct plain_values {
+    struct cli_common common;
+};
+
+static const struct arg_option plain_options[] = {CLI_COMMON_OPTIONS};
+
+static const struct arg_command cmd_queue_resume = {
+    .name = "resume",
+    .summary = "lift the pause of a queue",
+    .positional = "NAME...",
+    .examples = "  chronos queue resume ceph",
+    .options = plain_options,
+    .options_count = ARRAY_LEN(plain_options),
+    .values_bytes = sizeof(struct plain_values),
+    .rest_min = 1,
+    .rest_max = NAMES_MAX,
+    .run = run_resume,
+};
+
+/* ---- get ------------------------------------------------------------------------------------- */
+
+static int run_get(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
+    Chronos__V1__GetQueueResponse *res = NULL;
+    int r = cli_connect(common, &c);
+
+    ASSERT(rest_count == 1);
+    req.name = rest[0];
+    if (r == 0)
+        r = call(c, rest[0], SERVICE "GetQueue", &req.base,
+                 &chronos__v1__get_queue_response__descriptor, (ProtobufCMessage **) &res);
+    if (r != EXIT_CODE_OK)
+        return r;
+    if (common->output == CLI_JSON)
+        r = cli_print_message(&res->base);
+    else if (res->queue && res->queue->settings)
+        r = print_queue(res->queue);
+    chronos__v1__get_queue_response__free_unpacked(res, NULL);
+    return r < 0 ? cli_fail_errno(r) : r;
+}
+
+static const struct arg_command cmd_queue_get = {
+    .name = "get",
+    .summary = "show one queue",
+    .positional = "NAME",
+    .examples = "  chronos queue get ceph",
+    .options = plain_options,
+    .options_count = ARRAY_LEN(plain_options),
+    .values_bytes = sizeof(struct plain_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_get,
+};
+
+/* ---- list ------------------------------------------------------------------------------------ */
+
+static const struct table_column columns[] = {
+    {"QUEUE", TABLE_LEFT, true},     {"STATE", TABLE_LEFT, false},
+    {"RUNNING", TABLE_RIGHT, false}, {"OF", TABLE_RIGHT, false},
+    {"WAITING", TABLE_RIGHT, false}, {"OF", TABLE_RIGHT, false},
+    {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
+    {"TURNS", TABLE_LEFT, false},
+};
+
+static int add_row(struct table *t, const Chronos__V1__Queue *q) {
+    const Chronos__V1__QueueSettings *s = q->settings;
+    char text[64];
+    int r = table_add(t, NULL, "%s", q->name);
+
+    if (r == 0)
+        r = table_add(t, q->paused ? "33" : NULL, "%s", state_text(q, text));
+    if (r == 0)
+        r = table_add(t, NULL, "%" PRIu64, q->running);
+    if (r == 0)
+        r = table_add(t, NULL, "%s", limit_text(s->max_running, text));
+    if (r == 0)
+        r = table_add(t, NULL, "%" PRIu64, q->pending);
+    if (r == 0)
+        r = table_add(t, NULL, "%s", limit_text(s->max_pending, text));
+    if (r == 0)
+        r = table_add(t, NULL, "%s", limit_text(s->max_running_per_key, text));
+    if (r == 0)
+        r = table_add(t, NULL, "%s", rate_text(s->rate, text));
+    if (r == 0)
+        r = table_add(t, NULL, "%s", s->fair ? "yes" : "-");
+    return r;
+}
+
+/* One page into @t, or printed as JSON. *token: of the next one, owned; NULL when it was the last.
+ */
+static int list_page(struct client *c, const struct cli_common *common, struct table *t,
+                     char **token) {
+    Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
+    Chronos__V1__ListQueuesResponse *res = NULL;
+    int r;
+
+    req.page_size = PAGE_SIZE;
+    req.page_token = *token ? *token : req.page_token;
+    r = call(c, "queue list", SERVICE "ListQueues", &req.base,
+             &chronos__v1__list_queues_response__descriptor, (ProtobufCMessage **) &res);
+    free(*token);
+    *token = NULL;
+    if (r != EXIT_CODE_OK)
+        return r;
+    if (common->output == CLI_JSON)
+        r = cli_print_message(&res->base);
+    for (size_t i = 0; common->output != CLI_JSON && r == 0 && i < res->n_queues; i++)
+        r = res->queues[i]->settings ? add_row(t, res->queues[i]) : 0;
+    if (r == 0 && res->next_page_token[0] != '\0')
+        *token = strdup(res->next_page_token);
+    chronos__v1__list_queues_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int run_list(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct table t;
+    char *token = NULL;
+    int r = cli_connect(common, &c);
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (r != 0)
+        return r;
+    table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "TURNS,PER KEY,RATE";
+    do
+        r = list_page(c, common, &t, &token);
+    while (r == 0 && token);
+    if (r == 0 && common->output != CLI_JSON)
+        table_print(&t, stdout);
+    table_done(&t);
+    return r < 0 ? cli_fail_errno(r) : r;
+}
+
+static const struct arg_command cmd_queue_list = {
+    .name = "list",
+    .summary = "list the queues that have limits or jobs",
+    .examples = "  chronos queue list",
+    .options = plain_options,
+    .options_count = ARRAY_LEN(plain_options),
+    .values_bytes = sizeof(struct plain_values),
+    .run = run_list,
+};
+
+/* ---- the group ------------------------------------------------------------------------------- */
+
+static const struct arg_command *const children[] = {
+    &cmd_queue_set, &cmd_queue_pause, &cmd_queue_resume, &cmd_queue_get, &cmd_queue_list, NULL};
+
+const struct arg_command cmd_queue = {
+    .name = "queue",
+    .summary = "limit how many jobs run at once, and pause them",
+    .details = "A queue is there with its first job: chronos job submit --queue NAME.",
+    .examples =
+        "  chronos queue set ceph --max-running 10\n"
+        "  chronos queue list",
+    .children = children,
+};

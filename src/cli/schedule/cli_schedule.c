@@ -1,0 +1,300 @@
+/* Calls of ScheduleService. */
+#include "cli/schedule/cli_schedule.h"
+
+#include "cli/field_options.h"
+#include "cli/job/job_level.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define PAGE_SIZE 500
+#define DELETE_TRIES_MAX 16
+
+int schedule_try(struct client *c, const char *method, const ProtobufCMessage *request,
+                 const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret,
+                 struct client_error *reterr) {
+    char path[128];
+
+    (void) snprintf(path, sizeof(path), "/chronos.v1.ScheduleService/%s", method);
+    return client_call(c, path, request, reply, ret, reterr);
+}
+
+int schedule_call(struct client *c, const char *what, const char *method,
+                  const ProtobufCMessage *request, const ProtobufCMessageDescriptor *reply,
+                  ProtobufCMessage **ret) {
+    struct client_error e;
+
+    if (schedule_try(c, method, request, reply, ret, &e) != 0)
+        return cli_fail(what, &e);
+    return EXIT_CODE_OK;
+}
+
+int schedule_needs_level_2(struct client *c, const char *name, const char *feature) {
+    struct client_error e;
+    uint32_t level = 0;
+
+    if (client_feature_level(c, &level, &e) != 0)
+        return cli_fail(name, &e);
+    if (level >= 2)
+        return 0;
+    e = (struct client_error){.code = RPC_FAILED_PRECONDITION};
+    (void) snprintf(e.message, sizeof(e.message),
+                    "not all nodes of the cluster know %s yet; upgrade them first", feature);
+    return cli_fail(name, &e);
+}
+
+/* An answer without the schedule that it is about is none. */
+static int check_response(Chronos__V1__ScheduleResponse **io, struct client_error *reterr) {
+    if ((*io)->schedule && (*io)->schedule->spec)
+        return 0;
+    chronos__v1__schedule_response__free_unpacked(*io, NULL);
+    *io = NULL;
+    *reterr = (struct client_error){.code = RPC_INTERNAL,
+                                    .message = "the node's answer holds no schedule"};
+    return RPC_INTERNAL;
+}
+
+int schedule_try_get(struct client *c, const char *name, Chronos__V1__ScheduleResponse **ret,
+                     struct client_error *reterr) {
+    Chronos__V1__GetScheduleRequest req = CHRONOS__V1__GET_SCHEDULE_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    req.name = (char *) (uintptr_t) name;
+    r = schedule_try(c, "GetSchedule", &req.base, &chronos__v1__schedule_response__descriptor,
+                     &reply, reterr);
+    if (r != 0)
+        return r;
+    *ret = (Chronos__V1__ScheduleResponse *) reply;
+    return check_response(ret, reterr);
+}
+
+int schedule_try_create(struct client *c, Chronos__V1__ScheduleSpec *spec, bool paused,
+                        const char *key, Chronos__V1__ScheduleResponse **ret,
+                        struct client_error *reterr) {
+    Chronos__V1__CreateScheduleRequest req = CHRONOS__V1__CREATE_SCHEDULE_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    req.spec = spec;
+    req.paused = paused;
+    req.idempotency_key = (char *) (uintptr_t) key;
+    r = job_level_check_schedule(c, spec, reterr);
+    if (r == 0)
+        r = schedule_try(c, "CreateSchedule", &req.base,
+                         &chronos__v1__schedule_response__descriptor, &reply, reterr);
+    if (r != 0)
+        return r;
+    *ret = (Chronos__V1__ScheduleResponse *) reply;
+    return check_response(ret, reterr);
+}
+
+/* Whether the stored definition is what an update with a lost answer wanted. */
+static bool is_updated(struct client *c, const Chronos__V1__ScheduleSpec *spec, uint64_t version,
+                       Chronos__V1__ScheduleResponse **ret) {
+    struct client_error ignored;
+    struct arena arena;
+    struct buf differences;
+    bool same;
+
+    if (schedule_try_get(c, spec->name, ret, &ignored) != 0)
+        return false;
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    buf_init(&differences, 64 * 1024);
+    schedule_spec_differences((*ret)->schedule->spec, spec, &arena, &differences);
+    same = (*ret)->schedule->version == version + 1 && differences.len == 0;
+    buf_done(&differences);
+    arena_done(&arena);
+    if (same)
+        return true;
+    chronos__v1__schedule_response__free_unpacked(*ret, NULL);
+    *ret = NULL;
+    return false;
+}
+
+int schedule_try_update(struct client *c, Chronos__V1__ScheduleSpec *spec, uint64_t version,
+                        Chronos__V1__ScheduleResponse **ret, struct client_error *reterr) {
+    Chronos__V1__UpdateScheduleRequest req = CHRONOS__V1__UPDATE_SCHEDULE_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    req.spec = spec;
+    req.version = version;
+    r = job_level_check_schedule(c, spec, reterr);
+    if (r == 0)
+        r = schedule_try(c, "UpdateSchedule", &req.base,
+                         &chronos__v1__schedule_response__descriptor, &reply, reterr);
+    if (r == RPC_ABORTED && client_maybe_done(c) && version > 0 &&
+        is_updated(c, spec, version, ret))
+        return 0;
+    if (r != 0)
+        return r;
+    *ret = (Chronos__V1__ScheduleResponse *) reply;
+    return check_response(ret, reterr);
+}
+
+static int delete_version(struct client *c, const char *name, uint64_t version,
+                          bool cancel_open_runs, struct client_error *reterr) {
+    Chronos__V1__DeleteScheduleRequest req = CHRONOS__V1__DELETE_SCHEDULE_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    req.name = (char *) (uintptr_t) name;
+    req.version = version;
+    req.cancel_open_runs = cancel_open_runs;
+    r = schedule_try(c, "DeleteSchedule", &req.base,
+                     &chronos__v1__delete_schedule_response__descriptor, &reply, reterr);
+    if (r == 0)
+        protobuf_c_message_free_unpacked(reply, NULL);
+    /* The second try did not find it because the first had worked. */
+    return r == RPC_NOT_FOUND && client_maybe_done(c) ? 0 : r;
+}
+
+/* Always by its version: sent twice, it must not delete another schedule of the same name. */
+int schedule_try_delete(struct client *c, const char *name, uint64_t version, bool cancel_open_runs,
+                        struct client_error *reterr) {
+    if (version > 0)
+        return delete_version(c, name, version, cancel_open_runs, reterr);
+    for (int tries = 1;; tries++) {
+        Chronos__V1__ScheduleResponse *res = NULL;
+        uint64_t present;
+        int r = schedule_try_get(c, name, &res, reterr);
+
+        if (r != 0)
+            return r;
+        present = res->schedule->version;
+        chronos__v1__schedule_response__free_unpacked(res, NULL);
+        r = delete_version(c, name, present, cancel_open_runs, reterr);
+        /* Somebody changed it in between; whatever it is now is to go. */
+        if (r != RPC_ABORTED || reterr->is_unclear || tries == DELETE_TRIES_MAX)
+            return r;
+    }
+}
+
+int schedule_try_pause(struct client *c, const char *name, bool paused,
+                       struct client_error *reterr) {
+    Chronos__V1__PauseScheduleRequest pause = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
+    Chronos__V1__ResumeScheduleRequest resume = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    ASSERT(name[0]); /* no name would mean all schedules */
+    pause.name = resume.name = (char *) (uintptr_t) name;
+    r = schedule_try(c, paused ? "PauseSchedule" : "ResumeSchedule",
+                     paused ? &pause.base : &resume.base,
+                     &chronos__v1__pause_schedule_response__descriptor, &reply, reterr);
+    if (r == 0)
+        protobuf_c_message_free_unpacked(reply, NULL);
+    return r;
+}
+
+/* Only the reason tells whose pause it is: see schedule_rpc_pause_of. */
+enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
+    static const char work[] = "all work is paused", all[] = "all schedules are paused";
+
+    if (!s->paused || strncmp(s->pause_reason, all, strlen(all)) == 0)
+        return SCHEDULE_PAUSE_OFF;
+    return strncmp(s->pause_reason, work, strlen(work)) == 0 ? SCHEDULE_PAUSE_UNSAID
+                                                             : SCHEDULE_PAUSE_ON;
+}
+
+/* ---- lists ------------------------------------------------------------------------------------
+ */
+
+static const struct schedule_field filter_labels = {
+    .key = "labels",
+    .kind = SCHEDULE_MAP,
+    .offset = offsetof(Chronos__V1__ListSchedulesRequest, labels),
+    .count_offset = offsetof(Chronos__V1__ListSchedulesRequest, n_labels),
+    .entry = &chronos__v1__list_schedules_request__labels_entry__descriptor,
+};
+
+static int each_page(struct client *c, Chronos__V1__ListSchedulesRequest *req,
+                     int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg,
+                     char **ret_token) {
+    Chronos__V1__ListSchedulesResponse *res;
+    ProtobufCMessage *reply = NULL;
+    int r = schedule_call(c, "list", "ListSchedules", &req->base,
+                          &chronos__v1__list_schedules_response__descriptor, &reply);
+
+    *ret_token = NULL;
+    if (r != 0)
+        return r;
+    res = (Chronos__V1__ListSchedulesResponse *) reply;
+    for (size_t i = 0; r == 0 && i < res->n_schedules; i++) {
+        if (res->schedules[i]->spec)
+            r = each(arg, res->schedules[i]);
+    }
+    if (r == 0)
+        *ret_token = cli_page_token(res->next_page_token);
+    chronos__v1__list_schedules_response__free_unpacked(res, NULL);
+    return r;
+}
+
+int schedule_each(struct client *c, const struct schedule_filter *f,
+                  int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg) {
+    Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
+    char *token = NULL, *next;
+    struct arena arena;
+    int r = 0;
+
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    for (size_t i = 0; r == 0 && f->labels && i < f->labels->count; i++)
+        r = field_options_pair("label", &filter_labels, &req.base, f->labels->items[i], &arena);
+    req.page_size = PAGE_SIZE;
+    req.name_prefix = (char *) (uintptr_t) (f->prefix ? f->prefix : "");
+    req.only_paused = f->only_paused;
+    req.only_alarmed = f->only_alarmed;
+    req.only_unwell = f->only_unwell;
+    req.next_before_ms = f->next_before_ms;
+    req.consistency = f->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
+                               : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+    while (r == 0) {
+        req.page_token = token ? token : (char *) (uintptr_t) "";
+        r = each_page(c, &req, each, arg, &next);
+        free(token);
+        token = next;
+        if (!token)
+            break;
+    }
+    free(token);
+    arena_done(&arena);
+    return r;
+}
+
+/* ---- small things -----------------------------------------------------------------------------
+ */
+
+int schedule_read_file(const char *path, size_t bytes_max, char **ret, size_t *ret_len) {
+    bool is_input = strcmp(path, "-") == 0;
+    FILE *f = is_input ? stdin : fopen(path, "re");
+    struct buf b;
+    char chunk[65536];
+    size_t n;
+    int r = 0;
+
+    if (!f)
+        return cli_usage("%s: %s", path, strerror(errno));
+    buf_init(&b, bytes_max + 2);
+    while (r == 0 && (n = fread(chunk, 1, sizeof(chunk), f)) > 0)
+        r = buf_append(&b, chunk, n);
+    if (r == 0 && ferror(f))
+        r = -errno;
+    if (!is_input)
+        (void) fclose(f);
+    if (r == 0)
+        r = buf_append(&b, "", 1);
+    if (r < 0) {
+        buf_done(&b);
+        path = is_input ? "standard input" : path;
+        if (r == ERR_LIMIT)
+            return cli_usage("%s: the file is too large; the limit is %zuMiB", path,
+                             bytes_max >> 20);
+        return cli_usage("%s: %s", path, err_name(r));
+    }
+    *ret_len = b.len - 1;
+    *ret = (char *) TAKE_PTR(b.data);
+    return 0;
+}

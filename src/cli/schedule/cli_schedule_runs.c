@@ -1,0 +1,117 @@
+/* What became of a schedule's runs, in words; declared in cli_schedule.h. */
+#include "cli/job/cli_job.h"
+#include "cli/schedule/cli_schedule.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
+
+bool schedule_is_broken(const Chronos__V1__Schedule *s) {
+    return s->consecutive_failures > 0;
+}
+
+const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes) {
+    const char *text = "waiting";
+
+    if (r->state == STATE(FAILED))
+        return cli_job_failure_text(r->failure_reason, r->exit_code, r->term_signal, out, bytes);
+    if (r->state == STATE(COMPLETED))
+        text = "ok";
+    else if (r->state == STATE(CANCELLED))
+        text = "cancelled";
+    else if (r->state == STATE(RUNNING))
+        text = "running";
+    (void) snprintf(out, bytes, "%s", text);
+    return out;
+}
+
+const char *schedule_run_colour(const Chronos__V1__RunOutcome *r) {
+    return cli_job_state_colour(r->state);
+}
+
+const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]) {
+    if (r && r->started_at_ms > 0 && r->ended_at_ms > 0)
+        return text_elapsed(r->duration_ms, out);
+    return "-";
+}
+
+/* "3 runs in a row since 2026-07-01 02:00:07". */
+static void print_broken(const Chronos__V1__Schedule *s, int columns) {
+    char text[128], when[32];
+
+    if (!schedule_is_broken(s))
+        return;
+    (void) snprintf(text, sizeof(text), "%" PRIu64 " run%s failed in a row since %s",
+                    s->consecutive_failures, s->consecutive_failures == 1 ? "" : "s",
+                    text_time(s->broken_since_ms, when));
+    text_field(columns, "Broken", text);
+}
+
+const char *schedule_late_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes) {
+    const Chronos__V1__Promises *p = r->promises;
+    const char *why = p && p->finish == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN
+                          ? "has not ended in time"
+                      : p && p->length == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN
+                          ? "takes longer than it should"
+                      : r->state == STATE(RUNNING) ? "did not begin in time"
+                                                   : "has not begun in time";
+    char when[32];
+
+    (void) snprintf(out, bytes, "the run of %s%s%.32s %s", text_time(r->tick_ms, when),
+                    r->job_id[0] ? ", job " : "", r->job_id, why);
+    return out;
+}
+
+const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]) {
+    out[0] = '\0';
+    if (p)
+        (void) snprintf(
+            out, 64, "%s%s%s",
+            p->start == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", began late" : "",
+            p->finish == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", ended late" : "",
+            p->length == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", took long" : "");
+    return out;
+}
+
+/* How many of the recent ones completed, and what is usual for them. */
+static void print_recent(const Chronos__V1__Schedule *s, int columns) {
+    char text[128], usual[32];
+    size_t good = 0;
+
+    for (size_t i = 0; i < s->n_recent_runs; i++)
+        good += s->recent_runs[i]->state == STATE(COMPLETED);
+    (void) snprintf(text, sizeof(text), "%zu of the last %zu completed%s%s", good, s->n_recent_runs,
+                    s->usual_duration_ms > 0 ? ", usually after " : "",
+                    s->usual_duration_ms > 0 ? text_elapsed(s->usual_duration_ms, usual) : "");
+    text_field(columns, "Recent runs", text);
+}
+
+void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
+    char text[256], result[64], when[32], took[32];
+    const Chronos__V1__RunOutcome *r = s->last_run;
+
+    print_broken(s, columns);
+    if (s->missed > 0) {
+        (void) snprintf(text, sizeof(text), "%" PRIu64 " tick%s since the last run that completed",
+                        s->missed, s->missed == 1 ? "" : "s");
+        text_field(columns, "Missed", text);
+    }
+    for (size_t i = 0; i < s->n_late_runs; i++)
+        text_field(columns, i == 0 ? "Late" : "",
+                   schedule_late_text(s->late_runs[i], text, sizeof(text)));
+    if (!r)
+        return;
+    (void) snprintf(text, sizeof(text), "%s: %s%s%s, job %.32s", text_time(r->ended_at_ms, when),
+                    schedule_run_text(r, result, sizeof(result)),
+                    r->started_at_ms > 0 ? " after " : "",
+                    r->started_at_ms > 0 ? schedule_took_text(r, took) : "", r->job_id);
+    text_field(columns, "Last run", text);
+    if (r->jobs > 1) {
+        (void) snprintf(text, sizeof(text), "%u of %u completed", r->jobs - r->jobs_not_completed,
+                        r->jobs);
+        text_field(columns, "Its jobs", text);
+    }
+    text_field(columns, "Last line", r->last_line);
+    print_recent(s, columns);
+}

@@ -1,0 +1,293 @@
+/* Schedules and ticks in words; declared in cli_schedule.h. */
+#include "cli/job/cli_job.h"
+#include "cli/schedule/cli_schedule.h"
+#include "cli/field_options.h"
+
+#include "lib/cron/cron.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define LABEL_COLUMNS 14
+
+const char *schedule_state(const Chronos__V1__Schedule *s) {
+    if (s->finished)
+        return "finished";
+    if (s->alarm[0])
+        return "alarm";
+    return s->paused ? "paused" : "active";
+}
+
+const char *schedule_state_colour(const Chronos__V1__Schedule *s) {
+    if (s->finished)
+        return NULL;
+    if (s->alarm[0])
+        return "31";
+    return s->paused ? "33" : "32";
+}
+
+const char *schedule_expressions(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes) {
+    size_t used = 0;
+
+    ASSERT(bytes > 0);
+    out[0] = '\0';
+    for (size_t i = 0; i < spec->n_cron && used < bytes; i++)
+        used +=
+            (size_t) snprintf(out + used, bytes - used, "%s%s", i > 0 ? "; " : "", spec->cron[i]);
+    return out;
+}
+
+const char *schedule_after_text(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes) {
+    size_t used = (size_t) snprintf(out, bytes, "after ");
+
+    for (size_t i = 0; i < spec->n_after && used < bytes; i++)
+        used +=
+            (size_t) snprintf(out + used, bytes - used, "%s%s", i > 0 ? ", " : "", spec->after[i]);
+    return out;
+}
+
+const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t bytes) {
+    char when[32];
+
+    if (s->spec->n_after > 0 && !s->finished)
+        return schedule_after_text(s->spec, out, bytes);
+    (void) snprintf(out, bytes, "%s", text_time(s->next_run_ms, when));
+    return out;
+}
+
+const char *schedule_reason_text(Chronos__V1__TickReason r) {
+    switch (r) {
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_ON_TIME:
+        return "on time";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_FAILOVER:
+        return "late: leadership moved";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_CATCH_UP:
+        return "late: caught up";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER:
+        return "by hand";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL:
+        return "backfill";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_BUFFERED:
+        return "after an open run";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_WINDOW:
+        return "older than the catch-up window";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_MISSED:
+        return "late, and the policy runs none or only the newest";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_OVERLAP:
+        return "an earlier run was open";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED:
+        return "paused";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_CAP:
+        return "too many at once";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_EXPIRED:
+        return "max_runs is used up";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_DELETED:
+        return "deleted or edited first";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_WITHDRAWN:
+        return "withdrawn: the cluster's clock was ahead";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_RAN_BEFORE:
+        return "ran before, while the cluster's clock was ahead";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_FOLLOWED:
+        return "after what it follows";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED:
+        return "what it follows did not run, or ended otherwise";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_UNSPECIFIED:
+    case _CHRONOS__V1__TICK_REASON_IS_INT_SIZE:
+        break;
+    }
+    return "unknown";
+}
+
+const char *schedule_outcome_text(const Chronos__V1__TickOutcome *t) {
+    if (t->waiting)
+        return "waiting";
+    return t->fired ? "fired" : "not run";
+}
+
+/* ---- ticks ------------------------------------------------------------------------------------
+ */
+
+const struct table_column schedule_tick_columns[SCHEDULE_TICK_COLUMNS] = {
+    {"TICK", TABLE_LEFT, false}, {"OUTCOME", TABLE_LEFT, false}, {"TOOK", TABLE_RIGHT, false},
+    {"JOB", TABLE_LEFT, false},  {"LATE", TABLE_RIGHT, false},   {"DETAILS", TABLE_LEFT, true},
+};
+
+/* How late a tick's run was decided; of what was asked for by hand that says nothing. */
+static const char *lateness(const Chronos__V1__TickOutcome *o, char out[32]) {
+    bool by_hand = o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER ||
+                   o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
+
+    if (!o->fired || o->waiting || by_hand || o->decided_at_ms < o->tick_ms)
+        return "-";
+    return text_elapsed(o->decided_at_ms - o->tick_ms, out);
+}
+
+/* With whom decided it, where that was another schedule. */
+static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
+    if (o->after[0] == '\0')
+        return schedule_reason_text(o->reason);
+    if (o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED)
+        (void) snprintf(out, 256, "%.128s %s", o->after,
+                        o->job_id[0] ? "did not end as asked" : "did not run");
+    else
+        (void) snprintf(out, 256, "%s, while it waited for %.128s", schedule_reason_text(o->reason),
+                        o->after);
+    return out;
+}
+
+/* Why, how many if it is more than one, and the last line of output. */
+static void add_details(struct table *t, const Chronos__V1__TickOutcome *o) {
+    const char *line = o->run ? o->run->last_line : "";
+    char last[32], reason[256], broken[64];
+
+    if (o->count > 1)
+        table_add(t, NULL, "%s: %" PRIu64 " ticks, up to %s", reason_of(o, reason), o->count,
+                  text_time(o->last_tick_ms, last));
+    else
+        table_add(t, NULL, "%s%s%s%s", reason_of(o, reason),
+                  o->fired ? schedule_broken_text(o->promises, broken) : "", line[0] ? ": " : "",
+                  line);
+}
+
+void schedule_tick_row(struct table *t, const Chronos__V1__TickOutcome *o) {
+    char first[32], late[32], took[32], result[64];
+
+    table_add(t, NULL, "%s", text_time(o->tick_ms, first));
+    if (o->run)
+        table_add(t, schedule_run_colour(o->run), "%s",
+                  schedule_run_text(o->run, result, sizeof(result)));
+    else
+        table_add(t, o->waiting ? "33" : (o->fired ? "32" : "35"), "%s", schedule_outcome_text(o));
+    table_add(t, NULL, "%s", schedule_took_text(o->run, took));
+    table_add(t, NULL, "%s", o->job_id[0] ? o->job_id : "-");
+    table_add(t, NULL, "%s", lateness(o, late));
+    add_details(t, o);
+}
+
+/* ---- one schedule in full ---------------------------------------------------------------------
+ */
+
+static void print_expressions(const Chronos__V1__ScheduleSpec *spec) {
+
+    for (size_t i = 0; i < spec->n_cron; i++) {
+        char text[2048], words[1024] = "";
+        struct cron c;
+
+        if (cron_parse(spec->cron[i], spec->name,
+                       spec->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND, &c, NULL) == 0)
+            cron_describe(&c, words, sizeof(words));
+        (void) snprintf(text, sizeof(text), "%.512s%s%s%s", spec->cron[i], words[0] ? "  (" : "",
+                        words, words[0] ? ")" : "");
+        text_field(LABEL_COLUMNS, i == 0 ? "Cron" : "", text);
+    }
+    for (size_t i = 0; i < spec->n_exclude; i++)
+        text_field(LABEL_COLUMNS, i == 0 ? "Exclude" : "", spec->exclude[i]);
+}
+
+static bool is_among(const char *const *keys, const char *key) {
+    for (size_t i = 0; keys[i]; i++) {
+        if (strcmp(keys[i], key) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void print_fields(const Chronos__V1__ScheduleSpec *spec) {
+    static const char *const elsewhere[] = {"name",    "description", "cron",
+                                            "exclude", "labels",      NULL};
+
+    for (size_t i = 0; i < schedule_fields_count; i++) {
+        if (!is_among(elsewhere, schedule_fields[i].key))
+            field_options_print(LABEL_COLUMNS, schedule_fields[i].key, &schedule_fields[i],
+                                &spec->base);
+    }
+    field_options_print(LABEL_COLUMNS, "Labels", schedule_field_of("labels", /* job= */ false),
+                        &spec->base);
+}
+
+/* What its jobs have that others have not: their variables may be many, and are in an export. */
+static void print_job(const Chronos__V1__JobSpec *job) {
+    static const char *const elsewhere[] = {"env", "labels", NULL};
+    char label[64];
+
+    for (size_t i = 0; job && i < schedule_job_fields_count; i++) {
+        const struct schedule_field *f = &schedule_job_fields[i];
+
+        if (is_among(elsewhere, f->key) || schedule_field_is_default(f, &job->base))
+            continue;
+        (void) snprintf(label, sizeof(label), "job.%s", f->key);
+        field_options_print(LABEL_COLUMNS, label, f, &job->base);
+    }
+}
+
+static void print_state(const Chronos__V1__Schedule *s) {
+    const char *colour = text_colour_wanted(stdout) ? schedule_state_colour(s) : NULL;
+    char when[32];
+
+    printf("%-14s %s%s%s%s%s\n", "State", colour ? "\x1b[" : "", colour ? colour : "",
+           colour ? "m" : "", schedule_state(s), colour ? "\x1b[0m" : "");
+    if (s->paused) {
+        text_field(LABEL_COLUMNS, "Because", s->pause_reason);
+        if (s->paused_until_ms > 0)
+            text_field(LABEL_COLUMNS, "Until", text_time(s->paused_until_ms, when));
+    }
+    text_field(LABEL_COLUMNS, "Alarm", s->alarm);
+}
+
+/* When, and who, if that is known. */
+static void print_author(const char *label, int64_t at_ms, const char *who) {
+    char text[512], when[32];
+
+    if (at_ms == 0)
+        return;
+    (void) snprintf(text, sizeof(text), "%s%s%s", text_time(at_ms, when), who[0] ? " by " : "",
+                    who);
+    text_field(LABEL_COLUMNS, label, text);
+}
+
+static void print_life(const Chronos__V1__Schedule *s) {
+    char text[512], when[32], tick[32], next[SCHEDULE_AFTER_BYTES], reason[256];
+
+    text_field(LABEL_COLUMNS, "Next run", schedule_next_text(s, next, sizeof(next)));
+    if (s->next_run_ms != s->next_tick_ms)
+        text_field(LABEL_COLUMNS, "Next tick", text_time(s->next_tick_ms, tick));
+    if (s->last_tick) {
+        (void) snprintf(text, sizeof(text), "%s: %s, %s%s%.64s",
+                        text_time(s->last_tick->last_tick_ms, when),
+                        schedule_outcome_text(s->last_tick), reason_of(s->last_tick, reason),
+                        s->last_tick->job_id[0] ? ", job " : "", s->last_tick->job_id);
+        text_field(LABEL_COLUMNS, "Last tick", text);
+    }
+    for (size_t i = 0; i < s->n_open_job_ids; i++)
+        text_field(LABEL_COLUMNS, i == 0 ? "Open runs" : "", s->open_job_ids[i]);
+    schedule_print_runs(s, LABEL_COLUMNS);
+    (void) snprintf(text, sizeof(text), "%" PRIu64 " fired, %" PRIu64 " not run, %u waiting",
+                    s->fired, s->skipped, s->buffered);
+    text_field(LABEL_COLUMNS, "Ticks", text);
+    (void) snprintf(text, sizeof(text), "%" PRIu64 " of %" PRIu64, s->remaining_runs,
+                    s->spec->max_runs);
+    if (s->spec->max_runs > 0)
+        text_field(LABEL_COLUMNS, "Runs left", text);
+    (void) snprintf(text, sizeof(text), "%" PRIu64 ", generation %" PRIu64, s->version,
+                    s->generation);
+    text_field(LABEL_COLUMNS, "Version", text);
+    print_author("Created", s->created_at_ms, s->created_by);
+    if (s->updated_at_ms != s->created_at_ms)
+        print_author("Changed", s->updated_at_ms, s->updated_by);
+}
+
+int schedule_print(const Chronos__V1__Schedule *s, uint32_t output) {
+    char command[2048];
+
+    if (output == CLI_JSON)
+        return cli_print_message(&s->base);
+    text_field(LABEL_COLUMNS, "Schedule", s->spec->name);
+    print_state(s);
+    text_field(LABEL_COLUMNS, "Description", s->spec->description);
+    print_expressions(s->spec);
+    print_fields(s->spec);
+    text_field(LABEL_COLUMNS, "Runs", cli_job_command_text(s->spec->job, command, sizeof(command)));
+    print_job(s->spec->job);
+    print_life(s);
+    return EXIT_CODE_OK;
+}

@@ -1,0 +1,395 @@
+/* `chronos schedule`: the group, and the small commands get, delete, pause, resume, trigger. */
+#include "cli/schedule/cli_schedule.h"
+
+#include "cli/commands.h"
+#include "cli/field_options.h"
+
+#define TRIGGER_ARGS_MAX 10000
+#define NAMES_MAX 10000
+
+/* ---- get --------------------------------------------------------------------------------------
+ */
+
+static const struct arg_option get_options[] = {CLI_COMMON_OPTIONS};
+
+static int run_get(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+    int r = cli_connect(common, &c);
+
+    ASSERT(rest_count == 1);
+    if (r != 0)
+        return r;
+    if (schedule_try_get(c, rest[0], &res, &e) != 0)
+        return cli_fail(rest[0], &e);
+    r = schedule_print(res->schedule, common->output);
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+const struct arg_command cmd_schedule_get = {
+    .name = "get",
+    .summary = "show one schedule",
+    .positional = "NAME",
+    .examples =
+        "  chronos schedule get report\n"
+        "  chronos schedule get report -o json | jq .next_run_ms",
+    .options = get_options,
+    .options_count = ARRAY_LEN(get_options),
+    .values_bytes = sizeof(struct cli_common),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_get,
+};
+
+/* ---- delete -----------------------------------------------------------------------------------
+ */
+
+struct delete_values {
+    struct cli_common common;
+    uint64_t version;
+    bool cancel;
+};
+
+static int run_delete(void *values, char **rest, size_t rest_count) {
+    const struct delete_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    int worst = cli_connect(&v->common, &c);
+
+    if (worst == 0 && v->version > 0 && rest_count > 1)
+        return cli_usage("--version is about one schedule; name one");
+    for (size_t i = 0; c && i < rest_count; i++) {
+        struct client_error e;
+        int r = schedule_try_delete(c, rest[i], v->version, v->cancel, &e);
+
+        if (r != 0)
+            r = cli_fail(rest[i], &e);
+        else if (v->common.output == CLI_TABLE)
+            printf("%s deleted\n", rest[i]);
+        else
+            cli_print_json(json_pack("{s:s}", "deleted", rest[i]));
+        worst = worst == EXIT_CODE_OK ? r : worst;
+    }
+    return worst;
+}
+
+static const struct arg_option delete_options[] = {
+    {"version", 0, ARG_UINT, "N", "only when this is its version", NULL, NULL,
+     offsetof(struct delete_values, version), 1, 0},
+    {"cancel-open-runs", 0, ARG_FLAG, NULL, "ask its open runs to stop", NULL, NULL,
+     offsetof(struct delete_values, cancel), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_delete = {
+    .name = "delete",
+    .summary = "delete schedules",
+    .positional = "NAME...",
+    .details = "Open runs go on unless asked otherwise.",
+    .examples = "  chronos schedule delete report --cancel-open-runs",
+    .options = delete_options,
+    .options_count = ARRAY_LEN(delete_options),
+    .values_bytes = sizeof(struct delete_values),
+    .rest_min = 1,
+    .rest_max = NAMES_MAX,
+    .run = run_delete,
+};
+
+/* ---- pause and resume -------------------------------------------------------------------------
+ */
+
+struct pause_values {
+    struct cli_common common;
+    struct arg_list labels;
+    bool all;
+    const char *until;
+    const char *reason;
+};
+
+/* One request that goes out for each schedule. */
+struct pausing {
+    const struct pause_values *v;
+    const char *method, *done;
+    const ProtobufCMessage *request;
+    char **name; /* in the request */
+    struct client *client;
+    size_t count;
+    int worst;
+};
+
+/* @request has its name set already; @name "" = all. */
+static int send_pause(struct client *c, const char *name, const char *method, const char *done,
+                      const ProtobufCMessage *request, uint32_t output) {
+    const char *what = name[0] ? name : "all schedules";
+    Chronos__V1__PauseScheduleResponse *res;
+    ProtobufCMessage *reply = NULL;
+    int r = schedule_call(c, what, method, request,
+                          &chronos__v1__pause_schedule_response__descriptor, &reply);
+
+    if (r != 0)
+        return r;
+    res = (Chronos__V1__PauseScheduleResponse *) reply;
+    if (output == CLI_JSON)
+        r = cli_print_message(&res->base);
+    else
+        printf("%s %s%s\n", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
+    chronos__v1__pause_schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static void pause_named(struct pausing *p, const char *name) {
+    int r;
+
+    *p->name = (char *) (uintptr_t) name;
+    r = send_pause(p->client, name, p->method, p->done, p->request, p->v->common.output);
+    p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
+    p->count++;
+}
+
+static int pause_listed(void *arg, const Chronos__V1__Schedule *s) {
+    pause_named(arg, s->spec->name);
+    return 0;
+}
+
+static int pause_each(struct pausing *p, char **names, size_t count) {
+    const struct schedule_filter f = {.labels = &p->v->labels};
+    int r;
+
+    if (p->v->all + (count > 0) + (f.labels->count > 0) != 1)
+        return cli_usage("give one of: NAME..., --label, or --all for the whole cluster");
+    r = cli_connect(&p->v->common, &p->client);
+    if (r != 0)
+        return r;
+    if (p->v->all)
+        pause_named(p, "");
+    for (size_t i = 0; i < count; i++)
+        pause_named(p, names[i]);
+    if (f.labels->count > 0)
+        r = schedule_each(p->client, &f, pause_listed, p);
+    p->client = client_free(p->client);
+    if (r == 0 && p->count == 0) {
+        fprintf(stderr, "chronos: no schedule has these labels\n");
+        return EXIT_CODE_NOT_FOUND;
+    }
+    return r != 0 ? r : p->worst;
+}
+
+static int run_pause(void *values, char **rest, size_t rest_count) {
+    const struct pause_values *v = values;
+    Chronos__V1__PauseScheduleRequest req = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
+    struct pausing p = {.v = v,
+                        .method = "PauseSchedule",
+                        .done = "paused",
+                        .request = &req.base,
+                        .name = &req.name};
+    int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
+
+    req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
+    return r == 0 ? pause_each(&p, rest, rest_count) : r;
+}
+
+static int run_resume(void *values, char **rest, size_t rest_count) {
+    Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
+    struct pausing p = {.v = values,
+                        .method = "ResumeSchedule",
+                        .done = "resumed",
+                        .request = &req.base,
+                        .name = &req.name};
+
+    return pause_each(&p, rest, rest_count);
+}
+
+#define PAUSE_AT(field) offsetof(struct pause_values, field)
+
+static const struct arg_option pause_options[] = {
+    {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
+     NULL, PAUSE_AT(until), 0, 0},
+    {"reason", 0, ARG_STRING, "TEXT", "shown to others", NULL, NULL, PAUSE_AT(reason), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
+     PAUSE_AT(labels), 0, 0},
+    {"all", 0, ARG_FLAG, NULL, "all schedules of the cluster (the global pause)", NULL, NULL,
+     PAUSE_AT(all), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+static const struct arg_option resume_options[] = {
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
+     PAUSE_AT(labels), 0, 0},
+    {"all", 0, ARG_FLAG, NULL, "lift the global pause", NULL, NULL, PAUSE_AT(all), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_pause = {
+    .name = "pause",
+    .summary = "stop schedules for a while",
+    .positional = "[NAME...]",
+    .details =
+        "Ticks while paused are recorded as not run. The global pause stands beside those of\n"
+        "single schedules: lifting one does not lift the other.",
+    .examples =
+        "  chronos schedule pause report --until 2h --reason 'database upgrade'\n"
+        "  chronos schedule pause --all",
+    .options = pause_options,
+    .options_count = ARRAY_LEN(pause_options),
+    .values_bytes = sizeof(struct pause_values),
+    .rest_max = NAMES_MAX,
+    .run = run_pause,
+};
+
+const struct arg_command cmd_schedule_resume = {
+    .name = "resume",
+    .summary = "lift a pause",
+    .positional = "[NAME...]",
+    .examples =
+        "  chronos schedule resume report\n"
+        "  chronos schedule resume --all",
+    .options = resume_options,
+    .options_count = ARRAY_LEN(resume_options),
+    .values_bytes = sizeof(struct pause_values),
+    .rest_max = NAMES_MAX,
+    .run = run_resume,
+};
+
+/* ---- trigger ----------------------------------------------------------------------------------
+ */
+
+struct trigger_values {
+    struct cli_common common;
+    struct arg_list env;
+    bool ignore_overlap;
+    const char *key;
+};
+
+static int report_trigger(const char *name, const Chronos__V1__TriggerScheduleResponse *res,
+                          uint32_t output) {
+    const Chronos__V1__TickOutcome *o = res->outcome;
+    int r = EXIT_CODE_OK;
+
+    if (output == CLI_JSON)
+        r = cli_print_message(&res->base);
+    else if (!o)
+        printf("%s: done\n", name);
+    else if (o->waiting)
+        printf("%s waits for job %s to end\n", name, o->job_id);
+    else if (o->fired)
+        printf("%s\n", o->job_id);
+    if (o && !o->fired && !o->waiting) {
+        fprintf(stderr, "chronos: %s: not run: %s%s%s\n", name, schedule_reason_text(o->reason),
+                o->job_id[0] ? ": job " : "", o->job_id);
+        return EXIT_CODE_FAILED;
+    }
+    return r;
+}
+
+/* What this run alone has. */
+static const struct schedule_field trigger_env = {
+    .key = "env",
+    .kind = SCHEDULE_MAP,
+    .offset = offsetof(Chronos__V1__TriggerScheduleRequest, env),
+    .count_offset = offsetof(Chronos__V1__TriggerScheduleRequest, n_env),
+    .entry = &chronos__v1__trigger_schedule_request__env_entry__descriptor,
+};
+
+static int send_trigger(const struct cli_common *common,
+                        const Chronos__V1__TriggerScheduleRequest *req) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r = cli_connect(common, &c);
+
+    if (r == 0 && (req->n_env > 0 || req->n_args > 0))
+        r = schedule_needs_level_2(c, req->name, "variables and arguments of one run");
+    if (r != 0)
+        return r;
+    if (schedule_try(c, "TriggerSchedule", &req->base,
+                     &chronos__v1__trigger_schedule_response__descriptor, &reply, &e) != 0)
+        return cli_fail_keyed(req->name, &e, req->idempotency_key);
+    r = report_trigger(req->name, (Chronos__V1__TriggerScheduleResponse *) reply, common->output);
+    protobuf_c_message_free_unpacked(reply, NULL);
+    return r;
+}
+
+static int run_trigger(void *values, char **rest, size_t rest_count) {
+    const struct trigger_values *v = values;
+    Chronos__V1__TriggerScheduleRequest req = CHRONOS__V1__TRIGGER_SCHEDULE_REQUEST__INIT;
+    char key[CLI_KEY_BYTES];
+    struct arena arena;
+    int r = 0;
+
+    ASSERT(rest_count >= 1);
+    req.name = rest[0];
+    req.args = rest + 1;
+    req.n_args = rest_count - 1;
+    req.ignore_overlap = v->ignore_overlap;
+    req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    for (size_t i = 0; r == 0 && i < v->env.count; i++)
+        r = field_options_pair("env", &trigger_env, &req.base, v->env.items[i], &arena);
+    if (r == 0)
+        r = send_trigger(&v->common, &req);
+    arena_done(&arena);
+    return r;
+}
+
+static const struct arg_option trigger_options[] = {
+    {"env", 'e', ARG_LIST, "NAME=VALUE", "environment variable, for this run alone", NULL, NULL,
+     offsetof(struct trigger_values, env), 0, 0},
+    {"ignore-overlap", 0, ARG_FLAG, NULL, "run beside an open run whatever the policy says", NULL,
+     NULL, offsetof(struct trigger_values, ignore_overlap), 0, 0},
+    {"idempotency-key", 0, ARG_STRING, "KEY", "the same key triggers only once (default: random)",
+     NULL, NULL, offsetof(struct trigger_values, key), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_trigger = {
+    .name = "trigger",
+    .summary = "run a schedule once, now",
+    .positional = "NAME [-- ARGUMENT...]",
+    .details =
+        "Prints the job's id. Exit code 1 when the overlap policy kept it from running.\n"
+        "Arguments come behind those of the schedule's command, for this run alone.",
+    .examples =
+        "  chronos schedule trigger report\n"
+        "  chronos schedule trigger report -e MONTH=2026-11 -- --verbose",
+    .options = trigger_options,
+    .options_count = ARRAY_LEN(trigger_options),
+    .values_bytes = sizeof(struct trigger_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .rest_dashed_max = TRIGGER_ARGS_MAX,
+    .run = run_trigger,
+};
+
+/* ---- the group --------------------------------------------------------------------------------
+ */
+
+static const struct arg_command *const children[] = {&cmd_schedule_create,
+                                                     &cmd_schedule_update,
+                                                     &cmd_schedule_get,
+                                                     &cmd_schedule_list,
+                                                     &cmd_schedule_delete,
+                                                     &cmd_schedule_pause,
+                                                     &cmd_schedule_resume,
+                                                     &cmd_schedule_trigger,
+                                                     &cmd_schedule_backfill,
+                                                     &cmd_schedule_preview,
+                                                     &cmd_schedule_describe,
+                                                     &cmd_schedule_history,
+                                                     &cmd_schedule_missed,
+                                                     &cmd_schedule_apply,
+                                                     &cmd_schedule_export,
+                                                     &cmd_schedule_import,
+                                                     NULL};
+
+const struct arg_command cmd_schedule = {
+    .name = "schedule",
+    .summary = "run jobs by the clock",
+    .details = "describe, and preview with --cron, need no cluster.",
+    .examples =
+        "  chronos schedule create report --cron '0 9 * * mon-fri' --tz Europe/Berlin -- report\n"
+        "  chronos schedule preview --cron '30 2 * * *' --tz America/New_York -n 5\n"
+        "  chronos schedule apply -f schedules.yaml --dry-run",
+    .children = children,
+};

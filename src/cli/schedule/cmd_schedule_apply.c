@@ -1,0 +1,223 @@
+/* `chronos schedule apply` and `export`: definitions in files. */
+#include "cli/schedule/cli_schedule.h"
+
+#include "cli/specfile/crontab.h"
+#include "cli/must.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define EXPORT_BYTES_MAX ((size_t) 1024 * 1024 * 1024)
+#define FILES_MAX 1000
+
+/* ---- apply ------------------------------------------------------------------------------------
+ */
+
+struct apply_values {
+    struct cli_common common;
+    struct arg_list files;
+    bool dry_run, prune;
+    struct arg_list labels;
+};
+
+/* Append the schedules of one file. 0, or the exit code after printing why. */
+static int read_yaml(const char *path, struct arena *arena, struct schedule_list *io) {
+    _cleanup_(freep) char *text = NULL;
+    struct schedule_list one = {0};
+    struct errtext why = {""};
+    size_t len = 0;
+    int r = schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len);
+
+    if (r != 0)
+        return r;
+    if (schedule_yaml_read(strcmp(path, "-") == 0 ? "standard input" : path, text, len, arena, &one,
+                           &why) != 0)
+        return cli_usage("%s", why.s);
+    schedule_list_join(io, &one, arena);
+    return 0;
+}
+
+static int run_apply(void *values, char **rest, size_t rest_count) {
+    const struct apply_values *v = values;
+    const struct schedule_plan_options o = {
+        .common = &v->common, .dry_run = v->dry_run, .prune = v->prune, .labels = &v->labels};
+    struct schedule_list l = {0};
+    struct errtext why = {""};
+    struct arena arena;
+    int r = 0;
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (v->files.count == 0)
+        return cli_usage("which file? chronos schedule apply -f FILE.yaml");
+    if (v->labels.count > 0 && !v->prune)
+        return cli_usage("--label says what --prune may delete; give it with --prune");
+    arena_init(&arena, SCHEDULE_ARENA_BYTES);
+    for (size_t i = 0; r == 0 && i < v->files.count; i++)
+        r = read_yaml(v->files.items[i], &arena, &l);
+    if (r == 0 && schedule_list_check_names(&l, &arena, &why) != 0)
+        r = cli_usage("%s", why.s);
+    if (r == 0)
+        r = schedule_carry_out(&o, &l, &arena);
+    arena_done(&arena);
+    return r;
+}
+
+static const struct arg_option apply_options[] = {
+    {"file", 'f', ARG_LIST, "FILE", "YAML with schedules; - is standard input", NULL, NULL,
+     offsetof(struct apply_values, files), 0, 0},
+    {"dry-run", 0, ARG_FLAG, NULL, "show the plan and change nothing", NULL, NULL,
+     offsetof(struct apply_values, dry_run), 0, 0},
+    {"prune", 0, ARG_FLAG, NULL, "delete the schedules that are not in the files", NULL, NULL,
+     offsetof(struct apply_values, prune), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --prune: only those with this label", NULL, NULL,
+     offsetof(struct apply_values, labels), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_apply = {
+    .name = "apply",
+    .summary = "make the cluster's schedules those of a file",
+    .details =
+        "Shows what is created (+), changed (~) and deleted (-), and the next runs that move, "
+        "then\n"
+        "does it. A schedule that someone else changes meanwhile is left alone (exit code 1).\n"
+        "`chronos schedule export` writes such files; docs/cli.md has the keys.",
+    .examples =
+        "  chronos schedule apply -f schedules.yaml --dry-run\n"
+        "  chronos schedule apply -f team.yaml --prune -l team=billing",
+    .options = apply_options,
+    .options_count = ARRAY_LEN(apply_options),
+    .values_bytes = sizeof(struct apply_values),
+    .run = run_apply,
+};
+
+/* ---- export -----------------------------------------------------------------------------------
+ */
+
+struct export_values {
+    struct cli_common common;
+    struct arg_list labels;
+    bool crontab, user_column;
+};
+
+struct export {
+    struct arena arena;
+    struct schedule_list list;
+    bool pauses_hidden;
+};
+
+static int export_one(void *arg, const Chronos__V1__Schedule *s) {
+    struct export *x = arg;
+    Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &x->arena);
+    enum schedule_pause pause = schedule_own_pause(s);
+
+    if (pause == SCHEDULE_PAUSE_UNSAID)
+        x->pauses_hidden = true;
+    if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
+        fprintf(stderr, "chronos: %s: its pause has an end, which the file does not say\n",
+                spec->name);
+    schedule_spec_strip(spec);
+    schedule_list_add(&x->list, spec, "", pause, &x->arena);
+    return 0;
+}
+
+/* Print and release. */
+static void print_text(struct buf *b) {
+    must_do(fwrite(b->data, 1, b->len, stdout) == b->len && fflush(stdout) == 0 ? 0 : -EIO);
+    buf_done(b);
+}
+
+static void write_out(const struct export_values *v, struct export *x) {
+    struct buf b;
+    size_t left_out = 0;
+
+    if (x->pauses_hidden)
+        fprintf(stderr,
+                "chronos: the whole cluster is paused, so the file cannot say which schedules have "
+                "a pause of their own\n");
+    if (v->common.output == CLI_JSON) {
+        cli_print_json(schedule_yaml_as_json(&x->list));
+        return;
+    }
+    buf_init(&b, EXPORT_BYTES_MAX);
+    if (v->crontab)
+        left_out = crontab_write(&x->list, v->user_column, &x->arena, &b);
+    else
+        schedule_yaml_write(&x->list, &b);
+    print_text(&b);
+    if (v->crontab && left_out < x->list.count)
+        fprintf(stderr, "chronos: " CRONTAB_ZONE_NOTE "\n");
+    if (left_out > 0)
+        fprintf(stderr, "chronos: %zu of %zu schedules are left out: a crontab cannot say them\n",
+                left_out, x->list.count);
+}
+
+/* One by name. */
+static int export_named(struct client *c, const char *name, struct export *x) {
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+    int r;
+
+    if (schedule_try_get(c, name, &res, &e) != 0)
+        return cli_fail(name, &e);
+    r = export_one(x, res->schedule);
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int run_export(void *values, char **rest, size_t rest_count) {
+    const struct export_values *v = values;
+    struct schedule_filter f = {.labels = &v->labels};
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct export x = {0};
+    int r = 0;
+
+    if (v->common.output == CLI_JSON && v->crontab)
+        return cli_usage("give either --crontab or -o json, not both");
+    if (v->user_column && !v->crontab)
+        r = cli_usage("--user-column goes with --crontab");
+    if (rest_count > 0 && v->labels.count > 0)
+        r = cli_usage("give either names or --label, not both");
+    if (r == 0)
+        r = cli_connect(&v->common, &c);
+    if (r != 0)
+        return r;
+    arena_init(&x.arena, SCHEDULE_ARENA_BYTES);
+    for (size_t i = 0; r == 0 && i < rest_count; i++)
+        r = export_named(c, rest[i], &x);
+    if (r == 0 && rest_count == 0)
+        r = schedule_each(c, &f, export_one, &x);
+    if (r == 0)
+        write_out(v, &x);
+    arena_done(&x.arena);
+    return r;
+}
+
+static const struct arg_option export_options[] = {
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "only those with this label", NULL, NULL,
+     offsetof(struct export_values, labels), 0, 0},
+    {"crontab", 0, ARG_FLAG, NULL, "as a crontab instead of YAML", NULL, NULL,
+     offsetof(struct export_values, crontab), 0, 0},
+    {"user-column", 0, ARG_FLAG, NULL, "with --crontab: in the form of /etc/crontab", NULL, NULL,
+     offsetof(struct export_values, user_column), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_export = {
+    .name = "export",
+    .summary = "write schedules as YAML that apply reads, or as a crontab",
+    .positional = "[NAME...]",
+    .details =
+        "What is at its default is left out. A crontab cannot say everything: what is left out is\n"
+        "named in a comment there and counted on standard error.",
+    .examples =
+        "  chronos schedule export > schedules.yaml\n"
+        "  chronos schedule export --crontab -l team=billing",
+    .options = export_options,
+    .options_count = ARRAY_LEN(export_options),
+    .values_bytes = sizeof(struct export_values),
+    .rest_max = FILES_MAX,
+    .run = run_export,
+};

@@ -1,0 +1,440 @@
+/* `chronos schedule import`: the crontabs of a host become schedules, and stay in step with them.
+ *
+ * Each schedule bears the labels of the host and the file that it is from. Importing a file again
+ * changes, adds and removes what has changed there, and touches nothing else. What releases before
+ * 0.3.0 imported has no such labels: where an entry would get its name, it is taken over. */
+#include "cli/schedule/cli_schedule.h"
+
+#include "base/map.h"
+#include "cli/job/cli_job.h"
+#include "cli/specfile/crontab.h"
+#include "cli/schedule/crontab_files.h"
+#include "cli/schedule/crontab_mail.h"
+#include "cli/must.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#define OUT_BYTES_MAX ((size_t) 1024 * 1024 * 1024)
+#define NOTES_BYTES_MAX OUT_BYTES_MAX
+#define PATHS_MAX 1000
+#define HOST_BYTES 65
+#define LIKENESS_BYTES 512
+
+struct import_values {
+    struct cli_common common;
+    const char *time_zone, *prefix, *host, *worker, *user_column;
+    bool without_users, dry_run, yaml, paused, anywhere;
+};
+
+struct import {
+    const struct import_values *v;
+    const char *host;
+    struct crontab_files files;
+    struct arena arena;
+    struct schedule_list list,
+        earlier;        /* the same entries, the latter with earlier releases' names */
+    const char *worker; /* where the entries run; NULL = anywhere */
+    struct client *client;
+    struct bytesmap likeness; /* of each entry -> its place */
+    struct bytesmap taken;    /* names of earlier releases that entries go on with */
+};
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* The machine's zone, which cron uses when nothing else is said: what /etc/localtime points to. */
+static const char *local_zone(char *out, size_t bytes) {
+    static const char mark[] = "/zoneinfo/";
+    ssize_t n = readlink("/etc/localtime", out, bytes - 1);
+    const char *at;
+
+    if (n <= 0)
+        return "UTC";
+    out[n] = '\0';
+    at = strstr(out, mark);
+    return at ? at + sizeof(mark) - 1 : "UTC";
+}
+
+static void print_lines(struct buf *b) {
+    if (b->len > 0)
+        (void) fwrite(b->data, 1, b->len, stderr);
+    buf_done(b);
+}
+
+/* 0, or EXIT_CODE_USAGE after printing every line that is refused. */
+static int read_text(struct import *m, const struct crontab_file *f, const char *text, size_t len) {
+    const struct import_values *v = m->v;
+    struct schedule_list list = {0}, earlier = {0};
+    struct errtext why = {""};
+    struct buf notes, faults, again;
+    char zone[PATH_MAX];
+    struct crontab_options o = {
+        .name = strcmp(f->path, "-") == 0 ? "standard input" : f->path,
+        .time_zone = v->time_zone ? v->time_zone : local_zone(zone, sizeof(zone)),
+        .prefix = v->prefix ? v->prefix : "",
+        .host = m->host,
+        .file = f->identity,
+        .user = f->user,
+        .faults = &faults,
+        .users_as_labels = v->without_users,
+    };
+    int r = crontab_files_column(f, text, v->user_column, &m->arena, &o.user_column, &why);
+
+    if (r != 0)
+        return cli_usage("%s", why.s);
+    buf_init(&notes, NOTES_BYTES_MAX);
+    buf_init(&faults, NOTES_BYTES_MAX);
+    buf_init(&again, NOTES_BYTES_MAX);
+    r = crontab_read(text, len, &o, &m->arena, &list, &notes, &why);
+    if (r != 0 && faults.len == 0)
+        must_print(&faults, "%s\n", why.s);
+    if (r == 0) {
+        o.host = NULL;
+        must_do(crontab_read(text, len, &o, &m->arena, &earlier, &again, NULL));
+        schedule_list_join(&m->list, &list, &m->arena);
+        schedule_list_join(&m->earlier, &earlier, &m->arena);
+    }
+    print_lines(&notes);
+    print_lines(&faults);
+    buf_done(&again);
+    return r == 0 ? 0 : EXIT_CODE_USAGE;
+}
+
+static int read_all(struct import *m) {
+    struct errtext why = {""};
+    int r = 0, worst = 0;
+
+    for (size_t i = 0; i < m->files.count; i++) {
+        _cleanup_(freep) char *text = NULL;
+        size_t len = 0;
+
+        r = schedule_read_file(m->files.items[i].path, CRONTAB_BYTES_MAX, &text, &len);
+        if (r == 0)
+            r = read_text(m, &m->files.items[i], text, len);
+        worst = worst == 0 ? r : worst;
+    }
+    if (worst == 0 && schedule_list_check_names(&m->list, &m->arena, &why) != 0)
+        worst = cli_usage("%s", why.s);
+    if (worst != 0)
+        fprintf(stderr, "chronos: import: nothing was done\n");
+    return worst;
+}
+
+/* ---- whose it is ----------------------------------------------------------------------------- */
+
+static const char *label_of(const Chronos__V1__ScheduleSpec *s, const char *key) {
+    for (size_t i = 0; i < s->n_labels; i++)
+        if (strcmp(s->labels[i]->key, key) == 0)
+            return s->labels[i]->value;
+    return "";
+}
+
+enum owner { OWNER_NONE, OWNER_US, OWNER_NOBODY, OWNER_OTHERS }; /* NONE: no such schedule */
+
+/* An entry keeps its worker and those who are told of it, unless the import finds others. */
+static void inherit(struct import *m, Chronos__V1__ScheduleSpec *spec,
+                    const Chronos__V1__ScheduleSpec *stored) {
+    const char *mailto = label_of(spec, CRONTAB_MAILTO_LABEL);
+
+    if (!m->worker && stored->job && stored->job->host[0])
+        m->worker = must_have(arena_strdup(&m->arena, stored->job->host));
+    if (stored->notify && (mailto[0] || !label_of(stored, CRONTAB_MAILTO_LABEL)[0]))
+        spec->notify = schedule_spec_copy(stored, &m->arena)->notify;
+}
+
+/* Whose the schedule @name is. @spec inherits from one that it may replace. */
+static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleSpec *spec,
+                      enum owner *ret) {
+    const char *file = label_of(spec, CRONTAB_FILE_LABEL);
+    Chronos__V1__ScheduleResponse *res = NULL;
+    const Chronos__V1__ScheduleSpec *s;
+    struct client_error e;
+    int r = schedule_try_get(m->client, name, &res, &e);
+
+    *ret = OWNER_NONE;
+    if (r == RPC_NOT_FOUND)
+        return 0;
+    if (r != 0)
+        return cli_fail(name, &e);
+    s = res->schedule->spec;
+    if (!label_of(s, CRONTAB_HOST_LABEL)[0])
+        *ret = OWNER_NOBODY;
+    else
+        *ret = strcmp(label_of(s, CRONTAB_HOST_LABEL), m->host) == 0 &&
+                       strcmp(label_of(s, CRONTAB_FILE_LABEL), file) == 0
+                   ? OWNER_US
+                   : OWNER_OTHERS;
+    if (*ret != OWNER_OTHERS)
+        inherit(m, spec, s);
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return 0;
+}
+
+/* See that entry @i has the name under which the cluster knows it. */
+static int claim(struct import *m, size_t i) {
+    Chronos__V1__ScheduleSpec *spec = m->list.items[i];
+    char *earlier = m->earlier.items[i]->name;
+    struct slice key = slice_of(earlier, strlen(earlier));
+    enum owner owner;
+    int r = find_owner(m, spec->name, spec, &owner);
+
+    if (r != 0)
+        return r;
+    if (strcmp(spec->name, earlier) == 0) /* a comment names it */
+        return owner != OWNER_OTHERS
+                   ? 0
+                   : cli_usage(
+                         "%s: the schedule %.128s is from another host or file; give this "
+                         "entry another name",
+                         m->list.places[i], spec->name);
+    if (owner != OWNER_NONE || bytesmap_get(&m->taken, key))
+        return 0;
+    r = find_owner(m, earlier, spec, &owner);
+    if (r == 0 && (owner == OWNER_US || owner == OWNER_NOBODY)) {
+        spec->name = earlier;
+        must_do(bytesmap_put(&m->taken, key, spec));
+    }
+    return r;
+}
+
+/* ---- where it runs --------------------------------------------------------------------------- */
+
+static bool is_of_host(const Chronos__V1__WorkerStatus *w, const char *host) {
+    static const char usual[] = "worker-"; /* and the machine's name: the id without --id */
+
+    for (size_t i = 0; i < w->n_labels; i++)
+        if (strcmp(w->labels[i]->key, "host") == 0)
+            return strcmp(w->labels[i]->value, host) == 0;
+    return strcmp(w->id, host) == 0 ||
+           (strncmp(w->id, usual, strlen(usual)) == 0 && strcmp(w->id + strlen(usual), host) == 0);
+}
+
+/* An entry works on the files of its host, so it runs on that host's worker. */
+static int find_worker(struct import *m) {
+    const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r = client_call(m->client, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
+                        &chronos__v1__get_cluster_status_response__descriptor, &reply, &e);
+    const Chronos__V1__GetClusterStatusResponse *s =
+        (const Chronos__V1__GetClusterStatusResponse *) reply;
+
+    if (r != 0 && r != RPC_PERMISSION_DENIED)
+        return cli_fail("import", &e);
+    for (size_t i = 0; r == 0 && i < s->n_workers; i++)
+        if (is_of_host(s->workers[i], m->host) && (!m->worker || s->workers[i]->is_alive))
+            m->worker = must_have(arena_strdup(&m->arena, s->workers[i]->id));
+    if (r == 0)
+        protobuf_c_message_free_unpacked(reply, NULL);
+    if (m->worker || !m->v->host)
+        return 0;
+    return cli_usage(
+        "import: no worker of host %.64s was found. Start one there, or say --worker ID or "
+        "--anywhere",
+        m->host);
+}
+
+static void set_worker(struct import *m) {
+    if (m->v->anywhere || m->list.count == 0)
+        return;
+    if (m->worker)
+        fprintf(stderr, "The entries run on worker %s.\n", m->worker);
+    else
+        fprintf(stderr, "The entries run on any worker, not only on %s. --worker ID names one.\n",
+                m->host);
+    for (size_t i = 0; m->worker && i < m->list.count; i++)
+        m->list.items[i]->job->host = (char *) (uintptr_t) m->worker;
+}
+
+static bool has_mail(const struct schedule_list *l) {
+    for (size_t i = 0; i < l->count; i++)
+        if (strchr(label_of(l->items[i], CRONTAB_MAILTO_LABEL), '@'))
+            return true;
+    return false;
+}
+
+/* Ask whether the node takes the entries. Their notifiers may not exist yet. */
+static int check_entries(struct import *m) {
+    const struct schedule_plan_options o = {.common = &m->v->common, .check_only = true};
+    struct schedule_list bare = {0};
+
+    schedule_list_join(&bare, &m->list, &m->arena);
+    for (size_t i = 0; i < bare.count; i++) {
+        bare.items[i] = must_have(arena_memdup(&m->arena, bare.items[i], sizeof(**bare.items)));
+        bare.items[i]->notify = NULL;
+    }
+    return schedule_carry_out(&o, &bare, &m->arena);
+}
+
+/* What the definitions need from the cluster: names, a worker, and who is told. */
+static int complete(struct import *m) {
+    int r = cli_connect(&m->v->common, &m->client);
+
+    bytesmap_init(&m->taken);
+    for (size_t i = 0; r == 0 && i < m->list.count; i++)
+        r = claim(m, i);
+    bytesmap_done(&m->taken);
+    if (r == 0 && !m->worker && !m->v->anywhere && m->list.count > 0)
+        r = find_worker(m);
+    if (r == 0)
+        set_worker(m);
+    if (r == 0 && !m->v->dry_run && has_mail(&m->list)) /* a refused import makes no notifier */
+        r = check_entries(m);
+    if (r == 0)
+        crontab_mail_take(m->client, &m->list, m->v->dry_run, &m->arena,
+                          cli_prose(m->v->common.output));
+    m->client = client_free(m->client);
+    return r;
+}
+
+/* Times and command up to its first option: what a copy of an entry most likely still has. */
+static struct slice likeness_of(struct import *m, const Chronos__V1__ScheduleSpec *s) {
+    char text[LIKENESS_BYTES];
+    const char *command = s->job ? cli_job_command_text(s->job, text, sizeof(text)) : "";
+    const char *key =
+        must_have(arena_printf(&m->arena, "%s %s", s->n_cron > 0 ? s->cron[0] : "", command));
+    const char *option = strstr(key, " --");
+
+    return slice_of(key, option ? (size_t) (option - key) : strlen(key));
+}
+
+/* Another file's schedule stays. A file that was copied or renamed would run twice unnoticed. */
+static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored) {
+    struct import *m = arg;
+    const char *file = label_of(stored, CRONTAB_FILE_LABEL), *place;
+
+    if (crontab_files_have(&m->files, file))
+        return true;
+    place = bytesmap_get(&m->likeness, likeness_of(m, stored));
+    if (place) {
+        _cleanup_(freep) char *other = text_line(file);
+
+        fprintf(stderr, "%s: looks like %s from %s; both run unless you delete one\n", place,
+                stored->name, other);
+    }
+    return false;
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static void print_specs(struct import *m) {
+    struct schedule_list *l = &m->list;
+    struct buf b;
+
+    set_worker(m);
+    if (has_mail(l))
+        fprintf(stderr, "MAILTO is only a label in this file. Add notify_to for mails.\n");
+    for (size_t i = 0; i < l->count; i++) {
+        schedule_spec_strip(l->items[i]);
+        if (m->v->paused)
+            l->pauses[i] = SCHEDULE_PAUSE_ON;
+    }
+    if (m->v->common.output == CLI_JSON) {
+        cli_print_json(schedule_yaml_as_json(l));
+        return;
+    }
+    buf_init(&b, OUT_BYTES_MAX);
+    schedule_yaml_write(l, &b);
+    must_do(fwrite(b.data, 1, b.len, stdout) == b.len && fflush(stdout) == 0 ? 0 : -EIO);
+    buf_done(&b);
+}
+
+static int carry_out(struct import *m) {
+    const char *label = must_have(arena_printf(&m->arena, CRONTAB_HOST_LABEL "=%s", m->host));
+    const struct arg_list labels = {.items = &label, .count = 1};
+    const struct schedule_plan_options o = {.common = &m->v->common,
+                                            .dry_run = m->v->dry_run,
+                                            .paused = m->v->paused,
+                                            .prune = true,
+                                            .labels = &labels,
+                                            .may_prune = may_prune,
+                                            .arg = m};
+    int r = complete(m);
+
+    if (r != 0)
+        return r;
+    for (size_t i = 0; i < m->list.count; i++)
+        must_do(bytesmap_put(&m->likeness, likeness_of(m, m->list.items[i]),
+                             (void *) (uintptr_t) m->list.places[i]));
+    r = schedule_carry_out(&o, &m->list, &m->arena);
+    bytesmap_done(&m->likeness);
+    return r;
+}
+
+static int run_import(void *values, char **rest, size_t rest_count) {
+    struct import m = {.v = values};
+    char own[HOST_BYTES] = "";
+    int r;
+
+    if (m.v->host && !m.v->host[0])
+        return cli_usage("--host: the name of the machine whose crontabs these are");
+    if (!m.v->host && (gethostname(own, sizeof(own) - 1) < 0 || !own[0]))
+        return cli_usage("this machine has no name; say --host NAME");
+    if (m.v->worker && (m.v->anywhere || !m.v->worker[0]))
+        return cli_usage("give either --worker with a worker's id, or --anywhere");
+    m.worker = m.v->worker;
+    m.host = m.v->host ? m.v->host : own;
+    arena_init(&m.arena, SCHEDULE_ARENA_BYTES);
+    r = crontab_files_find(rest, rest_count, &m.arena, &m.files);
+    if (r == 0)
+        r = read_all(&m);
+    if (r == 0 && m.v->yaml)
+        print_specs(&m);
+    else if (r == 0)
+        r = carry_out(&m);
+    arena_done(&m.arena);
+    return r;
+}
+
+#define AT(field) offsetof(struct import_values, field)
+
+static const struct arg_option import_options[] = {
+    {"host", 0, ARG_STRING, "NAME", "whose crontabs these are (default: this machine)", NULL, NULL,
+     AT(host), 0, 0},
+    {"worker", 0, ARG_STRING, "ID", "run the entries on this worker (default: that of the host)",
+     NULL, NULL, AT(worker), 0, 0},
+    {"anywhere", 0, ARG_FLAG, NULL, "run the entries on any worker", NULL, NULL, AT(anywhere), 0,
+     0},
+    {"paused", 0, ARG_FLAG, NULL, "create the schedules paused: cron still runs the entries", NULL,
+     NULL, AT(paused), 0, 0},
+    {"tz", 'z', ARG_STRING, "ZONE", "time zone until a CRON_TZ (default: this machine's)", NULL,
+     NULL, AT(time_zone), 0, 0},
+    {"user-column", 0, ARG_SWITCH, NULL,
+     "entries name a user (default: as the file's place and content say)", NULL, NULL,
+     AT(user_column), 0, 0},
+    {"without-users", 0, ARG_FLAG, NULL, "run all as the workers do; the user is only a label",
+     NULL, NULL, AT(without_users), 0, 0},
+    {"prefix", 0, ARG_STRING, "TEXT", "begin the names with this", NULL, NULL, AT(prefix), 0, 0},
+    {"dry-run", 0, ARG_FLAG, NULL, "show the plan and change nothing", NULL, NULL, AT(dry_run), 0,
+     0},
+    {"yaml", 0, ARG_FLAG, NULL, "print YAML for apply instead; needs no cluster", NULL, NULL,
+     AT(yaml), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_import = {
+    .name = "import",
+    .summary = "keep schedules in step with the crontabs of a host",
+    .positional = "FILE...",
+    .details =
+        "Shows the plan, then carries it out. Importing a file again changes, adds and removes "
+        "what\n"
+        "has changed there, and nothing else. The schedules do as cron does: runs beside each "
+        "other,\n"
+        "nothing caught up, no time limit, one attempt, at home. FILE may be a directory; - is\n"
+        "standard input. A line `# chronos: NAME` above an entry names it.",
+    .examples =
+        "  chronos schedule import /etc/crontab /etc/cron.d --dry-run\n"
+        "  chronos schedule import /etc/crontab /etc/cron.d --paused\n"
+        "  crontab -l | chronos schedule import -",
+    .options = import_options,
+    .options_count = ARRAY_LEN(import_options),
+    .values_bytes = sizeof(struct import_values),
+    .rest_min = 1,
+    .rest_max = PATHS_MAX,
+    .run = run_import,
+};

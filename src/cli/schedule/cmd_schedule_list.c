@@ -1,0 +1,198 @@
+/* `chronos schedule list`. */
+#include "cli/schedule/cli_schedule.h"
+
+#include "cli/must.h"
+
+#include "base/map.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum { ANY, ACTIVE, PAUSED, ALARM, FINISHED, BROKEN };
+static const char *const state_names[] = {"any",      "active", "paused", "alarm",
+                                          "finished", "broken", NULL};
+
+struct list_values {
+    struct cli_common common;
+    struct arg_list labels;
+    const char *prefix;
+    uint32_t state; /* index into state_names */
+    const char *next_before;
+    uint64_t limit;
+    bool all;
+    bool stale;
+};
+
+struct listing {
+    const struct list_values *v;
+    struct table table;
+    json_t *schedules;     /* owned; JSON only */
+    struct bytesmap first; /* names of those that were listed first: they are broken or late */
+    struct arena names;
+    int64_t now_ms;
+    uint64_t count;
+    bool begins; /* these are being listed */
+    bool more;
+};
+
+static const struct table_column list_columns[] = {
+    {"NAME", TABLE_LEFT, false},      {"STATE", TABLE_LEFT, false}, {"NEXT RUN", TABLE_LEFT, false},
+    {"LAST RUN", TABLE_RIGHT, false}, {"TOOK", TABLE_RIGHT, false}, {"RESULT", TABLE_LEFT, true},
+};
+
+/* The last run: when it ended, how long it took, what came of it and what it said last. */
+static void add_run(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
+    const Chronos__V1__RunOutcome *r = s->last_run;
+    char ago[32], took[32], result[64];
+
+    if (r)
+        table_add(t, NULL, "%s ago",
+                  text_elapsed(MAX(l->now_ms - r->ended_at_ms, (int64_t) 0), ago));
+    else
+        table_add(t, NULL, "-");
+    table_add(t, NULL, "%s", schedule_took_text(r, took));
+    if (r)
+        table_add(t, schedule_run_colour(r), "%s%s%s", schedule_run_text(r, result, sizeof(result)),
+                  r->last_line[0] ? ": " : "", r->last_line);
+    else
+        table_add(t, NULL, "%s", s->last_tick ? schedule_outcome_text(s->last_tick) : "-");
+}
+
+static void add_row(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
+    bool active = strcmp(schedule_state(s), state_names[ACTIVE]) == 0;
+    char next[SCHEDULE_AFTER_BYTES], *seconds;
+
+    table_add(t, NULL, "%s", s->spec->name);
+    if (active && schedule_is_broken(s))
+        table_add(t, "31", "broken");
+    else if (active && s->n_late_runs > 0)
+        table_add(t, "31", "late");
+    else
+        table_add(t, schedule_state_colour(s), "%s", schedule_state(s));
+    (void) schedule_next_text(s, next, sizeof(next));
+    seconds = strrchr(next, ':');
+    if (s->spec->n_after == 0 && seconds && strncmp(seconds, ":00", 3) == 0)
+        memmove(seconds, seconds + 3,
+                strlen(seconds + 3) + 1); /* as most are: there is more to see */
+    table_add(t, NULL, "%s", next);
+    add_run(l, t, s);
+}
+
+/* In the second round those are left out that the first one has shown. */
+static bool is_new(struct listing *l, const Chronos__V1__Schedule *s) {
+    size_t len = strlen(s->spec->name);
+
+    if (!l->begins)
+        return !bytesmap_get(&l->first, slice_of(s->spec->name, len));
+    if (!schedule_is_broken(s) && (s->n_late_runs == 0 || l->v->state == BROKEN))
+        return false;
+    must_do(bytesmap_put(&l->first,
+                         slice_of(must_have(arena_strdup(&l->names, s->spec->name)), len), l));
+    return true;
+}
+
+static bool is_wanted(const struct listing *l, const Chronos__V1__Schedule *s) {
+    if (l->v->state == ANY || l->v->state == BROKEN)
+        return true;
+    return strcmp(schedule_state(s), state_names[l->v->state]) == 0;
+}
+
+/* Positive: enough. */
+static int on_schedule(void *arg, const Chronos__V1__Schedule *s) {
+    struct listing *l = arg;
+
+    if (!is_wanted(l, s) || !is_new(l, s))
+        return 0;
+    if (!l->v->all && l->count == l->v->limit) {
+        l->more = true;
+        return 1;
+    }
+    l->count++;
+    if (l->schedules)
+        cli_json_add(l->schedules, json_from_message(&s->base));
+    else
+        add_row(l, &l->table, s);
+    return 0;
+}
+
+static void print_listing(struct listing *l) {
+    if (l->schedules) {
+        cli_print_json(json_pack("{s:O, s:b}", "schedules", l->schedules, "more", (int) l->more));
+        return;
+    }
+    table_print(&l->table, stdout);
+    (void) fflush(stdout);
+    if (l->more)
+        fprintf(stderr, "There are more; --limit N or --all shows them.\n");
+}
+
+static int run_list(void *values, char **rest, size_t rest_count) {
+    struct listing l = {.v = values};
+    struct schedule_filter f = {.labels = &l.v->labels,
+                                .prefix = l.v->prefix,
+                                .only_paused = l.v->state == PAUSED,
+                                .only_alarmed = l.v->state == ALARM,
+                                .only_unwell = true,
+                                .stale = l.v->stale};
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = 0;
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (l.v->next_before)
+        r = cli_time("next-before", l.v->next_before, /* ahead= */ true, &f.next_before_ms);
+    if (r == 0)
+        r = cli_connect(&l.v->common, &c);
+    if (r != 0)
+        return r;
+    table_init(&l.table, list_columns, ARRAY_LEN(list_columns));
+    l.table.spare = "TOOK,LAST RUN";
+    if (l.v->common.output == CLI_JSON)
+        l.schedules = must_have(json_array());
+    arena_init(&l.names, SCHEDULE_ARENA_BYTES);
+    l.now_ms = cli_now_ms();
+    l.begins = true;
+    r = schedule_each(c, &f, on_schedule, &l);
+    l.begins = f.only_unwell = false;
+    if (r == 0 && l.v->state != BROKEN)
+        r = schedule_each(c, &f, on_schedule, &l);
+    if (l.more)
+        r = 0;
+    if (r == 0)
+        print_listing(&l);
+    json_decref(l.schedules);
+    bytesmap_done(&l.first);
+    arena_done(&l.names);
+    table_done(&l.table);
+    return r;
+}
+
+#define AT(field) offsetof(struct list_values, field)
+
+static const struct arg_option list_options[] = {
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "with this label", NULL, NULL, AT(labels), 0, 0},
+    {"state", 's', ARG_CHOICE, NULL, "only schedules in this state", "any", state_names, AT(state),
+     0, 0},
+    {"prefix", 0, ARG_STRING, "TEXT", "only schedules whose name begins with this", NULL, NULL,
+     AT(prefix), 0, 0},
+    {"next-before", 0, ARG_STRING, "TIME",
+     "only schedules that run before: 2h (from now), 2026-07-01T12:00:00Z", NULL, NULL,
+     AT(next_before), 0, 0},
+    {"limit", 'n', ARG_UINT, "N", "show at most this many", "100", NULL, AT(limit), 1, 10000000},
+    {"all", 0, ARG_FLAG, NULL, "show all, without a limit", NULL, NULL, AT(all), 0, 0},
+    {"stale", 0, ARG_FLAG, NULL, "show what the asked node knows, without asking the leader", NULL,
+     NULL, AT(stale), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_list = {
+    .name = "list",
+    .summary = "list schedules by name, those with failed or late runs first",
+    .examples =
+        "  chronos schedule list --state broken\n"
+        "  chronos schedule list -l team=billing --next-before 1h -o json",
+    .options = list_options,
+    .options_count = ARRAY_LEN(list_options),
+    .values_bytes = sizeof(struct list_values),
+    .run = run_list,
+};

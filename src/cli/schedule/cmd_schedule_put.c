@@ -1,0 +1,238 @@
+/* `chronos schedule create` and `update`: the same options. create fills an empty definition,
+ * update changes those fields of the stored one that were given, and only if nobody else has
+ * changed it meanwhile. */
+#include "base/units.h"
+#include "cli/schedule/cli_schedule.h"
+#include "cli/field_options.h"
+#include "cli/must.h"
+
+struct put_values {
+    struct field_options fields;
+    /* create */
+    bool paused;
+    const char *key;
+    /* update */
+    uint64_t version;
+    struct arg_list unset;
+};
+
+struct put {
+    const struct put_values *v;
+    struct arena arena;
+    Chronos__V1__ScheduleSpec *spec; /* in the arena */
+};
+
+static Chronos__V1__JobSpec *new_job(struct arena *arena) {
+    Chronos__V1__JobSpec *job = must_have(arena_zalloc(arena, sizeof(*job)));
+
+    chronos__v1__job_spec__init(job);
+    return job;
+}
+
+/* 0, or the exit code after printing why; as all below. */
+static int set_fields(struct put *p, char **argv, size_t argc) {
+    return field_options_apply(&p->v->fields, p->spec, p->spec->job, argv, argc, &p->arena);
+}
+
+static int report(const Chronos__V1__Schedule *s, const char *done, uint32_t output) {
+    char when[32], after[SCHEDULE_AFTER_BYTES];
+
+    if (output == CLI_JSON)
+        return schedule_print(s, output);
+    if (s->paused)
+        printf("%s %s, paused\n", s->spec->name, done);
+    else if (s->spec->n_after > 0 && !s->finished)
+        printf("%s %s, runs %s\n", s->spec->name, done,
+               schedule_after_text(s->spec, after, sizeof(after)));
+    else if (s->next_run_ms > 0)
+        printf("%s %s, next run %s\n", s->spec->name, done, text_time(s->next_run_ms, when));
+    else
+        printf("%s %s, no run to come\n", s->spec->name, done);
+    return EXIT_CODE_OK;
+}
+
+/* ---- create -----------------------------------------------------------------------------------
+ */
+
+static void new_spec(struct put *p, char *name) {
+    p->spec = must_have(arena_zalloc(&p->arena, sizeof(*p->spec)));
+    chronos__v1__schedule_spec__init(p->spec);
+    p->spec->name = name;
+    p->spec->job = new_job(&p->arena);
+}
+
+/* A backup of three hours would else be ended every night, and nobody had said so. On standard
+ * error: standard output is for what was made. */
+static void tell_limit(const struct put *p, const Chronos__V1__JobSpec *job) {
+    char text[UNITS_TEXT_BYTES_MAX];
+
+    if (p->spec->job->run_timeout_ms == 0 && job->run_timeout_ms > 0)
+        (void) fprintf(
+            stderr, "each run is ended after %s: --timeout changes that, --no-timeout lifts it\n",
+            units_print_duration((uint64_t) job->run_timeout_ms, text));
+}
+
+static int send_create(const struct put *p) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__ScheduleResponse *res = NULL;
+    char random_key[CLI_KEY_BYTES];
+    const char *key = cli_key(p->v->key, random_key);
+    struct client_error e;
+    int r = cli_connect(&p->v->fields.common, &c);
+    if (r != 0)
+        return r;
+    if (schedule_try_create(c, p->spec, p->v->paused, key, &res, &e) != 0)
+        return cli_fail_keyed(p->spec->name, &e, key);
+    r = report(res->schedule, "created", p->v->fields.common.output);
+    tell_limit(p, res->schedule->spec->job);
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int run_create(void *values, char **rest, size_t rest_count) {
+    struct put p = {.v = values};
+    int r;
+
+    ASSERT(rest_count >= 1);
+    arena_init(&p.arena, SCHEDULE_ARENA_BYTES);
+    new_spec(&p, rest[0]);
+    r = set_fields(&p, rest + 1, rest_count - 1);
+    if (r == 0 && p.spec->n_cron == 0 && p.spec->n_after == 0)
+        r = cli_usage(
+            "when should it run? --cron '0 9 * * mon-fri', --after OTHER, or --cron "
+            "@manual");
+    if (r == 0 && p.spec->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
+        r = cli_usage("what should run? chronos schedule create NAME ... -- COMMAND [ARGUMENT...]");
+    if (r == 0)
+        r = send_create(&p);
+    arena_done(&p.arena);
+    return r;
+}
+
+/* ---- update -----------------------------------------------------------------------------------
+ */
+
+/* The stored definition, without what the node completed it with. */
+static int fetch(struct put *p, struct client *c, const char *name, uint64_t *ret_version) {
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+
+    if (schedule_try_get(c, name, &res, &e) != 0)
+        return cli_fail(name, &e);
+    p->spec = must_have(schedule_spec_copy(res->schedule->spec, &p->arena));
+    *ret_version = res->schedule->version;
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    schedule_spec_strip(p->spec);
+    if (!p->spec->job)
+        p->spec->job = new_job(&p->arena);
+    return 0;
+}
+
+static int change(struct put *p, char **argv, size_t argc) {
+    for (size_t i = 0; i < p->v->unset.count; i++) {
+        if (!field_options_unset(p->spec, p->v->unset.items[i]))
+            return cli_usage("--unset %.64s: is no option of this command", p->v->unset.items[i]);
+    }
+    return set_fields(p, argv, argc);
+}
+
+static int update(struct put *p, char **rest, size_t rest_count) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+    const Chronos__V1__ScheduleSpec *before;
+    uint64_t version = 0;
+    int r = cli_connect(&p->v->fields.common, &c);
+
+    if (r == 0)
+        r = fetch(p, c, rest[0], &version);
+    if (r != 0)
+        return r;
+    before = schedule_spec_copy(p->spec, &p->arena);
+    r = change(p, rest + 1, rest_count - 1);
+    if (r != 0)
+        return r;
+    if (p->v->version > 0)
+        version = p->v->version;
+    if (schedule_try_update(c, p->spec, version, &res, &e) != 0)
+        return cli_fail(rest[0], &e);
+    r = report(res->schedule, "updated", p->v->fields.common.output);
+    if (p->v->fields.common.output == CLI_TABLE)
+        schedule_print_changes(schedule_spec_changes(before, res->schedule->spec, &p->arena));
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int run_update(void *values, char **rest, size_t rest_count) {
+    struct put p = {.v = values};
+    int r;
+
+    ASSERT(rest_count >= 1);
+    arena_init(&p.arena, SCHEDULE_ARENA_BYTES);
+    r = update(&p, rest, rest_count);
+    arena_done(&p.arena);
+    return r;
+}
+
+/* ---- tables -----------------------------------------------------------------------------------
+ */
+
+static const struct arg_group *const groups[] = {&field_options_schedule, &field_options_runs,
+                                                 NULL};
+
+static const struct arg_option create_options[] = {
+    {"paused", 0, ARG_FLAG, NULL, "begin paused", NULL, NULL, offsetof(struct put_values, paused),
+     0, 0},
+    {"idempotency-key", 0, ARG_STRING, "KEY", "the same key creates it only once (default: random)",
+     NULL, NULL, offsetof(struct put_values, key), 0, 0},
+    CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
+};
+
+static const struct arg_option update_options[] = {
+    {"version", 0, ARG_UINT, "N", "only when this is its version (default: as just read)", NULL,
+     NULL, offsetof(struct put_values, version), 1, 0},
+    {"unset", 0, ARG_LIST, "OPTION", "back to the default", NULL, NULL,
+     offsetof(struct put_values, unset), 0, 0},
+    CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
+};
+
+const struct arg_command cmd_schedule_create = {
+    .name = "create",
+    .summary = "create a schedule",
+    .positional = "NAME -- COMMAND [ARGUMENT...]",
+    .details =
+        "docs/semantics.md has the language of expressions. `schedule preview --cron` shows what\n"
+        "one will do, without creating anything.",
+    .examples =
+        "  chronos schedule create report --cron '0 9 * * mon-fri' --tz Europe/Berlin -- report\n"
+        "  chronos schedule create sync --cron '@every 90s' --overlap skip -s 'rsync -a /a /b'\n"
+        "  chronos schedule create verify --after backup -- ./verify\n"
+        "  chronos schedule create night --cron '30 2 * * *' --exclude '* * 24-26 12 *' -- night",
+    .options = create_options,
+    .options_count = ARRAY_LEN(create_options),
+    .groups = groups,
+    .values_bytes = sizeof(struct put_values),
+    .rest_min = 1,
+    .rest_max = SIZE_MAX,
+    .run = run_create,
+};
+
+const struct arg_command cmd_schedule_update = {
+    .name = "update",
+    .summary = "change a schedule",
+    .positional = "NAME [-- COMMAND [ARGUMENT...]]",
+    .details =
+        "What is not given stays. A list that is given replaces the stored one. When someone else\n"
+        "changes the schedule at the same moment, nothing is done and the exit code is 1.",
+    .examples =
+        "  chronos schedule update report --cron '0 10 * * mon-fri'\n"
+        "  chronos schedule update report --unset spread --unset labels\n"
+        "  chronos schedule update report -- /opt/report --all",
+    .options = update_options,
+    .options_count = ARRAY_LEN(update_options),
+    .groups = groups,
+    .values_bytes = sizeof(struct put_values),
+    .rest_min = 1,
+    .rest_max = SIZE_MAX,
+    .run = run_update,
+};

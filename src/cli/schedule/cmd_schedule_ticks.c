@@ -1,0 +1,279 @@
+/* `chronos schedule history`, `missed` and `backfill`: ticks in tables. */
+#include "cli/schedule/cli_schedule.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define PAGE_SIZE_MAX 1000
+
+/* ---- history and missed -----------------------------------------------------------------------
+ */
+
+struct ticks_values {
+    struct cli_common common;
+    uint64_t limit;
+    bool stale;
+};
+
+struct ticks {
+    const struct ticks_values *v;
+    struct table table;
+    json_t *ticks; /* owned; JSON only */
+    uint64_t count;
+    char *token; /* owned; NULL = done */
+};
+
+static void add_tick(struct ticks *t, const Chronos__V1__TickOutcome *o) {
+    t->count++;
+    if (t->ticks)
+        cli_json_add(t->ticks, json_from_message(&o->base));
+    else
+        schedule_tick_row(&t->table, o);
+}
+
+static int fetch_ticks(struct client *c, struct ticks *t, Chronos__V1__ListTicksRequest *req) {
+    Chronos__V1__ListTicksResponse *res;
+    ProtobufCMessage *reply = NULL;
+    int r;
+
+    req->page_size = (uint32_t) MIN(t->v->limit - t->count, (uint64_t) PAGE_SIZE_MAX);
+    req->page_token = t->token ? t->token : (char *) (uintptr_t) "";
+    r = schedule_call(c, req->name, "ListTicks", &req->base,
+                      &chronos__v1__list_ticks_response__descriptor, &reply);
+    if (r != 0)
+        return r;
+    res = (Chronos__V1__ListTicksResponse *) reply;
+    for (size_t i = 0; i < res->n_ticks; i++)
+        add_tick(t, res->ticks[i]);
+    free(t->token);
+    t->token = cli_page_token(res->next_page_token);
+    chronos__v1__list_ticks_response__free_unpacked(res, NULL);
+    return 0;
+}
+
+static void print_ticks(const struct ticks *t) {
+    if (t->ticks)
+        cli_print_json(json_pack("{s:O, s:b}", "ticks", t->ticks, "more", t->token ? 1 : 0));
+    else
+        table_print(&t->table, stdout);
+}
+
+static int list_ticks(const struct ticks_values *v, char *name, bool only_missed) {
+    Chronos__V1__ListTicksRequest req = CHRONOS__V1__LIST_TICKS_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct ticks t = {.v = v};
+    int r = cli_connect(&v->common, &c);
+
+    if (r != 0)
+        return r;
+    req.name = name;
+    req.only_missed = only_missed;
+    req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
+                               : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+    table_init(&t.table, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.table.spare = "LATE,TOOK";
+    if (v->common.output == CLI_JSON)
+        t.ticks = json_array();
+    do
+        r = fetch_ticks(c, &t, &req);
+    while (r == 0 && t.token && t.count < v->limit);
+    if (r == 0)
+        print_ticks(&t);
+    free(t.token);
+    json_decref(t.ticks);
+    table_done(&t.table);
+    return r;
+}
+
+static int run_history(void *values, char **rest, size_t rest_count) {
+    ASSERT(rest_count == 1);
+    return list_ticks(values, rest[0], /* only_missed= */ false);
+}
+
+static int run_missed(void *values, char **rest, size_t rest_count) {
+    ASSERT(rest_count == 1);
+    return list_ticks(values, rest[0], /* only_missed= */ true);
+}
+
+static const struct arg_option ticks_options[] = {
+    {"limit", 'n', ARG_UINT, "N", "show at most this many", "100", NULL,
+     offsetof(struct ticks_values, limit), 1, 100000},
+    {"stale", 0, ARG_FLAG, NULL, "show what the asked node knows, without asking the leader", NULL,
+     NULL, offsetof(struct ticks_values, stale), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_history = {
+    .name = "history",
+    .summary = "show each tick with its outcome and job, newest first",
+    .positional = "NAME",
+    .details = "A line may stand for several ticks that were not run for one reason.",
+    .examples = "  chronos schedule history report -n 10",
+    .options = ticks_options,
+    .options_count = ARRAY_LEN(ticks_options),
+    .values_bytes = sizeof(struct ticks_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_history,
+};
+
+const struct arg_command cmd_schedule_missed = {
+    .name = "missed",
+    .summary = "show ticks that were not run, and why",
+    .positional = "NAME",
+    .examples = "  chronos schedule missed report",
+    .options = ticks_options,
+    .options_count = ARRAY_LEN(ticks_options),
+    .values_bytes = sizeof(struct ticks_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_missed,
+};
+
+/* ---- backfill ---------------------------------------------------------------------------------
+ */
+
+#define BACKFILL_KEY_LEVEL 2 /* nodes below this feature level do not look at the key */
+
+struct backfill_values {
+    struct cli_common common;
+    const char *key;
+    const char *from;
+    const char *until;
+    bool ignore_overlap;
+    bool only_missed;
+    bool dry_run;
+};
+
+static int parse_bound(const char *option, const char *text, int64_t *ret_ms) {
+    if (!text)
+        return cli_usage("--%s is needed: a past instant, or 2h (ago)", option);
+    return cli_time(option, text, /* ahead= */ false, ret_ms);
+}
+
+static void report_backfill(const struct backfill_values *v,
+                            const Chronos__V1__BackfillScheduleResponse *res) {
+    struct table t;
+
+    if (v->common.output == CLI_JSON) {
+        cli_print_message(&res->base);
+        return;
+    }
+    if (v->dry_run) {
+        printf("%" PRIu64 " tick%s would run\n", res->ticks, res->ticks == 1 ? "" : "s");
+        return;
+    }
+    table_init(&t, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.spare = "LATE,TOOK";
+    for (size_t i = 0; i < res->n_outcomes; i++)
+        schedule_tick_row(&t, res->outcomes[i]);
+    table_print(&t, stdout);
+    table_done(&t);
+    if (res->n_outcomes < res->ticks)
+        fprintf(stderr,
+                "%" PRIu64 " ticks were run before; of the first the history knows no more\n",
+                res->ticks);
+}
+
+/* Whether every node that may take the call honours the key. Otherwise the request goes without
+ * one, and so is sent only once. */
+static int keys_are_known(struct client *c, const char *what, bool *ret) {
+    Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+
+    ask.local_only = true;
+    if (client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
+                    &chronos__v1__get_cluster_status_response__descriptor, &reply, &e) != 0)
+        return cli_fail(what, &e);
+    *ret = ((Chronos__V1__GetClusterStatusResponse *) reply)->feature_level >= BACKFILL_KEY_LEVEL;
+    protobuf_c_message_free_unpacked(reply, NULL);
+    return 0;
+}
+
+/* For another try the range must be the same, so it is told in full. */
+static int fail_backfill(const Chronos__V1__BackfillScheduleRequest *req,
+                         const struct client_error *e) {
+    char from[SCHEDULE_INSTANT_BYTES], until[SCHEDULE_INSTANT_BYTES];
+    int r = cli_fail(req->name, e);
+
+    if (e->is_unclear && req->idempotency_key[0])
+        fprintf(stderr, "To repeat it safely: --idempotency-key %s --from %s --until %s\n",
+                req->idempotency_key, schedule_print_instant(req->from_ms, from),
+                schedule_print_instant(req->until_ms, until));
+    return r;
+}
+
+static int run_backfill(void *values, char **rest, size_t rest_count) {
+    const struct backfill_values *v = values;
+    Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    char key[CLI_KEY_BYTES];
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    bool with_key = false;
+    int r = parse_bound("from", v->from, &req.from_ms);
+
+    ASSERT(rest_count == 1);
+    if (r == 0)
+        r = parse_bound("until", v->until, &req.until_ms);
+    if (r == 0)
+        r = cli_connect(&v->common, &c);
+    if (r != 0)
+        return r;
+    req.name = rest[0];
+    req.ignore_overlap = v->ignore_overlap;
+    req.dry_run = v->dry_run;
+    req.only_missed = v->only_missed;
+    if (v->only_missed) /* an older node would run all */
+        r = schedule_needs_level_2(c, rest[0], "--only-missed");
+    if (r == 0 && !v->dry_run)
+        r = keys_are_known(c, rest[0], &with_key);
+    if (r != 0)
+        return r;
+    if (v->key && !with_key && !v->dry_run)
+        return cli_usage("--idempotency-key: some nodes of this cluster are too old for it");
+    if (with_key)
+        req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
+    if (schedule_try(c, "BackfillSchedule", &req.base,
+                     &chronos__v1__backfill_schedule_response__descriptor, &reply, &e) != 0)
+        return fail_backfill(&req, &e);
+    report_backfill(v, (Chronos__V1__BackfillScheduleResponse *) reply);
+    protobuf_c_message_free_unpacked(reply, NULL);
+    return EXIT_CODE_OK;
+}
+
+static const struct arg_option backfill_options[] = {
+    {"from", 0, ARG_STRING, "TIME", "first instant of the range: 2026-07-01T00:00:00Z, 6h (ago)",
+     NULL, NULL, offsetof(struct backfill_values, from), 0, 0},
+    {"until", 0, ARG_STRING, "TIME", "end of the range, itself not in it", NULL, NULL,
+     offsetof(struct backfill_values, until), 0, 0},
+    {"ignore-overlap", 0, ARG_FLAG, NULL, "run them beside each other whatever the policy says",
+     NULL, NULL, offsetof(struct backfill_values, ignore_overlap), 0, 0},
+    {"only-missed", 0, ARG_FLAG, NULL, "only those that the history shows as not run", NULL, NULL,
+     offsetof(struct backfill_values, only_missed), 0, 0},
+    {"dry-run", 0, ARG_FLAG, NULL, "only count", NULL, NULL,
+     offsetof(struct backfill_values, dry_run), 0, 0},
+    {"idempotency-key", 0, ARG_STRING, "KEY",
+     "the same key with the same range runs only once (default: random)", NULL, NULL,
+     offsetof(struct backfill_values, key), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_schedule_backfill = {
+    .name = "backfill",
+    .summary = "run the ticks of a past range now",
+    .positional = "NAME",
+    .details = "Oldest first, at most 1,000. The overlap policy holds unless told otherwise.",
+    .examples =
+        "  chronos schedule backfill report --from 2026-07-01 --until 2026-07-04 --dry-run\n"
+        "  chronos schedule backfill report --from 6h --until 1h --only-missed",
+    .options = backfill_options,
+    .options_count = ARRAY_LEN(backfill_options),
+    .values_bytes = sizeof(struct backfill_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_backfill,
+};

@@ -1,0 +1,167 @@
+#include "cli/schedule/crontab_mail.h"
+
+#include "base/map.h"
+#include "cli/schedule/cli_schedule.h"
+#include "cli/specfile/crontab.h"
+#include "cli/must.h"
+#include "core/fsm/notify/notices.h"
+
+#include <ctype.h>
+#include <string.h>
+#include <strings.h>
+
+#include "chronos/v1/notify_service.pb-c.h"
+
+#define SERVICE "/chronos.v1.NotifyService/"
+#define EMAIL CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_EMAIL
+#define NAMES_TRIED 10
+#define BETWEEN ", \t"
+
+struct receivers {
+    struct client *client;
+    struct arena *arena;
+    FILE *out;
+    bool dry_run;
+    const Chronos__V1__ListNotifiersResponse *there;
+    struct bytesmap names; /* by address: the notifier's name, "" = it cannot be had */
+};
+
+static const Chronos__V1__Notifier *by_name(const struct receivers *r, const char *name) {
+    for (size_t i = 0; i < r->there->n_notifiers; i++)
+        if (strcmp(r->there->notifiers[i]->name, name) == 0)
+            return r->there->notifiers[i];
+    return NULL;
+}
+
+static const Chronos__V1__Notifier *by_address(const struct receivers *r, const char *address) {
+    for (size_t i = 0; i < r->there->n_notifiers; i++)
+        if (r->there->notifiers[i]->format == EMAIL &&
+            strcasecmp(r->there->notifiers[i]->address, address) == 0)
+            return r->there->notifiers[i];
+    return NULL;
+}
+
+/* "ops-example.com" for ops@example.com; a number follows when others have the name. */
+static char *free_name(const struct receivers *r, const char *address) {
+    char *name = NULL;
+
+    for (unsigned i = 1; i <= NAMES_TRIED && (!name || by_name(r, name)); i++) {
+        name = must_have(i == 1 ? arena_strdup(r->arena, address)
+                                : arena_printf(r->arena, "%s-%u", address, i));
+        for (char *p = name; *p; p++)
+            if (!isalnum((unsigned char) *p) && !strchr("._-", *p))
+                *p = '-';
+    }
+    return name;
+}
+
+/* The new notifier's name, or "". */
+static const char *create(const struct receivers *r, const char *address) {
+    Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
+    ProtobufCMessage *res = NULL;
+    struct client_error e;
+
+    req.name = free_name(r, address);
+    req.format = EMAIL;
+    req.address = (char *) (uintptr_t) address; /* packing reads only */
+    req.only_named = true;
+    if (!r->dry_run &&
+        client_call(r->client, SERVICE "CreateNotifier", &req.base,
+                    &chronos__v1__create_notifier_response__descriptor, &res, &e) != 0) {
+        fprintf(stderr, "chronos: MAILTO %.256s: gets no messages: %s\n", address, e.message);
+        return "";
+    }
+    if (res)
+        protobuf_c_message_free_unpacked(res, NULL);
+    fprintf(r->out, "+ notifier %s  mails %s when an entry breaks\n", req.name, address);
+    return r->dry_run ? "" : req.name; /* only one that is there can be named */
+}
+
+static const char *receiver(struct receivers *r, const char *address) {
+    struct slice key = slice_of(address, strlen(address));
+    const char *name = bytesmap_get(&r->names, key);
+    const Chronos__V1__Notifier *n = name ? NULL : by_address(r, address);
+
+    if (name)
+        return name;
+    if (strchr(address, '@')) {
+        name = n ? n->name : create(r, address);
+    } else {
+        fprintf(stderr, "chronos: MAILTO %.256s: gets no messages: it is no mail address\n",
+                address);
+        name = "";
+    }
+    must_do(bytesmap_put(&r->names, key, (void *) (uintptr_t) name));
+    return name;
+}
+
+static void take(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const char *mailto) {
+    const struct schedule_field *to = schedule_field_of("notify_to", /* job= */ false);
+    const char *p = mailto + strspn(mailto, BETWEEN);
+    Chronos__V1__NotifyRule *stored = spec->notify;
+
+    if (stored) {
+        spec->notify = must_have(arena_memdup(r->arena, stored, sizeof(*stored)));
+        schedule_field_clear(to, &spec->base);
+    }
+    while (*p) {
+        size_t len = strcspn(p, BETWEEN);
+        char *address = must_have(arena_printf(r->arena, "%.*s", (int) len, p));
+        const char *name = receiver(r, address);
+        struct errtext why;
+
+        if (name[0] && schedule_field_count(to, &spec->base) < FSM_NOTIFY_TO_MAX)
+            must_do(schedule_field_set(to, &spec->base, name, r->arena, &why));
+        else if (name[0])
+            fprintf(stderr, "chronos: MAILTO %.256s: gets no messages of %s: at most %d are told\n",
+                    address, spec->name, (int) FSM_NOTIFY_TO_MAX);
+        p += len;
+        p += strspn(p, BETWEEN);
+    }
+    if (!r->dry_run && schedule_field_count(to, &spec->base) == 0)
+        spec->notify = stored; /* the earlier receivers are better than none */
+}
+
+static const char *mailto_of(const Chronos__V1__ScheduleSpec *s) {
+    for (size_t i = 0; i < s->n_labels; i++)
+        if (strcmp(s->labels[i]->key, CRONTAB_MAILTO_LABEL) == 0)
+            return s->labels[i]->value;
+    return NULL;
+}
+
+/* False after saying why: nobody can be told. */
+static bool ask(struct client *c, ProtobufCMessage **ret) {
+    Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
+    struct client_error e = {.message = "not all nodes of the cluster know messages yet"};
+    uint32_t level = 0;
+    int r = client_feature_level(c, &level, &e);
+
+    if (r == 0 && level >= FSM_NOTICES_LEVEL)
+        r = client_call(c, SERVICE "ListNotifiers", &req.base,
+                        &chronos__v1__list_notifiers_response__descriptor, ret, &e);
+    if (!*ret)
+        fprintf(stderr, "chronos: MAILTO: cannot be set up, so who is told stays as it is: %s\n",
+                e.message);
+    return *ret;
+}
+
+void crontab_mail_take(struct client *c, const struct schedule_list *l, bool dry_run,
+                       struct arena *arena, FILE *out) {
+    struct receivers r = {.client = c, .arena = arena, .out = out, .dry_run = dry_run};
+    ProtobufCMessage *there = NULL;
+
+    bytesmap_init(&r.names);
+    for (size_t i = 0; i < l->count; i++) {
+        const char *mailto = mailto_of(l->items[i]);
+
+        if (!mailto || !strchr(mailto, '@'))
+            continue;
+        if (!there && !ask(c, &there))
+            break;
+        r.there = (const Chronos__V1__ListNotifiersResponse *) there;
+        take(&r, l->items[i], mailto);
+    }
+    bytesmap_done(&r.names);
+    if (there)
+        protobuf_c_message_free_unpacked(there, NULL);
+}

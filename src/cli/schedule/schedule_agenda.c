@@ -1,0 +1,154 @@
+/* `chronos schedule preview --day`: the runs of many schedules in the order of time, as cron's log
+ * has them. Paused schedules are shown too. Declared in cli_schedule.h. */
+#include "cli/job/cli_job.h"
+#include "cli/schedule/cli_schedule.h"
+#include "cli/must.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define DAY_MS (24 * 3600 * 1000LL)
+#define RUNS_MAX 1000000
+#define FIRST_PAGE 25 /* enough for all that run hourly or less */
+#define PAGE 1000
+#define COMMAND_BYTES 1024
+
+struct run {
+    int64_t start_ms;
+    const char *name, *command;
+    bool paused;
+};
+
+struct agenda {
+    struct client *client;
+    struct arena arena;
+    struct buf runs; /* of struct run */
+    int64_t from_ms;
+};
+
+/* Add the runs after req->from_ms, which moves on. req->count becomes 0 at the end of the day. */
+static int add_page(struct agenda *a, Chronos__V1__PreviewScheduleRequest *req, struct run run) {
+    const Chronos__V1__PreviewScheduleResponse *res;
+    ProtobufCMessage *reply = NULL;
+    int r = schedule_call(a->client, req->name, "PreviewSchedule", &req->base,
+                          &chronos__v1__preview_schedule_response__descriptor, &reply);
+
+    if (r != 0)
+        return r;
+    res = (const Chronos__V1__PreviewScheduleResponse *) reply;
+    req->count = 0;
+    for (size_t i = 0; i < res->n_instants; i++) {
+        const Chronos__V1__PreviewInstant *p = res->instants[i];
+
+        if (!p->fires || p->tick_ms <= req->from_ms)
+            continue;
+        req->count = p->tick_ms < a->from_ms + DAY_MS ? PAGE : 0;
+        if (req->count == 0)
+            break;
+        req->from_ms = p->tick_ms;
+        run.start_ms = p->start_ms;
+        must_do(buf_append(&a->runs, &run, sizeof(run)));
+    }
+    protobuf_c_message_free_unpacked(reply, NULL);
+    if (a->runs.len / sizeof(run) > RUNS_MAX)
+        return cli_usage("--day: the day has more than 1,000,000 runs; choose some with --label");
+    return 0;
+}
+
+static int add_schedule(void *arg, const Chronos__V1__Schedule *s) {
+    Chronos__V1__PreviewScheduleRequest req = CHRONOS__V1__PREVIEW_SCHEDULE_REQUEST__INIT;
+    struct agenda *a = arg;
+    struct run run = {.paused = s->paused};
+    char text[COMMAND_BYTES];
+    const char *command =
+        s->spec->job ? cli_job_command_text(s->spec->job, text, sizeof(text)) : "";
+    int r = 0;
+
+    run.name = must_have(arena_strdup(&a->arena, s->spec->name));
+    run.command = must_have(arena_strdup(&a->arena, command));
+    req.name = s->spec->name;
+    req.from_ms = MAX(a->from_ms - 1, (int64_t) 1);
+    req.count = FIRST_PAGE;
+    while (r == 0 && req.count > 0)
+        r = add_page(a, &req, run);
+    return r;
+}
+
+static int add_named(struct agenda *a, const char *name) {
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+    int r;
+
+    if (schedule_try_get(a->client, name, &res, &e) != 0)
+        return cli_fail(name, &e);
+    r = add_schedule(a, res->schedule);
+    chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int compare_runs(const void *a, const void *b) {
+    const struct run *x = a, *y = b;
+
+    if (x->start_ms != y->start_ms)
+        return x->start_ms < y->start_ms ? -1 : 1;
+    return strcmp(x->name, y->name);
+}
+
+static void print_json(const struct run *runs, size_t count) {
+    json_t *list = must_have(json_array());
+    char when[SCHEDULE_INSTANT_BYTES];
+
+    for (size_t i = 0; i < count; i++)
+        cli_json_add(list, json_pack("{s:s, s:s, s:b}", "utc",
+                                     schedule_print_instant(runs[i].start_ms, when), "schedule",
+                                     runs[i].name, "paused", (int) runs[i].paused));
+    cli_print_json(list);
+}
+
+static void print_table(const struct run *runs, size_t count) {
+    static const struct table_column columns[] = {
+        {"TIME", TABLE_LEFT, false},
+        {"SCHEDULE", TABLE_LEFT, false},
+        {"STATE", TABLE_LEFT, false},
+        {"COMMAND", TABLE_LEFT, true},
+    };
+    struct table t;
+    char when[32];
+
+    table_init(&t, columns, ARRAY_LEN(columns));
+    for (size_t i = 0; i < count; i++) {
+        table_add(&t, NULL, "%s", text_time_zoned(runs[i].start_ms, when));
+        table_add(&t, NULL, "%s", runs[i].name);
+        table_add(&t, NULL, "%s", runs[i].paused ? "paused" : "active");
+        table_add(&t, NULL, "%s", runs[i].command);
+    }
+    table_print(&t, stdout);
+    table_done(&t);
+}
+
+int schedule_print_agenda(const struct cli_common *common, const char *name,
+                          const struct arg_list *labels, int64_t from_ms) {
+    const struct schedule_filter f = {.labels = labels};
+    struct agenda a = {.from_ms = from_ms};
+    struct run *runs;
+    size_t count;
+    int r = cli_connect(common, &a.client);
+
+    if (r != 0)
+        return r;
+    arena_init(&a.arena, SCHEDULE_ARENA_BYTES);
+    buf_init(&a.runs, SCHEDULE_ARENA_BYTES);
+    r = name ? add_named(&a, name) : schedule_each(a.client, &f, add_schedule, &a);
+    runs = (void *) a.runs.data;
+    count = a.runs.len / sizeof(*runs);
+    if (r == 0 && count > 0)
+        qsort(runs, count, sizeof(*runs), compare_runs);
+    if (r == 0 && common->output == CLI_JSON)
+        print_json(runs, count);
+    else if (r == 0)
+        print_table(runs, count);
+    buf_done(&a.runs);
+    arena_done(&a.arena);
+    a.client = client_free(a.client);
+    return r;
+}

@@ -1,0 +1,428 @@
+/* What `schedule apply` and `import` do: compare the definitions they have read with the stored
+ * ones, show what would change and which next runs move, and carry it out. */
+#include "cli/schedule/cli_schedule.h"
+#include "cli/job/job_level.h"
+#include "cli/must.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define DIFFERENCES_BYTES_MAX ((size_t) 64 * 1024)
+
+enum action { ACTION_NONE, ACTION_CREATE, ACTION_UPDATE, ACTION_DELETE };
+
+static const char *const action_names[] = {"unchanged", "create", "update", "delete"};
+static const char *const action_marks[] = {"=", "+", "~", "-"};
+static const char *const action_colours[] = {NULL, "32", "33", "31"};
+
+struct step {
+    enum action action;
+    const char *name;
+    const char *label;               /* "crontab:7: NAME": names made by an import are in no file */
+    Chronos__V1__ScheduleSpec *spec; /* NULL: DELETE */
+    uint64_t version;                /* of the stored one */
+    const char *differences;         /* "cron, job.command" */
+    int64_t run_before_ms, run_after_ms; /* next runs; 0 = none */
+    uint32_t depth;                      /* it comes after those of smaller ones */
+    struct schedule_change *changes;
+    enum schedule_pause pause; /* what it is to become; UNSAID = it stays */
+    bool redefined;            /* more than its pause changes */
+    bool failed;
+};
+
+struct plan {
+    const struct schedule_plan_options *o;
+    struct client *client;
+    struct arena *arena;
+    const struct schedule_list *wanted; /* by name */
+    struct schedule_list pruned;        /* stored ones that go, by name */
+    struct step *steps;                 /* in the arena */
+    size_t count, capacity;
+    int worst; /* exit code of what failed */
+};
+
+static struct step *add_step(struct plan *p, enum action a, const char *name) {
+    struct step *s;
+
+    if (p->count == p->capacity) {
+        size_t n = MAX(2 * p->capacity, (size_t) 64);
+        struct step *grown = must_have(arena_zalloc(p->arena, n * sizeof(*grown)));
+
+        if (p->count > 0)
+            memcpy(grown, p->steps, p->count * sizeof(*grown));
+        p->steps = grown;
+        p->capacity = n;
+    }
+    s = &p->steps[p->count++];
+    s->action = a;
+    s->label = s->name = must_have(arena_strdup(p->arena, name));
+    return s;
+}
+
+/* ---- planning ---------------------------------------------------------------------------------
+ */
+
+/* When the definition would run next; the node refuses one that it does not understand. */
+static int preview(struct plan *p, struct step *s) {
+    Chronos__V1__PreviewScheduleRequest req = CHRONOS__V1__PREVIEW_SCHEDULE_REQUEST__INIT;
+    Chronos__V1__PreviewScheduleResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r;
+
+    if (job_level_check_schedule(p->client, s->spec, &e) != 0)
+        return cli_fail(s->label, &e);
+    req.spec = s->spec;
+    req.count = 1;
+    r = schedule_call(p->client, s->label, "PreviewSchedule", &req.base,
+                      &chronos__v1__preview_schedule_response__descriptor, &reply);
+    if (r != 0)
+        return r;
+    res = (Chronos__V1__PreviewScheduleResponse *) reply;
+    for (size_t i = 0; s->run_after_ms == 0 && i < res->n_instants; i++) {
+        if (res->instants[i]->fires)
+            s->run_after_ms = res->instants[i]->start_ms;
+    }
+    chronos__v1__preview_schedule_response__free_unpacked(res, NULL);
+    return 0;
+}
+
+static void compare_pause(struct plan *p, struct step *s, enum schedule_pause was,
+                          struct buf *keys) {
+    static const char *const words[] = {"unknown", "true", "false"};
+    const struct schedule_change change = {"paused", words[was], words[s->pause], s->changes};
+
+    if (s->pause == was)
+        s->pause = SCHEDULE_PAUSE_UNSAID;
+    if (s->pause == SCHEDULE_PAUSE_UNSAID)
+        return;
+    must_print(keys, "%spaused", keys->len > 0 ? ", " : "");
+    s->changes = must_have(arena_memdup(p->arena, &change, sizeof(change)));
+}
+
+static void compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *stored) {
+    struct buf b;
+
+    buf_init(&b, DIFFERENCES_BYTES_MAX);
+    schedule_spec_differences(stored->spec, s->spec, p->arena, &b);
+    s->redefined = b.len > 0;
+    if (s->redefined)
+        s->changes = schedule_spec_changes(stored->spec, s->spec, p->arena);
+    compare_pause(p, s, schedule_own_pause(stored), &b);
+    if (b.len > 0) {
+        s->action = ACTION_UPDATE;
+        s->differences =
+            must_have(arena_printf(p->arena, "%.*s", (int) b.len, (const char *) b.data));
+    }
+    buf_done(&b);
+    s->version = stored->version;
+    s->run_before_ms = stored->next_run_ms;
+    s->run_after_ms = s->action == ACTION_UPDATE ? 0 : stored->next_run_ms;
+}
+
+static int plan_one(struct plan *p, size_t i) {
+    Chronos__V1__ScheduleSpec *spec = p->wanted->items[i];
+    bool stays_paused = false;
+    struct step *s = add_step(p, ACTION_NONE, spec->name);
+    Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+    int r;
+
+    s->spec = spec;
+    s->pause = p->wanted->pauses[i];
+    s->label = must_have(arena_printf(p->arena, "%s: %s", p->wanted->places[i], s->name));
+    r = schedule_try_get(p->client, spec->name, &res, &e);
+    if (r == RPC_NOT_FOUND) {
+        s->action = ACTION_CREATE;
+        if (p->o->paused)
+            s->pause = SCHEDULE_PAUSE_ON;
+    } else if (r != 0) {
+        return cli_fail(s->label, &e);
+    } else {
+        compare(p, s, res->schedule);
+        stays_paused =
+            res->schedule->paused && s->run_before_ms == 0 && s->pause != SCHEDULE_PAUSE_OFF;
+        chronos__v1__schedule_response__free_unpacked(res, NULL);
+    }
+    r = s->action == ACTION_NONE ? 0 : preview(p, s);
+    if (stays_paused || s->pause == SCHEDULE_PAUSE_ON)
+        s->run_after_ms = 0;
+    return r;
+}
+
+static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
+    struct plan *p = arg;
+    struct step *s;
+
+    if (schedule_list_find(p->wanted, stored->spec->name) != SIZE_MAX ||
+        (p->o->may_prune && !p->o->may_prune(p->o->arg, stored->spec)))
+        return 0;
+    schedule_list_add(&p->pruned, schedule_spec_copy(stored->spec, p->arena), "",
+                      SCHEDULE_PAUSE_UNSAID, p->arena);
+    s = add_step(p, ACTION_DELETE, stored->spec->name);
+    s->version = stored->version;
+    s->run_before_ms = stored->next_run_ms;
+    return 0;
+}
+
+/* The node checks each definition alone. It cannot know which others the plan makes or deletes. */
+static int check_followed(struct plan *p, const struct step *s) {
+    for (size_t i = 0; i < s->spec->n_after; i++) {
+        const char *name = s->spec->after[i];
+        Chronos__V1__ScheduleResponse *res = NULL;
+        struct client_error e;
+
+        if (schedule_list_find(p->wanted, name) != SIZE_MAX)
+            continue;
+        if (schedule_list_find(&p->pruned, name) != SIZE_MAX)
+            return cli_usage("%s: after: --prune would delete %.128s", s->label, name);
+        if (schedule_try_get(p->client, name, &res, &e) == 0)
+            chronos__v1__schedule_response__free_unpacked(res, NULL);
+        else if (e.code == RPC_NOT_FOUND)
+            return cli_usage("%s: after: there is no schedule %.128s", s->label, name);
+    }
+    return 0;
+}
+
+/* What others follow is made before them, and goes after them. */
+static int order(struct plan *p) {
+    uint32_t *wanted, *pruned;
+    struct errtext why = {""};
+
+    if (schedule_order(p->wanted, p->arena, &wanted, &why) != 0)
+        return cli_usage("%s", why.s);
+    for (size_t i = 0; i < p->wanted->count; i++)
+        p->steps[i].depth = wanted[i];
+    if (schedule_order(&p->pruned, p->arena, &pruned, &why) != 0)
+        return cli_usage("%s", why.s);
+    for (size_t i = 0; i < p->pruned.count; i++)
+        p->steps[p->wanted->count + i].depth = pruned[i];
+    return 0;
+}
+
+/* All that are refused are told at once: nothing is done while there is one. */
+static int make_plan(struct plan *p) {
+    struct schedule_filter f = {.labels = p->o->labels};
+    size_t refused = 0;
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < p->wanted->count; i++) {
+        r = plan_one(p, i);
+        if (r == EXIT_CODE_USAGE) {
+            refused++;
+            r = 0;
+        }
+    }
+    if (r == 0 && refused > 0) {
+        fprintf(stderr, "chronos: %zu of %zu schedules refused; nothing was done\n", refused,
+                p->wanted->count);
+        return EXIT_CODE_USAGE;
+    }
+    if (r == 0 && p->o->prune)
+        r = schedule_each(p->client, &f, plan_prune, p);
+    for (size_t i = 0; r == 0 && i < p->wanted->count; i++)
+        r = check_followed(p, &p->steps[i]);
+    return r == 0 ? order(p) : r;
+}
+
+/* ---- showing ----------------------------------------------------------------------------------
+ */
+
+/* Each line of a text, behind @mark. */
+static void print_marked(char mark, const char *text) {
+    _cleanup_(freep) char *copy = must_have(strdup(text ? text : ""));
+
+    for (char *rest = copy; rest && *rest;) {
+        _cleanup_(freep) char *line = text_line(strsep(&rest, "\n"));
+
+        printf("      %c %s\n", mark, line);
+    }
+}
+
+static char *value_line(const char *text) {
+    return text_line(!text ? "(none)" : text[0] ? text : "\"\"");
+}
+
+void schedule_print_changes(const struct schedule_change *first) {
+    for (const struct schedule_change *c = first; c; c = c->next) {
+        _cleanup_(freep) char *key = text_line(c->key);
+        _cleanup_(freep) char *before = value_line(c->before);
+        _cleanup_(freep) char *after = value_line(c->after);
+
+        if ((c->before && strchr(c->before, '\n')) || (c->after && strchr(c->after, '\n'))) {
+            printf("    %s:\n", key);
+            print_marked('-', c->before);
+            print_marked('+', c->after);
+        } else {
+            printf("    %s: %s -> %s\n", key, before, after);
+        }
+    }
+}
+
+static void print_step(const struct step *s, bool colour) {
+    char before[32], after[SCHEDULE_AFTER_BYTES];
+    const char *c = colour ? action_colours[s->action] : NULL;
+
+    (void) text_time(s->run_before_ms, before);
+    if (s->spec && s->spec->n_after > 0)
+        (void) schedule_after_text(s->spec, after, sizeof(after));
+    else
+        (void) text_time(s->run_after_ms, after);
+    printf("%s%s%s%s %s%s", c ? "\x1b[" : "", c ? c : "", c ? "m" : "", action_marks[s->action],
+           s->name, c ? "\x1b[0m" : "");
+    switch (s->action) {
+    case ACTION_NONE:
+        break;
+    case ACTION_CREATE:
+        if (s->pause == SCHEDULE_PAUSE_ON)
+            printf("  paused");
+        else
+            printf("  next run %s", after);
+        break;
+    case ACTION_UPDATE:
+        printf("  %s", s->differences);
+        if (s->run_before_ms != s->run_after_ms)
+            printf("; next run %s -> %s", before, after);
+        break;
+    case ACTION_DELETE:
+        printf("  next run %s -> none", before);
+        break;
+    }
+    putchar('\n');
+    schedule_print_changes(s->changes);
+}
+
+static size_t count_action(const struct plan *p, enum action a) {
+    size_t n = 0;
+
+    for (size_t i = 0; i < p->count; i++)
+        n += p->steps[i].action == a;
+    return n;
+}
+
+static void print_plan(const struct plan *p) {
+    bool colour = text_colour_wanted(stdout);
+
+    for (size_t i = 0; i < p->count; i++) {
+        if (p->steps[i].action != ACTION_NONE)
+            print_step(&p->steps[i], colour);
+    }
+    printf("%zu to create, %zu to change, %zu to delete, %zu unchanged%s\n",
+           count_action(p, ACTION_CREATE), count_action(p, ACTION_UPDATE),
+           count_action(p, ACTION_DELETE), count_action(p, ACTION_NONE),
+           p->o->dry_run ? " (dry run: nothing was done)" : "");
+    (void) fflush(stdout);
+}
+
+static void print_json(const struct plan *p) {
+    json_t *steps = must_have(json_array());
+
+    for (size_t i = 0; i < p->count; i++) {
+        const struct step *s = &p->steps[i];
+        json_t *values = must_have(json_array());
+
+        for (const struct schedule_change *c = s->changes; c; c = c->next)
+            cli_json_add(values, json_pack("{s:s, s:s?, s:s?}", "key", c->key, "old", c->before,
+                                           "new", c->after));
+        cli_json_add(steps, json_pack("{s:s, s:s, s:s, s:I, s:I, s:b, s:o}", "name", s->name,
+                                      "action", action_names[s->action], "changes",
+                                      s->differences ? s->differences : "", "next_run_before_ms",
+                                      (json_int_t) s->run_before_ms, "next_run_after_ms",
+                                      (json_int_t) s->run_after_ms, "failed", (int) s->failed,
+                                      "values", values));
+    }
+    cli_print_json(json_pack("{s:o, s:b}", "plan", steps, "dry_run", (int) p->o->dry_run));
+}
+
+/* ---- carrying out -----------------------------------------------------------------------------
+ */
+
+/* The gRPC code. */
+static int take_step(struct plan *p, const struct step *s, struct client_error *e) {
+    Chronos__V1__ScheduleResponse *res = NULL;
+    char key[CLI_KEY_BYTES];
+    int r = 0;
+
+    switch (s->action) {
+    case ACTION_NONE:
+        break;
+    case ACTION_CREATE:
+        r = schedule_try_create(p->client, s->spec, s->pause == SCHEDULE_PAUSE_ON,
+                                cli_key(NULL, key), &res, e);
+        break;
+    case ACTION_UPDATE:
+        if (s->redefined)
+            r = schedule_try_update(p->client, s->spec, s->version, &res, e);
+        if (r == 0 && s->pause != SCHEDULE_PAUSE_UNSAID)
+            r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, e);
+        break;
+    case ACTION_DELETE:
+        r = schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);
+        break;
+    }
+    if (res)
+        chronos__v1__schedule_response__free_unpacked(res, NULL);
+    return r;
+}
+
+/* All that are at this depth. Returns how many failed. */
+static size_t take_level(struct plan *p, uint32_t depth, bool deletes) {
+    size_t failed = 0;
+
+    for (size_t i = 0; i < p->count; i++) {
+        struct step *s = &p->steps[i];
+        struct client_error e;
+        int r =
+            s->depth == depth && (s->action == ACTION_DELETE) == deletes ? take_step(p, s, &e) : 0;
+
+        if (r == 0)
+            continue;
+        s->failed = true;
+        failed++;
+        r = cli_fail(s->label, &e);
+        p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
+    }
+    return failed;
+}
+
+static void take_steps(struct plan *p) {
+    uint32_t deepest = 0;
+    size_t failed = 0;
+
+    for (size_t i = 0; i < p->count; i++)
+        deepest = MAX(deepest, p->steps[i].depth);
+    for (uint32_t depth = 0; depth <= deepest; depth++)
+        failed += take_level(p, depth, /* deletes= */ false);
+    if (failed > 0 && p->pruned.count > 0) { /* what failed may be the replacement of one */
+        for (size_t i = p->wanted->count; i < p->count; i++)
+            p->steps[i].failed = true;
+        fprintf(stderr, "chronos: %zu of the changes failed, so nothing was deleted\n", failed);
+        return;
+    }
+    for (uint32_t depth = deepest + 1; depth > 0; depth--)
+        failed += take_level(p, depth - 1, /* deletes= */ true);
+    if (failed > 0)
+        fprintf(stderr, "chronos: %zu of the changes failed; the others are done\n", failed);
+}
+
+int schedule_carry_out(const struct schedule_plan_options *o, const struct schedule_list *l,
+                       struct arena *arena) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct schedule_list wanted = schedule_list_sorted(l, NULL, arena);
+    struct plan p = {.o = o, .arena = arena, .wanted = &wanted};
+    int r = cli_connect(o->common, &c);
+
+    if (r != 0)
+        return r;
+    p.client = c;
+    r = make_plan(&p);
+    if (o->check_only)
+        return r;
+    if (r == 0 && o->common->output == CLI_TABLE)
+        print_plan(&p);
+    if (r == 0 && !o->dry_run)
+        take_steps(&p);
+    if (r == 0 && o->common->output == CLI_JSON)
+        print_json(&p);
+    return r != 0 ? r : p.worst;
+}

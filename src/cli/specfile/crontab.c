@@ -1,0 +1,603 @@
+/* The reader of cli/specfile/crontab.h. */
+#include "cli/specfile/crontab.h"
+
+#include "base/map.h"
+#include "cli/specfile/crontab_times.h"
+#include "cli/must.h"
+#include "lib/cron/cron.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <string.h>
+
+#define VARIABLES_MAX 256
+#define SLUG_BYTES_MAX 40
+#define NAME_BYTES_MAX 129
+#define LABEL_BYTES_MAX 255
+
+struct variable {
+    const char *name, *value;
+};
+
+struct reader {
+    const struct crontab_options *o;
+    struct arena *arena;
+    struct schedule_list list;
+    struct buf *notes;
+    struct errtext *reterr;
+    uint32_t line;
+    struct variable variables[VARIABLES_MAX]; /* HOME included; not SHELL, CRON_TZ, MAILTO */
+    size_t variables_count;
+    const char *time_zone, *shell, *mailto;
+    const char *given_name; /* by the comment above, or NULL */
+    /* The last job, while no variable has changed. Those that follow share its environment. */
+    const Chronos__V1__JobSpec *alike;
+    bool full; /* there are too many variables, and reading ends */
+    bool user_noted;
+    struct bytesmap names; /* made so far -> how often, as struct made */
+};
+
+struct made {
+    uint32_t count;
+    Chronos__V1__ScheduleSpec *spec; /* that has this name, or NULL */
+};
+
+static int refuse(const struct reader *r, const char *what, const char *why) {
+    errtext_set(r->reterr, "%.128s:%u: %.96s%s%.280s", r->o->name, r->line, what,
+                what[0] ? ": " : "", why);
+    return 1;
+}
+
+static void note(struct reader *r, const char *what, const char *why) {
+    must_print(r->notes, "%.128s:%u: %.200s: %s\n", r->o->name, r->line, what, why);
+}
+
+static const char *skip_space(const char *s) {
+    while (*s == ' ' || *s == '\t')
+        s++;
+    return s;
+}
+
+/* The word at *p as a new text; *p moves behind it and the space after it. */
+static const char *take_word(struct reader *r, const char **p) {
+    size_t len = strcspn(*p, " \t");
+    const char *word = must_have(arena_printf(r->arena, "%.*s", (int) len, *p));
+
+    *p = skip_space(*p + len);
+    return word;
+}
+
+/* ---- assignments ------------------------------------------------------------------------------
+ */
+
+/* NAME = VALUE, with quotes around either. False: it is none. */
+static bool split_assignment(struct reader *r, const char *line, const char **ret_name,
+                             const char **ret_value) {
+    const char *p = line, *name;
+    size_t len;
+    char quote = *p == '"' || *p == '\'' ? *p++ : '\0';
+
+    len = 0;
+    while (isalnum((unsigned char) p[len]) || p[len] == '_')
+        len++;
+    if (len == 0 || isdigit((unsigned char) p[0]) || (quote && p[len] != quote))
+        return false;
+    name = must_have(arena_printf(r->arena, "%.*s", (int) len, p));
+    p = skip_space(p + len + (quote ? 1 : 0));
+    if (*p != '=')
+        return false;
+    p = skip_space(p + 1);
+    len = strlen(p);
+    while (len > 0 && (p[len - 1] == ' ' || p[len - 1] == '\t'))
+        len--;
+    if (len >= 2 && (*p == '"' || *p == '\'') && p[len - 1] == *p) {
+        p++;
+        len -= 2;
+    }
+    *ret_name = name;
+    *ret_value = must_have(arena_printf(r->arena, "%.*s", (int) len, p));
+    return true;
+}
+
+static int set_variable(struct reader *r, const char *name, const char *value) {
+    r->alike = NULL;
+    for (size_t i = 0; i < r->variables_count; i++) {
+        if (strcmp(r->variables[i].name, name) == 0) {
+            r->variables[i].value = value;
+            return 0;
+        }
+    }
+    r->full = r->variables_count == VARIABLES_MAX;
+    if (r->full)
+        return refuse(r, name, "more than 256 variables");
+    r->variables[r->variables_count++] = (struct variable){.name = name, .value = value};
+    return 0;
+}
+
+static int assign(struct reader *r, const char *name, const char *value) {
+    if (strcmp(name, "CRON_TZ") == 0) {
+        r->time_zone = value;
+        return 0;
+    }
+    if (strcmp(name, "SHELL") == 0) {
+        if (value[0] != '/')
+            return refuse(r, "SHELL", "must be an absolute path");
+        r->shell = value;
+        return 0;
+    }
+    if (strcmp(name, "MAILTO") == 0) {
+        if (strlen(value) > LABEL_BYTES_MAX)
+            note(r, "MAILTO", "has more than 255 bytes and is left out: nobody gets mails by it");
+        r->mailto = value;
+        if (value[0] && !strchr(value, '@'))
+            note(r, "MAILTO", "is no mail address: who is told is as the queue or cluster has it");
+        return 0;
+    }
+    if (strncmp(name, "CHRONOS_", 8) == 0)
+        return refuse(r, name, "variables of this name are set by Chronos");
+    if (strcmp(name, "RANDOM_DELAY") == 0 || strcmp(name, "MAILFROM") == 0) {
+        note(r, name, "has no meaning here; it is left out");
+        return 0;
+    }
+    return set_variable(r, name, value);
+}
+
+/* ---- the command ------------------------------------------------------------------------------
+ */
+
+/* Split at the first % that is not escaped; \% is a %, further ones are newlines of the input (as
+ * in cron's do_command.c). *ret_input NULL = none. */
+static void split_input(struct reader *r, const char *text, char **ret_command, char **ret_input) {
+    size_t len = strlen(text);
+    char *out = must_have(arena_alloc(r->arena, len + 2)), *at = out;
+    bool escaped = false;
+
+    *ret_command = out;
+    *ret_input = NULL;
+    for (const char *p = text; *p; p++) {
+        if (escaped && *p != '%')
+            *at++ = '\\';
+        if (!escaped && *p == '%') {
+            *at++ = *ret_input ? '\n' : '\0';
+            if (!*ret_input)
+                *ret_input = at;
+            continue;
+        }
+        escaped = *p == '\\';
+        if (!escaped)
+            *at++ = *p;
+    }
+    if (escaped)
+        *at++ = '\\';
+    *at = '\0';
+}
+
+/* Whether a line of @text begins with @word: then the word cannot end it. */
+static bool has_line(const char *text, const char *word) {
+    size_t len = strlen(word);
+
+    for (const char *p = text; p; p = strchr(p, '\n') ? strchr(p, '\n') + 1 : NULL) {
+        if (strncmp(p, word, len) == 0)
+            return true;
+    }
+    return false;
+}
+
+static char *script_with_input(struct reader *r, const char *input, const char *last) {
+    const char *end = "CRON_INPUT";
+    size_t len = strlen(input);
+
+    while (has_line(input, end))
+        end = must_have(arena_printf(r->arena, "%s_", end));
+    return must_have(arena_printf(r->arena, "exec <<'%s'\n%s%s%s\n%s", end, input,
+                                  len > 0 && input[len - 1] == '\n' ? "" : "\n", end, last));
+}
+
+static void set_argv(struct reader *r, Chronos__V1__JobSpec *job, const char *const *argv,
+                     size_t count) {
+    job->command = must_have(arena_zalloc(r->arena, sizeof(*job->command)));
+    chronos__v1__command__init(job->command);
+    job->command->argv = must_have(arena_memdup(r->arena, argv, count * sizeof(*argv)));
+    job->command->n_argv = count;
+    job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND;
+}
+
+static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *text) {
+    bool sh = strcmp(r->shell, "/bin/sh") == 0;
+    char *command, *input;
+    const char *script;
+
+    split_input(r, text, &command, &input);
+    if (!command[0])
+        return refuse(r, "", "the command is empty");
+    if (input)
+        note(r, "%", "ends the command, as in cron; the rest is its input. \\% is a percent sign");
+    script = command;
+    if (input)
+        script = script_with_input(r, input, sh ? command : CRONTAB_OTHER_SHELL);
+    if (sh) {
+        job->shell = (char *) (uintptr_t) script;
+        job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+    } else if (input) {
+        set_argv(r, job, (const char *[]){"/bin/sh", "-c", script, r->shell, command}, 5);
+    } else {
+        set_argv(r, job, (const char *[]){r->shell, "-c", command}, 3);
+    }
+    return 0;
+}
+
+/* ---- names ------------------------------------------------------------------------------------
+ */
+
+static uint32_t hash(uint32_t h, const char *text) {
+    for (const char *p = text; *p; p++)
+        h = (h ^ (uint8_t) *p) * 16777619U;
+    return h * 16777619U;
+}
+
+/* Releases before 0.3.0 knew neither host nor file. */
+static uint32_t identity(const struct reader *r, const char *user, const char *command) {
+    uint32_t h = 2166136261U;
+
+    if (r->o->host)
+        h = hash(hash(h, r->o->host), r->o->file);
+    h = hash(h, user);
+    for (const char *p = command; *p; p++)
+        h = (h ^ (uint8_t) *p) * 16777619U;
+    return h;
+}
+
+static struct made *made_of(struct reader *r, char *name) {
+    struct slice key = slice_of(name, strlen(name));
+    struct made *m = bytesmap_get(&r->names, key);
+
+    if (!m) {
+        m = must_have(arena_zalloc(r->arena, sizeof(*m)));
+        must_do(bytesmap_put(&r->names, key, m));
+    }
+    return m;
+}
+
+/* "backup.sh-1f2e3d4c": the command's first word, and a hash of whose it is and all of it. Equal
+ * ones are numbered. */
+static char *make_name(struct reader *r, const char *user, const char *command) {
+    size_t len = strcspn(command, " \t;|&<>%");
+    const char *word = command;
+    char slug[SLUG_BYTES_MAX + 1], *name;
+    size_t used = 0;
+    struct made *m;
+
+    for (const char *p = command; p < command + len; p++) {
+        if (*p == '/' && p + 1 < command + len)
+            word = p + 1;
+    }
+    for (const char *p = word; p < command + len && used < SLUG_BYTES_MAX; p++)
+        slug[used++] = isalnum((unsigned char) *p) || strchr("._-", *p) ? *p : '_';
+    slug[used] = '\0';
+    name = must_have(arena_printf(r->arena, "%s%s-%08" PRIx32, r->o->prefix,
+                                  used > 0 ? slug : "entry", identity(r, user, command)));
+    m = made_of(r, name);
+    while (m->count++ > 0) {
+        char *numbered = must_have(arena_printf(r->arena, "%s-%" PRIu32, name, m->count));
+
+        if (made_of(r, numbered)->count++ == 0)
+            return numbered;
+    }
+    return name;
+}
+
+/* ---- entries ----------------------------------------------------------------------------------
+ */
+
+#define SIXTH_FIELD "a sixth field: cron has five, and no seconds"
+
+static int take_fields(struct reader *r, const char **p, const char **ret) {
+    const char *fields[5];
+    const char *why;
+    struct buf out;
+
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        if (!**p)
+            return refuse(r, "", "an entry has five fields and a command");
+        fields[i] = take_word(r, p);
+    }
+    buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
+    why = crontab_times(fields, r->arena, &out);
+    *ret = must_have(arena_printf(r->arena, "%.*s", (int) out.len, (const char *) out.data));
+    buf_done(&out);
+    return why ? refuse(r, *ret, why) : 0;
+}
+
+/* The five fields, or the word with '@', with one space between them. 1 = refused. */
+static int take_expression(struct reader *r, const char **p, const char **ret) {
+    struct errtext why = {""};
+    struct cron c;
+    int rc = 0;
+
+    if (**p == '@')
+        *ret = take_word(r, p);
+    else
+        rc = take_fields(r, p, ret);
+    if (rc == 0 && **p == '*') /* as cronie has it */
+        return refuse(r, "", SIXTH_FIELD);
+    if (rc != 0 || strcmp(*ret, "@reboot") == 0)
+        return rc;
+    rc = cron_parse(*ret, "", /* and_days= */ false, &c, &why);
+    if (rc == ERR_CONFIG)
+        return refuse(r, *ret, why.s);
+    must_do(rc);
+    return 0;
+}
+
+static void set_labels(struct reader *r, Chronos__V1__ScheduleSpec *spec, const char *user) {
+    const struct schedule_field *labels = schedule_field_of("labels", /* job= */ false);
+
+    if (user[0] && r->o->users_as_labels)
+        schedule_field_put(labels, &spec->base, CRONTAB_USER_LABEL, user, r->arena);
+    if (r->o->host) {
+        schedule_field_put(labels, &spec->base, CRONTAB_HOST_LABEL, r->o->host, r->arena);
+        schedule_field_put(labels, &spec->base, CRONTAB_FILE_LABEL, r->o->file, r->arena);
+    }
+    if (r->mailto && r->mailto[0] && strlen(r->mailto) <= LABEL_BYTES_MAX)
+        schedule_field_put(labels, &spec->base, CRONTAB_MAILTO_LABEL, r->mailto, r->arena);
+}
+
+static void set_environment(struct reader *r, const char *user, Chronos__V1__JobSpec *job) {
+    const struct schedule_field *env = schedule_field_of("env", /* job= */ true);
+
+    if (user[0] && !r->o->users_as_labels)
+        job->user = (char *) (uintptr_t) user;
+    job->working_dir = (char *) (uintptr_t) "~";
+    if (r->alike) {
+        job->env = r->alike->env;
+        job->n_env = r->alike->n_env;
+        job->working_dir = r->alike->working_dir;
+        return;
+    }
+    r->alike = job;
+    for (size_t i = 0; i < r->variables_count; i++) {
+        const struct variable *v = &r->variables[i];
+
+        schedule_field_add(env, &job->base, v->name, v->value, r->arena);
+        if (strcmp(v->name, "HOME") == 0 && v->value[0] == '/')
+            job->working_dir = (char *) (uintptr_t) v->value;
+    }
+}
+
+/* A definition that does what cron would. */
+static int build(struct reader *r, const char *user, const char *command,
+                 Chronos__V1__ScheduleSpec **ret) {
+    Chronos__V1__ScheduleSpec *spec = must_have(arena_zalloc(r->arena, sizeof(*spec)));
+    Chronos__V1__JobSpec *job = must_have(arena_zalloc(r->arena, sizeof(*job)));
+    int rc;
+
+    chronos__v1__schedule_spec__init(spec);
+    chronos__v1__job_spec__init(job);
+    spec->job = job;
+    spec->time_zone = (char *) (uintptr_t) r->time_zone;
+    spec->overlap = CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_ALLOW;
+    spec->missed = CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP;
+    job->run_timeout_ms = -1;
+    job->max_attempts = 1;
+    rc = set_payload(r, job, command);
+    set_labels(r, spec, user);
+    set_environment(r, user, job);
+    spec->name = r->given_name ? (char *) (uintptr_t) r->given_name : make_name(r, user, command);
+    if (rc == 0 && strlen(spec->name) >= NAME_BYTES_MAX)
+        return refuse(r, spec->name, "the name has more than 128 bytes");
+    *ret = spec;
+    return rc;
+}
+
+static void append(struct reader *r, Chronos__V1__ScheduleSpec *spec) {
+    const char *place = must_have(arena_printf(r->arena, "%.128s:%u", r->o->name, r->line));
+
+    made_of(r, spec->name)->spec = spec;
+    schedule_list_add(&r->list, spec, place, SCHEDULE_PAUSE_UNSAID, r->arena);
+}
+
+/* The schedule that lines of the same given name already made, or NULL. 1 = refused. */
+static int find_merged(struct reader *r, Chronos__V1__ScheduleSpec *spec,
+                       Chronos__V1__ScheduleSpec **ret) {
+    Chronos__V1__ScheduleSpec above;
+    struct arena scratch;
+    bool differs;
+
+    *ret = r->given_name ? made_of(r, spec->name)->spec : NULL;
+    if (!*ret)
+        return 0;
+    above = **ret;
+    above.n_cron = 0; /* @spec has none yet */
+    arena_init(&scratch, 16 * CRONTAB_BYTES_MAX);
+    differs = schedule_spec_changes(&above, spec, &scratch);
+    arena_done(&scratch);
+    return differs ? refuse(r, spec->name, "an entry above has this name and another command") : 0;
+}
+
+/* What stands between the times and the command. 1 = refused. */
+static int take_user(struct reader *r, const char **p, const char **ret) {
+    *ret = r->o->user ? r->o->user : "";
+    if (r->o->user_column)
+        *ret = take_word(r, p);
+    if (strchr(*ret, '/'))
+        return refuse(r, *ret, "this is no user; does this crontab have no user column?");
+    if (strncmp(*p, "-n", 2) == 0 &&
+        isblank((unsigned char) (*p)[2])) /* cronie: no mail when all went well */
+        *p = skip_space(*p + 3);
+    if (!**p)
+        return refuse(r, "",
+                      r->o->user_column ? "an entry of this form has a user and a command"
+                                        : "the command is missing");
+    if (**p == '-')
+        return refuse(r, take_word(r, p), "only the option -n can stand before a command");
+    if (**p == '*' || (**p != '%' && strspn(*p, "0123456789*?,-") == strcspn(*p, " \t%")))
+        return refuse(r, "", SIXTH_FIELD);
+    return 0;
+}
+
+static int read_entry(struct reader *r, const char *line) {
+    const char *p = line + (line[0] == '-'); /* SUSE: it is not logged */
+    const char *expression = "", *user = "";
+    Chronos__V1__ScheduleSpec *spec = NULL, *merged = NULL;
+    int rc = take_expression(r, &p, &expression);
+
+    if (rc == 0)
+        rc = take_user(r, &p, &user);
+    if (rc != 0)
+        return rc;
+    if (strcmp(expression, "@reboot") == 0) {
+        note(r, "@reboot", "the entry is left out: Chronos starts nothing with a machine");
+        return 0;
+    }
+    if (user[0] && !r->user_noted) {
+        r->user_noted = true;
+        note(r, user,
+             r->o->users_as_labels
+                 ? "users are kept as the label " CRONTAB_USER_LABEL
+                   "; jobs run as the worker's user"
+                 : "jobs run as their users on workers that allow these (worker.users)");
+    }
+    rc = build(r, user, p, &spec);
+    if (rc == 0)
+        rc = find_merged(r, spec, &merged);
+    if (rc != 0)
+        return rc;
+    if (!merged)
+        append(r, spec);
+    return schedule_field_set(schedule_field_of("cron", /* job= */ false),
+                              merged ? &merged->base : &spec->base, expression, r->arena, NULL);
+}
+
+/* RFC 3629; what is stored and shown is text. */
+static bool is_utf8(const char *text) {
+    const uint8_t *p = (const uint8_t *) text;
+
+    while (*p) {
+        size_t more = *p < 0x80                 ? 0
+                      : *p >= 0xc2 && *p < 0xe0 ? 1
+                      : (*p & 0xf0) == 0xe0     ? 2
+                      : *p >= 0xf0 && *p < 0xf5 ? 3
+                                                : 4;
+
+        if (more == 4 || (*p == 0xe0 && p[1] < 0xa0) || (*p == 0xed && p[1] >= 0xa0) ||
+            (*p == 0xf0 && p[1] < 0x90) || (*p == 0xf4 && p[1] >= 0x90))
+            return false;
+        for (p++; more > 0; more--, p++)
+            if ((*p & 0xc0) != 0x80)
+                return false;
+    }
+    return true;
+}
+
+static void read_comment(struct reader *r, const char *line) {
+    static const char mark[] = "# chronos: ";
+    const char *p = line + sizeof(mark) - 1;
+
+    r->given_name = NULL;
+    if (strncmp(line, mark, sizeof(mark) - 1) == 0)
+        r->given_name = take_word(r, &p);
+}
+
+static int read_line(struct reader *r, const char *text) {
+    const char *line = skip_space(text), *name, *value;
+
+    if (*line == '\0') {
+        r->given_name = NULL;
+        return 0;
+    }
+    if (*line == '#') {
+        read_comment(r, line);
+        return 0;
+    }
+    for (const char *p = line; *p; p++) {
+        if (((unsigned char) *p < 0x20 && *p != '\t') || *p == 0x7f)
+            return refuse(r, "", "holds a control character");
+    }
+    if (!is_utf8(line))
+        return refuse(r, "", "is not UTF-8; iconv -f latin1 -t utf-8 FILE makes it so");
+    return split_assignment(r, line, &name, &value) ? assign(r, name, value) : read_entry(r, line);
+}
+
+/* A copy of the line at @text, without its end and the spaces before that, which say nothing. */
+static int read_raw_line(struct reader *r, const char *text, size_t len) {
+    if (len > 1 && memchr(text, '\r', len - 1) && text[len - 2] != '\r')
+        return refuse(r, "", "holds a carriage return; lines must end with a line feed");
+    if (memchr(text, '\0', len))
+        return refuse(r, "", "holds a NUL byte; is the file UTF-16?");
+    while (len > 0 && strchr(" \t\r", text[len - 1]) && (len < 2 || text[len - 2] != '\\'))
+        len--;
+    return read_line(r, must_have(arena_printf(r->arena, "%.*s", (int) len, text)));
+}
+
+/* All lines that are refused are told; *reterr keeps the first. */
+static int read_lines(struct reader *r, const char *text, size_t len) {
+    struct errtext first = {""}, *reterr = r->reterr;
+    struct errtext why;
+    size_t faults = 0;
+
+    r->reterr = &why;
+    for (size_t at = 0; at < len && !r->full;) {
+        const char *end = memchr(text + at, '\n', len - at);
+        size_t n = end ? (size_t) (end - (text + at)) : len - at;
+
+        r->line++;
+        why.s[0] = '\0';
+        if (read_raw_line(r, text + at, n) != 0) {
+            if (faults++ == 0)
+                first = why;
+            if (r->o->faults)
+                must_print(r->o->faults, "%s\n", why.s);
+        }
+        at += n + 1;
+    }
+    r->reterr = reterr;
+    if (faults > 0 && reterr)
+        *reterr = first;
+    return faults > 0;
+}
+
+int crontab_read(const char *text, size_t len, const struct crontab_options *o, struct arena *arena,
+                 struct schedule_list *ret, struct buf *notes, struct errtext *reterr) {
+    struct reader r = {.o = o,
+                       .arena = arena,
+                       .notes = notes,
+                       .reterr = reterr,
+                       .time_zone = must_have(arena_strdup(arena, o->time_zone)),
+                       .shell = "/bin/sh"};
+    /* A byte order mark, as editors of other systems write it, is none of the first line. */
+    size_t at = len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    int rc;
+
+    ASSERT(text && ret);
+    if (len > CRONTAB_BYTES_MAX) {
+        errtext_set(reterr, "%.128s: is larger than 16MiB", o->name);
+        return 1;
+    }
+    if (len >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0)) {
+        errtext_set(reterr, "%.128s: is UTF-16; iconv -f utf-16 -t utf-8 FILE makes it UTF-8",
+                    o->name);
+        return 1;
+    }
+    bytesmap_init(&r.names);
+    rc = read_lines(&r, text + at, len - at);
+    bytesmap_done(&r.names);
+    if (rc == 0)
+        *ret = r.list;
+    return rc;
+}
+
+const char *crontab_sixth_word(const char *line, struct arena *arena, const char **ret_next) {
+    const char *ignored;
+    struct reader r = {.arena = arena};
+    const char *p = skip_space(line), *word;
+
+    if (*p == '\0' || *p == '#' || split_assignment(&r, p, &ignored, &ignored))
+        return NULL;
+    for (int i = p[*p == '-'] == '@' ? 4 : 0; i < 5; i++)
+        (void) take_word(&r, &p);
+    word = take_word(&r, &p);
+    if (!*p)
+        return NULL;
+    *ret_next = take_word(&r, &p);
+    return word;
+}

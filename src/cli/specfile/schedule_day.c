@@ -1,0 +1,66 @@
+#include "cli/specfile/schedule_day.h"
+
+#include "cli/must.h"
+#include "platform/os/tzdir.h"
+#include "lib/cron/tz.h"
+#include "lib/cron/zones.h"
+
+#include <errno.h>
+#include <string.h>
+
+static int load_zone(const char *name, struct tz **ret, struct errtext *reterr) {
+    _cleanup_(bytes_unrefp) struct bytes *data = NULL;
+    struct errtext why = {""};
+    struct env_zones env;
+    struct tzdir dir;
+    uint64_t stamp;
+    int r = tzdir_init(&dir, NULL, &why);
+
+    if (r == 0) {
+        env = tzdir_env(&dir);
+        r = env.load(env.ctx, name, &data, &stamp, &why);
+    }
+    if (r == 0)
+        r = tz_parse(bytes_slice(data), ret, &why);
+    if (r == -ENOMEM)
+        must_do(r);
+    if (r == 0)
+        return 0;
+    errtext_set(reterr,
+                "a date without a time begins in the time zone %.64s, which this machine "
+                "does not know: write the time, too, as in 2026-07-01T00:00:00+02:00",
+                name);
+    return 1;
+}
+
+/* The instant at which clocks of the zone show @local, seconds as if it was UTC. Where a change of
+ * the clocks leaves that time out, the instant of the change. */
+static int64_t begin_of(const struct tz *z, int64_t local) {
+    int64_t first = local - z->changes[tz_find(z, local)].offset;
+    int64_t second = local - z->changes[tz_find(z, first)].offset;
+
+    return z->changes[tz_find(z, second)].offset == z->changes[tz_find(z, first)].offset
+               ? second
+               : MAX(first, second);
+}
+
+static bool is_date(const char *text) {
+    return text && strlen(text) == strlen("2026-07-01");
+}
+
+int schedule_days_settle(Chronos__V1__ScheduleSpec *s, const char *start, const char *end,
+                         struct errtext *reterr) {
+    _cleanup_(tz_freep) struct tz *zone = NULL;
+    int r;
+
+    if (zones_is_utc(s->time_zone) || (!is_date(start) && !is_date(end)))
+        return 0;
+    r = load_zone(s->time_zone, &zone, reterr);
+    if (r != 0)
+        return r;
+    if (is_date(start))
+        s->start_ms = begin_of(zone, s->start_ms / 1000) * 1000;
+    if (is_date(end))
+        s->end_ms = begin_of(zone, s->end_ms / 1000) * 1000;
+    return 0;
+}

@@ -1,0 +1,278 @@
+/* Whole definitions: copied, stripped of what a node adds, compared. Declared in schedule_text.h.
+ */
+#include "cli/must.h"
+#include "cli/specfile/schedule_text.h"
+#include "lib/cron/cron.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define VALUE_BYTES_MAX ((size_t) 16 * 1024 * 1024)
+#define JOINED_BYTES_MAX (16 * VALUE_BYTES_MAX)
+
+Chronos__V1__ScheduleSpec *schedule_spec_copy(const Chronos__V1__ScheduleSpec *spec,
+                                              struct arena *arena) {
+    size_t n = protobuf_c_message_get_packed_size(&spec->base);
+    uint8_t *bytes = must_have(arena_alloc(arena, n + 1));
+
+    (void) protobuf_c_message_pack(&spec->base, bytes);
+    return must_have(chronos__v1__schedule_spec__unpack(arena_pb(arena), n, bytes));
+}
+
+bool schedule_field_is_default(const struct schedule_field *f, const ProtobufCMessage *m) {
+    struct buf text;
+    bool same;
+
+    if (!f->def || schedule_field_count(f, m) == 0)
+        return schedule_field_count(f, m) == 0;
+    buf_init(&text, VALUE_BYTES_MAX);
+    schedule_field_print(f, m, 0, NULL, &text);
+    same = text.len == strlen(f->def) && memcmp(text.data, f->def, text.len) == 0;
+    buf_done(&text);
+    return same;
+}
+
+/* A field that has its default is as good as absent. */
+static void strip_defaults(const struct schedule_field *fields, size_t count, ProtobufCMessage *m) {
+    for (size_t i = 0; i < count; i++) {
+        if (schedule_field_is_default(&fields[i], m))
+            schedule_field_clear(&fields[i], m);
+    }
+}
+
+static bool has_label(const Chronos__V1__ScheduleSpec *spec,
+                      const Chronos__V1__JobSpec__LabelsEntry *l) {
+    for (size_t i = 0; i < spec->n_labels; i++) {
+        if (strcmp(spec->labels[i]->key, l->key) == 0)
+            return strcmp(spec->labels[i]->value, l->value) == 0;
+    }
+    return false;
+}
+
+void schedule_spec_strip(Chronos__V1__ScheduleSpec *spec) {
+    size_t kept = 0;
+
+    strip_defaults(schedule_fields, schedule_fields_count, &spec->base);
+    if (!spec->job)
+        return;
+    strip_defaults(schedule_job_fields, schedule_job_fields_count, &spec->job->base);
+    for (size_t i = 0; i < spec->job->n_labels; i++) {
+        if (!has_label(spec, spec->job->labels[i]))
+            spec->job->labels[kept++] = spec->job->labels[i];
+    }
+    spec->job->n_labels = kept;
+}
+
+/* ---- differences ------------------------------------------------------------------------------
+ */
+
+struct comparison {
+    struct arena *arena;
+    struct buf *keys;              /* gets the keys that differ, or NULL */
+    struct schedule_change **last; /* where the next change goes */
+};
+
+struct value {
+    const char *key, *text; /* the key is "" outside of a map */
+};
+
+/* Move the text of @b into @arena. */
+static const char *keep_text(struct buf *b, struct arena *arena) {
+    const char *text;
+
+    must_do(buf_append(b, "", 1));
+    text = must_have(arena_memdup(arena, b->data, b->len));
+    buf_done(b);
+    return text;
+}
+
+static int compare_values(const void *a, const void *b) {
+    const struct value *x = a, *y = b;
+    int by_key = strcmp(x->key, y->key);
+
+    return by_key != 0 ? by_key : strcmp(x->text, y->text);
+}
+
+/* The values of a field, ended by one without a key. They are sorted: the order of a map means
+ * nothing, and that of expressions neither. */
+static const struct value *values_of(const struct schedule_field *f, const ProtobufCMessage *m,
+                                     struct arena *arena) {
+    static const struct value none = {0};
+    size_t n = schedule_field_count(f, m);
+    struct value *values;
+
+    if (n == 0)
+        return &none;
+    values = must_have(arena_zalloc(arena, (n + 1) * sizeof(*values)));
+    for (size_t i = 0; i < n; i++) {
+        struct buf b;
+
+        buf_init(&b, VALUE_BYTES_MAX);
+        values[i].key = "";
+        schedule_field_print(f, m, i, &values[i].key, &b);
+        values[i].text = keep_text(&b, arena);
+    }
+    qsort(values, n, sizeof(*values), compare_values);
+    return values;
+}
+
+/* All values in one text, or the default that stands for none. */
+static const char *field_text(const struct schedule_field *f, const struct value *values,
+                              struct arena *arena) {
+    struct buf b;
+
+    if (!values->key && f->kind == SCHEDULE_BOOL)
+        return "false";
+    if (!values->key)
+        return f->choices ? f->choices[0] : f->def;
+    buf_init(&b, JOINED_BYTES_MAX);
+    for (const struct value *v = values; v->key; v++)
+        must_print(&b, "%s%s", v == values ? "" : "; ", v->text);
+    return keep_text(&b, arena);
+}
+
+static const char *note_key(struct comparison *c, const char *prefix, const char *key) {
+    if (c->keys)
+        must_print(c->keys, "%s%s%s", c->keys->len > 0 ? ", " : "", prefix, key);
+    return must_have(arena_printf(c->arena, "%s%s", prefix, key));
+}
+
+static void note_change(struct comparison *c, const char *key, const char *before,
+                        const char *after) {
+    const struct schedule_change change = {.key = key, .before = before, .after = after};
+
+    *c->last = must_have(arena_memdup(c->arena, &change, sizeof(change)));
+    c->last = &(*c->last)->next;
+}
+
+static void compare_maps(struct comparison *c, const char *key, const struct value *a,
+                         const struct value *b) {
+    while (a->key || b->key) {
+        int order = !a->key ? 1 : !b->key ? -1 : strcmp(a->key, b->key);
+        const char *name = order <= 0 ? a->key : b->key;
+        const char *before = order <= 0 ? (a++)->text : NULL;
+        const char *after = order >= 0 ? (b++)->text : NULL;
+
+        if (!before || !after || strcmp(before, after) != 0)
+            note_change(c, must_have(arena_printf(c->arena, "%s.%s", key, name)), before, after);
+    }
+}
+
+static void compare_field(struct comparison *c, const char *prefix, const struct schedule_field *f,
+                          const ProtobufCMessage *a, const ProtobufCMessage *b) {
+    const struct value *va = values_of(f, a, c->arena), *vb = values_of(f, b, c->arena);
+    const char *key;
+    size_t i = 0;
+
+    while (va[i].key && vb[i].key && compare_values(&va[i], &vb[i]) == 0)
+        i++;
+    if (!va[i].key && !vb[i].key)
+        return;
+    key = note_key(c, prefix, f->key);
+    if (f->kind == SCHEDULE_MAP)
+        compare_maps(c, key, va, vb);
+    else
+        note_change(c, key, field_text(f, va, c->arena), field_text(f, vb, c->arena));
+}
+
+static const char *payload_text(const Chronos__V1__JobSpec *j, struct arena *arena) {
+    struct buf b;
+
+    if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL)
+        return j->shell;
+    if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
+        return NULL;
+    buf_init(&b, JOINED_BYTES_MAX);
+    must_print(&b, "[");
+    for (size_t i = 0; i < j->command->n_argv; i++)
+        must_print(&b, "%s%s", i > 0 ? ", " : "", j->command->argv[i]);
+    must_print(&b, "]");
+    return keep_text(&b, arena);
+}
+
+static bool same_payload(const Chronos__V1__JobSpec *a, const Chronos__V1__JobSpec *b) {
+    if (a->payload_case != b->payload_case)
+        return false;
+    if (a->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL)
+        return strcmp(a->shell, b->shell) == 0;
+    if (a->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
+        return true;
+    if (a->command->n_argv != b->command->n_argv)
+        return false;
+    for (size_t i = 0; i < a->command->n_argv; i++) {
+        if (strcmp(a->command->argv[i], b->command->argv[i]) != 0)
+            return false;
+    }
+    return true;
+}
+
+static const char *payload_key(const Chronos__V1__JobSpec *j) {
+    switch (j->payload_case) {
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:
+        return "shell";
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
+        return "noop";
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND:
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
+    case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
+        break;
+    }
+    return "command";
+}
+
+/* Expressions as the parser understands them; what it does not understand stays. */
+static void normalise(char **texts, size_t count, const char *name, struct arena *arena) {
+    for (size_t i = 0; i < count; i++) {
+        char out[CRON_TEXT_BYTES_MAX];
+        struct cron c;
+
+        if (cron_parse(texts[i], name, /* and_days= */ false, &c, NULL) != 0)
+            continue;
+        cron_print(&c, out);
+        texts[i] = must_have(arena_strdup(arena, out));
+    }
+}
+
+static Chronos__V1__ScheduleSpec *comparable(const Chronos__V1__ScheduleSpec *spec,
+                                             struct arena *arena) {
+    Chronos__V1__ScheduleSpec *copy = schedule_spec_copy(spec, arena);
+
+    schedule_spec_strip(copy);
+    normalise(copy->cron, copy->n_cron, copy->name, arena);
+    normalise(copy->exclude, copy->n_exclude, copy->name, arena);
+    if (!copy->job) {
+        copy->job = must_have(arena_zalloc(arena, sizeof(*copy->job)));
+        chronos__v1__job_spec__init(copy->job);
+    }
+    return copy;
+}
+
+static struct schedule_change *compare(const Chronos__V1__ScheduleSpec *a,
+                                       const Chronos__V1__ScheduleSpec *b, struct arena *arena,
+                                       struct buf *keys) {
+    struct schedule_change *first = NULL;
+    struct comparison c = {.arena = arena, .keys = keys, .last = &first};
+
+    a = comparable(a, arena);
+    b = comparable(b, arena);
+    for (size_t i = 0; i < schedule_fields_count; i++)
+        compare_field(&c, "", &schedule_fields[i], &a->base, &b->base);
+    if (!same_payload(a->job, b->job))
+        note_change(&c, note_key(&c, "job.", payload_key(b->job)), payload_text(a->job, arena),
+                    payload_text(b->job, arena));
+    for (size_t i = 0; i < schedule_job_fields_count; i++)
+        compare_field(&c, "job.", &schedule_job_fields[i], &a->job->base, &b->job->base);
+    return first;
+}
+
+void schedule_spec_differences(const Chronos__V1__ScheduleSpec *a,
+                               const Chronos__V1__ScheduleSpec *b, struct arena *arena,
+                               struct buf *out) {
+    (void) compare(a, b, arena, out);
+}
+
+struct schedule_change *schedule_spec_changes(const Chronos__V1__ScheduleSpec *a,
+                                              const Chronos__V1__ScheduleSpec *b,
+                                              struct arena *arena) {
+    return compare(a, b, arena, NULL);
+}

@@ -1,0 +1,441 @@
+/* Fields as text. See schedule_text.h. */
+#include "cli/specfile/schedule_text.h"
+
+#include "base/units.h"
+#include "cli/must.h"
+#include "lib/cron/civil.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define NUMBER_BYTES (UNITS_TEXT_BYTES_MAX + 1) /* of a value as text, with a sign */
+STATIC_ASSERT(NUMBER_BYTES >= SCHEDULE_INSTANT_BYTES, "an instant is a number, too");
+
+/* ---- instants ---------------------------------------------------------------------------------
+ */
+
+/* @n digits at *p as a number; false when there are fewer. */
+static bool digits(const char **p, int n, int *ret) {
+    *ret = 0;
+    for (int i = 0; i < n; i++, (*p)++) {
+        if (**p < '0' || **p > '9')
+            return false;
+        *ret = *ret * 10 + (**p - '0');
+    }
+    return true;
+}
+
+static bool literal(const char **p, const char *any) {
+    if (**p == '\0' || !strchr(any, **p))
+        return false;
+    (*p)++;
+    return true;
+}
+
+static bool parse_date(const char **p, struct civil *c) {
+    int year, month, day;
+
+    if (!digits(p, 4, &year) || !literal(p, "-") || !digits(p, 2, &month) || !literal(p, "-") ||
+        !digits(p, 2, &day))
+        return false;
+    if (year < 1970 || month < 1 || month > 12 || day < 1 ||
+        day > civil_month_days(year, (uint8_t) month))
+        return false;
+    *c = (struct civil){.year = year, .month = (uint8_t) month, .day = (uint8_t) day};
+    return true;
+}
+
+static bool parse_clock(const char **p, struct civil *c, int *ret_ms) {
+    int hour, minute, second, scale = 100;
+
+    if (!literal(p, "Tt ") || !digits(p, 2, &hour) || !literal(p, ":") || !digits(p, 2, &minute) ||
+        !literal(p, ":") || !digits(p, 2, &second) || hour > 23 || minute > 59 || second > 59)
+        return false;
+    c->hour = (uint8_t) hour;
+    c->minute = (uint8_t) minute;
+    c->second = (uint8_t) second;
+    if (!literal(p, "."))
+        return true;
+    if (**p < '0' || **p > '9')
+        return false;
+    for (; **p >= '0' && **p <= '9'; (*p)++, scale /= 10)
+        *ret_ms += (**p - '0') * scale; /* beyond milliseconds: nothing */
+    return true;
+}
+
+static bool parse_offset(const char **p, int *ret_s) {
+    int hours, minutes, sign = **p == '-' ? -1 : 1;
+
+    if (literal(p, "Zz"))
+        return true;
+    if (!literal(p, "+-") || !digits(p, 2, &hours) || !literal(p, ":") || !digits(p, 2, &minutes) ||
+        hours > 23 || minutes > 59)
+        return false;
+    *ret_s = sign * (hours * 3600 + minutes * 60);
+    return true;
+}
+
+int schedule_parse_instant(const char *text, int64_t *ret_ms, struct errtext *reterr) {
+    const char *p = text;
+    struct civil c;
+    int ms = 0, offset_s = 0;
+    bool ok;
+
+    ASSERT(text);
+    ASSERT(ret_ms);
+    ok = parse_date(&p, &c);
+    if (ok && *p)
+        ok = parse_clock(&p, &c, &ms) && parse_offset(&p, &offset_s);
+    if (!ok || *p) {
+        errtext_set(reterr,
+                    "\"%.64s\" is not an instant from 1970 on; write it like 2026-07-01, "
+                    "2026-07-01T12:00:00Z or 2026-07-01T14:00:00+02:00",
+                    text);
+        return 1;
+    }
+    *ret_ms = (civil_seconds(&c) - offset_s) * 1000 + ms;
+    return 0;
+}
+
+const char *schedule_print_instant(int64_t ms, char out[SCHEDULE_INSTANT_BYTES]) {
+    int64_t s = ms / 1000 - (ms % 1000 < 0 ? 1 : 0);
+    int part = (int) (ms - s * 1000);
+    struct civil c = civil_of(s);
+    char fraction[8] = "";
+
+    if (part != 0)
+        (void) snprintf(fraction, sizeof(fraction), ".%03d", part);
+    (void) snprintf(out, SCHEDULE_INSTANT_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d%sZ", c.year,
+                    c.month, c.day, c.hour, c.minute, c.second, fraction);
+    return out;
+}
+
+/* ---- one field --------------------------------------------------------------------------------
+ */
+
+static void *at_offset(const ProtobufCMessage *m, size_t offset) {
+    return (char *) (uintptr_t) m + offset;
+}
+
+static bool is_many(const struct schedule_field *f) {
+    return f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS || f->kind == SCHEDULE_MAP;
+}
+
+/* The message that holds the field: @m, or its part, which may not be there: NULL. */
+static ProtobufCMessage *holder_of(const struct schedule_field *f, const ProtobufCMessage *m) {
+    return f->part ? *(ProtobufCMessage **) at_offset(m, f->part_offset)
+                   : (ProtobufCMessage *) (uintptr_t) m;
+}
+
+static ProtobufCMessage *make_holder(const struct schedule_field *f, ProtobufCMessage *m,
+                                     struct arena *arena) {
+    ProtobufCMessage *part = holder_of(f, m);
+
+    if (part)
+        return part;
+    part = must_have(arena_zalloc(arena, f->part->sizeof_message));
+    protobuf_c_message_init(f->part, part);
+    *(ProtobufCMessage **) at_offset(m, f->part_offset) = part;
+    return part;
+}
+
+/* A part whose fields all have their zero values is none. */
+static void drop_empty_part(const struct schedule_field *f, ProtobufCMessage *m) {
+    if (f->part && protobuf_c_message_get_packed_size(holder_of(f, m)) == 0)
+        *(ProtobufCMessage **) at_offset(m, f->part_offset) = NULL;
+}
+
+static size_t kind_bytes(enum schedule_kind k) {
+    switch (k) {
+    case SCHEDULE_CHOICE:
+    case SCHEDULE_UINT32:
+    case SCHEDULE_NUMBERS:
+    case SCHEDULE_MILLI:
+        return 4;
+    case SCHEDULE_BOOL:
+        return sizeof(protobuf_c_boolean);
+    case SCHEDULE_TEXT:
+    case SCHEDULE_TEXTS:
+    case SCHEDULE_MAP:
+        return sizeof(void *);
+    case SCHEDULE_TIME:
+    case SCHEDULE_UINT64:
+    case SCHEDULE_DURATION:
+    case SCHEDULE_SHIFT:
+    case SCHEDULE_LIMIT:
+    case SCHEDULE_LENGTH:
+    case SCHEDULE_SIZE:
+        break;
+    }
+    return 8;
+}
+
+/* The array of a repeated field grows by copying: the arena frees all of them at once. */
+static void append(const struct schedule_field *f, ProtobufCMessage *holder, const void *item,
+                   struct arena *arena) {
+    size_t *count = at_offset(holder, f->count_offset), bytes = kind_bytes(f->kind);
+    char **items = at_offset(holder, f->offset);
+
+    if (*count == 0 || (*count & (*count - 1)) == 0) {
+        char *grown = must_have(arena_alloc(arena, MAX(2 * *count, (size_t) 1) * bytes));
+
+        if (*count > 0)
+            memcpy(grown, *items, *count * bytes);
+        *items = grown;
+    }
+    memcpy(*items + (*count)++ * bytes, item, bytes);
+}
+
+/* 0; 1 = refused; as all below. */
+static int parse_choice(const struct schedule_field *f, const char *text, uint64_t *ret,
+                        struct errtext *reterr) {
+    char all[128] = "";
+    size_t used = 0;
+
+    for (uint64_t i = 0; f->choices[i]; i++) {
+        if (strcasecmp(f->choices[i], text) == 0) {
+            *ret = i;
+            return 0;
+        }
+        used += (size_t) snprintf(all + used, sizeof(all) - used, "%s%s", i > 0 ? ", " : "",
+                                  f->choices[i]);
+        ASSERT(used < sizeof(all)); /* the tables are constant */
+    }
+    errtext_set(reterr, "\"%.64s\" is not one of: %s", text, all);
+    return 1;
+}
+
+static int parse_bool(const char *text, uint64_t *ret, struct errtext *reterr) {
+    *ret = strcasecmp(text, "true") == 0; /* YAML has True and TRUE, too */
+    if (*ret || strcasecmp(text, "false") == 0)
+        return 0;
+    errtext_set(reterr, "\"%.64s\" is neither true nor false", text);
+    return 1;
+}
+
+/* "3x" or "1.5x": so often what is usual; else a duration. */
+static int parse_length(const char *text, uint64_t *ret, struct errtext *reterr) {
+    size_t len = strlen(text);
+    char times[32];
+    uint32_t milli;
+    int r;
+
+    if (len == 0 || text[len - 1] != 'x' || len >= sizeof(times))
+        return units_parse_duration(text, ret, reterr);
+    memcpy(times, text, len - 1);
+    times[len - 1] = '\0';
+    r = units_parse_milli(times, &milli, reterr);
+    if (r == 0 && milli <= 1000) {
+        errtext_set(reterr, "\"%s\": a multiple of the usual time is more than 1x, as 3x is", text);
+        return ERR_CONFIG;
+    }
+    if (r == 0)
+        *ret = (uint64_t) - (int64_t) milli;
+    return r;
+}
+
+/* The value as the bits that the message has. */
+static int parse(const struct schedule_field *f, const char *text, uint64_t *ret,
+                 struct errtext *reterr) {
+    uint32_t milli = 0;
+    int64_t ms = 0;
+    int r = 0;
+
+    switch (f->kind) {
+    case SCHEDULE_CHOICE:
+        return parse_choice(f, text, ret, reterr);
+    case SCHEDULE_BOOL:
+        return parse_bool(text, ret, reterr);
+    case SCHEDULE_TIME:
+        r = schedule_parse_instant(text, &ms, reterr);
+        *ret = (uint64_t) ms;
+        return r;
+    case SCHEDULE_LIMIT:
+        r = units_parse_limit(text, &ms, reterr);
+        *ret = (uint64_t) ms;
+        return r;
+    case SCHEDULE_LENGTH:
+        return parse_length(text, ret, reterr);
+    case SCHEDULE_MILLI:
+        r = units_parse_milli(text, &milli, reterr);
+        *ret = milli;
+        return r;
+    case SCHEDULE_SIZE:
+        return units_parse_size(text, ret, reterr);
+    case SCHEDULE_DURATION:
+        return units_parse_duration(text, ret, reterr);
+    case SCHEDULE_SHIFT:
+        r = units_parse_duration(text + (text[0] == '-'), ret, reterr);
+        *ret = text[0] == '-' ? -*ret : *ret;
+        return r;
+    case SCHEDULE_UINT64:
+    case SCHEDULE_UINT32:
+    case SCHEDULE_NUMBERS:
+        r = units_parse_uint(text, ret, reterr);
+        break;
+    case SCHEDULE_TEXT:
+    case SCHEDULE_TEXTS:
+    case SCHEDULE_MAP:
+        break;
+    }
+    if (r == 0 && f->kind != SCHEDULE_UINT64 && *ret > UINT32_MAX) {
+        errtext_set(reterr, "%.32s is too large", text);
+        return 1;
+    }
+    return r;
+}
+
+int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, const char *text,
+                       struct arena *arena, struct errtext *reterr) {
+    ProtobufCMessage *holder;
+    uint64_t bits = 0;
+    uint32_t small;
+    const void *value = &bits;
+
+    ASSERT(f->kind != SCHEDULE_MAP);
+    if (!text[0] && f->needs_value) {
+        errtext_set(reterr, "is empty; leave it out for the default");
+        return 1;
+    }
+    if (f->kind == SCHEDULE_TEXT || f->kind == SCHEDULE_TEXTS) {
+        text = must_have(arena_strdup(arena, text));
+        value = &text;
+    } else if (parse(f, text, &bits, reterr) != 0) {
+        return 1;
+    }
+    if (kind_bytes(f->kind) == sizeof(small)) {
+        small = (uint32_t) bits;
+        value = &small;
+    }
+    holder = make_holder(f, m, arena);
+    if (is_many(f))
+        append(f, holder, value, arena);
+    else
+        memcpy(at_offset(holder, f->offset), value, kind_bytes(f->kind));
+    drop_empty_part(f, m);
+    return 0;
+}
+
+/* The key and value of a map's entry, wherever the generated structure has them. */
+static char **entry_part(const struct schedule_field *f, void *entry, unsigned part) {
+    return at_offset(entry, f->entry->fields[part].offset);
+}
+
+void schedule_field_add(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
+                        const char *value, struct arena *arena) {
+    void *entry;
+
+    ASSERT(f->kind == SCHEDULE_MAP);
+    entry = must_have(arena_zalloc(arena, f->entry->sizeof_message));
+    protobuf_c_message_init(f->entry, entry);
+    *entry_part(f, entry, 0) = must_have(arena_strdup(arena, key));
+    *entry_part(f, entry, 1) = must_have(arena_strdup(arena, value));
+    append(f, make_holder(f, m, arena), &entry, arena);
+}
+
+void schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
+                        const char *value, struct arena *arena) {
+    ProtobufCMessage *holder = make_holder(f, m, arena);
+    size_t count = *(size_t *) at_offset(holder, f->count_offset);
+    void **items = *(void ***) at_offset(holder, f->offset);
+
+    ASSERT(f->kind == SCHEDULE_MAP);
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(*entry_part(f, items[i], 0), key) == 0) {
+            *entry_part(f, items[i], 1) = must_have(arena_strdup(arena, value));
+            return;
+        }
+    }
+    schedule_field_add(f, m, key, value, arena);
+}
+
+void schedule_field_clear(const struct schedule_field *f, ProtobufCMessage *m) {
+    ProtobufCMessage *holder = holder_of(f, m);
+    const char *empty = protobuf_c_empty_string;
+
+    if (!holder)
+        return;
+    if (is_many(f))
+        memset(at_offset(holder, f->count_offset), 0, sizeof(size_t));
+    if (f->kind == SCHEDULE_TEXT)
+        memcpy(at_offset(holder, f->offset), &empty, sizeof(empty));
+    else
+        memset(at_offset(holder, f->offset), 0, is_many(f) ? sizeof(void *) : kind_bytes(f->kind));
+    drop_empty_part(f, m);
+}
+
+size_t schedule_field_count(const struct schedule_field *f, const ProtobufCMessage *m) {
+    const ProtobufCMessage *holder = holder_of(f, m);
+    static const uint8_t zero[8];
+
+    if (!holder)
+        return 0;
+    if (is_many(f))
+        return *(size_t *) at_offset(holder, f->count_offset);
+    if (f->kind == SCHEDULE_TEXT)
+        return **(char **) at_offset(holder, f->offset) != '\0';
+    return memcmp(at_offset(holder, f->offset), zero, kind_bytes(f->kind)) != 0;
+}
+
+static const char *print_number(const struct schedule_field *f, uint64_t v,
+                                char out[NUMBER_BYTES]) {
+    int64_t ms = (int64_t) v;
+
+    if (f->kind == SCHEDULE_TIME)
+        return schedule_print_instant(ms, out);
+    if (f->kind == SCHEDULE_BOOL)
+        return v ? "true" : "false";
+    if (f->kind == SCHEDULE_LIMIT && ms == -1)
+        return "none";
+    if (f->kind == SCHEDULE_MILLI)
+        return units_print_milli((uint32_t) v, out);
+    if (f->kind == SCHEDULE_SIZE)
+        return units_print_size(v, out);
+    if (f->kind == SCHEDULE_SHIFT && ms < 0) {
+        out[0] = '-';
+        (void) units_print_duration(-v, out + 1);
+        return out;
+    }
+    if (f->kind == SCHEDULE_LENGTH && ms < 0) {
+        char times[UNITS_TEXT_BYTES_MAX];
+
+        (void) snprintf(out, NUMBER_BYTES, "%sx", units_print_milli((uint32_t) -ms, times));
+        return out;
+    }
+    if (f->kind == SCHEDULE_DURATION || f->kind == SCHEDULE_LIMIT || f->kind == SCHEDULE_SHIFT ||
+        f->kind == SCHEDULE_LENGTH)
+        return units_print_duration(v, out);
+    for (uint64_t i = 0; f->kind == SCHEDULE_CHOICE && f->choices[i]; i++) {
+        if (i == v)
+            return f->choices[i];
+    }
+    /* A choice of a newer node is a number, too: reading it back is refused. */
+    (void) snprintf(out, NUMBER_BYTES, "%" PRIu64, v);
+    return out;
+}
+
+void schedule_field_print(const struct schedule_field *f, const ProtobufCMessage *m, size_t i,
+                          const char **ret_key, struct buf *out) {
+    const char *at = at_offset(holder_of(f, m), f->offset), *text;
+    size_t bytes = kind_bytes(f->kind);
+    char number[NUMBER_BYTES];
+    uint32_t small = 0;
+    uint64_t v = 0;
+    void *entry;
+
+    if (is_many(f))
+        at = *(char *const *) (const void *) at + i * bytes;
+    if (f->kind == SCHEDULE_MAP) {
+        memcpy(&entry, at, sizeof(entry));
+        text = *entry_part(f, entry, 1);
+        if (ret_key)
+            *ret_key = *entry_part(f, entry, 0);
+    } else if (f->kind == SCHEDULE_TEXT || f->kind == SCHEDULE_TEXTS) {
+        memcpy(&text, at, sizeof(text));
+    } else {
+        memcpy(bytes == sizeof(small) ? (void *) &small : &v, at, bytes);
+        text = print_number(f, v + small, number);
+    }
+    must_do(buf_append_str(out, text));
+}

@@ -1,0 +1,349 @@
+/* The reader. What is walked here is as deep as the format: five levels. */
+#include "cli/specfile/schedule_yaml.h"
+
+#include "lib/args/args.h"
+#include "base/map.h"
+#include "cli/must.h"
+#include "cli/specfile/schedule_day.h"
+#include "lib/yaml/yaml_tree.h"
+
+#include <string.h>
+#include <strings.h>
+
+struct reader {
+    struct yaml_tree tree;
+    struct arena *arena;
+};
+
+static int refuse(const struct reader *r, const yaml_node_t *at, const char *what,
+                  const char *why) {
+    return yaml_tree_refuse(&r->tree, at, what, why);
+}
+
+static yaml_node_t *node(const struct reader *r, int id) {
+    return yaml_tree_node(&r->tree, id);
+}
+
+/* Keys that begin with x- are the author's own. They hold anchors, or notes for other tools. */
+static bool is_extension(const char *key) {
+    return key && strncmp(key, "x-", 2) == 0;
+}
+
+/* ---- values -----------------------------------------------------------------------------------
+ */
+
+static int read_text(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
+                     const yaml_node_t *n) {
+    const char *text = yaml_tree_text(n);
+    struct errtext why = {""};
+
+    if (!text)
+        return refuse(r, n, f->key, "must be one value");
+    if (schedule_field_set(f, m, text, r->arena, &why) != 0)
+        return refuse(r, n, f->key, why.s);
+    if (!f->def || f->kind == SCHEDULE_TEXT || schedule_field_count(f, m) > 0)
+        return 0;
+    errtext_set(&why, "zero would become the default, %s; write a larger value", f->def);
+    return refuse(r, n, f->key, why.s);
+}
+
+static int read_texts(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
+                      const yaml_node_t *n) {
+    int rc = 0;
+
+    if (n->type == YAML_SCALAR_NODE)
+        return read_text(r, f, m, n);
+    if (n->type != YAML_SEQUENCE_NODE)
+        return refuse(r, n, f->key, "must be one value or a list of them");
+    for (const yaml_node_item_t *i = n->data.sequence.items.start;
+         rc == 0 && i < n->data.sequence.items.top; i++)
+        rc = read_text(r, f, m, node(r, *i));
+    return rc;
+}
+
+static int read_map(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
+                    const yaml_node_t *n) {
+    _cleanup_(bytesmap_done) struct bytesmap seen = {0};
+
+    if (n->type == YAML_SCALAR_NODE && n->data.scalar.length == 0)
+        return 0; /* all its lines are comments */
+    if (n->type != YAML_MAPPING_NODE)
+        return refuse(r, n, f->key, "must be a mapping of names to values");
+    for (const yaml_node_pair_t *p = n->data.mapping.pairs.start; p < n->data.mapping.pairs.top;
+         p++) {
+        const yaml_node_t *key = node(r, p->key), *value = node(r, p->value);
+        struct slice name;
+
+        if (!yaml_tree_text(key) || !yaml_tree_text(value))
+            return refuse(r, key, f->key, "names and values must be plain text");
+        if (yaml_tree_is_null(value))
+            return refuse(r, value, yaml_tree_text(key),
+                          "has no value; quotes make a text of it, and \"\" an empty one");
+        name = slice_of(key->data.scalar.value, key->data.scalar.length);
+        if (bytesmap_get(&seen, name))
+            return refuse(r, key, yaml_tree_text(key), "given twice; keep one");
+        must_do(bytesmap_put(&seen, name, m));
+        schedule_field_add(f, m, yaml_tree_text(key), yaml_tree_text(value), r->arena);
+    }
+    return 0;
+}
+
+static int read_field(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
+                      const yaml_node_t *n) {
+    /* A home without quotes was released as one. */
+    if (yaml_tree_is_null(n) &&
+        !(strcmp(f->key, "working_dir") == 0 && strcmp(yaml_tree_text(n), "~") == 0))
+        return f->needs_value ? refuse(r, n, f->key, "has no value; leave the line out") : 0;
+    if (f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS)
+        return read_texts(r, f, m, n);
+    if (f->kind == SCHEDULE_MAP)
+        return read_map(r, f, m, n);
+    return read_text(r, f, m, n);
+}
+
+/* ---- the job ----------------------------------------------------------------------------------
+ */
+
+static int read_command(const struct reader *r, Chronos__V1__JobSpec *job, const yaml_node_t *n) {
+    const struct schedule_field argv = {
+        .key = "command",
+        .kind = SCHEDULE_TEXTS,
+        .offset = offsetof(Chronos__V1__Command, argv),
+        .count_offset = offsetof(Chronos__V1__Command, n_argv),
+    };
+
+    if (n->type != YAML_SEQUENCE_NODE)
+        return refuse(r, n, "command",
+                      "must be a list: [/bin/echo, hello]; for a line of text use shell");
+    if (n->data.sequence.items.start == n->data.sequence.items.top)
+        return refuse(r, n, "command", "must name the program to run: [/bin/echo, hello]");
+    job->command = must_have(arena_zalloc(r->arena, sizeof(*job->command)));
+    chronos__v1__command__init(job->command);
+    job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND;
+    return read_texts(r, &argv, &job->command->base, n);
+}
+
+static int read_payload(const struct reader *r, Chronos__V1__JobSpec *job, const char *key,
+                        const yaml_node_t *at, const yaml_node_t *n) {
+    const char *text = yaml_tree_text(n);
+
+    if (yaml_tree_is_null(n))
+        return 0;
+    if (job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
+        return refuse(r, at, key, "give one of command, shell and noop");
+    if (strcmp(key, "command") == 0)
+        return read_command(r, job, n);
+    if (!text)
+        return refuse(r, n, key, "must be one value");
+    if (strcmp(key, "shell") == 0) {
+        job->shell = must_have(arena_strdup(r->arena, text));
+        job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+        return 0;
+    }
+    if (strcasecmp(text, "true") != 0)
+        return refuse(r, n, key, "must be true, or left out");
+    job->noop = must_have(arena_zalloc(r->arena, sizeof(*job->noop)));
+    chronos__v1__noop__init(job->noop);
+    job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP;
+    return 0;
+}
+
+static bool is_payload(const char *key) {
+    return strcmp(key, "command") == 0 || strcmp(key, "shell") == 0 || strcmp(key, "noop") == 0;
+}
+
+static int refuse_key(const struct reader *r, const yaml_node_t *at, const char *key, bool job) {
+    const struct schedule_field *fields = job ? schedule_job_fields : schedule_fields;
+    size_t count = job ? schedule_job_fields_count : schedule_fields_count, n = 0;
+    const char *names[64], *near;
+    struct errtext why;
+
+    for (; n < count; n++)
+        names[n] = fields[n].key;
+    if (job) {
+        names[n++] = "command";
+        names[n++] = "shell";
+        names[n++] = "noop";
+    } else {
+        names[n++] = "job";
+        names[n++] = "paused";
+    }
+    ASSERT(n <= ARRAY_LEN(names)); /* the tables are constant */
+    near = args_suggest(key, names, n);
+    errtext_set(&why, "unknown key of a %s%s%s%s", job ? "job" : "schedule",
+                near ? "; did you mean " : "", near ? near : "", near ? "?" : "");
+    return refuse(r, at, key, why.s);
+}
+
+static int read_job(const struct reader *r, Chronos__V1__JobSpec *job, const yaml_node_t *n) {
+    int rc = 0;
+
+    if (n->type != YAML_MAPPING_NODE)
+        return refuse(r, n, "job", "must be a mapping, indented below it");
+    for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
+         rc == 0 && p < n->data.mapping.pairs.top; p++) {
+        const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
+        const char *key = yaml_tree_text(at);
+        const struct schedule_field *f;
+
+        if (!key)
+            return refuse(r, at, "job", "a key must be plain text");
+        if (is_extension(key))
+            continue;
+        if (yaml_tree_is_repeated(&r->tree, n, p, key))
+            return refuse(r, at, key, "given twice; keep one");
+        f = schedule_field_find(schedule_job_fields, schedule_job_fields_count, key);
+        if (f && f->submit_only)
+            return refuse(r, at, key, "is only for single jobs, not for those of a schedule");
+        if (f)
+            rc = read_field(r, f, &job->base, value);
+        else if (is_payload(key))
+            rc = read_payload(r, job, key, at, value);
+        else
+            rc = refuse_key(r, at, key, /* job= */ true);
+    }
+    return rc;
+}
+
+/* ---- schedules --------------------------------------------------------------------------------
+ */
+
+static int read_pause(const struct reader *r, const yaml_node_t *n, enum schedule_pause *ret) {
+    const char *text = yaml_tree_text(n);
+
+    if (yaml_tree_is_null(n))
+        return 0;
+    if (!text || (strcasecmp(text, "true") != 0 && strcasecmp(text, "false") != 0))
+        return refuse(r, n, "paused", "is neither true nor false");
+    *ret = strcasecmp(text, "true") == 0 ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_OFF;
+    return 0;
+}
+
+static int read_pair(const struct reader *r, Chronos__V1__ScheduleSpec *spec,
+                     const yaml_node_t *mapping, const yaml_node_pair_t *p,
+                     enum schedule_pause *ret_pause) {
+    const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
+    const char *key = yaml_tree_text(at);
+    const struct schedule_field *f;
+
+    if (!key)
+        return refuse(r, at, "schedule", "a key must be plain text");
+    if (is_extension(key))
+        return 0;
+    if (yaml_tree_is_repeated(&r->tree, mapping, p, key))
+        return refuse(r, at, key, "given twice; keep one");
+    f = schedule_field_find(schedule_fields, schedule_fields_count, key);
+    if (f)
+        return read_field(r, f, &spec->base, value);
+    if (strcmp(key, "paused") == 0)
+        return read_pause(r, value, ret_pause);
+    if (strcmp(key, "job") == 0)
+        return read_job(r, spec->job, value);
+    return refuse_key(r, at, key, /* job= */ false);
+}
+
+/* The text of a key of @mapping, or NULL. */
+static const char *text_of(const struct reader *r, const yaml_node_t *mapping, const char *key) {
+    for (const yaml_node_pair_t *p = mapping->data.mapping.pairs.start;
+         p < mapping->data.mapping.pairs.top; p++) {
+        const char *name = yaml_tree_text(node(r, p->key));
+
+        if (name && strcmp(name, key) == 0 && !yaml_tree_is_null(node(r, p->value)))
+            return yaml_tree_text(node(r, p->value));
+    }
+    return NULL;
+}
+
+static int read_schedule(const struct reader *r, const yaml_node_t *n, struct schedule_list *l) {
+    const char *place =
+        must_have(arena_printf(r->arena, "%.128s:%u", r->tree.name, yaml_tree_line(n)));
+    enum schedule_pause pause = SCHEDULE_PAUSE_UNSAID;
+    Chronos__V1__ScheduleSpec *spec = must_have(arena_zalloc(r->arena, sizeof(*spec)));
+    struct errtext why = {""};
+    int rc = 0;
+
+    if (n->type != YAML_MAPPING_NODE)
+        return refuse(r, n, "schedules", "each schedule is a mapping: - name: nightly");
+    chronos__v1__schedule_spec__init(spec);
+    spec->job = must_have(arena_zalloc(r->arena, sizeof(*spec->job)));
+    chronos__v1__job_spec__init(spec->job);
+    for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
+         rc == 0 && p < n->data.mapping.pairs.top; p++)
+        rc = read_pair(r, spec, n, p, &pause);
+    if (rc != 0)
+        return rc;
+    if (!spec->name[0])
+        return refuse(r, n, "name", "a schedule needs one");
+    if (spec->n_cron == 0 && spec->n_after == 0)
+        return refuse(
+            r, n, spec->name,
+            "has no cron and no after; write cron: \"@manual\" for one that is only triggered");
+    if (spec->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
+        return refuse(r, n, spec->name, "has nothing to run: job needs command, shell or noop");
+    if (schedule_days_settle(spec, text_of(r, n, "start"), text_of(r, n, "end"), &why) != 0)
+        return refuse(r, n, spec->name, why.s);
+    schedule_list_add(l, spec, place, pause, r->arena);
+    return 0;
+}
+
+static int read_list(const struct reader *r, const yaml_node_t *n, struct schedule_list *ret) {
+    size_t count;
+    int rc = 0;
+
+    if (n->type != YAML_SEQUENCE_NODE)
+        return refuse(r, n, "schedules", "must be a list: - name: nightly");
+    count = (size_t) (n->data.sequence.items.top - n->data.sequence.items.start);
+    if (count > SCHEDULE_YAML_COUNT_MAX)
+        return refuse(r, n, "schedules", "at most 100,000 in one file");
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        rc = read_schedule(r, node(r, n->data.sequence.items.start[i]), ret);
+    return rc == 0 ? schedule_list_check_names(ret, r->arena, r->tree.reterr) : rc;
+}
+
+static int read_document(struct reader *r, struct schedule_list *ret) {
+    const yaml_node_t *root = yaml_document_get_root_node(&r->tree.document);
+    const yaml_node_t *key, *list = NULL;
+
+    if (!root || (root->type == YAML_SCALAR_NODE && root->data.scalar.length == 0)) {
+        errtext_set(r->tree.reterr, "%.128s: is empty; it begins with `schedules:`", r->tree.name);
+        return 1;
+    }
+    if (root->type != YAML_MAPPING_NODE)
+        return refuse(r, root, "the file", "must be a mapping with the key schedules");
+    for (const yaml_node_pair_t *p = root->data.mapping.pairs.start;
+         p < root->data.mapping.pairs.top; p++) {
+        key = node(r, p->key);
+        if (is_extension(yaml_tree_text(key)))
+            continue;
+        if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
+            return refuse(
+                r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
+                "unknown key; the file has schedules, and keys of your own that begin with x-");
+        if (list)
+            return refuse(r, key, "schedules", "given twice; keep one");
+        list = node(r, p->value);
+    }
+    return list ? read_list(r, list, ret) : refuse(r, root, "schedules", "is missing");
+}
+
+int schedule_yaml_read(const char *name, const char *text, size_t len, struct arena *arena,
+                       struct schedule_list *ret, struct errtext *reterr) {
+    struct reader r = {.arena = arena};
+    struct schedule_list list = {0};
+    int rc;
+
+    ASSERT(text && ret);
+    if (len > SCHEDULE_YAML_BYTES_MAX) {
+        errtext_set(reterr, "%.128s: is larger than 64MiB", name);
+        return 1;
+    }
+    rc = yaml_tree_load(&r.tree, name, text, len, /* plain= */ false, reterr);
+    must_do(rc);
+    if (rc != 0)
+        return rc;
+    rc = read_document(&r, &list);
+    yaml_tree_done(&r.tree);
+    if (rc == 0)
+        *ret = list;
+    return rc;
+}

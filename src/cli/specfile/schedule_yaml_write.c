@@ -1,0 +1,232 @@
+/* The writer of cli/specfile/schedule_yaml.h. Every text that a YAML reader might take for
+ * something else is quoted (lib/yaml/yaml_escape.h).
+ *
+ * libyaml could write, too, but neither an empty line between schedules nor lists that are indented
+ * below their key: such files are read by people, and kept in version control, where a new layout
+ * would change each line of each file. */
+#include "cli/must.h"
+#include "cli/specfile/schedule_yaml.h"
+#include "lib/yaml/yaml_escape.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <string.h>
+#include <strings.h>
+
+#define VALUE_BYTES_MAX ((size_t) 16 * 1024 * 1024)
+
+/* Plain in YAML 1.1 and 1.2 alike: begins with a letter or '/', has nothing that means something,
+ * and is no word for true, false or nothing. */
+static bool is_plain(const char *s, size_t len) {
+    static const char *const words[] = {"true", "false", "yes", "no", "on",
+                                        "off",  "null",  "y",   "n"};
+
+    if (len == 0 || len > 200 || (!isalpha((unsigned char) s[0]) && s[0] != '/'))
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        if (!isalnum((unsigned char) s[i]) && (s[i] == '\0' || !strchr("_-./+@=", s[i])))
+            return false;
+    }
+    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
+        if (strlen(words[i]) == len && strncasecmp(words[i], s, len) == 0)
+            return false;
+    }
+    return true;
+}
+
+static void write_text(const char *s, struct buf *out) {
+    char text[YAML_ESCAPE_BYTES];
+    size_t len = strlen(s);
+
+    if (is_plain(s, len)) {
+        must_print(out, "%s", s);
+        return;
+    }
+    must_print(out, "\"");
+    for (size_t i = 0; i < len;) {
+        i += yaml_escape(s + i, len - i, text);
+        must_do(buf_append_str(out, text));
+    }
+    must_print(out, "\"");
+}
+
+/* A block has no escapes, and its first line sets the indentation. Empty lines at its end would
+ * mix with the one between schedules. */
+static bool fits_block(const char *s) {
+    char text[YAML_ESCAPE_BYTES];
+    size_t len = strlen(s);
+
+    if (!strchr(s, '\n') || strchr(" \t", s[strspn(s, "\n")]) || strcmp(s + len - 2, "\n\n") == 0)
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        (void) yaml_escape(s + i, len - i, text);
+        if (text[1] && !strchr("\n\t\"\\", s[i]))
+            return false;
+    }
+    return true;
+}
+
+/* Several lines become a block that begins in @column. */
+static void write_lines(const char *s, int column, struct buf *out) {
+    if (!fits_block(s)) {
+        write_text(s, out);
+        return;
+    }
+    must_print(out, s[strlen(s) - 1] == '\n' ? "|" : "|-");
+    while (*s) {
+        size_t len = strcspn(s, "\n");
+
+        must_print(out, "\n%*s%.*s", len > 0 ? column : 0, "", (int) len, s);
+        s += len + (s[len] == '\n');
+    }
+}
+
+/* Value @i of a field; numbers, booleans and choices need no quotes. */
+static void write_value(const struct schedule_field *f, const ProtobufCMessage *m, size_t i,
+                        struct buf *out) {
+    const char *key = NULL;
+    struct buf value;
+
+    buf_init(&value, VALUE_BYTES_MAX);
+    schedule_field_print(f, m, i, &key, &value);
+    must_do(buf_append(&value, "", 1));
+    if (key) {
+        write_text(key, out);
+        must_print(out, ": ");
+    }
+    if (f->kind == SCHEDULE_TEXT || f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_MAP)
+        write_text((const char *) value.data, out);
+    else
+        must_do(buf_append_str(out, (const char *) value.data));
+    buf_done(&value);
+}
+
+/* "key: value", or the values below the key: one alone needs no list. */
+static void write_field(const struct schedule_field *f, const ProtobufCMessage *m,
+                        const char *indent, struct buf *out) {
+    size_t count = schedule_field_count(f, m);
+
+    if (count == 0)
+        return;
+    must_print(out, "%s%s:", indent, f->key);
+    for (size_t i = 0; i < count; i++) {
+        if (f->kind == SCHEDULE_MAP)
+            must_print(out, "\n%s  ", indent);
+        else if (count > 1)
+            must_print(out, "\n%s  - ", indent);
+        else
+            must_print(out, " ");
+        write_value(f, m, i, out);
+    }
+    must_print(out, "\n");
+}
+
+static void write_payload(const Chronos__V1__JobSpec *j, struct buf *out) {
+    switch (j->payload_case) {
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND:
+        must_print(out, "      command:\n");
+        for (size_t i = 0; i < j->command->n_argv; i++) {
+            must_print(out, "        - ");
+            write_lines(j->command->argv[i], 10, out);
+            must_print(out, "\n");
+        }
+        break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:
+        must_print(out, "      shell: ");
+        write_lines(j->shell, 8, out);
+        must_print(out, "\n");
+        break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
+        must_print(out, "      noop: true\n");
+        break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
+    case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
+        break;
+    }
+}
+
+static void write_schedule(const Chronos__V1__ScheduleSpec *spec, bool paused, struct buf *out) {
+    size_t begin = out->len;
+
+    for (size_t i = 0; i < schedule_fields_count; i++)
+        write_field(&schedule_fields[i], &spec->base, "    ", out);
+    /* The first line of the mapping carries the dash of the list. */
+    if (out->len > begin + 4)
+        out->data[begin + 2] = '-';
+    if (paused)
+        must_print(out, "    paused: true\n");
+    if (!spec->job)
+        return;
+    must_print(out, "    job:\n");
+    write_payload(spec->job, out);
+    for (size_t i = 0; i < schedule_job_fields_count; i++)
+        write_field(&schedule_job_fields[i], &spec->job->base, "      ", out);
+}
+
+void schedule_yaml_write(const struct schedule_list *l, struct buf *out) {
+    must_print(out, l->count > 0 ? "schedules:" : "schedules: []\n");
+    for (size_t i = 0; i < l->count; i++) {
+        must_print(out, "\n");
+        write_schedule(l->items[i], l->pauses[i] == SCHEDULE_PAUSE_ON, out);
+    }
+}
+
+/* ---- as JSON --------------------------------------------------------------------------------- */
+
+/* Put @value into an object, or without @key into an array. Returns @value, which @to owns. */
+static json_t *put(json_t *to, const char *key, json_t *value) {
+    if ((key ? json_object_set_new(to, key, value) : json_array_append_new(to, value)) != 0)
+        must_do(-ENOMEM);
+    return value;
+}
+
+/* Values are texts, with the units that they have in YAML. */
+static void put_field(json_t *to, const struct schedule_field *f, const ProtobufCMessage *m) {
+    size_t count = schedule_field_count(f, m);
+    bool many = f->kind == SCHEDULE_MAP || f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS;
+
+    if (many && count > 0)
+        to = put(to, f->key, f->kind == SCHEDULE_MAP ? json_object() : json_array());
+    for (size_t i = 0; i < count; i++) {
+        const char *key = many ? NULL : f->key;
+        struct buf value;
+
+        buf_init(&value, VALUE_BYTES_MAX);
+        schedule_field_print(f, m, i, &key, &value);
+        must_do(buf_append(&value, "", 1));
+        put(to, key,
+            f->kind == SCHEDULE_BOOL ? json_true() : json_string((const char *) value.data));
+        buf_done(&value);
+    }
+}
+
+static void put_job(json_t *to, const Chronos__V1__JobSpec *j) {
+    if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND) {
+        json_t *argv = put(to, "command", json_array());
+
+        for (size_t i = 0; i < j->command->n_argv; i++)
+            put(argv, NULL, json_string(j->command->argv[i]));
+    } else if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL) {
+        put(to, "shell", json_string(j->shell));
+    } else if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP) {
+        put(to, "noop", json_true());
+    }
+    for (size_t i = 0; i < schedule_job_fields_count; i++)
+        put_field(to, &schedule_job_fields[i], &j->base);
+}
+
+json_t *schedule_yaml_as_json(const struct schedule_list *l) {
+    json_t *file = must_have(json_object()), *all = put(file, "schedules", json_array());
+
+    for (size_t i = 0; i < l->count; i++) {
+        json_t *one = put(all, NULL, json_object());
+
+        for (size_t k = 0; k < schedule_fields_count; k++)
+            put_field(one, &schedule_fields[k], &l->items[i]->base);
+        if (l->pauses[i] == SCHEDULE_PAUSE_ON)
+            put(one, "paused", json_true());
+        if (l->items[i]->job)
+            put_job(put(one, "job", json_object()), l->items[i]->job);
+    }
+    return file;
+}

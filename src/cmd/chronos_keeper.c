@@ -1,6 +1,0 @@
-/* The program that holds the attempts of workers; `chronos` carries it along. */
-#include "keeper/keeper.h"
-
-int main(int argc, char **argv) {
-    return keeper_run(argc, argv);
-}

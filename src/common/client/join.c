@@ -1,0 +1,222 @@
+#include "common/client/join.h"
+
+#include "platform/crypto/cert.h"
+#include "platform/crypto/pki_dir.h"
+#include "net/rpc/rpc_client.h"
+
+#include "chronos/v1/join_service.pb-c.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define JOIN_PATH "/chronos.v1.JoinService/Join"
+#define DEADLINE_MS 60000
+#define TRY_MS 5000
+#define PAUSE_MS 200
+#define REPORT_MS 5000
+#define ADDRESSES_MAX 16
+#define ADDRESS_BYTES_MAX 256
+
+struct joining {
+    const struct join_self *self;
+    const char *dir;
+    uv_loop_t loop;
+    struct rpc_client *client;
+    struct rpc_channel *channels[ADDRESSES_MAX];
+    size_t channels_count;
+    size_t strangers;      /* of them, in this round */
+    struct bytes *request; /* owned */
+    bool answered;
+    enum rpc_code code;
+    char message[400];
+    Chronos__V1__JoinResponse *response; /* owned */
+};
+
+/* ---- one try --------------------------------------------------------------------------------- */
+
+static void on_answer(void *arg, const struct rpc_result *res) {
+    struct joining *j = arg;
+
+    j->answered = true;
+    j->code = res->code;
+    (void) snprintf(j->message, sizeof(j->message), "%s", res->message);
+    if (res->code != RPC_OK)
+        return;
+    j->response = chronos__v1__join_response__unpack(NULL, res->reply.len, res->reply.data);
+    if (!j->response)
+        j->code = RPC_INTERNAL;
+}
+
+static int ask(struct joining *j, struct rpc_channel *ch) {
+    int r;
+
+    j->answered = false;
+    r = rpc_unary(ch, JOIN_PATH, j->request, TRY_MS, /* wait_ready= */ false, on_answer, j);
+    while (r == 0 && !j->answered)
+        (void) uv_run(&j->loop, UV_RUN_ONCE);
+    return r;
+}
+
+/* The cluster has spoken: another node would say the same. */
+static bool is_final(const struct joining *j) {
+    return j->code == RPC_PERMISSION_DENIED || j->code == RPC_INVALID_ARGUMENT ||
+           j->code == RPC_FAILED_PRECONDITION || j->code == RPC_UNIMPLEMENTED;
+}
+
+static void on_pause_over(uv_timer_t *t) {
+    *(bool *) t->data = true;
+    uv_stop(t->loop); /* libuv also runs timers before it polls, and would then block */
+}
+
+static void pause_a_little(struct joining *j) {
+    uv_timer_t t;
+    bool over = false;
+
+    (void) uv_timer_init(&j->loop, &t);
+    t.data = &over;
+    (void) uv_timer_start(&t, on_pause_over, PAUSE_MS, 0);
+    while (!over)
+        (void) uv_run(&j->loop, UV_RUN_ONCE);
+    uv_close((uv_handle_t *) &t, NULL);
+    (void) uv_run(&j->loop, UV_RUN_NOWAIT); /* it is on the stack */
+}
+
+/* An address may be another cluster's by now; when all are, the token is. */
+static int check_refusal(struct joining *j, size_t at, struct errtext *reterr) {
+    if (at == 0)
+        j->strangers = 0;
+    if (is_final(j)) {
+        errtext_set(reterr, "the cluster does not let this machine in: %.360s", j->message);
+        return ERR_FOREIGN;
+    }
+    j->strangers += rpc_client_met_stranger(j->client);
+    if (j->strangers < j->channels_count)
+        return 0;
+    errtext_set(reterr, "the token is of another cluster than the one that answers: %.360s",
+                j->message);
+    return ERR_FOREIGN;
+}
+
+static int ask_all(struct joining *j, struct errtext *reterr) {
+    const struct join_self *self = j->self;
+    uint64_t now = uv_hrtime() / NS_PER_MS, deadline = now + DEADLINE_MS, report = now + REPORT_MS;
+
+    for (size_t i = 0;; i = (i + 1) % j->channels_count) {
+        int r = ask(j, j->channels[i]);
+
+        if (r < 0 || j->response)
+            return r;
+        r = check_refusal(j, i, reterr);
+        if (r < 0)
+            return r;
+        now = uv_hrtime() / NS_PER_MS;
+        if (self->is_stopped && self->is_stopped(self->arg)) {
+            errtext_set(reterr, "stopped while waiting for the cluster");
+            return -ECANCELED;
+        }
+        if (now >= deadline) {
+            errtext_set(reterr, "the cluster did not let this machine in within %d s; last: %.300s",
+                        DEADLINE_MS / 1000, j->message);
+            return -ETIMEDOUT;
+        }
+        if (now >= report && self->on_waiting) {
+            self->on_waiting(self->arg, j->message);
+            report = now + REPORT_MS;
+        }
+        if (i + 1 == j->channels_count)
+            pause_a_little(j);
+    }
+}
+
+/* ---- before and after ------------------------------------------------------------------------ */
+
+static int make_request(struct joining *j, const struct join_token *t, struct errtext *reterr) {
+    const struct join_self *self = j->self;
+    Chronos__V1__JoinRequest req = CHRONOS__V1__JOIN_REQUEST__INIT;
+    _cleanup_(cert_freep) char *key = NULL, *signing = NULL;
+    int r = pki_dir_key(j->dir, &key, reterr);
+
+    if (r < 0)
+        return r;
+    if (cert_new_request(key, &signing) < 0) {
+        errtext_set(reterr, "%.300s/" PKI_KEY " is no key; remove it and try again", j->dir);
+        return ERR_CONFIG;
+    }
+    req.secret =
+        (ProtobufCBinaryData){.len = sizeof(t->secret), .data = (uint8_t *) (uintptr_t) t->secret};
+    req.kind = self->worker_id ? CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER
+                               : CHRONOS__V1__MACHINE_KIND__MACHINE_NODE;
+    req.certificate_request = signing;
+    req.node_id = self->node_id;
+    req.hosts = (char **) (uintptr_t) self->hosts; /* packing reads only */
+    req.n_hosts = self->hosts_count;
+    req.worker_id = (char *) (uintptr_t) (self->worker_id ? self->worker_id : "");
+    j->request = bytes_new(chronos__v1__join_request__get_packed_size(&req));
+    if (!j->request)
+        return -ENOMEM;
+    (void) chronos__v1__join_request__pack(&req, j->request->data);
+    return 0;
+}
+
+static int open_channels(struct joining *j, const char *addresses, struct errtext *reterr) {
+    for (const char *p = addresses; p && j->channels_count < ADDRESSES_MAX;) {
+        char one[ADDRESS_BYTES_MAX];
+        size_t len = strcspn(p, ",");
+
+        (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
+        if (rpc_channel_new(j->client, one, 0, &j->channels[j->channels_count]) < 0) {
+            errtext_set(reterr, "the join token names %.200s, which is no address", one);
+            return ERR_CONFIG;
+        }
+        j->channels_count++;
+        p = p[len] ? p + len + 1 : NULL;
+    }
+    return 0;
+}
+
+/* The certificate last: it says that the rest is there. */
+static int keep(const struct joining *j, struct errtext *reterr) {
+    const Chronos__V1__JoinResponse *res = j->response;
+    int r = pki_dir_write(j->dir, PKI_CA_CERT, res->authority, reterr);
+
+    if (r == 0 && res->authority_key[0])
+        r = pki_dir_write(j->dir, PKI_CA_KEY, res->authority_key, reterr);
+    return r == 0 ? pki_dir_write(j->dir, PKI_CERT, res->certificate, reterr) : r;
+}
+
+static void wipe_text(char *text) {
+    for (volatile char *p = text; *p; p++)
+        *p = '\0';
+}
+
+int join_with_token(const struct join_token *t, const char *dir, const struct join_self *self,
+                    struct errtext *reterr) {
+    struct joining j = {.self = self, .dir = dir};
+    int r;
+
+    reterr->s[0] = '\0';
+    if (uv_loop_init(&j.loop) < 0)
+        return -ENOMEM;
+    r = make_request(&j, t, reterr);
+    if (r == 0)
+        r = rpc_client_new_pinned(&j.loop, t->authority, &j.client, reterr);
+    if (r == 0)
+        r = open_channels(&j, t->addresses, reterr);
+    if (r == 0)
+        r = ask_all(&j, reterr);
+    if (r == 0)
+        r = keep(&j, reterr);
+    if (j.response) {
+        wipe_text(j.response->authority_key);
+        chronos__v1__join_response__free_unpacked(j.response, NULL);
+    }
+    (void) bytes_unref(j.request);
+    (void) rpc_client_free(j.client);
+    (void) uv_run(&j.loop, UV_RUN_DEFAULT);
+    (void) uv_loop_close(&j.loop);
+    if (r < 0 && !reterr->s[0])
+        errtext_set(reterr, "%s", err_name(r));
+    return r;
+}

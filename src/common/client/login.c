@@ -1,0 +1,174 @@
+#include "common/client/login.h"
+
+#include "platform/os/files.h"
+#include "common/client/node_dir.h"
+#include "platform/crypto/pki_dir.h"
+#include "platform/process/sibling.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define SERVICE_DATA_DIR "/var/lib/chronos"
+
+/* Where a node's data is when nobody says otherwise, and where that of the service is. */
+static const char *const data_dirs[] = {"./chronos-data", SERVICE_DATA_DIR};
+
+int login_path(char out[PATH_MAX]) {
+    const char *config = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
+    int n;
+
+    if (config && config[0] == '/')
+        n = snprintf(out, PATH_MAX, "%s/chronos/login", config);
+    else if (home && home[0] == '/')
+        n = snprintf(out, PATH_MAX, "%s/.config/chronos/login", home);
+    else
+        return -ENOENT;
+    return n > 0 && n < PATH_MAX ? 0 : -ENAMETOOLONG;
+}
+
+/* ---- the file: lines of KEY=VALUE ------------------------------------------------------------ */
+
+static bool take(const char *line, const char *key, char *out, size_t out_bytes) {
+    size_t len = strlen(key);
+
+    if (strncmp(line, key, len) != 0 || line[len] != '=' || strlen(line + len + 1) >= out_bytes)
+        return false;
+    (void) snprintf(out, out_bytes, "%s", line + len + 1);
+    return true;
+}
+
+int login_read(struct login *ret) {
+    char path[PATH_MAX], line[PATH_MAX + 32];
+    struct token t;
+    int r = login_path(path);
+    FILE *f;
+
+    *ret = (struct login){0};
+    if (r < 0)
+        return r;
+    f = fopen(path, "re");
+    if (!f)
+        return -errno;
+    while (r == 0 && fgets(line, sizeof(line), f)) {
+        line[strcspn(line, "\n")] = '\0';
+        if (!take(line, "address", ret->address, sizeof(ret->address)) &&
+            !take(line, "ca", ret->ca, sizeof(ret->ca)) &&
+            !take(line, "token", ret->token, sizeof(ret->token)))
+            r = ERR_PROTO;
+    }
+    (void) fclose(f);
+    explicit_bzero(line, sizeof(line));
+    if (r == 0 && (ret->address[0] == '\0' || token_parse(ret->token, &t) < 0))
+        r = ERR_PROTO;
+    explicit_bzero(&t, sizeof(t));
+    return r;
+}
+
+/* The last two directories of @path. */
+static int make_directories(const char *path) {
+    char dir[PATH_MAX];
+    char *slash, *upper;
+    int r = 0;
+
+    (void) snprintf(dir, sizeof(dir), "%s", path);
+    slash = strrchr(dir, '/');
+    *slash = '\0';
+    upper = strrchr(dir, '/');
+    *upper = '\0';
+    if (dir[0] != '\0' && mkdir(dir, 0700) < 0 && errno != EEXIST)
+        r = -errno;
+    *upper = '/';
+    if (r == 0 && mkdir(dir, 0700) < 0 && errno != EEXIST)
+        r = -errno;
+    return r;
+}
+
+int login_write(const struct login *l) {
+    char path[PATH_MAX], text[sizeof(*l) + 64];
+    int r = login_path(path);
+
+    if (r == 0)
+        r = make_directories(path);
+    if (r < 0)
+        return r;
+    (void) snprintf(text, sizeof(text), "address=%s\nca=%s\ntoken=%s", l->address, l->ca, l->token);
+    r = token_file_write(path, text);
+    explicit_bzero(text, sizeof(text));
+    return r;
+}
+
+/* ---- for a client ---------------------------------------------------------------------------- */
+
+static bool has_address(const char *list, const char *address, size_t len) {
+    for (const char *p = list; *p != '\0'; p += *p == ',') {
+        size_t n = strcspn(p, ",");
+
+        if (n == len && strncmp(p, address, len) == 0)
+            return true;
+        p += n;
+    }
+    return false;
+}
+
+/* Each of @given is one that the token was kept for. */
+static bool is_for(const struct login *l, const char *given) {
+    for (const char *p = given; *p != '\0'; p += *p == ',') {
+        size_t n = strcspn(p, ",");
+
+        if (!has_address(l->address, p, n))
+            return false;
+        p += n;
+    }
+    return true;
+}
+
+static void set(const char *name, const char *value) {
+    if (value[0] != '\0')
+        (void) setenv(name, value, 0); /* without memory the node says that a token is missing */
+}
+
+/* Whoever listens in the place of a node that is stopped would learn the token, unless certificates
+ * tell the two apart. With those the service is waited for while it starts anew. */
+static bool is_node(const char *dir) {
+    return sibling_pid(dir, "server.pid") != 0 ||
+           (strcmp(dir, SERVICE_DATA_DIR) == 0 &&
+            access(SERVICE_DATA_DIR "/pki/" PKI_CA_CERT, R_OK) == 0);
+}
+
+/* Of the node that runs there, if this user may read it. Certificates of the cluster's making name
+ * that node, which may do what an admin may. */
+static const char *look_in(const char *dir, struct login *l) {
+    char path[PATH_MAX], text[TOKEN_TEXT_BYTES];
+
+    if (!is_node(dir))
+        return NULL;
+    (void) snprintf(path, sizeof(path), "%s/admin-token", dir);
+    if (token_file_read(path, text) == 0)
+        set("CHRONOS_TOKEN", text);
+    explicit_bzero(text, sizeof(text));
+    node_dir_use_certificates(dir);
+    return node_dir_address(dir, l->address, sizeof(l->address)) ? l->address : NULL;
+}
+
+const char *login_local(struct login *l) {
+    const char *found = NULL;
+
+    for (size_t i = 0; i < ARRAY_LEN(data_dirs) && !found; i++)
+        found = look_in(data_dirs[i], l);
+    return found;
+}
+
+const char *login_apply(const char *given, struct login *l) {
+    bool kept = login_read(l) == 0;
+
+    if (kept && (!given || is_for(l, given))) {
+        set("CHRONOS_TOKEN", l->token);
+        set("CHRONOS_TLS_CA", l->ca);
+        return given ? given : l->address;
+    }
+    return given ? given : login_local(l);
+}

@@ -1,0 +1,46 @@
+#include "common/client/node_dir.h"
+
+#include "platform/crypto/pki_dir.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+bool node_dir_address(const char *dir, char *out, size_t bytes) {
+    char path[PATH_MAX];
+    FILE *f;
+    bool read;
+
+    (void) snprintf(path, sizeof(path), "%s/server-address", dir);
+    f = fopen(path, "re");
+    read = f && fgets(out, (int) bytes, f);
+    if (f)
+        (void) fclose(f);
+    if (read)
+        out[strcspn(out, "\n")] = '\0';
+    return read && out[0] != '\0';
+}
+
+static bool path_of(const char *dir, const char *name, char out[PATH_MAX]) {
+    int n = snprintf(out, PATH_MAX, "%s/pki/%s", dir, name);
+
+    return n > 0 && n < PATH_MAX && access(out, R_OK) == 0;
+}
+
+/* Without memory for a variable the node says that a certificate or a token is missing. */
+static void set(const char *name, const char *value) {
+    (void) setenv(name, value, 0);
+}
+
+void node_dir_use_certificates(const char *dir) {
+    char ca[PATH_MAX], cert[PATH_MAX], key[PATH_MAX];
+
+    if (path_of(dir, PKI_KEY, key) && path_of(dir, PKI_CERT, cert)) {
+        set("CHRONOS_TLS_CERT", cert);
+        set("CHRONOS_TLS_KEY", key);
+    }
+    if (path_of(dir, PKI_CA_CERT, ca))
+        set("CHRONOS_TLS_CA", ca);
+}

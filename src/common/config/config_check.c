@@ -1,0 +1,621 @@
+/* What follows from other settings, and what may not stand together. */
+#include "common/config/config_internal.h"
+
+#include "base/address.h"
+#include "base/url.h"
+#include "common/backup/backup_times.h"
+#include "platform/crypto/join_token.h"
+#include "net/outbound/sender_guard.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#define DEFAULT_PORT "7400"
+#define DEFAULT_PEER_PORT "7402"
+#define DEFAULT_LISTEN "127.0.0.1:" DEFAULT_PORT
+#define DEFAULT_PEER_LISTEN "127.0.0.1:" DEFAULT_PEER_PORT
+#define HOST_BYTES_MAX 256
+#define LOST_AFTER_MS_DEFAULT 120000
+#define WAL_BLOCK_BYTES 4096 /* the log writes whole blocks (docs/formats.md) */
+
+/* "chronos.yaml:12: node.id" or "--node.id" or "node.id (default)", then what is wrong. */
+static int refuse(const struct config *c, const char *setting, struct errtext *reterr,
+                  const char *why) {
+    size_t i = config_find(setting);
+    struct config_origin from = {0};
+
+    if (i < config_settings_count)
+        from = c->origins[i];
+    else if (strcmp(setting, "cluster.members") == 0)
+        from.line = c->members_line;
+    else if (strcmp(setting, "worker.labels") == 0)
+        from.line = c->labels_line;
+    if (from.flag)
+        errtext_set(reterr, "--%s: %s", setting, why);
+    else if (from.line > 0)
+        errtext_set(reterr, "%.128s:%u: %s: %s", c->file ? c->file : "config", from.line, setting,
+                    why);
+    else
+        errtext_set(reterr, "%s: %s", setting, why);
+    return 1;
+}
+
+/* ---- addresses ----------------------------------------------------------------------------- */
+
+static int check_join(const struct config *c, struct errtext *reterr) {
+    const char *p = c->join;
+    struct errtext why;
+
+    if (!p)
+        return 0;
+    if (c->bootstrap) {
+        errtext_set(reterr,
+                    "--bootstrap and --join: give one; a node either forms a cluster or "
+                    "joins one that exists");
+        return 1;
+    }
+    for (;;) {
+        char one[HOST_BYTES_MAX + 16], host[HOST_BYTES_MAX];
+        size_t len = strcspn(p, ",");
+        uint16_t port;
+
+        (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
+        if (address_split(one, host, &port, &why) != 0) {
+            errtext_set(reterr, "--join: %s", why.s);
+            return 1;
+        }
+        if (p[len] == '\0')
+            break;
+        p += len + 1;
+    }
+    if (address_is_wildcard(c->node.advertise_peer) || address_is_wildcard(c->node.advertise)) {
+        errtext_set(reterr,
+                    "--join: the others cannot reach this node at %.128s; set "
+                    "node.advertise_peer and node.advertise to addresses they can reach",
+                    address_is_wildcard(c->node.advertise_peer) ? c->node.advertise_peer
+                                                                : c->node.advertise);
+        return 1;
+    }
+    return 0;
+}
+
+static int check_listen(const struct config *c, const char *setting, const char *address,
+                        struct errtext *reterr) {
+    char host[HOST_BYTES_MAX];
+    struct errtext why;
+    uint16_t port;
+
+    if (address_split(address, host, &port, &why) != 0)
+        return refuse(c, setting, reterr, why.s);
+    if (address_is_loopback(host) || c->security.insecure_bind || c->tls.own)
+        return 0;
+    /* Clients with certificates are known ones. */
+    if (c->tls.ca && strcmp(setting, "node.listen") == 0)
+        return 0;
+    if (c->tls.peers == CONFIG_TLS_PEERS_REQUIRED && strcmp(setting, "node.peer_listen") == 0)
+        return 0;
+    errtext_set(
+        &why,
+        "%.128s is not a loopback address, and without TLS and authentication anyone who "
+        "reaches it can run commands here; let one node form the cluster alone, which makes "
+        "certificates, and the others join it by a token (chronos cluster join-token); or "
+        "listen on 127.0.0.1, or set security.insecure_bind to true if the network is "
+        "closed",
+        address);
+    return refuse(c, setting, reterr, why.s);
+}
+
+static int check_tls(struct config *c, struct errtext *reterr) {
+    const char **files[] = {&c->tls.cert, &c->tls.key, &c->tls.ca};
+
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        if (*files[i] && !(*files[i])[0])
+            *files[i] = NULL;
+    }
+    if (!c->tls.cert != !c->tls.key)
+        return refuse(c, c->tls.cert ? "tls.cert" : "tls.key", reterr,
+                      "tls.cert and tls.key are needed together");
+    if (c->tls.ca && !c->tls.cert)
+        return refuse(c, "tls.ca", reterr,
+                      "needs tls.cert and tls.key beside it: without them the node speaks no TLS");
+    if (c->tls.peers != CONFIG_TLS_PEERS_OFF && !c->tls.ca)
+        return refuse(c, "tls.peers", reterr,
+                      "needs tls.ca: nodes check each other's certificates against it");
+    return 0;
+}
+
+/* What others are told stands in the certificate. */
+static int check_own_name(const struct config *c, struct errtext *reterr) {
+    if (!c->tls.own || !c->bootstrap || !address_is_wildcard(c->node.advertise))
+        return 0;
+    return refuse(c, "node.advertise", reterr,
+                  "is missing beside a node.listen that is every address of this host: the node's "
+                  "certificate names the one at which others reach it");
+}
+
+static int check_ports(const struct config *c, struct errtext *reterr) {
+    char host[HOST_BYTES_MAX], peer_host[HOST_BYTES_MAX];
+    uint16_t port, peer_port;
+    struct errtext why;
+    int r = check_listen(c, "node.listen", c->node.listen, reterr);
+
+    if (r == 0)
+        r = check_listen(c, "node.peer_listen", c->node.peer_listen, reterr);
+    if (r != 0)
+        return r;
+    if (address_split(c->node.advertise, host, &port, &why) != 0)
+        return refuse(c, "node.advertise", reterr, why.s);
+    if (address_split(c->node.advertise_peer, host, &port, &why) != 0)
+        return refuse(c, "node.advertise_peer", reterr, why.s);
+    if (address_split(c->node.listen, host, &port, &why) != 0 ||
+        address_split(c->node.peer_listen, peer_host, &peer_port, &why) != 0)
+        return refuse(c, "node.listen", reterr, why.s);
+    if (port == peer_port && strcmp(host, peer_host) == 0) {
+        errtext_set(&why,
+                    "%.128s is node.listen's address already; clients and peers need one "
+                    "port each, for example 7400 and 7402",
+                    c->node.peer_listen);
+        return refuse(c, "node.peer_listen", reterr, why.s);
+    }
+    return 0;
+}
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+static int refuse_member(const struct config *c, const struct config_member *m,
+                         struct errtext *reterr, const char *why) {
+    if (m->line > 0)
+        errtext_set(reterr, "%.128s:%u: cluster.members: member %" PRIu64 ": %s",
+                    c->file ? c->file : "config", m->line, m->id, why);
+    else
+        errtext_set(reterr, "--member: member %" PRIu64 ": %s", m->id, why);
+    return 1;
+}
+
+static int check_pair(const struct config *c, const struct config_member *a,
+                      const struct config_member *b, struct errtext *reterr) {
+    struct errtext why;
+
+    if (a->id == b->id)
+        return refuse_member(c, b, reterr, "this id is given twice; each member has its own");
+    if (strcmp(a->address, b->client_address) == 0 || strcmp(a->client_address, b->address) == 0)
+        return refuse_member(c, b, reterr,
+                             "one of its addresses is used for another purpose by an earlier "
+                             "member; each port is used once");
+    if (strcmp(a->address, b->address) == 0) {
+        errtext_set(&why, "has the address %.128s of member %" PRIu64 "; each has its own",
+                    b->address, a->id);
+        return refuse_member(c, b, reterr, why.s);
+    }
+    if (b->client_address[0] && strcmp(a->client_address, b->client_address) == 0) {
+        errtext_set(&why, "has the client address %.128s of member %" PRIu64 "; each has its own",
+                    b->client_address, a->id);
+        return refuse_member(c, b, reterr, why.s);
+    }
+    return 0;
+}
+
+static int check_members(const struct config *c, struct errtext *reterr) {
+    for (size_t i = 0; i < c->cluster.members_count; i++) {
+        const struct config_member *m = &c->cluster.members[i];
+        char host[HOST_BYTES_MAX];
+        struct errtext why;
+        uint16_t port;
+        int r = address_split(m->address, host, &port, &why);
+
+        if (r == 0 && m->client_address[0])
+            r = address_split(m->client_address, host, &port, &why);
+        if (r == 0 && strcmp(m->address, m->client_address) == 0) {
+            errtext_set(&why, "address and client_address are the same; they are two ports");
+            r = 1;
+        }
+        if (r != 0)
+            return refuse_member(c, m, reterr, why.s);
+        for (size_t j = 0; j < i; j++) {
+            r = check_pair(c, &c->cluster.members[j], m, reterr);
+            if (r != 0)
+                return r;
+        }
+    }
+    return 0;
+}
+
+/* ---- completion ---------------------------------------------------------------------------- */
+
+static bool is_text(const char *s) {
+    return s && s[0];
+}
+
+static const char *or_default(const char *s, const char *def) {
+    return is_text(s) ? s : def;
+}
+
+static bool is_given(const struct config *c, const char *setting) {
+    const struct config_origin *from = &c->origins[config_find(setting)];
+
+    return from->flag || from->line > 0;
+}
+
+/* Who has set the lease has said how long a silence may last; he keeps that. */
+static void fill_timing(struct config *c) {
+    bool wan = c->cluster.profile == CONFIG_PROFILE_WAN;
+
+    if (c->cluster.heartbeat_timeout_ms == 0)
+        c->cluster.heartbeat_timeout_ms = wan ? 500 : 50;
+    if (c->cluster.election_timeout_ms == 0)
+        c->cluster.election_timeout_ms = wan ? 1000 : 150;
+    if (c->worker.lost_after_ms == 0)
+        c->worker.lost_after_ms =
+            is_given(c, "worker.lease") ? c->worker.lease_ms : LOST_AFTER_MS_DEFAULT;
+}
+
+static struct config_member *find_self(struct config *c) {
+    for (size_t i = 0; i < c->cluster.members_count; i++) {
+        if (c->cluster.members[i].id == c->node.id)
+            return &c->cluster.members[i];
+    }
+    return NULL;
+}
+
+/* "host:port" with brackets where they belong; NULL without memory. */
+static const char *address_of(struct config *c, const char *host, const char *port) {
+    return arena_printf(&c->arena, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
+}
+
+/* ---- certificates of the cluster's making ---------------------------------------------------- */
+
+static int take_token(struct config *c, struct errtext *reterr) {
+    struct join_token *t;
+    struct errtext why;
+
+    if (!c->join || !join_token_is(c->join))
+        return 0;
+    t = arena_alloc(&c->arena, sizeof(*t));
+    if (!t)
+        return -ENOMEM;
+    if (join_token_parse(c->join, t, &why) != 0) {
+        errtext_set(reterr, "--join: %s", why.s);
+        return 1;
+    }
+    if (c->tls.cert) {
+        errtext_set(reterr,
+                    "--join: a join token brings certificates; take tls.cert, tls.key and "
+                    "tls.ca away, or join with --join HOST:PORT");
+        return 1;
+    }
+    c->join_token = t;
+    c->join = t->addresses;
+    return 0;
+}
+
+/* A first node that others are to reach, and nobody has said how it is to be safe. */
+static bool forms_for_others(const struct config *c) {
+    return c->bootstrap && !c->security.insecure_bind && c->cluster.members_count == 0 &&
+           is_text(c->node.listen) && !address_is_loopback(c->node.listen);
+}
+
+/* Whoever brings a certificate or says that the network is closed has chosen. */
+static int choose_tls(struct config *c, struct errtext *reterr) {
+    const char *path = arena_printf(&c->arena, "%s/" CONFIG_PKI_DIR "/ca.crt", c->node.data_dir);
+    int r = take_token(c, reterr);
+
+    if (r != 0 || !path)
+        return r != 0 ? r : -ENOMEM;
+    /* Encrypted but open to everybody would be no better than it was. */
+    c->security.tokens |= !c->tls.cert && forms_for_others(c);
+    c->tls.own = !c->tls.cert && (c->join_token || forms_for_others(c) || access(path, F_OK) == 0);
+    c->id_given = is_given(c, "node.id");
+    c->is_placed = is_text(c->node.listen) || is_text(c->node.peer_listen) ||
+                   is_text(c->node.advertise) || is_text(c->node.advertise_peer) || find_self(c);
+    return 0;
+}
+
+/* Such a cluster is for several hosts: where clients come from, the other nodes do, too. */
+static int fill_peer_listen(struct config *c) {
+    char host[HOST_BYTES_MAX];
+    struct errtext ignored;
+    uint16_t port;
+
+    if (!c->tls.own || is_text(c->node.peer_listen) || find_self(c) || !is_text(c->node.listen) ||
+        address_split(c->node.listen, host, &port, &ignored) != 0)
+        return 0;
+    c->node.peer_listen = address_of(c, host, DEFAULT_PEER_PORT);
+    return c->node.peer_listen ? 0 : -ENOMEM;
+}
+
+int config_take_place(struct config *c, const char *host, uint64_t id) {
+    struct config_member *self = find_self(c);
+
+    if (!c->id_given && id > 0) {
+        c->node.id = id;
+        if (self)
+            self->id = id;
+    }
+    if (c->is_placed)
+        return 0;
+    c->node.listen = c->node.advertise = address_of(c, host, DEFAULT_PORT);
+    c->node.peer_listen = c->node.advertise_peer = address_of(c, host, DEFAULT_PEER_PORT);
+    if (!c->node.listen || !c->node.peer_listen)
+        return -ENOMEM;
+    if (self) {
+        self->address = c->node.advertise_peer;
+        self->client_address = c->node.advertise;
+    }
+    return 0;
+}
+
+/* ---- completion, the rest ---------------------------------------------------------------------
+ */
+
+static int fill_addresses(struct config *c, struct errtext *reterr) {
+    struct config_member *self = find_self(c);
+    struct errtext why;
+
+    /* Elsewhere the members are only where to look first: a node that joined later is not there. */
+    if (!self && c->cluster.members_count > 0 && c->bootstrap) {
+        errtext_set(&why, "%" PRIu64 " is not among the members; use one of their ids, or add it",
+                    c->node.id);
+        return refuse(c, "node.id", reterr, why.s);
+    }
+    c->node.listen =
+        or_default(c->node.listen, or_default(self ? self->client_address : NULL, DEFAULT_LISTEN));
+    c->node.peer_listen =
+        or_default(c->node.peer_listen, self ? self->address : DEFAULT_PEER_LISTEN);
+    c->node.advertise = or_default(c->node.advertise,
+                                   or_default(self ? self->client_address : NULL, c->node.listen));
+    c->node.advertise_peer = or_default(
+        c->node.advertise_peer,
+        self && address_is_wildcard(c->node.peer_listen) ? self->address : c->node.peer_listen);
+    if (!self && c->cluster.members_count == 0) {
+        self = &c->cluster.members[c->cluster.members_count++];
+        *self = (struct config_member){.id = c->node.id, .address = c->node.advertise_peer};
+    }
+    if (self)
+        self->client_address = or_default(self->client_address, c->node.advertise);
+    return 0;
+}
+
+/* ---- combinations -------------------------------------------------------------------------- */
+
+static int check_timing(const struct config *c, struct errtext *reterr) {
+    char a[UNITS_TEXT_BYTES_MAX], b[UNITS_TEXT_BYTES_MAX], want[UNITS_TEXT_BYTES_MAX];
+    struct errtext why;
+
+    /* Two heartbeats must fit, or one delayed packet starts an election. */
+    if (c->cluster.election_timeout_ms < 2 * c->cluster.heartbeat_timeout_ms) {
+        errtext_set(&why, "%s is less than twice the heartbeat interval of %s; use at least %s",
+                    units_print_duration(c->cluster.election_timeout_ms, a),
+                    units_print_duration(c->cluster.heartbeat_timeout_ms, b),
+                    units_print_duration(2 * c->cluster.heartbeat_timeout_ms, want));
+        return refuse(c, "cluster.raft.election_timeout", reterr, why.s);
+    }
+    if (c->cluster.liveness_window_ms < c->cluster.heartbeat_timeout_ms) {
+        errtext_set(&why, "%s is less than the heartbeat interval of %s; use at least that",
+                    units_print_duration(c->cluster.liveness_window_ms, a),
+                    units_print_duration(c->cluster.heartbeat_timeout_ms, b));
+        return refuse(c, "cluster.raft.liveness_window", reterr, why.s);
+    }
+    if (c->worker.lease_ms < 2 * c->worker.heartbeat_interval_ms) {
+        errtext_set(&why, "%s is less than twice worker.heartbeat_interval of %s; use at least %s",
+                    units_print_duration(c->worker.lease_ms, a),
+                    units_print_duration(c->worker.heartbeat_interval_ms, b),
+                    units_print_duration(2 * c->worker.heartbeat_interval_ms, want));
+        return refuse(c, "worker.lease", reterr, why.s);
+    }
+    if (c->worker.lost_after_ms < c->worker.lease_ms) {
+        errtext_set(&why, "%s is less than worker.lease of %s; use at least that",
+                    units_print_duration(c->worker.lost_after_ms, a),
+                    units_print_duration(c->worker.lease_ms, b));
+        return refuse(c, "worker.lost_after", reterr, why.s);
+    }
+    return 0;
+}
+
+static int check_sizes(const struct config *c, struct errtext *reterr) {
+    char a[UNITS_TEXT_BYTES_MAX], b[UNITS_TEXT_BYTES_MAX];
+    struct errtext why;
+
+    if (c->wal.segment_bytes % WAL_BLOCK_BYTES != 0) {
+        errtext_set(&why, "must be a multiple of 4KiB; use %s",
+                    units_print_size(c->wal.segment_bytes / WAL_BLOCK_BYTES * WAL_BLOCK_BYTES, a));
+        return refuse(c, "wal.segment_bytes", reterr, why.s);
+    }
+    if (c->limits.uncommitted_bytes < c->limits.message_bytes) {
+        errtext_set(&why, "%s could not hold one message of limits.message_bytes %s; use more",
+                    units_print_size(c->limits.uncommitted_bytes, a),
+                    units_print_size(c->limits.message_bytes, b));
+        return refuse(c, "limits.uncommitted_bytes", reterr, why.s);
+    }
+    if (c->cluster.log_bytes_max < c->cluster.log_bytes_kept + 2 * c->wal.segment_bytes) {
+        /* Else every entry would be a reason for the next snapshot. */
+        errtext_set(&why,
+                    "%s leaves no room above cluster.raft.log_bytes_kept and two segments; use at "
+                    "least %s",
+                    units_print_size(c->cluster.log_bytes_max, a),
+                    units_print_size(c->cluster.log_bytes_kept + 2 * c->wal.segment_bytes, b));
+        return refuse(c, "cluster.raft.log_bytes_max", reterr, why.s);
+    }
+    return 0;
+}
+
+static int check_words(const struct config *c, struct errtext *reterr) {
+    size_t len = strlen(c->cluster.name);
+
+    if (c->node.data_dir[0] == '\0')
+        return refuse(c, "node.data_dir", reterr, "is empty; name a directory");
+    if (len == 0 || len > 64 ||
+        strspn(c->cluster.name,
+               "abcdefghijklmnopqrstuvwxyz"
+               "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+               "0123456789._-") != len)
+        return refuse(c, "cluster.name", reterr, "must be 1 to 64 of the characters A-Za-z0-9._-");
+    for (size_t i = 0; i < c->worker.labels_count; i++) {
+        const struct config_label *l = &c->worker.labels[i];
+
+        if (l->key[0] == '\0' || strlen(l->key) > 63 || strlen(l->value) > 255)
+            return refuse(c, "worker.labels", reterr,
+                          "a key has 1 to 63 bytes, a value at most 255");
+        for (size_t j = 0; j < i; j++) {
+            if (strcmp(c->worker.labels[j].key, l->key) == 0)
+                return refuse(c, "worker.labels", reterr, "a label is given twice; keep one");
+        }
+    }
+    return 0;
+}
+
+/* An empty text is a setting that is not made: so is it printed. */
+static int check_backup(struct config *c, struct errtext *reterr) {
+    struct backup_times times;
+    struct errtext why = {""};
+    int r;
+
+    if (c->backup.schedule && !c->backup.schedule[0])
+        c->backup.schedule = NULL;
+    if (c->backup.dir && !c->backup.dir[0])
+        c->backup.dir = NULL;
+    if (!c->backup.schedule && !c->backup.dir)
+        return 0;
+    if (!c->backup.schedule)
+        return refuse(c, "backup.schedule", reterr,
+                      "is missing beside backup.dir; write when, for example @every 6h");
+    if (!c->backup.dir)
+        return refuse(c, "backup.dir", reterr,
+                      "is missing beside backup.schedule; name a directory on another disk");
+    r = backup_times_init(&times, c->backup.schedule, &why);
+    if (r == -ENOMEM)
+        return r;
+    if (r < 0)
+        return refuse(c, "backup.schedule", reterr, why.s);
+    backup_times_done(&times);
+    return 0;
+}
+
+static int check_mail(struct config *c, struct errtext *reterr) {
+    const char *smtp = c->notify.smtp;
+    struct errtext why = {""};
+
+    if (!smtp && (c->notify.smtp_user || c->notify.smtp_password_file || c->notify.mail_from))
+        return refuse(c, "notify.smtp", reterr, "is missing; name the mail server");
+    if (!smtp)
+        return 0;
+    if (strncmp(smtp, "smtp://", 7) != 0 && strncmp(smtp, "smtps://", 8) != 0)
+        return refuse(c, "notify.smtp", reterr,
+                      "must begin with smtp:// or smtps://, like smtp://mail.example.com:587");
+    if (!c->notify.mail_from)
+        return refuse(c, "notify.mail_from", reterr, "is missing; name the sender of mails");
+    if (url_check_mail(c->notify.mail_from, &why) != 0)
+        return refuse(c, "notify.mail_from", reterr, why.s);
+    if (!c->notify.smtp_user != !c->notify.smtp_password_file)
+        return refuse(c, "notify.smtp_user", reterr,
+                      "goes with notify.smtp_password_file; give both or none");
+    if (!c->notify.smtp_password_file || access(c->notify.smtp_password_file, R_OK) == 0)
+        return 0;
+    errtext_set(&why, "%.200s: %s", c->notify.smtp_password_file, strerror(errno));
+    return refuse(c, "notify.smtp_password_file", reterr, why.s);
+}
+
+static void drop_empty(const char **text) {
+    if (!is_text(*text))
+        *text = NULL;
+}
+
+/* As for backups an empty text is a setting that is not made. */
+static int check_notify(struct config *c, struct errtext *reterr) {
+    struct sender_guard guard;
+    struct errtext why = {""};
+
+    drop_empty(&c->notify.heartbeat);
+    drop_empty(&c->notify.allow_addresses);
+    drop_empty(&c->notify.ca);
+    drop_empty(&c->notify.smtp);
+    drop_empty(&c->notify.smtp_user);
+    drop_empty(&c->notify.smtp_password_file);
+    drop_empty(&c->notify.mail_from);
+    if (c->notify.heartbeat && url_check(c->notify.heartbeat, &why) != 0)
+        return refuse(c, "notify.heartbeat", reterr, why.s);
+    if (sender_guard_init(&guard, c->notify.allow_addresses, &why) != 0)
+        return refuse(c, "notify.allow_addresses", reterr, why.s);
+    if (c->notify.ca && access(c->notify.ca, R_OK) != 0) {
+        errtext_set(&why, "%.200s: %s", c->notify.ca, strerror(errno));
+        return refuse(c, "notify.ca", reterr, why.s);
+    }
+    return check_mail(c, reterr);
+}
+
+/* A shell makes a home of it, a file does not: it would become a directory of that name. */
+static int check_paths(const struct config *c, struct errtext *reterr) {
+    for (size_t i = 0; i < config_settings_count; i++) {
+        const struct arg_option *o = &config_options[i];
+        const char *path = NULL;
+
+        if (!args_is_path(o))
+            continue;
+        memcpy(&path, (const char *) c + o->offset, sizeof(path));
+        if (path && path[0] == '~')
+            return refuse(c, o->name, reterr, "~ means no home here; write the whole path");
+    }
+    return 0;
+}
+
+int config_finish(struct config *c, struct errtext *reterr) {
+    int r;
+
+    ASSERT(c);
+    if (c->worker.users && !c->worker.users[0])
+        c->worker.users = NULL;
+    if (c->worker.cgroup && !c->worker.cgroup[0])
+        c->worker.cgroup = NULL;
+    if (c->worker.default_user && !c->worker.default_user[0])
+        c->worker.default_user = NULL;
+    fill_timing(c);
+    r = check_words(c, reterr);
+    if (r == 0)
+        r = check_paths(c, reterr);
+    if (r == 0)
+        r = check_tls(c, reterr);
+    if (r == 0)
+        r = choose_tls(c, reterr);
+    if (r == 0)
+        r = fill_peer_listen(c);
+    if (r == 0)
+        r = fill_addresses(c, reterr);
+    if (r == 0 && !(c->worker.data_dir && c->worker.data_dir[0])) {
+        c->worker.data_dir = arena_printf(&c->arena, "%s/worker", c->node.data_dir);
+        if (!c->worker.data_dir)
+            return -ENOMEM;
+    }
+    /* Ports first: a lone node's member is made of them, and the setting is what the user wrote. */
+    if (r == 0)
+        r = check_ports(c, reterr);
+    if (r == 0)
+        r = check_own_name(c, reterr);
+    if (r == 0)
+        r = check_members(c, reterr);
+    if (r == 0)
+        r = check_join(c, reterr);
+    if (r == 0)
+        r = check_timing(c, reterr);
+    if (r == 0)
+        r = check_sizes(c, reterr);
+    if (r == 0)
+        r = check_backup(c, reterr);
+    if (r == 0)
+        r = check_notify(c, reterr);
+    return r;
+}
+
+const char *config_even_size_warning(size_t members_count, char out[512]) {
+    size_t majority = members_count / 2 + 1;
+
+    out[0] = '\0';
+    if (members_count % 2 == 0)
+        (void) snprintf(out, 512,
+                        "%zu members need a majority of %zu and survive the loss of %zu, no more "
+                        "than %zu members do; the extra node adds cost and one more way to lose "
+                        "the majority. Use an odd number: 1, 3, 5 or 7.",
+                        members_count, majority, members_count - majority, members_count - 1);
+    return out;
+}

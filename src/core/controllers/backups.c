@@ -1,0 +1,98 @@
+#include "core/controllers/backups.h"
+
+#include "core/controllers/duties.h"
+
+#include <stdio.h>
+#include <string.h>
+
+struct backups {
+    struct backup_known last; /* number 0: none is known */
+    char alarm[400];          /* "" = none */
+    Chronos__Internal__V1__BackupFacts facts;
+};
+
+static struct backups *backups_of(const struct replica *r) {
+    return replica_duty_state(r, &backups_duty);
+}
+
+static bool is_newer(const struct backup_known *a, const struct backup_known *b) {
+    return a->number != b->number ? a->number > b->number : a->at_ms > b->at_ms;
+}
+
+void backups_note(struct replica *r, const struct backup_known *b) {
+    struct backups *bs = backups_of(r);
+
+    ASSERT(b->number > 0);
+    if (is_newer(b, &bs->last))
+        bs->last = *b;
+}
+
+const struct backup_known *backups_last(const struct replica *r) {
+    const struct backups *bs = backups_of(r);
+
+    return bs->last.number > 0 ? &bs->last : NULL;
+}
+
+void backups_set_alarm(struct replica *r, const char *text) {
+    struct backups *bs = backups_of(r);
+
+    (void) snprintf(bs->alarm, sizeof(bs->alarm), "%s", text);
+}
+
+/* ---- between nodes --------------------------------------------------------------------------- */
+
+static void tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts) {
+    const struct backup_known *b = backups_last(r);
+    Chronos__Internal__V1__BackupFacts *f = &backups_of(r)->facts;
+
+    if (!b)
+        return;
+    chronos__internal__v1__backup_facts__init(f);
+    f->number = b->number;
+    f->at_ms = b->at_ms;
+    f->node_id = b->node_id;
+    f->bytes = b->bytes;
+    f->file = (char *) (uintptr_t) b->file; /* packing reads only */
+    facts->last_backup = f;
+}
+
+static void heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts) {
+    const Chronos__Internal__V1__BackupFacts *f = facts->last_backup;
+    struct backup_known b;
+
+    if (!f || f->number == 0 || strlen(f->file) >= sizeof(b.file))
+        return;
+    b = (struct backup_known){
+        .number = f->number, .at_ms = f->at_ms, .node_id = f->node_id, .bytes = f->bytes};
+    (void) snprintf(b.file, sizeof(b.file), "%s", f->file);
+    backups_note(r, &b);
+}
+
+/* ---- for people ------------------------------------------------------------------------------ */
+
+static const char *alarm_of(const struct replica *r) {
+    return backups_of(r)->alarm;
+}
+
+static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
+    const struct backup_known *b = backups_last(r);
+
+    if (!b)
+        return true;
+    s->last_backup = arena_alloc(a, sizeof(*s->last_backup));
+    if (!s->last_backup)
+        return false;
+    chronos__v1__backup_status__init(s->last_backup);
+    s->last_backup->at_ms = b->at_ms;
+    s->last_backup->node_id = b->node_id;
+    s->last_backup->file = (char *) (uintptr_t) b->file; /* packing reads only */
+    s->last_backup->bytes = b->bytes;
+    s->last_backup->number = b->number;
+    return true;
+}
+
+const struct replica_duty backups_duty = {.state_bytes = sizeof(struct backups),
+                                          .tell = tell,
+                                          .heard = heard,
+                                          .alarm = alarm_of,
+                                          .status = status};

@@ -1,0 +1,122 @@
+/* Heartbeats of workers, answered by the leader.
+ *
+ * An answer renews the worker's lease: until that is over it may begin what it was given. So only
+ * the node that counts the same lease may give it. A leader that was cut off goes on for a moment
+ * while a new one has begun to count; had it answered, the worker would hold its lease for longer
+ * than the new leader waits before it gives the job to somebody else. So the leader first asks the
+ * others whether it still leads, once for all beats that have come meanwhile. What entries before
+ * it say of the worker is applied by then, too. Thread: the loop. */
+#include "core/controllers/beats.h"
+
+#include "core/controllers/duties.h"
+#include "core/controllers/leases.h"
+#include "core/controllers/worker_session.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define FIELD_BEAT_ACK 6
+#define BEATS_MAX FSM_WORKERS_MAX /* more than one of each worker never waits for long */
+
+struct beat {
+    uint64_t node; /* where the worker's stream ends */
+    uint64_t incarnation, sequence;
+    bool draining;
+    char worker_id[FSM_WORKER_NAME_BYTES_MAX + 1];
+};
+
+struct beats {
+    struct beat *items; /* owned */
+    size_t count, cap;
+    size_t asked; /* the first of them: for these the question is on its way */
+    uint64_t term;
+};
+
+static struct beats *beats_of(const struct replica *r) {
+    return replica_duty_state(r, &beats_duty);
+}
+
+static void answer(struct replica *r, const struct beat *x) {
+    Chronos__Internal__V1__WorkerBeat ack = CHRONOS__INTERNAL__V1__WORKER_BEAT__INIT;
+
+    if (!leases_hold(r, x->worker_id, x->incarnation))
+        return; /* lost meanwhile */
+    /* The answer tells a stopping worker that no more jobs come. The lease may be younger than the
+     * beat, which waited here during an election or until the worker's registration was applied. */
+    if (x->draining)
+        leases_drain(r, x->worker_id);
+    if (x->node == replica_settings(r)->id) {
+        worker_session_beaten(r, x->worker_id, x->incarnation, x->sequence);
+        return;
+    }
+    ack.worker_id = (char *) (uintptr_t) x->worker_id; /* packing reads only */
+    ack.incarnation = x->incarnation;
+    ack.sequence = x->sequence;
+    replica_tell_peer(r, x->node, FIELD_BEAT_ACK, &ack.base);
+}
+
+static void on_confirmed(void *arg, enum replica_status status, uint64_t index) {
+    struct replica *r = arg;
+    struct beats *b = beats_of(r);
+    size_t asked = b->asked;
+
+    (void) index;
+    b->asked = 0;
+    /* Another leader may have confirmed it: then the term is another one. */
+    for (size_t i = 0; i < asked && status == REPLICA_OK && replica_is_leader(r) &&
+                       raft_term(replica_raft(r)) == b->term;
+         i++)
+        answer(r, &b->items[i]);
+    ASSERT(asked <= b->count);
+    b->count -= asked;
+    memmove(b->items, b->items + asked, b->count * sizeof(*b->items));
+    if (b->count > 0)
+        replica_want_turn(r);
+}
+
+static void turn(struct replica *r) {
+    struct beats *b = beats_of(r);
+
+    if (b->count == 0 || b->asked > 0)
+        return;
+    if (!replica_is_leader(r)) {
+        b->count = 0;
+        return;
+    }
+    b->term = raft_term(replica_raft(r));
+    if (replica_read(r, MONO_NEVER, on_confirmed, r) == 0)
+        b->asked = b->count;
+    else
+        b->count = 0; /* too many questions, or no memory: the next beat comes soon */
+}
+
+void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_t incarnation,
+                uint64_t sequence, bool draining) {
+    struct beats *b = beats_of(r);
+
+    if (b->count == BEATS_MAX)
+        return;
+    if (b->count == b->cap) {
+        size_t cap = b->cap ? b->cap * 2 : 16;
+        struct beat *bigger = realloc(b->items, cap * sizeof(*bigger));
+
+        if (!bigger)
+            return;
+        b->items = bigger;
+        b->cap = cap;
+    }
+    b->items[b->count] = (struct beat){
+        .node = node, .incarnation = incarnation, .sequence = sequence, .draining = draining};
+    (void) snprintf(b->items[b->count++].worker_id, sizeof(b->items->worker_id), "%s", worker_id);
+    replica_want_turn(r);
+}
+
+/* The answer to a question may still come. */
+static void done(struct replica *r) {
+    free(beats_of(r)->items);
+    *beats_of(r) = (struct beats){0};
+}
+
+const struct replica_duty beats_duty = {
+    .state_bytes = sizeof(struct beats), .free = done, .turn = turn};

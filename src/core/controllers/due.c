@@ -1,0 +1,73 @@
+/* Jobs that wait for an instant: the leader sleeps until the first has come and proposes DueJobs.
+ *
+ * What is due is decided when the entry is applied, by its own stamp; so an entry that comes twice,
+ * or from a leader that is none any more, does no harm. Thread: the loop. */
+#include "core/controllers/duties.h"
+
+#include "core/fsm/command.h"
+
+struct due {
+    bool in_flight;
+    struct mono at; /* when to look again */
+};
+
+static struct due *due_of(const struct replica *r) {
+    return replica_duty_state(r, &due_duty);
+}
+
+static void done(void *arg, const struct replica_proposed *res) {
+    struct replica *r = arg;
+
+    (void) res; /* whatever was not done is due still */
+    due_of(r)->in_flight = false;
+    replica_want_turn(r);
+}
+
+static int propose(struct replica *r) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
+    struct bytes *command = NULL;
+    int rc;
+
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DUE_JOBS;
+    cmd.due_jobs = &body;
+    rc = command_encode(&cmd, &command);
+    if (rc == 0)
+        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, r);
+    due_of(r)->in_flight = rc == 0;
+    return rc;
+}
+
+static void turn(struct replica *r) {
+    int64_t due_ms = fsm_due_ms(replica_fsm(r));
+    struct due *d = due_of(r);
+    struct wall now;
+    int rc;
+
+    d->at = MONO_NEVER;
+    /* While the time is being set nothing is due: which one counts is not known yet. The entry that
+     * says it has the turn called, as the end of a proposal does. */
+    if (due_ms == INT64_MAX || !replica_leads(r) || d->in_flight || replica_wall_steps(r))
+        return;
+    now = replica_wall_at(r, &d->at);
+    if (due_ms > now.ms) {
+        d->at = mono_add_ms(d->at, (uint64_t) (due_ms - now.ms));
+        return;
+    }
+    d->at = MONO_NEVER;
+    rc = propose(r);
+    if (rc < 0)
+        replica_fail(r, rc, "reading the state: jobs that are due: %s", err_name(rc));
+}
+
+static struct mono deadline(const struct replica *r) {
+    return due_of(r)->at;
+}
+
+static int init(struct replica *r) {
+    due_of(r)->at = MONO_NEVER;
+    return 0;
+}
+
+const struct replica_duty due_duty = {
+    .state_bytes = sizeof(struct due), .init = init, .turn = turn, .deadline = deadline};

@@ -1,0 +1,49 @@
+/* Counting what metrics tell: ticks here, jobs in core/fsm/jobs/tally.h, which is told here what
+ * counts.
+ *
+ * An entry counts on the node that leads in its term when it is applied. What the leader had not
+ * applied when it was lost counts nowhere: a few events, and never one twice.
+ * Thread: the loop's. */
+#include "core/controllers/figures.h"
+
+#include "core/controllers/duties.h"
+
+#define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
+
+STATIC_ASSERT(REASON(NOT_FOLLOWED) < FIGURES_REASONS, "each reason has a counter");
+
+static struct tick_figures *figures_here(const struct replica *r) {
+    return replica_duty_state(r, &figures_duty);
+}
+
+const struct tick_figures *figures_of_ticks(const struct replica *r) {
+    return figures_here(r);
+}
+
+static void count(struct tick_figures *f, const struct fsm_tick *t, int64_t now_ms) {
+    size_t reason = (size_t) t->reason < FIGURES_REASONS ? (size_t) t->reason : 0;
+
+    if (t->waiting) /* it comes again, with what became of it */
+        return;
+    *(t->fired ? &f->fired[reason] : &f->not_run[reason]) += t->count;
+    if (t->fired && (t->reason == REASON(ON_TIME) || t->reason == REASON(FAILOVER) ||
+                     t->reason == REASON(CATCH_UP)))
+        buckets_add(&f->late, &buckets_late, (uint64_t) MAX(now_ms - t->tick_s * 1000, 0));
+}
+
+static void on_applied(struct replica *r, const struct fsm_output *out) {
+    if (out->ticks_count == 0 || !replica_leads(r))
+        return;
+    for (size_t i = 0; i < out->ticks_count; i++)
+        count(figures_here(r), &out->ticks[i], out->now_ms);
+}
+
+static void on_led(struct replica *r) {
+    fsm_tally_term(replica_fsm(r), replica_is_leader(r) ? raft_term(replica_raft(r)) : 0);
+}
+
+const struct replica_duty figures_duty = {
+    .state_bytes = sizeof(struct tick_figures),
+    .applied = on_applied,
+    .led = on_led,
+};

@@ -1,0 +1,99 @@
+/* Somebody outside watches the cluster: the leader calls an address every minute, as long as it
+ * commits, and who does not hear of it any more sounds the alarm.
+ *
+ * Before each call an entry goes through the log. DueJobs is taken because it changes nothing when
+ * nothing is due. Thread: the loop. */
+#include "core/controllers/duties.h"
+
+#include "core/fsm/command.h"
+
+#include <stdio.h>
+
+#define EACH_MS 60000
+#define AGAIN_MS 5000 /* after an entry that was not committed */
+
+struct heartbeat {
+    struct mono at; /* the next call */
+    bool busy;
+    char alarm[320]; /* "" = none */
+};
+
+static struct heartbeat *heartbeat_of(const struct replica *r) {
+    return replica_duty_state(r, &heartbeat_duty);
+}
+
+static void sent(void *arg, const struct env_sent *res) {
+    struct replica *r = arg;
+    struct heartbeat *h = heartbeat_of(r);
+
+    h->busy = false;
+    h->alarm[0] = '\0';
+    if (res->code != ENV_SENT_OK)
+        (void) snprintf(h->alarm, sizeof(h->alarm),
+                        "heartbeat: the call of notify.heartbeat fails: %s", res->why);
+    replica_wake(r);
+}
+
+static void committed(void *arg, const struct replica_proposed *res) {
+    struct replica *r = arg;
+    struct heartbeat *h = heartbeat_of(r);
+    const struct env_sender *sender = &replica_env(r)->sender;
+    const struct env_message m = {.url = replica_settings(r)->heartbeat_url};
+
+    h->busy = res->status == REPLICA_OK && sender->send(sender->ctx, &m, sent, r) == 0;
+    h->at = mono_add_ms(replica_turn_at(r), h->busy ? EACH_MS : AGAIN_MS);
+    replica_want_turn(r);
+}
+
+static int propose(struct replica *r) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__DueJobs body = CHRONOS__INTERNAL__V1__DUE_JOBS__INIT;
+    struct bytes *command = NULL;
+    int rc;
+
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DUE_JOBS;
+    cmd.due_jobs = &body;
+    rc = command_encode(&cmd, &command);
+    return rc != 0 ? rc
+                   : replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
+                                     committed, r);
+}
+
+static bool is_on(const struct replica *r) {
+    return replica_settings(r)->heartbeat_url && replica_env(r)->sender.send && replica_leads(r) &&
+           fsm_feature_level(replica_fsm(r)) >= 2; /* DueJobs */
+}
+
+static void turn(struct replica *r) {
+    struct heartbeat *h = heartbeat_of(r);
+
+    if (!is_on(r) || h->busy || !mono_reached(replica_turn_at(r), h->at))
+        return;
+    h->busy = propose(r) == 0;
+    if (!h->busy)
+        h->at = mono_add_ms(replica_turn_at(r), AGAIN_MS);
+}
+
+static struct mono deadline(const struct replica *r) {
+    const struct heartbeat *h = heartbeat_of(r);
+
+    return is_on(r) && !h->busy ? h->at : MONO_NEVER;
+}
+
+/* A new leader calls at once; one that leads no more has nothing to say. */
+static void led(struct replica *r) {
+    struct heartbeat *h = heartbeat_of(r);
+
+    h->at = replica_turn_at(r);
+    h->alarm[0] = '\0';
+}
+
+static const char *alarm_of(const struct replica *r) {
+    return heartbeat_of(r)->alarm;
+}
+
+const struct replica_duty heartbeat_duty = {.state_bytes = sizeof(struct heartbeat),
+                                            .turn = turn,
+                                            .deadline = deadline,
+                                            .led = led,
+                                            .alarm = alarm_of};

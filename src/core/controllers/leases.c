@@ -1,0 +1,460 @@
+/* Leases of workers, on the leader's monotonic clock.
+ *
+ * A worker that is silent for a whole lease is lost by a LoseWorker entry, never by a clock alone.
+ * It keeps attempts for which a longer silence is borne; the entry comes again when the next of
+ * them is due. A new leader does not know when it last spoke, so every silence begins again.
+ * Thread: the loop. */
+#include "core/controllers/leases.h"
+
+#include "core/controllers/beats.h"
+
+#include "base/map.h"
+#include "core/controllers/duties.h"
+#include "core/controllers/scheduler.h"
+#include "core/fsm/command.h"
+#include "core/fsm/cluster/numbers.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define WORKER_TROUBLE_BYTES_MAX 256
+#define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* at the latest */
+
+struct lease {
+    char *worker_id; /* owned; key of the map */
+    uint64_t incarnation;
+    uint64_t registered_index; /* of the hello it began with, or that it knew of */
+    struct mono last_beat;
+    bool beaten;   /* a heartbeat or registration came in this leader's term */
+    bool losing;   /* a LoseWorker is on its way */
+    bool draining; /* this process of the worker is stopping: no more work */
+    char *trouble; /* owned; why it cannot start jobs now, as it says; NULL = it can */
+};
+
+struct leases {
+    struct bytesmap by_worker; /* struct lease */
+    struct mono check_at;
+    struct mono before_over; /* MONO_NEVER: see leases_jobs_before() */
+};
+
+static struct leases *leases_of(const struct replica *r) {
+    return replica_duty_state(r, &leases_duty);
+}
+
+static uint64_t lease_ns(const struct replica *r) {
+    return replica_settings(r)->worker_lease_ns;
+}
+
+static struct lease *lease_find(struct replica *r, const char *worker_id) {
+    return bytesmap_get(&leases_of(r)->by_worker, slice_of(worker_id, strlen(worker_id)));
+}
+
+static void leases_free(struct replica *r) {
+    struct bytesmap_slot *s;
+    size_t pos = 0;
+
+    while ((s = bytesmap_next(&leases_of(r)->by_worker, &pos))) {
+        struct lease *l = s->value;
+
+        free(l->worker_id);
+        free(l->trouble);
+        free(l);
+    }
+    bytesmap_done(&leases_of(r)->by_worker);
+}
+
+/* A lease for @w, full from now on. */
+static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) {
+    struct lease *l = lease_find(r, w->id);
+    struct leases *ls = leases_of(r);
+
+    if (!l) {
+        l = calloc(1, sizeof(*l));
+        if (!l)
+            return NULL;
+        l->worker_id = strdup(w->id);
+        if (!l->worker_id ||
+            bytesmap_put(&ls->by_worker, slice_of(l->worker_id, strlen(l->worker_id)), l) < 0) {
+            free(l->worker_id);
+            free(l);
+            return NULL;
+        }
+    }
+    if (l->incarnation != w->incarnation) { /* another process: what the last one said is over */
+        l->draining = false;
+        free(l->trouble);
+        l->trouble = NULL;
+    }
+    l->incarnation = w->incarnation;
+    l->registered_index = w->registered_index;
+    l->last_beat = replica_turn_at(r);
+    l->beaten = false;
+    l->losing = false;
+    ls->check_at = mono_min(ls->check_at, mono_add_ns(l->last_beat, lease_ns(r)));
+    return l;
+}
+
+/* A backup does not know what its cluster gave to workers afterwards. They run it until they come
+ * here, where they are told to end it, or until they must not bear the silence any longer: that
+ * long after the beginning of this cluster, for the old one had ended by then. The time of the
+ * beginning is in its number; a clock that makes no sense of it costs the whole time, never more.
+ */
+static struct mono before_over(const struct replica *r) {
+    const struct numbers_known began = {.greatest = fsm_begun_index(replica_fsm(r))};
+    uint64_t borne_ns = MAX(lease_ns(r), replica_settings(r)->worker_lost_after_ns);
+    int64_t borne_ms =
+        (int64_t) ((fsm_feature_level(replica_fsm(r)) < 2 ? lease_ns(r) : borne_ns) / NS_PER_MS);
+    int64_t left_ms = numbers_seen_ms(&began) + borne_ms - (int64_t) replica_own_wall_ms(r);
+
+    if (began.greatest == 0 || left_ms <= 0)
+        return MONO_NEVER;
+    return mono_add_ms(replica_turn_at(r), (uint64_t) MIN(left_ms, borne_ms));
+}
+
+uint64_t leases_jobs_before(const struct replica *r) {
+    return leases_of(r)->before_over.ns == MONO_NEVER.ns ? 0 : fsm_begun_index(replica_fsm(r));
+}
+
+int64_t leases_job_held_ms(const struct replica *r, uint64_t job_seq) {
+    if (!replica_is_leader(r) || job_seq > leases_jobs_before(r))
+        return 0;
+    return (int64_t) (mono_diff_ns(leases_of(r)->before_over, replica_turn_at(r)) / NS_PER_MS) + 1;
+}
+
+static int leases_init(struct replica *r) {
+    struct leases *ls = leases_of(r);
+
+    ls->check_at = ls->before_over = MONO_NEVER;
+    return 0;
+}
+
+/* Leadership was won, or a leader's state was replaced. */
+static void leases_reset(struct replica *r) {
+    struct leases *ls = leases_of(r);
+
+    if (!replica_is_leader(r))
+        return;
+    leases_free(r);
+    ls->before_over = ls->check_at = before_over(r);
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
+        if ((!w->lost || w->running > 0) && !lease_start(r, w))
+            replica_fail(r, -ENOMEM, "leases: out of memory");
+}
+
+static void leases_applied(struct replica *r, const struct fsm_output *out) {
+    if (!out->workers_changed || !replica_is_leader(r))
+        return;
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next) {
+        struct lease *l = lease_find(r, w->id);
+
+        if (w->lost && w->running == 0)
+            continue;
+        if (w->lost)
+            leases_of(r)->check_at = replica_turn_at(r); /* something of it may be due next */
+        if (l && l->registered_index == w->registered_index)
+            continue; /* not this one: a hello of the same process counts as well */
+        l = lease_start(r, w);
+        if (!l)
+            replica_fail(r, -ENOMEM, "leases: out of memory");
+        else
+            l->beaten = !w->lost; /* registering is a sign of life */
+    }
+}
+
+/* Without memory for the words the worker counts as able: its own refusals still hold. */
+static void take_trouble(struct replica *r, struct lease *l, const char *trouble) {
+    if (!l->trouble && !trouble[0])
+        return;
+    if (l->trouble && strcmp(l->trouble, trouble) == 0)
+        return;
+    if (trouble[0] && !l->trouble)
+        log_warn(replica_env(r)->log, "worker gets no jobs until it can start them again",
+                 "worker=%s why=\"%s\"", l->worker_id, trouble);
+    free(l->trouble);
+    l->trouble = trouble[0] ? strndup(trouble, WORKER_TROUBLE_BYTES_MAX) : NULL;
+    scheduler_wake(r);
+}
+
+bool leases_hold(struct replica *r, const char *worker_id, uint64_t incarnation) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), worker_id);
+    const struct lease *l = lease_find(r, worker_id);
+
+    return replica_is_leader(r) && w && !w->lost && w->incarnation == incarnation && l &&
+           l->incarnation == incarnation && !l->losing;
+}
+
+void leases_beat(struct replica *r, const char *worker_id, uint64_t incarnation, bool draining,
+                 const char *trouble) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), worker_id);
+    struct lease *l = lease_find(r, worker_id);
+
+    if (!leases_hold(r, worker_id, incarnation))
+        return;
+    if (!leases_alive(r, w))
+        scheduler_wake(r); /* back from a silence that no entry has made final */
+    l->last_beat = replica_turn_at(r);
+    l->beaten = true;
+    l->draining |= draining; /* no way back but a new process */
+    take_trouble(r, l, trouble);
+}
+
+/* Whom a restored state remembers has its lease, so that what it still runs is not started anew
+ * beside it; it is alive once it has come to this cluster. */
+bool leases_alive(struct replica *r, const struct fsm_worker *w) {
+    const struct lease *l = lease_find(r, w->id);
+
+    return l && !w->lost && l->incarnation == w->incarnation && !l->losing &&
+           w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
+           mono_diff_ns(replica_turn_at(r), l->last_beat) < lease_ns(r);
+}
+
+void leases_drain(struct replica *r, const char *worker_id) {
+    struct lease *l = lease_find(r, worker_id);
+
+    ASSERT(l);
+    l->draining = true;
+}
+
+bool leases_draining(struct replica *r, const struct fsm_worker *w) {
+    const struct lease *l = lease_find(r, w->id);
+
+    return l && l->incarnation == w->incarnation && l->draining;
+}
+
+const char *leases_trouble(struct replica *r, const struct fsm_worker *w) {
+    const struct lease *l = replica_is_leader(r) ? lease_find(r, w->id) : NULL;
+
+    return l && l->incarnation == w->incarnation ? l->trouble : NULL;
+}
+
+static int64_t age_ms(struct replica *r, const char *worker_id) {
+    const struct lease *l = lease_find(r, worker_id);
+
+    return l && l->beaten ? (int64_t) (mono_diff_ns(replica_turn_at(r), l->last_beat) / NS_PER_MS)
+                          : -1;
+}
+
+struct lose_arg {
+    struct replica *replica;
+    uint64_t incarnation;
+    char worker_id[]; /* the lease may be gone when the answer comes */
+};
+
+static void lose_done(void *arg, const struct replica_proposed *res) {
+    struct lose_arg *a = arg;
+
+    if (res->status != REPLICA_STOPPING) {
+        struct lease *l = lease_find(a->replica, a->worker_id);
+
+        if (l && l->incarnation == a->incarnation && l->losing) {
+            l->losing = false; /* still silent? then it is proposed again, or what is due next */
+            leases_of(a->replica)->check_at = replica_turn_at(a->replica);
+        }
+    }
+    free(a);
+}
+
+static int64_t silent_ms(const struct replica *r, const struct lease *l) {
+    return (int64_t) (mono_diff_ns(replica_turn_at(r), l->last_beat) / NS_PER_MS);
+}
+
+static int lose_propose(struct replica *r, const struct lease *l) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
+    Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
+    struct lose_arg *a = malloc(sizeof(*a) + strlen(l->worker_id) + 1);
+    struct bytes *command = NULL;
+    int rc;
+
+    if (!a)
+        return -ENOMEM;
+    *a = (struct lose_arg){.replica = r, .incarnation = l->incarnation};
+    memcpy(a->worker_id, l->worker_id, strlen(l->worker_id) + 1);
+    item.worker_id = l->worker_id;
+    item.incarnation = l->incarnation;
+    if (fsm_feature_level(replica_fsm(r)) >= 2)
+        item.silent_ms = silent_ms(r, l);
+    body.items = items;
+    body.n_items = 1;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
+    cmd.lose_worker = &body;
+    rc = command_encode(&cmd, &command);
+    if (rc == 0)
+        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, lose_done,
+                             a);
+    if (rc != 0)
+        free(a);
+    return rc;
+}
+
+static bool names_worker(struct slice command, const char *worker_id) {
+    Chronos__Internal__V1__LogCommand *cmd;
+    struct command_view view;
+    bool found = false;
+
+    if (command_parse(command, &view, NULL) < 0 ||
+        view.kind != CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER)
+        return false;
+    cmd = chronos__internal__v1__log_command__unpack(NULL, command.len, command.data);
+    for (size_t i = 0; cmd && i < cmd->register_worker->n_items; i++)
+        found = found || strcmp(cmd->register_worker->items[i]->worker_id, worker_id) == 0;
+    if (cmd)
+        chronos__internal__v1__log_command__free_unpacked(cmd, NULL);
+    return found;
+}
+
+/* Its hello is in the log and not applied yet: a sign of life. A loss behind it would take away
+ * what the worker is given in between, which it runs under its new lease. */
+static bool said_hello(const struct replica *r, const char *worker_id) {
+    for (uint64_t i = raft_last_index(replica_raft(r)); i >= replica_first_unapplied(r); i--) {
+        struct slice command = replica_command_at(r, i);
+
+        if (command.len > 0 && names_worker(command, worker_id))
+            return true;
+    }
+    return false;
+}
+
+/* When its silence has to be in the log, for the first time or for the next attempt that it costs.
+ */
+static struct mono due_at(struct replica *r, const struct lease *l, const struct fsm_worker *w) {
+    struct mono end = mono_add_ns(l->last_beat, lease_ns(r));
+    int64_t left_ms;
+
+    if (!w->lost || !mono_reached(replica_turn_at(r), end))
+        return end;
+    left_ms = fsm_worker_patience_ms(replica_fsm(r), w, silent_ms(r, l), replica_wall(r).ms);
+    return mono_add_ms(replica_turn_at(r), (uint64_t) MIN(left_ms, LOOK_AGAIN_MS));
+}
+
+static bool lose(struct replica *r, struct lease *l, const struct fsm_worker *w) {
+    log_warn(replica_env(r)->log,
+             w->lost ? "worker still silent: jobs that waited for it begin elsewhere or fail"
+                     : "worker silent: it gets no more jobs",
+             "worker=%s silent_ms=%lld", l->worker_id, (long long) silent_ms(r, l));
+    l->losing = lose_propose(r, l) == 0;
+    return l->losing;
+}
+
+static void leases_begin(struct replica *r) {
+    struct leases *ls = leases_of(r);
+    struct bytesmap_slot *s;
+    struct mono next;
+    size_t pos = 0;
+    bool behind;
+
+    if (!replica_leads(r) || !mono_reached(replica_turn_at(r), ls->check_at))
+        return;
+    if (mono_reached(replica_turn_at(r), ls->before_over)) {
+        ls->before_over = MONO_NEVER;
+        scheduler_wake(r);
+    }
+    next = ls->before_over;
+    behind = !replica_offer_proposals(r); /* what came before stands before a loss in the log */
+    while ((s = bytesmap_next(&ls->by_worker, &pos))) {
+        struct lease *l = s->value;
+        const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), l->worker_id);
+        struct mono due;
+
+        if (!w || (w->lost && w->running == 0) || w->incarnation != l->incarnation || l->losing)
+            continue;
+        due = due_at(r, l, w);
+        if (!mono_reached(replica_turn_at(r), due))
+            next = mono_min(next, due);
+        else if (behind || said_hello(r, l->worker_id) || !lose(r, l, w))
+            next = mono_min(next, mono_add_ms(replica_turn_at(r), 100));
+    }
+    ls->check_at = next;
+    (void) replica_offer_proposals(r); /* before anything else comes */
+}
+
+static struct mono leases_deadline(const struct replica *r) {
+    return replica_leads(r) ? leases_of(r)->check_at : MONO_NEVER;
+}
+
+/* ---- between nodes --------------------------------------------------------------------------- */
+
+/* Beats of workers whose streams end at @from. */
+static void leases_message(struct replica *r, uint64_t from,
+                           const Chronos__Internal__V1__PeerMessage *m) {
+    for (size_t i = 0; i < m->n_worker_beats; i++) {
+        const Chronos__Internal__V1__WorkerBeat *b = m->worker_beats[i];
+
+        leases_beat(r, b->worker_id, b->incarnation, b->draining, b->trouble);
+        beats_take(r, from, b->worker_id, b->incarnation, b->sequence, b->draining);
+    }
+}
+
+/* ---- for people ------------------------------------------------------------------------------ */
+
+const char *leases_state(struct replica *r, const struct fsm_worker *w) {
+    if (w->lost)
+        return w->running > 0 ? "unreachable" : "lost";
+    if (w->registered_index < fsm_begun_index(replica_fsm(r)))
+        return "awaited";
+    if (w->draining || (replica_is_leader(r) && leases_draining(r, w)))
+        return "draining";
+    return leases_trouble(r, w) ? "held_off" : "live";
+}
+
+static bool leases_status(struct replica *r, struct arena *a,
+                          Chronos__V1__GetClusterStatusResponse *s) {
+    size_t count = 0;
+
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
+        count++;
+    s->workers = arena_alloc(a, (count + 1) * sizeof(*s->workers));
+    if (!s->workers)
+        return false;
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next) {
+        Chronos__V1__WorkerStatus *st = arena_alloc(a, sizeof(*st));
+        Chronos__Internal__V1__WorkerRecord *rec = NULL;
+        const char *trouble = leases_trouble(r, w);
+
+        if (!st)
+            return false;
+        chronos__v1__worker_status__init(st);
+        st->id = arena_strdup(a, w->id);
+        st->node_id = w->node_id;
+        st->slots = w->slots;
+        st->running = w->running;
+        st->last_heartbeat_ms = age_ms(r, w->id);
+        st->is_alive = !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
+                       (!replica_is_leader(r) || leases_alive(r, w));
+        st->state = (char *) (uintptr_t) leases_state(r, w);
+        st->trouble = (char *) (uintptr_t) (trouble ? trouble : "");
+        st->silent_since_ms = w->silent_since_ms;
+        if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
+            st->version = rec->version;
+            /* The two map entries have the same fields; protobuf-c gives each message its own type.
+             */
+            st->n_labels = 0;
+            st->labels = arena_alloc(a, (rec->n_labels + 1) * sizeof(*st->labels));
+            for (size_t i = 0; st->labels && i < rec->n_labels; i++) {
+                Chronos__V1__WorkerStatus__LabelsEntry *e = arena_alloc(a, sizeof(*e));
+
+                if (!e)
+                    return false;
+                chronos__v1__worker_status__labels_entry__init(e);
+                e->key = rec->labels[i]->key;
+                e->value = rec->labels[i]->value;
+                st->labels[st->n_labels++] = e;
+            }
+        }
+        s->workers[s->n_workers++] = st;
+    }
+    return true;
+}
+
+const struct replica_duty leases_duty = {.state_bytes = sizeof(struct leases),
+                                         .init = leases_init,
+                                         .free = leases_free,
+                                         .begin = leases_begin,
+                                         .deadline = leases_deadline,
+                                         .applied = leases_applied,
+                                         .led = leases_reset,
+                                         .jumped = leases_reset,
+                                         .message = leases_message,
+                                         .status = leases_status};

@@ -1,0 +1,232 @@
+/* Messages that wait are sent: the leader takes the oldest of each notifier, and proposes what
+ * became of it.
+ *
+ * One notifier never waits for another. When leadership moves between the sending and the entry
+ * that says so, the next leader sends that message again, with the same id. While all work is
+ * paused nothing is sent: a backup that is tried beside its cluster would tell what is not so.
+ * Thread: the loop. */
+#include "core/controllers/duties.h"
+#include "core/controllers/notice_text.h"
+
+#include "core/fsm/command.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define AGAIN_MS 1000 /* after something that this node could not do */
+#define NOTICE_ARENA_BYTES_MAX ((size_t) 1024 * 1024)
+#define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
+
+/* FREE --send--> SENDING --answer--> TOLD --propose--> PROPOSED --applied--> FREE
+ * TOLD, PROPOSED --no longer leader--> FREE */
+enum lane_state { LANE_FREE, LANE_SENDING, LANE_TOLD, LANE_PROPOSED };
+
+struct lane {
+    struct replica *replica;
+    enum lane_state state;
+    uint64_t notifier, notice;
+    struct env_sent sent;
+};
+
+struct notices {
+    struct lane lanes[FSM_NOTIFIERS_MAX];
+    struct mono at;  /* the next turn that has something to do */
+    bool look;       /* the alarm may be another one */
+    char alarm[512]; /* "" = none */
+};
+
+static struct notices *notices_of(const struct replica *r) {
+    return replica_duty_state(r, &notices_duty);
+}
+
+/* ---- what became of it ----------------------------------------------------------------------- */
+
+static void proposed(void *arg, const struct replica_proposed *res) {
+    struct lane *l = arg;
+
+    /* Not in the log: this or the next leader settles or sends it again. */
+    l->state = res->status == REPLICA_OK ? LANE_FREE : LANE_TOLD;
+    replica_want_turn(l->replica);
+}
+
+static int settle(struct lane *l) {
+    static const int32_t outcomes[] = {[ENV_SENT_OK] = FSM_NOTICE_DELIVERED,
+                                       [ENV_SENT_FAILED] = FSM_NOTICE_FAILED,
+                                       [ENV_SENT_REFUSED] = FSM_NOTICE_REFUSED,
+                                       [ENV_SENT_GONE] = FSM_NOTICE_GONE};
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SettleNotices body = CHRONOS__INTERNAL__V1__SETTLE_NOTICES__INIT;
+    Chronos__Internal__V1__SettleNoticesItem item =
+        CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
+    Chronos__Internal__V1__SettleNoticesItem *items = &item;
+    struct bytes *command = NULL;
+    int rc;
+
+    item.notifier = l->notifier;
+    item.notice = l->notice;
+    item.outcome = outcomes[l->sent.code];
+    item.why = l->sent.why;
+    item.retry_after_ms = l->sent.retry_after_ms;
+    body.n_items = 1;
+    body.items = &items;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SETTLE_NOTICES;
+    cmd.settle_notices = &body;
+    rc = command_encode(&cmd, &command);
+    return rc != 0 ? rc
+                   : replica_propose(l->replica, command, REPLICA_INTERNAL | REPLICA_OWN_TERM,
+                                     MONO_NEVER, proposed, l);
+}
+
+static void sent(void *arg, const struct env_sent *res) {
+    struct lane *l = arg;
+
+    ASSERT(l->state == LANE_SENDING);
+    l->sent = *res;
+    l->state = LANE_TOLD;
+    replica_wake(l->replica);
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier *n,
+                   int64_t now_ms) {
+    const struct env_sender *sender = &replica_env(r)->sender;
+    struct fsm *f = replica_fsm(r);
+    Chronos__Internal__V1__NotifierRecord *to;
+    Chronos__Internal__V1__NoticeRecord *x;
+    struct env_message m;
+    struct arena a;
+    int rc;
+
+    arena_init(&a, NOTICE_ARENA_BYTES_MAX);
+    rc = fsm_read_notifier(f, n->number, &a, &to);
+    if (rc == 0)
+        rc = fsm_read_notice(f, n->number, n->first, &a, &x);
+    if (rc == 0)
+        rc = notice_write(to, x, now_ms, fsm_clock_steps_ms(f), &a, &m);
+    if (rc == 0) {
+        *l = (struct lane){
+            .replica = r, .state = LANE_SENDING, .notifier = n->number, .notice = n->first};
+        rc = sender->send(sender->ctx, &m, sent, l);
+        if (rc != 0)
+            l->state = LANE_FREE;
+    }
+    arena_done(&a);
+    return rc;
+}
+
+/* The one that works for @n, else a free one; NULL: notifiers that are deleted have them all. */
+static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
+    struct lane *free = NULL;
+
+    for (size_t i = 0; i < FSM_NOTIFIERS_MAX; i++) {
+        if (t->lanes[i].state != LANE_FREE && t->lanes[i].notifier == n->number)
+            return &t->lanes[i];
+        if (t->lanes[i].state == LANE_FREE)
+            free = &t->lanes[i];
+    }
+    return free;
+}
+
+/* Its oldest message, when it is time. */
+static void serve(struct replica *r, const struct fsm_notifier *n, struct wall now,
+                  struct mono at) {
+    struct notices *t = notices_of(r);
+    int64_t wait_ms = n->try_ms - (now.ms - fsm_clock_steps_ms(replica_fsm(r)));
+    struct lane *l = lane_of(t, n);
+
+    if (n->first == n->next || n->off || (l && l->state != LANE_FREE))
+        return;
+    if (wait_ms > 0)
+        t->at = mono_min(t->at, mono_add_ms(at, (uint64_t) wait_ms));
+    else if (!l || deliver(r, l, n, now.ms) != 0)
+        t->at = mono_min(t->at, mono_add_ms(at, AGAIN_MS));
+}
+
+/* ---- the alarm ------------------------------------------------------------------------------- */
+
+static void look(struct replica *r) {
+    struct notices *t = notices_of(r);
+    struct fsm *f = replica_fsm(r);
+    const struct fsm_notifier *n = fsm_notifier_first(f);
+    Chronos__Internal__V1__NotifierRecord *rec;
+    struct arena a;
+
+    t->look = false;
+    t->alarm[0] = '\0';
+    while (n && !n->failing)
+        n = n->following;
+    if (!n || !replica_is_leader(r))
+        return;
+    arena_init(&a, NOTICE_ARENA_BYTES_MAX);
+    if (fsm_read_notifier(f, n->number, &a, &rec) == 0)
+        (void) snprintf(t->alarm, sizeof(t->alarm), "notify: %s gets no messages: %.256s", n->name,
+                        rec->error);
+    arena_done(&a);
+}
+
+static const char *alarm_of(const struct replica *r) {
+    return notices_of(r)->alarm;
+}
+
+/* ---- the duty -------------------------------------------------------------------------------- */
+
+static void turn(struct replica *r) {
+    struct notices *t = notices_of(r);
+    const struct fsm *f = replica_fsm(r);
+    struct fsm_work_pause pause;
+    struct wall now;
+    struct mono at;
+
+    t->at = MONO_NEVER;
+    if (t->look)
+        look(r);
+    for (size_t i = 0; i < FSM_NOTIFIERS_MAX; i++) {
+        struct lane *l = &t->lanes[i];
+
+        if (l->state == LANE_TOLD)
+            l->state = replica_leads(r) && settle(l) == 0 ? LANE_PROPOSED
+                       : replica_is_leader(r)             ? LANE_TOLD
+                                                          : LANE_FREE;
+        if (l->state == LANE_TOLD)
+            t->at = mono_add_ms(replica_turn_at(r), AGAIN_MS);
+    }
+    if (!fsm_notifier_first(f) || !replica_leads(r) || !replica_env(r)->sender.send ||
+        replica_wall_steps(r))
+        return;
+    fsm_work_pause(f, &pause);
+    if (pause.paused)
+        return;
+    now = replica_wall_at(r, &at);
+    for (const struct fsm_notifier *n = fsm_notifier_first(f); n; n = n->following)
+        serve(r, n, now, at);
+}
+
+static struct mono deadline(const struct replica *r) {
+    return notices_of(r)->at;
+}
+
+static void applied(struct replica *r, const struct fsm_output *out) {
+    struct notices *t = notices_of(r);
+
+    t->look = t->look || out->kind == BODY(SETTLE_NOTICES) || out->kind == BODY(SET_NOTIFIER);
+}
+
+static void changed(struct replica *r) {
+    notices_of(r)->look = true;
+    replica_want_turn(r);
+}
+
+static int init(struct replica *r) {
+    notices_of(r)->at = MONO_NEVER;
+    return 0;
+}
+
+const struct replica_duty notices_duty = {.state_bytes = sizeof(struct notices),
+                                          .init = init,
+                                          .turn = turn,
+                                          .deadline = deadline,
+                                          .applied = applied,
+                                          .led = changed,
+                                          .jumped = changed,
+                                          .alarm = alarm_of};

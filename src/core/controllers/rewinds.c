@@ -1,0 +1,115 @@
+/* Schedules that a clock ahead left behind: their watermark lies in the future, so they would not
+ * fire until that has come.
+ *
+ * The leader looks for them in slices and proposes RewindSchedules, a few at a time. What is
+ * applied is done for good; a new leader looks again and finds the rest. Thread: the loop. */
+#include "core/controllers/duties.h"
+
+#include "core/controllers/ticks_internal.h"
+#include "core/fsm/command.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define SLICE 4096   /* schedules looked at in one turn */
+#define ITEMS_MAX 16 /* each may change all lines of its history */
+#define IN_FLIGHT_MAX 4
+
+struct rewinds {
+    bool looking;     /* there may be some */
+    bool found;       /* in the present round: another one follows */
+    size_t at;        /* how far the round is; 0 = it begins */
+    size_t in_flight; /* commands */
+};
+
+static struct rewinds *rewinds_of(const struct replica *r) {
+    return replica_duty_state(r, &rewinds_duty);
+}
+
+/* The time was set back, or leadership was won: look at all schedules. */
+static void look(struct replica *r) {
+    struct rewinds *w = rewinds_of(r);
+
+    w->looking = true;
+    w->found = false;
+    w->at = 0;
+    replica_want_turn(r);
+}
+
+static void applied(struct replica *r, const struct fsm_output *out) {
+    if (out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK)
+        look(r);
+}
+
+struct rewind_arg {
+    struct replica *replica;
+    uint64_t plan; /* the ticker decides nothing of these schedules meanwhile */
+};
+
+static void done(void *arg, const struct replica_proposed *res) {
+    struct rewind_arg *a = arg;
+    struct replica *r = a->replica;
+
+    (void) res; /* whatever was not done is found by the next round */
+    ticker_plan_done(ticks_of(r)->ticker, a->plan, replica_wall(r), NULL, NULL);
+    rewinds_of(r)->in_flight--;
+    replica_want_turn(r);
+    free(a);
+}
+
+static int propose(struct replica *r, const uint64_t *seqs, size_t count, uint64_t plan) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__RewindSchedules body = CHRONOS__INTERNAL__V1__REWIND_SCHEDULES__INIT;
+    Chronos__Internal__V1__RewindSchedulesItem items[ITEMS_MAX], *pointers[ITEMS_MAX];
+    struct rewind_arg *a = malloc(sizeof(*a));
+    struct bytes *command = NULL;
+    int rc = a ? 0 : -ENOMEM;
+
+    ASSERT(count <= ITEMS_MAX);
+    if (a)
+        *a = (struct rewind_arg){.replica = r, .plan = plan};
+    for (size_t i = 0; i < count; i++) {
+        chronos__internal__v1__rewind_schedules_item__init(&items[i]);
+        items[i].schedule_seq = seqs[i];
+        pointers[i] = &items[i];
+    }
+    body.n_items = count;
+    body.items = pointers;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REWIND_SCHEDULES;
+    cmd.rewind_schedules = &body;
+    if (rc == 0)
+        rc = command_encode(&cmd, &command);
+    if (rc == 0)
+        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, a);
+    rewinds_of(r)->in_flight += rc == 0;
+    if (rc != 0) {
+        ticker_plan_done(ticks_of(r)->ticker, plan, replica_wall(r), NULL, NULL);
+        free(a);
+    }
+    return rc;
+}
+
+static void turn(struct replica *r) {
+    struct rewinds *w = rewinds_of(r);
+    uint64_t seqs[ITEMS_MAX], plan = 0;
+    size_t count = 0;
+
+    if (!w->looking || !replica_leads(r) || fsm_feature_level(replica_fsm(r)) < 2 ||
+        replica_wall_steps(r) || w->in_flight >= IN_FLIGHT_MAX ||
+        ticks_of(r)->load_from != TICKS_LOADED) /* the ticker does not know all of them yet */
+        return;
+    if (w->at == 0 && w->found && w->in_flight > 0)
+        return; /* the next round looks at what these come to */
+    if (w->at == 0)
+        w->found = false;
+    if (ticker_ahead(ticks_of(r)->ticker, replica_wall(r).ms / 1000, &w->at, SLICE, seqs, ITEMS_MAX,
+                     &count, &plan) < 0)
+        return; /* without memory: later */
+    w->found = w->found || count > 0;
+    w->looking = w->at > 0 || w->found;
+    if ((count == 0 || propose(r, seqs, count, plan) == 0) && w->looking)
+        replica_want_turn(r); /* without memory: later, in the next round */
+}
+
+const struct replica_duty rewinds_duty = {
+    .state_bytes = sizeof(struct rewinds), .turn = turn, .applied = applied, .led = look};

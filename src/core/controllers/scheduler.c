@@ -1,0 +1,231 @@
+/* The leader's scheduler loop: wakes on events, plans, proposes.
+ *
+ * A pass runs at the end of a turn in which something could have changed its answer (a job became
+ * ready, a slot free, a worker came, leadership was won, a plan was applied), never on a tick.
+ * When nothing waits, offers of free slots follow new submits into the log in the same turn, so
+ * that one commit makes both true. Thread: the loop. */
+#include "core/controllers/scheduler.h"
+
+#include "core/controllers/duties.h"
+#include "core/controllers/leases.h"
+#include "core/fsm/command.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define PLANS_IN_FLIGHT_MAX 4
+#define PLAN_ITEMS_MAX 500
+
+struct scheduler *scheduler_of(const struct replica *r) {
+    return replica_duty_state(r, &scheduler_duty);
+}
+
+void scheduler_wake(struct replica *r) {
+    scheduler_of(r)->dirty = true;
+}
+
+static int scheduler_init(struct replica *r) {
+    scheduler_of(r)->wake_at = MONO_NEVER;
+    return sched_new(&scheduler_of(r)->sched);
+}
+
+static void scheduler_free(struct replica *r) {
+    (void) sched_free(scheduler_of(r)->sched);
+}
+
+static void scheduler_reset(struct replica *r) {
+    sched_reset(scheduler_of(r)->sched);
+    scheduler_of(r)->seen_index = scheduler_of(r)->unoffered_index = 0;
+    scheduler_wake(r);
+    replica_want_turn(r);
+}
+
+/* What could change the answer: a job became ready, a slot free, a worker came or went. A step of
+ * the time moves the instant at which a paused or rate-limited queue opens. */
+static void scheduler_applied(struct replica *r, const struct fsm_output *out) {
+    bool woken = out->workers_changed || out->nodes_changed || out->work_pause_changed ||
+                 out->jobs_released ||
+                 out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK;
+
+    for (size_t i = 0; i < out->events_count && !woken; i++) {
+        const struct fsm_event *e = &out->events[i];
+
+        woken = e->to == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
+                (e->from == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING && e->to != e->from);
+    }
+    if (woken)
+        scheduler_wake(r);
+}
+
+struct plan_arg {
+    struct replica *replica;
+    uint64_t plan;
+};
+
+static void plan_done(void *arg, const struct replica_proposed *res) {
+    struct plan_arg *a = arg;
+    struct replica *r = a->replica;
+
+    if (res->status == REPLICA_OK)
+        sched_plan_applied(scheduler_of(r)->sched, a->plan, res->output);
+    /* Applied or surely lost: either way the state machine knows what is assigned. */
+    sched_plan_done(scheduler_of(r)->sched, a->plan);
+    scheduler_of(r)->plans_in_flight--;
+    scheduler_wake(r);
+    replica_want_turn(r);
+    free(a);
+}
+
+/* One that is stopping, or cannot start jobs, takes no more work. */
+static bool worker_takes_work(void *ctx, const struct fsm_worker *w) {
+    return leases_alive(ctx, w) && !leases_draining(ctx, w) && !leases_trouble(ctx, w);
+}
+
+/* What silence is borne is said once, by the leader that assigns (core/fsm/workers/patience.c). */
+static void say_patience(const struct replica *r, Chronos__Internal__V1__AssignJobItem *item) {
+    if (fsm_feature_level(replica_fsm(r)) < 2)
+        return;
+    item->lease_ms = (int64_t) (replica_settings(r)->worker_lease_ns / NS_PER_MS);
+    item->lost_after_ms =
+        MAX((int64_t) (replica_settings(r)->worker_lost_after_ns / NS_PER_MS), item->lease_ms);
+}
+
+static int plan_propose(struct replica *r, Chronos__Internal__V1__AssignJobItem *items, size_t n,
+                        uint64_t plan) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__AssignJob body = CHRONOS__INTERNAL__V1__ASSIGN_JOB__INIT;
+    Chronos__Internal__V1__AssignJobItem *pointers[PLAN_ITEMS_MAX];
+    struct plan_arg *a = malloc(sizeof(*a));
+    struct bytes *command = NULL;
+    int rc;
+
+    if (!a)
+        return -ENOMEM;
+    *a = (struct plan_arg){.replica = r, .plan = plan};
+    for (size_t i = 0; i < n; i++) {
+        say_patience(r, &items[i]);
+        pointers[i] = &items[i];
+    }
+    body.items = pointers;
+    body.n_items = n;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_ASSIGN_JOB;
+    cmd.assign_job = &body;
+    rc = command_encode(&cmd, &command);
+    if (rc == 0) {
+        scheduler_of(r)->plans_in_flight++;
+        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, plan_done,
+                             a);
+        if (rc != 0)
+            scheduler_of(r)->plans_in_flight--;
+    }
+    if (rc != 0)
+        free(a);
+    return rc;
+}
+
+/* When the next plan is to be made, if nothing happens before. plan_done() wakes as well. */
+static void look_later(struct replica *r, struct scheduler *s, int64_t now_ms) {
+    int64_t wake_ms = sched_wake_ms(s->sched);
+    bool full = s->plans_in_flight == PLANS_IN_FLIGHT_MAX;
+
+    s->dirty = !full && sched_has_more(s->sched);
+    if (s->dirty)
+        replica_want_turn(r);
+    s->wake_at = MONO_NEVER;
+    if (!full && wake_ms != INT64_MAX)
+        s->wake_at = mono_add_ms(replica_turn_at(r), (uint64_t) MAX(wake_ms - now_ms, 1));
+}
+
+static struct sched_liveness liveness_of(struct replica *r) {
+    return (struct sched_liveness){.alive = worker_takes_work,
+                                   .ctx = r,
+                                   .jobs_above = leases_jobs_before(r),
+                                   .now_ms = replica_wall(r).ms};
+}
+
+static void plan_waiting(struct replica *r, struct scheduler *s) {
+    struct sched_liveness live = liveness_of(r);
+
+    while (s->plans_in_flight < PLANS_IN_FLIGHT_MAX) {
+        Chronos__Internal__V1__AssignJobItem items[PLAN_ITEMS_MAX];
+        uint64_t plan = 0;
+        size_t n = 0;
+        int rc;
+
+        rc = sched_plan(s->sched, replica_fsm(r), &live, items, PLAN_ITEMS_MAX, &n, &plan);
+        if (rc == 0 && n > 0)
+            rc = plan_propose(r, items, n, plan);
+        if (rc < 0) {
+            replica_fail(r, rc, "reading the state: what waits for workers: %s", err_name(rc));
+            return;
+        }
+        if (n < PLAN_ITEMS_MAX)
+            break; /* no more jobs or no more slots */
+    }
+    look_later(r, s, live.now_ms);
+}
+
+/* Jobs that the entries from @first to @last submit. Counting ends above FSM_OFFERS_MAX. */
+static size_t count_submitted(const struct replica *r, uint64_t first, uint64_t last) {
+    size_t jobs = 0;
+
+    for (uint64_t index = first; index <= last && jobs <= FSM_OFFERS_MAX; index++) {
+        struct slice command = replica_command_at(r, index);
+        struct command_view v;
+
+        if (command.len > 0 && command_parse(command, &v, NULL) == 0 &&
+            v.kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB)
+            jobs += v.items_count;
+    }
+    return jobs;
+}
+
+/* For the submits that were appended since the last look. A job without an offer makes all later
+ * offers void until it is planned, so none is made meanwhile. */
+static void offer_to_new(struct replica *r, struct scheduler *s) {
+    Chronos__Internal__V1__AssignJobItem items[FSM_OFFERS_MAX];
+    uint64_t last = raft_last_index(replica_raft(r)), applied = replica_applied(r), plan = 0;
+    struct fsm *f = replica_fsm(r);
+    size_t jobs = count_submitted(r, MAX(s->seen_index + 1, replica_first_unapplied(r)), last);
+    size_t n = 0;
+    int rc = 0;
+
+    s->seen_index = last;
+    if (jobs > 0 && jobs <= FSM_OFFERS_MAX && s->unoffered_index <= applied &&
+        s->plans_in_flight < PLANS_IN_FLIGHT_MAX &&
+        fsm_ready_count(f) <= sched_in_flight(s->sched)) {
+        struct sched_liveness live = liveness_of(r);
+
+        rc = sched_offer(s->sched, f, &live, items, jobs, &n, &plan);
+    }
+    if (rc == 0 && n > 0)
+        rc = plan_propose(r, items, n, plan);
+    if (rc < 0)
+        replica_fail(r, rc, "offering workers to new jobs: %s", err_name(rc));
+    if (n < jobs)
+        s->unoffered_index = last;
+}
+
+static void scheduler_turn(struct replica *r) {
+    struct scheduler *s = scheduler_of(r);
+
+    if (!replica_leads(r))
+        return;
+    if (s->dirty || replica_turn_at(r).ns >= s->wake_at.ns)
+        plan_waiting(r, s);
+    if (fsm_feature_level(replica_fsm(r)) >= FSM_OFFERS_LEVEL)
+        offer_to_new(r, s);
+}
+
+static struct mono scheduler_deadline(const struct replica *r) {
+    return replica_leads(r) ? scheduler_of(r)->wake_at : MONO_NEVER;
+}
+
+const struct replica_duty scheduler_duty = {.state_bytes = sizeof(struct scheduler),
+                                            .init = scheduler_init,
+                                            .free = scheduler_free,
+                                            .turn = scheduler_turn,
+                                            .deadline = scheduler_deadline,
+                                            .applied = scheduler_applied,
+                                            .led = scheduler_reset,
+                                            .jumped = scheduler_reset};

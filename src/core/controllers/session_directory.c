@@ -1,0 +1,64 @@
+/* Telling the state machine whose data directory a connected worker has, when it registered before
+ * the cluster's feature level allowed that. Until then a second worker of its id would take its
+ * place. Its registration is proposed once more: the same hello again changes nothing but this.
+ * Thread: the loop. */
+#include "core/controllers/session_internal.h"
+
+#include "core/fsm/command.h"
+
+static void told(void *arg, const struct replica_proposed *res) {
+    struct worker_session *s = arg;
+
+    s->proposals_in_flight--;
+    if (res->status != REPLICA_OK)
+        s->directory_told = false; /* at the next turn again */
+    worker_session_unref(s);
+}
+
+static int tell(struct worker_session *s, const struct fsm_worker *w) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__RegisterWorker body = CHRONOS__INTERNAL__V1__REGISTER_WORKER__INIT;
+    Chronos__Internal__V1__RegisterWorkerItem item =
+        CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
+    Chronos__Internal__V1__RegisterWorkerItem *items[] = {&item};
+    struct bytes *command = NULL;
+    int rc;
+
+    item.worker_id = s->worker_id;
+    item.incarnation = s->incarnation;
+    item.slots = w->slots;
+    item.node_id = w->node_id;
+    item.hello = s->hello;
+    item.applied_index = fsm_applied_index(replica_fsm(s->replica));
+    item.directory = s->directory;
+    item.start = s->start;
+    item.tells_gone = s->tells_gone;
+    item.abilities = s->abilities;
+    body.items = items;
+    body.n_items = 1;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REGISTER_WORKER;
+    cmd.register_worker = &body;
+    rc = command_encode(&cmd, &command);
+    if (rc < 0)
+        return rc;
+    return replica_propose(s->replica, command, REPLICA_INTERNAL, MONO_NEVER, told, s);
+}
+
+void session_directory_flush(struct worker_session *s) {
+    const struct fsm_worker *w;
+
+    if (s->directory_told || s->state != SESSION_ACTIVE || s->directory == 0 || s->hello == 0 ||
+        fsm_feature_level(replica_fsm(s->replica)) < 2)
+        return;
+    w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
+    if (!w || w->incarnation != s->incarnation || w->hello != s->hello)
+        return; /* another one's by now: the session ends */
+    s->directory_told = true;
+    if (w->directory != 0)
+        return;
+    s->proposals_in_flight++;
+    if (tell(s, w) != 0) {
+        s->proposals_in_flight--;
+        s->directory_told = false;
+    }
+}

@@ -1,0 +1,116 @@
+/* The alarm for jobs that wait for a worker that is not there: nobody who is connected has the
+ * labels that they ask for.
+ *
+ * The leader looks through the jobs that no worker can have now, so many a second, again and again.
+ * When each of its rounds has found one for a minute, the oldest is named. Thread: the loop. */
+#include "base/words.h"
+#include "core/controllers/duties.h"
+#include "lib/domain/job_id.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define LOOK_EACH_MS 1000
+#define LOOK_JOBS 1000
+#define ALARM_AFTER_MS 60000
+#define SHOWN_BYTES_MAX 100
+
+struct unmatched {
+    struct mono look_at;         /* the next time */
+    struct fsm_line_place place; /* how far this round is */
+    uint64_t first, count;       /* found in this round */
+    struct mono since;           /* each round has found one; MONO_NEVER: the last one has not */
+    char alarm[400];             /* "" = none */
+};
+
+static struct unmatched *unmatched_of(const struct replica *r) {
+    return replica_duty_state(r, &unmatched_duty);
+}
+
+static void begin_round(struct unmatched *u) {
+    u->place = (struct fsm_line_place){.at = INT64_MIN};
+    u->first = u->count = 0;
+}
+
+static void forget(struct replica *r) {
+    struct unmatched *u = unmatched_of(r);
+
+    *u = (struct unmatched){.since = MONO_NEVER};
+    begin_round(u);
+}
+
+static int init(struct replica *r) {
+    forget(r);
+    return 0;
+}
+
+/* "no_worker: job j2x8 and 3 more wait for a worker with 'gpu=true': none of the 3 ... has that" */
+static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
+    char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], near[256] = "", more[32] = "";
+    char asked[SHOWN_BYTES_MAX], missing[SHOWN_BYTES_MAX];
+    const char *all = fsm_requires(j, text);
+
+    if (!all || !fsm_nobody_fits(f, j, near, sizeof(near)))
+        return;
+    job_id_format(j->seq, id);
+    if (u->count > 1)
+        (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", u->count - 1);
+    (void) snprintf(u->alarm, sizeof(u->alarm),
+                    "no_worker: job %s%s wait%s for a worker with '%s': %s", id, more,
+                    u->count > 1 ? "" : "s", words_plain(all, asked, sizeof(asked)),
+                    words_plain(near, missing, sizeof(missing)));
+}
+
+static void end_round(struct unmatched *u, struct replica *r) {
+    const struct fsm_job *j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : NULL;
+    struct mono now = replica_turn_at(r);
+
+    u->alarm[0] = '\0';
+    if (!j)
+        u->since = MONO_NEVER;
+    else if (u->since.ns == MONO_NEVER.ns)
+        u->since = now;
+    else if (mono_reached(now, mono_add_ms(u->since, ALARM_AFTER_MS)))
+        tell(u, replica_fsm(r), j);
+    begin_round(u);
+}
+
+static void turn(struct replica *r) {
+    struct unmatched *u = unmatched_of(r);
+    const struct fsm *f = replica_fsm(r);
+    const struct fsm_job *j = NULL;
+    char near[256];
+
+    if (!replica_leads(r) || !mono_reached(replica_turn_at(r), u->look_at))
+        return;
+    u->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
+    for (size_t i = 0; i < LOOK_JOBS && (j = fsm_aside_behind(f, &u->place)); i++) {
+        u->place = (struct fsm_line_place){.at = j->line.at, .seq = j->line.tie};
+        if (!fsm_nobody_fits(f, j, near, sizeof(near)))
+            continue;
+        u->first = u->count == 0 ? j->seq : u->first;
+        u->count++;
+    }
+    if (!j)
+        end_round(u, r);
+}
+
+static struct mono deadline(const struct replica *r) {
+    static const struct fsm_line_place before_all = {.at = INT64_MIN};
+    const struct unmatched *u = unmatched_of(r);
+    bool idle = u->since.ns == MONO_NEVER.ns && !fsm_aside_behind(replica_fsm(r), &before_all);
+
+    return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
+}
+
+static const char *alarm_of(const struct replica *r) {
+    return unmatched_of(r)->alarm;
+}
+
+const struct replica_duty unmatched_duty = {.state_bytes = sizeof(struct unmatched),
+                                            .init = init,
+                                            .turn = turn,
+                                            .deadline = deadline,
+                                            .led = forget,
+                                            .jumped = forget,
+                                            .alarm = alarm_of};

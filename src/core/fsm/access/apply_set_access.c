@@ -1,0 +1,111 @@
+/* SetAccess: a token is made or revoked, and the cluster asks for tokens or does not.
+ *
+ * A cluster that asks for tokens always has one of an admin that does not expire: else nobody could
+ * ever change anything again. Whoever proposes checks what a token may be called and may do; here
+ * is decided what depends on the other tokens. */
+#include "core/fsm/fsm_internal.h"
+
+/* An admin that stays, @but not counted. */
+static bool has_admin(const struct fsm *f, const struct fsm_token *but) {
+    for (const struct fsm_token *t = f->tokens.first; t; t = t->next)
+        if (t != but && t->role == FSM_ROLE_ADMIN && t->revoked_ms == 0 && t->expires_ms == 0 &&
+            t->queues[0] == '\0' && t->schedules[0] == '\0')
+            return true;
+    return false;
+}
+
+/* Whether the new token is such an admin. */
+static bool makes_admin(const struct item_set_access *s) {
+    struct record_token rec;
+    size_t at;
+
+    return s->token.len > 0 && s->ttl_ms == 0 &&
+           record_decode(&record_shape_token, s->token, &rec, &at) == 0 &&
+           rec.role == FSM_ROLE_ADMIN && rec.queues.len == 0 && rec.schedules.len == 0;
+}
+
+static bool name_taken(const struct fsm *f, const struct apply *a, struct slice name) {
+    for (const struct fsm_token *t = f->tokens.first; t; t = t->next)
+        if (strlen(t->name) == name.len && memcmp(t->name, name.data, name.len) == 0 &&
+            fsm_token_good(f, t, a->now_ms))
+            return true;
+    return false;
+}
+
+static int make(struct fsm *f, const struct apply *a, const struct item_set_access *s,
+                struct fsm_result *res) {
+    struct record_token rec;
+    size_t at = 0;
+    int r = record_decode(&record_shape_token, s->token, &rec, &at);
+
+    if (r < 0)
+        return r;
+    rec.created_ms = a->now_ms;
+    rec.expires_ms = s->ttl_ms > 0 ? a->now_ms - f->clock_steps_ms + s->ttl_ms : 0;
+    rec.revoked_ms = 0;
+    if (!tokens_record_ok(&rec) || s->ttl_ms < 0 || s->ttl_ms > FSM_TOKEN_TTL_MS_MAX) {
+        refuse(res, "token: cannot be");
+        return 0;
+    }
+    if (fsm_token_find(f, rec.id) || name_taken(f, a, rec.name)) {
+        res->code = FSM_NAME_TAKEN;
+        return 0;
+    }
+    r = tokens_put(f, &rec);
+    if (r > 0)
+        refuse(res, "1,000 tokens are there already: revoke one that nobody needs");
+    return r < 0 ? r : 0;
+}
+
+static int revoke(struct fsm *f, const struct apply *a, struct slice id, struct fsm_result *res) {
+    const struct fsm_token *t = fsm_token_find(f, id);
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    struct record_token rec;
+    struct slice value;
+    size_t at = 0;
+    int r;
+
+    if (!t) {
+        res->code = FSM_NOT_FOUND;
+        return 0;
+    }
+    if (t->revoked_ms > 0)
+        return 0;
+    if (f->tokens.access == FSM_ACCESS_TOKENS && !has_admin(f, t)) {
+        refuse(res,
+               "it is the last token of an admin that does not expire: make another one first");
+        return 0;
+    }
+    r = store_read(f, record_name_key(TOKENS_KEY, id, key), &value);
+    if (r == 0)
+        r = record_decode(&record_shape_token, value, &rec, &at);
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    rec.revoked_ms = MAX(a->now_ms, 1);
+    res->changed = true;
+    return tokens_put(f, &rec);
+}
+
+int apply_set_access(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                     struct fsm_result *res) {
+    const struct item_set_access *s = item;
+    int r = 0;
+
+    (void) raw;
+    if (s->access > FSM_ACCESS_TOKENS || (s->revoke.len > 0 && (s->access || s->token.len > 0))) {
+        refuse(res, "access: cannot be");
+        return 0;
+    }
+    if (s->revoke.len > 0)
+        return revoke(f, a, s->revoke, res);
+    if (s->access == FSM_ACCESS_TOKENS && !has_admin(f, NULL) && !makes_admin(s)) {
+        refuse(res, "there is no token of an admin that does not expire: nobody could come in");
+        return 0;
+    }
+    if (s->token.len > 0)
+        r = make(f, a, s, res);
+    if (r < 0 || res->code != FSM_OK || s->access == 0 || s->access == (uint32_t) f->tokens.access)
+        return r;
+    res->changed = true;
+    return tokens_set_access(f, (enum fsm_access) s->access);
+}

@@ -1,0 +1,400 @@
+/* Writing the audit trail, and finding one's way in it: see audit.h.
+ *
+ * Records are numbered without gaps, so the number of the oldest and of the newest are all that is
+ * to be remembered. Each command removes a few that are too old or too many. What changes nothing
+ * because it was asked before leaves no record: a call may be proposed twice when a leader is lost,
+ * and is still one. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+#include "lib/domain/job_id.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
+#define PURGE_PER_COMMAND 4
+#define REFUSED_BYTES_MAX 200
+
+/* ---- what a command is about ----------------------------------------------------------------- */
+
+struct object {
+    const char *kind;  /* NULL: it leaves no record */
+    struct slice name; /* may point to @text */
+    struct slice detail;
+    char text[32];
+};
+
+static void set_number(struct object *o, const char *kind, uint64_t n) {
+    (void) snprintf(o->text, sizeof(o->text), "%" PRIu64, n);
+    o->kind = kind;
+    o->name = slice_of(o->text, strlen(o->text));
+}
+
+static void set_job(struct object *o, uint64_t seq) {
+    STATIC_ASSERT(sizeof(o->text) >= JOB_ID_BYTES_MAX, "a job's id fits");
+    if (seq > 0)
+        job_id_format(seq, o->text);
+    o->kind = "job";
+    o->name = slice_of(o->text, strlen(o->text));
+}
+
+static void set_name(struct object *o, const char *kind, struct slice name) {
+    o->kind = kind;
+    o->name = text_cut(name, FSM_AUDIT_OBJECT_BYTES_MAX);
+}
+
+static struct slice on_off(bool on) {
+    return on ? slice_of("on", 2) : slice_of("off", 3);
+}
+
+static void of_submit(const union record_item *i, struct object *ret) {
+    if (i->submit.retry_of > 0)
+        set_job(ret, i->submit.retry_of);
+}
+
+static void of_cancel(const union record_item *i, struct object *ret) {
+    set_job(ret, i->cancel.job_seq);
+}
+
+static void of_lose(const union record_item *i, struct object *ret) {
+    set_name(ret, "worker", i->lose.worker_id);
+}
+
+static void of_forget(const union record_item *i, struct object *ret) {
+    set_name(ret, "worker", i->forget.worker_id);
+}
+
+static void of_drain(const union record_item *i, struct object *ret) {
+    if (i->drain.worker_id.len > 0)
+        set_name(ret, "worker", i->drain.worker_id);
+    else
+        set_number(ret, "node", i->drain.node_id);
+    ret->detail = on_off(i->drain.on);
+}
+
+static void of_put_schedule(const union record_item *i, struct object *ret) {
+    set_name(ret, "schedule", i->put_schedule.name);
+}
+
+static void of_delete_schedule(const union record_item *i, struct object *ret) {
+    set_name(ret, "schedule", i->delete_schedule.name);
+}
+
+static void of_pause_schedule(const union record_item *i, struct object *ret) {
+    set_name(ret, "schedule", i->pause_schedule.name);
+}
+
+static void of_run_schedule(const union record_item *i, struct object *ret) {
+    set_name(ret, "schedule", i->run_schedule.name);
+}
+
+static void of_pause_work(const union record_item *i, struct object *ret) {
+    ret->kind = "work";
+    ret->detail = on_off(i->pause_work.on);
+}
+
+static void of_set_queue(const union record_item *i, struct object *ret) {
+    set_name(ret, "queue", i->set_queue.name);
+}
+
+static void of_retention(const union record_item *i, struct object *ret) {
+    (void) i;
+    ret->kind = "retention";
+}
+
+static void of_set_access(const union record_item *i, struct object *ret) {
+    struct record_token token;
+    size_t at;
+
+    if (i->set_access.access != FSM_ACCESS_UNSAID) { /* perhaps with its first token */
+        ret->kind = "access";
+        ret->detail = on_off(i->set_access.access == FSM_ACCESS_TOKENS);
+    } else if (i->set_access.revoke.len > 0) {
+        set_name(ret, "token", i->set_access.revoke);
+    } else if (record_decode(&record_shape_token, i->set_access.token, &token, &at) == 0) {
+        set_name(ret, "token", token.name);
+    }
+}
+
+static const char *machine(uint32_t kind) {
+    return kind == FSM_JOIN_NODE ? "node" : "worker";
+}
+
+static void of_put_join_token(const union record_item *i, struct object *ret) {
+    const char *kind = machine(i->put_join_token.kind);
+
+    set_name(ret, "join token", slice_of(kind, strlen(kind)));
+}
+
+static void of_notifier(const union record_item *i, struct object *ret) {
+    static const char *const details[] = {
+        [FSM_NOTIFIER_TEST] = "test", [FSM_NOTIFIER_SECRET] = "new secret"};
+    uint32_t action = i->set_notifier.action;
+    const char *detail = action < ARRAY_LEN(details) ? details[action] : NULL;
+
+    set_name(ret, action == FSM_NOTIFIER_RULE ? "rule of messages" : "notifier",
+             i->set_notifier.name);
+    if (detail)
+        ret->detail = slice_of(detail, strlen(detail));
+}
+
+/* A node's number is known from the result. */
+static void of_use_join_token(const union record_item *i, struct object *ret) {
+    ret->kind = machine(i->use_join_token.kind);
+}
+
+/* People know a token by its name. */
+static void name_token(const struct fsm *f, const union record_item *i, struct object *o) {
+    const struct fsm_token *t = fsm_token_find(f, i->set_access.revoke);
+
+    if (t)
+        set_name(o, "token", slice_of(t->name, strlen(t->name)));
+}
+
+/* Whatever a client can ask for has a row here. What only nodes propose has none. */
+static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
+                                                   struct object *ret) = {
+    [BODY(SUBMIT_JOB)] = of_submit,
+    [BODY(CANCEL_JOB)] = of_cancel,
+    [BODY(LOSE_WORKER)] = of_lose,
+    [BODY(DRAIN)] = of_drain,
+    [BODY(PUT_SCHEDULE)] = of_put_schedule,
+    [BODY(DELETE_SCHEDULE)] = of_delete_schedule,
+    [BODY(PAUSE_SCHEDULE)] = of_pause_schedule,
+    [BODY(RUN_SCHEDULE)] = of_run_schedule,
+    [BODY(PAUSE_WORK)] = of_pause_work,
+    [BODY(SET_QUEUE)] = of_set_queue,
+    [BODY(SET_RETENTION)] = of_retention,
+    [BODY(FORGET_WORKERS)] = of_forget,
+    [BODY(SET_ACCESS)] = of_set_access,
+    [BODY(PUT_JOIN_TOKEN)] = of_put_join_token,
+    [BODY(USE_JOIN_TOKEN)] = of_use_join_token,
+    [BODY(SET_NOTIFIER)] = of_notifier,
+};
+
+/* ---- what came of it ------------------------------------------------------------------------- */
+
+/* Why nothing was done; "": it was. NULL: nothing is to be written, for the same was asked before,
+ * or is asked anew with what is known now. */
+static const char *refusal(const struct fsm_result *r) {
+    switch (r->code) {
+    case FSM_OK:
+        return "";
+    case FSM_EXISTING:
+    case FSM_VERSION_MISMATCH:
+    case FSM_PARTIAL:
+        return NULL;
+    case FSM_KEY_CONFLICT:
+        return "its idempotency key was used with another request";
+    case FSM_NOT_FOUND:
+        return r->reason ? "it names what is not there" : "there is none";
+    case FSM_TERMINAL:
+        return "it had ended";
+    case FSM_NAME_TAKEN:
+        return "there is one of this name";
+    case FSM_STALE:
+    case FSM_REFUSED:
+    case FSM_NOT_PENDING:
+    case FSM_WORKER_GONE:
+    case FSM_WORKER_DRAINING:
+    case FSM_WORK_PAUSED:
+    case FSM_QUEUE_CLOSED:
+    case FSM_QUEUE_FULL:
+    case FSM_UNIQUE_TAKEN:
+        break;
+    }
+    return r->reason ? r->reason : "refused";
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+static int load_oldest(struct fsm *f) {
+    uint8_t key[RECORD_AUDIT_KEY_BYTES];
+    struct record_audit rec;
+    struct slice bytes;
+    size_t at = 0;
+    int r;
+
+    if (f->audit.removed == f->audit.last)
+        return 0;
+    r = store_read(f, record_audit_key(f->audit.removed + 1, key), &bytes);
+    if (r != 0)
+        return r == STORE_NOT_FOUND ? ERR_CORRUPT : r;
+    if (record_decode(&record_shape_audit, bytes, &rec, &at) < 0)
+        return ERR_CORRUPT;
+    f->audit.oldest_ms = rec.at_ms - rec.clock_steps_ms;
+    return 0;
+}
+
+int audit_load(struct fsm *f, uint64_t removed, uint64_t last) {
+    if (removed > last)
+        return ERR_CORRUPT;
+    f->audit.removed = removed;
+    f->audit.last = last;
+    return load_oldest(f);
+}
+
+static int put(struct fsm *f, const struct apply *a, struct record_audit *rec) {
+    uint8_t key[RECORD_AUDIT_KEY_BYTES];
+    struct overlay_entry *e;
+    int r;
+
+    rec->at_ms = a->now_ms;
+    rec->clock_steps_ms = f->clock_steps_ms;
+    rec->index = a->index;
+    rec->name = a->caller.name;
+    rec->address = a->caller.address;
+    rec->method = a->caller.method;
+    if (f->audit.removed == f->audit.last)
+        f->audit.oldest_ms = rec->at_ms - rec->clock_steps_ms;
+    r = store_create(f, record_audit_key(f->audit.last + 1, key), &e);
+    if (r == 0)
+        r = record_encode(&record_shape_audit, rec, &f->encode);
+    if (r == 0)
+        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    if (r == 0)
+        f->audit.last++;
+    return r;
+}
+
+int audit_purge(struct fsm *f, const struct apply *a) {
+    struct audit *t = &f->audit;
+    int r = 0;
+
+    for (unsigned i = 0; r == 0 && i < PURGE_PER_COMMAND && t->removed < t->last; i++) {
+        uint8_t key[RECORD_AUDIT_KEY_BYTES];
+        struct overlay_entry *e;
+
+        if (t->last - t->removed <= f->options.audit_max &&
+            age_ms(f, a, t->oldest_ms, 0) < FSM_AUDIT_KEEP_MS)
+            return 0;
+        r = store_open(f, record_audit_key(t->removed + 1, key), &e);
+        if (r < 0)
+            return r;
+        if (!e->exists)
+            return ERR_CORRUPT;
+        store_delete(f, e);
+        t->removed++;
+        r = load_oldest(f);
+    }
+    return r;
+}
+
+/* ---- callers --------------------------------------------------------------------------------- */
+
+/* Without the port: "10.0.0.7" of "10.0.0.7:51234". */
+static struct slice host_of(struct slice address) {
+    for (size_t i = address.len; i > 0; i--)
+        if (address.data[i - 1] == ':')
+            return slice_of(address.data, i - 1);
+    return address;
+}
+
+int audit_begin(const struct fsm *f, struct apply *a, struct slice caller) {
+    size_t at = 0;
+    int r;
+
+    if (caller.len == 0 || f->feature_level < FSM_AUDIT_LEVEL)
+        return 0;
+    r = command_caller(caller, &a->caller, &at);
+    if (r < 0)
+        return r;
+    a->who = a->caller.name.len > 0 ? a->caller.name : host_of(a->caller.address);
+    return 0;
+}
+
+int audit_command(struct fsm *f, const struct apply *a, const struct command_view *v) {
+    const struct command_kind *kind = command_kind_of(v->kind);
+    struct command_items it = command_items_of(v);
+    const char *refused = NULL;
+    struct object object = {0};
+    uint64_t told = 0;
+    struct slice raw;
+    size_t at = 0;
+
+    if (a->caller.method.len == 0 || a->asked_before || !objects[v->kind])
+        return 0;
+    /* The first that was done, or if none was, the first that was refused. */
+    for (size_t i = 0; i < f->output.results_count && command_items_next(&it, &raw) == 0; i++) {
+        const char *why = refusal(&f->results[i]);
+        union record_item item;
+
+        if (!why)
+            continue;
+        if (refused && (why[0] || !refused[0])) {
+            told += why[0] == refused[0];
+            continue;
+        }
+        if (record_decode(kind->item, raw, &item, &at) < 0)
+            return ERR_PROTO;
+        refused = why;
+        told = 1;
+        objects[v->kind](&item, &object);
+        if (v->kind == BODY(SET_ACCESS) && item.set_access.revoke.len > 0)
+            name_token(f, &item, &object);
+        if (f->results[i].node_id > 0)
+            set_number(&object, object.kind, f->results[i].node_id);
+    }
+    if (!refused || !object.kind)
+        return 0;
+    return put(f, a,
+               &(struct record_audit){
+                   .kind = slice_of(object.kind, strlen(object.kind)),
+                   .object = object.name,
+                   .more = told - 1,
+                   .detail = object.detail,
+                   .refused = text_cut(slice_of(refused, strlen(refused)), REFUSED_BYTES_MAX)});
+}
+
+int audit_config(struct fsm *f, const struct apply *a) {
+    static const char kind[] = "node";
+
+    if (a->caller.method.len == 0)
+        return 0;
+    return put(f, a,
+               &(struct record_audit){.kind = slice_of(kind, sizeof(kind) - 1),
+                                      .object = a->caller.object});
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+bool fsm_audit_range(const struct fsm *f, uint64_t *ret_first, uint64_t *ret_last) {
+    ASSERT(f);
+    *ret_first = f->audit.removed + 1;
+    *ret_last = f->audit.last;
+    return f->audit.removed < f->audit.last;
+}
+
+int fsm_read_audit(struct fsm *f, uint64_t number, struct arena *arena,
+                   Chronos__Internal__V1__AuditRecord **ret) {
+    uint8_t key[RECORD_AUDIT_KEY_BYTES];
+
+    ASSERT(f);
+    ASSERT(ret);
+    return store_read_record(f, record_audit_key(number, key),
+                             &chronos__internal__v1__audit_record__descriptor, arena,
+                             (ProtobufCMessage **) (void *) ret);
+}
+
+int fsm_find_audit(struct fsm *f, int64_t since_ms, uint64_t after_index, struct arena *arena,
+                   uint64_t *ret_number) {
+    uint64_t first = f->audit.removed + 1, end = f->audit.last + 1;
+
+    /* Indexes grow with the numbers, and so do stamps less the steps of the clock. */
+    while (first < end) {
+        uint64_t middle = first + (end - first) / 2;
+        Chronos__Internal__V1__AuditRecord *rec;
+        int r;
+
+        arena_clear(arena);
+        r = fsm_read_audit(f, middle, arena, &rec);
+        if (r != 0)
+            return r < 0 ? r : ERR_CORRUPT;
+        if (rec->index <= after_index ||
+            rec->at_ms - rec->clock_steps_ms < since_ms - f->clock_steps_ms)
+            first = middle + 1;
+        else
+            end = middle;
+    }
+    *ret_number = first;
+    return 0;
+}

@@ -1,0 +1,248 @@
+/* PutJoinToken, UseJoinToken: what new machines may come in with.
+ *
+ * A token lets in a number of machines of one kind until its time is over. The secret is nowhere
+ * here, only its hash. All tokens are one record: there are few, and they are seldom looked at.
+ * A machine is known by its key: one whose answer was lost asks again and is not counted twice.
+ * What is used up or expired stays until its place is needed, so that whoever comes late is told
+ * the reason. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+
+#define NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
+
+typedef Chronos__Internal__V1__JoinTokensRecord tokens_record;
+typedef Chronos__Internal__V1__JoinTokenRecord token_record;
+
+static struct slice tokens_key(void) {
+    return slice_of("pjoin", 5);
+}
+
+/* The record, to be changed in place: it is in the arena, with room for one more token. */
+static int load(struct fsm *f, struct apply *a, struct overlay_entry **ret_entry,
+                tokens_record **ret) {
+    struct overlay_entry *e;
+    token_record **roomy;
+    ProtobufCMessage *m;
+    tokens_record *t;
+    int r = store_open(f, tokens_key(), &e);
+
+    if (r < 0)
+        return r;
+    r = store_unpack(&chronos__internal__v1__join_tokens_record__descriptor,
+                     e->exists ? overlay_value(e) : slice_of("", 0), &f->arena, &m);
+    if (r == ERR_CORRUPT)
+        errtext_set(a->err, "the record of the join tokens is malformed");
+    if (r < 0)
+        return r;
+    t = (tokens_record *) (void *) m;
+    roomy = arena_alloc(&f->arena, (t->n_tokens + 1) * sizeof(*roomy));
+    if (!roomy)
+        return -ENOMEM;
+    if (t->n_tokens > 0)
+        memcpy(roomy, t->tokens, t->n_tokens * sizeof(*roomy));
+    t->tokens = roomy;
+    *ret_entry = e;
+    *ret = t;
+    return 0;
+}
+
+static int save(struct fsm *f, struct overlay_entry *e, const tokens_record *t) {
+    size_t n = chronos__internal__v1__join_tokens_record__get_packed_size(t);
+    int r;
+
+    buf_clear(&f->encode);
+    r = buf_reserve(&f->encode, n);
+    if (r < 0)
+        return r;
+    f->encode.len = chronos__internal__v1__join_tokens_record__pack(t, f->encode.data);
+    return store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+/* Every byte is looked at, also behind a difference. */
+static bool same(ProtobufCBinaryData x, struct slice y) {
+    uint8_t differ = 0;
+
+    if (x.len != y.len)
+        return false;
+    for (size_t i = 0; i < y.len; i++)
+        differ |= x.data[i] ^ y.data[i];
+    return differ == 0;
+}
+
+static token_record *find(const tokens_record *t, struct slice hash) {
+    token_record *found = NULL;
+
+    for (size_t i = 0; i < t->n_tokens; i++)
+        found = same(t->tokens[i]->hash, hash) ? t->tokens[i] : found;
+    return found;
+}
+
+/* ---- PutJoinToken ---------------------------------------------------------------------------- */
+
+static bool is_over(const token_record *t, int64_t at_ms) {
+    return t->uses == 0 || t->until_ms <= at_ms;
+}
+
+/* The oldest that is good for nothing goes. False: there is none. */
+static bool make_room(tokens_record *t, int64_t at_ms) {
+    for (size_t i = 0; i < t->n_tokens; i++) {
+        if (!is_over(t->tokens[i], at_ms))
+            continue;
+        t->n_tokens--;
+        memmove(t->tokens + i, t->tokens + i + 1, (t->n_tokens - i) * sizeof(*t->tokens));
+        return true;
+    }
+    return false;
+}
+
+static const char *check_put(const struct item_put_join_token *s) {
+    if (s->hash.len != FSM_JOIN_HASH_BYTES)
+        return "hash: must have 32 bytes";
+    if (s->kind != FSM_JOIN_NODE && s->kind != FSM_JOIN_WORKER)
+        return "kind: a token is for nodes or for workers";
+    if (s->ttl_ms <= 0 || s->ttl_ms > FSM_JOIN_TTL_MS_MAX)
+        return "ttl_ms: must be above 0 and at most 7 days";
+    if (s->uses == 0 || s->uses > FSM_JOIN_USES_MAX)
+        return "uses: must be 1 to 50";
+    return NULL;
+}
+
+int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                         struct fsm_result *res) {
+    const struct item_put_join_token *s = item;
+    const char *why = check_put(s);
+    int64_t at_ms = a->now_ms - f->clock_steps_ms;
+    token_record one = CHRONOS__INTERNAL__V1__JOIN_TOKEN_RECORD__INIT;
+    struct overlay_entry *e;
+    tokens_record *t;
+    int r;
+
+    (void) raw;
+    if (why) {
+        refuse(res, why);
+        return 0;
+    }
+    r = load(f, a, &e, &t);
+    if (r < 0)
+        return r;
+    if (find(t, s->hash)) /* the request was sent twice */
+        return 0;
+    if (t->n_tokens >= FSM_JOIN_TOKENS_MAX && !make_room(t, at_ms)) {
+        refuse(res, "32 join tokens are waiting to be used: let one expire first");
+        return 0;
+    }
+    one.hash =
+        (ProtobufCBinaryData){.len = s->hash.len, .data = (uint8_t *) (uintptr_t) s->hash.data};
+    one.kind = s->kind;
+    one.until_ms = at_ms + s->ttl_ms;
+    one.uses = s->uses;
+    t->tokens[t->n_tokens++] = &one;
+    return save(f, e, t);
+}
+
+/* ---- UseJoinToken ---------------------------------------------------------------------------- */
+
+/* Above all ids that were ever a member's or were given to a newcomer that is still on its way. */
+static uint64_t next_node_id(const struct fsm *f, const tokens_record *t) {
+    uint64_t last = 0;
+
+    for (const struct fsm_node *n = f->nodes_first; n; n = n->next)
+        last = MAX(last, n->id);
+    for (size_t i = 0; i < t->n_tokens; i++)
+        for (size_t k = 0; k < t->tokens[i]->n_joined; k++)
+            last = MAX(last, t->tokens[i]->joined[k]->node_id);
+    return last + 1;
+}
+
+/* Who has come in with @one by this key; NULL: nobody. */
+static const Chronos__Internal__V1__JoinedRecord *find_joined(const token_record *one,
+                                                              struct slice key) {
+    for (size_t i = 0; i < one->n_joined; i++)
+        if (same(one->joined[i]->key, key))
+            return one->joined[i];
+    return NULL;
+}
+
+/* Why @one does not let in a machine; NULL: it does. @key may be empty: not known yet. */
+static const char *check_use(const token_record *one, uint32_t kind, struct slice key,
+                             int64_t at_ms) {
+    if (one->until_ms <= at_ms)
+        return "the join token has expired; ask for a new one (chronos cluster join-token)";
+    if (one->kind != kind)
+        return one->kind == FSM_JOIN_NODE ? "the join token is for nodes, not for workers"
+                                          : "the join token is for workers, not for nodes";
+    if (one->uses == 0 && key.len > 0 && !find_joined(one, key))
+        return "the join token has been used; ask for a new one (chronos cluster join-token)";
+    return NULL;
+}
+
+int fsm_check_join(struct fsm *f, const struct fsm_join *j, int64_t now_ms, struct arena *arena,
+                   const char **ret_why) {
+    const token_record *one;
+    ProtobufCMessage *m;
+    int r = store_read_record(f, tokens_key(),
+                              &chronos__internal__v1__join_tokens_record__descriptor, arena, &m);
+
+    if (r != 0)
+        return r;
+    one = find((const tokens_record *) (void *) m, slice_of(j->hash, FSM_JOIN_HASH_BYTES));
+    if (!one)
+        return FSM_READ_NOT_FOUND;
+    *ret_why = check_use(one, j->kind, slice_of(j->key, j->key ? FSM_JOIN_KEY_BYTES : 0),
+                         now_ms - f->clock_steps_ms);
+    return 0;
+}
+
+/* One more machine that came in with @one. */
+static int let_in(struct fsm *f, token_record *one, Chronos__Internal__V1__JoinedRecord *who) {
+    Chronos__Internal__V1__JoinedRecord **all =
+        arena_alloc(&f->arena, (one->n_joined + 1) * sizeof(*all));
+
+    if (!all)
+        return -ENOMEM;
+    if (one->n_joined > 0)
+        memcpy(all, one->joined, one->n_joined * sizeof(*all));
+    all[one->n_joined++] = who;
+    one->joined = all;
+    one->uses--;
+    return 0;
+}
+
+int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                         struct fsm_result *res) {
+    const struct item_use_join_token *s = item;
+    Chronos__Internal__V1__JoinedRecord who = CHRONOS__INTERNAL__V1__JOINED_RECORD__INIT;
+    const Chronos__Internal__V1__JoinedRecord *before;
+    struct overlay_entry *e;
+    token_record *one;
+    tokens_record *t;
+    const char *why;
+    int r = load(f, a, &e, &t);
+
+    (void) raw;
+    if (r < 0)
+        return r;
+    one = find(t, s->hash);
+    if (!one) {
+        res->code = FSM_NOT_FOUND;
+        return 0;
+    }
+    why = s->key.len != FSM_JOIN_KEY_BYTES || s->node_id > NODE_ID_MAX
+              ? "key, node_id: not what a newcomer sends"
+              : check_use(one, s->kind, s->key, a->now_ms - f->clock_steps_ms);
+    if (why) {
+        refuse(res, why);
+        return 0;
+    }
+    before = find_joined(one, s->key);
+    res->node_id = before ? before->node_id : 0;
+    if (before)
+        return 0;
+    who.key = (ProtobufCBinaryData){.len = s->key.len, .data = (uint8_t *) (uintptr_t) s->key.data};
+    if (s->kind == FSM_JOIN_NODE)
+        who.node_id = s->node_id > 0 ? s->node_id : next_node_id(f, t);
+    res->node_id = who.node_id;
+    r = let_in(f, one, &who);
+    return r < 0 ? r : save(f, e, t);
+}

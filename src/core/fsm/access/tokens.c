@@ -1,0 +1,221 @@
+/* The tokens of a cluster: memory, sorted by id, and their records.
+ * Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+/* ---- views ----------------------------------------------------------------------------------- */
+
+enum fsm_access fsm_access(const struct fsm *f) {
+    ASSERT(f);
+    return f->tokens.access;
+}
+
+const struct fsm_token *fsm_token_first(const struct fsm *f) {
+    ASSERT(f);
+    return f->tokens.first;
+}
+
+const struct fsm_token *fsm_token_find(const struct fsm *f, struct slice id) {
+    ASSERT(f);
+    return bytesmap_get(&f->tokens.by_id, id);
+}
+
+bool fsm_token_good(const struct fsm *f, const struct fsm_token *t, int64_t now_ms) {
+    ASSERT(f);
+    ASSERT(t);
+    return t->revoked_ms == 0 && (t->expires_ms == 0 || now_ms - f->clock_steps_ms < t->expires_ms);
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static bool word_ok(struct slice s, size_t max) {
+    return s.len > 0 && s.len <= max && !memchr(s.data, 0, s.len);
+}
+
+static bool text_ok(struct slice s, size_t max) {
+    return s.len == 0 || word_ok(s, max);
+}
+
+bool tokens_record_ok(const struct record_token *rec) {
+    return word_ok(rec->id, FSM_TOKEN_ID_BYTES_MAX) &&
+           word_ok(rec->name, FSM_TOKEN_NAME_BYTES_MAX) && rec->role >= FSM_ROLE_VIEWER &&
+           rec->role <= FSM_ROLE_WORKER && text_ok(rec->queues, FSM_TOKEN_SCOPE_BYTES_MAX) &&
+           text_ok(rec->schedules, FSM_TOKEN_SCOPE_BYTES_MAX) &&
+           text_ok(rec->created_by, FSM_TOKEN_NAME_BYTES_MAX) &&
+           rec->secret.len == FSM_TOKEN_SECRET_BYTES && rec->revoked_ms >= 0;
+}
+
+static const char *take_text(char **at, struct slice s) {
+    char *text = *at;
+
+    if (s.len > 0)
+        memcpy(text, s.data, s.len);
+    text[s.len] = '\0';
+    *at += s.len + 1;
+    return text;
+}
+
+/* One piece of memory, with its texts behind it. */
+static struct fsm_token *token_of(const struct record_token *rec) {
+    size_t texts = rec->id.len + rec->name.len + rec->queues.len + rec->schedules.len +
+                   rec->created_by.len + 5;
+    struct fsm_token *t = calloc(1, sizeof(*t) + texts);
+    char *at;
+
+    if (!t)
+        return NULL;
+    at = (char *) (t + 1);
+    t->id = take_text(&at, rec->id);
+    t->name = take_text(&at, rec->name);
+    t->queues = take_text(&at, rec->queues);
+    t->schedules = take_text(&at, rec->schedules);
+    t->created_by = take_text(&at, rec->created_by);
+    t->role = (enum fsm_role) rec->role;
+    t->rights = rec->rights;
+    memcpy(t->secret, rec->secret.data, sizeof(t->secret));
+    t->created_ms = rec->created_ms;
+    t->expires_ms = rec->expires_ms;
+    t->revoked_ms = rec->revoked_ms;
+    return t;
+}
+
+static struct slice id_of(const struct fsm_token *t) {
+    return slice_of(t->id, strlen(t->id));
+}
+
+static void forget(struct fsm *f, struct fsm_token *t) {
+    struct fsm_token **at = &f->tokens.first;
+
+    while (*at != t)
+        at = &(*at)->next;
+    *at = t->next;
+    (void) bytesmap_del(&f->tokens.by_id, id_of(t));
+    free(t);
+}
+
+/* In the place of one with the same id. 0 or -ENOMEM. */
+static int remember(struct fsm *f, const struct record_token *rec) {
+    struct fsm_token *t = token_of(rec), *old = bytesmap_get(&f->tokens.by_id, rec->id), **at;
+
+    if (!t)
+        return -ENOMEM;
+    if (old)
+        forget(f, old);
+    if (bytesmap_put(&f->tokens.by_id, id_of(t), t) < 0) {
+        free(t);
+        return -ENOMEM;
+    }
+    for (at = &f->tokens.first; *at && strcmp((*at)->id, t->id) < 0;)
+        at = &(*at)->next;
+    t->next = *at;
+    *at = t;
+    return 0;
+}
+
+void tokens_free_all(struct fsm *f) {
+    while (f->tokens.first) {
+        struct fsm_token *t = f->tokens.first;
+
+        f->tokens.first = t->next;
+        free(t);
+    }
+    bytesmap_done(&f->tokens.by_id);
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+static int put(struct fsm *f, struct slice id, const struct record_shape *shape, const void *rec) {
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    struct overlay_entry *e;
+    int r = record_encode(shape, rec, &f->encode);
+
+    if (r == 0)
+        r = store_open(f, record_name_key(TOKENS_KEY, id, key), &e);
+    if (r == 0)
+        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    f->output.access_changed = true;
+    return r;
+}
+
+/* The one that was revoked first goes. 0, 1 = none was, negative. */
+static int make_room(struct fsm *f) {
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    struct fsm_token *oldest = NULL;
+    struct overlay_entry *e;
+    int r;
+
+    for (struct fsm_token *t = f->tokens.first; t; t = t->next)
+        if (t->revoked_ms > 0 && (!oldest || t->revoked_ms < oldest->revoked_ms))
+            oldest = t;
+    if (!oldest)
+        return 1;
+    r = store_open(f, record_name_key(TOKENS_KEY, id_of(oldest), key), &e);
+    if (r < 0)
+        return r;
+    store_delete(f, e);
+    forget(f, oldest);
+    return 0;
+}
+
+int tokens_put(struct fsm *f, const struct record_token *rec) {
+    int r = 0;
+
+    ASSERT(tokens_record_ok(rec));
+    if (f->tokens.by_id.count >= FSM_TOKENS_MAX && !fsm_token_find(f, rec->id))
+        r = make_room(f);
+    if (r == 0)
+        r = remember(f, rec); /* before the record is written: @rec may be a view of it */
+    return r == 0 ? put(f, rec->id, &record_shape_token, rec) : r;
+}
+
+int tokens_set_access(struct fsm *f, enum fsm_access access) {
+    const struct record_access rec = {.access = access};
+
+    ASSERT(access != FSM_ACCESS_UNSAID);
+    f->tokens.access = access;
+    return put(f, slice_of("", 0), &record_shape_access, &rec);
+}
+
+static bool decode(struct slice id, struct slice value, struct record_token *ret) {
+    size_t at;
+
+    return record_decode(&record_shape_token, value, ret, &at) == 0 && tokens_record_ok(ret) &&
+           ret->id.len == id.len && memcmp(ret->id.data, id.data, id.len) == 0;
+}
+
+int tokens_load(struct fsm *f, struct slice id, struct slice value) {
+    struct record_access access;
+    struct record_token rec;
+    size_t at;
+
+    if (id.len > 0)
+        return decode(id, value, &rec) ? remember(f, &rec) : ERR_CORRUPT;
+    if (record_decode(&record_shape_access, value, &access, &at) < 0 ||
+        (access.access != FSM_ACCESS_OPEN && access.access != FSM_ACCESS_TOKENS))
+        return ERR_CORRUPT;
+    f->tokens.access = (enum fsm_access) access.access;
+    return 0;
+}
+
+static bool same(const char *text, struct slice s) {
+    return strlen(text) == s.len && (s.len == 0 || memcmp(text, s.data, s.len) == 0);
+}
+
+bool tokens_match(const struct fsm *f, struct slice id, struct slice value) {
+    const struct fsm_token *t = fsm_token_find(f, id);
+    struct record_access access;
+    struct record_token rec;
+    size_t at;
+
+    if (id.len == 0)
+        return record_decode(&record_shape_access, value, &access, &at) == 0 &&
+               access.access == (uint32_t) f->tokens.access;
+    return t && decode(id, value, &rec) && same(t->name, rec.name) &&
+           (uint32_t) t->role == rec.role && t->rights == rec.rights &&
+           same(t->queues, rec.queues) && same(t->schedules, rec.schedules) &&
+           memcmp(t->secret, rec.secret.data, sizeof(t->secret)) == 0 &&
+           same(t->created_by, rec.created_by) && t->created_ms == rec.created_ms &&
+           t->expires_ms == rec.expires_ms && t->revoked_ms == rec.revoked_ms;
+}

@@ -1,0 +1,30 @@
+/* PauseWork: no job is assigned and no schedule fires until it is lifted.
+ *
+ * Decided by apply, so that an assignment that was planned before the pause and comes after it is
+ * void. What runs goes on: its end, its loss and its cancellation are recorded as ever. */
+#include "core/fsm/fsm_internal.h"
+
+int apply_pause_work(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                     struct fsm_result *res) {
+    const struct item_pause_work *s = item;
+    struct slice reason = text_cut(s->reason, FSM_SCHEDULE_REASON_BYTES_MAX);
+    struct work_pause *p = &f->work_pause;
+
+    (void) raw;
+    if (!s->on) {
+        res->changed = p->paused;
+        if (p->paused)
+            *p = (struct work_pause){.resumed_ms = a->now_ms};
+    } else if (!p->paused || reason.len != p->reason_len ||
+               (reason.len > 0 && memcmp(reason.data, p->reason, reason.len) != 0)) {
+        res->changed = true;
+        p->since_ms = p->paused ? p->since_ms : a->now_ms;
+        p->paused = true;
+        p->reason_len = reason.len;
+        if (reason.len > 0)
+            memcpy(p->reason, reason.data, reason.len);
+        p->reason[reason.len] = '\0';
+    }
+    f->output.work_pause_changed = res->changed;
+    return 0;
+}

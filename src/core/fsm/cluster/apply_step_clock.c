@@ -1,0 +1,58 @@
+/* StepClock: the clocks that the cluster follows were set.
+ *
+ * The time itself is moved where every entry's stamp is taken (fsm_apply.c). Here is what else must
+ * not notice: ages are differences of stamps less the sum of all steps, and what runs until an
+ * instant runs until another one. The watermarks of schedules follow by RewindSchedules. */
+#include "core/fsm/fsm_internal.h"
+
+#include <stdlib.h>
+
+#define STEP_MS_MAX 253402300799999LL /* to the end of the year 9999 */
+
+static int64_t moved(int64_t until_ms, int64_t by_ms) {
+    return until_ms < INT64_MAX - STEP_MS_MAX ? MAX(until_ms + by_ms, 1) : until_ms;
+}
+
+static int move_drains(struct fsm *f, struct apply *a, int64_t by_ms) {
+    int r = 0;
+
+    for (struct fsm_node *n = f->nodes_first; n && r == 0; n = n->next) {
+        if (!n->draining)
+            continue;
+        n->drain_until_ms = moved(n->drain_until_ms, by_ms);
+        r = nodes_put(f, n);
+    }
+    for (struct fsm_worker *w = f->workers_first; w && r == 0; w = w->next) {
+        if (w->own_draining) {
+            w->own_drain_until_ms = moved(w->own_drain_until_ms, by_ms);
+            r = workers_put_again(f, a, w);
+        }
+        f->output.workers_changed = f->output.workers_changed || w->draining;
+        workers_refresh_drain(f, w);
+    }
+    return r;
+}
+
+int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                     struct fsm_result *res) {
+    struct schedules_pause *p = &f->schedules_pause;
+    const struct item_step_clock *s = item;
+
+    (void) raw;
+    if (s->by_ms > STEP_MS_MAX || s->by_ms < -STEP_MS_MAX ||
+        llabs(f->clock_steps_ms + s->by_ms) > STEP_MS_MAX) {
+        refuse(res, "by_ms: more than there are years");
+        return 0;
+    }
+    f->clock_steps_ms += s->by_ms;
+    due_step(f, s->by_ms);
+    for (struct fsm_queue *q = f->queues_kept; q; q = q->next)
+        lines_refresh_queue(f, q);
+    retention_unsure(f, a->now_ms);
+    f->work_pause.resumed_ms = MIN(f->work_pause.resumed_ms, a->now_ms);
+    if (p->resumed_ms > a->now_ms) { /* lifted at an instant that is still to come */
+        p->resumed_ms = a->now_ms;
+        f->output.schedules_pause_changed = true;
+    }
+    return move_drains(f, a, s->by_ms);
+}

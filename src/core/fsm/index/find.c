@@ -1,0 +1,386 @@
+/* Searching the index of jobs.
+ *
+ * What a search asks for are clauses that must all hold; each is one or more terms of which one
+ * must hold. A cursor stands on a piece of the set of each term. The pieces are gone through
+ * together: whoever is behind jumps to where the foremost is, so what is rare decides how much is
+ * read. Where all have a piece, their bits are joined, and only jobs that are left are read. Jobs
+ * that the index does not cover yet are scanned. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#define CLAUSES_MAX (4 + FIND_LABELS_MAX)
+#define CURSORS_MAX (JOB_STATE_COUNT + 3 + 2 * FIND_LABELS_MAX)
+#define PIECE_NONE UINT64_MAX
+
+struct cursor {
+    struct kv_iter *it; /* owned */
+    uint64_t term;
+    uint64_t piece; /* where it stands; PIECE_NONE: there are no more */
+    bool begun;
+};
+
+struct search {
+    struct fsm *f;
+    bool ascending;
+    struct cursor cursors[CURSORS_MAX];
+    size_t count;
+    size_t ends[CLAUSES_MAX]; /* of each clause, in cursors */
+    size_t clauses;
+    size_t moves;
+};
+
+/* ---- the question ---------------------------------------------------------------------------- */
+
+static void add_term(struct search *s, uint64_t term) {
+    ASSERT(s->count < CURSORS_MAX);
+    s->cursors[s->count++] = (struct cursor){.term = term};
+}
+
+static void end_clause(struct search *s) {
+    ASSERT(s->clauses < CLAUSES_MAX);
+    s->ends[s->clauses++] = s->count;
+}
+
+static void add_text(struct search *s, enum index_kind kind, const char *text) {
+    if (!text || text[0] == '\0')
+        return;
+    add_term(s, index_term(kind, text, strlen(text)));
+    end_clause(s);
+}
+
+static void add_query(struct search *s, const struct fsm_query *q) {
+    ASSERT(q->labels_count <= FIND_LABELS_MAX);
+    for (uint8_t state = 1; q->states != 0 && state < JOB_STATE_COUNT; state++)
+        if (q->states >> state & 1)
+            add_term(s, index_term(INDEX_STATE, &state, 1));
+    if (s->count > 0)
+        end_clause(s);
+    add_text(s, INDEX_QUEUE, q->queue);
+    add_text(s, INDEX_SCHEDULE, q->schedule);
+    add_text(s, INDEX_WORKER, q->worker_id);
+    for (size_t i = 0; i < q->labels_count; i++) {
+        const struct fsm_label *l = &q->labels[i];
+
+        add_term(
+            s, index_label(slice_of(l->key, strlen(l->key)), slice_of(l->value, strlen(l->value))));
+        add_term(s, index_term(INDEX_MANY_LABELS, "", 0));
+        end_clause(s);
+    }
+}
+
+/* ---- going through the pieces ---------------------------------------------------------------- */
+
+static bool is_before(const struct search *s, uint64_t a, uint64_t b) {
+    return s->ascending ? a < b : a > b;
+}
+
+static void look(struct cursor *c) {
+    struct slice key;
+
+    c->piece = PIECE_NONE;
+    if (!c->it->ops->valid(c->it))
+        return;
+    key = c->it->ops->key(c->it);
+    if (key.len == INDEX_KEY_BYTES && memcmp(key.data, INDEX_PREFIX, INDEX_PREFIX_BYTES) == 0 &&
+        get_be64(key.data + 2) == c->term)
+        c->piece = get_be64(key.data + 10);
+}
+
+/* To @piece, or the first behind it in the search's direction. */
+static void move(struct search *s, struct cursor *c, uint64_t piece) {
+    uint8_t key[INDEX_KEY_BYTES];
+
+    if (c->begun && (c->piece == PIECE_NONE || !is_before(s, c->piece, piece)))
+        return;
+    s->moves++;
+    if (c->begun) { /* often it is the next one */
+        if (s->ascending)
+            c->it->ops->next(c->it);
+        else
+            c->it->ops->prev(c->it);
+        look(c);
+        if (c->piece == PIECE_NONE || !is_before(s, c->piece, piece))
+            return;
+    }
+    if (s->ascending)
+        c->it->ops->seek(c->it, index_key(c->term, piece, key));
+    else
+        c->it->ops->seek_for_prev(c->it, index_key(c->term, piece, key));
+    c->begun = true;
+    look(c);
+}
+
+/* The first piece from @piece on that clause @n has. */
+static uint64_t clause_piece(struct search *s, size_t n, uint64_t piece) {
+    uint64_t first = PIECE_NONE;
+
+    for (size_t i = n > 0 ? s->ends[n - 1] : 0; i < s->ends[n]; i++) {
+        struct cursor *c = &s->cursors[i];
+
+        move(s, c, piece);
+        if (c->piece != PIECE_NONE && (first == PIECE_NONE || is_before(s, c->piece, first)))
+            first = c->piece;
+    }
+    return first;
+}
+
+/* The first piece from @piece on that all clauses have, or PIECE_NONE. False: the work of one call
+ * is done, and *ret is where to go on. */
+static bool next_piece(struct search *s, uint64_t piece, uint64_t *ret) {
+    size_t agree = 0;
+
+    for (size_t n = 0; agree < s->clauses; n = (n + 1) % s->clauses) {
+        uint64_t at = clause_piece(s, n, piece);
+
+        agree = at == piece ? agree + 1 : 1;
+        piece = at;
+        if (at == PIECE_NONE)
+            break;
+        if (s->moves >= FIND_MOVES_MAX) {
+            *ret = piece;
+            return false;
+        }
+    }
+    *ret = piece;
+    return true;
+}
+
+/* The jobs of @piece for which all clauses hold. */
+static int join(const struct search *s, uint64_t piece, struct index_set *ret) {
+    memset(ret, 0xff, sizeof(*ret));
+    for (size_t n = 0, i = 0; n < s->clauses; n++) {
+        struct index_set any = {0};
+
+        for (; i < s->ends[n]; i++) {
+            const struct cursor *c = &s->cursors[i];
+
+            if (c->piece == piece && !index_set_decode(c->it->ops->value(c->it), &any))
+                return ERR_CORRUPT;
+        }
+        for (size_t w = 0; w < INDEX_SET_WORDS; w++)
+            ret->word[w] &= any.word[w];
+    }
+    return 0;
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+struct visit {
+    struct arena *arena;
+    fsm_job_visitor *each;
+    void *arg;
+};
+
+/* The place of the next member in @set from @place on; FIND_SET_JOBS: none. */
+static size_t next_member(const struct index_set *set, size_t place, bool ascending) {
+    while (place < FIND_SET_JOBS) { /* downwards it ends by passing 0 */
+        uint64_t word = set->word[place / 64];
+
+        word = ascending ? word >> (place % 64) : word << (63 - place % 64);
+        if (word != 0)
+            return ascending ? place + (size_t) __builtin_ctzl(word)
+                             : place - (size_t) __builtin_clzl(word);
+        place = ascending ? (place / 64 + 1) * 64 : place / 64 * 64 - 1;
+    }
+    return FIND_SET_JOBS;
+}
+
+/* Those of @set from @seq on, which is in the same piece or beyond its edge. */
+static int visit_set(const struct search *s, const struct index_set *set, uint64_t piece,
+                     uint64_t seq, const struct visit *v) {
+    size_t place = s->ascending ? 0 : FIND_SET_JOBS - 1;
+
+    if (seq / FIND_SET_JOBS == piece)
+        place = seq % FIND_SET_JOBS;
+    while ((place = next_member(set, place, s->ascending)) < FIND_SET_JOBS) {
+        struct record_job rec;
+        int r;
+
+        seq = piece * FIND_SET_JOBS + place;
+        place = s->ascending ? place + 1 : place - 1;
+        if (seq < s->f->index.from_seq)
+            continue; /* the scan's */
+        arena_clear(v->arena);
+        r = fsm_read_job_flat(s->f, seq, v->arena, &rec);
+        if (r == FSM_READ_NOT_FOUND)
+            return ERR_CORRUPT; /* they are written together */
+        if (r == 0)
+            r = v->each(v->arg, seq, &rec);
+        if (r != 0)
+            return r < 0 ? r : FSM_FIND_STOPPED;
+    }
+    return 0;
+}
+
+static int cursors_status(const struct search *s) {
+    for (size_t i = 0; i < s->count; i++) {
+        int r = s->cursors[i].it->ops->status(s->cursors[i].it);
+
+        if (r < 0)
+            return r;
+    }
+    return 0;
+}
+
+static uint64_t edge(const struct search *s, uint64_t piece) {
+    return s->ascending ? piece * FIND_SET_JOBS : piece * FIND_SET_JOBS + FIND_SET_JOBS - 1;
+}
+
+/* What the index covers. */
+static int search(struct search *s, uint64_t *io_seq, const struct visit *v) {
+    uint64_t piece = *io_seq / FIND_SET_JOBS;
+    struct index_set set;
+    int r = 0;
+
+    for (;;) {
+        uint64_t found;
+        bool whole = next_piece(s, piece, &found);
+
+        r = store_seen(s->f, cursors_status(s));
+        if (r < 0 || found == PIECE_NONE)
+            return r;
+        if (!whole) {
+            if (found != *io_seq / FIND_SET_JOBS)
+                *io_seq = edge(s, found);
+            return FSM_FIND_MORE;
+        }
+        r = join(s, found, &set);
+        if (r == 0)
+            r = visit_set(s, &set, found, *io_seq, v);
+        if (r != 0)
+            return r;
+        if (!s->ascending && found == 0)
+            return 0;
+        piece = s->ascending ? found + 1 : found - 1;
+        *io_seq = edge(s, piece);
+        if (!s->ascending && *io_seq < s->f->index.from_seq)
+            return 0;
+    }
+}
+
+static int open_cursors(struct search *s) {
+    for (size_t i = 0; i < s->count; i++) {
+        int r = store_seen(s->f, s->f->kv->ops->iter_open(s->f->kv, &s->cursors[i].it));
+
+        if (r < 0)
+            return r;
+    }
+    return 0;
+}
+
+static void close_cursors(struct search *s) {
+    for (size_t i = 0; i < s->count; i++)
+        if (s->cursors[i].it)
+            s->cursors[i].it->ops->close(s->cursors[i].it);
+}
+
+/* ---- both ------------------------------------------------------------------------------------ */
+
+struct until {
+    const struct visit *v;
+    uint64_t end; /* upwards: the first that is the index's */
+    bool stopped, reached;
+};
+
+static int each_scanned(void *arg, uint64_t seq, const struct record_job *rec) {
+    struct until *u = arg;
+    int r;
+
+    if (seq >= u->end) {
+        u->reached = true;
+        return 1;
+    }
+    r = u->v->each(u->v->arg, seq, rec);
+    u->stopped = r != 0;
+    return r;
+}
+
+/* What it does not cover. */
+static int scan(struct fsm *f, uint64_t from_seq, bool ascending, uint64_t end,
+                const struct visit *v) {
+    struct until u = {.v = v, .end = end};
+    int r = fsm_scan_jobs(f, from_seq, ascending, v->arena, each_scanned, &u);
+
+    if (r < 0)
+        return r;
+    return u.stopped ? FSM_FIND_STOPPED : FSM_FIND_END;
+}
+
+int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bool ascending,
+                  struct arena *arena, fsm_job_visitor *each, void *arg) {
+    const struct visit v = {.arena = arena, .each = each, .arg = arg};
+    struct search s = {.f = f, .ascending = ascending};
+    uint64_t covered = f->index.from_seq;
+    int r;
+
+    ASSERT(*io_seq > 0);
+    add_query(&s, q);
+    if (s.clauses == 0)
+        return scan(f, *io_seq, ascending, UINT64_MAX, &v);
+    r = fsm_write_back(f);
+    if (r < 0)
+        return r;
+    if (ascending && *io_seq < covered) {
+        r = scan(f, *io_seq, ascending, covered, &v);
+        if (r != FSM_FIND_END || covered == INDEX_NONE)
+            return r;
+        *io_seq = covered;
+    }
+    if (*io_seq >= covered) {
+        r = open_cursors(&s);
+        if (r == 0)
+            r = search(&s, io_seq, &v);
+        close_cursors(&s);
+        if (r != FSM_FIND_END || ascending || covered <= 1)
+            return r;
+        *io_seq = covered - 1;
+    }
+    return scan(f, *io_seq, ascending, UINT64_MAX, &v);
+}
+
+/* ---- by time --------------------------------------------------------------------------------- */
+
+/* Halve what is left of [first, last): each look is at the first job from the middle on. */
+static int bisect(struct kv_iter *it, int64_t ms, uint64_t first, uint64_t last, uint64_t *ret) {
+    uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
+
+    while (first < last) {
+        uint64_t middle = first + (last - first) / 2, seq;
+        struct record_job rec;
+        struct slice key;
+        size_t at;
+
+        it->ops->seek(it, record_job_key(middle, key_bytes));
+        if (it->ops->status(it) < 0)
+            return it->ops->status(it);
+        key = it->ops->valid(it) ? it->ops->key(it) : slice_of("", 0);
+        if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j') {
+            last = middle; /* there is none */
+            continue;
+        }
+        seq = get_be64(key.data + 1);
+        if (record_decode(&record_shape_job, it->ops->value(it), &rec, &at) < 0)
+            return ERR_CORRUPT;
+        if (rec.created_at_ms < ms)
+            first = seq + 1;
+        else
+            last = middle;
+    }
+    *ret = first;
+    return 0;
+}
+
+int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) {
+    struct kv_iter *it;
+    int r;
+
+    if (f->clock_steps_ms != 0)
+        return FSM_TIMES_UNSURE;
+    r = fsm_write_back(f);
+    if (r == 0)
+        r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
+    if (r != 0)
+        return r;
+    r = bisect(it, ms, 1, f->next_seq, ret);
+    it->ops->close(it);
+    return store_seen(f, r);
+}

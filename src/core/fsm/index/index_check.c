@@ -1,0 +1,82 @@
+/* Whether the index of jobs says what the records say. For tests and the simulator. */
+#include "core/fsm/fsm_internal.h"
+
+static uint64_t members(const struct index_set *s) {
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < INDEX_SET_WORDS; i++)
+        n += (uint64_t) __builtin_popcountl(s->word[i]);
+    return n;
+}
+
+/* All members of all sets. */
+static uint64_t count_members(struct kv_iter *it) {
+    uint64_t n = 0;
+
+    for (it->ops->seek(it, slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES)); it->ops->valid(it);
+         it->ops->next(it)) {
+        struct slice key = it->ops->key(it);
+        struct index_set s = {0};
+        bool ok;
+
+        if (key.len < INDEX_PREFIX_BYTES || memcmp(key.data, INDEX_PREFIX, INDEX_PREFIX_BYTES) != 0)
+            break;
+        if (key.len == INDEX_PREFIX_BYTES)
+            continue; /* what it covers */
+        ASSERT(key.len == INDEX_KEY_BYTES);
+        ok = index_set_decode(it->ops->value(it), &s);
+        ASSERT(ok);
+        ASSERT(members(&s) > 0);
+        n += members(&s);
+    }
+    return n;
+}
+
+static void check_member(struct fsm *f, uint64_t term, uint64_t seq) {
+    uint64_t place = seq % FIND_SET_JOBS;
+    uint8_t key[INDEX_KEY_BYTES];
+    struct index_set s = {0};
+    bool ok;
+    int r;
+
+    buf_clear(&f->read);
+    r = f->kv->ops->get(f->kv, index_key(term, seq / FIND_SET_JOBS, key), &f->read);
+    ASSERT(r == 0);
+    ok = index_set_decode(slice_of(f->read.data, f->read.len), &s);
+    ASSERT(ok);
+    ASSERT(s.word[place / 64] >> (place % 64) & 1);
+}
+
+/* Each term of each record is a member, and there are no others. */
+void index_check(struct fsm *f) {
+    uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
+    struct kv_iter *it;
+    uint64_t n = 0;
+    int r;
+
+    if (f->index.from_seq == INDEX_NONE)
+        return;
+    r = f->kv->ops->iter_open(f->kv, &it);
+    ASSERT(r == 0);
+    for (it->ops->seek(it, record_job_key(f->index.from_seq, key_bytes)); it->ops->valid(it);
+         it->ops->next(it)) {
+        struct slice key = it->ops->key(it);
+        struct index_terms t;
+
+        if (key.data[0] != 'j')
+            break;
+        index_terms(it->ops->value(it), &t);
+        for (size_t i = 0; i < t.count; i++) {
+            struct index_terms before = t;
+
+            before.count = i;
+            if (index_has(&before, t.term[i]))
+                continue; /* two labels with one hash */
+            check_member(f, t.term[i], get_be64(key.data + 1));
+            n++;
+        }
+    }
+    ASSERT(it->ops->status(it) == 0);
+    ASSERT(count_members(it) == n);
+    it->ops->close(it);
+}

@@ -1,0 +1,72 @@
+/* What a job is found by: the hashes of its terms. Pure. */
+#include "core/fsm/index/job_index_internal.h"
+
+#include "core/fsm/record.h"
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+/* Field numbers of v1/job.proto: JobSpec, and an entry of a map. */
+enum { SPEC_LABELS = 7, MAP_KEY = 1, MAP_VALUE = 2 };
+
+uint64_t index_term(enum index_kind kind, const void *text, size_t len) {
+    return XXH3_64bits_withSeed(text, len, (uint64_t) kind);
+}
+
+uint64_t index_label(struct slice key, struct slice value) {
+    return XXH3_64bits_withSeed(value.data, value.len, index_term(INDEX_LABEL, key.data, key.len));
+}
+
+static void add(struct index_terms *t, uint64_t term) {
+    ASSERT(t->count < INDEX_TERMS_MAX);
+    t->term[t->count++] = term;
+}
+
+static void add_text(struct index_terms *t, enum index_kind kind, struct slice text) {
+    if (text.len > 0)
+        add(t, index_term(kind, text.data, text.len));
+}
+
+/* Specifications come from checked requests; what cannot be read in one ends it, here as where
+ * records are compared with a search. */
+static void add_labels(struct index_terms *t, struct slice spec) {
+    struct wire_reader r = wire_reader_of(spec);
+    struct wire_field f, part;
+    size_t count = 0;
+
+    while (wire_next(&r, &f) == 0) {
+        struct slice key = {0}, value = {0};
+        struct wire_reader entry;
+
+        if (f.number != SPEC_LABELS || f.type != WIRE_LEN)
+            continue;
+        if (count++ == INDEX_LABELS_MAX) {
+            add(t, index_term(INDEX_MANY_LABELS, "", 0));
+            return;
+        }
+        entry = wire_reader_of(f.bytes);
+        while (wire_next(&entry, &part) == 0) {
+            if (part.number == MAP_KEY && part.type == WIRE_LEN)
+                key = part.bytes;
+            if (part.number == MAP_VALUE && part.type == WIRE_LEN)
+                value = part.bytes;
+        }
+        add(t, index_label(key, value));
+    }
+}
+
+void index_terms(struct slice record, struct index_terms *ret) {
+    struct record_job rec;
+    uint8_t state;
+    size_t at;
+
+    ret->count = 0;
+    if (record_decode(&record_shape_job, record, &rec, &at) < 0)
+        return;
+    state = (uint8_t) rec.state;
+    add(ret, index_term(INDEX_STATE, &state, 1));
+    add_text(ret, INDEX_QUEUE, rec.queue);
+    add_text(ret, INDEX_SCHEDULE, rec.schedule);
+    add_text(ret, INDEX_WORKER, rec.worker_id);
+    add_labels(ret, rec.spec);
+}

@@ -1,0 +1,375 @@
+/* Keeping the index of jobs: with each write-back, and in slices for what was stored before.
+ *
+ * Invariant, which index_check() compares: for every record in the store from `from_seq` on, the
+ * sets in the store hold exactly its terms. So a write-back needs to know only what a record was
+ * when it was last in the store, which store_open() notes, and what it becomes; and a slice needs
+ * to know only the store.
+ *
+ * "lx" says of which applied index the index is. An older release that ran on this store in between
+ * has moved that of the records alone: then nothing of the index is right, and it is made anew.
+ * Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define HEAD_VERSION 1
+/* The work of one slice: whichever is reached first, but for the last record. */
+#define STEP_RECORDS 128
+#define STEP_BYTES (256UL * 1024)
+#define STEP_SETS 200
+#define STEP_DELETES 1024
+#define KEPT_MAX 65536UL /* tables that were grown by one large batch are not kept */
+#define NO_CHANGE UINT32_MAX
+
+struct index_change {
+    uint32_t next; /* of the same piece, or NO_CHANGE */
+    uint16_t place;
+    bool add;
+};
+
+/* One piece of a set that changes. */
+struct index_group {
+    uint64_t term, piece;
+    uint32_t first;
+};
+
+void index_init(struct job_index *x) {
+    *x = (struct job_index){.from_seq = 1, .known_seq = 1};
+    arena_init(&x->arena, SIZE_MAX / 2); /* bounded by the overlay */
+}
+
+static void drop_tables(struct job_index *x) {
+    free(x->changes);
+    free(x->groups);
+    free(x->slots);
+    x->changes = NULL;
+    x->groups = NULL;
+    x->slots = NULL;
+    x->changes_cap = x->groups_cap = x->slots_count = 0;
+}
+
+void index_done(struct job_index *x) {
+    drop_tables(x);
+    arena_done(&x->arena);
+}
+
+bool fsm_index_complete(const struct fsm *f) {
+    ASSERT(f);
+    return f->index.from_seq <= 1;
+}
+
+/* ---- what a batch changes -------------------------------------------------------------------- */
+
+/* Room for one more. */
+static int grow(void **items, size_t count, size_t *cap, size_t item_bytes) {
+    size_t more = *cap ? *cap * 2 : 256;
+    void *p;
+
+    if (count < *cap)
+        return 0;
+    p = more < NO_CHANGE ? realloc(*items, more * item_bytes) : NULL;
+    if (!p)
+        return -ENOMEM;
+    *items = p;
+    *cap = more;
+    return 0;
+}
+
+/* Terms are hashes already. */
+static size_t slot_of(const struct job_index *x, uint64_t term, uint64_t piece) {
+    size_t mask = x->slots_count - 1;
+    size_t at = (size_t) ((term ^ piece * 0x9e3779b97f4a7c15UL) >> 20) & mask;
+
+    while (x->slots[at] != 0) {
+        const struct index_group *g = &x->groups[x->slots[at] - 1];
+
+        if (g->term == term && g->piece == piece)
+            break;
+        at = (at + 1) & mask;
+    }
+    return at;
+}
+
+static int grow_slots(struct job_index *x) {
+    size_t count = x->slots_count ? x->slots_count * 2 : 512;
+    uint32_t *slots;
+
+    if (x->groups_count * 2 < x->slots_count)
+        return 0;
+    slots = calloc(count, sizeof(*slots));
+    if (!slots)
+        return -ENOMEM;
+    free(x->slots);
+    x->slots = slots;
+    x->slots_count = count;
+    for (size_t i = 0; i < x->groups_count; i++)
+        slots[slot_of(x, x->groups[i].term, x->groups[i].piece)] = (uint32_t) i + 1;
+    return 0;
+}
+
+static int change(struct job_index *x, uint64_t term, uint64_t seq, bool add) {
+    uint64_t piece = seq / FIND_SET_JOBS;
+    struct index_group *g;
+    size_t at;
+    int r = grow((void **) &x->changes, x->changes_count, &x->changes_cap, sizeof(*x->changes));
+
+    if (r == 0)
+        r = grow((void **) &x->groups, x->groups_count, &x->groups_cap, sizeof(*x->groups));
+    if (r == 0)
+        r = grow_slots(x);
+    if (r < 0)
+        return r;
+    at = slot_of(x, term, piece);
+    if (x->slots[at] == 0) {
+        x->groups[x->groups_count++] =
+            (struct index_group){.term = term, .piece = piece, .first = NO_CHANGE};
+        x->slots[at] = (uint32_t) x->groups_count;
+    }
+    g = &x->groups[x->slots[at] - 1];
+    x->changes[x->changes_count] = (struct index_change){
+        .next = g->first, .place = (uint16_t) (seq % FIND_SET_JOBS), .add = add};
+    g->first = (uint32_t) x->changes_count++;
+    return 0;
+}
+
+/* From the terms @was to those it has now. */
+static int change_job(struct job_index *x, uint64_t seq, const struct index_terms *was,
+                      const struct index_terms *now) {
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < was->count; i++)
+        if (!index_has(now, was->term[i]))
+            r = change(x, was->term[i], seq, false);
+    for (size_t i = 0; r == 0 && i < now->count; i++)
+        if (!index_has(was, now->term[i]))
+            r = change(x, now->term[i], seq, true);
+    return r;
+}
+
+int index_note(struct fsm *f, struct overlay_entry *e, struct slice value) {
+    struct index_terms t;
+
+    if (overlay_key(e).data[0] != 'j')
+        return 0;
+    index_terms(value, &t);
+    e->terms = arena_memdup(&f->overlay.arena, &t,
+                            offsetof(struct index_terms, term) + t.count * sizeof(t.term[0]));
+    return e->terms ? 0 : -ENOMEM;
+}
+
+int index_collect(struct fsm *f) {
+    static const struct index_terms none = {0};
+    struct job_index *x = &f->index;
+    int r = 0;
+
+    ASSERT(x->groups_count == 0);
+    for (const struct overlay_entry *e = f->overlay.first; r == 0 && e; e = e->list_next) {
+        struct slice key = overlay_key(e);
+        struct index_terms now;
+        uint64_t seq;
+
+        if (!e->dirty || key.data[0] != 'j')
+            continue;
+        seq = get_be64(key.data + 1);
+        if (seq < x->from_seq)
+            continue; /* a slice will come to it */
+        if (e->exists)
+            index_terms(overlay_value(e), &now);
+        r = change_job(x, seq, e->terms ? e->terms : &none, e->exists ? &now : &none);
+    }
+    return r;
+}
+
+/* ---- writing it ------------------------------------------------------------------------------ */
+
+size_t index_ops_max(const struct fsm *f) {
+    return f->index.groups_count + 1;
+}
+
+/* The piece as the store has it. */
+static int read_set(struct fsm *f, const struct index_group *g, struct index_set *s) {
+    struct job_index *x = &f->index;
+    uint8_t key[INDEX_KEY_BYTES];
+    int r;
+
+    memset(s, 0, sizeof(*s));
+    if (g->piece > (x->known_seq - 1) / FIND_SET_JOBS)
+        return 0; /* none of its jobs was ever stored */
+    buf_clear(&f->read);
+    r = store_seen(f, f->kv->ops->get(f->kv, index_key(g->term, g->piece, key), &f->read));
+    if (r != 0)
+        return r == KV_NOT_FOUND ? 0 : r;
+    return index_set_decode(slice_of(f->read.data, f->read.len), s) ? 0 : ERR_CORRUPT;
+}
+
+static int write_group(struct fsm *f, const struct index_group *g, struct kv_op *ret) {
+    struct job_index *x = &f->index;
+    uint8_t bytes[INDEX_SET_BYTES_MAX], *copy;
+    struct index_set s;
+    size_t len;
+    int r = read_set(f, g, &s);
+
+    if (r < 0)
+        return r;
+    for (uint32_t i = g->first; i != NO_CHANGE; i = x->changes[i].next) {
+        const struct index_change *c = &x->changes[i];
+        uint64_t bit = 1UL << (c->place % 64), *word = &s.word[c->place / 64];
+
+        *word = c->add ? *word | bit : *word & ~bit;
+    }
+    len = index_set_encode(&s, bytes);
+    copy = arena_alloc(&x->arena, INDEX_KEY_BYTES + len);
+    if (!copy)
+        return -ENOMEM;
+    memcpy(copy + INDEX_KEY_BYTES, bytes, len);
+    *ret = (struct kv_op){.key = index_key(g->term, g->piece, copy),
+                          .value = slice_of(copy + INDEX_KEY_BYTES, len),
+                          .del = len == 0};
+    return 0;
+}
+
+/* What the index covers, at the end of the batch. */
+static struct kv_op head_op(struct job_index *x, uint64_t applied_index) {
+    struct kv_op op = {.key = slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES),
+                       .value = slice_of(x->head, sizeof(x->head)),
+                       .del = x->from_seq == INDEX_NONE};
+
+    x->head[0] = HEAD_VERSION;
+    put_le64(x->head + 1, applied_index);
+    put_le64(x->head + 9, x->from_seq);
+    return op;
+}
+
+int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
+    struct job_index *x = &f->index;
+    int r;
+
+    buf_clear(&f->read);
+    r = buf_reserve(&f->read, INDEX_SET_BYTES_MAX); /* once: the same memory whatever is read */
+    for (size_t i = 0; r == 0 && i < x->groups_count; i++)
+        r = write_group(f, &x->groups[i], &f->ops[(*io_count)++]);
+    f->ops[(*io_count)++] = head_op(x, applied_index);
+    return r;
+}
+
+void index_end(struct fsm *f) {
+    struct job_index *x = &f->index;
+
+    if (x->slots_count > KEPT_MAX || x->changes_cap > KEPT_MAX)
+        drop_tables(x);
+    if (x->slots_count > 0)
+        memset(x->slots, 0, x->slots_count * sizeof(*x->slots));
+    x->changes_count = x->groups_count = 0;
+    arena_clear(&x->arena);
+}
+
+/* ---- what was stored before ------------------------------------------------------------------ */
+
+int index_load(struct fsm *f) {
+    struct job_index *x = &f->index;
+    int r;
+
+    x->known_seq = f->next_seq;
+    x->from_seq = INDEX_NONE;
+    buf_clear(&f->read);
+    r = f->kv->ops->get(f->kv, slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES), &f->read);
+    if (r != 0)
+        return r == KV_NOT_FOUND ? 0 : r;
+    if (f->read.len == sizeof(x->head) && f->read.data[0] == HEAD_VERSION &&
+        get_le64(f->read.data + 1) == f->applied_index && get_le64(f->read.data + 9) <= f->next_seq)
+        x->from_seq = get_le64(f->read.data + 9);
+    return 0;
+}
+
+/* Remove what an index left that was not kept. */
+static int step_delete(struct fsm *f, struct kv_iter *it, size_t *io_count) {
+    struct job_index *x = &f->index;
+
+    for (it->ops->seek(it, slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES)); it->ops->valid(it);
+         it->ops->next(it)) {
+        struct slice key = it->ops->key(it);
+        void *copy;
+
+        if (key.len < INDEX_PREFIX_BYTES || memcmp(key.data, INDEX_PREFIX, INDEX_PREFIX_BYTES) != 0)
+            break;
+        if (*io_count == STEP_DELETES)
+            return 0;
+        copy = arena_memdup(&x->arena, key.data, key.len);
+        if (!copy)
+            return -ENOMEM;
+        f->ops[(*io_count)++] = (struct kv_op){.key = slice_of(copy, key.len), .del = true};
+    }
+    if (it->ops->status(it) < 0)
+        return it->ops->status(it);
+    x->from_seq = f->next_seq;
+    f->ops[(*io_count)++] = head_op(x, f->written_index);
+    return 0;
+}
+
+/* The jobs before those that are covered. */
+static int step_add(struct fsm *f, struct kv_iter *it) {
+    static const struct index_terms none = {0};
+    struct job_index *x = &f->index;
+    uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
+    uint64_t from_seq = 1; /* unless there is more */
+    size_t count = 0, bytes = 0;
+    int r = 0;
+
+    it->ops->seek_for_prev(it, record_job_key(x->from_seq - 1, key_bytes));
+    for (; r == 0 && it->ops->valid(it); it->ops->prev(it)) {
+        struct slice key = it->ops->key(it), value = it->ops->value(it);
+        struct index_terms now;
+
+        if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j')
+            break;
+        index_terms(value, &now);
+        r = change_job(x, get_be64(key.data + 1), &none, &now);
+        bytes += value.len;
+        if (++count < STEP_RECORDS && bytes < STEP_BYTES && x->groups_count < STEP_SETS)
+            continue;
+        from_seq = get_be64(key.data + 1);
+        break;
+    }
+    if (r == 0)
+        r = it->ops->status(it);
+    if (r < 0)
+        return r;
+    x->from_seq = from_seq;
+    return 0;
+}
+
+static int step(struct fsm *f, struct kv_iter *it, size_t *io_count) {
+    int r;
+
+    if (f->index.from_seq == INDEX_NONE) {
+        r = store_reserve_ops(f, STEP_DELETES + 1);
+        return r < 0 ? r : step_delete(f, it, io_count);
+    }
+    r = step_add(f, it);
+    if (r == 0)
+        r = store_reserve_ops(f, index_ops_max(f));
+    return r < 0 ? r : index_write(f, f->written_index, io_count);
+}
+
+int fsm_index_step(struct fsm *f) {
+    uint64_t before = f->index.from_seq;
+    struct kv_iter *it;
+    size_t count = 0;
+    int r;
+
+    ASSERT(!f->failed);
+    if (fsm_index_complete(f))
+        return 0;
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
+    if (r < 0)
+        return r;
+    r = step(f, it, &count);
+    it->ops->close(it);
+    if (r == 0)
+        r = f->kv->ops->write(f->kv, f->ops, count);
+    if (r < 0)
+        f->index.from_seq = before; /* a batch is written whole or not at all */
+    index_end(f);
+    return store_seen(f, r);
+}

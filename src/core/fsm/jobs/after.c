@@ -1,0 +1,509 @@
+/* Jobs that follow others.
+ *
+ * A job may name others that must end first (its leaders). It is held until its rule is met: all of
+ * them completed, all of them ended, or one of them failed. When the rule can no longer be met it
+ * is cancelled, with the reason in its record.
+ *
+ * Who waits for whom is kept in memory and rebuilt from the records of the followers. A leader has
+ * at most FSM_FOLLOWERS_MAX of them, and a command decides about no more than that many: when a
+ * long chain falls, the leaders that are left are marked in their records (untold), and the DueJobs
+ * that follow go on with the one of the lowest number. So every node decides the same with each
+ * command, also one that was started anew in between. Thread: the loop. */
+#include "core/fsm/jobs/after_internal.h"
+
+#include "core/fsm/fsm_internal.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+
+enum { SPEC_AFTER = 32, SPEC_WHEN = 33 }; /* fields of JobSpec */
+
+struct after_follower {
+    size_t open; /* leaders that it has not heard of */
+    int32_t when;
+    size_t count;
+    uint64_t leaders[];
+};
+
+struct after_leader {
+    int32_t state; /* once it has ended */
+    bool untold;   /* it has ended, and its followers have not heard of it */
+    size_t count, cap;
+    uint64_t *followers;
+};
+
+static bool completed(int32_t state) {
+    return state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED;
+}
+
+/* ---- numbers in arrays ----------------------------------------------------------------------- */
+
+static int push(uint64_t **items, size_t *count, size_t *cap, uint64_t seq) {
+    if (*count == *cap) {
+        size_t more = *cap ? *cap * 2 : 4;
+        uint64_t *bigger = realloc(*items, more * sizeof(*bigger));
+
+        if (!bigger)
+            return -ENOMEM;
+        *items = bigger;
+        *cap = more;
+    }
+    (*items)[(*count)++] = seq;
+    return 0;
+}
+
+static void swap(uint64_t *a, uint64_t *b) {
+    uint64_t was = *a;
+
+    *a = *b;
+    *b = was;
+}
+
+static int push_untold(struct after *x, uint64_t seq) {
+    int r = push(&x->untold, &x->untold_count, &x->untold_cap, seq);
+
+    for (size_t i = x->untold_count - 1; r == 0 && i > 0; i = (i - 1) / 2) {
+        if (x->untold[(i - 1) / 2] < x->untold[i])
+            break;
+        swap(&x->untold[(i - 1) / 2], &x->untold[i]);
+    }
+    return r;
+}
+
+static void pop_untold(struct after *x) {
+    size_t i = 0;
+
+    ASSERT(x->untold_count > 0);
+    x->untold[0] = x->untold[--x->untold_count];
+    for (;;) {
+        size_t least = i;
+
+        for (size_t child = 2 * i + 1; child < MIN(2 * i + 3, x->untold_count); child++)
+            least = x->untold[child] < x->untold[least] ? child : least;
+        if (least == i)
+            return;
+        swap(&x->untold[i], &x->untold[least]);
+        i = least;
+    }
+}
+
+static int by_number(const void *a, const void *b) {
+    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+
+    return x < y ? -1 : x > y;
+}
+
+/* The next of the jobs in a record. 0; 1: there is none left; ERR_CORRUPT. */
+static int next_leader(struct wire_reader *ids, uint64_t *ret) {
+    char id[JOB_ID_BYTES_MAX] = "";
+    struct wire_field field;
+    int r = wire_next(ids, &field);
+
+    if (r != 0)
+        return r > 0 ? 1 : ERR_CORRUPT;
+    if (field.number != 1 || field.type != WIRE_LEN || field.bytes.len >= sizeof(id))
+        return ERR_CORRUPT;
+    memcpy(id, field.bytes.data, field.bytes.len);
+    return job_id_parse(id, ret) == 0 ? 0 : ERR_CORRUPT;
+}
+
+/* ---- what a specification says --------------------------------------------------------------- */
+
+/* "j1h", or "#2": the job of an earlier place in the same call. 0: neither. */
+static uint64_t leader_of(const struct fsm *f, struct slice text, const struct fsm_result *res,
+                          uint64_t *ret_more) {
+    char id[JOB_ID_BYTES_MAX];
+    uint64_t seq = 0;
+
+    *ret_more = 0;
+    if (text.len == 0 || text.len >= sizeof(id))
+        return 0;
+    memcpy(id, text.data, text.len);
+    id[text.len] = '\0';
+    if (id[0] != '#')
+        return job_id_parse(id, &seq) == 0 ? seq : 0;
+    for (size_t i = 1; i < text.len; i++) {
+        if (id[i] < '0' || id[i] > '9')
+            return 0;
+        seq = seq * 10 + (uint64_t) (id[i] - '0');
+    }
+    if (text.len < 2 || seq >= (uint64_t) (res - f->results))
+        return 0;
+    if (f->results[seq].code != FSM_OK && f->results[seq].code != FSM_EXISTING)
+        return 0;
+    *ret_more = f->results[seq].more_jobs;
+    return f->results[seq].job_seq;
+}
+
+static bool is_open(const struct fsm *f, uint64_t seq) {
+    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+
+    return seqmap_get(&f->jobs, seq) || (l && l->untold);
+}
+
+/* One leader more. *res is a refusal when it cannot be one. */
+static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t seq,
+               struct fsm_result *res) {
+    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+    struct record_job rec;
+    int r;
+
+    for (size_t i = 0; i < w->count; i++)
+        if (w->leaders[i] == seq)
+            return 0;
+    if (w->count == FSM_AFTER_MAX || (l && l->count + w->followers > FSM_FOLLOWERS_MAX)) {
+        res->job_seq = seq;
+        refuse(res, w->count == FSM_AFTER_MAX ? "spec.after: at most 100 jobs can be named"
+                                              : "spec.after: at most 1,000 jobs can wait for one");
+        return 0;
+    }
+    if (is_open(f, seq)) {
+        w->leaders[w->count++] = seq;
+        w->open++;
+        return 0;
+    }
+    r = seq > 0 ? jobs_read_ended(f, a, seq, &rec) : STORE_NOT_FOUND;
+    if (r < 0)
+        return r;
+    if (r == STORE_NOT_FOUND) {
+        res->code = FSM_NOT_FOUND;
+        res->job_seq = seq;
+        return 0;
+    }
+    w->leaders[w->count++] = seq;
+    if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) && !completed(rec.state))
+        w->decided = seq;
+    return 0;
+}
+
+int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
+               struct after_wants *ret, struct fsm_result *res) {
+    struct record_after head;
+    struct wire_reader fields = wire_reader_of(spec);
+    struct wire_field field;
+    size_t at;
+    int r;
+
+    ret->count = 0;
+    /* Specifications come from checked requests; one that cannot be read follows nobody. */
+    if (f->feature_level < 2 || record_decode(&record_shape_after, spec, &head, &at) < 0 ||
+        head.last.len == 0)
+        return 0;
+    *ret = (struct after_wants){.when = head.when, .followers = followers};
+    while ((r = wire_next(&fields, &field)) == 0 && res->code == FSM_OK) {
+        uint64_t more, seq;
+
+        if (field.number != SPEC_AFTER)
+            continue;
+        seq = leader_of(f, field.bytes, res, &more);
+        for (uint64_t i = 0; i <= more && r == 0 && res->code == FSM_OK; i++)
+            r = add(f, a, ret, seq + i, res);
+        if (r < 0)
+            return r;
+    }
+    return 0;
+}
+
+/* Whether a job without open leaders may start, or, with one that decides, at once. */
+static bool is_met(const struct after_wants *w) {
+    if (w->when == (int32_t) RULE(ANY_FAILED))
+        return w->decided > 0;
+    return w->open == 0 && w->decided == 0;
+}
+
+static bool is_hopeless(const struct after_wants *w) {
+    if (w->when == (int32_t) RULE(ANY_FAILED))
+        return w->open == 0 && w->decided == 0;
+    return w->when == (int32_t) RULE(ALL_SUCCESS) && w->decided > 0;
+}
+
+int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *rec) {
+    uint8_t *packed, *p;
+    char id[JOB_ID_BYTES_MAX];
+
+    if (w->count == 0)
+        return 0;
+    p = packed = arena_alloc(&f->arena, w->count * (sizeof(id) + 2));
+    if (!packed)
+        return -ENOMEM;
+    for (size_t i = 0; i < w->count; i++) {
+        job_id_format(w->leaders[i], id);
+        p = wire_put_bytes(p, 1, slice_of(id, strlen(id)));
+    }
+    rec->after = slice_of(packed, (size_t) (p - packed));
+    rec->after_when = w->when;
+    rec->after_met = is_met(w);
+    return 0;
+}
+
+/* ---- who waits for whom ---------------------------------------------------------------------- */
+
+static void free_leader(struct after_leader *l) {
+    free(l->followers);
+    free(l);
+}
+
+static struct after_leader *leader_new(struct fsm *f, uint64_t seq) {
+    struct after_leader *l = calloc(1, sizeof(*l));
+
+    if (l && u64map_put(&f->after.leaders, seq, l) < 0) {
+        free(l);
+        return NULL;
+    }
+    return l;
+}
+
+/* Nobody asks for it any more. */
+static void drop_leader(struct fsm *f, uint64_t seq) {
+    struct after_leader *l = u64map_get(&f->after.leaders, seq);
+
+    if (!l || l->count > 0 || l->untold)
+        return;
+    (void) u64map_del(&f->after.leaders, seq);
+    free_leader(l);
+}
+
+int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
+    struct wire_reader ids = wire_reader_of(rec->after);
+    struct after_follower *x = calloc(1, sizeof(*x) + rec->after.len * sizeof(x->leaders[0]));
+    uint64_t leader;
+    int r;
+
+    if (!x || u64map_put(&f->after.followers, seq, x) < 0) {
+        free(x);
+        return -ENOMEM;
+    }
+    x->when = rec->after_when;
+    while ((r = next_leader(&ids, &leader)) == 0) {
+        struct after_leader *l = u64map_get(&f->after.leaders, leader);
+
+        if (leader == 0 || leader >= seq)
+            return ERR_CORRUPT;
+        if (!l)
+            l = leader_new(f, leader);
+        if (!l || push(&l->followers, &l->count, &l->cap, seq) < 0)
+            return -ENOMEM;
+        x->leaders[x->count++] = leader;
+        x->open += is_open(f, leader);
+    }
+    return r < 0 ? ERR_CORRUPT : 0;
+}
+
+void after_unlink(struct fsm *f, uint64_t seq) {
+    struct after_follower *x = u64map_del(&f->after.followers, seq);
+
+    ASSERT(x);
+    for (size_t i = 0; i < x->count; i++) {
+        struct after_leader *l = u64map_get(&f->after.leaders, x->leaders[i]);
+        size_t at = 0;
+
+        while (l->followers[at] != seq)
+            at++;
+        l->followers[at] = l->followers[--l->count];
+        drop_leader(f, x->leaders[i]);
+    }
+    free(x);
+}
+
+void after_free(struct fsm *f) {
+    struct u64map_slot *s;
+    size_t pos = 0;
+
+    while ((s = u64map_next(&f->after.followers, &pos)))
+        free(s->value);
+    pos = 0;
+    while ((s = u64map_next(&f->after.leaders, &pos)))
+        free_leader(s->value);
+    u64map_done(&f->after.followers);
+    u64map_done(&f->after.leaders);
+    free(f->after.untold);
+    free(f->after.ended);
+}
+
+bool after_is_untold(const struct fsm *f, uint64_t seq) {
+    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+
+    return l && l->untold;
+}
+
+uint64_t after_first_untold(const struct fsm *f) {
+    return f->after.untold_count > 0 ? f->after.untold[0] : UINT64_MAX;
+}
+
+bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec) {
+    const struct after_follower *x = u64map_get(&f->after.followers, seq);
+    struct wire_reader ids = wire_reader_of(rec->after);
+    size_t open = 0, i = 0;
+    uint64_t leader;
+
+    if (!(jobs_holds(rec) & FSM_HOLD_AFTER))
+        return !x;
+    if (!x || x->when != rec->after_when)
+        return false;
+    for (; next_leader(&ids, &leader) == 0; i++) {
+        const struct after_leader *l = u64map_get(&f->after.leaders, leader);
+        bool linked = false;
+
+        for (size_t k = 0; l && k < l->count; k++)
+            linked = linked || l->followers[k] == seq;
+        if (i >= x->count || x->leaders[i] != leader || !linked)
+            return false;
+        open += is_open(f, leader);
+    }
+    return i == x->count && open == x->open;
+}
+
+size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first) {
+    const struct after_follower *x = u64map_get(&f->after.followers, seq);
+
+    *ret_first = 0;
+    for (size_t i = 0; x && i < x->count && *ret_first == 0; i++)
+        *ret_first = is_open(f, x->leaders[i]) ? x->leaders[i] : 0;
+    return x ? x->open : 0;
+}
+
+bool fsm_after_needs(const struct fsm *f, uint64_t seq) {
+    return u64map_get(&f->after.leaders, seq) != NULL;
+}
+
+/* ---- leaders end ----------------------------------------------------------------------------- */
+
+int after_ends(struct fsm *f, uint64_t seq, struct record_job *rec) {
+    struct after_leader *l = u64map_get(&f->after.leaders, seq);
+    struct after *x = &f->after;
+
+    if (!l)
+        return 0;
+    ASSERT(l->count > 0 && !l->untold);
+    l->state = rec->state;
+    l->untold = true;
+    if (l->count > x->room) {
+        rec->after_untold = true;
+        return push_untold(x, seq);
+    }
+    x->room -= l->count;
+    return push(&x->ended, &x->ended_count, &x->ended_cap, seq);
+}
+
+int after_load_untold(struct fsm *f, uint64_t seq, int32_t state) {
+    struct after_leader *l = leader_new(f, seq);
+
+    if (!l)
+        return -ENOMEM;
+    l->state = state;
+    l->untold = true;
+    return push_untold(&f->after, seq);
+}
+
+static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_load(f, a, j, &rec, &e);
+
+    if (r < 0)
+        return r;
+    rec.after_met = true;
+    after_unlink(f, j->seq);
+    return jobs_release(f, a, j, &rec, e);
+}
+
+static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t when,
+                  uint64_t leader) {
+    char id[JOB_ID_BYTES_MAX], text[128];
+
+    job_id_format(leader, id);
+    if (when == (int32_t) RULE(ANY_FAILED))
+        (void) snprintf(text, sizeof(text),
+                        "it was to follow a failure, and all completed, last job %s", id);
+    else
+        (void) snprintf(text, sizeof(text), "job %s, which it was to follow, did not complete", id);
+    return jobs_cancel_because(f, a, j, text);
+}
+
+int after_judge(struct fsm *f, struct apply *a, uint64_t seq, const struct after_wants *w) {
+    uint64_t leader = w->decided > 0 ? w->decided : w->leaders[w->count - 1];
+
+    return is_hopeless(w) ? cancel(f, a, seqmap_get(&f->jobs, seq), w->when, leader) : 0;
+}
+
+static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leader, bool ok) {
+    struct after_follower *x = u64map_get(&f->after.followers, seq);
+    struct fsm_job *j = seqmap_get(&f->jobs, seq);
+
+    if (!x)
+        return 0; /* cancelled by another one that ended with this command */
+    ASSERT(j && x->open > 0);
+    x->open--;
+    if (x->when == (int32_t) RULE(ALL_SUCCESS) && !ok)
+        return cancel(f, a, j, x->when, leader);
+    if (x->when == (int32_t) RULE(ANY_FAILED) && !ok)
+        return release(f, a, j);
+    if (x->open > 0)
+        return 0;
+    return x->when == (int32_t) RULE(ANY_FAILED) ? cancel(f, a, j, x->when, leader)
+                                                 : release(f, a, j);
+}
+
+static int tell(struct fsm *f, struct apply *a, uint64_t leader) {
+    struct after_leader *l = u64map_get(&f->after.leaders, leader);
+    size_t n = l->count;
+    bool ok = completed(l->state);
+    uint64_t *followers = arena_alloc(&f->arena, (n + 1) * sizeof(*followers));
+    int r = 0;
+
+    if (!followers)
+        return -ENOMEM;
+    if (n > 0)
+        memcpy(followers, l->followers, n * sizeof(*followers));
+    qsort(followers, n, sizeof(*followers), by_number);
+    l->untold = false;
+    for (size_t i = 0; i < n && r == 0; i++)
+        r = tell_one(f, a, followers[i], leader, ok);
+    drop_leader(f, leader);
+    return r;
+}
+
+void after_command(struct fsm *f) {
+    f->after.room = FSM_FOLLOWERS_MAX;
+}
+
+int after_settle(struct fsm *f, struct apply *a) {
+    int r = 0;
+
+    for (size_t i = 0; i < f->after.ended_count && r == 0; i++)
+        r = tell(f, a, f->after.ended[i]);
+    f->after.ended_count = 0;
+    return r;
+}
+
+static int mark_told(struct fsm *f, struct apply *a, uint64_t seq) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_open_ended(f, a, seq, &rec, &e);
+
+    rec.after_untold = false;
+    return r < 0 ? r : jobs_put_ended(f, &rec, e);
+}
+
+int after_resume(struct fsm *f, struct apply *a) {
+    struct after *x = &f->after;
+    int r = 0;
+
+    while (r == 0 && x->untold_count > 0) {
+        uint64_t seq = x->untold[0];
+        const struct after_leader *l = u64map_get(&x->leaders, seq);
+
+        if (l->count > x->room)
+            break;
+        x->room -= l->count;
+        pop_untold(x);
+        r = push(&x->ended, &x->ended_count, &x->ended_cap, seq);
+        if (r == 0)
+            r = mark_told(f, a, seq);
+    }
+    return r;
+}

@@ -1,0 +1,60 @@
+/* Jobs that follow others: who waits for whom. See after.c. */
+#pragma once
+
+#include "base/map.h"
+#include "core/fsm/fsm.h"
+#include "core/fsm/record.h"
+
+struct after {
+    struct u64map followers; /* seq -> struct after_follower: pending jobs that wait */
+    struct u64map leaders;   /* seq -> struct after_leader: what they wait for */
+    uint64_t *untold;        /* heap of leaders that ended; their followers come with DueJobs */
+    size_t untold_count, untold_cap;
+    uint64_t *ended; /* leaders that end with this command, in that order */
+    size_t ended_count, ended_cap;
+    size_t room; /* followers that this command may still decide about */
+};
+
+struct fsm;
+struct apply;
+
+/* What a specification says of it, for a job that is being submitted as item @item. */
+struct after_wants {
+    uint64_t leaders[FSM_AFTER_MAX];
+    size_t count;
+    size_t followers; /* jobs that are to follow them */
+    int32_t when;     /* Chronos__V1__DependencyRule */
+    size_t open;      /* that have not ended */
+    uint64_t decided; /* one that has not completed, when the rule asks for that; else 0 */
+};
+
+/* Read and check it, for so many jobs as @followers. *res is a refusal when it cannot be. 0 or
+ * negative. */
+int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
+               struct after_wants *ret, struct fsm_result *res) _must_check_;
+/* Into the record of the new job. */
+int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *rec) _must_check_;
+/* Remember who waits for whom; also for fsm_open. 0, ERR_CORRUPT, -ENOMEM. */
+int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) _must_check_;
+/* The pending job @seq waits no more. */
+void after_unlink(struct fsm *f, uint64_t seq);
+/* Job @seq ends, and its record is about to be written. */
+int after_ends(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_;
+/* A job of fsm_open that ended before its followers heard of it. */
+int after_load_untold(struct fsm *f, uint64_t seq, int32_t state) _must_check_;
+
+/* The new job @seq is cancelled when its rule can never be met. */
+int after_judge(struct fsm *f, struct apply *a, uint64_t seq,
+                const struct after_wants *w) _must_check_;
+
+/* Each command begins with room, and ends when those have heard who can. */
+void after_command(struct fsm *f);
+int after_settle(struct fsm *f, struct apply *a) _must_check_;
+/* DueJobs: those that had no room before. */
+int after_resume(struct fsm *f, struct apply *a) _must_check_;
+bool after_is_untold(const struct fsm *f, uint64_t seq);
+/* The least number of those; UINT64_MAX: there is none. Only between commands. */
+uint64_t after_first_untold(const struct fsm *f);
+void after_free(struct fsm *f);
+/* The links of @seq are those of its record. */
+bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec);

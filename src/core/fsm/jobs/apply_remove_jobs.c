@@ -1,0 +1,56 @@
+/* RemoveJobs: ended jobs go, with their output.
+ *
+ * The leader names those that it found old, and here is decided whether each may go, by the rules
+ * as they stand at this entry and by its stamp: a rule that was changed in between counts, and no
+ * leader can remove what is still to be kept. */
+#include "core/fsm/fsm_internal.h"
+
+#include <inttypes.h>
+
+static void note_removed(struct fsm *f, uint64_t seq, const struct record_job *rec) {
+    struct retention *t = &f->retention;
+
+    ASSERT(f->counts[rec->state] > 0);
+    ASSERT(t->bytes >= rec->bytes);
+    f->counts[rec->state]--;
+    t->bytes -= rec->bytes;
+    t->removed++;
+    t->removed_seq = MAX(t->removed_seq, seq);
+}
+
+int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                      struct fsm_result *res) {
+    const struct item_remove *s = item;
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct record_job rec;
+    struct slice value;
+    fsm_u128 digest;
+    int64_t due_ms;
+    size_t at;
+    int r;
+
+    (void) raw;
+    if (seqmap_get(&f->jobs, s->job_seq)) {
+        refuse(res, "the job has not ended");
+        return 0;
+    }
+    r = store_weigh(f, record_job_key(s->job_seq, key), &value, &digest);
+    if (r == STORE_NOT_FOUND)
+        res->code = FSM_NOT_FOUND;
+    if (r != 0)
+        return MIN(r, 0);
+    if (record_decode(&record_shape_job, value, &rec, &at) < 0 ||
+        !job_state_is_terminal((Chronos__V1__JobState) rec.state)) {
+        errtext_set(a->err, "record of job %" PRIu64 ": not one of an ended job", s->job_seq);
+        return ERR_CORRUPT;
+    }
+    r = retention_due(f, s->job_seq, &rec, a->now_ms, &due_ms);
+    if (r < 0)
+        return r;
+    if (due_ms > a->now_ms - f->clock_steps_ms) {
+        refuse(res, "the job is still to be kept");
+        return 0;
+    }
+    note_removed(f, s->job_seq, &rec);
+    return store_drop(f, slice_of(key, sizeof(key)), value, digest);
+}

@@ -1,0 +1,29 @@
+/* SetRetention: how long ended jobs stay, from this entry on. What is not named stays as it is, so
+ * that two operators who set different rules at once both get theirs. */
+#include "core/fsm/fsm_internal.h"
+
+static void take(int64_t *rule, int64_t value, struct fsm_result *res) {
+    res->changed = res->changed || (value != 0 && value != *rule);
+    *rule = value != 0 ? value : *rule;
+}
+
+int apply_set_retention(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                        struct fsm_result *res) {
+    struct record_retention *t = &f->retention.rules;
+    const struct record_retention *s = item;
+
+    (void) a;
+    (void) raw;
+    if (!retention_rules_ok(s)) {
+        refuse(res, "a rule is below -1");
+        return 0;
+    }
+    take(&t->ended_ms, s->ended_ms, res);
+    take(&t->failed_ms, s->failed_ms, res);
+    take(&t->runs_ms, s->runs_ms, res);
+    take(&t->last_runs, s->last_runs, res);
+    take(&t->max_jobs, s->max_jobs, res);
+    take(&t->max_bytes, s->max_bytes, res);
+    f->output.retention_changed = res->changed;
+    return 0;
+}

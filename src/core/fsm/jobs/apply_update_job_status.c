@@ -1,0 +1,241 @@
+/* UpdateJobStatus and each item of BatchUpdateJobStatus: what a worker says has become of an
+ * attempt.
+ *
+ * "Completion with a stale token is refused and changes nothing". "Exactly one accepted result per
+ * attempt; repeated identical completion -> same OK": a worker repeats its report until a committed
+ * entry acknowledges it, so a report for a job that this very attempt ended is OK again. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+
+#define TRIED_BYTES_MAX 32 /* "; tried on 8 workers" */
+
+static const char once_message[] =
+    "its worker was stopped while it ran, and it may be started only once";
+
+static const char once_text[] = ", and the job may be started only once";
+
+/* Cut to the limit, not inside a character. */
+static struct slice cut_message(struct slice s) {
+    return slice_of(s.data, utf8_cut(s, FSM_MESSAGE_BYTES_MAX));
+}
+
+/* The last bytes are the ones worth keeping. */
+static struct slice cut_tail(struct slice s) {
+    if (s.len <= FSM_OUTPUT_TAIL_BYTES_MAX)
+        return s;
+    return slice_of(s.data + (s.len - FSM_OUTPUT_TAIL_BYTES_MAX), FSM_OUTPUT_TAIL_BYTES_MAX);
+}
+
+static bool known_reason(int32_t r) {
+    return r > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED &&
+           r <= CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY;
+}
+
+/* Which event a report is, and what it leaves in the record. JOB_EVENT_COUNT: none we know. */
+static enum job_event take_outcome(const struct item_update *s, struct record_job *rec) {
+    ASSERT((Chronos__V1__JobState) rec->state == S_RUNNING);
+    ASSERT(rec->failure_reason == 0);
+    switch ((Chronos__V1__AttemptOutcome) s->outcome) {
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED:
+        return JOB_EVENT_COMPLETE;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED:
+        if (!known_reason(s->reason))
+            return JOB_EVENT_COUNT;
+        rec->failure_reason = s->reason;
+        return JOB_EVENT_FAIL;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED:
+        if (rec->cancel_requested)
+            return JOB_EVENT_REPORT_CANCELLED;
+        rec->failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL;
+        return JOB_EVENT_FAIL; /* nobody asked: somebody else killed it */
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED:
+        /* Given back after it was cancelled is as good as gone. */
+        if (rec->cancel_requested)
+            return JOB_EVENT_REPORT_CANCELLED;
+        /* At most once. What was started may have had its effect. */
+        if (s->started && rec->max_attempts == 1) {
+            rec->lost_attempts++;
+            rec->failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+            return JOB_EVENT_LOSE_FINAL;
+        }
+        rec->released_attempts++; /* burns nothing, so it is counted apart */
+        return JOB_EVENT_RELEASE;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
+    case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
+        break;
+    }
+    return JOB_EVENT_COUNT;
+}
+
+/* Its running attempt was asked to end because its time was over. */
+static bool is_over(const struct record_job *rec) {
+    return rec->state == S_FAILED &&
+           rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT;
+}
+
+/* True when the job ended as this report says. It need not have ended by it: an attempt whose
+ * worker was lost has its token still, and its late result must not look accepted. */
+static bool ended_like(const struct record_job *rec, const struct item_update *s) {
+    switch ((Chronos__V1__AttemptOutcome) s->outcome) {
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED:
+        return rec->state == S_COMPLETED;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED:
+        return rec->state == S_FAILED && rec->failure_reason == s->reason;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED:
+        return rec->state == S_CANCELLED || is_over(rec) ||
+               (rec->state == S_FAILED &&
+                rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL);
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED:
+        return rec->state == S_CANCELLED || is_over(rec) ||
+               (s->started && rec->max_attempts == 1 && rec->state == S_FAILED &&
+                rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST);
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
+    case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
+        break;
+    }
+    return false;
+}
+
+/* Not live: ended by this attempt already, or stale. */
+static int answer_late(struct fsm *f, struct apply *a, const struct item_update *s,
+                       struct fsm_result *res) {
+    struct record_job rec;
+    int r;
+
+    r = jobs_read_ended(f, a, s->job_seq, &rec);
+    if (r < 0)
+        return r;
+    if (r == STORE_NOT_FOUND)
+        res->code = FSM_NOT_FOUND;
+    else
+        res->code =
+            s->fencing_token > 0 && rec.fencing_token == s->fencing_token && ended_like(&rec, s)
+                ? FSM_OK
+                : FSM_STALE;
+    return 0;
+}
+
+/* The program or the directory is not there, or may not be used: perhaps at this worker only. After
+ * a cancel there is no other one. */
+static bool is_refusal(const struct fsm *f, const struct item_update *s,
+                       const struct record_job *rec) {
+    return f->feature_level >= 2 && !s->started && !rec->cancel_requested &&
+           s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED &&
+           s->reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+}
+
+static int take_refusal(struct fsm *f, struct fsm_job *j, const struct item_update *s,
+                        struct record_job *rec, enum job_event *ret_event) {
+    struct slice m = text_cut(s->message, FSM_MESSAGE_BYTES_MAX - TRIED_BYTES_MAX);
+    bool go_on = false;
+    char *text;
+    int r = attempts_refused(f, j, &go_on);
+
+    if (r < 0)
+        return r;
+    if (go_on) {
+        rec->released_attempts++; /* like one that was given back: nothing has run */
+        *ret_event = JOB_EVENT_RELEASE;
+        return 0;
+    }
+    text =
+        arena_printf(&f->arena, "%.*s%stried on %zu worker%s", (int) m.len, (const char *) m.data,
+                     m.len > 0 ? "; " : "", j->refusals->count, j->refusals->count == 1 ? "" : "s");
+    if (!text)
+        return -ENOMEM;
+    rec->failure_message = slice_of(text, strlen(text));
+    *ret_event = take_outcome(s, rec);
+    ASSERT(*ret_event == JOB_EVENT_FAIL);
+    return 0;
+}
+
+/* Why an attempt that was given back is the last one: in its worker's words, for it need not have
+ * been the worker that stopped. */
+static int keep_once(struct fsm *f, const struct item_update *s, struct record_job *rec) {
+    struct slice m = text_cut(s->message, FSM_MESSAGE_BYTES_MAX - sizeof(once_text));
+    char *text;
+
+    if (f->feature_level < 2 || m.len == 0) {
+        rec->failure_message = slice_of(once_message, sizeof(once_message) - 1);
+        return 0;
+    }
+    text = arena_printf(&f->arena, "%.*s%s", (int) m.len, (const char *) m.data, once_text);
+    if (!text)
+        return -ENOMEM;
+    rec->failure_message = slice_of(text, strlen(text));
+    return 0;
+}
+
+static void keep_result(const struct item_update *s, struct record_job *rec) {
+    if (rec->failure_message.len == 0)
+        rec->failure_message = cut_message(s->message);
+    rec->exit_code = s->exit_code;
+    rec->term_signal = s->term_signal;
+    rec->output_tail = cut_tail(s->output_tail);
+    rec->output_bytes = s->output_bytes;
+    rec->output_truncated = s->output_truncated;
+}
+
+/* What the record keeps of the attempt, or of the whole job's end. */
+static int keep(struct fsm *f, const struct apply *a, const struct item_update *s,
+                enum job_event event, bool refused, struct record_job *rec) {
+    Chronos__V1__AttemptEnd end = refused ? CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED
+                                          : CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_RELEASED;
+    int r = 0;
+
+    if (event == JOB_EVENT_RELEASE) {
+        if (!s->started)
+            jobs_began_not(f, rec);
+        return attempts_keep(f, a, rec, end, s);
+    }
+    if (event == JOB_EVENT_FAIL_RETRY) {
+        r = attempts_keep(f, a, rec, CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED, s);
+        rec->failure_reason = 0; /* the job's own, and it has not failed */
+        return r;
+    }
+    if (event == JOB_EVENT_LOSE_FINAL)
+        r = keep_once(f, s, rec);
+    keep_result(s, rec);
+    return r;
+}
+
+int apply_update_job_status(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                            struct fsm_result *res) {
+    const struct item_update *s = item;
+    struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
+    struct overlay_entry *e;
+    struct record_job rec;
+    enum job_event event;
+    bool refused;
+    int r;
+
+    ASSERT(res);
+    ASSERT(raw.len >= s->output_tail.len);
+    res->job_seq = s->job_seq;
+    if (!j)
+        return answer_late(f, a, s, res);
+    if (j->state != S_RUNNING || j->fencing_token != s->fencing_token) {
+        res->code = FSM_STALE;
+        return 0;
+    }
+    r = jobs_load(f, a, j, &rec, &e);
+    if (r < 0)
+        return r;
+    refused = is_refusal(f, s, &rec);
+    if (refused)
+        r = take_refusal(f, j, s, &rec, &event);
+    else
+        event = take_outcome(s, &rec);
+    if (r < 0)
+        return r;
+    if (event == JOB_EVENT_COUNT) {
+        res->code = FSM_REFUSED;
+        return 0;
+    }
+    if (!refused)
+        event = retries_judge(f, a, s->job_seq, s, &rec, event);
+    res->code = FSM_OK;
+    r = keep(f, a, s, event, refused, &rec);
+    return r < 0 ? r : jobs_transition(f, a, j, &rec, e, event);
+}

@@ -1,0 +1,205 @@
+/* What a job's record keeps of the attempts that did not end it, and who could not start it.
+ *
+ * A start that fails because a program or a directory is not there, or may not be used, says
+ * something about that worker's host first. So the job goes on to a worker that has not tried it,
+ * and it fails when there is none, or when FSM_REFUSALS_MAX have tried: a mistyped name must not
+ * wait for a host that might come. Nothing of the job has run then, so this holds for jobs that may
+ * be started only once, too. From feature level 2 on.
+ * Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define REFUSED ((int32_t) CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED)
+#define FIELD_ITEMS 1
+#define FIELD_OVERHEAD_MAX 15
+STATIC_ASSERT(FSM_REFUSALS_MAX < FSM_EARLIER_MAX, "one that is no refusal can always make room");
+
+struct kept {
+    struct {
+        struct slice bytes;
+        struct record_attempt rec;
+    } items[FSM_EARLIER_MAX];
+    size_t count;
+};
+
+static int read_list(struct slice earlier, struct kept *ret) {
+    struct wire_reader r = wire_reader_of(earlier);
+    size_t refusals = 0, at = 0;
+    struct wire_field f;
+    int res;
+
+    ret->count = 0;
+    while ((res = wire_next(&r, &f)) == 0) {
+        struct record_attempt *x = &ret->items[ret->count].rec;
+
+        if (f.number != FIELD_ITEMS)
+            continue;
+        if (f.type != WIRE_LEN || ret->count == FSM_EARLIER_MAX ||
+            record_decode(&record_shape_attempt, f.bytes, x, &at) < 0)
+            return ERR_CORRUPT;
+        refusals += x->end == REFUSED;
+        ret->items[ret->count++].bytes = f.bytes;
+    }
+    return res < 0 || refusals > FSM_REFUSALS_MAX ? ERR_CORRUPT : 0;
+}
+
+static void drop(struct kept *k, size_t at) {
+    ASSERT(at < k->count);
+    k->count--;
+    memmove(&k->items[at], &k->items[at + 1], (k->count - at) * sizeof(k->items[0]));
+}
+
+/* A worker's earlier refusal goes when it refuses again; with a full list the oldest that is none.
+ */
+static void make_room(struct kept *k, const struct record_attempt *next) {
+    for (size_t i = 0; i < k->count && next->end == REFUSED; i++) {
+        const struct record_attempt *x = &k->items[i].rec;
+
+        if (x->end == REFUSED && x->worker_id.len == next->worker_id.len &&
+            memcmp(x->worker_id.data, next->worker_id.data, x->worker_id.len) == 0)
+            drop(k, i);
+    }
+    for (size_t i = 0; k->count == FSM_EARLIER_MAX; i++)
+        if (k->items[i].rec.end != REFUSED)
+            drop(k, i);
+}
+
+static int write_list(struct fsm *f, const struct kept *k, const struct record_attempt *next) {
+    size_t room = FIELD_OVERHEAD_MAX;
+    uint8_t *p;
+    int r = record_encode(&record_shape_attempt, next, &f->encode);
+
+    if (r < 0)
+        return r;
+    room += f->encode.len;
+    for (size_t i = 0; i < k->count; i++)
+        room += FIELD_OVERHEAD_MAX + k->items[i].bytes.len;
+    buf_clear(&f->earlier);
+    r = buf_reserve(&f->earlier, room);
+    if (r < 0)
+        return r;
+    p = f->earlier.data;
+    for (size_t i = 0; i < k->count; i++)
+        p = wire_put_bytes(p, FIELD_ITEMS, k->items[i].bytes);
+    p = wire_put_bytes(p, FIELD_ITEMS, slice_of(f->encode.data, f->encode.len));
+    f->earlier.len = (size_t) (p - f->earlier.data);
+    ASSERT(f->earlier.len <= room);
+    return 0;
+}
+
+int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
+                  Chronos__V1__AttemptEnd end, const struct item_update *report) {
+    struct record_attempt next = {
+        .attempt = rec->attempt,
+        .worker_id = rec->worker_id,
+        .fencing_token = rec->fencing_token,
+        .started_at_ms = rec->started_at_ms,
+        .finished_at_ms = a->now_ms,
+        .end = (int32_t) end,
+        .reason = rec->failure_reason,
+    };
+    struct kept k;
+    int r;
+
+    ASSERT((Chronos__V1__JobState) rec->state == S_RUNNING);
+    if (f->feature_level < 2)
+        return 0;
+    if (report) {
+        next.message = text_cut(report->message, FSM_EARLIER_MESSAGE_BYTES_MAX);
+        next.exit_code = report->exit_code;
+        next.term_signal = report->term_signal;
+        next.output_bytes = report->output_bytes;
+    }
+    r = read_list(rec->earlier, &k);
+    if (r < 0) {
+        errtext_set(a->err, "record of a job: its earlier attempts are malformed");
+        return r;
+    }
+    make_room(&k, &next);
+    r = write_list(f, &k, &next);
+    if (r == 0)
+        rec->earlier = slice_of(f->earlier.data, f->earlier.len);
+    return r;
+}
+
+/* ---- who could not start it -------------------- */
+
+static bool has(const struct fsm_refusals *x, uint64_t id_hash) {
+    for (size_t i = 0; x && i < x->count; i++)
+        if (x->who[i] == id_hash)
+            return true;
+    return false;
+}
+
+static int refuse_by(struct fsm_job *j, uint64_t id_hash) {
+    if (has(j->refusals, id_hash))
+        return 0;
+    if (!j->refusals)
+        j->refusals = calloc(1, sizeof(*j->refusals));
+    if (!j->refusals)
+        return -ENOMEM;
+    ASSERT(j->refusals->count < FSM_REFUSALS_MAX);
+    j->refusals->who[j->refusals->count++] = id_hash;
+    return 0;
+}
+
+int attempts_load(struct fsm_job *j, const struct record_job *rec) {
+    struct kept k;
+    int r = read_list(rec->earlier, &k);
+
+    ASSERT(!j->refusals);
+    for (size_t i = 0; r == 0 && i < k.count; i++)
+        if (k.items[i].rec.end == REFUSED)
+            r = refuse_by(j, workers_id_hash(k.items[i].rec.worker_id));
+    return r;
+}
+
+bool attempts_match(const struct fsm_job *j, const struct record_job *rec) {
+    size_t refusals = 0;
+    struct kept k;
+
+    if (read_list(rec->earlier, &k) < 0)
+        return false;
+    for (size_t i = 0; i < k.count; i++) {
+        if (k.items[i].rec.end != REFUSED)
+            continue;
+        refusals++;
+        if (!has(j->refusals, workers_id_hash(k.items[i].rec.worker_id)))
+            return false;
+    }
+    return refusals == (j->refusals ? j->refusals->count : 0);
+}
+
+int attempts_refused(const struct fsm *f, struct fsm_job *j, bool *ret_go_on) {
+    struct fsm_able able;
+    int r = refuse_by(j, j->worker->id_hash);
+
+    if (r < 0)
+        return r;
+    fsm_able(f, &able);
+    /* Who cannot do what it wants would only say so. */
+    *ret_go_on = j->refusals->count < FSM_REFUSALS_MAX &&
+                 (j->wants ? fsm_somebody_can(f, j) : fsm_untried(&able, j));
+    return 0;
+}
+
+bool fsm_refused_by(const struct fsm_job *j, const struct fsm_worker *w) {
+    return has(j->refusals, w->id_hash);
+}
+
+void fsm_able(const struct fsm *f, struct fsm_able *ret) {
+    ret->count = 0;
+    for (const struct fsm_worker *w = f->workers_first; w && ret->count < ARRAY_LEN(ret->workers);
+         w = w->next)
+        if (!w->lost && !w->apart && !w->draining && w->registered_index >= f->begun_index)
+            ret->workers[ret->count++] = w;
+}
+
+bool fsm_untried(const struct fsm_able *able, const struct fsm_job *j) {
+    for (size_t i = 0; i < able->count; i++)
+        if (!fsm_refused_by(j, able->workers[i]))
+            return true;
+    return false;
+}

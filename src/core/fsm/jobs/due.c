@@ -1,0 +1,259 @@
+/* What happens to jobs by time alone, and when.
+ *
+ * Each job that has not ended has at most one entry in a heap: the next instant at which something
+ * is to be done to it. What that is follows from its record when the instant has come. The leader
+ * sleeps until the first of them and proposes DueJobs (core/controllers/due.c).
+ *
+ * An instant that is so long after something is kept less the sum of all steps of the clock:
+ * setting the clock makes no wait longer or shorter. An instant that a user named is one of the
+ * calendar and stays what it is; setting the clock brings it nearer or further away. Equal instants
+ * go by job number, so that all nodes do the same in the same order. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+/* ---- the heap -------------------------------------------------------------------------------- */
+
+static bool before(const struct due_item *a, const struct due_item *b) {
+    return a->at_ms != b->at_ms ? a->at_ms < b->at_ms : a->job->seq < b->job->seq;
+}
+
+static void put_at(struct due_heap *h, size_t i, struct due_item x) {
+    h->items[i] = x;
+    x.job->due_pos = (uint32_t) i + 1;
+}
+
+static void sift_up(struct due_heap *h, size_t i) {
+    struct due_item x = h->items[i];
+
+    for (; i > 0 && before(&x, &h->items[(i - 1) / 2]); i = (i - 1) / 2)
+        put_at(h, i, h->items[(i - 1) / 2]);
+    put_at(h, i, x);
+}
+
+static void sift_down(struct due_heap *h, size_t i) {
+    struct due_item x = h->items[i];
+
+    for (;;) {
+        size_t child = 2 * i + 1;
+
+        if (child + 1 < h->count && before(&h->items[child + 1], &h->items[child]))
+            child++;
+        if (child >= h->count || !before(&h->items[child], &x))
+            break;
+        put_at(h, i, h->items[child]);
+        i = child;
+    }
+    put_at(h, i, x);
+}
+
+static int reserve(struct due_heap *h) {
+    size_t cap = h->cap ? h->cap * 2 : 64;
+    struct due_item *items;
+
+    if (h->count < h->cap)
+        return 0;
+    items = realloc(h->items, cap * sizeof(*items));
+    if (!items)
+        return -ENOMEM;
+    h->items = items;
+    h->cap = cap;
+    return 0;
+}
+
+void due_remove(struct fsm *f, struct fsm_job *j) {
+    struct due_heap *h = &f->due;
+    size_t i = j->due_pos;
+
+    if (i-- == 0)
+        return;
+    ASSERT(i < h->count && h->items[i].job == j);
+    j->due_pos = 0;
+    if (i == --h->count)
+        return;
+    put_at(h, i, h->items[h->count]);
+    sift_up(h, i);
+    sift_down(h, h->items[i].job->due_pos - 1);
+}
+
+static int set(struct fsm *f, struct fsm_job *j, int64_t at_ms) {
+    struct due_heap *h = &f->due;
+    int r;
+
+    if (j->due_pos > 0 && h->items[j->due_pos - 1].at_ms == at_ms)
+        return 0;
+    due_remove(f, j);
+    r = reserve(h);
+    if (r < 0)
+        return r;
+    put_at(h, h->count++, (struct due_item){.at_ms = at_ms, .job = j});
+    sift_up(h, h->count - 1);
+    return 0;
+}
+
+/* ---- what a record says ---------------------------------------------------------------------- */
+
+/* INT64_MAX: nothing happens to it by time alone. An attempt that was asked to end is left alone.
+ */
+static int64_t next_of(const struct fsm *f, const struct record_job *rec, bool *ret_calendar) {
+    int64_t at_ms = INT64_MAX;
+
+    *ret_calendar = rec->run_at_ms != 0;
+    if (rec->run_at_ms != 0) /* no other instant is set before it may start */
+        return rec->run_at_ms - f->clock_steps_ms;
+    if (rec->wait_until_ms != 0)
+        at_ms = rec->wait_until_ms;
+    if (rec->queue_until_ms != 0)
+        at_ms = MIN(at_ms, rec->queue_until_ms);
+    if (rec->end_by_ms > 0 && !rec->cancel_requested)
+        at_ms = MIN(at_ms, rec->end_by_ms);
+    return at_ms;
+}
+
+int due_follow(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
+    int64_t at_ms = next_of(f, rec, &j->calendar);
+
+    if (at_ms != INT64_MAX)
+        return set(f, j, at_ms);
+    due_remove(f, j);
+    return 0;
+}
+
+bool due_matches(const struct fsm *f, const struct fsm_job *j, const struct record_job *rec) {
+    const struct due_heap *h = &f->due;
+    size_t i = j->due_pos;
+    bool calendar;
+    int64_t at_ms = next_of(f, rec, &calendar);
+
+    if (i-- == 0)
+        return at_ms == INT64_MAX;
+    return i < h->count && h->items[i].job == j && h->items[i].at_ms == at_ms &&
+           j->calendar == calendar && (i == 0 || before(&h->items[(i - 1) / 2], &h->items[i]));
+}
+
+int64_t due_in(const struct fsm *f, const struct apply *a, int64_t ms) {
+    return MAX(a->now_ms - f->clock_steps_ms + ms, (int64_t) 1); /* 0 is none */
+}
+
+/* What is run again by hand is run now. */
+static void begin(const struct fsm *f, const struct apply *a, const struct record_times *t,
+                  struct record_job *rec) {
+    if (t->run_at_ms > a->now_ms)
+        rec->run_at_ms = t->run_at_ms;
+    else if (t->delay_ms > 0 && rec->retry_of == 0)
+        rec->wait_until_ms = due_in(f, a, t->delay_ms);
+}
+
+void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,
+               Chronos__V1__JobState from) {
+    struct record_times t;
+    size_t at;
+
+    if (rec->state != (int32_t) S_PENDING) {
+        rec->wait_until_ms = rec->run_at_ms = rec->queue_until_ms = 0;
+        if (job_state_is_terminal((Chronos__V1__JobState) rec->state))
+            rec->end_by_ms = 0;
+        return;
+    }
+    /* Specifications come from checked requests; one that cannot be read has no times. */
+    if (f->feature_level < 2 ||
+        record_decode(&record_shape_times, record_job_options(rec), &t, &at) < 0)
+        return;
+    if (from == S_NONE)
+        begin(f, a, &t, rec);
+    if (jobs_holds(rec) != 0)
+        return;
+    if (t.queue_timeout_ms > 0)
+        rec->queue_until_ms = due_in(f, a, t.queue_timeout_ms);
+    if (t.total_timeout_ms > 0 && rec->end_by_ms == 0)
+        rec->end_by_ms = due_in(f, a, t.total_timeout_ms);
+}
+
+void due_step(struct fsm *f, int64_t by_ms) {
+    struct due_heap *h = &f->due;
+
+    for (size_t i = 0; i < h->count; i++)
+        if (h->items[i].job->calendar)
+            h->items[i].at_ms -= by_ms;
+    for (size_t i = h->count / 2; i > 0; i--)
+        sift_down(h, i - 1);
+}
+
+static int64_t first_ms(const struct fsm *f) {
+    return f->due.count > 0 ? f->due.items[0].at_ms + f->clock_steps_ms : INT64_MAX;
+}
+
+int64_t fsm_due_ms(const struct fsm *f) {
+    ASSERT(f);
+    return f->after.untold_count > 0 ? 0 : MIN(first_ms(f), promises_due_ms(f));
+}
+
+/* ---- DueJobs --------------------------------------------------------------------------------- */
+
+static const char queue_message[] =
+    "no worker took it within its queue_timeout: raise that, or see what keeps the workers busy";
+static const char total_message[] =
+    "it was not done within its total_timeout, which counts all tries and the waits between them: "
+    "raise that to give it longer";
+
+static int expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
+                  struct overlay_entry *e) {
+    ASSERT(j->state == S_PENDING);
+    return jobs_transition(f, a, j, rec, e, JOB_EVENT_EXPIRE);
+}
+
+void due_over(struct record_job *rec) {
+    rec->failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT;
+    rec->failure_message = slice_of(total_message, sizeof(total_message) - 1);
+}
+
+/* What runs is asked to end, as by a cancel; its report then ends the job. */
+static int end_all(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
+                   struct overlay_entry *e) {
+    if (j->state == S_PENDING) {
+        due_over(rec);
+        return expire(f, a, j, rec, e);
+    }
+    ASSERT(!rec->cancel_requested);
+    rec->end_by_ms = -1;
+    rec->cancel_requested = j->cancel_requested = true;
+    return jobs_transition(f, a, j, rec, e, JOB_EVENT_CANCEL);
+}
+
+static int happen(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    int64_t now_ms = a->now_ms - f->clock_steps_ms;
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_load(f, a, j, &rec, &e);
+
+    if (r < 0)
+        return r;
+    if (rec.end_by_ms > 0 && rec.end_by_ms <= now_ms)
+        return end_all(f, a, j, &rec, e);
+    if (rec.queue_until_ms != 0) {
+        rec.failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
+        rec.failure_message = slice_of(queue_message, sizeof(queue_message) - 1);
+        return expire(f, a, j, &rec, e);
+    }
+    rec.wait_until_ms = rec.run_at_ms = 0;
+    return jobs_release(f, a, j, &rec, e);
+}
+
+int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                   struct fsm_result *res) {
+    int r = after_resume(f, a);
+    unsigned n = 0;
+
+    (void) item;
+    (void) raw;
+    for (; r == 0 && n < FSM_DUE_MAX && first_ms(f) <= a->now_ms; n++) {
+        r = happen(f, a, f->due.items[0].job);
+        res->changed = true;
+    }
+    for (; r == 0 && n < FSM_DUE_MAX && promises_due_ms(f) <= a->now_ms; n++) {
+        r = promises_judge_first(f, a);
+        res->changed = true;
+    }
+    return r;
+}

@@ -1,0 +1,61 @@
+/* RUN_ON_EACH: one job becomes as many as there are workers for it.
+ *
+ * Which ones is decided when the submit is applied: those that get new work and have what the job
+ * asks for, by their ids. Each of the jobs has the same specification, but for one worker, which it
+ * names as its host: so it goes nowhere else, also when it is tried again. When there is no such
+ * worker it stays one job, which waits for the first that comes. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+#include "lib/codec/wire.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+enum { SPEC_HOST = 30, SPEC_RUN_ON = 34 }; /* fields of JobSpec */
+#define ADDED_BYTES_MAX (FSM_WORKER_NAME_BYTES_MAX + 8)
+
+static const struct fsm_worker *from(const struct fsm *f, const struct fsm_worker *w,
+                                     const struct fsm_job *asks) {
+    while (w && (w->lost || w->apart || w->draining || w->registered_index < f->begun_index ||
+                 !fsm_can(w, asks)))
+        w = w->next;
+    return w;
+}
+
+int each_begin(struct fsm *f, struct slice spec, struct each *ret) {
+    int r;
+
+    *ret = (struct each){.spec = spec};
+    r = wants_load(&ret->asks, spec);
+    if (r < 0)
+        return r;
+    ret->next = from(f, f->workers_first, &ret->asks);
+    for (const struct fsm_worker *w = ret->next; w; w = from(f, w->next, &ret->asks))
+        ret->count++;
+    ret->room = arena_alloc(&f->arena, spec.len + ADDED_BYTES_MAX);
+    if (!ret->room) {
+        each_end(ret);
+        return -ENOMEM;
+    }
+    if (spec.len > 0)
+        memcpy(ret->room, spec.data, spec.len);
+    return 0;
+}
+
+struct slice each_next(const struct fsm *f, struct each *e) {
+    const struct fsm_worker *w = e->next;
+    uint8_t *end;
+
+    if (!w) /* nobody fits */
+        return e->spec;
+    end = wire_put_bytes(e->room + e->spec.len, SPEC_HOST, slice_of(w->id, strlen(w->id)));
+    end = wire_put_varint(end, SPEC_RUN_ON << 3 | WIRE_VARINT); /* of two the last one counts */
+    *end++ = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
+    ASSERT(end <= e->room + e->spec.len + ADDED_BYTES_MAX);
+    e->next = from(f, w->next, &e->asks);
+    return slice_of(e->room, (size_t) (end - e->room));
+}
+
+void each_end(struct each *e) {
+    free(e->asks.wants);
+    e->asks.wants = NULL;
+}

@@ -1,0 +1,533 @@
+/* Jobs that have not ended: memory, the workers' lists, and the one setter.
+ *
+ * Invariants: a PENDING job is in its line (queues.h) unless it is held, a RUNNING one in its
+ * worker's list, by number; a job that ends leaves memory, its record stays. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define SLAB_JOBS 256
+
+static const char lost_message[] = "the worker was lost with the last attempt";
+
+struct job_slab {
+    struct job_slab *next;
+    struct fsm_job jobs[SLAB_JOBS];
+};
+
+static int slab_add(struct fsm *f) {
+    struct job_slab *s = calloc(1, sizeof(*s));
+
+    if (!s)
+        return -ENOMEM;
+    s->next = f->slabs;
+    f->slabs = s;
+    for (size_t i = SLAB_JOBS; i > 0; i--) {
+        s->jobs[i - 1].worker_next = f->free_jobs;
+        f->free_jobs = &s->jobs[i - 1];
+    }
+    return 0;
+}
+
+struct fsm_job *jobs_new(struct fsm *f, uint64_t seq) {
+    struct fsm_job *j;
+
+    ASSERT(seq > 0);
+    ASSERT(!seqmap_get(&f->jobs, seq));
+    if (!f->free_jobs && slab_add(f) < 0)
+        return NULL;
+    j = f->free_jobs;
+    if (seqmap_put(&f->jobs, seq, j) < 0)
+        return NULL;
+    f->free_jobs = j->worker_next;
+    *j = (struct fsm_job){.seq = seq, .state = S_NONE};
+    return j;
+}
+
+static void job_drop(struct fsm *f, struct fsm_job *j) {
+    void *was = seqmap_del(&f->jobs, j->seq);
+
+    ASSERT(was == j);
+    ASSERT(!j->worker);
+    due_remove(f, j);
+    unique_release(f, j);
+    queues_leave(f, j);
+    free(j->refusals);
+    free(j->wants);
+    *j = (struct fsm_job){.worker_next = f->free_jobs};
+    f->free_jobs = j;
+}
+
+void jobs_free_all(struct fsm *f) {
+    struct seqmap_pos pos = {0};
+    struct fsm_job *j;
+
+    ASSERT(f);
+    while ((j = seqmap_next(&f->jobs, &pos))) {
+        free(j->unique);
+        free(j->refusals);
+        free(j->wants);
+    }
+    while (f->slabs) {
+        struct job_slab *s = f->slabs;
+
+        f->slabs = s->next;
+        free(s);
+    }
+    f->free_jobs = NULL;
+    seqmap_done(&f->jobs);
+}
+
+static void worker_insert(struct fsm_worker *w, struct fsm_job *j) {
+    struct fsm_job *before = w->last_job;
+
+    ASSERT(!j->worker_prev);
+    ASSERT(!j->worker_next);
+    while (before && before->seq > j->seq)
+        before = before->worker_prev;
+    j->worker_prev = before;
+    j->worker_next = before ? before->worker_next : w->first_job;
+    if (before)
+        before->worker_next = j;
+    else
+        w->first_job = j;
+    if (j->worker_next)
+        j->worker_next->worker_prev = j;
+    else
+        w->last_job = j;
+    w->running++;
+}
+
+static void worker_remove(struct fsm *f, struct fsm_job *j) {
+    struct fsm_worker *w = j->worker;
+
+    ASSERT(w);
+    ASSERT(w->running > 0);
+    if (j->worker_prev)
+        j->worker_prev->worker_next = j->worker_next;
+    else
+        w->first_job = j->worker_next;
+    if (j->worker_next)
+        j->worker_next->worker_prev = j->worker_prev;
+    else
+        w->last_job = j->worker_prev;
+    j->worker_prev = j->worker_next = NULL;
+    j->worker = NULL;
+    w->running--;
+    f->apart_idle = f->apart_idle || (w->apart && w->running == 0);
+}
+
+static void ready_add(struct fsm *f, struct fsm_job *j) {
+    lines_add(f, j);
+    tally_add_ready(j);
+}
+
+void jobs_link(struct fsm *f, struct fsm_job *j) {
+    ASSERT(j->state == S_PENDING || j->state == S_RUNNING);
+    ASSERT((j->state == S_RUNNING) == (j->worker != NULL));
+    if (j->state == S_RUNNING)
+        worker_insert(j->worker, j);
+    else if (j->holds != 0)
+        f->held++;
+    else
+        ready_add(f, j);
+}
+
+/* @j is no longer pending, or no longer what it was. */
+static void unlink_pending(struct fsm *f, struct fsm_job *j) {
+    ASSERT(j->state == S_PENDING);
+    if (j->holds == 0) {
+        lines_remove(f, j);
+        tally_remove_ready(j);
+        return;
+    }
+    ASSERT(f->held > 0);
+    f->held--;
+    j->holds = 0;
+}
+
+uint8_t jobs_holds(const struct record_job *rec) {
+    unsigned time = rec->wait_until_ms != 0 || rec->run_at_ms != 0 ? FSM_HOLD_TIME : 0;
+    unsigned after = rec->after.len > 0 && !rec->after_met ? FSM_HOLD_AFTER : 0;
+
+    return (uint8_t) (time | after);
+}
+
+/* The pending @j waits for what @rec says; for nothing: it is ready from now on. */
+static void set_holds(const struct fsm *f, const struct apply *a, struct fsm_job *j,
+                      struct record_job *rec, Chronos__V1__JobState from) {
+    j->holds = jobs_holds(rec);
+    if (j->holds != 0)
+        return;
+    if (from != S_NONE && f->feature_level >= 3)
+        rec->ready_ms = due_in(f, a, 0);
+    j->ready_ms = tally_ready_ms(rec);
+}
+
+const char *jobs_name(struct fsm *f, struct slice s) {
+    char *p;
+
+    ASSERT(f);
+    if (s.len == 0)
+        return "";
+    p = arena_alloc(&f->arena, s.len + 1);
+    if (!p)
+        return NULL;
+    memcpy(p, s.data, s.len);
+    p[s.len] = '\0';
+    ASSERT(p[0] != '\0');
+    return p;
+}
+
+static int emit(struct fsm *f, Chronos__V1__JobState from, const struct fsm_job *j,
+                const struct record_job *rec) {
+    const char *worker_id = jobs_name(f, rec->worker_id);
+
+    ASSERT(rec->state > 0);
+    if (!worker_id)
+        return -ENOMEM;
+    if (f->output.events_count == f->events_cap) {
+        size_t cap = f->events_cap ? f->events_cap * 2 : 64;
+        struct fsm_event *events = realloc(f->events, cap * sizeof(*events));
+
+        if (!events)
+            return -ENOMEM;
+        f->events = events;
+        f->events_cap = cap;
+    }
+    f->events[f->output.events_count++] = (struct fsm_event){
+        .job_seq = j->seq,
+        .from = from,
+        .to = (Chronos__V1__JobState) rec->state,
+        .attempt = rec->attempt,
+        .worker_id = worker_id,
+        .fencing_token = rec->fencing_token,
+        .cancel_requested = rec->cancel_requested,
+        .kill = rec->kill,
+        .failure_reason = (Chronos__V1__FailureReason) rec->failure_reason,
+        .exit_code = rec->exit_code,
+        .term_signal = rec->term_signal,
+        .released_attempts = rec->released_attempts,
+    };
+    return 0;
+}
+
+int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
+                    struct overlay_entry *e, enum job_event event) {
+    Chronos__V1__JobState from = j->state, to = job_state_next(from, event);
+    struct fsm_worker *worker = j->worker; /* ASSIGN: set by the caller */
+    int r = 0;
+
+    ASSERT(to != S_NONE);
+    ASSERT((Chronos__V1__JobState) rec->state == from);
+    if (from == S_PENDING && to != from && (j->holds & FSM_HOLD_AFTER))
+        after_unlink(f, j->seq);
+    if (from == S_PENDING && to != from)
+        unlink_pending(f, j);
+    if (from == S_RUNNING && to != from)
+        worker_remove(f, j);
+    if (from != S_NONE)
+        f->counts[from]--;
+    f->counts[to]++;
+    j->state = to;
+    queues_count(f, j, from, to);
+    rec->state = (int32_t) to;
+    rec->updated_index = a->index;
+    if (to != S_RUNNING)
+        rec->lost_after_ms = rec->lost_not_before_ms = 0;
+    if (to == S_RUNNING)
+        j->lost_after_ms = rec->lost_after_ms;
+    j->lost_not_before_ms = rec->lost_not_before_ms;
+    tally_moved(f, a, j, rec, event);
+    if (to != from)
+        due_enter(f, a, rec, from);
+    if (to != S_PENDING)
+        rec->ready_ms = 0;
+    if (to != from && !job_state_is_terminal(to)) {
+        j->worker = to == S_RUNNING ? worker : NULL;
+        j->holds = 0;
+        if (to == S_PENDING)
+            set_holds(f, a, j, rec, from);
+        jobs_link(f, j);
+    }
+    if (job_state_is_terminal(to)) {
+        rec->finished_at_ms = a->now_ms;
+        r = retention_note_end(f, a, j, rec);
+        if (r == 0 && rec->schedule_seq == 0 && rec->again_schedule == 0)
+            r = notices_job_ended(f, a, j->seq, rec);
+    }
+    if (r == 0)
+        r = due_follow(f, j, rec);
+    if (r == 0 && job_state_is_terminal(to))
+        r = after_ends(f, j->seq, rec);
+    if (r == 0)
+        r = record_encode(&record_shape_job, rec, &f->encode);
+    if (r == 0)
+        r = store_put(f, e, slice_of(f->encode.data, f->encode.len));
+    if (r == 0)
+        r = emit(f, from, j, rec);
+    if (r == 0 && job_state_is_terminal(to)) {
+        uint64_t seq = j->seq;
+
+        j->worker = NULL; /* cancelled while pending: it never had one */
+        job_drop(f, j);
+        if (rec->schedule_seq > 0)
+            r = schedules_run_ended(f, a, rec, seq);
+        else if (rec->again_schedule > 0)
+            r = schedules_again_ended(f, a, rec, seq);
+    }
+    return r;
+}
+
+static int corrupt(struct apply *a, uint64_t seq, const char *what) {
+    errtext_set(a->err, "record of job %" PRIu64 ": %s", seq, what);
+    return ERR_CORRUPT;
+}
+
+int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct record_job *ret,
+              struct overlay_entry **ret_entry) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    size_t at = 0;
+    int r;
+
+    ASSERT(j && j->seq > 0);
+    r = store_open(f, record_job_key(j->seq, key), ret_entry);
+    if (r < 0)
+        return r;
+    if (!(*ret_entry)->exists)
+        return corrupt(a, j->seq, "missing from the store");
+    if (record_decode(&record_shape_job, overlay_value(*ret_entry), ret, &at) < 0)
+        return corrupt(a, j->seq, "malformed");
+    if ((Chronos__V1__JobState) ret->state != j->state ||
+        ret->cancel_requested != j->cancel_requested)
+        return corrupt(a, j->seq, "of another state than it was written with");
+    return 0;
+}
+
+int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice bytes;
+    size_t at = 0;
+    int r;
+
+    ASSERT(!seqmap_get(&f->jobs, seq));
+    if (seq == 0 || seq >= f->next_seq)
+        return STORE_NOT_FOUND;
+    r = store_read(f, record_job_key(seq, key), &bytes);
+    if (r != 0)
+        return r;
+    if (record_decode(&record_shape_job, bytes, ret, &at) < 0)
+        return corrupt(a, seq, "malformed");
+    if (!job_state_is_terminal((Chronos__V1__JobState) ret->state))
+        return corrupt(a, seq, "has not ended, but is none of the unfinished");
+    return 0;
+}
+
+int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
+    int r = wants_load(j, record_job_options(rec));
+
+    if (r == 0)
+        r = queues_enter(f, j, rec);
+    if (r == 0)
+        r = unique_take(f, j, record_job_options(rec));
+    return r;
+}
+
+int jobs_open_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret,
+                    struct overlay_entry **ret_entry) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    size_t at = 0;
+    int r = store_open(f, record_job_key(seq, key), ret_entry);
+
+    *ret = (struct record_job){0};
+    if (r < 0)
+        return r;
+    if (!(*ret_entry)->exists)
+        return corrupt(a, seq, "missing from the store");
+    return record_decode(&record_shape_job, overlay_value(*ret_entry), ret, &at) < 0
+               ? corrupt(a, seq, "malformed")
+               : 0;
+}
+
+int jobs_put_ended(struct fsm *f, const struct record_job *rec, struct overlay_entry *e) {
+    int r = record_encode(&record_shape_job, rec, &f->encode);
+
+    ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t *ret_seq) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    uint64_t seq = f->next_seq;
+    struct overlay_entry *e;
+    struct fsm_job *j;
+    int r;
+
+    ASSERT(seq > 0);
+    ASSERT(rec->state == 0);
+    r = store_create(f, record_job_key(seq, key), &e);
+    if (r < 0)
+        return r;
+    j = jobs_new(f, seq);
+    if (!j)
+        return -ENOMEM;
+    f->next_seq++;
+    if (rec->max_attempts == 0)
+        rec->max_attempts = FSM_MAX_ATTEMPTS_DEFAULT;
+    rec->created_at_ms = a->now_ms;
+    rec->created_index = a->index;
+    rec->submitted_by = a->maker;
+    j->max_attempts = rec->max_attempts;
+    *ret_seq = seq;
+    rec->created_steps_ms = f->clock_steps_ms;
+    rec->plain_bytes = wire_bytes_below(rec->spec, RECORD_OPTIONS_FIELD);
+    r = jobs_read_spec(f, j, rec);
+    if (r < 0)
+        return r;
+    r = jobs_transition(f, a, j, rec, e, JOB_EVENT_SUBMIT);
+    return r == 0 && (j->holds & FSM_HOLD_AFTER) ? after_link(f, seq, rec) : r;
+}
+
+int jobs_cancel_because(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_load(f, a, j, &rec, &e);
+
+    ASSERT(j->state == S_PENDING);
+    if (r < 0)
+        return r;
+    rec.cancel_requested = j->cancel_requested = true;
+    rec.failure_message = slice_of(why, strlen(why));
+    return jobs_transition(f, a, j, &rec, e, JOB_EVENT_CANCEL);
+}
+
+int jobs_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r;
+
+    ASSERT(j);
+    if (j->cancel_requested && (j->kill || !kill))
+        return 0; /* asked before: no second event */
+    r = jobs_load(f, a, j, &rec, &e);
+    if (r < 0)
+        return r;
+    ASSERT((Chronos__V1__JobState) rec.state == j->state);
+    ASSERT(rec.cancel_requested == j->cancel_requested);
+    rec.cancel_requested = j->cancel_requested = true;
+    rec.kill = j->kill = kill;
+    if (a->who.len > 0)
+        rec.cancelled_by = a->who;
+    return jobs_transition(f, a, j, &rec, e, JOB_EVENT_CANCEL);
+}
+
+static int put_quietly(struct fsm *f, struct record_job *rec, struct overlay_entry *e) {
+    int r = record_encode(&record_shape_job, rec, &f->encode);
+
+    ASSERT(!job_state_is_terminal((Chronos__V1__JobState) rec->state));
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+int jobs_note_key(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r = jobs_load(f, a, j, &rec, &e);
+
+    if (r < 0)
+        return r;
+    retention_note_key(f, a, &rec);
+    return put_quietly(f, &rec, e);
+}
+
+void jobs_began(const struct fsm *f, struct record_job *rec) {
+    if (f->feature_level >= 3 && rec->began_ms == 0 &&
+        (rec->schedule_seq > 0 || rec->again_schedule > 0))
+        rec->began_ms = rec->started_at_ms - f->clock_steps_ms;
+}
+
+void jobs_began_not(const struct fsm *f, struct record_job *rec) {
+    if (rec->began_ms == rec->started_at_ms - f->clock_steps_ms)
+        rec->began_ms = 0;
+}
+
+int jobs_release(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
+                 struct overlay_entry *e) {
+    int r;
+
+    ASSERT(j->state == S_PENDING && j->holds != 0);
+    unlink_pending(f, j);
+    due_enter(f, a, rec, S_PENDING);
+    set_holds(f, a, j, rec, S_PENDING);
+    jobs_link(f, j);
+    f->output.jobs_released = f->output.jobs_released || j->holds == 0;
+    rec->updated_index = a->index;
+    r = due_follow(f, j, rec);
+    return r < 0 ? r : put_quietly(f, rec, e);
+}
+
+int jobs_move(struct fsm *f, struct apply *a, struct fsm_job *j, struct fsm_worker *to) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r;
+
+    ASSERT(j->state == S_RUNNING);
+    ASSERT(j->worker != to);
+    r = jobs_load(f, a, j, &rec, &e);
+    if (r < 0)
+        return r;
+    worker_remove(f, j);
+    j->worker = to;
+    worker_insert(to, j);
+    rec.worker_id = slice_of(to->id, strlen(to->id));
+    return put_quietly(f, &rec, e);
+}
+
+int jobs_start_anew(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r;
+
+    ASSERT(j->state == S_RUNNING);
+    r = jobs_load(f, a, j, &rec, &e);
+    if (r < 0)
+        return r;
+    jobs_began_not(f, &rec);
+    rec.started_at_ms = a->now_ms;
+    jobs_began(f, &rec);
+    patience_renew(f, a, &rec);
+    j->lost_not_before_ms = rec.lost_not_before_ms;
+    return put_quietly(f, &rec, e);
+}
+
+int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) {
+    enum job_event event = JOB_EVENT_LOSE_RETRY;
+    struct overlay_entry *e;
+    struct record_job rec;
+    int r;
+
+    ASSERT(j->state == S_RUNNING);
+    ASSERT(j->worker);
+    r = jobs_load(f, a, j, &rec, &e);
+    if (r < 0)
+        return r;
+    rec.lost_attempts++;
+    /* A cancelled job gets no new attempt. Lost attempts count, released ones do not. */
+    if (rec.end_by_ms < 0) {
+        event = JOB_EVENT_LOSE_FINAL;
+        due_over(&rec);
+    } else if (rec.cancel_requested) {
+        event = JOB_EVENT_LOSE_CANCELLED;
+    } else if (rec.lost_attempts >= rec.max_attempts) {
+        event = JOB_EVENT_LOSE_FINAL;
+        rec.failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+        why = why ? why : lost_message;
+        rec.failure_message = slice_of(why, strlen(why));
+    } else {
+        r = attempts_keep(f, a, &rec, CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST, NULL);
+        if (r < 0)
+            return r;
+    }
+    return jobs_transition(f, a, j, &rec, e, event);
+}

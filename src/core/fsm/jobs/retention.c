@@ -1,0 +1,309 @@
+/* When an ended job may go.
+ *
+ * Each rule is decided from the job's own record and a few counters, so it costs the same whatever
+ * is stored, and does not depend on the order in which jobs are named. The newest run of a schedule
+ * has the schedule's count of runs, so which of them are the last hundred is a subtraction.
+ * Ages are differences of stamps less the steps of the clock, and none counts for a day after such
+ * a step: a clock that was wrong must not cost what nobody wanted to lose.
+ * Never removed: what has not ended, what a remembered idempotency key names, what somebody waits
+ * for. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#define NOW INT64_MIN
+#define NEVER INT64_MAX
+/* What depends on jobs that are still to come is looked at again after so long. */
+#define LOOK_AGAIN_MS_MIN (60UL * 1000)
+#define LOOK_AGAIN_MS_MAX (24UL * 3600 * 1000)
+
+void retention_begin(struct fsm *f) {
+    f->retention.rules = (struct record_retention){
+        .ended_ms = FSM_RETENTION_ENDED_MS_DEFAULT,
+        .failed_ms = FSM_RETENTION_FAILED_MS_DEFAULT,
+        .runs_ms = FSM_RETENTION_RUNS_MS_DEFAULT,
+        .last_runs = FSM_RETENTION_LAST_RUNS_DEFAULT,
+    };
+}
+
+int64_t retention_later(int64_t at_ms, int64_t by_ms) {
+    int64_t sum;
+
+    return __builtin_add_overflow(at_ms, by_ms, &sum) ? NEVER : sum;
+}
+
+/* The time that steps of the clock do not change. */
+static int64_t steady_ms(const struct fsm *f, int64_t now_ms) {
+    return now_ms - f->clock_steps_ms;
+}
+
+void retention_unsure(struct fsm *f, int64_t now_ms) {
+    if (f->feature_level >= 2)
+        f->retention.unsure_ms = steady_ms(f, now_ms);
+}
+
+/* ---- what a job tells of itself ---------------------------------------------------------------
+ */
+
+void retention_note_key(const struct fsm *f, const struct apply *a, struct record_job *rec) {
+    if (f->feature_level >= 2)
+        rec->keyed_ms = MAX(steady_ms(f, a->now_ms), 1);
+}
+
+void retention_note_run(const struct fsm *f, struct record_schedule *s, struct record_job *rec) {
+    if (f->feature_level < 2)
+        return;
+    rec->run = s->fired + 1; /* it is counted when it is there */
+    if (s->first_run == 0)
+        s->first_run = rec->run;
+}
+
+static uint64_t weight_of(const struct record_job *rec) {
+    return FSM_RETENTION_JOB_BYTES + rec->spec.len + rec->output_tail.len +
+           rec->failure_message.len + rec->earlier.len;
+}
+
+/* The record of schedule @seq as it stands; its slices live until the next call. 0,
+ * STORE_NOT_FOUND, negative. */
+static int read_schedule(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    struct slice value;
+    size_t at;
+    int r;
+
+    if (f->work.view && f->work.rec.seq == seq) {
+        *ret = f->work.rec;
+        return 0;
+    }
+    if (!u64map_get(&f->schedules, seq))
+        return STORE_NOT_FOUND;
+    r = store_read(f, record_schedule_key(seq, key), &value);
+    if (r == 0)
+        r = record_decode(&record_shape_schedule, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
+    return r;
+}
+
+int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
+                       struct record_job *rec) {
+    struct record_schedule s;
+    int r = 0;
+
+    if (f->feature_level < 2)
+        return 0;
+    ASSERT(rec->bytes == 0);
+    rec->bytes = weight_of(rec);
+    rec->ended_steps_ms = f->clock_steps_ms;
+    f->retention.bytes += rec->bytes;
+    if (rec->schedule_seq == 0)
+        return queues_ended(f, a, j->lane->queue, rec);
+    r = read_schedule(f, rec->schedule_seq, &s);
+    if (r == 0)
+        rec->run_bytes = s.run_bytes + rec->bytes;
+    return MIN(r, 0);
+}
+
+/* ---- the rules --------------------------------------------------------------------------------
+ */
+
+bool retention_rules_ok(const struct record_retention *r) {
+    return r->ended_ms >= -1 && r->failed_ms >= -1 && r->runs_ms >= -1 && r->last_runs >= -1 &&
+           r->max_jobs >= -1 && r->max_bytes >= -1;
+}
+
+/* Some jobs may go @ms after their end, or, with @bounded, at any time. */
+static void learn(struct fsm *f, int64_t ms, bool bounded) {
+    if (ms > 0)
+        f->shortest_stay_ms = MIN(f->shortest_stay_ms, ms);
+    if (bounded)
+        f->shortest_stay_ms = 0;
+}
+
+bool retention_learn(struct fsm *f, const struct record_keep *k) {
+    if (k->ms < -1)
+        return false;
+    learn(f, k->ms, k->runs_max > 0 || k->bytes_max > 0);
+    return true;
+}
+
+void retention_learn_queue(struct fsm *f, const struct fsm_queue_limits *l) {
+    ASSERT(l->remove_after_ms >= -1);
+    learn(f, l->remove_after_ms, l->keep_jobs_max > 0 || l->keep_bytes_max > 0);
+}
+
+static uint64_t ended_count(const struct fsm *f) {
+    return f->counts[S_COMPLETED] + f->counts[S_FAILED] + f->counts[S_CANCELLED];
+}
+
+bool fsm_retention_is_over(const struct fsm *f) {
+    const struct record_retention *t = &f->retention.rules;
+
+    ASSERT(f);
+    return (t->max_jobs > 0 && ended_count(f) > (uint64_t) t->max_jobs) ||
+           (t->max_bytes > 0 && f->retention.bytes > (uint64_t) t->max_bytes);
+}
+
+/* What @age_ms says of a job that has ended at @ended_ms. */
+static int64_t by_age(const struct fsm *f, int64_t ended_ms, int64_t age_ms) {
+    const struct retention *t = &f->retention;
+    int64_t due = retention_later(ended_ms, age_ms);
+
+    if (age_ms <= 0)
+        return NEVER;
+    return t->unsure_ms == 0 ? due
+                             : MAX(due, retention_later(t->unsure_ms, FSM_RETENTION_UNSURE_MS));
+}
+
+/* A job among those that it is counted with: the runs of its schedule, or what ended in its queue.
+ */
+struct standing {
+    uint64_t newer;       /* that came after it */
+    uint64_t newer_bytes; /* that those take which have ended */
+    int64_t age_ms;
+    uint64_t last;     /* so many of the newest go neither by age nor for the cluster's limits, */
+    uint64_t own_last; /* and so many not for those that follow either */
+    uint64_t max, bytes_max;
+};
+
+/* When there will be @wanted newer ones, if they go on coming as they did since @ended_ms. */
+static int64_t until_newer(int64_t now_ms, int64_t ended_ms, uint64_t newer, uint64_t wanted) {
+    uint64_t each_ms = (uint64_t) MAX(now_ms - ended_ms, 1) / (newer + 1);
+    uint64_t left = MIN(wanted - newer, LOOK_AGAIN_MS_MAX);
+
+    return now_ms + (int64_t) MIN(MAX(MIN(each_ms, LOOK_AGAIN_MS_MAX) * left, LOOK_AGAIN_MS_MIN),
+                                  LOOK_AGAIN_MS_MAX);
+}
+
+/* By the limits of its schedule or queue itself. */
+static int64_t by_own(const struct standing *s, uint64_t bytes, int64_t ended_ms, int64_t now_ms) {
+    int64_t due = NEVER;
+
+    if ((s->max > 0 && s->newer >= s->max) ||
+        (s->bytes_max > 0 && s->newer_bytes > 0 && s->newer_bytes + bytes > s->bytes_max))
+        due = NOW;
+    else if (s->bytes_max > 0) /* when it is twice as old */
+        due = until_newer(now_ms, ended_ms, 0, 1);
+    if (s->max > s->newer)
+        due = MIN(due, until_newer(now_ms, ended_ms, s->newer, s->max));
+    return due != NEVER && s->newer < s->own_last
+               ? MAX(due, until_newer(now_ms, ended_ms, s->newer, s->own_last))
+               : due;
+}
+
+static int64_t by_standing(const struct fsm *f, const struct standing *s, uint64_t bytes,
+                           int64_t ended_ms, int64_t now_ms) {
+    int64_t due = fsm_retention_is_over(f) ? NOW : by_age(f, ended_ms, s->age_ms);
+
+    if (due != NEVER && s->newer < s->last)
+        due = MAX(due, until_newer(now_ms, ended_ms, s->newer, s->last));
+    return MIN(due, by_own(s, bytes, ended_ms, now_ms));
+}
+
+/* Of a run without a number (it is older than they are) only those newer ones are known that have
+ * one. */
+static struct standing among_runs(const struct fsm *f, const struct record_schedule *s,
+                                  const struct record_job *rec) {
+    const struct record_retention *all = &f->retention.rules;
+    struct standing x = {.newer_bytes = s->run_bytes - MIN(s->run_bytes, rec->run_bytes),
+                         .age_ms = s->keep.ms != 0 ? s->keep.ms : all->runs_ms,
+                         .last = s->keep.runs > 0 ? s->keep.runs
+                                                  : (uint64_t) MAX(all->last_runs, (int64_t) 0),
+                         .own_last = s->keep.runs,
+                         .max = s->keep.runs_max,
+                         .bytes_max = s->keep.bytes_max};
+
+    if (rec->run > 0)
+        x.newer = s->fired > rec->run ? s->fired - rec->run : 0;
+    else if (s->first_run > 0 && s->fired >= s->first_run)
+        x.newer = s->fired - s->first_run + 1;
+    return x;
+}
+
+/* What had ended before its queue counts is older than all that is counted. */
+static struct standing among_ended(const struct fsm *f, const struct record_job *rec) {
+    const struct record_retention *all = &f->retention.rules;
+    const struct fsm_queue *q = bytesmap_get(&f->queues, rec->queue);
+    struct standing x = {.age_ms =
+                             rec->state == (int32_t) S_FAILED ? all->failed_ms : all->ended_ms};
+
+    if (!q || !q->kept)
+        return x;
+    if (q->limits.remove_after_ms != 0)
+        x.age_ms = q->limits.remove_after_ms;
+    x.max = q->limits.keep_jobs_max;
+    x.bytes_max = q->limits.keep_bytes_max;
+    x.newer = q->ended.jobs;
+    x.newer_bytes = q->ended.bytes;
+    if (rec->updated_index > q->ended.counted_index) {
+        x.newer -= MIN(x.newer, rec->run);
+        x.newer_bytes -= MIN(x.newer_bytes, rec->run_bytes);
+    }
+    return x;
+}
+
+/* The key that names it is remembered until then. */
+static int64_t keyed_until(const struct fsm *f, const struct record_job *rec) {
+    if (rec->keyed_ms != 0)
+        return retention_later(rec->keyed_ms, FSM_IDEMPOTENCY_KEEP_MS);
+    return rec->created_index <= f->retention.keyed_index
+               ? retention_later(rec->created_at_ms, FSM_IDEMPOTENCY_KEEP_MS)
+               : NOW;
+}
+
+bool retention_is_needed(const struct fsm *f, uint64_t seq) {
+    return fsm_after_needs(f, seq); /* a job that waits names it */
+}
+
+int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int64_t now_ms,
+                  int64_t *ret_due_ms) {
+    int64_t ended_ms = rec->finished_at_ms - rec->ended_steps_ms, due;
+    int64_t steady = steady_ms(f, now_ms), keyed_ms = keyed_until(f, rec);
+    struct standing x = {.age_ms = f->retention.rules.runs_ms};
+    struct record_schedule s;
+    int r = STORE_NOT_FOUND;
+
+    ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
+    if (rec->schedule_seq > 0)
+        r = read_schedule(f, rec->schedule_seq, &s);
+    if (r < 0)
+        return r;
+    if (r == 0)
+        x = among_runs(f, &s, rec);
+    else if (rec->schedule_seq == 0)
+        x = among_ended(f, rec);
+    due = by_standing(f, &x, rec->bytes, ended_ms, steady);
+    due = MAX(due, keyed_ms);
+    if (retention_is_needed(f, seq))
+        due = MAX(due, steady + RETENTION_LOOK_AGAIN_MS);
+    *ret_due_ms = due;
+    return 0;
+}
+
+/* ---- looking in -------------------------------------------------------------------------------
+ */
+
+void fsm_retention(const struct fsm *f, struct fsm_retention *ret) {
+    const struct record_retention *t = &f->retention.rules;
+
+    ASSERT(f);
+    *ret = (struct fsm_retention){
+        .ended_ms = t->ended_ms,
+        .failed_ms = t->failed_ms,
+        .runs_ms = t->runs_ms,
+        .last_runs = t->last_runs,
+        .max_jobs = t->max_jobs,
+        .max_bytes = t->max_bytes,
+        .bytes = f->retention.bytes,
+        .removed = f->retention.removed,
+    };
+}
+
+bool fsm_retention_is_on(const struct fsm *f) {
+    const struct record_retention *t = &f->retention.rules;
+
+    ASSERT(f);
+    return t->ended_ms > 0 || t->failed_ms > 0 || t->runs_ms > 0 || t->max_jobs > 0 ||
+           t->max_bytes > 0 || f->shortest_stay_ms < INT64_MAX;
+}
+
+bool fsm_was_removed(const struct fsm *f, uint64_t seq) {
+    ASSERT(f);
+    return seq > 0 && seq <= f->retention.removed_seq;
+}

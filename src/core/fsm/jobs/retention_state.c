@@ -1,0 +1,85 @@
+/* The rules for ended jobs as they are kept: in StateMeta, in the digest, and told to others.
+ * Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#define FIELDS 11
+
+/* All of it, in the order of RetentionState. */
+static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
+    const uint64_t all[FIELDS] = {
+        (uint64_t) t->rules.ended_ms,
+        (uint64_t) t->rules.failed_ms,
+        (uint64_t) t->rules.runs_ms,
+        (uint64_t) t->rules.last_runs,
+        (uint64_t) t->rules.max_jobs,
+        (uint64_t) t->rules.max_bytes,
+        (uint64_t) t->unsure_ms,
+        t->bytes,
+        t->keyed_index,
+        t->removed,
+        t->removed_seq,
+    };
+
+    memcpy(ret, all, sizeof(all));
+}
+
+static bool is_any(const uint64_t fields[FIELDS]) {
+    for (size_t i = 0; i < FIELDS; i++)
+        if (fields[i] != 0)
+            return true;
+    return false;
+}
+
+uint8_t *retention_digest(const struct fsm *f, uint8_t *p) {
+    uint64_t fields[FIELDS];
+
+    STATIC_ASSERT(RETENTION_DIGEST_BYTES == 8 * FIELDS, "one number each");
+    fields_of(&f->retention, fields);
+    if (!is_any(fields))
+        return p;
+    for (size_t i = 0; i < FIELDS; i++, p += 8)
+        put_le64(p, fields[i]);
+    return p;
+}
+
+bool retention_encode(const struct retention *t, Chronos__Internal__V1__RetentionState *ret) {
+    uint64_t fields[FIELDS];
+
+    chronos__internal__v1__retention_state__init(ret);
+    ret->ended_ms = t->rules.ended_ms;
+    ret->failed_ms = t->rules.failed_ms;
+    ret->runs_ms = t->rules.runs_ms;
+    ret->last_runs = t->rules.last_runs;
+    ret->max_jobs = t->rules.max_jobs;
+    ret->max_bytes = t->rules.max_bytes;
+    ret->unsure_ms = t->unsure_ms;
+    ret->bytes = t->bytes;
+    ret->keyed_index = t->keyed_index;
+    ret->removed = t->removed;
+    ret->removed_seq = t->removed_seq;
+    fields_of(t, fields);
+    return is_any(fields);
+}
+
+bool retention_decode(const Chronos__Internal__V1__StateMeta *m, struct retention *ret) {
+    const Chronos__Internal__V1__RetentionState *s = m->retention;
+
+    *ret = (struct retention){0};
+    if (!s)
+        return true;
+    *ret = (struct retention){
+        .rules = {.ended_ms = s->ended_ms,
+                  .failed_ms = s->failed_ms,
+                  .runs_ms = s->runs_ms,
+                  .last_runs = s->last_runs,
+                  .max_jobs = s->max_jobs,
+                  .max_bytes = s->max_bytes},
+        .unsure_ms = s->unsure_ms,
+        .bytes = s->bytes,
+        .keyed_index = s->keyed_index,
+        .removed = s->removed,
+        .removed_seq = s->removed_seq,
+    };
+    return retention_rules_ok(&ret->rules) && s->keyed_index <= m->applied_index &&
+           s->removed_seq < m->next_job_seq;
+}

@@ -1,0 +1,88 @@
+/* Whether a job that has failed is tried again, and when.
+ *
+ * Only a job that asks for it, and only what its command did: an exit code that is not marked
+ * final, a signal, the time limit. Attempts that were lost with their worker are counted apart, by
+ * max_attempts. Waits grow by a factor up to a cap. They differ by up to a tenth, derived from the
+ * job and the attempt, so that what failed together does not come back together, and every node
+ * still finds the same instant.
+ * Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include "base/rand.h"
+
+#define EXIT_AGAIN_LATER 75 /* EX_TEMPFAIL of sysexits.h */
+#define TIMES_DEFAULT 2     /* of what chronos.v1.Retry leaves out */
+#define DELAY_MS_DEFAULT 10000LL
+#define FACTOR_MILLI_DEFAULT 2000
+#define MAX_DELAY_MS_DEFAULT (5 * 60 * 1000LL)
+#define SPREAD 10000 /* of which a tenth is a thousand */
+
+/* False: it asks for none. */
+static bool policy_of(struct slice spec, struct record_retry *ret) {
+    struct record_times t;
+    size_t at;
+
+    if (record_decode(&record_shape_times, spec, &t, &at) < 0 || !t.retry.data ||
+        record_decode(&record_shape_retry, t.retry, ret, &at) < 0)
+        return false;
+    ret->times = ret->times ? ret->times : TIMES_DEFAULT;
+    ret->delay_ms = ret->delay_ms ? ret->delay_ms : DELAY_MS_DEFAULT;
+    ret->factor_milli = ret->factor_milli ? ret->factor_milli : FACTOR_MILLI_DEFAULT;
+    if (ret->max_delay_ms == 0)
+        ret->max_delay_ms = MAX(MAX_DELAY_MS_DEFAULT, ret->delay_ms);
+    return true;
+}
+
+static bool is_final(const struct record_retry *p, const struct record_job *rec,
+                     int32_t exit_code) {
+    struct wire_reader r = wire_reader_of(p->final_exit_codes);
+    uint64_t code;
+
+    if (rec->failure_reason != (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE ||
+        exit_code == EXIT_AGAIN_LATER)
+        return false;
+    while (wire_next_varint(&r, &code) == 0)
+        if (code == (uint64_t) exit_code)
+            return true;
+    return false;
+}
+
+static int64_t wait_ms(const struct record_retry *p, uint64_t seq, const struct record_job *rec) {
+    struct rng rng = rng_seed(seq ^ (uint64_t) rec->attempt << 40);
+    int64_t ms = p->delay_ms;
+
+    for (uint32_t i = 1; i < rec->failures && ms < p->max_delay_ms; i++)
+        ms = ms * p->factor_milli / 1000;
+    ms = MIN(ms, p->max_delay_ms);
+    return ms + ms * ((int64_t) rng_below(&rng, SPREAD / 5 + 1) - SPREAD / 10) / SPREAD;
+}
+
+/* What the command itself did. */
+static bool is_failed_try(int32_t reason) {
+    return reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE ||
+           reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL ||
+           reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT;
+}
+
+enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_t seq,
+                             const struct item_update *report, struct record_job *rec,
+                             enum job_event event) {
+    struct record_retry p;
+    int64_t until_ms;
+
+    if (event == JOB_EVENT_REPORT_CANCELLED && rec->end_by_ms < 0) {
+        due_over(rec);
+        return JOB_EVENT_FAIL;
+    }
+    if (event != JOB_EVENT_FAIL || f->feature_level < 2 || !is_failed_try(rec->failure_reason) ||
+        !policy_of(rec->spec, &p))
+        return event;
+    rec->failures++;
+    if (rec->cancel_requested || rec->failures > p.times || is_final(&p, rec, report->exit_code))
+        return event;
+    until_ms = due_in(f, a, wait_ms(&p, seq, rec));
+    if (rec->end_by_ms > 0 && until_ms >= rec->end_by_ms)
+        return event; /* it would only wait for its end */
+    rec->wait_until_ms = until_ms;
+    return JOB_EVENT_FAIL_RETRY;
+}

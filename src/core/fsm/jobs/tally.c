@@ -1,0 +1,236 @@
+/* See tally.h. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+/* So few names come and go that whoever stores them is not hurt. */
+#define IDLE_MS (3600LL * 1000)
+#define SORT_RUNS 64
+
+STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT < FSM_TALLY_REASONS,
+              "each reason has a counter");
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* The row that may go for a new queue; NULL: none. */
+static struct fsm_tally *idle_row(struct fsm *f) {
+    int64_t now_ms = f->last_now_ms - f->clock_steps_ms;
+    struct fsm_tally *found = NULL;
+
+    for (size_t i = 0; i < f->tally.count; i++) {
+        struct fsm_tally *t = &f->tally.rows[i];
+
+        if (!t->in_use && now_ms - t->idle_ms >= IDLE_MS && (!found || t->idle_ms < found->idle_ms))
+            found = t;
+    }
+    return found;
+}
+
+static void forget(struct fsm *f, struct fsm_tally *t) {
+    ASSERT(!t->first && t->pending == 0 && t->running == 0);
+    (void) bytesmap_del(&f->tally.by_name, slice_of(t->name, strlen(t->name)));
+    *t = (struct fsm_tally){0};
+}
+
+struct fsm_tally *tally_enter(struct fsm *f, struct slice queue) {
+    struct fsm_tally *t = bytesmap_get(&f->tally.by_name, queue);
+
+    ASSERT(queue.len < sizeof(t->name));
+    if (!t) {
+        t = f->tally.count < FSM_TALLY_QUEUES_MAX ? &f->tally.rows[f->tally.count] : idle_row(f);
+        if (!t)
+            return &f->tally.rest;
+        if (f->tally.count == FSM_TALLY_QUEUES_MAX)
+            forget(f, t);
+        if (queue.len > 0)
+            memcpy(t->name, queue.data, queue.len);
+        t->name[queue.len] = '\0';
+        if (bytesmap_put(&f->tally.by_name, slice_of(t->name, queue.len), t) < 0)
+            return NULL;
+        f->tally.count = MIN(f->tally.count + 1, (size_t) FSM_TALLY_QUEUES_MAX);
+    }
+    t->in_use = true;
+    return t;
+}
+
+void tally_leave(struct fsm *f, struct fsm_tally *t) {
+    t->in_use = false;
+    t->idle_ms = f->last_now_ms - f->clock_steps_ms;
+}
+
+void tally_begin(struct fsm *f) {
+    bytesmap_init(&f->tally.by_name);
+    f->tally.rest.is_rest = true;
+}
+
+/* ---- jobs that are ready --------------------------------------------------------------------- */
+
+int64_t tally_ready_ms(const struct record_job *rec) {
+    return rec->ready_ms != 0 ? rec->ready_ms : rec->created_at_ms - rec->created_steps_ms;
+}
+
+void tally_add_ready(struct fsm_job *j) {
+    struct fsm_tally *t = j->lane->queue->tally;
+
+    ASSERT(!j->worker_prev && !j->worker_next);
+    j->worker_prev = t->last;
+    if (t->last)
+        t->last->worker_next = j;
+    else
+        t->first = j;
+    t->last = j;
+    t->ready++;
+}
+
+void tally_remove_ready(struct fsm_job *j) {
+    struct fsm_tally *t = j->lane->queue->tally;
+
+    ASSERT(t->ready > 0);
+    if (j->worker_prev)
+        j->worker_prev->worker_next = j->worker_next;
+    else
+        t->first = j->worker_next;
+    if (j->worker_next)
+        j->worker_next->worker_prev = j->worker_prev;
+    else
+        t->last = j->worker_prev;
+    j->worker_prev = j->worker_next = NULL;
+    t->ready--;
+}
+
+/* Two lists in order become one; of equals those of @a come first. Only worker_next is kept. */
+static struct fsm_job *merge(struct fsm_job *a, struct fsm_job *b) {
+    struct fsm_job *first = NULL, **at = &first;
+
+    while (a && b) {
+        struct fsm_job **from = b->ready_ms < a->ready_ms ? &b : &a;
+
+        *at = *from;
+        at = &(*from)->worker_next;
+        *from = *at;
+    }
+    *at = a ? a : b;
+    return first;
+}
+
+static void sort(struct fsm_tally *t) {
+    struct fsm_job *runs[SORT_RUNS] = {0}; /* runs[i]: 2^i jobs in order, or none */
+    struct fsm_job *all = NULL;
+
+    for (struct fsm_job *j = t->first, *next; j; j = next) {
+        struct fsm_job *run = j;
+        size_t i = 0;
+
+        next = j->worker_next;
+        j->worker_next = NULL;
+        for (; runs[i]; i++) {
+            run = merge(runs[i], run);
+            runs[i] = NULL;
+        }
+        runs[i] = run;
+    }
+    for (size_t i = 0; i < SORT_RUNS; i++)
+        all = merge(runs[i], all);
+    t->first = all;
+    t->last = NULL;
+    for (struct fsm_job *j = all; j; j = j->worker_next) {
+        j->worker_prev = t->last;
+        t->last = j;
+    }
+}
+
+void tally_loaded(struct fsm *f) {
+    for (size_t i = 0; i < f->tally.count; i++)
+        sort(&f->tally.rows[i]);
+    sort(&f->tally.rest);
+}
+
+/* ---- what happens ---------------------------------------------------------------------------- */
+
+static void count_end(struct fsm_tally *t, const struct record_job *rec, Chronos__V1__JobState to) {
+    size_t reason = (size_t) rec->failure_reason;
+
+    if (to == S_COMPLETED)
+        t->completed++;
+    else if (to == S_CANCELLED)
+        t->cancelled++;
+    else if (to == S_FAILED)
+        t->failed[reason < FSM_TALLY_REASONS ? reason : 0]++;
+}
+
+void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
+                 const struct record_job *rec, enum job_event event) {
+    struct fsm_tally *t = j->lane->queue->tally;
+    int64_t run_ms = a->now_ms - rec->started_at_ms;
+
+    if (!f->tally.counts)
+        return;
+    switch (event) {
+    case JOB_EVENT_SUBMIT:
+        t->submitted++;
+        break;
+    case JOB_EVENT_ASSIGN:
+        buckets_add(&t->wait, &buckets_long,
+                    (uint64_t) MAX(a->now_ms - f->clock_steps_ms - tally_ready_ms(rec), 0));
+        break;
+    case JOB_EVENT_FAIL_RETRY:
+        t->again[FSM_AGAIN_FAILED]++;
+        buckets_add(&t->run, &buckets_long, (uint64_t) MAX(run_ms, 0));
+        break;
+    case JOB_EVENT_COMPLETE:
+    case JOB_EVENT_FAIL:
+    case JOB_EVENT_REPORT_CANCELLED:
+        buckets_add(&t->run, &buckets_long, (uint64_t) MAX(run_ms, 0));
+        break;
+    case JOB_EVENT_RELEASE:
+        t->again[FSM_AGAIN_GIVEN_BACK]++;
+        break;
+    case JOB_EVENT_LOSE_RETRY:
+        t->again[FSM_AGAIN_LOST]++;
+        break;
+    case JOB_EVENT_CANCEL:
+    case JOB_EVENT_LOSE_FINAL:
+    case JOB_EVENT_LOSE_CANCELLED:
+    case JOB_EVENT_EXPIRE:
+    case JOB_EVENT_COUNT:
+        break;
+    }
+    count_end(t, rec, j->state);
+}
+
+/* ---- looking in ------------------------------------------------------------------------------ */
+
+void fsm_tally_term(struct fsm *f, uint64_t term) {
+    f->tally.term = term;
+}
+
+const struct fsm_tally *fsm_tally_at(const struct fsm *f, size_t i) {
+    if (i < f->tally.count)
+        return &f->tally.rows[i];
+    return i == f->tally.count ? &f->tally.rest : NULL;
+}
+
+int64_t fsm_tally_oldest_ms(const struct fsm *f, const struct fsm_tally *t) {
+    return t->first ? t->first->ready_ms + f->clock_steps_ms : 0;
+}
+
+void tally_check(const struct fsm *f) {
+    const struct fsm_tally *t;
+    uint64_t pending = 0, running = 0, ready = 0;
+
+    for (size_t i = 0; (t = fsm_tally_at(f, i)); i++) {
+        const struct fsm_job *last = NULL;
+        uint64_t n = 0;
+
+        for (const struct fsm_job *j = t->first; j; last = j, j = j->worker_next, n++) {
+            ASSERT(j->state == S_PENDING && j->holds == 0);
+            ASSERT(j->lane->queue->tally == t);
+            ASSERT(j->worker_prev == last);
+        }
+        ASSERT(t->last == last);
+        ASSERT(t->ready == n && n <= t->pending);
+        pending += t->pending;
+        running += t->running;
+        ready += n;
+    }
+    ASSERT(pending == f->counts[S_PENDING] && running == f->counts[S_RUNNING]);
+    ASSERT(ready + f->held == pending);
+}

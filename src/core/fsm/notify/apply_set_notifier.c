@@ -1,0 +1,134 @@
+/* SetNotifier: a notifier is made, changed, tried or deleted; or who is told in the whole cluster.
+ *
+ * Whoever proposes has checked addresses and secrets; here is decided what depends on the other
+ * notifiers. */
+#include "core/fsm/notify/notices_internal.h"
+
+static int create(struct fsm *f, const struct apply *a, const struct item_set_notifier *s,
+                  struct fsm_result *res) {
+    struct record_notifier rec;
+    size_t at = 0;
+    int r = record_decode(&record_shape_notifier, s->notifier, &rec, &at);
+
+    if (r < 0)
+        return r;
+    if (f->notify.count == FSM_NOTIFIERS_MAX) {
+        refuse(res, "32 notifiers are there already: delete one that nobody needs");
+        return 0;
+    }
+    if (rec.address.len == 0 || rec.address.len > FSM_NOTIFIER_ADDRESS_BYTES_MAX ||
+        rec.secret.len > FSM_NOTIFIER_SECRET_BYTES_MAX) {
+        refuse(res, "notifier: cannot be");
+        return 0;
+    }
+    rec = (struct record_notifier){.number = a->index,
+                                   .name = s->name,
+                                   .format = rec.format,
+                                   .address = rec.address,
+                                   .secret = rec.secret,
+                                   .created_at_ms = a->now_ms,
+                                   .created_by = a->who,
+                                   .first = 1,
+                                   .next = 1,
+                                   .only_named = rec.only_named};
+    return notifiers_create(f, &rec);
+}
+
+static bool same(struct slice a, struct slice b) {
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+/* One that is asked for twice, because the first answer was lost, is made once. */
+static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
+                        struct slice with, struct fsm_result *res) {
+    struct record_notifier rec, wanted;
+    struct overlay_entry *e;
+    size_t at = 0;
+    int r = record_decode(&record_shape_notifier, with, &wanted, &at);
+
+    if (r == 0)
+        r = notifiers_open(f, a, n, &rec, &e);
+    if (r < 0)
+        return r;
+    a->asked_before = rec.format == wanted.format && same(rec.address, wanted.address) &&
+                      same(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
+    res->code = a->asked_before ? FSM_OK : FSM_NAME_TAKEN;
+    return 0;
+}
+
+/* The old secret signs for a while, too, so that a receiver can change over in peace. */
+static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct slice with,
+                         struct fsm_result *res) {
+    struct record_notifier rec, fresh;
+    struct overlay_entry *e;
+    size_t at = 0;
+    int r = record_decode(&record_shape_notifier, with, &fresh, &at);
+
+    if (r == 0)
+        r = notifiers_open(f, a, n, &rec, &e);
+    if (r < 0)
+        return r;
+    if (rec.secret.len == 0) {
+        refuse(res, "its messages are not signed: those of webhooks are");
+        return 0;
+    }
+    a->asked_before = same(rec.secret, fresh.secret);
+    if (a->asked_before)
+        return 0;
+    rec.old_secret = rec.secret;
+    rec.old_until_ms = a->now_ms - f->clock_steps_ms + FSM_NOTICE_SECRET_KEEP_MS;
+    rec.secret = fresh.secret;
+    return notifiers_put(f, n, &rec, e);
+}
+
+/* It leaves at once, whatever the receiver has said before. */
+static int test(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct fsm_result *res) {
+    struct record_notice x = {.event = FSM_NOTICE_TEST};
+    struct record_notifier rec;
+    struct overlay_entry *e;
+    int r = notifiers_open(f, a, n, &rec, &e);
+
+    if (r < 0)
+        return r;
+    rec.off = false;
+    rec.try_ms = rec.asked_ms = 0;
+    r = notifiers_put(f, n, &rec, e);
+    if (r == 0)
+        r = notices_queue(f, a, n, &x);
+    res->version = n->next - 1;
+    return r;
+}
+
+int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                       struct fsm_result *res) {
+    const struct item_set_notifier *s = item;
+    struct fsm_notifier *n = f->notify.first;
+
+    (void) raw;
+    while (n && (strlen(n->name) != s->name.len || memcmp(n->name, s->name.data, s->name.len) != 0))
+        n = n->following;
+    if (s->action == FSM_NOTIFIER_RULE) {
+        if (fsm_notify_rule_ok(s->rule))
+            return notifiers_set_rule(f, s->rule);
+        refuse(res, "rule: cannot be");
+        return 0;
+    }
+    if (s->name.len == 0 || s->name.len > FSM_NOTIFIER_NAME_BYTES_MAX ||
+        memchr(s->name.data, 0, s->name.len) || s->action < FSM_NOTIFIER_CREATE ||
+        s->action > FSM_NOTIFIER_RULE) {
+        refuse(res, "notifier: cannot be");
+        return 0;
+    }
+    if (s->action == FSM_NOTIFIER_CREATE && !n)
+        return create(f, a, s, res);
+    if (s->action == FSM_NOTIFIER_CREATE)
+        return create_again(f, a, n, s->notifier, res);
+    if (!n) {
+        res->code = FSM_NOT_FOUND;
+        return 0;
+    }
+    if (s->action == FSM_NOTIFIER_DELETE)
+        return notifiers_delete(f, a, n);
+    return s->action == FSM_NOTIFIER_TEST ? test(f, a, n, res)
+                                          : change_secret(f, a, n, s->notifier, res);
+}

@@ -1,0 +1,217 @@
+/* What happens becomes messages: to whom, and whether at all, is decided here.
+ *
+ * Each event has one message for each notifier, and all of them have one id: the number of the
+ * entry, and which event of it. Thread: the loop. */
+#include "core/fsm/notify/notices_internal.h"
+
+#include <errno.h>
+
+#define TRY_SOONER_MS (5LL * 60 * 1000)
+#define BIT(event) (1U << FSM_NOTICE_##event)
+
+int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct arena *arena,
+                    Chronos__Internal__V1__NoticeRecord **ret) {
+    uint8_t key[NOTICE_KEY_BYTES];
+
+    ASSERT(ret);
+    return store_read_record(f, notices_key(notifier, notice, key),
+                             &chronos__internal__v1__notice_record__descriptor, arena,
+                             (ProtobufCMessage **) (void *) ret);
+}
+
+/* ---- queues of messages ---------------------------------------------------------------------- */
+
+int notices_drop(struct fsm *f, struct record_notifier *rec) {
+    uint8_t key[NOTICE_KEY_BYTES];
+    struct overlay_entry *e;
+    int r = store_open(f, notices_key(rec->number, rec->first, key), &e);
+
+    ASSERT(rec->first < rec->next);
+    if (r < 0)
+        return r;
+    if (!e->exists)
+        return ERR_CORRUPT;
+    store_delete(f, e);
+    rec->first++;
+    rec->tries = 0;
+    return 0;
+}
+
+/* What f->notify.notice holds waits for @n. */
+static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
+    const struct buf *notice = &f->notify.notice;
+    int64_t now_ms = a->now_ms - f->clock_steps_ms;
+    struct overlay_entry *e, *mine;
+    uint8_t key[NOTICE_KEY_BYTES];
+    struct record_notifier rec;
+    int r = notifiers_open(f, a, n, &rec, &e);
+
+    if (r == 0 && rec.next - rec.first == FSM_NOTICES_MAX) {
+        rec.lost++;
+        r = notices_drop(f, &rec);
+    }
+    if (r == 0)
+        r = store_create(f, notices_key(rec.number, rec.next, key), &mine);
+    if (r == 0)
+        r = store_put(f, mine, slice_of(notice->data, notice->len));
+    if (r < 0)
+        return r;
+    rec.next++;
+    /* A receiver that was away for hours may be back, and this is news. */
+    rec.try_ms = MIN(rec.try_ms, MAX(rec.tried_ms + TRY_SOONER_MS, now_ms));
+    return notifiers_put(f, n, &rec, e);
+}
+
+static int encode(struct fsm *f, struct apply *a, struct record_notice *x) {
+    x->at_ms = a->now_ms;
+    x->clock_steps_ms = f->clock_steps_ms;
+    x->index = a->index;
+    x->ordinal = a->notices++;
+    return record_encode(&record_shape_notice, x, &f->notify.notice);
+}
+
+int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct record_notice *x) {
+    int r = encode(f, a, x);
+
+    return r < 0 ? r : add_to(f, a, n);
+}
+
+/* ---- rules ----------------------------------------------------------------------------------- */
+
+/* That of the queue, in the arena: the store lends it for a moment only. */
+static int queue_rule(struct fsm *f, struct apply *a, struct slice name, struct notify_rule *ret) {
+    const struct fsm_queue *q = name.len > 0 ? bytesmap_get(&f->queues, name) : NULL;
+    struct overlay_entry *e;
+    struct record_queue rec;
+    void *copy;
+    int r;
+
+    *ret = (struct notify_rule){0};
+    if (!q || !q->limits.notifies)
+        return 0;
+    r = queue_record_open(f, a, q, &rec, &e);
+    if (r < 0)
+        return r;
+    copy = arena_memdup(&f->arena, rec.notify.data, rec.notify.len);
+    if (!copy)
+        return -ENOMEM;
+    return notify_rule_read(slice_of(copy, rec.notify.len), ret) ? 0 : ERR_CORRUPT;
+}
+
+/* It is broken for so long that it is said again. @before_ms: the failure before this one. What is
+ * counted from the first failure needs no state of its own. */
+static bool is_reminder(const struct notify_rule *rule, const struct record_notice *x,
+                        int64_t now_ms, int64_t before_ms) {
+    int64_t since_ms = x->broken_since_ms, each_ms = rule->remind_ms;
+
+    return each_ms > 0 && x->failures > rule->after && (rule->when & BIT(BROKEN)) &&
+           (now_ms - since_ms) / each_ms > (before_ms - since_ms) / each_ms;
+}
+
+/* As which of @events it is told; 0: it is not. Of a schedule the failures in a row count. */
+static unsigned pick(const struct notify_rule *rule, unsigned events,
+                     const struct record_notice *x) {
+    if (x->schedule.len > 0 && x->failures != rule->after)
+        events &= ~BIT(BROKEN);
+    if (x->schedule.len > 0 && x->failures < rule->after)
+        events &= ~BIT(FIXED);
+    events &= rule->when;
+    for (unsigned i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_FINISHED; i++)
+        if (events >> i & 1U)
+            return i;
+    return 0;
+}
+
+struct slice notices_last_lines(struct slice output) {
+    size_t begin = output.len, lines = 0;
+
+    if (begin > 0 && output.data[begin - 1] == '\n')
+        begin--; /* it ends the last line */
+    while (begin > 0 && output.len - begin < FSM_NOTICE_OUTPUT_BYTES_MAX &&
+           (output.data[begin - 1] != '\n' || ++lines < FSM_NOTICE_LINES))
+        begin--;
+    return slice_of(output.data + begin, output.len - begin);
+}
+
+int notices_add(struct fsm *f, struct apply *a, struct record_notice *x, unsigned events,
+                struct slice schedule_rule, int64_t before_ms) {
+    struct notify_rule rule, next;
+    bool told = false;
+    int r;
+
+    if (!f->notify.first)
+        return 0;
+    if (!notify_rule_read(schedule_rule, &rule))
+        return ERR_CORRUPT;
+    r = queue_rule(f, a, x->queue, &next);
+    if (r < 0)
+        return r;
+    notify_rule_inherit(&rule, &next);
+    if (!notify_rule_read(fsm_notify_rule(f), &next))
+        return ERR_CORRUPT;
+    notify_rule_inherit(&rule, &next);
+    notify_rule_finish(&rule);
+    x->event = before_ms > 0 && is_reminder(&rule, x, a->now_ms, before_ms)
+                   ? (int32_t) FSM_NOTICE_STILL
+                   : (int32_t) pick(&rule, events, x);
+    if (x->event == 0 || notify_rule_names(&rule, "none"))
+        return 0;
+    x->output = notices_last_lines(x->output);
+    r = encode(f, a, x);
+    /* Nobody may be named, or those that are may be gone: then all the others hear of it. */
+    for (int all = 0; r == 0 && !told && all < 2; all++)
+        for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
+            if (!n->off && (all ? !n->only_named : notify_rule_names(&rule, n->name))) {
+                told = true;
+                r = add_to(f, a, n);
+            }
+    return r;
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+/* The job that this one runs again had failed, so it is known that something is broken. */
+static int had_failed(struct fsm *f, struct apply *a, const struct record_job *rec, bool *ret) {
+    struct record_job old;
+    int r;
+
+    *ret = false;
+    if (rec->retry_of == 0)
+        return 0;
+    r = jobs_read_ended(f, a, rec->retry_of, &old);
+    *ret = r == 0 && old.state == (int32_t) S_FAILED;
+    return MIN(r, 0);
+}
+
+int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
+    unsigned events = BIT(FINISHED);
+    struct record_named named;
+    struct record_notice x;
+    bool was_broken;
+    size_t at;
+    int r;
+
+    if (!f->notify.first)
+        return 0;
+    r = had_failed(f, a, rec, &was_broken);
+    if (r < 0)
+        return r;
+    if (rec->state == (int32_t) S_FAILED && !was_broken)
+        events |= BIT(BROKEN);
+    if (rec->state == (int32_t) S_COMPLETED && was_broken)
+        events |= BIT(FIXED);
+    if (record_decode(&record_shape_named, rec->spec, &named, &at) < 0)
+        named = (struct record_named){0}; /* a specification may be anything; it has no name then */
+    x = (struct record_notice){.queue = rec->queue,
+                               .job_seq = seq,
+                               .job_name = named.name,
+                               .state = rec->state,
+                               .attempt = rec->attempt,
+                               .failure_reason = rec->failure_reason,
+                               .exit_code = rec->exit_code,
+                               .term_signal = rec->term_signal,
+                               .message = rec->failure_message,
+                               .output = rec->output_tail,
+                               .worker = rec->worker_id};
+    return notices_add(f, a, &x, events, (struct slice){0}, 0);
+}

@@ -1,0 +1,218 @@
+/* Notifiers: memory, sorted by name, and their records. Thread: the loop. */
+#include "core/fsm/notify/notices_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+/* ---- views ----------------------------------------------------------------------------------- */
+
+const struct fsm_notifier *fsm_notifier_first(const struct fsm *f) {
+    ASSERT(f);
+    return f->notify.first;
+}
+
+const struct fsm_notifier *fsm_notifier_find(const struct fsm *f, const char *name) {
+    const struct fsm_notifier *n = f->notify.first;
+
+    while (n && strcmp(n->name, name) != 0)
+        n = n->following;
+    return n;
+}
+
+struct fsm_notifier *notifiers_by_number(const struct fsm *f, uint64_t number) {
+    struct fsm_notifier *n = f->notify.first;
+
+    while (n && n->number != number)
+        n = n->following;
+    return n;
+}
+
+struct slice fsm_notify_rule(const struct fsm *f) {
+    ASSERT(f);
+    return slice_of(f->notify.rule.data, f->notify.rule.len);
+}
+
+static struct slice notifier_key(uint64_t number, uint8_t out[NOTIFIER_KEY_BYTES]) {
+    out[0] = NOTIFIERS_KEY;
+    put_be64(out + 1, number);
+    return slice_of(out, NOTIFIER_KEY_BYTES);
+}
+
+int fsm_read_notifier(struct fsm *f, uint64_t number, struct arena *arena,
+                      Chronos__Internal__V1__NotifierRecord **ret) {
+    uint8_t key[NOTIFIER_KEY_BYTES];
+
+    ASSERT(ret);
+    return store_read_record(f, notifier_key(number, key),
+                             &chronos__internal__v1__notifier_record__descriptor, arena,
+                             (ProtobufCMessage **) (void *) ret);
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static bool record_ok(const struct record_notifier *rec) {
+    return rec->number > 0 && rec->name.len > 0 && rec->name.len <= FSM_NOTIFIER_NAME_BYTES_MAX &&
+           !memchr(rec->name.data, 0, rec->name.len) && rec->address.len > 0 &&
+           rec->address.len <= FSM_NOTIFIER_ADDRESS_BYTES_MAX && rec->first > 0 &&
+           rec->first <= rec->next && rec->next - rec->first <= FSM_NOTICES_MAX;
+}
+
+static void view(struct fsm_notifier *n, const struct record_notifier *rec) {
+    n->first = rec->first;
+    n->next = rec->next;
+    n->try_ms = MAX(rec->try_ms, rec->asked_ms);
+    n->off = rec->off;
+    n->failing = rec->error.len > 0;
+    n->only_named = rec->only_named;
+}
+
+/* 0 or -ENOMEM. */
+static int remember(struct fsm *f, const struct record_notifier *rec) {
+    struct fsm_notifier *n = calloc(1, sizeof(*n) + rec->name.len + 1), **at = &f->notify.first;
+    char *name = n ? (char *) (n + 1) : NULL;
+
+    if (!n)
+        return -ENOMEM;
+    memcpy(name, rec->name.data, rec->name.len);
+    n->name = name;
+    n->number = rec->number;
+    view(n, rec);
+    while (*at && strcmp((*at)->name, name) < 0)
+        at = &(*at)->following;
+    n->following = *at;
+    *at = n;
+    f->notify.count++;
+    return 0;
+}
+
+static void forget(struct fsm *f, struct fsm_notifier *n) {
+    struct fsm_notifier **at = &f->notify.first;
+
+    while (*at != n)
+        at = &(*at)->following;
+    *at = n->following;
+    f->notify.count--;
+    free(n);
+}
+
+void notifiers_free_all(struct fsm *f) {
+    while (f->notify.first)
+        forget(f, f->notify.first);
+    buf_done(&f->notify.rule);
+    buf_done(&f->notify.notice);
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+int notifiers_open(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
+                   struct record_notifier *ret, struct overlay_entry **ret_entry) {
+    uint8_t key[NOTIFIER_KEY_BYTES];
+    size_t at = 0;
+    int r = store_open(f, notifier_key(n->number, key), ret_entry);
+
+    *ret = (struct record_notifier){0};
+    if (r < 0)
+        return r;
+    if ((*ret_entry)->exists &&
+        record_decode(&record_shape_notifier, overlay_value(*ret_entry), ret, &at) == 0)
+        return 0;
+    errtext_set(a->err, "record of notifier %s: missing or malformed", n->name);
+    return ERR_CORRUPT;
+}
+
+int notifiers_put(struct fsm *f, struct fsm_notifier *n, const struct record_notifier *rec,
+                  struct overlay_entry *e) {
+    int r = record_encode(&record_shape_notifier, rec, &f->encode);
+
+    ASSERT(record_ok(rec));
+    if (r == 0)
+        view(n, rec);
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+int notifiers_create(struct fsm *f, struct record_notifier *rec) {
+    uint8_t key[NOTIFIER_KEY_BYTES];
+    struct overlay_entry *e;
+    int r = remember(f, rec);
+
+    if (r == 0)
+        r = store_create(f, notifier_key(rec->number, key), &e);
+    return r < 0 ? r : notifiers_put(f, notifiers_by_number(f, rec->number), rec, e);
+}
+
+int notifiers_delete(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
+    struct record_notifier rec;
+    struct overlay_entry *e;
+    int r = notifiers_open(f, a, n, &rec, &e);
+
+    while (r == 0 && rec.first < rec.next)
+        r = notices_drop(f, &rec);
+    if (r < 0)
+        return r;
+    store_delete(f, e);
+    forget(f, n);
+    return 0;
+}
+
+int notifiers_set_rule(struct fsm *f, struct slice rule) {
+    struct overlay_entry *e;
+    int r = store_open(f, slice_of("o", 1), &e);
+
+    buf_clear(&f->notify.rule);
+    if (r == 0 && rule.len > 0)
+        r = buf_append(&f->notify.rule, rule.data, rule.len);
+    if (r == 0 && rule.len > 0)
+        r = store_put(f, e, rule);
+    else if (r == 0 && e->exists)
+        store_delete(f, e);
+    return r;
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+int notifiers_load(struct fsm *f, struct slice key, struct slice value) {
+    struct record_notifier rec;
+    size_t at = 0;
+
+    if (key.len == 1)
+        return fsm_notify_rule_ok(value) ? buf_append(&f->notify.rule, value.data, value.len)
+                                         : ERR_CORRUPT;
+    if (key.len != NOTIFIER_KEY_BYTES ||
+        record_decode(&record_shape_notifier, value, &rec, &at) < 0 || !record_ok(&rec) ||
+        rec.number != get_be64(key.data + 1) || notifiers_by_number(f, rec.number))
+        return ERR_CORRUPT;
+    return remember(f, &rec);
+}
+
+bool notifiers_match(const struct fsm *f, struct slice key, struct slice value) {
+    const struct fsm_notifier *n;
+    struct record_notifier rec;
+    struct fsm_notifier want = {0};
+    size_t at = 0;
+
+    if (key.len == 1)
+        return value.len == f->notify.rule.len &&
+               memcmp(value.data, f->notify.rule.data, value.len) == 0;
+    n = notifiers_by_number(f, get_be64(key.data + 1));
+    if (!n || record_decode(&record_shape_notifier, value, &rec, &at) < 0)
+        return false;
+    view(&want, &rec);
+    return rec.name.len == strlen(n->name) && memcmp(rec.name.data, n->name, rec.name.len) == 0 &&
+           want.first == n->first && want.next == n->next && want.try_ms == n->try_ms &&
+           want.off == n->off && want.failing == n->failing && want.only_named == n->only_named;
+}
+
+bool notices_match(const struct fsm *f, struct slice key) {
+    const struct fsm_notifier *n =
+        key.len == NOTICE_KEY_BYTES ? notifiers_by_number(f, get_be64(key.data + 1)) : NULL;
+
+    return n && get_be64(key.data + 9) >= n->first && get_be64(key.data + 9) < n->next;
+}
+
+uint64_t notices_count(const struct fsm *f) {
+    uint64_t count = 0;
+
+    for (const struct fsm_notifier *n = f->notify.first; n; n = n->following)
+        count += n->next - n->first;
+    return count;
+}

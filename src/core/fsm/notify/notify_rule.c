@@ -1,0 +1,86 @@
+/* Rules of who is told of what: read, and completed by those they inherit from. Pure. */
+#include "core/fsm/notify/notices_internal.h"
+
+#define REMIND_MS_MIN (60LL * 1000)
+#define ALL_EVENTS 0x7eU /* BROKEN to FINISHED */
+
+static const char *const event_names[] = {
+    [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
+    [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
+    [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
+};
+
+/* The bit of a word of `when`; 0: it is none. */
+static unsigned event_bit(struct slice word) {
+    for (unsigned i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_FINISHED; i++)
+        if (slice_is(word, event_names[i]))
+            return 1U << i;
+    return slice_is(word, "none") ? NOTIFY_NEVER : 0;
+}
+
+static bool take(const struct wire_field *f, struct notify_rule *r) {
+    unsigned bit;
+
+    switch (f->number) {
+    case 1:
+        if (f->type != WIRE_LEN || r->to_count == FSM_NOTIFY_TO_MAX || f->bytes.len == 0 ||
+            f->bytes.len > FSM_NOTIFIER_NAME_BYTES_MAX)
+            return false;
+        r->to[r->to_count++] = f->bytes;
+        return true;
+    case 2:
+        bit = f->type == WIRE_LEN ? event_bit(f->bytes) : 0;
+        r->when |= bit;
+        return bit != 0;
+    case 3:
+        r->after = (uint32_t) f->value;
+        return f->type == WIRE_VARINT && f->value <= UINT32_MAX;
+    case 4:
+        r->remind_ms = (int64_t) f->value;
+        return f->type == WIRE_VARINT &&
+               (r->remind_ms == -1 || r->remind_ms == 0 || r->remind_ms >= REMIND_MS_MIN);
+    default:
+        return true;
+    }
+}
+
+bool notify_rule_read(struct slice rule, struct notify_rule *ret) {
+    struct wire_reader r = wire_reader_of(rule);
+    struct wire_field f;
+    int rc;
+
+    *ret = (struct notify_rule){0};
+    while ((rc = wire_next(&r, &f)) == 0)
+        if (!take(&f, ret))
+            return false;
+    return rc == WIRE_END;
+}
+
+bool fsm_notify_rule_ok(struct slice rule) {
+    struct notify_rule r;
+
+    return rule.len <= NOTIFY_RULE_BYTES_MAX && notify_rule_read(rule, &r);
+}
+
+void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from) {
+    if (r->to_count == 0) {
+        memcpy(r->to, from->to, sizeof(r->to));
+        r->to_count = from->to_count;
+    }
+    r->when = r->when ? r->when : from->when;
+    r->after = r->after ? r->after : from->after;
+    r->remind_ms = r->remind_ms ? r->remind_ms : from->remind_ms;
+}
+
+void notify_rule_finish(struct notify_rule *r) {
+    r->when = r->when ? r->when & ALL_EVENTS : 1U << FSM_NOTICE_BROKEN | 1U << FSM_NOTICE_FIXED;
+    r->after = r->after ? r->after : 1;
+    r->remind_ms = MAX(r->remind_ms, (int64_t) 0);
+}
+
+bool notify_rule_names(const struct notify_rule *r, const char *notifier) {
+    for (size_t i = 0; i < r->to_count; i++)
+        if (slice_is(r->to[i], notifier))
+            return true;
+    return false;
+}

@@ -1,0 +1,115 @@
+/* SetQueue: what a queue may do.
+ *
+ * What runs goes on whatever the new limits are: they say what may start. A queue whose settings
+ * are all back to none has no record. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+
+enum {
+    SET_MAX_RUNNING = 1 << 3,
+    SET_PER_KEY = 1 << 4,
+    SET_FAIR = 1 << 5,
+    SET_MAX_PENDING = 1 << 6,
+    SET_RATE = 1 << 7,
+    SET_PAUSE = 1 << 9,
+    SET_REMOVE_AFTER = 1 << 14,
+    SET_KEEP_JOBS = 1 << 15,
+    SET_KEEP_BYTES = 1 << 16,
+    SET_NOTIFY = 1 << 30,
+};
+
+static void take(const struct item_set_queue *s, struct record_queue *r) {
+    if (s->fields & SET_MAX_RUNNING)
+        r->max_running = s->max_running;
+    if (s->fields & SET_PER_KEY)
+        r->max_running_per_key = s->max_running_per_key;
+    if (s->fields & SET_FAIR)
+        r->fair = s->fair;
+    if (s->fields & SET_MAX_PENDING)
+        r->max_pending = s->max_pending;
+    if (s->fields & SET_RATE) {
+        r->rate_starts = s->rate_starts;
+        r->rate_period_ms = s->rate_period_ms;
+    }
+    if (s->fields & SET_PAUSE) {
+        r->paused = s->paused;
+        r->paused_until_ms = s->paused_until_ms;
+        r->pause_reason = text_cut(s->pause_reason, FSM_SCHEDULE_REASON_BYTES_MAX);
+    }
+    if (s->fields & SET_REMOVE_AFTER)
+        r->remove_after_ms = s->remove_after_ms;
+    if (s->fields & SET_KEEP_JOBS)
+        r->keep_jobs_max = s->keep_jobs_max;
+    if (s->fields & SET_KEEP_BYTES)
+        r->keep_bytes_max = s->keep_bytes_max;
+    if (s->fields & SET_NOTIFY)
+        r->notify = s->notify;
+}
+
+/* What has ended is counted while a limit asks for it, each time anew. */
+static void count_ended(struct fsm *f, const struct apply *a, struct fsm_queue *q) {
+    bool counts = q->limits.keep_jobs_max > 0 || q->limits.keep_bytes_max > 0;
+
+    if (counts != (q->ended.counted_index > 0))
+        q->ended = (struct fsm_queue_ended){.counted_index = counts ? a->index : 0};
+    retention_learn_queue(f, &q->limits);
+}
+
+static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
+                  const struct item_set_queue *s, struct fsm_result *res) {
+    struct fsm_queue_limits to;
+    struct overlay_entry *e;
+    struct record_queue rec;
+    int r = queue_record_open(f, a, q, &rec, &e);
+
+    if (r < 0)
+        return r;
+    take(s, &rec);
+    to = queue_limits_of(&rec);
+    if (!queue_limits_ok(&to) || !fsm_notify_rule_ok(rec.notify)) {
+        refuse(res, "rate, paused_until_ms, remove_after_ms, notify: cannot be");
+        return 0;
+    }
+    if (!q->kept && queue_limits_any(&to) && f->queues_kept_count >= FSM_QUEUES_MAX) {
+        refuse(res, "1,000 queues have settings already: take those of another one back first");
+        return 0;
+    }
+    if (to.rate_starts != q->limits.rate_starts || to.rate_period_ms != q->limits.rate_period_ms)
+        queue_rate_change(q, &to, a->now_ms - f->clock_steps_ms);
+    q->limits = to;
+    count_ended(f, a, q);
+    if (queue_limits_any(&to)) {
+        r = queue_record_put(f, q, &rec, e);
+        if (!q->kept)
+            queue_keep(f, q);
+    } else if (q->kept) {
+        store_delete(f, e);
+        queue_unkeep(f, q);
+    }
+    lines_refresh_queue(f, q);
+    f->output.jobs_released = true; /* perhaps: the scheduler looks */
+    f->output.retention_changed =
+        (s->fields & (SET_REMOVE_AFTER | SET_KEEP_JOBS | SET_KEEP_BYTES)) != 0;
+    return r;
+}
+
+int apply_set_queue(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                    struct fsm_result *res) {
+    const struct item_set_queue *s = item;
+    struct fsm_queue *q;
+    int r;
+
+    (void) raw;
+    if (s->name.len == 0 || s->name.len > FSM_QUEUE_BYTES_MAX ||
+        memchr(s->name.data, 0, s->name.len)) {
+        refuse(res, "name: must be 1 to 128 bytes");
+        return 0;
+    }
+    q = queues_of(f, s->name);
+    if (!q)
+        return -ENOMEM;
+    r = change(f, a, q, s, res);
+    queues_drop_idle(f, q);
+    return r;
+}

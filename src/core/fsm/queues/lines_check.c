@@ -1,0 +1,78 @@
+/* Recounting the queues and their lines, for fsm_check_invariants(). Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)
+
+static uint64_t check_lane(const struct fsm *f, const struct fsm_queue *q,
+                           const struct fsm_lane *l) {
+    const struct order_node *prev = NULL;
+    uint64_t ready = 0;
+
+    ASSERT(l->queue == q);
+    ASSERT(l->jobs > 0 || !l->key);
+    for (struct order_node *n = l->ready.first; n; prev = n, n = order_next(n), ready++) {
+        const struct fsm_job *j = JOB_OF(n);
+
+        ASSERT(j->lane == l && j->place == FSM_PLACE_LINE);
+        ASSERT(j->state == S_PENDING && j->holds == 0);
+        ASSERT(n->tie == j->seq);
+        ASSERT(!prev || order_before(prev, n));
+        ASSERT(seqmap_get(&f->jobs, j->seq) == j);
+    }
+    ASSERT(l->ready.last == prev);
+    ASSERT(!l->open || ready > 0);
+    ASSERT(!l->open || !l->key || q->limits.max_running_per_key == 0 ||
+           l->running + l->proposed < q->limits.max_running_per_key);
+    return ready;
+}
+
+struct sums {
+    uint64_t queues, jobs, pending, running, proposed, ready;
+};
+
+static void check_queue(const struct fsm *f, const struct fsm_queue *q, struct sums *s) {
+    uint64_t running = q->plain.running, proposed = q->plain.proposed, jobs = q->plain.jobs;
+    struct bytesmap_slot *x;
+    size_t pos = 0;
+
+    s->ready += check_lane(f, q, &q->plain);
+    while ((x = bytesmap_next(&q->keys, &pos))) {
+        const struct fsm_lane *l = x->value;
+
+        s->ready += check_lane(f, q, l);
+        running += l->running;
+        proposed += l->proposed;
+        jobs += l->jobs;
+    }
+    ASSERT(q->kept || jobs > 0);
+    ASSERT(running == q->running && proposed == q->proposed && jobs == q->jobs);
+    ASSERT(!q->open || q->lanes.first);
+    ASSERT(!q->open || q->limits.max_running == 0 ||
+           q->running + q->proposed < q->limits.max_running);
+    s->jobs += jobs;
+    s->pending += q->pending;
+    s->running += running;
+    s->proposed += proposed;
+}
+
+static uint64_t count_in(const struct order_tree *t, enum fsm_place place) {
+    uint64_t count = 0;
+
+    for (struct order_node *n = t->first; n; n = order_next(n), count++)
+        ASSERT(JOB_OF(n)->place == place);
+    return count;
+}
+
+uint64_t lines_check(const struct fsm *f) {
+    struct bytesmap_slot *x;
+    struct sums s = {0};
+    size_t pos = 0;
+
+    while ((x = bytesmap_next(&f->queues, &pos)))
+        check_queue(f, x->value, &s);
+    ASSERT(s.jobs == f->jobs.count);
+    ASSERT(s.pending == f->counts[S_PENDING]);
+    ASSERT(s.running == f->counts[S_RUNNING]);
+    return s.ready + s.proposed + count_in(&f->aside, FSM_PLACE_ASIDE) +
+           count_in(&f->earlier_jobs, FSM_PLACE_EARLIER);
+}

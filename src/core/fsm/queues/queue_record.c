@@ -1,0 +1,162 @@
+/* The record of a queue with settings, and what of it is in memory. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+
+struct fsm_queue_limits queue_limits_of(const struct record_queue *r) {
+    return (struct fsm_queue_limits){
+        .max_running = r->max_running,
+        .max_running_per_key = r->max_running_per_key,
+        .fair = r->fair,
+        .max_pending = r->max_pending,
+        .rate_starts = r->rate_starts,
+        .rate_period_ms = r->rate_period_ms,
+        .paused = r->paused,
+        .paused_until_ms = r->paused_until_ms,
+        .remove_after_ms = r->remove_after_ms,
+        .keep_jobs_max = r->keep_jobs_max,
+        .keep_bytes_max = r->keep_bytes_max,
+        .notifies = r->notify.len > 0,
+    };
+}
+
+bool queue_limits_ok(const struct fsm_queue_limits *l) {
+    return (l->rate_starts > 0) == (l->rate_period_ms > 0) && l->rate_period_ms >= 0 &&
+           l->rate_period_ms <= FSM_QUEUE_RATE_PERIOD_MS_MAX && l->paused_until_ms >= 0 &&
+           (l->paused || l->paused_until_ms == 0) && l->remove_after_ms >= -1;
+}
+
+bool queue_limits_any(const struct fsm_queue_limits *l) {
+    return l->max_running > 0 || l->max_running_per_key > 0 || l->fair || l->max_pending > 0 ||
+           l->rate_starts > 0 || l->paused || l->remove_after_ms != 0 || l->keep_jobs_max > 0 ||
+           l->keep_bytes_max > 0 || l->notifies;
+}
+
+int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
+                      struct record_queue *ret, struct overlay_entry **ret_entry) {
+    struct slice name = slice_of(q->name, strlen(q->name));
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    size_t at = 0;
+    int r = store_open(f, record_name_key('q', name, key), ret_entry);
+
+    *ret = (struct record_queue){0};
+    if (r < 0 || !(*ret_entry)->exists)
+        return r;
+    if (record_decode(&record_shape_queue, overlay_value(*ret_entry), ret, &at) == 0)
+        return 0;
+    errtext_set(a->err, "record of queue %s: malformed at byte %zu", q->name, at);
+    return ERR_CORRUPT;
+}
+
+int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,
+                     struct overlay_entry *e) {
+    uint8_t parts[4 * FSM_QUEUE_RATE_SLOTS];
+    int r;
+
+    for (size_t i = 0; i < FSM_QUEUE_RATE_SLOTS; i++)
+        put_le32(parts + 4 * i, q->rate.starts[i]);
+    rec->rate_part = q->limits.rate_starts > 0 ? q->rate.slot : 0;
+    rec->rate_parts = slice_of(parts, q->limits.rate_starts > 0 ? sizeof(parts) : 0);
+    rec->counted_index = q->ended.counted_index;
+    rec->ended = q->ended.jobs;
+    rec->ended_bytes = q->ended.bytes;
+    r = record_encode(&record_shape_queue, rec, &f->encode);
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+void queue_keep(struct fsm *f, struct fsm_queue *q) {
+    struct fsm_queue **at = &f->queues_kept;
+
+    ASSERT(!q->kept);
+    while (*at && strcmp((*at)->name, q->name) < 0)
+        at = &(*at)->next;
+    q->next = *at;
+    *at = q;
+    q->kept = true;
+    f->queues_kept_count++;
+}
+
+void queue_unkeep(struct fsm *f, struct fsm_queue *q) {
+    struct fsm_queue **at = &f->queues_kept;
+
+    ASSERT(q->kept);
+    while (*at != q)
+        at = &(*at)->next;
+    *at = q->next;
+    q->next = NULL;
+    q->kept = false;
+    f->queues_kept_count--;
+}
+
+int queues_load(struct fsm *f, struct slice name, const struct record_queue *rec) {
+    struct fsm_queue_limits l = queue_limits_of(rec);
+    struct fsm_queue *q;
+
+    if (name.len == 0 || name.len > FSM_QUEUE_BYTES_MAX || memchr(name.data, 0, name.len) ||
+        !queue_limits_ok(&l) || !queue_limits_any(&l) || rec->rate_part < 0 ||
+        !fsm_notify_rule_ok(rec->notify) ||
+        rec->rate_parts.len != (l.rate_starts > 0 ? 4 * FSM_QUEUE_RATE_SLOTS : 0))
+        return ERR_CORRUPT;
+    q = queues_of(f, name);
+    if (!q)
+        return -ENOMEM;
+    q->limits = l;
+    q->rate.slot = rec->rate_part;
+    for (size_t i = 0; i < rec->rate_parts.len / 4; i++)
+        q->rate.starts[i] = get_le32(rec->rate_parts.data + 4 * i);
+    q->ended = (struct fsm_queue_ended){
+        .counted_index = rec->counted_index, .jobs = rec->ended, .bytes = rec->ended_bytes};
+    retention_learn_queue(f, &l);
+    queue_keep(f, q);
+    return 0;
+}
+
+bool queues_match(const struct fsm *f, struct slice name, const struct record_queue *rec) {
+    const struct fsm_queue *q = bytesmap_get(&f->queues, name);
+    struct fsm_queue_limits l = queue_limits_of(rec);
+
+    if (!q || !q->kept || rec->rate_part != (l.rate_starts > 0 ? q->rate.slot : 0) ||
+        rec->counted_index != q->ended.counted_index || rec->ended != q->ended.jobs ||
+        rec->ended_bytes != q->ended.bytes)
+        return false;
+    for (size_t i = 0; i < rec->rate_parts.len / 4; i++)
+        if (q->rate.starts[i] != get_le32(rec->rate_parts.data + 4 * i))
+            return false;
+    return l.max_running == q->limits.max_running &&
+           l.max_running_per_key == q->limits.max_running_per_key && l.fair == q->limits.fair &&
+           l.max_pending == q->limits.max_pending && l.rate_starts == q->limits.rate_starts &&
+           l.rate_period_ms == q->limits.rate_period_ms && l.paused == q->limits.paused &&
+           l.paused_until_ms == q->limits.paused_until_ms &&
+           l.remove_after_ms == q->limits.remove_after_ms &&
+           l.keep_jobs_max == q->limits.keep_jobs_max &&
+           l.keep_bytes_max == q->limits.keep_bytes_max && l.notifies == q->limits.notifies;
+}
+
+int queues_started(struct fsm *f, struct apply *a, struct fsm_queue *q) {
+    struct overlay_entry *e;
+    struct record_queue rec;
+    int r;
+
+    if (q->limits.rate_starts == 0)
+        return 0;
+    r = queue_record_open(f, a, q, &rec, &e);
+    if (r < 0)
+        return r;
+    queue_rate_add(q, a->now_ms - f->clock_steps_ms);
+    return queue_record_put(f, q, &rec, e);
+}
+
+int queues_ended(struct fsm *f, struct apply *a, struct fsm_queue *q, struct record_job *job) {
+    struct overlay_entry *e;
+    struct record_queue rec;
+    int r;
+
+    if (q->ended.counted_index == 0)
+        return 0;
+    r = queue_record_open(f, a, q, &rec, &e);
+    if (r < 0)
+        return r;
+    job->run = ++q->ended.jobs;
+    job->run_bytes = q->ended.bytes += job->bytes;
+    return queue_record_put(f, q, &rec, e);
+}

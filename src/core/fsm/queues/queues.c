@@ -1,0 +1,219 @@
+/* Queues and their keys: which there are, what they have running, what they are allowed.
+ *
+ * A queue is in memory while it has a record or a job that has not ended, a key while it has such a
+ * job. See queues.h. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+static struct fsm_queue *queue_get(const struct fsm *f, struct slice name) {
+    return bytesmap_get(&f->queues, name);
+}
+
+static void queue_free(struct fsm_queue *q) {
+    ASSERT(q->keys.count == 0);
+    bytesmap_done(&q->keys);
+    free(q->name);
+    free(q);
+}
+
+char *queues_text(struct slice s) {
+    char *p = malloc(s.len + 1);
+
+    if (!p)
+        return NULL;
+    if (s.len > 0)
+        memcpy(p, s.data, s.len);
+    p[s.len] = '\0';
+    return p;
+}
+
+struct fsm_queue *queues_of(struct fsm *f, struct slice name) {
+    struct fsm_queue *q = queue_get(f, name);
+
+    if (q)
+        return q;
+    q = calloc(1, sizeof(*q));
+    if (!q)
+        return NULL;
+    q->plain.queue = q;
+    q->name = queues_text(name);
+    q->tally = q->name ? tally_enter(f, name) : NULL;
+    if (q->tally && bytesmap_put(&f->queues, slice_of(q->name, name.len), q) == 0)
+        return q;
+    if (q->tally)
+        tally_leave(f, q->tally);
+    queue_free(q);
+    return NULL;
+}
+
+void queues_drop_idle(struct fsm *f, struct fsm_queue *q) {
+    if (q->jobs > 0 || q->kept)
+        return;
+    ASSERT(!q->open);
+    (void) bytesmap_del(&f->queues, slice_of(q->name, strlen(q->name)));
+    tally_leave(f, q->tally);
+    queue_free(q);
+}
+
+static struct fsm_lane *lane_of(struct fsm *f, struct fsm_queue *q, struct slice key) {
+    struct fsm_lane *l = key.len > 0 ? bytesmap_get(&q->keys, key) : &q->plain;
+
+    if (l)
+        return l;
+    l = calloc(1, sizeof(*l));
+    if (!l)
+        return NULL;
+    *l = (struct fsm_lane){.queue = q, .key = queues_text(key), .turn = ++f->turns};
+    if (!l->key || bytesmap_put(&q->keys, slice_of(l->key, key.len), l) < 0) {
+        free(l->key);
+        free(l);
+        return NULL;
+    }
+    return l;
+}
+
+int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
+    struct record_lining s = {0};
+    struct fsm_queue *q = queues_of(f, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX));
+    size_t at;
+
+    ASSERT(!j->lane);
+    if (!q)
+        return -ENOMEM;
+    /* Specifications come from checked requests; one that cannot be read names no key. */
+    if (record_decode(&record_shape_lining, record_job_options(rec), &s, &at) < 0)
+        s = (struct record_lining){0};
+    s.limit_key = text_cut(s.limit_key, FSM_LIMIT_KEY_BYTES_MAX);
+    j->lane = lane_of(f, q, s.limit_key);
+    if (!j->lane) {
+        queues_drop_idle(f, q);
+        return -ENOMEM;
+    }
+    s.head_start_ms = MAX(MIN(s.head_start_ms, FSM_HEAD_START_MS_MAX), -FSM_HEAD_START_MS_MAX);
+    j->line.at = rec->created_at_ms - rec->created_steps_ms - s.head_start_ms;
+    j->line.tie = j->seq;
+    j->lane->jobs++;
+    q->jobs++;
+    return 0;
+}
+
+void queues_leave(struct fsm *f, struct fsm_job *j) {
+    struct fsm_lane *l = j->lane;
+    struct fsm_queue *q = l ? l->queue : NULL;
+
+    if (!l) /* memory ran out while it was made */
+        return;
+    ASSERT(j->place == FSM_PLACE_NONE);
+    ASSERT(l->jobs > 0 && q->jobs > 0);
+    j->lane = NULL;
+    q->jobs--;
+    if (--l->jobs == 0 && l->key) {
+        ASSERT(!l->open);
+        (void) bytesmap_del(&q->keys, slice_of(l->key, strlen(l->key)));
+        free(l->key);
+        free(l);
+    }
+    queues_drop_idle(f, q);
+}
+
+void queues_count(struct fsm *f, struct fsm_job *j, Chronos__V1__JobState from,
+                  Chronos__V1__JobState to) {
+    struct fsm_queue *q = j->lane->queue;
+
+    if (from == to)
+        return;
+    ASSERT(from != S_PENDING || q->pending > 0);
+    q->pending += (uint64_t) (to == S_PENDING) - (uint64_t) (from == S_PENDING);
+    q->tally->pending += (uint64_t) (to == S_PENDING) - (uint64_t) (from == S_PENDING);
+    q->tally->running += (uint64_t) (to == S_RUNNING) - (uint64_t) (from == S_RUNNING);
+    if (to == S_RUNNING || from == S_RUNNING)
+        lines_running(f, j, to == S_RUNNING ? 1 : -1);
+}
+
+void queues_free_all(struct fsm *f) {
+    struct bytesmap_slot *x, *y;
+    size_t i = 0, k;
+
+    while ((x = bytesmap_next(&f->queues, &i))) {
+        struct fsm_queue *q = x->value;
+
+        for (k = 0; (y = bytesmap_next(&q->keys, &k));) {
+            struct fsm_lane *l = y->value;
+
+            free(l->key);
+            free(l);
+        }
+        q->keys.count = 0;
+        queue_free(q);
+    }
+    bytesmap_done(&f->queues);
+}
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms) {
+    const struct fsm_queue_limits *l = &q->limits;
+
+    return l->paused && (l->paused_until_ms == 0 || now_ms < l->paused_until_ms);
+}
+
+enum fsm_queue_wait queues_open_at(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms,
+                                   uint32_t more, int64_t *ret_until_ms) {
+    const struct fsm_queue_limits *l = &q->limits;
+    int64_t again_ms;
+
+    *ret_until_ms = 0;
+    if (fsm_queue_paused(q, now_ms)) {
+        *ret_until_ms = l->paused_until_ms;
+        return FSM_QUEUE_PAUSED;
+    }
+    if (l->max_running > 0 && q->running + more >= l->max_running)
+        return FSM_QUEUE_MAX_RUNNING;
+    if (l->rate_starts > 0 && queue_rate_left(q, now_ms - f->clock_steps_ms, &again_ms) <= more) {
+        /* What is proposed may come to nothing: then there is room at once. */
+        *ret_until_ms = again_ms > 0 ? again_ms + f->clock_steps_ms : now_ms + 1;
+        return FSM_QUEUE_RATE;
+    }
+    return FSM_QUEUE_OPEN;
+}
+
+enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j, int64_t now_ms,
+                                    int64_t *ret_until_ms) {
+    const struct fsm_lane *l = j->lane;
+    uint32_t per_key = l->key ? l->queue->limits.max_running_per_key : 0;
+    enum fsm_queue_wait w = queues_open_at(f, l->queue, now_ms, 0, ret_until_ms);
+
+    if (w == FSM_QUEUE_OPEN && per_key > 0 && l->running >= per_key)
+        return FSM_QUEUE_MAX_PER_KEY;
+    return w;
+}
+
+/* ---- looking in ------------------------------------------------------------------------------ */
+
+const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name) {
+    ASSERT(f);
+    return queue_get(f, slice_of(name, strlen(name)));
+}
+
+size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_queue **ret,
+                       size_t max) {
+    struct bytesmap_slot *x;
+    size_t pos = 0, n = 0;
+
+    while ((x = bytesmap_next(&f->queues, &pos))) {
+        const struct fsm_queue *q = x->value;
+        size_t at = n;
+
+        if (strcmp(q->name, after) <= 0 || (n == max && strcmp(q->name, ret[n - 1]->name) > 0))
+            continue;
+        if (n == max)
+            at = --n;
+        for (; at > 0 && strcmp(ret[at - 1]->name, q->name) > 0; at--)
+            ret[at] = ret[at - 1];
+        ret[at] = q;
+        n++;
+    }
+    return n;
+}

@@ -1,0 +1,33 @@
+/* RewindSchedules, each item a schedule whose watermark lies in the future.
+ *
+ * While the clock was ahead ticks were decided that are still to come. Those that made a job, or
+ * will, stay as they are; the others are decided again when they are due, so that each tick has one
+ * outcome that counts. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+int apply_rewind_schedules(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                           struct fsm_result *res) {
+    const struct item_rewind *s = item;
+    struct fsm_schedule *view = u64map_get(&f->schedules, s->schedule_seq);
+    int64_t now_s = a->now_ms / 1000, to_s = now_s;
+    int r;
+
+    (void) raw;
+    res->schedule_seq = s->schedule_seq;
+    if (!view) {
+        res->code = FSM_NOT_FOUND;
+        return 0;
+    }
+    if (view->watermark_s <= now_s) {
+        res->code = FSM_STALE;
+        return 0;
+    }
+    r = schedule_load(f, a, view);
+    if (r == 0)
+        r = history_rewind(f, a, now_s, &to_s);
+    if (r < 0)
+        return r;
+    ASSERT(to_s < f->work.rec.watermark_s);
+    f->work.rec.watermark_s = to_s;
+    return schedule_store(f, a, FSM_SCHEDULE_STATE);
+}

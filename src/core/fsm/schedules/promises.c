@@ -1,0 +1,516 @@
+/* What a schedule promises of its runs: that they begin and end in time, and take no longer than
+ * usual.
+ *
+ * Each tick that is to run has one outcome for each promise, kept or broken, in its line of the
+ * history. A tick stands in the schedule's record from its decision until its run has ended, so
+ * what never begins is judged too: at its deadline, by DueJobs, which the leader proposes when the
+ * first one is due. What ends before is judged by its end. Deadlines count from the nominal instant
+ * and its delay, and are kept less the sum of all steps of the clock, so that setting the clock
+ * breaks no promise. A cancelled run has no outcome where none was due yet; ticks that were not to
+ * run have none at all. Runs by hand are judged by their length only. An edit leaves alone what is
+ * open. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include "lib/domain/delay.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define NUMBERS 9 /* of a tick in the record */
+#define VARINT_BYTES_MAX 10
+#define LEVEL 3
+#define TICKS_MAX (FSM_SCHEDULE_OPEN_MAX + FSM_SCHEDULE_BUFFERED_MAX)
+
+struct promised {
+    int64_t tick_s;
+    uint64_t ordinal; /* of its line */
+    uint64_t first;   /* job; 0: it waits for an open run to end */
+    uint64_t jobs;
+    int64_t start_by_ms, finish_by_ms; /* before it; 0: not promised, or it has its outcome */
+    int64_t long_ms;                   /* likewise: it may take so long */
+    int64_t long_by_ms;                /* when it will have taken longer; 0: it has not begun */
+    unsigned outcomes;
+};
+
+/* ---- what records hold ----------------------------------------------------------------------- */
+
+static int next_promised(struct wire_reader *r, struct promised *ret) {
+    uint64_t n[NUMBERS];
+    int rc = numbers_next(r, n, NUMBERS);
+
+    if (rc == 0)
+        *ret = (struct promised){.tick_s = (int64_t) n[0],
+                                 .ordinal = n[1],
+                                 .first = n[2],
+                                 .jobs = n[3],
+                                 .start_by_ms = (int64_t) n[4],
+                                 .finish_by_ms = (int64_t) n[5],
+                                 .long_ms = (int64_t) n[6],
+                                 .long_by_ms = (int64_t) n[7],
+                                 .outcomes = (unsigned) n[8]};
+    return rc;
+}
+
+static uint8_t *put_promised(uint8_t *p, const struct promised *x) {
+    p = wire_put_varint(p, (uint64_t) x->tick_s);
+    p = wire_put_varint(p, x->ordinal);
+    p = wire_put_varint(p, x->first);
+    p = wire_put_varint(p, x->jobs);
+    p = wire_put_varint(p, (uint64_t) x->start_by_ms);
+    p = wire_put_varint(p, (uint64_t) x->finish_by_ms);
+    p = wire_put_varint(p, (uint64_t) x->long_ms);
+    p = wire_put_varint(p, (uint64_t) x->long_by_ms);
+    return wire_put_varint(p, x->outcomes);
+}
+
+/* The next instant at which something is to be judged; INT64_MAX: none. */
+static int64_t next_of(const struct promised *x) {
+    int64_t at_ms = x->start_by_ms ? x->start_by_ms : INT64_MAX;
+
+    at_ms = x->finish_by_ms ? MIN(at_ms, x->finish_by_ms) : at_ms;
+    return x->long_by_ms ? MIN(at_ms, x->long_by_ms) : at_ms;
+}
+
+static bool next_of_all(struct slice packed, int64_t *ret_ms) {
+    struct wire_reader r = wire_reader_of(packed);
+    struct promised x;
+    size_t count = 0;
+    int rc;
+
+    *ret_ms = INT64_MAX;
+    while ((rc = next_promised(&r, &x)) == 0) {
+        if (++count > TICKS_MAX || x.ordinal == 0 || (x.first == 0) != (x.jobs == 0))
+            return false;
+        *ret_ms = MIN(*ret_ms, next_of(&x));
+    }
+    return rc == WIRE_END;
+}
+
+bool promises_record_ok(const struct record_schedule *rec) {
+    int64_t at_ms;
+
+    return next_of_all(rec->promised, &at_ms);
+}
+
+bool promises_are_late(struct slice packed) {
+    struct wire_reader r = wire_reader_of(packed);
+    struct promised x;
+
+    while (next_promised(&r, &x) == 0)
+        if (x.outcomes & PROMISES_BROKEN)
+            return true;
+    return false;
+}
+
+size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struct fsm_run *ret,
+                         size_t max) {
+    size_t n = 0;
+
+    for (size_t i = 0; n < max && i + NUMBERS <= rec->n_promised; i += NUMBERS) {
+        const uint64_t *x = rec->promised + i;
+
+        if (x[8] & PROMISES_BROKEN)
+            ret[n++] = (struct fsm_run){.first_job = x[2],
+                                        .job_seq = x[2],
+                                        .jobs = (uint32_t) x[3],
+                                        .tick_s = (int64_t) x[0],
+                                        .promises = (unsigned) x[8]};
+    }
+    return n;
+}
+
+static struct record_promises wants_of(const struct record_schedule *rec) {
+    struct record_promises x, none = {0};
+    size_t at;
+
+    return record_decode(&record_shape_promises, rec->spec, &x, &at) < 0 ? none : x;
+}
+
+/* ---- when the next one is due ---------------------------------------------------------------- */
+
+struct promise_due {
+    struct order_node node; /* at: less the sum of clock steps; tie: of the schedule */
+};
+
+void promises_forget(struct fsm *f, uint64_t seq) {
+    struct promise_due *d =
+        f->promises.by_seq.count > 0 ? u64map_del(&f->promises.by_seq, seq) : NULL;
+
+    if (!d)
+        return;
+    order_remove(&f->promises.due, &d->node);
+    free(d);
+}
+
+int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) {
+    struct promise_due *d;
+    int64_t at_ms;
+
+    if (packed.len == 0 || !next_of_all(packed, &at_ms) || at_ms == INT64_MAX) {
+        promises_forget(f, seq);
+        return 0;
+    }
+    d = u64map_get(&f->promises.by_seq, seq);
+    if (d && d->node.at == at_ms)
+        return 0;
+    if (d) {
+        order_remove(&f->promises.due, &d->node);
+    } else {
+        d = calloc(1, sizeof(*d));
+        if (!d || u64map_put(&f->promises.by_seq, seq, d) < 0) {
+            free(d);
+            return -ENOMEM;
+        }
+    }
+    d->node = (struct order_node){.at = at_ms, .tie = seq};
+    order_insert(&f->promises.due, &d->node);
+    return 0;
+}
+
+bool promises_match(const struct fsm *f, uint64_t seq, struct slice packed) {
+    const struct promise_due *d = u64map_get(&f->promises.by_seq, seq);
+    int64_t at_ms;
+
+    return next_of_all(packed, &at_ms) && at_ms == (d ? d->node.at : INT64_MAX);
+}
+
+int64_t promises_due_ms(const struct fsm *f) {
+    const struct order_node *first = f->promises.due.first;
+
+    return first ? first->at + f->clock_steps_ms : INT64_MAX;
+}
+
+void promises_free(struct fsm *f) {
+    struct u64map_slot *x;
+    size_t pos = 0;
+
+    while ((x = u64map_next(&f->promises.by_seq, &pos)))
+        free(x->value);
+    u64map_done(&f->promises.by_seq);
+    f->promises.due = (struct order_tree){0};
+}
+
+/* ---- judging --------------------------------------------------------------------------------- */
+
+/* How a run stands: instants less the sum of clock steps. */
+struct standing {
+    int64_t now_ms;
+    int64_t began_ms; /* 0: it has not */
+    int32_t ended;    /* JobState; 0: it is open */
+};
+
+static void decide(struct promised *x, enum promise which, bool kept) {
+    x->outcomes |= (unsigned) (kept ? PROMISE_KEPT : PROMISE_BROKEN) << 2 * which;
+}
+
+/* One that was cancelled before its deadline has neither kept nor broken it. */
+static void judge_start(struct promised *x, const struct standing *s) {
+    if (x->start_by_ms == 0)
+        return;
+    if (s->began_ms != 0)
+        decide(x, PROMISE_START, s->began_ms < x->start_by_ms);
+    else if (s->now_ms >= x->start_by_ms || s->ended == (int32_t) S_FAILED)
+        decide(x, PROMISE_START, false);
+    else if (s->ended == 0)
+        return;
+    x->start_by_ms = 0;
+}
+
+static void judge_finish(struct promised *x, const struct standing *s) {
+    bool counts = s->ended != 0 && s->ended != (int32_t) S_CANCELLED;
+
+    if (x->finish_by_ms == 0)
+        return;
+    if (counts || s->now_ms >= x->finish_by_ms)
+        decide(x, PROMISE_FINISH, counts && s->now_ms < x->finish_by_ms);
+    else if (s->ended == 0)
+        return;
+    x->finish_by_ms = 0;
+}
+
+static void judge_length(struct promised *x, const struct standing *s) {
+    bool counts = s->ended != 0 && s->ended != (int32_t) S_CANCELLED;
+    int64_t took_ms = s->now_ms - s->began_ms;
+
+    if (x->long_ms == 0)
+        return;
+    x->long_by_ms = s->began_ms != 0 ? s->began_ms + x->long_ms + 1 : 0;
+    if (s->began_ms != 0 && (counts || took_ms > x->long_ms))
+        decide(x, PROMISE_LENGTH, counts && took_ms <= x->long_ms);
+    else if (s->ended == 0)
+        return;
+    x->long_ms = x->long_by_ms = 0;
+}
+
+static int tell(struct fsm *f, struct apply *a, const struct promised *x, const struct standing *s,
+                enum health_kind kind, unsigned broken) {
+    const struct record_schedule *rec = &f->work.rec;
+    const struct fsm_run run = {
+        .first_job = x->first,
+        .jobs = (uint32_t) x->jobs,
+        .bad = (uint32_t) x->jobs,
+        .job_seq = x->first,
+        .tick_s = x->tick_s,
+        .state = s->ended != 0      ? (Chronos__V1__JobState) s->ended
+                 : s->began_ms != 0 ? S_RUNNING
+                                    : S_PENDING,
+        .ended_ms = s->ended != 0 ? a->now_ms : 0,
+        .began_ms = s->began_ms != 0 ? s->began_ms + f->clock_steps_ms : 0,
+        .promises = x->outcomes,
+    };
+    const struct health_change c = {.kind = kind,
+                                    .run = &run,
+                                    .broken = broken,
+                                    .failures = rec->consecutive_failures,
+                                    .broken_since_ms = rec->broken_since_ms,
+                                    .missed = rec->missed};
+
+    return broken ? schedule_health_set(f, a, &c) : 0;
+}
+
+/* All of @x that can be judged by now. */
+static int judge(struct fsm *f, struct apply *a, struct promised *x, const struct standing *s) {
+    unsigned before = x->outcomes, broken, length = PROMISE_BROKEN << 2 * PROMISE_LENGTH;
+    int r = 0;
+
+    judge_start(x, s);
+    judge_finish(x, s);
+    judge_length(x, s);
+    if (x->outcomes == before)
+        return 0;
+    broken = x->outcomes & ~before & PROMISES_BROKEN;
+    r = history_note(f, a, x->ordinal, x->outcomes);
+    if (r == 0)
+        r = tell(f, a, x, s, HEALTH_LATE, broken & ~length);
+    return r < 0 ? r : tell(f, a, x, s, HEALTH_LONG, broken & length);
+}
+
+/* ---- the ticks of f->work -------------------------------------------------------------------- */
+
+/* What is to happen to those that stand in the record. */
+struct change {
+    struct fsm *f;
+    struct apply *a;
+    uint64_t ordinal, first, job; /* which of them is meant */
+    struct standing standing;
+    struct promised with;
+    bool found;
+    unsigned outcomes;
+};
+
+/* Each through @each: 1 it stays, 0 it goes, negative. Then @more, unless it is NULL. */
+static int change_all(struct change *c, int (*each)(struct change *c, struct promised *x),
+                      const struct promised *more) {
+    struct slice old = c->f->work.rec.promised;
+    struct wire_reader r = wire_reader_of(old);
+    size_t most = old.len / NUMBERS + 1; /* each number of each may become ten bytes long */
+    uint8_t *packed = arena_alloc(&c->f->arena, most * NUMBERS * VARINT_BYTES_MAX), *p = packed;
+    struct promised x;
+    int rc = 0, stays = 0;
+
+    if (!packed)
+        return -ENOMEM;
+    while (stays >= 0 && (rc = next_promised(&r, &x)) == 0) {
+        stays = each(c, &x);
+        if (stays > 0)
+            p = put_promised(p, &x);
+    }
+    if (more)
+        p = put_promised(p, more);
+    c->f->work.rec.promised = slice_of(packed, (size_t) (p - packed));
+    return stays < 0 ? stays : rc < 0 ? ERR_CORRUPT : 0;
+}
+
+static int stay(struct change *c, struct promised *x) {
+    (void) c;
+    (void) x;
+    return 1;
+}
+
+/* ---- a tick is decided ----------------------------------------------------------------------- */
+
+unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
+    struct record_promises w;
+
+    if (f->feature_level < LEVEL || schedules_by_hand(o->cause) ||
+        (o->reason != (int32_t) REASON(WINDOW) && o->reason != (int32_t) REASON(MISSED) &&
+         o->reason != (int32_t) REASON(CAP) && o->reason != (int32_t) REASON(OVERLAP)))
+        return 0;
+    w = wants_of(&f->work.rec);
+    return (w.start_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_START : 0U) |
+           (w.finish_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_FINISH : 0U);
+}
+
+/* What takes longer is long; 0: nothing is, or nobody knows yet. */
+static int64_t long_of(const struct fsm *f, const struct record_promises *w) {
+    int64_t usual_ms;
+
+    if (w->longer_than_ms >= 0)
+        return w->longer_than_ms;
+    usual_ms = health_usual_ms(&f->work.rec);
+    return usual_ms > 0 ? MAX(usual_ms * -w->longer_than_ms / 1000, (int64_t) 1) : 0;
+}
+
+static int start_waiting(struct change *c, struct promised *x) {
+    if (x->ordinal != c->ordinal)
+        return 1;
+    c->found = true;
+    c->outcomes = x->outcomes;
+    x->ordinal = c->with.ordinal;
+    x->first = c->with.first;
+    x->jobs = c->with.jobs;
+    x->long_ms = c->with.long_ms;
+    return 1;
+}
+
+/* The jobs of a tick are the newest open ones. */
+static uint64_t count_jobs(const struct schedule_work *w, uint64_t first) {
+    size_t n = 0;
+
+    while (n < w->open_count && w->open[w->open_count - 1 - n] >= first)
+        n++;
+    return n;
+}
+
+int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
+                  uint64_t waited_in) {
+    struct change c = {
+        .f = f, .a = a, .ordinal = waited_in, .with = {.tick_s = o->tick_s, .ordinal = ordinal}};
+    struct record_promises w;
+    int64_t from_ms;
+    int r = 0;
+
+    if (f->feature_level < LEVEL)
+        return 0;
+    w = wants_of(&f->work.rec);
+    if (!o->waiting) {
+        c.with.first = o->job_seq;
+        c.with.jobs = count_jobs(&f->work, o->job_seq);
+        c.with.long_ms = long_of(f, &w);
+    }
+    if (waited_in > 0) { /* with the deadlines that it had from the start */
+        r = change_all(&c, start_waiting, NULL);
+        if (r == 0 && ordinal != waited_in)
+            r = history_note(f, a, ordinal, c.outcomes);
+    } else if (!schedules_by_hand(o->cause)) {
+        from_ms = o->tick_s * 1000 - f->clock_steps_ms +
+                  delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work.rec.name), o->tick_s);
+        c.with.start_by_ms =
+            w.start_within_ms > 0 ? MAX(from_ms + w.start_within_ms + 1, (int64_t) 1) : 0;
+        c.with.finish_by_ms =
+            w.finish_within_ms > 0 ? MAX(from_ms + w.finish_within_ms + 1, (int64_t) 1) : 0;
+    }
+    if (r < 0 || c.found || (!c.with.start_by_ms && !c.with.finish_by_ms && !c.with.long_ms))
+        return r;
+    return change_all(&c, stay, &c.with);
+}
+
+static int drop_waiting(struct change *c, struct promised *x) {
+    return x->ordinal != c->ordinal;
+}
+
+int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) {
+    struct change c = {.f = f, .a = a, .ordinal = ordinal};
+
+    return f->work.rec.promised.len > 0 ? change_all(&c, drop_waiting, NULL) : 0;
+}
+
+/* ---- its run --------------------------------------------------------------------------------- */
+
+static int begin_length(struct change *c, struct promised *x) {
+    if (c->job - x->first < x->jobs && x->long_ms > 0 && x->long_by_ms == 0) {
+        x->long_by_ms = c->standing.began_ms + x->long_ms + 1;
+        c->found = true;
+    }
+    return 1;
+}
+
+int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
+                        uint64_t job_seq) {
+    struct fsm_schedule *s = u64map_get(&f->schedules, rec->schedule_seq);
+    struct change c = {.f = f, .a = a, .job = job_seq, .standing = {.began_ms = rec->began_ms}};
+    int r;
+
+    if (!s || !s->promised || rec->began_ms == 0)
+        return 0;
+    r = schedule_load(f, a, s);
+    if (r == 0)
+        r = change_all(&c, begin_length, NULL);
+    if (r == 0 && c.found)
+        return schedule_store(f, a, FSM_SCHEDULE_STATE);
+    f->work.view = NULL;
+    return r;
+}
+
+static int end_run(struct change *c, struct promised *x) {
+    int r;
+
+    if (x->first == 0 || x->first != c->first)
+        return 1;
+    r = judge(c->f, c->a, x, &c->standing);
+    c->outcomes = x->outcomes;
+    return r;
+}
+
+int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
+    struct change c = {.f = f,
+                       .a = a,
+                       .first = end->first,
+                       .standing = {.now_ms = a->now_ms - f->clock_steps_ms,
+                                    .began_ms = end->began_ms,
+                                    .ended = end->bad == 0     ? (int32_t) S_COMPLETED
+                                             : end->failed > 0 ? (int32_t) S_FAILED
+                                                               : (int32_t) S_CANCELLED}};
+    int r = f->work.rec.promised.len > 0 ? change_all(&c, end_run, NULL) : 0;
+
+    end->promises = c.outcomes;
+    return r;
+}
+
+/* ---- deadlines ------------------------------------------------------------------------------- */
+
+/* When the first of its jobs began; 0: none has. */
+static int read_began(struct fsm *f, const struct promised *x, int64_t *ret_ms) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct record_job rec;
+    struct slice value;
+    size_t at;
+
+    *ret_ms = x->jobs > 1 ? each_began_ms(f, x->first) : 0;
+    for (uint64_t i = 0; i < x->jobs; i++) {
+        int r = seqmap_get(&f->jobs, x->first + i)
+                    ? store_read(f, record_job_key(x->first + i, key), &value)
+                    : STORE_NOT_FOUND;
+
+        if (r < 0)
+            return r;
+        if (r == 0 && record_decode(&record_shape_job, value, &rec, &at) < 0)
+            return ERR_CORRUPT;
+        if (r == 0 && rec.began_ms != 0)
+            *ret_ms = *ret_ms == 0 ? rec.began_ms : MIN(*ret_ms, rec.began_ms);
+    }
+    return 0;
+}
+
+static int judge_due(struct change *c, struct promised *x) {
+    int r;
+
+    if (next_of(x) > c->standing.now_ms)
+        return 1;
+    r = read_began(c->f, x, &c->standing.began_ms);
+    if (r == 0)
+        r = judge(c->f, c->a, x, &c->standing);
+    return r < 0 ? r : 1;
+}
+
+int promises_judge_first(struct fsm *f, struct apply *a) {
+    struct fsm_schedule *s = u64map_get(&f->schedules, f->promises.due.first->tie);
+    struct change c = {.f = f, .a = a, .standing = {.now_ms = a->now_ms - f->clock_steps_ms}};
+    int r;
+
+    ASSERT(s);
+    r = schedule_load(f, a, s);
+    if (r == 0)
+        r = change_all(&c, judge_due, NULL);
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
+}

@@ -1,0 +1,224 @@
+/* The run of a tick that is for each worker.
+ *
+ * It is as many jobs as there were workers, with numbers one behind the other. What follows the
+ * schedule, and its rule for failures, take them for one run: it ends with the last of them, and
+ * has completed when all of them have. Only ticks with more than one job are kept here.
+ * Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include <errno.h>
+
+#define NUMBERS 4 /* of a tick in the record */
+#define ENDED_NUMBERS 4
+#define VARINT_BYTES_MAX 10
+
+struct each_tick {
+    uint64_t first, count, left, bad;
+};
+
+/* What is known of those jobs of a tick that have ended; from feature level 3 on. */
+struct each_ended {
+    uint64_t first, bad, failed;
+    int64_t began_ms;
+};
+
+/* The next of @r. 0, WIRE_END, ERR_PROTO. */
+static int next_tick(struct wire_reader *r, struct each_tick *ret) {
+    uint64_t n[NUMBERS];
+    int rc = numbers_next(r, n, NUMBERS);
+
+    if (rc != 0)
+        return rc;
+    *ret = (struct each_tick){.first = n[0], .count = n[1], .left = n[2], .bad = n[3]};
+    return ret->first > 0 && ret->count > 1 && ret->left > 0 && ret->left <= ret->count ? 0
+                                                                                        : ERR_PROTO;
+}
+
+static uint8_t *put_tick(uint8_t *p, const struct each_tick *t) {
+    p = wire_put_varint(p, t->first);
+    p = wire_put_varint(p, t->count);
+    p = wire_put_varint(p, t->left);
+    return wire_put_varint(p, t->bad);
+}
+
+bool each_record_ok(const struct record_schedule *rec) {
+    struct wire_reader r = wire_reader_of(rec->each_open);
+    struct each_tick t;
+    int rc = 0;
+
+    while (rc == 0)
+        rc = next_tick(&r, &t);
+    return rc == WIRE_END;
+}
+
+int each_add(struct fsm *f, uint64_t first, uint64_t count) {
+    struct slice old = f->work.rec.each_open;
+    uint8_t *packed = arena_alloc(&f->arena, old.len + (size_t) NUMBERS * VARINT_BYTES_MAX);
+    struct each_tick t = {.first = first, .count = count, .left = count};
+
+    if (!packed)
+        return -ENOMEM;
+    if (old.len > 0)
+        memcpy(packed, old.data, old.len);
+    f->work.rec.each_open = slice_of(packed, (size_t) (put_tick(packed + old.len, &t) - packed));
+    return 0;
+}
+
+/* ---- those that have ended ------------------------------------------------------------------- */
+
+static int next_ended(struct wire_reader *r, struct each_ended *ret) {
+    uint64_t n[ENDED_NUMBERS];
+    int rc = numbers_next(r, n, ENDED_NUMBERS);
+
+    if (rc == 0)
+        *ret = (struct each_ended){
+            .first = n[0], .bad = n[1], .failed = n[2], .began_ms = (int64_t) n[3]};
+    return rc;
+}
+
+bool each_ended_ok(const struct record_schedule *rec) {
+    struct wire_reader r = wire_reader_of(rec->each_ended);
+    struct each_ended e;
+    int rc = 0;
+
+    while (rc == 0)
+        rc = next_ended(&r, &e);
+    return rc == WIRE_END;
+}
+
+int64_t each_began_ms(const struct fsm *f, uint64_t first) {
+    struct wire_reader r = wire_reader_of(f->work.rec.each_ended);
+    struct each_ended e;
+
+    while (next_ended(&r, &e) == 0)
+        if (e.first == first)
+            return e.began_ms;
+    return 0;
+}
+
+/* Nothing is noted before the first has ended, nor of those that did so at feature level 2. */
+static struct each_ended find_ended(const struct fsm *f, const struct each_tick *t) {
+    struct wire_reader r = wire_reader_of(f->work.rec.each_ended);
+    struct each_ended e;
+
+    while (next_ended(&r, &e) == 0)
+        if (e.first == t->first)
+            return e;
+    return (struct each_ended){.first = t->first, .bad = t->bad > 0, .failed = t->bad};
+}
+
+/* @e is what is known from now on; with @drop nothing. */
+static int keep_ended(struct fsm *f, const struct each_ended *e, bool drop) {
+    struct slice old = f->work.rec.each_ended;
+    struct wire_reader r = wire_reader_of(old);
+    uint8_t *packed = arena_alloc(&f->arena, old.len + ENDED_NUMBERS * VARINT_BYTES_MAX);
+    uint8_t *p = packed;
+    struct each_ended x;
+    int rc = 0;
+
+    if (!packed)
+        return -ENOMEM;
+    while (rc == 0) {
+        rc = next_ended(&r, &x);
+        if (rc == WIRE_END && !drop)
+            x = *e;
+        else if (rc != 0 || x.first == e->first)
+            continue;
+        p = wire_put_varint(p, x.first);
+        p = wire_put_varint(p, x.bad);
+        p = wire_put_varint(p, x.failed);
+        p = wire_put_varint(p, (uint64_t) x.began_ms);
+    }
+    f->work.rec.each_ended = slice_of(packed, (size_t) (p - packed));
+    return rc < 0 ? ERR_CORRUPT : 0;
+}
+
+static int64_t earlier(int64_t a_ms, int64_t b_ms) {
+    return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
+}
+
+/* What has completed has begun, also when that was at feature level 2. */
+static int64_t began_of(const struct fsm *f, const struct record_job *rec) {
+    return rec->began_ms == 0 && rec->state == (int32_t) S_COMPLETED
+               ? rec->started_at_ms - f->clock_steps_ms
+               : rec->began_ms;
+}
+
+static void add_job(const struct fsm *f, struct each_ended *e, const struct record_job *rec,
+                    uint64_t job_seq) {
+    e->bad += rec->state != (int32_t) S_COMPLETED;
+    if (e->failed == 0 && rec->state == (int32_t) S_FAILED)
+        e->failed = job_seq;
+    e->began_ms = earlier(e->began_ms, began_of(f, rec));
+}
+
+int each_mended(struct fsm *f, uint64_t job_seq) {
+    struct wire_reader r = wire_reader_of(f->work.rec.each_open);
+    struct each_tick t;
+    int rc;
+
+    while ((rc = next_tick(&r, &t)) == 0) {
+        struct each_ended e = find_ended(f, &t);
+
+        if (job_seq - t.first >= t.count || e.bad == 0)
+            continue;
+        e.failed = --e.bad == 0 ? 0 : e.failed;
+        return keep_ended(f, &e, /* drop= */ false);
+    }
+    return rc < 0 ? ERR_CORRUPT : 0;
+}
+
+/* ---- the end of a run ------------------------------------------------------------------------ */
+
+/* One of the jobs of @t, which @ret is about. */
+static int take_end(struct fsm *f, struct each_tick *t, const struct record_job *rec,
+                    struct run_end *ret) {
+    struct each_ended e = find_ended(f, t);
+
+    add_job(f, &e, rec, ret->last);
+    t->left--;
+    t->bad = t->bad == 0 && !ret->completed ? ret->last : t->bad;
+    ret->whole = t->left == 0;
+    ret->completed = t->bad == 0;
+    ret->job_seq = t->bad > 0 ? t->bad : ret->last;
+    ret->first = t->first;
+    ret->count = t->count;
+    ret->bad = e.bad;
+    ret->failed = e.failed;
+    ret->began_ms = e.began_ms;
+    return f->feature_level < 3 ? 0 : keep_ended(f, &e, /* drop= */ t->left == 0);
+}
+
+int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
+                   struct run_end *ret) {
+    struct slice old = f->work.rec.each_open;
+    struct wire_reader r = wire_reader_of(old);
+    struct each_ended one = {0};
+    struct each_tick t;
+    uint8_t *packed, *p;
+    int rc, told = 0;
+
+    add_job(f, &one, rec, job_seq);
+    *ret = (struct run_end){.whole = true,
+                            .completed = one.bad == 0,
+                            .job_seq = job_seq,
+                            .last = job_seq,
+                            .first = job_seq,
+                            .count = 1,
+                            .bad = one.bad,
+                            .failed = one.failed,
+                            .began_ms = one.began_ms};
+    if (old.len == 0)
+        return 0;
+    p = packed = arena_alloc(&f->arena, old.len + VARINT_BYTES_MAX);
+    if (!packed)
+        return -ENOMEM;
+    while ((rc = next_tick(&r, &t)) == 0) {
+        if (job_seq - t.first < t.count)
+            told = take_end(f, &t, rec, ret);
+        if (t.left > 0)
+            p = put_tick(p, &t);
+    }
+    f->work.rec.each_open = slice_of(packed, (size_t) (p - packed));
+    return rc < 0 ? ERR_CORRUPT : told;
+}

@@ -1,0 +1,446 @@
+/* When a schedule that follows others runs.
+ *
+ * It has no instants of its own: its ticks are those of the schedules before it. What becomes of
+ * theirs is noted while a command is applied, and told at its end to those that follow; so the next
+ * run is made by the very entry that ends the last one before it, and no failover can lose or
+ * double it. What is not run is told on in the same way.
+ *
+ * After one schedule there is nothing to remember: the end of its run decides. After several
+ * (a fan-in) a tick is open until all of them have had it and the rule is decided. A schedule has
+ * its ticks by the clock in ascending order: one that is past a tick has none there, so the tick is
+ * not common to all and is no tick of the follower. Backfilled ones come in any order and are held
+ * until all have them. A span that one of them did not run is recorded as such and closed for the
+ * others. Open ticks are bounded: the oldest that has no room is recorded as not run.
+ *
+ * A tick that none of them ran is not run, whatever the rule: there is nothing to follow.
+ * Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+#define NUMBERS 6 /* of an open tick in the record */
+#define VARINT_BYTES_MAX 10
+#define BITS_MAX ((1U << FSM_SCHEDULE_AFTER_MAX) - 1)
+
+STATIC_ASSERT(FSM_SCHEDULE_AFTER_MAX <= 16, "four bits say which of them decides");
+
+struct open_tick {
+    int64_t tick_s;
+    bool held; /* until all have it */
+    bool ran;  /* by one of them, to its end */
+    size_t by; /* whose outcome decides it, */
+    uint64_t job_seq;
+    uint32_t had, over, bad; /* one bit for each of them */
+};
+
+struct open_ticks {
+    struct open_tick items[FSM_SCHEDULE_OPEN_TICKS_MAX + 1];
+    size_t count;
+};
+
+enum verdict { WAIT, RUN, NEVER };
+
+/* ---- what the records hold ------------------------------------------------------------------- */
+
+static bool read_open(struct slice packed, struct open_ticks *ret) {
+    struct wire_reader numbers = wire_reader_of(packed);
+    uint64_t n[NUMBERS];
+    int r = 0;
+
+    ret->count = 0;
+    while ((r = wire_next_varint(&numbers, &n[0])) == 0) {
+        for (size_t i = 1; i < NUMBERS && r == 0; i++)
+            r = wire_next_varint(&numbers, &n[i]);
+        if (r != 0 || ret->count == FSM_SCHEDULE_OPEN_TICKS_MAX || n[0] > INT64_MAX ||
+            n[1] >> 2 >= FSM_SCHEDULE_AFTER_MAX || (n[2] | n[3] | n[4]) > BITS_MAX ||
+            (ret->count > 0 && (int64_t) n[0] <= ret->items[ret->count - 1].tick_s))
+            return false;
+        ret->items[ret->count++] = (struct open_tick){.tick_s = (int64_t) n[0],
+                                                      .held = n[1] & 1,
+                                                      .ran = n[1] >> 1 & 1,
+                                                      .by = n[1] >> 2,
+                                                      .had = (uint32_t) n[2],
+                                                      .over = (uint32_t) n[3],
+                                                      .bad = (uint32_t) n[4],
+                                                      .job_seq = n[5]};
+    }
+    return r >= 0;
+}
+
+static int pack_open(struct fsm *f, const struct open_ticks *o) {
+    uint8_t *packed = arena_alloc(&f->arena, o->count * NUMBERS * VARINT_BYTES_MAX + 1);
+    uint8_t *p = packed;
+
+    if (!packed)
+        return -ENOMEM;
+    for (size_t i = 0; i < o->count; i++) {
+        const struct open_tick *x = &o->items[i];
+
+        p = wire_put_varint(p, (uint64_t) x->tick_s);
+        p = wire_put_varint(p, (uint64_t) x->held | (uint64_t) x->ran << 1 | x->by << 2);
+        p = wire_put_varint(p, x->had);
+        p = wire_put_varint(p, x->over);
+        p = wire_put_varint(p, x->bad);
+        p = wire_put_varint(p, x->job_seq);
+    }
+    f->work.rec.open_ticks = slice_of(packed, (size_t) (p - packed));
+    return 0;
+}
+
+bool follow_record_ok(const struct record_schedule *rec) {
+    uint64_t before[FSM_SCHEDULE_AFTER_MAX];
+    struct open_ticks o;
+    size_t count;
+
+    return links_read(rec->follows, before, &count) && read_open(rec->open_ticks, &o) &&
+           (o.count == 0 || count > 1) && rec->gap_first_s <= rec->gap_last_s;
+}
+
+static struct record_following rule_of(struct slice spec) {
+    struct record_following x, none = {0};
+    size_t at;
+
+    return record_decode(&record_shape_following, spec, &x, &at) < 0 ? none : x;
+}
+
+bool follow_same_rule(struct slice spec, struct slice other) {
+    struct record_following x = rule_of(spec), y = rule_of(other);
+
+    return x.when == y.when && x.start_ms == y.start_ms && x.end_ms == y.end_ms;
+}
+
+/* ---- what is noted --------------------------------------------------------------------------- */
+
+static int note(struct fsm *f, struct follow_event e) {
+    struct follow *x = &f->follow;
+
+    if (x->events_count == x->events_cap) {
+        size_t cap = x->events_cap ? x->events_cap * 2 : 16;
+        struct follow_event *bigger = realloc(x->events, cap * sizeof(*bigger));
+
+        if (!bigger)
+            return -ENOMEM;
+        x->events = bigger;
+        x->events_cap = cap;
+    }
+    x->events[x->events_count++] = e;
+    return 0;
+}
+
+static bool is_followed(const struct fsm *f, uint64_t seq) {
+    const struct schedule_links *l = links_of(f, seq);
+
+    return l && l->after_count > 0;
+}
+
+int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again) {
+    uint64_t seq = f->work.rec.seq;
+
+    if ((again && o->fired) || o->reason == (int32_t) REASON(RAN_BEFORE) || !is_followed(f, seq))
+        return 0;
+    return note(f, (struct follow_event){.seq = seq,
+                                         .begins = !again,
+                                         .ends = !o->fired,
+                                         .joined = joined,
+                                         .cause = o->cause,
+                                         .tick_s = o->tick_s,
+                                         .last_tick_s = o->last_tick_s,
+                                         .count = o->count});
+}
+
+int follow_run_ended(struct fsm *f, const struct record_job *rec, const struct run_end *end) {
+    if (!is_followed(f, rec->schedule_seq))
+        return 0;
+    return note(f, (struct follow_event){.seq = rec->schedule_seq,
+                                         .ends = true,
+                                         .completed = end->completed,
+                                         .cause = rec->tick_reason,
+                                         .tick_s = rec->tick_s,
+                                         .last_tick_s = rec->tick_s,
+                                         .count = 1,
+                                         .job_seq = end->job_seq});
+}
+
+int follow_withdraw(struct fsm *f, int64_t after_s) {
+    if (!is_followed(f, f->work.rec.seq))
+        return 0;
+    return note(
+        f, (struct follow_event){.seq = f->work.rec.seq, .withdrawn = true, .tick_s = after_s});
+}
+
+/* ---- one tick of f->work --------------------------------------------------------------------- */
+
+static enum verdict judge(const struct open_tick *x, size_t before_count, int32_t when) {
+    uint32_t all = (1U << before_count) - 1;
+
+    if (x->had != all)
+        return WAIT;
+    if (when == (int32_t) RULE(ANY_FAILED) && x->bad && x->ran)
+        return RUN;
+    if (when == (int32_t) RULE(ALL_SUCCESS) && x->bad)
+        return NEVER;
+    if (x->over != all)
+        return WAIT;
+    return x->ran && when != (int32_t) RULE(ANY_FAILED) ? RUN : NEVER;
+}
+
+/* The first that did not complete decides; without one the last that ended. */
+static void take_end(struct open_tick *x, size_t which, const struct follow_event *e) {
+    uint32_t bit = 1U << which;
+
+    if (!x->bad) {
+        x->by = which;
+        x->job_seq = e->job_seq;
+    }
+    x->over |= bit;
+    x->bad |= e->completed ? 0 : bit;
+    x->ran = x->ran || e->job_seq > 0;
+}
+
+static int not_run(struct fsm *f, struct apply *a, struct outcome o, uint64_t by) {
+    int r = follow_name(f, a, by, &o.after);
+
+    if (o.reason == 0)
+        o.reason = REASON(NOT_FOLLOWED);
+    if (!schedules_by_hand(o.cause))
+        o.cause = REASON(NOT_FOLLOWED);
+    return r < 0 ? r : history_add(f, a, &o, NULL);
+}
+
+static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enum verdict v,
+                  const struct schedule_links *l, const struct follow_event *e) {
+    struct outcome o = {.tick_s = x->tick_s,
+                        .last_tick_s = x->tick_s,
+                        .count = 1,
+                        .cause = e->cause,
+                        .job_seq = x->job_seq,
+                        .apart = l->before_count == 1 && !e->joined};
+
+    if (v == NEVER)
+        return not_run(f, a, o, l->before[x->by]);
+    if (a->created_bytes == 0 || a->created_bytes + f->work.rec.job.len <= FSM_CREATED_BYTES_MAX)
+        return schedule_decide(f, a, x->tick_s, REASON(FOLLOWED), false);
+    o.reason = REASON(CAP);
+    o.job_seq = 0;
+    return not_run(f, a, o, l->before[x->by]);
+}
+
+/* ---- after one schedule ---------------------------------------------------------------------- */
+
+static int after_one(struct fsm *f, struct apply *a, const struct schedule_links *l,
+                     const struct follow_event *e, int32_t when) {
+    struct open_tick x = {.tick_s = e->tick_s, .had = 1};
+
+    if (e->count == 1) {
+        take_end(&x, 0, e);
+        return decide(f, a, &x, judge(&x, 1, when), l, e);
+    }
+    return not_run(f, a,
+                   (struct outcome){.tick_s = e->tick_s,
+                                    .last_tick_s = e->last_tick_s,
+                                    .count = e->count,
+                                    .cause = e->cause,
+                                    .apart = !e->joined},
+                   e->seq);
+}
+
+/* ---- after several --------------------------------------------------------------------------- */
+
+static void take_out(struct open_ticks *o, size_t i) {
+    o->count--;
+    memmove(o->items + i, o->items + i + 1, (o->count - i) * sizeof(o->items[0]));
+}
+
+/* The first at @tick_s or after it. */
+static size_t place_of(const struct open_ticks *o, int64_t tick_s) {
+    size_t i = 0;
+
+    while (i < o->count && o->items[i].tick_s < tick_s)
+        i++;
+    return i;
+}
+
+static bool has(const struct open_ticks *o, size_t i, int64_t tick_s) {
+    return i < o->count && o->items[i].tick_s == tick_s;
+}
+
+/* By the clock; not by hand, nor because others had theirs. */
+static bool by_clock(int32_t cause) {
+    return !schedules_by_hand(cause) && cause != (int32_t) REASON(FOLLOWED) &&
+           cause != (int32_t) REASON(NOT_FOLLOWED);
+}
+
+/* It has none before @tick_s any more: what waits for it there is common to fewer than all. */
+static void pass(struct open_ticks *o, uint32_t bit, int64_t tick_s) {
+    for (size_t i = 0; i < o->count && o->items[i].tick_s < tick_s;) {
+        if (o->items[i].held || (o->items[i].had & bit))
+            i++;
+        else
+            take_out(o, i);
+    }
+}
+
+static int skip_one(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, uint64_t by) {
+    return not_run(f, a,
+                   (struct outcome){.tick_s = tick_s,
+                                    .last_tick_s = tick_s,
+                                    .count = 1,
+                                    .cause = REASON(NOT_FOLLOWED),
+                                    .reason = reason},
+                   by);
+}
+
+/* One line for a span that several of them did not run. */
+static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint32_t bit,
+                      const struct follow_event *e) {
+    struct record_schedule *rec = &f->work.rec;
+    bool known = e->tick_s <= rec->gap_last_s && e->last_tick_s >= rec->gap_first_s;
+    int r = 0;
+
+    for (size_t i = place_of(o, e->tick_s);
+         r == 0 && i < o->count && o->items[i].tick_s <= e->last_tick_s;) {
+        int64_t tick_s = o->items[i].tick_s;
+
+        if (o->items[i].held || (o->items[i].had & bit)) {
+            i++;
+            continue;
+        }
+        take_out(o, i);
+        if (known)
+            r = skip_one(f, a, tick_s, 0, e->seq);
+    }
+    if (r == 0 && !known)
+        r = not_run(f, a,
+                    (struct outcome){.tick_s = e->tick_s,
+                                     .last_tick_s = e->last_tick_s,
+                                     .count = e->count,
+                                     .cause = REASON(NOT_FOLLOWED)},
+                    e->seq);
+    rec->gap_first_s = known ? MIN(rec->gap_first_s, e->tick_s) : e->tick_s;
+    rec->gap_last_s = known ? MAX(rec->gap_last_s, e->last_tick_s) : e->last_tick_s;
+    return r;
+}
+
+/* There is no room for it: what it still waits for is to blame. */
+static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_links *l,
+                       struct open_ticks *o) {
+    const struct open_tick x = o->items[0];
+    uint32_t all = (1U << l->before_count) - 1, open = x.had != all ? ~x.had : ~x.over;
+    size_t which = 0;
+
+    while (which + 1 < l->before_count && !(open & 1U << which))
+        which++;
+    take_out(o, 0);
+    return skip_one(f, a, x.tick_s, REASON(CAP), l->before[which]);
+}
+
+/* Open the tick of @e, unless it is. */
+static int begin(struct fsm *f, struct apply *a, const struct schedule_links *l,
+                 struct open_ticks *o, const struct follow_event *e) {
+    const struct record_schedule *rec = &f->work.rec;
+    size_t i = place_of(o, e->tick_s);
+
+    if (has(o, i, e->tick_s))
+        return 0;
+    if (by_clock(e->cause) && e->tick_s >= rec->gap_first_s && e->tick_s <= rec->gap_last_s)
+        return 0; /* recorded */
+    memmove(o->items + i + 1, o->items + i, (o->count - i) * sizeof(o->items[0]));
+    o->items[i] = (struct open_tick){
+        .tick_s = e->tick_s, .held = !by_clock(e->cause) && e->cause != (int32_t) REASON(TRIGGER)};
+    if (++o->count <= FSM_SCHEDULE_OPEN_TICKS_MAX)
+        return 0;
+    return drop_oldest(f, a, l, o);
+}
+
+static int after_several(struct fsm *f, struct apply *a, const struct schedule_links *l,
+                         const struct follow_event *e, int32_t when) {
+    struct open_ticks o;
+    struct open_tick x;
+    size_t which = 0, i;
+    int r;
+
+    while (l->before[which] != e->seq)
+        which++;
+    if (!read_open(f->work.rec.open_ticks, &o))
+        return ERR_CORRUPT;
+    if (e->begins && by_clock(e->cause))
+        pass(&o, 1U << which, e->tick_s);
+    if (e->count > 1)
+        r = close_span(f, a, &o, 1U << which, e);
+    else
+        r = e->begins ? begin(f, a, l, &o, e) : 0;
+    i = place_of(&o, e->tick_s);
+    if (r == 0 && e->count == 1 && has(&o, i, e->tick_s)) {
+        o.items[i].had |= e->begins ? 1U << which : 0;
+        if (e->ends && (o.items[i].had & ~o.items[i].over & 1U << which))
+            take_end(&o.items[i], which, e);
+        x = o.items[i];
+        if (judge(&x, l->before_count, when) != WAIT) {
+            take_out(&o, i);
+            r = decide(f, a, &x, judge(&x, l->before_count, when), l, e);
+        }
+    }
+    return r < 0 ? r : pack_open(f, &o);
+}
+
+int follow_drop_open(struct fsm *f, struct apply *a) {
+    const struct schedule_links *l = links_of(f, f->work.rec.seq);
+    struct open_ticks o;
+    int r = 0;
+
+    if (!read_open(f->work.rec.open_ticks, &o))
+        return ERR_CORRUPT;
+    for (size_t i = 0; r == 0 && i < o.count; i++)
+        r = skip_one(f, a, o.items[i].tick_s, REASON(DELETED), l->before[o.items[i].by]);
+    f->work.rec.open_ticks = (struct slice){0};
+    f->work.rec.gap_first_s = f->work.rec.gap_last_s = 0;
+    return r;
+}
+
+/* ---- the end of a command -------------------------------------------------------------------- */
+
+static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
+                const struct follow_event *e) {
+    struct record_following rule = rule_of(f->work.rec.spec);
+    struct slice name;
+    int r;
+
+    if (e->withdrawn) {
+        r = follow_name(f, a, e->seq, &name);
+        return r < 0 ? r : history_unfollow(f, a, name, e->tick_s);
+    }
+    if (e->last_tick_s * 1000 < rule.start_ms ||
+        (rule.end_ms > 0 && e->tick_s * 1000 >= rule.end_ms))
+        return 0; /* it has no such tick */
+    return l->before_count == 1 ? after_one(f, a, l, e, rule.when)
+                                : after_several(f, a, l, e, rule.when);
+}
+
+static int tell(struct fsm *f, struct apply *a, uint64_t seq, const struct follow_event *e) {
+    const struct schedule_links *l = links_of(f, seq);
+    int r;
+
+    if (l->before_count == 1 ? !e->ends && !e->withdrawn : e->withdrawn)
+        return 0; /* what was decided of a tick that several have had stands */
+    r = schedule_load(f, a, u64map_get(&f->schedules, seq));
+    if (r == 0)
+        r = hear(f, a, l, e);
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
+}
+
+/* What one hears may be something to tell to others. It ends, for there is no cycle. */
+int follow_settle(struct fsm *f, struct apply *a) {
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < f->follow.events_count; i++) {
+        const struct follow_event e = f->follow.events[i]; /* the array may grow */
+        const struct schedule_links *l = links_of(f, e.seq);
+
+        for (size_t k = 0; r == 0 && l && k < l->after_count; k++)
+            r = tell(f, a, l->after[k], &e);
+    }
+    f->follow.events_count = 0;
+    return r;
+}

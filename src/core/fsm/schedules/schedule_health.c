@@ -1,0 +1,412 @@
+/* How the runs of a schedule ended, and whether it is well.
+ *
+ * A run that failed with all its tries makes a schedule broken, until one completes. A run that was
+ * cancelled says nothing. Runs by hand count like others. A job that runs a failed one again is no
+ * run of its own: when it completes, the run that it repeats has completed, as if it had never
+ * failed. A deleted schedule takes its health with it. Everything here begins at feature level 3;
+ * runs that ended before are not known. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define NUMBERS 12 /* of a run in the record */
+#define VARINT_BYTES_MAX 10
+#define LEVEL 3
+
+struct runs {
+    struct fsm_run items[FSM_SCHEDULE_RUNS_MAX + 1]; /* oldest first */
+    size_t count;
+};
+
+/* ---- what the record holds ------------------------------------------------------------------- */
+
+static struct fsm_run run_of(const uint64_t n[NUMBERS]) {
+    return (struct fsm_run){
+        .first_job = n[0],
+        .jobs = (uint32_t) n[1],
+        .bad = (uint32_t) n[2],
+        .job_seq = n[0] + n[3],
+        .tick_s = (int64_t) n[4],
+        .state = (Chronos__V1__JobState) n[5],
+        .reason = (Chronos__V1__FailureReason) n[6],
+        .exit_code = (int32_t) n[7],
+        .term_signal = (int32_t) n[8],
+        .began_ms = n[10] > 0 ? (int64_t) (n[9] - (n[10] - 1)) : 0,
+        .ended_ms = (int64_t) n[9],
+        .promises = (unsigned) n[11],
+    };
+}
+
+static bool read_runs(struct slice packed, struct runs *ret) {
+    struct wire_reader r = wire_reader_of(packed);
+    uint64_t n[NUMBERS];
+    int rc;
+
+    ret->count = 0;
+    while ((rc = numbers_next(&r, n, NUMBERS)) == 0) {
+        if (ret->count == FSM_SCHEDULE_RUNS_MAX || n[0] == 0 || n[1] == 0 || n[1] > UINT32_MAX ||
+            n[2] > n[1] || n[5] < S_COMPLETED || n[5] > S_CANCELLED)
+            return false;
+        ret->items[ret->count++] = run_of(n);
+    }
+    return rc == WIRE_END;
+}
+
+static int pack_runs(struct fsm *f, const struct runs *runs) {
+    uint8_t *packed = arena_alloc(&f->arena, runs->count * NUMBERS * VARINT_BYTES_MAX + 1);
+    uint8_t *p = packed;
+
+    if (!packed)
+        return -ENOMEM;
+    for (size_t i = 0; i < runs->count; i++) {
+        const struct fsm_run *x = &runs->items[i];
+        const uint64_t n[NUMBERS] = {
+            x->first_job,
+            x->jobs,
+            x->bad,
+            x->job_seq - x->first_job,
+            (uint64_t) x->tick_s,
+            (uint64_t) x->state,
+            (uint64_t) x->reason,
+            (uint32_t) x->exit_code,
+            (uint32_t) x->term_signal,
+            (uint64_t) x->ended_ms,
+            x->began_ms == 0 ? 0 : (uint64_t) (x->ended_ms - x->began_ms) + 1,
+            x->promises,
+        };
+
+        for (size_t k = 0; k < NUMBERS; k++)
+            p = wire_put_varint(p, n[k]);
+    }
+    f->work.rec.runs = slice_of(packed, (size_t) (p - packed));
+    return 0;
+}
+
+bool health_record_ok(const struct record_schedule *rec) {
+    struct runs runs;
+
+    return read_runs(rec->runs, &runs) && each_ended_ok(rec) &&
+           rec->last_line.len <= FSM_SCHEDULE_LINE_BYTES_MAX && promises_record_ok(rec);
+}
+
+int64_t health_usual_ms(const struct record_schedule *rec) {
+    struct runs runs;
+
+    return read_runs(rec->runs, &runs) ? fsm_schedule_usual_ms(runs.items, runs.count) : 0;
+}
+
+size_t fsm_schedule_runs(const Chronos__Internal__V1__ScheduleRecord *rec,
+                         struct fsm_run ret[FSM_SCHEDULE_RUNS_MAX]) {
+    size_t count = MIN(rec->n_runs / NUMBERS, (size_t) FSM_SCHEDULE_RUNS_MAX);
+
+    for (size_t i = 0; i < count; i++)
+        ret[i] = run_of(rec->runs + i * NUMBERS);
+    return count;
+}
+
+static int by_size(const void *a, const void *b) {
+    int64_t x = *(const int64_t *) a, y = *(const int64_t *) b;
+
+    return (x > y) - (x < y);
+}
+
+int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count) {
+    int64_t took_ms[FSM_SCHEDULE_RUNS_MAX];
+    size_t n = 0;
+
+    ASSERT(count <= FSM_SCHEDULE_RUNS_MAX);
+    for (size_t i = 0; i < count; i++)
+        if (runs[i].state == S_COMPLETED && runs[i].began_ms != 0)
+            took_ms[n++] = runs[i].ended_ms - runs[i].began_ms;
+    if (n < FSM_SCHEDULE_RUNS_USUAL)
+        return 0;
+    qsort(took_ms, n, sizeof(took_ms[0]), by_size);
+    return MAX(took_ms[n / 2], (int64_t) 1);
+}
+
+uint64_t fsm_schedules_unwell(const struct fsm *f) {
+    return f->unwell.count;
+}
+
+const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos) {
+    const struct u64map_slot *x = u64map_next(&f->unwell, pos);
+
+    return x ? x->value : NULL;
+}
+
+int fsm_schedule_next_trouble(struct fsm *f, size_t *pos, struct fsm_trouble *ret) {
+    const struct u64map_slot *x = u64map_next(&f->troubled, pos);
+    const struct fsm_schedule *s = x ? x->value : NULL;
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    struct record_schedule rec;
+    struct slice value;
+    size_t at;
+    int r;
+
+    if (!s)
+        return FSM_READ_NOT_FOUND;
+    r = store_read(f, record_schedule_key(s->seq, key), &value);
+    if (r != 0 || record_decode(&record_shape_schedule, value, &rec, &at) < 0 ||
+        rec.name.len >= sizeof(ret->name))
+        return r < 0 ? r : ERR_CORRUPT;
+    *ret = (struct fsm_trouble){.broken_since_ms = rec.broken_since_ms, .late = s->late};
+    memcpy(ret->name, rec.name.data, rec.name.len);
+    return 0;
+}
+
+/* @s is in @m, or not. */
+static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
+    if (is_in)
+        return u64map_put(m, s->seq, s);
+    if (m->count > 0)
+        (void) u64map_del(m, s->seq);
+    return 0;
+}
+
+int health_list(struct fsm *f, struct fsm_schedule *s) {
+    int r = keep_in(&f->unwell, s, s->unwell);
+
+    return r < 0 ? r : keep_in(&f->troubled, s, s->broken || s->late);
+}
+
+int64_t health_failed_before(const struct fsm *f) {
+    struct runs runs;
+
+    if (!read_runs(f->work.rec.runs, &runs))
+        return 0;
+    for (size_t i = runs.count; i >= 2; i--)
+        if (runs.items[i - 2].state == S_FAILED)
+            return runs.items[i - 2].ended_ms;
+    return 0;
+}
+
+/* ---- the one setter -------------------------------------------------------------------------- */
+
+int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) {
+    struct record_schedule *rec = &f->work.rec;
+    int r;
+
+    ASSERT(f->work.view);
+    ASSERT(f->feature_level >= LEVEL);
+    ASSERT((c->failures > 0) == (c->broken_since_ms != 0));
+    ASSERT((c->tick == NULL) != (c->run == NULL));
+    r = notices_health(f, a, c);
+    rec->consecutive_failures = c->failures;
+    rec->broken_since_ms = c->broken_since_ms;
+    rec->missed = c->missed;
+    return r;
+}
+
+/* ---- runs that end --------------------------------------------------------------------------- */
+
+struct slice fsm_last_line(struct slice output) {
+    size_t end = output.len, begin;
+
+    while (end > 0 && output.data[end - 1] <= ' ')
+        end--;
+    for (begin = end; begin > 0; begin--)
+        if (output.data[begin - 1] == '\n' || output.data[begin - 1] == '\r')
+            break;
+    if (begin == end)
+        return (struct slice){0};
+    output = slice_of(output.data + begin, end - begin);
+    return slice_of(output.data, utf8_cut(output, FSM_SCHEDULE_LINE_BYTES_MAX));
+}
+
+static int keep_line(struct fsm *f, struct slice output) {
+    struct slice line = fsm_last_line(output);
+    void *copy = line.len > 0 ? arena_memdup(&f->arena, line.data, line.len) : NULL;
+
+    if (line.len > 0 && !copy)
+        return -ENOMEM;
+    f->work.rec.last_line = slice_of(copy, line.len);
+    return 0;
+}
+
+static void take_facts(struct fsm_run *run, const struct record_job *rec) {
+    run->reason = (Chronos__V1__FailureReason) rec->failure_reason;
+    run->exit_code = rec->exit_code;
+    run->term_signal = rec->term_signal;
+}
+
+/* Of several jobs the first that failed tells why; it may have been removed by now. */
+static int read_failed(struct fsm *f, struct apply *a, struct fsm_run *run) {
+    struct record_job rec;
+    int r = jobs_read_ended(f, a, run->job_seq, &rec);
+
+    if (r != 0)
+        return r == STORE_NOT_FOUND ? keep_line(f, (struct slice){0}) : r;
+    take_facts(run, &rec);
+    return keep_line(f, rec.output_tail);
+}
+
+static int add_run(struct fsm *f, const struct fsm_run *run) {
+    struct runs runs;
+
+    if (!read_runs(f->work.rec.runs, &runs))
+        return ERR_CORRUPT;
+    runs.items[runs.count++] = *run;
+    if (runs.count > FSM_SCHEDULE_RUNS_MAX)
+        memmove(runs.items, runs.items + 1, --runs.count * sizeof(runs.items[0]));
+    return pack_runs(f, &runs);
+}
+
+/* How it stands once @run, the newest, has ended. */
+static struct health_change change_by(const struct record_schedule *rec,
+                                      const struct fsm_run *run) {
+    struct health_change c = {.kind = HEALTH_ENDED,
+                              .run = run,
+                              .failures = rec->consecutive_failures,
+                              .broken_since_ms = rec->broken_since_ms,
+                              .missed = rec->missed};
+
+    if (run->state == S_FAILED) {
+        c.kind = HEALTH_FAILED;
+        c.broken_since_ms = c.failures++ == 0 ? MAX(run->ended_ms, (int64_t) 1) : c.broken_since_ms;
+    } else if (run->state == S_COMPLETED) {
+        c.kind = c.failures > 0 ? HEALTH_FIXED : HEALTH_ENDED;
+        c.failures = c.missed = 0;
+        c.broken_since_ms = 0;
+    }
+    return c;
+}
+
+int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
+                     const struct run_end *end) {
+    struct fsm_run run = {
+        .first_job = end->first,
+        .jobs = (uint32_t) end->count,
+        .bad = (uint32_t) end->bad,
+        .job_seq = end->failed > 0 ? end->failed : end->job_seq,
+        .tick_s = rec->tick_s,
+        .state = end->bad == 0     ? S_COMPLETED
+                 : end->failed > 0 ? S_FAILED
+                                   : S_CANCELLED,
+        .began_ms = end->began_ms == 0 ? 0 : MIN(end->began_ms + f->clock_steps_ms, a->now_ms),
+        .ended_ms = a->now_ms,
+        .promises = end->promises,
+    };
+    struct health_change c;
+    int r;
+
+    if (f->feature_level < LEVEL)
+        return 0;
+    if (run.job_seq == end->last) {
+        take_facts(&run, rec);
+        r = keep_line(f, rec->output_tail);
+    } else {
+        r = read_failed(f, a, &run);
+    }
+    if (r == 0)
+        r = add_run(f, &run);
+    c = change_by(&f->work.rec, &run);
+    return r < 0 ? r : schedule_health_set(f, a, &c);
+}
+
+/* ---- runs that are run again ----------------------------------------------------------------- */
+
+/* The run that has job @seq; SIZE_MAX: it is too old. */
+static size_t find_run(const struct runs *runs, uint64_t seq) {
+    size_t i = runs->count;
+
+    while (i > 0 && seq - runs->items[i - 1].first_job >= runs->items[i - 1].jobs)
+        i--;
+    return i > 0 ? i - 1 : SIZE_MAX;
+}
+
+/* Those that failed behind the last that completed. @from has. */
+static void count_failures(const struct runs *runs, size_t from, struct health_change *c) {
+    c->failures = 0;
+    c->broken_since_ms = 0;
+    for (size_t i = from; i < runs->count; i++) {
+        if (runs->items[i].state == S_COMPLETED) {
+            c->failures = 0;
+            c->broken_since_ms = 0;
+        } else if (runs->items[i].state == S_FAILED && c->failures++ == 0) {
+            c->broken_since_ms = MAX(runs->items[i].ended_ms, (int64_t) 1);
+        }
+    }
+}
+
+/* @run has completed after all, by the job @seq. */
+static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, uint64_t seq,
+                const struct record_job *rec) {
+    struct record_schedule *s = &f->work.rec;
+    struct fsm_run *run = &runs->items[at];
+    bool newest = at + 1 == runs->count;
+    struct health_change c = {.kind = HEALTH_ENDED, .run = run, .missed = newest ? 0 : s->missed};
+    int r = 0;
+
+    run->state = S_COMPLETED;
+    run->job_seq = seq;
+    run->began_ms = rec->began_ms == 0 ? 0 : MIN(rec->began_ms + f->clock_steps_ms, a->now_ms);
+    run->ended_ms = a->now_ms;
+    take_facts(run, rec);
+    if (newest)
+        r = keep_line(f, rec->output_tail);
+    count_failures(runs, at, &c);
+    if (s->consecutive_failures > 0 && c.failures == 0)
+        c.kind = HEALTH_FIXED;
+    if (r == 0)
+        r = pack_runs(f, runs);
+    return r < 0 ? r : schedule_health_set(f, a, &c);
+}
+
+int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
+                          uint64_t job_seq) {
+    struct fsm_schedule *s = u64map_get(&f->schedules, rec->again_schedule);
+    struct runs runs;
+    size_t at;
+    int r;
+
+    ASSERT(!f->work.view);
+    if (!s || rec->state != (int32_t) S_COMPLETED)
+        return 0; /* deleted; or the run is what it was */
+    r = schedule_load(f, a, s);
+    if (r < 0)
+        return r;
+    if (!read_runs(f->work.rec.runs, &runs))
+        return ERR_CORRUPT;
+    at = find_run(&runs, rec->again_job);
+    if (at == SIZE_MAX) {
+        r = each_mended(f, rec->again_job);
+    } else if (runs.items[at].bad > 0) {
+        r = --runs.items[at].bad == 0 ? mend(f, a, &runs, at, job_seq, rec) : pack_runs(f, &runs);
+    }
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
+}
+
+/* ---- ticks that did not run ------------------------------------------------------------------ */
+
+static bool is_missed(int32_t reason) {
+    return reason == (int32_t) REASON(WINDOW) || reason == (int32_t) REASON(MISSED) ||
+           reason == (int32_t) REASON(CAP);
+}
+
+static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
+                      const struct outcome *o, uint64_t missed) {
+    const struct health_change c = {.kind = kind,
+                                    .tick = o,
+                                    .failures = f->work.rec.consecutive_failures,
+                                    .broken_since_ms = f->work.rec.broken_since_ms,
+                                    .missed = missed};
+
+    return schedule_health_set(f, a, &c);
+}
+
+/* An overlap is what the schedule asks for, unless it has promised to run. */
+int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
+    if (f->feature_level < LEVEL || (!is_missed(o->reason) && promises_not_run(f, o) == 0))
+        return 0;
+    return set_missed(f, a, HEALTH_MISSED, o, f->work.rec.missed + o->count);
+}
+
+int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *line,
+                    const struct outcome *o) {
+    uint64_t missed = f->work.rec.missed;
+
+    if (missed == 0 || (!is_missed(line->reason) && line->promises == 0))
+        return 0;
+    return set_missed(f, a, HEALTH_WITHDRAWN, o, missed - MIN(missed, o->count));
+}

@@ -1,0 +1,323 @@
+/* Which schedule follows which: the links, and what can be none.
+ *
+ * They are kept in memory in both directions and rebuilt from the records of those that follow.
+ * Whatever hangs together is bounded, so that a tick, which may decide about all of it, costs no
+ * more than that. There is no cycle. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define NAMED_MAX 3 /* of those that follow one */
+
+const struct schedule_links *links_of(const struct fsm *f, uint64_t seq) {
+    return u64map_get(&f->follow.links, seq);
+}
+
+static struct schedule_links *links_need(struct fsm *f, uint64_t seq) {
+    struct schedule_links *l = u64map_get(&f->follow.links, seq);
+
+    if (l)
+        return l;
+    l = calloc(1, sizeof(*l));
+    if (l && u64map_put(&f->follow.links, seq, l) < 0) {
+        free(l);
+        return NULL;
+    }
+    return l;
+}
+
+static void drop_idle(struct fsm *f, uint64_t seq) {
+    struct schedule_links *l = u64map_get(&f->follow.links, seq);
+
+    if (!l || l->before_count > 0 || l->after_count > 0)
+        return;
+    (void) u64map_del(&f->follow.links, seq);
+    free(l->after);
+    free(l);
+}
+
+static int add_after(struct schedule_links *l, uint64_t seq) {
+    if (l->after_count == l->after_cap) {
+        size_t cap = l->after_cap ? l->after_cap * 2 : 4;
+        uint64_t *bigger = realloc(l->after, cap * sizeof(*bigger));
+
+        if (!bigger)
+            return -ENOMEM;
+        l->after = bigger;
+        l->after_cap = cap;
+    }
+    l->after[l->after_count++] = seq;
+    return 0;
+}
+
+/* By number: what a command does must not depend on when a node was started. */
+static void sort_after(struct schedule_links *l) {
+    for (size_t i = l->after_count - 1; i > 0 && l->after[i - 1] > l->after[i]; i--) {
+        uint64_t x = l->after[i];
+
+        l->after[i] = l->after[i - 1];
+        l->after[i - 1] = x;
+    }
+}
+
+static void remove_after(struct fsm *f, uint64_t leader, uint64_t seq) {
+    struct schedule_links *l = u64map_get(&f->follow.links, leader);
+    size_t i = 0;
+
+    ASSERT(l);
+    while (l->after[i] != seq)
+        i++;
+    l->after_count--;
+    memmove(l->after + i, l->after + i + 1, (l->after_count - i) * sizeof(*l->after));
+    drop_idle(f, leader);
+}
+
+int links_set(struct fsm *f, uint64_t seq, const uint64_t *before, size_t count) {
+    struct schedule_links *l = u64map_get(&f->follow.links, seq);
+
+    ASSERT(count <= FSM_SCHEDULE_AFTER_MAX);
+    if (!l && count == 0)
+        return 0;
+    l = links_need(f, seq);
+    if (!l)
+        return -ENOMEM;
+    for (size_t i = 0; i < l->before_count; i++)
+        remove_after(f, l->before[i], seq);
+    l->before_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct schedule_links *leader = links_need(f, before[i]);
+
+        if (!leader || add_after(leader, seq) < 0)
+            return -ENOMEM;
+        sort_after(leader);
+        l->before[l->before_count++] = before[i];
+    }
+    drop_idle(f, seq);
+    return 0;
+}
+
+void links_free(struct fsm *f) {
+    struct u64map_slot *s;
+    size_t pos = 0;
+
+    while ((s = u64map_next(&f->follow.links, &pos))) {
+        struct schedule_links *l = s->value;
+
+        free(l->after);
+        free(l);
+    }
+    u64map_done(&f->follow.links);
+    free(f->follow.events);
+}
+
+bool links_read(struct slice packed, uint64_t ret[FSM_SCHEDULE_AFTER_MAX], size_t *ret_count) {
+    struct wire_reader numbers = wire_reader_of(packed);
+    uint64_t seq;
+    int r;
+
+    *ret_count = 0;
+    while ((r = wire_next_varint(&numbers, &seq)) == 0) {
+        if (seq == 0 || *ret_count == FSM_SCHEDULE_AFTER_MAX)
+            return false;
+        ret[(*ret_count)++] = seq;
+    }
+    return r >= 0;
+}
+
+int follow_name(struct fsm *f, struct apply *a, uint64_t seq, struct slice *ret) {
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    struct record_schedule rec;
+    struct slice value;
+    size_t at = 0;
+    void *copy;
+    int r = store_read(f, record_schedule_key(seq, key), &value);
+
+    if (r < 0)
+        return r;
+    if (r == STORE_NOT_FOUND || record_decode(&record_shape_schedule, value, &rec, &at) < 0) {
+        errtext_set(a->err, "record of a schedule that others follow: missing or malformed");
+        return ERR_CORRUPT;
+    }
+    copy = arena_memdup(&f->arena, rec.name.data, rec.name.len);
+    if (!copy)
+        return -ENOMEM;
+    *ret = slice_of(copy, rec.name.len);
+    return 0;
+}
+
+/* ---- what can be no link --------------------------------------------------------------------- */
+
+/* Schedules that hang together with one, found in steps. */
+struct group {
+    uint64_t seqs[FSM_SCHEDULE_GROUP_MAX];
+    size_t from[FSM_SCHEDULE_GROUP_MAX]; /* over which of them each was found */
+    size_t count;
+    bool full;
+};
+
+static void group_add(struct group *g, uint64_t seq, size_t from) {
+    for (size_t i = 0; i < g->count; i++)
+        if (g->seqs[i] == seq)
+            return;
+    g->full = g->count == FSM_SCHEDULE_GROUP_MAX;
+    if (g->full)
+        return;
+    g->from[g->count] = from;
+    g->seqs[g->count++] = seq;
+}
+
+static int refuse_with(struct fsm_result *res, char *text) {
+    if (!text)
+        return -ENOMEM;
+    refuse(res, text);
+    return 0;
+}
+
+/* "a follows b, which follows c, which follows a": from the one at @at back to the first. */
+static int refuse_cycle(struct fsm *f, struct apply *a, const struct group *g, size_t at,
+                        struct slice name, struct fsm_result *res) {
+    char *text = arena_printf(&f->arena, "which follows %.*s", (int) name.len, name.data);
+    struct slice one;
+
+    for (; text && at != SIZE_MAX; at = g->from[at]) {
+        int r = follow_name(f, a, g->seqs[at], &one);
+
+        if (r < 0)
+            return r;
+        text =
+            arena_printf(&f->arena, "%s%.*s, %s", g->from[at] == SIZE_MAX ? "" : "which follows ",
+                         (int) one.len, one.data, text);
+    }
+    if (text)
+        text = arena_printf(&f->arena, "spec.after: %.*s would follow itself: it follows %s",
+                            (int) name.len, name.data, text);
+    return refuse_with(res, text);
+}
+
+/* Up from those that are named. */
+static int check_cycle(struct fsm *f, struct apply *a, uint64_t seq, struct slice name,
+                       const struct follow_wants *w, struct fsm_result *res) {
+    struct group g = {0};
+
+    for (size_t i = 0; i < w->count; i++)
+        group_add(&g, w->seqs[i], SIZE_MAX);
+    for (size_t at = 0; at < g.count; at++) {
+        const struct schedule_links *l = links_of(f, g.seqs[at]);
+
+        for (size_t i = 0; l && i < l->before_count; i++) {
+            if (l->before[i] == seq)
+                return refuse_cycle(f, a, &g, at, name, res);
+            group_add(&g, l->before[i], at);
+        }
+    }
+    return 0;
+}
+
+/* In both directions. What @seq follows so far no longer counts. */
+static void check_group(const struct fsm *f, uint64_t seq, const struct follow_wants *w,
+                        struct fsm_result *res) {
+    struct group g = {0};
+
+    group_add(&g, seq, 0);
+    for (size_t i = 0; i < w->count; i++)
+        group_add(&g, w->seqs[i], 0);
+    for (size_t at = 0; at < g.count && !g.full; at++) {
+        const struct schedule_links *l = links_of(f, g.seqs[at]);
+
+        for (size_t i = 0; l && at > 0 && i < l->before_count; i++)
+            group_add(&g, l->before[i], at);
+        for (size_t i = 0; l && i < l->after_count; i++)
+            group_add(&g, l->after[i], at);
+    }
+    if (g.full)
+        refuse(res, "spec.after: more than 100 schedules would hang together");
+}
+
+/* Whoever answers looks for one with a name like it. */
+static int refuse_missing(struct fsm *f, struct slice name, struct fsm_result *res) {
+    res->reason = arena_printf(&f->arena, "%.*s", (int) MIN(name.len, 128UL), name.data);
+    res->code = FSM_NOT_FOUND;
+    return res->reason ? 0 : -ENOMEM;
+}
+
+static int add_wanted(struct fsm *f, struct apply *a, struct slice own, struct slice name,
+                      struct follow_wants *w, struct fsm_result *res) {
+    struct fsm_schedule *s = NULL;
+    int r;
+
+    if (own.len == name.len && memcmp(own.data, name.data, own.len) == 0) {
+        refuse(res, "spec.after: a schedule cannot follow itself");
+        return 0;
+    }
+    r = schedules_find(f, name, &s, a->err);
+    if (r < 0)
+        return r;
+    if (!s)
+        return refuse_missing(f, name, res);
+    for (size_t i = 0; i < w->count; i++)
+        if (w->seqs[i] == s->seq)
+            return refuse_with(res, arena_printf(&f->arena, "spec.after: %.*s is named twice",
+                                                 (int) name.len, name.data));
+    if (w->count == FSM_SCHEDULE_AFTER_MAX) {
+        refuse(res, "spec.after: at most 16 schedules can be named");
+        return 0;
+    }
+    w->seqs[w->count++] = s->seq;
+    return 0;
+}
+
+static int pack(struct fsm *f, struct follow_wants *w) {
+    uint8_t *packed = arena_alloc(&f->arena, w->count * 10 + 1), *p = packed;
+
+    if (!packed)
+        return -ENOMEM;
+    for (size_t i = 0; i < w->count; i++)
+        p = wire_put_varint(p, w->seqs[i]);
+    w->packed = slice_of(packed, (size_t) (p - packed));
+    return 0;
+}
+
+int follow_read(struct fsm *f, struct apply *a, uint64_t seq, struct slice name, struct slice spec,
+                struct follow_wants *ret, struct fsm_result *res) {
+    struct wire_reader fields = wire_reader_of(spec);
+    struct wire_field field;
+    int r = 0;
+
+    *ret = (struct follow_wants){0};
+    /* Specifications come from checked requests; what cannot be read names nobody. */
+    while (f->feature_level >= 2 && r == 0 && res->code == FSM_OK &&
+           wire_next(&fields, &field) == 0)
+        if (field.number == RECORD_FOLLOWING_AFTER && field.type == WIRE_LEN)
+            r = add_wanted(f, a, name, field.bytes, ret, res);
+    if (r < 0 || res->code != FSM_OK || ret->count == 0)
+        return r;
+    if (seq > 0)
+        r = check_cycle(f, a, seq, name, ret, res);
+    if (r == 0 && res->code == FSM_OK)
+        check_group(f, seq, ret, res);
+    return r < 0 ? r : pack(f, ret);
+}
+
+int follow_check_delete(struct fsm *f, struct apply *a, uint64_t seq, struct fsm_result *res) {
+    const struct schedule_links *l = links_of(f, seq);
+    char *text = arena_printf(&f->arena, "name: it is followed by");
+    struct slice name;
+
+    if (!l || l->after_count == 0)
+        return 0;
+    for (size_t i = 0; text && i < MIN(l->after_count, (size_t) NAMED_MAX); i++) {
+        int r = follow_name(f, a, l->after[i], &name);
+
+        if (r < 0)
+            return r;
+        text =
+            arena_printf(&f->arena, "%s%s %.*s", text, i > 0 ? "," : "", (int) name.len, name.data);
+    }
+    if (text && l->after_count > NAMED_MAX)
+        text = arena_printf(&f->arena, "%s and %zu more", text, l->after_count - NAMED_MAX);
+    if (text)
+        text = arena_printf(&f->arena, "%s: delete what follows first, or have it follow others",
+                            text);
+    return refuse_with(res, text);
+}

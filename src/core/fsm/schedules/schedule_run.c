@@ -1,0 +1,393 @@
+/* What becomes of a tick: it starts a job, waits for an open run, or is skipped.
+ *
+ * "Decided when the command is applied, from replicated open runs: a failover cannot change it".
+ * "The schedule pauses itself after a run has failed with all its attempts".
+ * Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+static bool in_pause(bool paused, int64_t until_ms, int64_t resumed_ms, int64_t at_ms) {
+    return (paused && (until_ms == 0 || at_ms < until_ms)) || at_ms < resumed_ms;
+}
+
+bool schedule_paused_at(const struct fsm *f, const struct record_schedule *rec, int64_t at_ms) {
+    const struct schedules_pause *all = &f->schedules_pause;
+
+    return in_pause(rec->paused, rec->paused_until_ms, rec->resumed_ms, at_ms) ||
+           in_pause(all->paused, all->until_ms, all->resumed_ms, at_ms) ||
+           in_pause(f->work_pause.paused, 0, f->work_pause.resumed_ms, at_ms);
+}
+
+static bool used_up(const struct schedule_work *w) {
+    uint64_t used = w->rec.runs_counted;
+
+    if (w->rec.max_runs == 0)
+        return false;
+    for (size_t i = 0; i < w->waits_count; i++)
+        used += !schedules_by_hand(w->waits[i].cause);
+    return used >= w->rec.max_runs;
+}
+
+static struct outcome outcome_of(int64_t tick_s, int32_t cause, int32_t reason) {
+    return (struct outcome){
+        .tick_s = tick_s,
+        .last_tick_s = tick_s,
+        .count = 1,
+        .cause = cause,
+        .reason = reason,
+        .fired = reason < (int32_t) REASON_NOT_RUN_FIRST,
+    };
+}
+
+static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, int32_t reason) {
+    struct outcome o = outcome_of(tick_s, cause, reason);
+
+    ASSERT(!o.fired);
+    if (reason == (int32_t) REASON(OVERLAP)) {
+        ASSERT(f->work.open_count > 0);
+        o.job_seq = f->work.open[0];
+    }
+    return history_add(f, a, &o, NULL);
+}
+
+/* A job of a tick. *ret_seq is its number. */
+static int create_job(struct fsm *f, struct apply *a, struct slice spec, int64_t tick_s,
+                      int32_t reason, bool beside, uint64_t *ret_seq) {
+    struct schedule_work *w = &f->work;
+    struct record_job rec = {
+        .spec = spec,
+        .max_attempts = w->rec.max_attempts,
+        .queue = w->rec.queue,
+        .schedule = w->rec.name,
+        .schedule_seq = w->rec.seq,
+        .schedule_generation = w->rec.generation,
+        .tick_s = tick_s,
+        .tick_reason = reason,
+        .beside = beside,
+    };
+    int r;
+
+    ASSERT(w->open_count < FSM_SCHEDULE_OPEN_MAX);
+    ASSERT(w->open_count == 0 || beside);
+    retention_note_run(f, &w->rec, &rec);
+    if (schedules_by_hand(reason) || reason == (int32_t) REASON(BUFFERED)) /* a key may name it */
+        retention_note_key(f, a, &rec);
+    r = jobs_create(f, a, &rec, ret_seq);
+    if (r < 0)
+        return r;
+    a->created_bytes += rec.spec.len;
+    return schedule_add_open(w, *ret_seq);
+}
+
+/* One for each worker that fits; *ret_seq stays 0 when they are too many. */
+static int create_each(struct fsm *f, struct apply *a, struct each *e, int64_t tick_s,
+                       int32_t reason, bool beside, uint64_t *ret_seq) {
+    uint64_t seq;
+    int r;
+
+    if (e->count > FSM_EACH_MAX || e->count > FSM_SCHEDULE_OPEN_MAX - f->work.open_count ||
+        (e->count > 1 && e->count * e->spec.len > FSM_CREATED_BYTES_MAX))
+        return 0;
+    r = create_job(f, a, each_next(f, e), tick_s, reason, beside, ret_seq);
+    for (size_t i = 1; r == 0 && i < e->count; i++)
+        r = create_job(f, a, each_next(f, e), tick_s, reason, true, &seq);
+    return r == 0 && e->count > 1 ? each_add(f, *ret_seq, e->count) : r;
+}
+
+/* What a tick starts. *ret_seq: its first job; 0: it would be too many. */
+static int create_run(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, bool beside,
+                      uint64_t *ret_seq) {
+    struct schedule_work *w = &f->work;
+    struct slice spec = w->once.len > 0 ? w->once : w->rec.job;
+    struct each e;
+    int r;
+
+    if (!w->rec.on_each || f->feature_level < 2)
+        return create_job(f, a, spec, tick_s, reason, beside, ret_seq);
+    r = each_begin(f, spec, &e);
+    if (r < 0)
+        return r;
+    r = create_each(f, a, &e, tick_s, reason, beside, ret_seq);
+    each_end(&e);
+    return r;
+}
+
+static void count_start(struct schedule_work *w, int32_t cause) {
+    w->rec.fired++;
+    w->rec.runs_counted += !schedules_by_hand(cause);
+}
+
+/* A tick of its own makes a job, or will. The watermark is at the tick before it. */
+static void note_ran(struct fsm *f, int64_t tick_s, int32_t cause) {
+    if (f->feature_level >= 2 && !schedules_by_hand(cause) && cause != (int32_t) REASON(FOLLOWED))
+        ran_add(&f->work, f->work.rec.watermark_s, tick_s);
+}
+
+static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, bool may_beside) {
+    struct outcome o = outcome_of(tick_s, cause, cause);
+    uint64_t ordinal;
+    int r;
+
+    if (f->work.open_count >= FSM_SCHEDULE_OPEN_MAX)
+        return skip(f, a, tick_s, cause, REASON(CAP));
+    r = create_run(f, a, tick_s, cause, may_beside && f->work.open_count > 0, &o.job_seq);
+    if (r < 0)
+        return r;
+    if (o.job_seq == 0)
+        return skip(f, a, tick_s, cause, REASON(CAP));
+    count_start(&f->work, cause);
+    note_ran(f, tick_s, cause);
+    r = history_add(f, a, &o, &ordinal);
+    return r < 0 ? r : promises_open(f, a, &o, ordinal, /* waited_in= */ 0);
+}
+
+static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
+    struct outcome o = outcome_of(tick_s, cause, REASON(BUFFERED));
+    struct schedule_wait wait = {.tick_s = tick_s, .cause = cause};
+    int r;
+
+    ASSERT(f->work.open_count > 0);
+    o.waiting = true;
+    o.job_seq = f->work.open[0];
+    note_ran(f, tick_s, cause);
+    r = history_add(f, a, &o, &wait.ordinal);
+    if (r == 0)
+        r = promises_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);
+    return r < 0 ? r : schedule_add_wait(&f->work, wait);
+}
+
+static struct schedule_wait take_wait(struct schedule_work *w) {
+    struct schedule_wait first = w->waits[0];
+
+    ASSERT(w->waits_count > 0);
+    w->waits_count--;
+    memmove(w->waits, w->waits + 1, w->waits_count * sizeof(*w->waits));
+    return first;
+}
+
+static int drop_wait(struct fsm *f, struct apply *a, const struct schedule_wait *wait,
+                     int32_t reason) {
+    struct outcome o = outcome_of(wait->tick_s, wait->cause, reason);
+    int r = promises_dropped(f, a, wait->ordinal);
+
+    ASSERT(!o.fired);
+    if (reason == (int32_t) REASON(OVERLAP))
+        o.job_seq = f->work.open[0];
+    if (!schedules_by_hand(wait->cause))
+        ran_remove(&f->work, wait->tick_s);
+    return r < 0 ? r : history_complete(f, a, wait->ordinal, &o);
+}
+
+int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) {
+    int r = 0;
+
+    while (r == 0 && f->work.waits_count > 0) {
+        struct schedule_wait wait = take_wait(&f->work);
+
+        r = drop_wait(f, a, &wait, reason);
+    }
+    return r;
+}
+
+/* One that waited: its time has come, unless a pause or an edit came first. */
+static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
+    struct schedule_wait wait = take_wait(&f->work);
+    struct outcome o = outcome_of(wait.tick_s, wait.cause, REASON(BUFFERED));
+    uint64_t ordinal;
+    int r;
+
+    if (!schedules_by_hand(wait.cause)) {
+        const struct record_schedule *rec = &f->work.rec;
+
+        if (rec->max_runs > 0 && rec->runs_counted >= rec->max_runs)
+            return drop_wait(f, a, &wait, REASON(EXPIRED));
+        if (schedule_paused_at(f, rec, a->now_ms))
+            return drop_wait(f, a, &wait, REASON(PAUSED));
+    }
+    r = create_run(f, a, wait.tick_s, REASON(BUFFERED), may_beside && f->work.open_count > 0,
+                   &o.job_seq);
+    if (r < 0)
+        return r;
+    if (o.job_seq == 0)
+        return drop_wait(f, a, &wait, REASON(CAP));
+    count_start(&f->work, wait.cause);
+    /* It gets a new line when it has waited for longer than its first one was kept. */
+    ordinal = wait.ordinal < f->work.rec.first_ordinal ? f->work.rec.next_ordinal : wait.ordinal;
+    r = history_complete(f, a, wait.ordinal, &o);
+    return r < 0 ? r : promises_open(f, a, &o, ordinal, wait.ordinal);
+}
+
+int schedule_settle(struct fsm *f, struct apply *a) {
+    struct schedule_work *w = &f->work;
+    bool allow = w->rec.overlap == (int32_t) OVERLAP(ALLOW);
+    int r = 0;
+
+    ASSERT(w->view);
+    while (r == 0 && w->waits_count > 0 &&
+           (w->open_count == 0 || (allow && w->open_count < FSM_SCHEDULE_OPEN_MAX)))
+        r = start_wait(f, a, allow);
+    return r;
+}
+
+int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) {
+    struct schedule_work *w = &f->work;
+
+    ASSERT(w->view);
+    for (size_t i = 0; i < w->open_count;) {
+        struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
+        uint64_t seq = w->open[i];
+        int r;
+
+        ASSERT(j);
+        r = jobs_cancel(f, a, j, kill);
+        if (r < 0)
+            return r;
+        if (i < w->open_count && w->open[i] == seq)
+            i++; /* it runs: it stays open until its worker says otherwise */
+    }
+    return 0;
+}
+
+/* The newest tick wins: what waited for the same run to stop is skipped. */
+static int cancel_other(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
+    int r = schedule_drop_waits(f, a, REASON(OVERLAP));
+
+    if (r == 0)
+        r = hold(f, a, tick_s, cause);
+    if (r == 0)
+        r = schedule_cancel_runs(f, a, false);
+    return r < 0 ? r : schedule_settle(f, a);
+}
+
+static int terminate_other(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
+    int r = schedule_drop_waits(f, a, REASON(OVERLAP));
+
+    if (r == 0)
+        r = schedule_cancel_runs(f, a, true);
+    return r < 0 ? r : start(f, a, tick_s, cause, true);
+}
+
+static int hold_up_to(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, size_t most,
+                      int32_t reason) {
+    return f->work.waits_count < most ? hold(f, a, tick_s, cause)
+                                      : skip(f, a, tick_s, cause, reason);
+}
+
+int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
+                    bool ignore_overlap) {
+    struct schedule_work *w = &f->work;
+    /* What follows others runs when they have ended, whenever that is. */
+    int64_t at_ms = cause == (int32_t) REASON(FOLLOWED) ? a->now_ms : tick_s * 1000;
+
+    ASSERT(w->view);
+    ASSERT(cause < (int32_t) REASON_NOT_RUN_FIRST);
+    ASSERT(w->rec.overlap >= 0 && w->rec.overlap <= (int32_t) OVERLAP(ALLOW));
+    if (!schedules_by_hand(cause)) {
+        if (schedule_paused_at(f, &w->rec, at_ms))
+            return skip(f, a, tick_s, cause, REASON(PAUSED));
+        if (used_up(w))
+            return skip(f, a, tick_s, cause, REASON(EXPIRED));
+    }
+    if (w->open_count == 0 || ignore_overlap)
+        return start(f, a, tick_s, cause, ignore_overlap);
+    switch ((Chronos__V1__OverlapPolicy) w->rec.overlap) {
+    case OVERLAP(SKIP):
+        return skip(f, a, tick_s, cause, REASON(OVERLAP));
+    case OVERLAP(BUFFER_ONE):
+        return hold_up_to(f, a, tick_s, cause, 1, REASON(OVERLAP));
+    case OVERLAP(BUFFER_ALL):
+        return hold_up_to(f, a, tick_s, cause, FSM_SCHEDULE_BUFFERED_MAX, REASON(CAP));
+    case OVERLAP(CANCEL_OTHER):
+        return cancel_other(f, a, tick_s, cause);
+    case OVERLAP(TERMINATE_OTHER):
+        return terminate_other(f, a, tick_s, cause);
+    case OVERLAP(ALLOW):
+        return start(f, a, tick_s, cause, true);
+    case _CHRONOS__V1__OVERLAP_POLICY_IS_INT_SIZE:
+        break;
+    }
+    return -EINVAL; /* PutSchedule refuses what is no policy, fsm_open too */
+}
+
+static int remove_open(struct schedule_work *w, struct apply *a, uint64_t job_seq) {
+    size_t i = 0;
+
+    while (i < w->open_count && w->open[i] != job_seq)
+        i++;
+    if (i == w->open_count) {
+        errtext_set(a->err, "record of schedule %" PRIu64 ": job %" PRIu64 " is no open run of it",
+                    w->rec.seq, job_seq);
+        return ERR_CORRUPT;
+    }
+    w->open_count--;
+    memmove(w->open + i, w->open + i + 1, (w->open_count - i) * sizeof(*w->open));
+    return 0;
+}
+
+/* The text lives until the record is stored. */
+static int pause_failed(struct fsm *f, uint64_t job_seq) {
+    struct record_schedule *rec = &f->work.rec;
+    char id[JOB_ID_BYTES_MAX];
+    const char *text;
+
+    if (!rec->pause_on_failure || (rec->paused && rec->paused_until_ms == 0))
+        return 0;
+    job_id_format(job_seq, id);
+    text = arena_printf(&f->arena, "run %s failed", id);
+    if (!text)
+        return -ENOMEM;
+    rec->paused = true;
+    rec->paused_until_ms = 0;
+    rec->pause_reason = slice_of(text, strlen(text));
+    return 0;
+}
+
+/* A job of f->work is over; whoever follows the schedule hears of the end of its tick's run. */
+static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec,
+                    uint64_t job_seq) {
+    struct run_end end;
+    int r = remove_open(&f->work, a, job_seq);
+
+    if (r < 0)
+        return r;
+    r = each_job_ended(f, rec, job_seq, &end);
+    if (r < 0 || !end.whole)
+        return r;
+    r = promises_run_ended(f, a, &end);
+    if (r == 0)
+        r = health_run_ended(f, a, rec, &end);
+    return r < 0 ? r : follow_run_ended(f, rec, &end);
+}
+
+int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
+                        uint64_t job_seq) {
+    struct fsm_schedule *s = u64map_get(&f->schedules, rec->schedule_seq);
+    bool failed = rec->state == (int32_t) S_FAILED;
+    uint64_t bytes = rec->bytes; /* what @rec lends is gone when the schedule goes on */
+    int r;
+
+    ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
+    if (f->work.view) { /* cancelled by what works on the schedule: it goes on with what is left */
+        ASSERT(f->work.rec.seq == rec->schedule_seq);
+        ASSERT(rec->state == (int32_t) S_CANCELLED);
+        f->work.rec.run_bytes += bytes;
+        return take_end(f, a, rec, job_seq);
+    }
+    if (!s)
+        return 0; /* deleted meanwhile */
+    r = schedule_load(f, a, s);
+    if (r == 0)
+        r = take_end(f, a, rec, job_seq);
+    if (r < 0)
+        return r;
+    f->work.rec.run_bytes += bytes;
+    if (failed)
+        r = pause_failed(f, job_seq);
+    if (r == 0)
+        r = schedule_settle(f, a);
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
+}

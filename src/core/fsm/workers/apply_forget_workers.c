@@ -1,0 +1,35 @@
+/* ForgetWorkers: lost workers that will not come back are no longer remembered. One that does
+ * registers anew, as any other. Those that have jobs stay: what becomes of these hangs on them. */
+#include "core/fsm/fsm_internal.h"
+
+int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                         struct fsm_result *res) {
+    const struct item_forget *s = item;
+    struct fsm_worker *w = workers_find(f, s->worker_id);
+    struct overlay_entry *e;
+    int r;
+
+    (void) a;
+    (void) raw;
+    if (!w) {
+        res->code = FSM_NOT_FOUND;
+        return 0;
+    }
+    if (!w->lost) {
+        refuse(res, "the worker is in touch with the cluster, or was until just now");
+        return 0;
+    }
+    if (w->running > 0) {
+        refuse(res,
+               "the worker still has jobs; if nothing runs there any more, say so first "
+               "(declare-lost)");
+        return 0;
+    }
+    r = workers_open_record(f, s->worker_id, &e);
+    if (r < 0)
+        return r;
+    store_delete(f, e);
+    workers_remove(f, w);
+    f->output.workers_changed = true;
+    return 0;
+}

@@ -1,0 +1,63 @@
+/* LoseWorker.
+ *
+ * "A worker silent for 15 s loses its attempts through a log entry: back to Pending with the next
+ * attempt number and a new fencing token, or Failed (worker_lost) at max_attempts." "Lease expiry
+ * only by log entry". From level 2 on it loses those for which such a silence is not borne
+ * (patience.c), and the entry comes again when the next one is due; or an operator says that
+ * nothing runs there any more. The incarnation keeps a late entry from hitting the worker's
+ * successor. */
+#include "core/fsm/fsm_internal.h"
+
+static const char declared_message[] = "an operator declared its worker lost";
+static const char limit_message[] =
+    "its worker is out of reach, and its time limit has passed without a result";
+
+static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const struct item_lose *s,
+                    struct fsm_result *res) {
+    struct fsm_job *next;
+
+    for (struct fsm_job *j = w->first_job; j; j = next) {
+        const char *why = j->lost_not_before_ms != 0 ? limit_message : NULL;
+        int r;
+
+        next = j->worker_next;
+        if (!s->declared && fsm_job_patience_ms(f, j, s->silent_ms, a->now_ms) > 0)
+            continue;
+        r = jobs_lose(f, a, j, s->declared ? declared_message : why);
+        if (r < 0)
+            return r;
+        res->changed = true;
+    }
+    return 0;
+}
+
+int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                      struct fsm_result *res) {
+    const struct item_lose *s = item;
+    struct fsm_worker *w = workers_find(f, s->worker_id);
+    int r;
+
+    (void) raw;
+    if (!w) {
+        res->code = FSM_NOT_FOUND;
+        return 0;
+    }
+    if (s->declared && !w->lost) {
+        refuse(res, "the worker is in touch with the cluster, or was until just now");
+        return 0;
+    }
+    if ((w->incarnation != s->incarnation && !(s->declared && s->incarnation == 0)) ||
+        (w->lost && w->running == 0 && !s->declared)) {
+        res->code = FSM_WORKER_GONE;
+        return 0;
+    }
+    res->code = FSM_OK;
+    f->output.workers_changed = true;
+    r = lose_due(f, a, w, s, res);
+    if (r < 0 || w->lost)
+        return r;
+    w->lost = true;
+    if (f->feature_level >= 2)
+        w->silent_since_ms = MAX(a->now_ms - s->silent_ms, 1);
+    return workers_put_again(f, a, w);
+}

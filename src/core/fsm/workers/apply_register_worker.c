@@ -1,0 +1,316 @@
+/* RegisterWorker.
+ *
+ * "A worker that reconnects presents what it runs; the answer per attempt is adopt or kill". The
+ * attempts it still holds stay its own, whichever node it now talks to; every other attempt
+ * assigned to it died with the process that held it and is lost at once, without waiting for the
+ * lease (the same attempt is never started twice).
+ *
+ * So a registration that comes late, or twice, is dangerous: its list misses what was assigned
+ * since, which would be given to another while it runs. Hence the order of one process's hellos is
+ * in the entry; of two processes, neither replaces a registration that its node had not seen. And
+ * the process that held the attempts must be dead: a later start in its data directory says so,
+ * for a directory has one process at a time. Whoever comes from another directory waits until the
+ * worker is lost: it may run on another host, under an id that was given twice. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+
+static bool acceptable(const struct item_register *s, struct slice raw) {
+    size_t most =
+        workers_is_apart(s->worker_id) ? FSM_WORKER_NAME_BYTES_MAX : FSM_WORKER_ID_BYTES_MAX;
+
+    return s->worker_id.len > 0 && s->worker_id.len <= most &&
+           !memchr(s->worker_id.data, 0, s->worker_id.len) && s->slots > 0 &&
+           s->slots <= FSM_WORKER_SLOTS_MAX && raw.len > 0;
+}
+
+/* The attempts that a registration names, from job to token. The tokens live in f->arena. */
+struct named {
+    struct u64map held, gone;
+    size_t facts_bytes;
+};
+
+/* A job named twice keeps the larger token. */
+static int name_attempt(struct fsm *f, struct apply *a, struct slice raw, struct u64map *m) {
+    struct item_held h;
+    uint64_t *token;
+    size_t at = 0;
+    int r;
+
+    r = record_decode(&record_shape_held, raw, &h, &at);
+    if (r < 0) {
+        errtext_set(a->err, "RegisterWorker: an attempt is malformed at byte %zu", at);
+        return r;
+    }
+    token = u64map_get(m, h.job_seq);
+    if (token) {
+        *token = MAX(*token, h.fencing_token);
+        return 0;
+    }
+    token = arena_alloc(&f->arena, sizeof(*token));
+    if (!token || u64map_put(m, h.job_seq, token) < 0)
+        return -ENOMEM;
+    *token = h.fencing_token;
+    return 0;
+}
+
+static int read_named(struct fsm *f, struct apply *a, struct slice raw, struct named *n) {
+    struct wire_reader reader = wire_reader_of(raw);
+    struct wire_field field;
+    int r = 0;
+
+    while (r == 0 && wire_next(&reader, &field) == 0) {
+        if (field.number == 5 || field.number == RECORD_WORKER_LABELS ||
+            field.number == ITEM_REGISTER_ABILITIES)
+            n->facts_bytes += field.bytes.len + 16;
+        if (field.number == ITEM_REGISTER_HELD)
+            r = name_attempt(f, a, field.bytes, &n->held);
+        else if (field.number == ITEM_REGISTER_GONE)
+            r = name_attempt(f, a, field.bytes, &n->gone);
+    }
+    return r;
+}
+
+static bool names(const struct u64map *m, const struct fsm_job *j) {
+    const uint64_t *token = u64map_get(m, j->seq);
+
+    return token && *token == j->fencing_token;
+}
+
+/* Whether the process knows what was begun under this registration: it has its memory, or its
+ * directory. */
+static bool knows(const struct fsm_worker *w, const struct item_register *s) {
+    return w->incarnation == s->incarnation || (w->directory != 0 && w->directory == s->directory);
+}
+
+/* What a process of another directory had may live on out of reach: a host that was set up anew
+ * must not wait for it, nor may it start a second time. */
+static bool lives_on(const struct fsm_job *j, const struct named *n) {
+    return j->lost_after_ms != 0 && !names(&n->held, j);
+}
+
+static bool leaves_some(const struct fsm_worker *w, const struct item_register *s,
+                        const struct named *n) {
+    for (const struct fsm_job *j = w && !knows(w, s) ? w->first_job : NULL; j; j = j->worker_next)
+        if (lives_on(j, n))
+            return true;
+    return false;
+}
+
+static int set_apart(struct fsm *f, struct apply *a, struct fsm_worker *w, const struct named *n) {
+    struct fsm_worker *p = NULL;
+    struct fsm_job *next;
+    int r;
+
+    r = workers_set_apart(f, a, w, &p);
+    for (struct fsm_job *j = w->first_job; r == 0 && j; j = next) {
+        next = j->worker_next;
+        if (lives_on(j, n))
+            r = jobs_move(f, a, j, p);
+    }
+    return r;
+}
+
+/* It was set apart once, and has its id again. */
+static int take_back(struct fsm *f, struct apply *a, struct fsm_worker *w,
+                     const struct item_register *s) {
+    const struct fsm_worker *p = w->apart ? NULL : fsm_worker_apart(f, w->id, s->directory);
+    int r = 0;
+
+    while (p && r == 0 && p->first_job)
+        r = jobs_move(f, a, p->first_job, w);
+    return r;
+}
+
+/* What is left was this process's own, or its directory's. When it tells which attempts are gone,
+ * one that it does not name was never begun; unless the state is older than the attempt's end,
+ * which the worker has forgotten by now. */
+static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w, bool tells_gone,
+                           const struct named *n) {
+    struct fsm_job *next;
+
+    for (struct fsm_job *j = w->first_job; j; j = next) {
+        int r;
+
+        ASSERT(j->worker == w);
+        next = j->worker_next;
+        if (names(&n->held, j))
+            continue;
+        if (tells_gone && j->lost_after_ms != 0 && !names(&n->gone, j) &&
+            j->fencing_token > f->begun_index)
+            r = jobs_start_anew(f, a, j);
+        else
+            r = jobs_lose(f, a, j, NULL);
+        if (r < 0)
+            return r;
+    }
+    return 0;
+}
+
+/* At the limit the worker lost for longest makes room. False: all are live. */
+static bool forget_one(struct fsm *f, int *ret_error) {
+    struct fsm_worker *oldest = NULL;
+    struct overlay_entry *e;
+
+    for (struct fsm_worker *w = f->workers_first; w; w = w->next)
+        if (w->lost && w->running == 0 &&
+            (!oldest || w->registered_index < oldest->registered_index))
+            oldest = w;
+    if (!oldest)
+        return false;
+    *ret_error = workers_open_record(f, slice_of(oldest->id, strlen(oldest->id)), &e);
+    if (*ret_error < 0)
+        return true;
+    store_delete(f, e);
+    workers_remove(f, oldest);
+    return true;
+}
+
+/* What became of the worker since the hello was said. */
+enum hello_order { HELLO_NEW, HELLO_AGAIN, HELLO_LATE, HELLO_TAKEN };
+
+/* The node that it was said to did not know yet that a process may tell of its past, and left out
+ * what is gone: that would count as never begun, and run again. */
+static bool is_cut_short(const struct fsm *f, const struct item_register *s) {
+    return f->feature_level >= 3 && s->directory == 0 && s->applied_index != 0 &&
+           s->applied_index < f->retention.keyed_index;
+}
+
+static enum hello_order hello_order(const struct fsm *f, const struct fsm_worker *w,
+                                    const struct item_register *s) {
+    /* A node that was behind the cluster's level left out what the process says of its past. */
+    if (w->incarnation == s->incarnation && w->directory != 0 && s->directory == 0)
+        return HELLO_LATE;
+    if (w->incarnation == s->incarnation && s->hello != 0 && w->hello != 0) {
+        if (s->hello > w->hello)
+            return HELLO_NEW;
+        return s->hello == w->hello ? HELLO_AGAIN : HELLO_LATE;
+    }
+    if (is_cut_short(f, s) || (s->applied_index != 0 && s->applied_index < w->registered_index))
+        return HELLO_LATE;
+    if (w->lost || w->incarnation == s->incarnation || w->directory == 0 || s->directory == 0)
+        return HELLO_NEW;
+    if (w->directory != s->directory)
+        return HELLO_TAKEN;
+    return s->start > w->start ? HELLO_NEW : HELLO_LATE;
+}
+
+/* The directory of this process; one of an entry that was made before the level allowed it is none.
+ */
+static int take_directory(const struct fsm *f, struct fsm_worker *w,
+                          const struct item_register *s) {
+    if (f->feature_level < 2 || (s->directory == 0 && w->incarnation == s->incarnation))
+        return 0;
+    w->directory = s->directory;
+    w->start = s->start;
+    w->tells_gone = s->tells_gone;
+    return workers_set_abilities(w, s->abilities);
+}
+
+/* The same answer, and what came in between stays. But the directory may be told later. */
+static int register_again(struct fsm *f, struct apply *a, struct fsm_worker *w,
+                          const struct item_register *s, struct fsm_result *res) {
+    res->code = FSM_OK;
+    if (w->directory != 0 || s->directory == 0)
+        return 0;
+    if (take_directory(f, w, s) < 0)
+        return -ENOMEM;
+    return workers_put_again(f, a, w);
+}
+
+static int register_item(struct fsm *f, struct apply *a, const struct item_register *s,
+                         struct slice raw, const struct named *n, struct fsm_result *res) {
+    struct fsm_worker *w = workers_find(f, s->worker_id);
+    enum hello_order order = w                                ? hello_order(f, w, s)
+                             : workers_is_apart(s->worker_id) ? HELLO_LATE
+                                                              : HELLO_NEW;
+    bool apart = leaves_some(w, s, n),
+         tells_gone = f->feature_level >= 2 && s->tells_gone && !s->others_gone;
+    int r = 0;
+
+    if (order == HELLO_AGAIN)
+        return register_again(f, a, w, s, res);
+    if (order != HELLO_NEW) {
+        res->code = order == HELLO_TAKEN ? FSM_REFUSED : FSM_STALE;
+        return 0;
+    }
+    if ((!w || apart) && f->workers.count >= FSM_WORKERS_MAX && !forget_one(f, &r)) {
+        res->code = FSM_REFUSED;
+        return 0;
+    }
+    if (r < 0)
+        return r;
+    if (!w)
+        w = workers_new(f, s->worker_id);
+    if (!w)
+        return -ENOMEM;
+    if (apart)
+        r = set_apart(f, a, w, n);
+    if (r == 0)
+        r = take_back(f, a, w, s);
+    if (r == 0)
+        r = settle_attempts(f, a, w, tells_gone, n);
+    if (r == 0)
+        r = take_directory(f, w, s);
+    if (r < 0)
+        return r;
+    w->incarnation = s->incarnation;
+    w->node_id = s->node_id;
+    w->slots = s->slots; /* may be fewer than are running: then it gets nothing until they end */
+    w->lost = false;
+    w->silent_since_ms = 0;
+    w->registered_index = a->index;
+    w->hello = s->hello;
+    /* Its own draining outlives its process; its node may be another one now. */
+    workers_refresh_drain(f, w);
+    f->output.workers_changed = true;
+    res->code = FSM_OK;
+    r = workers_set_labels(w, raw);
+    return r < 0 ? r : workers_put(f, a, w, raw);
+}
+
+/* A restored state has attempts of this worker, and somebody else comes under its name: the process
+ * that had them may still run them, for it had another data directory. It comes by itself, or its
+ * lease ends; both are entries. Until then they must not start a second time. */
+static bool may_still_run(const struct fsm *f, const struct item_register *s) {
+    const struct fsm_worker *w = workers_find(f, s->worker_id);
+
+    return w && !w->lost && w->registered_index < f->begun_index &&
+           w->incarnation != s->incarnation && w->running > 0;
+}
+
+/* One that has nothing running is as good as lost: nobody has to wait for it. Its record follows,
+ * for such a registration is always taken. */
+static void let_go(const struct fsm *f, const struct item_register *s) {
+    struct fsm_worker *w = workers_find(f, s->worker_id);
+
+    if (w && w->registered_index < f->begun_index && w->incarnation != s->incarnation &&
+        w->running == 0 && (s->applied_index == 0 || s->applied_index >= w->registered_index))
+        w->lost = true;
+}
+
+int apply_register_worker(struct fsm *f, struct apply *a, const void *item, struct slice raw,
+                          struct fsm_result *res) {
+    const struct item_register *s = item;
+    struct named n = {0};
+    int r;
+
+    ASSERT(s);
+    ASSERT(res);
+    u64map_init(&n.held);
+    u64map_init(&n.gone);
+    r = read_named(f, a, raw, &n);
+    if (r == 0) {
+        if (!acceptable(s, raw) || n.facts_bytes > FSM_WORKER_FACTS_BYTES_MAX)
+            res->code = FSM_REFUSED;
+        else if (may_still_run(f, s))
+            res->code = FSM_STALE;
+        else {
+            let_go(f, s);
+            r = register_item(f, a, s, raw, &n, res);
+        }
+    }
+    u64map_done(&n.held);
+    u64map_done(&n.gone);
+    return r;
+}

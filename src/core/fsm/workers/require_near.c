@@ -1,0 +1,60 @@
+/* Why no worker has the labels that a job asks for, in a few words: what is missing most often
+ * where all else is there. */
+#include "core/fsm/fsm_internal.h"
+#include "lib/domain/require.h"
+
+#include <stdio.h>
+
+#define TERMS_MAX 32
+
+struct near {
+    struct require_term terms[TERMS_MAX];
+    size_t only[TERMS_MAX]; /* workers that lack this one and nothing else */
+    size_t terms_count, workers;
+};
+
+static bool is_here(const struct fsm *f, const struct fsm_worker *w) {
+    return !w->lost && !w->apart && w->registered_index >= f->begun_index;
+}
+
+/* False: it has all. */
+static bool add(struct near *n, const struct fsm_worker *w) {
+    struct require_labels labels = {.worker = w->id, .labels = w->labels};
+    size_t missing = 0, last = 0;
+
+    for (size_t i = 0; i < n->terms_count; i++) {
+        if (require_holds(&n->terms[i], &labels))
+            continue;
+        missing++;
+        last = i;
+    }
+    n->workers++;
+    n->only[last] += missing == 1;
+    return missing > 0;
+}
+
+bool fsm_nobody_fits(const struct fsm *f, const struct fsm_job *j, char *out, size_t out_bytes) {
+    char text[FSM_REQUIRE_BYTES_MAX];
+    struct require_reader r = {.s = fsm_requires(j, text)};
+    struct near n = {0};
+    size_t most = 0;
+
+    if (!r.s)
+        return false;
+    while (n.terms_count < TERMS_MAX && require_next(&r, &n.terms[n.terms_count], NULL) == 0)
+        n.terms_count++;
+    for (const struct fsm_worker *w = f->workers_first; w; w = w->next)
+        if (is_here(f, w) && (fsm_fits(w, j) || !add(&n, w)))
+            return false;
+    for (size_t i = 1; i < n.terms_count; i++)
+        most = n.only[i] > n.only[most] ? i : most;
+    if (n.workers == 0)
+        (void) snprintf(out, out_bytes, "no worker is connected");
+    else if (n.only[most] == 0 || n.terms_count == 1)
+        (void) snprintf(out, out_bytes, "none of the %zu that are connected has that", n.workers);
+    else
+        (void) snprintf(out, out_bytes, "%zu of %zu have all but %.*s", n.only[most], n.workers,
+                        (int) MIN(n.terms[most].text.len, (size_t) 200),
+                        (const char *) n.terms[most].text.data);
+    return true;
+}

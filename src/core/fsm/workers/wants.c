@@ -1,0 +1,154 @@
+/* What a job wants of its worker's host - a user, limits - and which workers have said that they
+ * can.
+ *
+ * Both are words with a space between: "user:backup memory". They are read from the specification
+ * and from the registration, so they are in no record of their own. A job goes to a worker that
+ * can; while those are busy or away it waits. Once one of them could not start it after all - a
+ * program is missing, say - only those that are here are tried. When no worker that is known can,
+ * any one may say so: it refuses, and that ends the job with a reason.
+ *
+ * A job may also ask something of the labels of its worker (require.h). Where no worker has them it
+ * waits, for whoever starts one. Thread: the loop. */
+#include "base/words.h"
+#include "core/fsm/fsm_internal.h"
+#include "lib/domain/require.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define USER "user:"
+#define USER_BYTES_MAX 64 /* as the API has it */
+#define WORDS_BYTES_MAX (USER_BYTES_MAX + 64)
+
+/* What fsm_job.wants has, line by line. */
+enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER };
+
+/* "user:backup memory": the words, with a space behind each. */
+static size_t put_words(const struct record_wants *w, char *out, size_t room) {
+    size_t n = 0;
+
+    out[0] = '\0';
+    if (w->user.len > 0)
+        n += (size_t) snprintf(out, room, USER "%.*s ",
+                               (int) MIN(w->user.len, (size_t) USER_BYTES_MAX),
+                               (const char *) w->user.data);
+    if (!w->limits_optional)
+        n += (size_t) snprintf(out + n, room - n, "%s%s%s", w->memory_bytes ? "memory " : "",
+                               w->cpu_milli ? "cpus " : "", w->tasks ? "tasks " : "");
+    ASSERT(n < room);
+    return n;
+}
+
+int wants_load(struct fsm_job *j, struct slice spec) {
+    struct record_wants w;
+    size_t at, n, room;
+    char *out;
+
+    ASSERT(!j->wants);
+    /* Specifications come from checked requests; one that cannot be read wants nothing. */
+    if (record_decode(&record_shape_wants, spec, &w, &at) < 0)
+        return 0;
+    if (w.user.len + w.require.len + w.prefer.len + w.host.len == 0 && w.memory_bytes == 0 &&
+        w.cpu_milli == 0 && w.tasks == 0)
+        return 0; /* most jobs */
+    room = WORDS_BYTES_MAX + w.require.len + w.prefer.len + w.host.len;
+    out = malloc(room);
+    if (!out)
+        return -ENOMEM;
+    n = put_words(&w, out, room);
+    if (w.require.len + w.prefer.len + w.host.len > 0) {
+        out[n] = '\0';
+        n += (size_t) snprintf(
+            out + n, room - n, "\n%.*s%s%s%.*s\n%.*s", (int) w.require.len,
+            (const char *) w.require.data, w.require.len > 0 && w.host.len > 0 ? ", " : "",
+            w.host.len > 0 ? "worker=" : "", (int) w.host.len, (const char *) w.host.data,
+            (int) w.prefer.len, (const char *) w.prefer.data);
+        ASSERT(n < room);
+    } else if (n > 0) {
+        out[--n] = '\0';
+    }
+    j->wants = n > 0 ? strdup(out) : NULL;
+    free(out);
+    return n == 0 || j->wants ? 0 : -ENOMEM;
+}
+
+/* The line @number of what @j wants, without its end; "" when there is none. */
+static struct slice line_of(const struct fsm_job *j, unsigned number) {
+    const char *p = j->wants ? j->wants : "";
+
+    for (; number > 0 && *p; number--) {
+        p += strcspn(p, "\n");
+        p += *p == '\n';
+    }
+    return slice_of(p, strcspn(p, "\n"));
+}
+
+bool fsm_is_picky(const struct fsm_job *j) {
+    return line_of(j, LINE_REQUIRE).len > 0;
+}
+
+/* A copy that ends where the line does. NULL: it is too long, or empty. */
+static const char *copy_line(const struct fsm_job *j, unsigned number, char *out, size_t room) {
+    struct slice s = line_of(j, number);
+
+    if (s.len == 0 || s.len >= room)
+        return NULL;
+    memcpy(out, s.data, s.len);
+    out[s.len] = '\0';
+    return out;
+}
+
+const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX]) {
+    return copy_line(j, LINE_REQUIRE, out, FSM_REQUIRE_BYTES_MAX);
+}
+
+static struct require_labels labels_of(const struct fsm_worker *w) {
+    return (struct require_labels){.worker = w->id, .labels = w->labels};
+}
+
+bool fsm_fits(const struct fsm_worker *w, const struct fsm_job *j) {
+    struct require_labels labels = labels_of(w);
+    char text[FSM_REQUIRE_BYTES_MAX];
+
+    return !fsm_is_picky(j) || (fsm_requires(j, text) && require_all(text, &labels));
+}
+
+bool fsm_is_preferred(const struct fsm_worker *w, const struct fsm_job *j) {
+    struct require_labels labels = labels_of(w);
+    char text[FSM_REQUIRE_BYTES_MAX];
+
+    return line_of(j, LINE_PREFER).len == 0 ||
+           (copy_line(j, LINE_PREFER, text, sizeof(text)) && require_all(text, &labels));
+}
+
+static bool can_one(const char *abilities, const char *word, size_t len) {
+    static const char root[] = USER "root", all[] = USER "*";
+
+    return words_have(abilities, ' ', word, len) ||
+           (strncmp(word, USER, strlen(USER)) == 0 && !words_have(root, ' ', word, len) &&
+            words_have(abilities, ' ', all, sizeof(all) - 1));
+}
+
+bool fsm_can(const struct fsm_worker *w, const struct fsm_job *j) {
+    const char *word = j->wants;
+
+    if (!word)
+        return true;
+    while (*word && *word != '\n') {
+        size_t n = strcspn(word, " \n");
+
+        if (!w->abilities || !can_one(w->abilities, word, n))
+            return false;
+        word += n + (word[n] == ' ');
+    }
+    return fsm_fits(w, j);
+}
+
+bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j) {
+    for (const struct fsm_worker *w = f->workers_first; w; w = w->next)
+        if (!w->apart && fsm_can(w, j) && !fsm_refused_by(j, w) &&
+            (!j->refusals || !(w->lost || w->draining)))
+            return true;
+    return false;
+}

@@ -1,0 +1,228 @@
+/* The rows of duties that a replica was given, called one after the other. See duty.h.
+ * Thread: the loop's. */
+#include "core/node/replica_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+/* Where the state of @duty is, or would be. Every duty asks several times for each turn and entry.
+ */
+static size_t slot_of(const struct replica *r, const struct replica_duty *duty) {
+    size_t i = (uintptr_t) duty / sizeof(*duty) % DUTY_SLOTS;
+
+    while (r->duty_slots[i].duty != duty && r->duty_slots[i].duty)
+        i = (i + 1) % DUTY_SLOTS;
+    return i;
+}
+
+int duties_init(struct replica *r) {
+    size_t n = 0;
+
+    while (r->o.duties && r->o.duties[n])
+        n++;
+    ASSERT(n < DUTY_SLOTS);
+    r->duties_count = n;
+    for (size_t i = 0; i < n; i++) {
+        struct duty_slot *s = &r->duty_slots[slot_of(r, r->o.duties[i])];
+
+        *s = (struct duty_slot){r->o.duties[i], calloc(1, r->o.duties[i]->state_bytes)};
+        if (!s->state)
+            return -ENOMEM;
+    }
+    for (size_t i = 0; i < n; i++) {
+        int rc = r->o.duties[i]->init ? r->o.duties[i]->init(r) : 0;
+
+        if (rc < 0)
+            return rc;
+    }
+    return 0;
+}
+
+void duties_free(struct replica *r) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->free && r->duty_slots[slot_of(r, r->o.duties[i])].state)
+            r->o.duties[i]->free(r);
+    for (size_t i = 0; i < DUTY_SLOTS; i++)
+        free(TAKE_PTR(r->duty_slots[i].state));
+    r->duties_count = 0;
+}
+
+void *replica_duty_state(const struct replica *r, const struct replica_duty *duty) {
+    const struct duty_slot *s = &r->duty_slots[slot_of(r, duty)];
+
+    ASSERT(s->duty == duty);
+    return s->state;
+}
+
+void duties_begin(struct replica *r) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->begin)
+            r->o.duties[i]->begin(r);
+}
+
+void duties_turn(struct replica *r) {
+    for (size_t i = 0; i < r->duties_count && !r->failed; i++)
+        if (r->o.duties[i]->turn)
+            r->o.duties[i]->turn(r);
+}
+
+struct mono duties_deadline(const struct replica *r) {
+    struct mono d = MONO_NEVER;
+
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->deadline)
+            d = mono_min(d, r->o.duties[i]->deadline(r));
+    return d;
+}
+
+void duties_applied(struct replica *r, const struct fsm_output *out) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->applied)
+            r->o.duties[i]->applied(r, out);
+}
+
+void duties_led(struct replica *r) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->led)
+            r->o.duties[i]->led(r);
+}
+
+void duties_jumped(struct replica *r) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->jumped)
+            r->o.duties[i]->jumped(r);
+}
+
+void duties_message(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerMessage *m) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->message)
+            r->o.duties[i]->message(r, from, m);
+}
+
+bool duties_call(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerCall *call) {
+    bool taken = false;
+
+    for (size_t i = 0; i < r->duties_count && !taken; i++)
+        taken = r->o.duties[i]->call && r->o.duties[i]->call(r, from, call);
+    return taken;
+}
+
+void duties_link_down(struct replica *r, uint64_t peer) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->link_down)
+            r->o.duties[i]->link_down(r, peer);
+}
+
+void duties_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->tell)
+            r->o.duties[i]->tell(r, facts);
+}
+
+void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->heard)
+            r->o.duties[i]->heard(r, facts);
+}
+
+size_t duties_alarms(const struct replica *r, const char **ret, size_t max) {
+    size_t n = 0;
+
+    for (size_t i = 0; i < r->duties_count && n < max; i++) {
+        const char *text = r->o.duties[i]->alarm ? r->o.duties[i]->alarm(r) : "";
+
+        if (text[0])
+            ret[n++] = text;
+    }
+    return n;
+}
+
+bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < r->duties_count; i++)
+        if (r->o.duties[i]->status && !r->o.duties[i]->status(r, a, s))
+            return false;
+    return true;
+}
+
+/* ---- what duties see ------------------------------------------------------------------------- */
+
+const struct env *replica_env(const struct replica *r) {
+    return &r->env;
+}
+
+const struct replica_options *replica_settings(const struct replica *r) {
+    return &r->o;
+}
+
+bool replica_is_leader(const struct replica *r) {
+    return r->was_leader;
+}
+
+bool replica_leads(const struct replica *r) {
+    return raft_role(r->raft) == RAFT_LEADER && raft_leader_ready(r->raft) &&
+           r->applied_term == raft_term(r->raft);
+}
+
+struct mono replica_turn_at(const struct replica *r) {
+    return r->now;
+}
+
+void replica_wake(struct replica *r) {
+    r->now = replica_now(r);
+    r->wants_turn = true;
+}
+
+void replica_want_turn(struct replica *r) {
+    r->wants_turn = true;
+}
+
+struct wall replica_wall_at(struct replica *r, struct mono *ret_at) {
+    struct wall now = cluster_clock_now(r);
+
+    *ret_at = r->clock.mono;
+    return now;
+}
+
+bool replica_wall_steps(const struct replica *r) {
+    return cluster_clock_steps(r);
+}
+
+uint64_t replica_own_wall_ms(const struct replica *r) {
+    return cluster_clock_own(r);
+}
+
+bool replica_is_low(const struct replica *r) {
+    return r->disk_space.low;
+}
+
+size_t replica_proposals_count(const struct replica *r) {
+    return r->proposals.by_origin.count;
+}
+
+bool replica_offer_proposals(struct replica *r) {
+    proposals_drain(r);
+    return !r->proposals.internal.head && r->forwards.inbox_count == 0;
+}
+
+uint64_t replica_first_unapplied(const struct replica *r) {
+    return MAX(fsm_applied_index(r->fsm) + 1, raft_first_in_memory(r->raft));
+}
+
+struct slice replica_command_at(const struct replica *r, uint64_t index) {
+    const struct raft_entry *e = raft_entry_at(r->raft, index);
+
+    ASSERT(index >= raft_first_in_memory(r->raft) && index <= raft_last_index(r->raft));
+    if (e->type != RAFT_ENTRY_COMMAND || !e->data || e->data->len <= ENTRY_HEADER_BYTES)
+        return slice_of(NULL, 0);
+    return slice_of(e->data->data + ENTRY_HEADER_BYTES, e->data->len - ENTRY_HEADER_BYTES);
+}
+
+uint64_t replica_successor(struct replica *r) {
+    uint64_t to = membership_successor(r, true);
+
+    return to ? to : membership_successor(r, false);
+}
+
+void replica_tell_peer(struct replica *r, uint64_t to, uint32_t field, const ProtobufCMessage *m) {
+    peers_queue_field(r, to, field, m);
+}

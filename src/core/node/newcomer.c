@@ -1,0 +1,202 @@
+/* What a request to add or replace a member says of the node to be: its id, addresses and disk.
+ *
+ * Judged in words before anything is proposed, like the rest of a change (membership.c). Thread:
+ * the loop. */
+#include "core/node/replica_internal.h"
+
+#include "base/address.h"
+
+#include <string.h>
+
+#define CODE_INVALID_ARGUMENT 3
+#define CODE_ALREADY_EXISTS 6
+#define CODE_FAILED_PRECONDITION 9
+#define CODE_UNAVAILABLE 14
+
+typedef Chronos__Internal__V1__ChangeCall change_call;
+
+static unsigned long long ull(uint64_t v) {
+    return (unsigned long long) v;
+}
+
+/* host:port, as net.h parsers below take it: a host without blanks, a port from 1 to 65535, an
+ * address with colons in brackets. */
+static bool address_ok(const char *s) {
+    const char *colon = strrchr(s, ':');
+    size_t host = colon ? (size_t) (colon - s) : 0;
+    unsigned long port = 0;
+
+    if (!colon || host == 0 || strlen(s) >= RAFT_ADDRESS_BYTES_MAX)
+        return false;
+    for (const char *p = s; p < colon; p++)
+        if (*p <= ' ' || *p > '~' || *p == '"')
+            return false;
+    if (s[0] == '[' ? s[host - 1] != ']' : memchr(s, ':', host) != NULL)
+        return false;
+    for (const char *p = colon + 1; *p; p++) {
+        if (*p < '0' || *p > '9' || p - colon > 5)
+            return false;
+        port = port * 10 + (unsigned long) (*p - '0');
+    }
+    return port > 0 && port <= 65535;
+}
+
+bool newcomer_request_ok(const change_call *c, struct change_verdict *v) {
+    bool replace = c->kind == REPLICA_CHANGE_REPLACE;
+
+    if (c->kind > REPLICA_CHANGE_REPLACE) {
+        membership_refuse(v, CODE_INVALID_ARGUMENT, "this node knows no membership change %u",
+                          c->kind);
+        return false;
+    }
+    if (c->id == 0 || c->id > NODE_ID_MAX) {
+        membership_refuse(v, CODE_INVALID_ARGUMENT, "%s: %llu is no node id; 1 to 65535 expected",
+                          replace ? "old_id" : "id", ull(c->id));
+        return false;
+    }
+    if (replace && (c->new_id == 0 || c->new_id > NODE_ID_MAX || c->new_id == c->id)) {
+        membership_refuse(
+            v, CODE_INVALID_ARGUMENT,
+            "new_id: %llu cannot replace node %llu; another id of 1 to 65535 expected",
+            ull(c->new_id), ull(c->id));
+        return false;
+    }
+    if ((replace || c->kind == REPLICA_CHANGE_ADD) && !address_ok(c->peer_address)) {
+        membership_refuse(v, CODE_INVALID_ARGUMENT,
+                          "peer_address: \"%.100s\" is no host:port of at most %d bytes",
+                          c->peer_address, RAFT_ADDRESS_BYTES_MAX - 1);
+        return false;
+    }
+    if ((replace || c->kind == REPLICA_CHANGE_ADD) && c->client_address[0] &&
+        !address_ok(c->client_address)) {
+        membership_refuse(v, CODE_INVALID_ARGUMENT,
+                          "client_address: \"%.100s\" is no host:port of at most %d bytes",
+                          c->client_address, RAFT_ADDRESS_BYTES_MAX - 1);
+        return false;
+    }
+    if (c->disk.len != 0 && c->disk.len != 16) {
+        membership_refuse(v, CODE_INVALID_ARGUMENT, "disk: %zu bytes; 16 expected, or none",
+                          c->disk.len);
+        return false;
+    }
+    return true;
+}
+
+static const char *address_of(struct replica *r, const struct raft_member *m) {
+    const struct fsm_node *n = fsm_node_find(r->fsm, m->id);
+
+    return n && n->peer_address && n->peer_address[0] ? n->peer_address : m->address;
+}
+
+/* True when the address belongs to another member than @id. */
+static bool judge_taken(struct replica *r, const change_call *c, uint64_t id,
+                        struct change_verdict *v) {
+    const struct raft_config *config = &v->config;
+
+    for (size_t i = 0; i < config->count; i++) {
+        const struct raft_member *m = &config->members[i];
+
+        if (m->id == id || strcmp(address_of(r, m), c->peer_address) != 0)
+            continue;
+        membership_refuse(v, CODE_ALREADY_EXISTS, "peer_address: %s is the address of node %llu",
+                          c->peer_address, ull(m->id));
+        return true;
+    }
+    return false;
+}
+
+/* The id belongs to a member already: the same request again (id, address and disk; whether it was
+ * to stay a learner is the business of promote and demote), or something else. The disk itself may
+ * say that it is elsewhere now: a join whose address was wrong goes on when it is right. */
+void newcomer_judge_again(struct replica *r, const change_call *c, const struct raft_member *m,
+                          struct change_verdict *v) {
+    const struct fsm_node *n = fsm_node_find(r->fsm, m->id);
+    const char *address = address_of(r, m);
+    bool has_disk = c->disk.len == 16 && n && n->bound;
+
+    if (has_disk && memcmp(n->disk, c->disk.data, 16) != 0)
+        membership_refuse(
+            v, CODE_FAILED_PRECONDITION,
+            "node %llu is a member already, with another disk; a new disk needs a new id",
+            ull(m->id));
+    else if (has_disk)
+        (void) judge_taken(r, c, m->id, v);
+    else if (strcmp(address, c->peer_address) != 0 && strcmp(m->address, c->peer_address) != 0)
+        membership_refuse(v, CODE_FAILED_PRECONDITION, "node %llu is a member already, at %s",
+                          ull(m->id), address);
+}
+
+/* True when the members can connect to the address that an operator typed. A node that asks for
+ * itself has seen to that, and knows better: on one host loopback is as good as any. */
+static bool judge_way(struct replica *r, const change_call *c, uint64_t id,
+                      struct change_verdict *v) {
+    if (address_is_wildcard(c->peer_address)) {
+        membership_refuse(
+            v, CODE_INVALID_ARGUMENT,
+            "peer_address: nobody can connect to %s; give the address at which the other nodes "
+            "reach node %llu (its node.advertise_peer)",
+            c->peer_address, ull(id));
+        return false;
+    }
+    if (c->disk.len == 16 || !address_is_loopback(c->peer_address))
+        return true;
+    for (size_t i = 0; i < v->config.count; i++) {
+        const char *address = address_of(r, &v->config.members[i]);
+
+        if (address_is_loopback(address) || address_is_wildcard(address))
+            continue;
+        membership_refuse(
+            v, CODE_INVALID_ARGUMENT,
+            "peer_address: %s is a loopback address, which means another host to node %llu at "
+            "%s; give the address at which the other nodes reach node %llu (its "
+            "node.advertise_peer)",
+            c->peer_address, ull(v->config.members[i].id), address, ull(id));
+        return false;
+    }
+    return true;
+}
+
+/* An id and an address for a member to be. True when it may be added. */
+bool newcomer_may_come(struct replica *r, const change_call *c, uint64_t id,
+                       struct change_verdict *v) {
+    const struct fsm_node *n = fsm_node_find(r->fsm, id);
+    const struct raft_config *config = &v->config;
+
+    /* Who was removed by an entry that is not applied here yet looks like nobody: its id would be
+     * given away again. A disk that hangs keeps the state that far behind. */
+    if (raft_config_latest_index(r->raft) > fsm_applied_index(r->fsm)) {
+        v->settling = true;
+        membership_refuse(v, CODE_UNAVAILABLE,
+                          "the last change of the membership is not applied yet; try again");
+        return false;
+    }
+    if (n && n->removed) {
+        membership_refuse(v, CODE_FAILED_PRECONDITION,
+                          "id %llu was used before by a node that is removed; ids are never used "
+                          "again: start the new node with another --node.id",
+                          ull(id));
+        return false;
+    }
+    if (!judge_way(r, c, id, v) || judge_taken(r, c, id, v))
+        return false;
+    for (const struct fsm_node *o = fsm_node_first(r->fsm); c->disk.len == 16 && o; o = o->next) {
+        if (o->id == id || !o->bound || memcmp(o->disk, c->disk.data, 16) != 0)
+            continue;
+        membership_refuse(v, CODE_FAILED_PRECONDITION, "disk: belongs to node %llu", ull(o->id));
+        return false;
+    }
+    if (config->count >= RAFT_NODES_MAX) {
+        membership_refuse(v, CODE_FAILED_PRECONDITION,
+                          "the cluster has %zu members, the most there can be", config->count);
+        return false;
+    }
+    if (!c->stay_learner && c->kind == REPLICA_CHANGE_ADD &&
+        membership_voters(config) >= VOTERS_MAX) {
+        membership_refuse(
+            v, CODE_FAILED_PRECONDITION,
+            "the cluster has %zu voters, the most there can be; node %llu may be a learner",
+            membership_voters(config), ull(id));
+        return false;
+    }
+    return true;
+}

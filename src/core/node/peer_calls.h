@@ -1,0 +1,24 @@
+/* Small remote calls between nodes. Thread: the loop's. */
+#pragma once
+
+#include "core/node/replica.h"
+
+enum peer_call_kind {
+    PEER_CALL_STATUS = 1,
+    PEER_CALL_LOGS = 2,
+    PEER_CALL_CANCEL = 3,
+    PEER_CALL_CHANGE = 4,   /* body ChangeCall, reply ChangeReply */
+    PEER_CALL_TRANSFER = 5, /* body TransferCall, reply ChangeReply */
+    PEER_CALL_REMOVED = 6   /* body RemovedCall */
+};
+
+/* @code: canonical gRPC code; @more: further replies follow. The last call has more = false. */
+typedef void (*peer_call_fn)(void *arg, uint32_t code, struct slice body, bool more);
+
+/* 0 with *ret_id: @done will be called. REPLICA_REFUSED: the node cannot be asked; -ENOMEM. */
+int peer_call_start(struct replica *r, uint64_t peer, enum peer_call_kind kind, struct slice body,
+                    struct mono deadline, peer_call_fn done, void *arg,
+                    uint64_t *ret_id) _must_check_;
+void peer_call_forget(struct replica *r, uint64_t id); /* no further callback */
+void peer_calls_reply(struct replica *r, uint64_t to, uint64_t id, uint32_t code,
+                      const char *message, struct slice body, bool more);

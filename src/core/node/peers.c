@@ -1,0 +1,329 @@
+/* What nodes say to each other: one PeerMessage per peer and loop turn.
+ *
+ * An outbox is a PeerMessage being written field by field: protobuf messages may be concatenated,
+ * so each addition is packed straight behind the last and nothing is copied twice. Bytes from peers
+ * were framed and checksummed below; their content is still not trusted. Thread: the loop. */
+#include "core/node/replica_internal.h"
+
+#include "base/codec.h"
+#include "lib/codec/wire.h"
+#include "core/node/raft_wire.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define VARINT_BYTES_MAX 10
+
+#define OUTBOX_BYTES_MAX (48UL * 1024 * 1024)
+#define FACTS_INTERVAL_MS 1000
+#define FIELD_VERSION 1
+#define FIELD_RAFT 2
+#define FIELD_WALL_MS 12
+
+void peer_init(struct peer *p, uint64_t id) {
+    *p = (struct peer){.id = id, .keep_till = MONO_NEVER};
+    buf_init(&p->outbox, OUTBOX_BYTES_MAX);
+}
+
+void peers_free(struct replica *r) {
+    for (size_t i = 0; i < r->peers_count; i++)
+        buf_done(&r->peers[i].outbox);
+    r->peers_count = 0;
+}
+
+struct peer *peer_find(struct replica *r, uint64_t id) {
+    for (size_t i = 0; i < r->peers_count; i++)
+        if (r->peers[i].id == id)
+            return &r->peers[i];
+    return NULL;
+}
+
+/* ---- out ------------------------------------------------------------------------------------- */
+
+/* Room in @out for a length-delimited field of @len bytes; the payload's place, or NULL. */
+static uint8_t *put_field(struct buf *out, uint32_t field, size_t len) {
+    uint8_t head[2 * VARINT_BYTES_MAX];
+    uint8_t *at = head;
+    size_t n;
+
+    if (out->len == 0) {
+        *at++ = FIELD_VERSION << 3 | WIRE_VARINT;
+        at = wire_put_varint(at, PEER_MESSAGE_VERSION);
+        if (buf_append(out, head, (size_t) (at - head)) < 0)
+            return NULL;
+    }
+    at = wire_put_varint(head, (uint64_t) field << 3 | WIRE_LEN);
+    n = (size_t) (wire_put_varint(at, len) - head);
+    if (buf_reserve(out, n + len) < 0)
+        return NULL;
+    memcpy(out->data + out->len, head, n);
+    at = out->data + out->len + n;
+    out->len += n + len;
+    return at;
+}
+
+/* Room for a field in the outbox of @to. NULL: the link is down, or it does not fit or finds no
+ * memory. It is dropped then: all that nodes say lives with loss. */
+static uint8_t *queue_field(struct replica *r, uint64_t to, uint32_t field, size_t len) {
+    struct peer *p = peer_find(r, to);
+
+    if (!p || !p->up)
+        return NULL;
+    r->wants_turn = true;
+    return put_field(&p->outbox, field, len);
+}
+
+void peers_queue_packed_raft(struct replica *r, uint64_t to, const uint8_t *data, size_t len) {
+    uint8_t *at = queue_field(r, to, FIELD_RAFT, len);
+
+    if (at)
+        memcpy(at, data, len);
+}
+
+void peers_queue_raft(struct replica *r, const struct raft_message *m) {
+    uint8_t *at = queue_field(r, m->to, FIELD_RAFT, raft_wire_bytes(m));
+
+    if (at)
+        raft_wire_put(m, at);
+}
+
+void peers_queue_field(struct replica *r, uint64_t to, uint32_t field,
+                       const ProtobufCMessage *message) {
+    uint8_t *at = queue_field(r, to, field, protobuf_c_message_get_packed_size(message));
+
+    if (at)
+        (void) protobuf_c_message_pack(message, at);
+}
+
+static void send_facts_to(struct replica *r, struct peer *p) {
+    Chronos__Internal__V1__NodeFacts f = CHRONOS__INTERNAL__V1__NODE_FACTS__INIT;
+    const char *alarms[ALARMS_MAX];
+    uint8_t digest[16];
+
+    fsm_digest(r->fsm, digest);
+    f.node_id = r->o.id;
+    f.version = r->version;
+    f.client_address = r->client_address;
+    f.applied_index = fsm_applied_index(r->fsm);
+    f.digest_index = f.applied_index;
+    memcpy(&f.digest_low, digest, 8);
+    memcpy(&f.digest_high, digest + 8, 8);
+    f.incarnation = r->incarnation;
+    f.disk.data = r->disk;
+    f.disk.len = sizeof(r->disk);
+    f.peer_address = r->peer_address;
+    f.n_alarms = alarms_own(r, alarms);
+    f.alarms = (char **) (uintptr_t) alarms; /* packing reads only */
+    f.disk_free_bytes = r->disk_space.free_bytes;
+    f.feature_max = features_max(r);
+    f.wall_ms = cluster_clock_own(r);
+    duties_tell(r, &f);
+    peers_queue_field(r, p->id, 9, &f.base);
+    p->send_facts = false;
+}
+
+void peers_send_facts(struct replica *r) {
+    bool due = mono_reached(r->now, r->facts_at);
+
+    for (size_t i = 0; i < r->peers_count; i++)
+        if (due || r->peers[i].send_facts)
+            send_facts_to(r, &r->peers[i]);
+    if (due)
+        r->facts_at = mono_add_ms(r->now, FACTS_INTERVAL_MS);
+}
+
+/* Every message tells the sender's clock; without memory it goes without. */
+static void put_clock(struct replica *r, struct buf *out) {
+    uint8_t *field;
+
+    if (buf_reserve(out, 9) < 0)
+        return;
+    field = out->data + out->len;
+    field[0] = FIELD_WALL_MS << 3 | 1;
+    put_le64(field + 1, cluster_clock_own(r));
+    out->len += 9;
+}
+
+void peers_flush(struct replica *r) {
+    bool any = false;
+
+    for (size_t i = 0; i < r->peers_count; i++) {
+        struct peer *p = &r->peers[i];
+        struct bytes *payload;
+
+        if (p->outbox.len == 0)
+            continue;
+        put_clock(r, &p->outbox);
+        payload = bytes_copy(p->outbox.data, p->outbox.len);
+        buf_clear(&p->outbox);
+        if (!payload)
+            continue;
+        r->env.peers.send(r->env.peers.ctx, p->id, payload);
+        any = true;
+    }
+    if (any && r->env.peers.flush)
+        r->env.peers.flush(r->env.peers.ctx);
+}
+
+/* ---- in -------------------------------------------------------------------------------------- */
+
+static void on_raft(struct replica *r, uint64_t from, struct slice bytes) {
+    struct raft_message m;
+    struct raft_event ev = {.type = RAFT_EV_MESSAGE, .message = &m};
+
+    if (raft_wire_get(bytes, &r->rx_arena, &m) && m.from == from && m.to == r->o.id)
+        (void) replica_step(r, &ev, NULL);
+    else
+        r->bad_messages++;
+    raft_wire_done(&m);
+}
+
+/* What a PeerMessage has beside the messages of Raft. */
+struct envelope {
+    uint64_t version, wall_ms;
+    Chronos__Internal__V1__PeerMessage *rest; /* NULL: nothing more, as in most */
+};
+
+static bool open_envelope(struct replica *r, struct slice payload, struct envelope *ret) {
+    struct wire_reader fields = wire_reader_of(payload);
+    uint8_t *rest = NULL;
+    struct wire_field f;
+    size_t len = 0;
+    int rc;
+
+    *ret = (struct envelope){0};
+    for (const uint8_t *at = fields.p; (rc = wire_next(&fields, &f)) == 0; at = fields.p) {
+        if (f.number == FIELD_VERSION && f.type == WIRE_VARINT) {
+            ret->version = f.value;
+        } else if (f.number == FIELD_WALL_MS && f.type == WIRE_FIXED64) {
+            ret->wall_ms = f.value;
+        } else if (f.number != FIELD_RAFT || f.type != WIRE_LEN) {
+            rest = rest ? rest : arena_alloc(&r->rx_arena, (size_t) (fields.end - at));
+            if (!rest)
+                return false;
+            memcpy(rest + len, at, (size_t) (fields.p - at));
+            len += (size_t) (fields.p - at);
+        }
+    }
+    if (rest)
+        ret->rest = chronos__internal__v1__peer_message__unpack(arena_pb(&r->rx_arena), len, rest);
+    if (ret->wall_ms == 0 && ret->rest && ret->rest->facts) /* an older node */
+        ret->wall_ms = ret->rest->facts->wall_ms;
+    return rc == WIRE_END && ret->version == PEER_MESSAGE_VERSION && (!rest || ret->rest);
+}
+
+/* One a line; what does not fit is left out, whole. */
+static void take_alarms(struct peer *p, const Chronos__Internal__V1__NodeFacts *f) {
+    size_t used = 0;
+
+    p->alarms[0] = '\0';
+    for (size_t i = 0; i < f->n_alarms; i++) {
+        size_t len = strlen(f->alarms[i]);
+
+        if (used + len + 2 > sizeof(p->alarms))
+            break;
+        memcpy(p->alarms + used, f->alarms[i], len);
+        p->alarms[used + len] = '\n';
+        p->alarms[used + len + 1] = '\0';
+        used += len + 1;
+    }
+}
+
+static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal__V1__NodeFacts *f) {
+    if (f->node_id != p->id)
+        return;
+    p->facts_known = true;
+    (void) snprintf(p->version, sizeof(p->version), "%s", f->version);
+    (void) snprintf(p->client_address, sizeof(p->client_address), "%s", f->client_address);
+    (void) snprintf(p->peer_address, sizeof(p->peer_address), "%s", f->peer_address);
+    p->applied_index = f->applied_index;
+    p->digest_index = f->digest_index;
+    p->digest_low = f->digest_low;
+    p->digest_high = f->digest_high;
+    if (f->disk.len == sizeof(p->disk))
+        memcpy(p->disk, f->disk.data, sizeof(p->disk));
+    p->feature_max = f->feature_max;
+    p->disk_free_bytes = f->disk_free_bytes;
+    take_alarms(p, f);
+    duties_heard(r, f);
+    r->membership.facts_changed = true;
+}
+
+void replica_on_peer_message(struct replica *r, uint64_t from, struct slice payload) {
+    struct peer *p = peer_find(r, from);
+    struct wire_reader fields = wire_reader_of(payload);
+    const Chronos__Internal__V1__PeerMessage *m;
+    struct envelope envelope;
+    struct wire_field f;
+
+    if (r->failed || !p)
+        return;
+    r->now = r->env.clock.mono(r->env.clock.ctx);
+    r->wants_turn = true;
+    peers_heard(r, p);
+    arena_clear(&r->rx_arena);
+    if (!open_envelope(r, payload, &envelope)) {
+        r->bad_messages++;
+        return;
+    }
+    /* First: a vote may make this node the leader, which needs to know the clocks. */
+    cluster_clock_heard(r, p, envelope.wall_ms);
+    while (wire_next(&fields, &f) == 0)
+        if (f.number == FIELD_RAFT && f.type == WIRE_LEN)
+            on_raft(r, from, f.bytes);
+    m = envelope.rest;
+    if (!m)
+        return;
+    for (size_t i = 0; i < m->n_proposals; i++)
+        forwards_on_proposal(r, from, m->proposals[i]);
+    for (size_t i = 0; i < m->n_results; i++)
+        proposals_on_forward_result(r, m->results[i]);
+    duties_message(r, from, m);
+    for (size_t i = 0; i < m->n_calls; i++)
+        peer_calls_on_call(r, from, m->calls[i]);
+    for (size_t i = 0; i < m->n_replies; i++)
+        peer_calls_on_reply(r, from, m->replies[i]);
+    if (m->facts)
+        on_facts(r, p, m->facts);
+    if (m->snapshot)
+        receive_on_blocks(r, from, m->snapshot);
+    if (m->snapshot_ack)
+        transfers_on_ack(r, from, m->snapshot_ack);
+}
+
+void replica_on_peer_link(struct replica *r, uint64_t node_id, bool up) {
+    struct peer *p = peer_find(r, node_id);
+    struct raft_event ev = {.type = RAFT_EV_UNREACHABLE};
+
+    if (!p || r->failed)
+        return;
+    r->now = r->env.clock.mono(r->env.clock.ctx);
+    r->wants_turn = true;
+    p->up = up;
+    if (up) {
+        p->send_facts = true;
+        transfers_on_link(r, node_id);
+        ev = (struct raft_event){.type = RAFT_EV_REACHABLE, .reachable = node_id};
+        (void) replica_step(r, &ev, NULL);
+        return;
+    }
+    buf_clear(&p->outbox);
+    peer_calls_link_down(r, node_id);
+    ev.unreachable = node_id;
+    (void) replica_step(r, &ev, NULL);
+    proposals_leader_changed(r);
+}
+
+const char *replica_client_address(const struct replica *r, uint64_t node_id) {
+    const struct fsm_node *n;
+
+    if (node_id == r->o.id)
+        return r->client_address;
+    for (size_t i = 0; i < r->peers_count; i++)
+        if (r->peers[i].id == node_id && r->peers[i].facts_known)
+            return r->peers[i].client_address;
+    n = fsm_node_find(r->fsm, node_id);
+    return n && n->client_address[0] ? n->client_address : NULL;
+}

@@ -1,0 +1,560 @@
+#include "core/scheduler/sched.h"
+
+#include "base/map.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* "Recent" forgets by halves: every RECENT_WINDOW assignments all counters count half as much. */
+#define RECENT_WINDOW 1024
+#define SEATS_SLACK 16 /* seats of departed workers tolerated before a sweep */
+/* Jobs that one plan takes out because no worker can have them now. What is left over comes with
+ * the next plan, so that none takes long. */
+#define PASSED_MAX 1000
+#define AGAIN_MAX (PASSED_MAX / 2) /* of them, those that an earlier plan took out */
+
+/* What we remember about a worker between plans. */
+struct seat {
+    char *id;           /* owned */
+    uint32_t in_flight; /* proposed, not yet applied */
+    uint64_t recent;    /* as of window recent_at */
+    uint64_t recent_at;
+    uint64_t gathered; /* the last look at all workers in which it took work; 0 = none */
+    struct seat *next;
+};
+
+struct plan_item {
+    uint64_t job_seq;  /* 0: an offer */
+    struct seat *seat; /* a seat with something in flight is never swept */
+};
+
+struct plan {
+    uint64_t id;
+    struct plan *next;
+    size_t items_count;
+    struct plan_item items[];
+};
+
+/* A worker while one plan is made. */
+struct candidate {
+    const struct fsm_worker *worker;
+    struct seat *seat;
+    uint32_t load; /* running + in flight */
+    uint64_t recent;
+};
+
+struct sched {
+    struct bytesmap seats;    /* id -> struct seat */
+    struct seat *seats_first; /* owned */
+    struct plan *plans;       /* owned, newest first */
+    size_t plans_count;
+    size_t in_flight;      /* jobs of the plans */
+    struct plan *returned; /* owned: done, but their jobs may still be out of line */
+    bool more;             /* the last plan did not look at all */
+    int64_t wake_ms;       /* when a queue opens by time alone, as of the last plan */
+    uint64_t last_plan;
+    uint64_t assigned;      /* since reset */
+    uint64_t gathers;       /* looks at all workers, ever */
+    struct candidate *heap; /* owned scratch */
+    size_t heap_cap;
+};
+
+int sched_new(struct sched **ret) {
+    struct sched *s = calloc(1, sizeof(*s));
+
+    ASSERT(ret);
+    if (!s)
+        return -ENOMEM;
+    bytesmap_init(&s->seats);
+    s->wake_ms = INT64_MAX;
+    *ret = s;
+    return 0;
+}
+
+/* Its jobs go back into their lines when the next plan begins: until then nobody looks there. */
+static void return_plan(struct sched *s, struct plan *p) {
+    for (size_t i = 0; i < p->items_count; i++) {
+        ASSERT(p->items[i].seat->in_flight > 0);
+        p->items[i].seat->in_flight--;
+        p->items[i].seat = NULL;
+    }
+    ASSERT(s->in_flight >= p->items_count);
+    s->in_flight -= p->items_count;
+    p->next = s->returned;
+    s->returned = p;
+}
+
+void sched_reset(struct sched *s) {
+    ASSERT(s);
+    while (s->plans) {
+        struct plan *p = s->plans;
+
+        s->plans = p->next;
+        return_plan(s, p);
+    }
+    while (s->seats_first) {
+        struct seat *t = s->seats_first;
+
+        s->seats_first = t->next;
+        free(t->id);
+        free(t);
+    }
+    bytesmap_done(&s->seats);
+    s->plans_count = 0;
+    s->assigned = 0; /* last_plan goes on: a late sched_plan_done must not hit a new plan */
+}
+
+struct sched *sched_free(struct sched *s) {
+    if (!s)
+        return NULL;
+    sched_reset(s);
+    while (s->returned) {
+        struct plan *p = s->returned;
+
+        s->returned = p->next;
+        free(p);
+    }
+    free(s->heap);
+    free(s);
+    return NULL;
+}
+
+bool sched_has_more(const struct sched *s) {
+    ASSERT(s);
+    return s->more;
+}
+
+int64_t sched_wake_ms(const struct sched *s) {
+    ASSERT(s);
+    return s->wake_ms;
+}
+
+size_t sched_in_flight(const struct sched *s) {
+    ASSERT(s);
+    return s->in_flight;
+}
+
+/* ---- seats -------------------- */
+
+static struct seat *seat_of(struct sched *s, const char *id) {
+    struct slice key = slice_of(id, strlen(id));
+    struct seat *t = bytesmap_get(&s->seats, key);
+
+    ASSERT(key.len > 0);
+    if (t)
+        return t;
+    t = calloc(1, sizeof(*t));
+    if (!t)
+        return NULL;
+    t->id = strdup(id);
+    if (!t->id || bytesmap_put(&s->seats, slice_of(t->id, key.len), t) < 0) {
+        free(t->id);
+        free(t);
+        return NULL;
+    }
+    t->next = s->seats_first;
+    s->seats_first = t;
+    return t;
+}
+
+/* Drop the seats of workers that the state machine has forgotten, so that names do not pile up. */
+static void sweep_seats(struct sched *s, const struct fsm *f, size_t workers) {
+    struct seat **at = &s->seats_first;
+
+    if (s->seats.count <= 2 * workers + SEATS_SLACK)
+        return;
+    while (*at) {
+        struct seat *t = *at;
+        void *was;
+
+        if (t->in_flight > 0 || fsm_worker_find(f, t->id)) {
+            at = &t->next;
+            continue;
+        }
+        *at = t->next;
+        was = bytesmap_del(&s->seats, slice_of(t->id, strlen(t->id)));
+        ASSERT(was == t);
+        free(t->id);
+        free(t);
+    }
+}
+
+static uint64_t recent_now(const struct sched *s, const struct seat *t) {
+    uint64_t age = s->assigned / RECENT_WINDOW - t->recent_at;
+
+    ASSERT(t->recent_at <= s->assigned / RECENT_WINDOW);
+    return age < 64 ? t->recent >> age : 0;
+}
+
+static void recent_add(struct sched *s, struct seat *t) {
+    s->assigned++;
+    t->recent = recent_now(s, t) + 1;
+    t->recent_at = s->assigned / RECENT_WINDOW;
+}
+
+/* ---- the heap of candidates -------------------- */
+
+/* Fewest running per slot, then fewest running, then fewest recent, then id. */
+static bool before(const struct candidate *a, const struct candidate *b) {
+    uint64_t x = (uint64_t) a->load * b->worker->slots, y = (uint64_t) b->load * a->worker->slots;
+
+    if (x != y)
+        return x < y;
+    if (a->load != b->load)
+        return a->load < b->load;
+    if (a->recent != b->recent)
+        return a->recent < b->recent;
+    return strcmp(a->worker->id, b->worker->id) < 0;
+}
+
+static void sift_down(struct candidate *heap, size_t n, size_t i) {
+    for (;;) {
+        size_t child = 2 * i + 1;
+        struct candidate swap;
+
+        if (child >= n)
+            return;
+        if (child + 1 < n && before(&heap[child + 1], &heap[child]))
+            child++;
+        if (!before(&heap[child], &heap[i]))
+            return;
+        swap = heap[i];
+        heap[i] = heap[child];
+        heap[child] = swap;
+        i = child;
+    }
+}
+
+static void sift_up(struct candidate *heap, size_t i) {
+    while (i > 0 && before(&heap[i], &heap[(i - 1) / 2])) {
+        struct candidate swap = heap[i];
+
+        heap[i] = heap[(i - 1) / 2];
+        heap[(i - 1) / 2] = swap;
+        i = (i - 1) / 2;
+    }
+}
+
+/* Where in the heap of @n the first candidate stands that has not failed to start @j; @n: all have.
+ * In a heap who stands above comes first, so only below a candidate that is out of the question
+ * there is more to look at, and there are few of them. */
+static size_t first_untried(const struct candidate *heap, size_t n, const struct fsm_job *j) {
+    size_t open[FSM_REFUSALS_MAX + 1] = {0}, count = 1, best = n;
+
+    while (count > 0) {
+        size_t i = open[--count];
+
+        if (i >= n)
+            continue;
+        if (fsm_refused_by(j, heap[i].worker)) {
+            ASSERT(count + 2 <= ARRAY_LEN(open));
+            open[count++] = 2 * i + 1;
+            open[count++] = 2 * i + 2;
+        } else if (best == n || before(&heap[i], &heap[best])) {
+            best = i;
+        }
+    }
+    return best;
+}
+
+static int heap_reserve(struct sched *s, size_t n) {
+    struct candidate *heap;
+    size_t cap = MAX(n, s->heap_cap * 2);
+
+    if (n <= s->heap_cap)
+        return 0;
+    heap = realloc(s->heap, cap * sizeof(*heap));
+    if (!heap)
+        return -ENOMEM;
+    s->heap = heap;
+    s->heap_cap = cap;
+    return 0;
+}
+
+/* Who was away for the last look starts level with the least busy of the others: with a count of
+ * nothing it would get every job of an idle cluster until it had caught up. */
+static void level_newcomers(struct sched *s, size_t n, uint64_t least) {
+    for (size_t i = 0; i < n; i++) {
+        struct candidate *c = &s->heap[i];
+
+        if (c->seat->gathered + 1 < s->gathers && least != UINT64_MAX) {
+            c->seat->recent = c->recent = MAX(c->recent, least);
+            c->seat->recent_at = s->assigned / RECENT_WINDOW;
+        }
+        c->seat->gathered = s->gathers;
+    }
+}
+
+/* All live workers with a free slot that no operator drains. */
+static int gather(struct sched *s, const struct fsm *f, const struct sched_liveness *live,
+                  size_t *ret_count) {
+    uint64_t least = UINT64_MAX; /* recent, of those that were there before */
+    size_t n = 0, workers = 0;
+
+    s->gathers++;
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next) {
+        struct seat *t;
+
+        workers++;
+        if (w->lost || w->apart || w->draining || (live->alive && !live->alive(live->ctx, w)))
+            continue;
+        t = seat_of(s, w->id);
+        if (!t || heap_reserve(s, n + 1) < 0)
+            return -ENOMEM;
+        if (t->gathered + 1 >= s->gathers)
+            least = MIN(least, recent_now(s, t));
+        if ((uint64_t) w->running + t->in_flight >= w->slots) {
+            if (t->gathered + 1 >= s->gathers)
+                t->gathered = s->gathers; /* busy is not away */
+            continue;
+        }
+        s->heap[n++] = (struct candidate){
+            .worker = w,
+            .seat = t,
+            .load = w->running + t->in_flight,
+            .recent = recent_now(s, t),
+        };
+    }
+    level_newcomers(s, n, least);
+    sweep_seats(s, f, workers);
+    for (size_t i = n / 2; i > 0; i--)
+        sift_down(s->heap, n, i - 1);
+    *ret_count = n;
+    return 0;
+}
+
+/* ---- plans -------------------- */
+
+/* What was proposed and did not become true is ready again. */
+static void give_back(struct sched *s, struct fsm *f) {
+    while (s->returned) {
+        struct plan *p = s->returned;
+
+        for (size_t i = 0; i < p->items_count; i++)
+            fsm_lines_give_back(f, p->items[i].job_seq);
+        s->returned = p->next;
+        free(p);
+    }
+}
+
+/* Give job @seq to the candidate at @at, as the next of @items; the heap stays a heap. */
+static void place(struct sched *s, struct plan *p, uint64_t seq, size_t at, size_t *heap_count,
+                  Chronos__Internal__V1__AssignJobItem *items) {
+    Chronos__Internal__V1__AssignJobItem *item = &items[p->items_count];
+    struct candidate *c = &s->heap[at];
+
+    ASSERT(at < *heap_count);
+    ASSERT(c->load < c->worker->slots);
+    chronos__internal__v1__assign_job_item__init(item);
+    item->job_seq = seq;
+    item->worker_id = c->worker->id;
+    item->worker_incarnation = c->worker->incarnation;
+    p->items[p->items_count++] = (struct plan_item){.job_seq = seq, .seat = c->seat};
+    s->in_flight++;
+    c->seat->in_flight++;
+    if (seq > 0)
+        recent_add(s, c->seat);
+    c->load++;
+    c->recent++;
+    if (c->load >= c->worker->slots)
+        *c = s->heap[--*heap_count];
+    if (at < *heap_count)
+        sift_up(s->heap, at);
+    sift_down(s->heap, *heap_count, at);
+}
+
+/* Where in the heap of @n the candidate stands that should have @j, of those that can do what it
+ * wants, or with @any of those that have the labels it asks for; @n: none is free. */
+static size_t first_able(const struct candidate *heap, size_t n, const struct fsm_job *j,
+                         bool any) {
+    bool preferred = false; /* the best so far is */
+    size_t best = n;
+
+    for (size_t i = 0; i < n && !(best == 0 && preferred); i++) {
+        const struct fsm_worker *w = heap[i].worker;
+        bool later = best < n && !before(&heap[i], &heap[best]), rather;
+
+        if ((later && preferred) ||
+            (any ? !fsm_fits(w, j) : !fsm_can(w, j) || fsm_refused_by(j, w)))
+            continue;
+        rather = fsm_is_preferred(w, j);
+        if (later ? !rather || preferred : preferred && !rather)
+            continue;
+        best = i;
+        preferred = rather;
+    }
+    return best;
+}
+
+/* Whose turn it is to have @j, as a place in the heap of @n; @n: it waits for one that is busy now.
+ * When all have tried, any may say once more that it cannot: that ends the job. */
+static size_t place_of(const struct sched *s, const struct fsm *f, const struct fsm_job *j,
+                       size_t n) {
+    struct fsm_able able;
+
+    if (j->wants && fsm_somebody_can(f, j))
+        return first_able(s->heap, n, j, /* any= */ false);
+    if (fsm_is_picky(j))
+        return first_able(s->heap, n, j, /* any= */ true);
+    if (!j->refusals)
+        return 0;
+    fsm_able(f, &able);
+    return fsm_untried(&able, j) ? first_untried(s->heap, n, j) : 0;
+}
+
+/* The best job that may start, and its place in the heap; what nobody can have now goes out of the
+ * way. NULL: there is none, or too many were passed over. */
+static struct fsm_job *next_job(struct sched *s, struct fsm *f, const struct sched_liveness *live,
+                                size_t heap_count, size_t *passed, size_t *ret_at) {
+    struct fsm_job *j;
+
+    while ((j = fsm_lines_next(f, live->now_ms))) {
+        enum fsm_place to = FSM_PLACE_EARLIER;
+
+        if (j->seq > live->jobs_above) {
+            *ret_at = place_of(s, f, j, heap_count);
+            if (*ret_at < heap_count)
+                return j;
+            to = FSM_PLACE_ASIDE;
+        }
+        if (*passed == PASSED_MAX) {
+            s->more = true;
+            return NULL;
+        }
+        ++*passed;
+        fsm_lines_take(f, j, to);
+    }
+    return NULL;
+}
+
+static void fill(struct sched *s, struct fsm *f, const struct sched_liveness *live, struct plan *p,
+                 size_t heap_count, Chronos__Internal__V1__AssignJobItem *items, size_t items_max) {
+    size_t passed = 0, at;
+    struct fsm_job *j;
+
+    while (p->items_count < items_max && heap_count > 0 &&
+           (j = next_job(s, f, live, heap_count, &passed, &at))) {
+        place(s, p, j->seq, at, &heap_count, items);
+        fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
+    }
+}
+
+/* Who was taken out by an earlier plan may have its worker now. */
+static void look_again(struct sched *s, struct fsm *f, const struct sched_liveness *live) {
+    give_back(s, f);
+    fsm_lines_begin(f, live->now_ms);
+    (void) fsm_lines_return(f, FSM_PLACE_ASIDE, AGAIN_MAX);
+    s->more = live->jobs_above == 0 && !fsm_lines_return(f, FSM_PLACE_EARLIER, PASSED_MAX);
+}
+
+/* An empty plan for @most items, and the heap of free workers. *ret NULL: nothing can be placed. */
+static int plan_begin(struct sched *s, const struct fsm *f, const struct sched_liveness *live,
+                      size_t most, size_t *ret_heap_count, struct plan **ret) {
+    struct fsm_work_pause pause;
+    int r;
+
+    *ret = NULL;
+    fsm_work_pause(f, &pause);
+    if (pause.paused || most == 0 || s->plans_count >= SCHED_PLANS_MAX)
+        return 0;
+    r = gather(s, f, live, ret_heap_count);
+    if (r < 0 || *ret_heap_count == 0)
+        return r;
+    *ret = malloc(sizeof(**ret) + most * sizeof((*ret)->items[0]));
+    if (!*ret)
+        return -ENOMEM;
+    (*ret)->items_count = 0;
+    return 0;
+}
+
+static void plan_end(struct sched *s, struct plan *p, size_t *ret_count, uint64_t *ret_plan) {
+    if (p->items_count == 0) {
+        free(p);
+        return;
+    }
+    p->id = ++s->last_plan;
+    p->next = s->plans;
+    s->plans = p;
+    s->plans_count++;
+    *ret_count = p->items_count;
+    *ret_plan = p->id;
+}
+
+int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live,
+               Chronos__Internal__V1__AssignJobItem *items, size_t items_max, size_t *ret_count,
+               uint64_t *ret_plan) {
+    const struct sched_liveness all = {.now_ms = fsm_last_now_ms(f)};
+    size_t heap_count = 0, most;
+    struct plan *p;
+    int r;
+
+    ASSERT(s);
+    ASSERT(ret_count);
+    ASSERT(ret_plan);
+    live = live ? live : &all;
+    most = MIN(items_max, fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING));
+    *ret_count = 0;
+    s->more = false;
+    s->wake_ms = INT64_MAX;
+    r = plan_begin(s, f, live, most, &heap_count, &p);
+    if (!p)
+        return r;
+    look_again(s, f, live);
+    fill(s, f, live, p, heap_count, items, most);
+    s->wake_ms = fsm_lines_wake_ms(f);
+    plan_end(s, p, ret_count, ret_plan);
+    return 0;
+}
+
+int sched_offer(struct sched *s, struct fsm *f, const struct sched_liveness *live,
+                Chronos__Internal__V1__AssignJobItem *items, size_t jobs, size_t *ret_count,
+                uint64_t *ret_plan) {
+    size_t heap_count = 0;
+    struct plan *p;
+    int r;
+
+    ASSERT(jobs <= FSM_OFFERS_MAX);
+    *ret_count = 0;
+    if (live->jobs_above > 0) /* the newest job might be one that has to wait */
+        return 0;
+    r = plan_begin(s, f, live, jobs, &heap_count, &p);
+    if (!p)
+        return r;
+    give_back(s, f); /* while all offers are taken no other plan frees those that are done */
+    for (size_t i = 0; i < jobs && heap_count > 0; i++) {
+        place(s, p, 0, 0, &heap_count, items);
+        items[i].newest = (uint32_t) (jobs - i);
+    }
+    plan_end(s, p, ret_count, ret_plan);
+    return 0;
+}
+
+/* Void offers do not count as recent: with two workers, one would get all offers and the other all
+ * jobs. */
+void sched_plan_applied(struct sched *s, uint64_t plan, const struct fsm_output *out) {
+    const struct plan *p = s->plans;
+
+    while (p && p->id != plan)
+        p = p->next;
+    ASSERT(!p || p->items_count == out->results_count);
+    for (size_t i = 0; p && i < p->items_count && p->items[i].job_seq == 0; i++)
+        if (out->results[i].code == FSM_OK)
+            recent_add(s, p->items[i].seat);
+}
+
+void sched_plan_done(struct sched *s, uint64_t plan) {
+    struct plan **at = &s->plans;
+
+    ASSERT(s);
+    ASSERT(plan <= s->last_plan);
+    while (*at && (*at)->id != plan)
+        at = &(*at)->next;
+    if (*at) { /* else forgotten by sched_reset */
+        struct plan *p = *at;
+
+        *at = p->next;
+        s->plans_count--;
+        return_plan(s, p);
+    }
+}

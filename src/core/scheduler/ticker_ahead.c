@@ -1,0 +1,38 @@
+/* Schedules that are ahead of the time. */
+#include "core/scheduler/ticker_internal.h"
+
+#include <errno.h>
+
+/* Whatever plan it was in: that comes first in the log, and this one ends later. */
+static void hold(struct ticker *t, struct entry *e, struct plan *p) {
+    heap_remove(&t->heap, e);
+    e->plan = (uint32_t) p->id;
+    p->items[p->items_count++] =
+        (struct planned){.seq = e->seq, .base_s = e->watermark_s, .watermark_s = INT64_MIN};
+}
+
+int ticker_ahead(struct ticker *t, int64_t now_s, size_t *io_at, size_t slice, uint64_t *ret,
+                 size_t max, size_t *ret_count, uint64_t *ret_plan) {
+    size_t end = MIN(*io_at + slice, t->by_seq.count), at = *io_at, n = 0;
+    struct plan *p = NULL;
+
+    ASSERT(max > 0);
+    for (; at < end && n < max; at++) {
+        struct entry *e = t->entries[at];
+
+        if (e->watermark_s <= now_s)
+            continue;
+        if (!p && plan_new(t, max, &p) < 0)
+            return -ENOMEM;
+        hold(t, e, p);
+        ret[n++] = e->seq;
+    }
+    if (p) {
+        p->next = t->plans;
+        t->plans = p;
+        *ret_plan = p->id;
+    }
+    *io_at = at < t->by_seq.count ? at : 0;
+    *ret_count = n;
+    return 0;
+}

@@ -1,8 +1,0 @@
-/* The alarm for a certificate that ends soon and was not replaced. Who reads certificates is the
- * host (src/cmd/server_tls.c). Thread: the loop. */
-#pragma once
-
-#include "node/replica.h"
-
-/* What is wrong, in words; "" = nothing. Copied. */
-void certificates_set_alarm(struct replica *r, const char *text);

@@ -1,7 +1,0 @@
-/* Drains: what others may ask. Thread: the loop's. */
-#pragma once
-
-#include "node/replica.h"
-
-/* Of a drain that names none. */
-int64_t drain_timeout_ms(const struct replica *r);

@@ -1,0 +1,155 @@
+#include "lib/args/args_complete.h"
+
+#include <string.h>
+
+/* ---- where the word stands ------------------------------------------------------------------- */
+
+static const struct arg_command *find_child(const struct arg_command *cmd, const char *name) {
+    for (size_t i = 0; cmd->children && cmd->children[i]; i++)
+        if (strcmp(cmd->children[i]->name, name) == 0)
+            return cmd->children[i];
+    return NULL;
+}
+
+/* The option that "--name", "--name=value" or "-n" names. */
+static bool find_option(const struct arg_command *cmd, const char *word, struct arg_option *ret) {
+    size_t len = strncmp(word, "--", 2) == 0 ? strcspn(word + 2, "=") : 0;
+
+    for (size_t i = 0; args_option(cmd, i, ret); i++) {
+        if (len > 0 ? strlen(ret->name) == len && strncmp(ret->name, word + 2, len) == 0
+                    : ret->alias && word[1] == ret->alias && word[2] == '\0')
+            return true;
+    }
+    return false;
+}
+
+/* The name of place @index in "NAME [-- ARGUMENT...]": the last one stands for all that follow when
+ * it ends with dots. */
+static void name_place(const char *positional, size_t index, char *out, size_t bytes) {
+    const char *p = positional ? positional : "";
+
+    out[0] = '\0';
+    for (size_t i = 0;; i++) {
+        size_t len;
+        bool repeats;
+
+        p += strspn(p, " [");
+        len = strcspn(p, " ].[");
+        if (len == 0 || strncmp(p, "--", 2) == 0)
+            return;
+        repeats = strncmp(p + len, "...", 3) == 0;
+        if (i == index || repeats) {
+            (void) snprintf(out, bytes, "%.*s", (int) len, p);
+            return;
+        }
+        p += strcspn(p, " ");
+    }
+}
+
+/* Walk the words of a command up to the one that is being typed. */
+static void look(struct arg_completion *c, const char *const *words, size_t count) {
+    size_t places = 0;
+
+    for (size_t i = 0; i + 1 < count; i++) {
+        const char *word = words[i];
+
+        if (strcmp(word, "--") == 0) {
+            c->is_command_line = true;
+            return;
+        }
+        if (word[0] != '-' || word[1] == '\0') {
+            places++;
+            /* What follows belongs to the job. */
+            c->is_command_line = c->command->rest_after_first;
+            if (c->is_command_line)
+                return;
+            continue;
+        }
+        if (!find_option(c->command, word, &c->option) || args_takes_no_value(&c->option) ||
+            strchr(word, '='))
+            continue;
+        if (i + 2 < count && strcmp(words[i + 1], "=") == 0) /* bash makes three words of it */
+            i++;
+        if (i + 2 == count || (i + 3 == count && strcmp(words[i + 1], "=") == 0)) {
+            c->is_value = true;
+            return;
+        }
+        i++;
+    }
+    name_place(c->command->positional, places, c->what, sizeof(c->what));
+}
+
+/* "--name=val" as one word. */
+static void split(struct arg_completion *c) {
+    const char *equals = strchr(c->typed, '=');
+    size_t len = equals ? (size_t) (equals - c->typed) + 1 : 0;
+
+    if (strncmp(c->typed, "--", 2) != 0 || len == 0 || len >= sizeof(c->lead) ||
+        !find_option(c->command, c->typed, &c->option) || args_takes_no_value(&c->option))
+        return;
+    (void) snprintf(c->lead, sizeof(c->lead), "%.*s", (int) len, c->typed);
+    c->typed += len;
+    c->is_value = true;
+}
+
+bool args_complete(const struct arg_command *root, const char *const *words, size_t count,
+                   struct arg_completion *ret) {
+    size_t i = 0;
+
+    ASSERT(count > 0);
+    *ret = (struct arg_completion){.group = root, .command = root, .typed = words[count - 1]};
+    for (; i + 1 < count && ret->command->children; i++) {
+        const struct arg_command *child = find_child(ret->command, words[i]);
+
+        if (!child)
+            return false;
+        ret->command = child;
+        if (i == 0)
+            ret->group = child;
+    }
+    look(ret, words + i, count - i);
+    if (!ret->is_value && !ret->is_command_line)
+        split(ret);
+    if (ret->is_value) {
+        if (strcmp(ret->typed, "=") == 0) /* bash: "--name=" and nothing yet */
+            ret->typed = "";
+        (void) snprintf(ret->what, sizeof(ret->what), "%s",
+                        ret->option.value_name ? ret->option.value_name : "");
+        ret->what[strcspn(ret->what, "[,")] = '\0';
+    }
+    return true;
+}
+
+/* ---- the words ------------------------------------------------------------------------------- */
+
+void args_complete_word(const struct arg_completion *c, const char *word, const char *help,
+                        FILE *out) {
+    if (strncmp(word, c->typed, strlen(c->typed)) == 0)
+        fprintf(out, "%s%s\t%s\n", c->lead, word, help);
+}
+
+static void print_options(const struct arg_completion *c, FILE *out) {
+    struct arg_option o;
+    char name[80];
+
+    for (size_t i = 0; args_option(c->command, i, &o); i++) {
+        (void) snprintf(name, sizeof(name), "--%s", o.name);
+        args_complete_word(c, name, o.help, out);
+    }
+    args_complete_word(c, "--help", "what this command does", out);
+}
+
+void args_complete_print(const struct arg_completion *c, FILE *out) {
+    if (c->is_command_line)
+        return;
+    if (c->is_value) {
+        for (size_t i = 0; c->option.choices && c->option.choices[i]; i++)
+            args_complete_word(c, c->option.choices[i], c->option.help, out);
+        return;
+    }
+    for (size_t i = 0; c->command->children && c->command->children[i]; i++)
+        args_complete_word(c, c->command->children[i]->name, c->command->children[i]->summary, out);
+    /* Where something else belongs, options are asked for by their first dash. */
+    if (c->typed[0] == '-' || (!c->command->children && c->what[0] == '\0'))
+        print_options(c, out);
+}

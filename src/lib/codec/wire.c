@@ -1,0 +1,148 @@
+#include "lib/codec/wire.h"
+
+#include "base/codec.h"
+#include "lib/codec/wire_field.h"
+
+#include <string.h>
+
+/* Every node reads several records for each transition. The helpers take and return the position,
+ * NULL when the bytes are malformed, and are inlined, so that it stays in a register. */
+WIRE_INLINE const uint8_t *read_varint(const uint8_t *p, const uint8_t *end, uint64_t *ret) {
+    uint64_t v = 0;
+
+    if (p < end && *p < 0x80) { /* most tags, lengths and enums */
+        *ret = *p;
+        return p + 1;
+    }
+    for (unsigned shift = 0; shift < 64 && p < end; shift += 7) {
+        uint8_t b = *p++;
+
+        v |= (uint64_t) (b & 0x7f) << shift;
+        if (b < 0x80) {
+            *ret = v;
+            return shift == 63 && b > 1 ? NULL : p; /* would not fit into 64 bits */
+        }
+    }
+    return NULL;
+}
+
+WIRE_INLINE const uint8_t *read_field(const uint8_t *p, const uint8_t *end, struct wire_field *f) {
+    uint64_t tag = 0, len = 0;
+
+    p = read_varint(p, end, &tag);
+    if (!p || tag >> 3 == 0 || tag >> 3 > 0x1fffffff)
+        return NULL;
+    f->number = (uint32_t) (tag >> 3);
+    f->type = (enum wire_type)(tag & 7);
+    if (f->type == WIRE_VARINT)
+        return read_varint(p, end, &f->value);
+    if (f->type == WIRE_LEN) {
+        p = read_varint(p, end, &len);
+        if (!p || len > (uint64_t) (end - p))
+            return NULL;
+        f->bytes = slice_of(p, (size_t) len);
+        return p + len;
+    }
+    if (f->type == WIRE_FIXED64 && end - p >= 8) {
+        f->value = get_le64(p);
+        return p + 8;
+    }
+    if (f->type == WIRE_FIXED32 && end - p >= 4) {
+        f->value = get_le32(p);
+        return p + 4;
+    }
+    return NULL; /* cut short, a group, or a type that does not exist */
+}
+
+static int move_to(struct wire_reader *r, const uint8_t *p) {
+    if (!p)
+        return ERR_PROTO;
+    r->p = p;
+    return 0;
+}
+
+int wire_next_varint(struct wire_reader *r, uint64_t *ret) {
+    ASSERT(r->p <= r->end);
+    return r->p == r->end ? WIRE_END : move_to(r, read_varint(r->p, r->end, ret));
+}
+
+int wire_next(struct wire_reader *r, struct wire_field *ret) {
+    ASSERT(r->p <= r->end);
+    return r->p == r->end ? WIRE_END : move_to(r, read_field(r->p, r->end, ret));
+}
+
+/* False: @f has another wire type than @kind needs. That is another schema, not a detail. */
+WIRE_INLINE bool store(enum wire_kind kind, const struct wire_field *f, void *at) {
+    uint32_t low = (uint32_t) f->value;
+
+    if (f->type == WIRE_LEN) {
+        if (kind == WIRE_KIND_BYTES)
+            *(struct slice *) at = f->bytes;
+        return kind == WIRE_KIND_BYTES || kind == WIRE_KIND_NESTED;
+    }
+    if (kind == WIRE_KIND_BYTES || kind == WIRE_KIND_NESTED ||
+        f->type != (kind == WIRE_KIND_FIXED64 ? WIRE_FIXED64 : WIRE_VARINT))
+        return false;
+    if (kind == WIRE_KIND_U32 || kind == WIRE_KIND_I32)
+        memcpy(at, &low, sizeof(low));
+    else if (kind == WIRE_KIND_BOOL)
+        *(bool *) at = f->value != 0;
+    else
+        *(uint64_t *) at = f->value;
+    return true;
+}
+
+int wire_decode(struct slice msg, const struct wire_desc *table, size_t table_len, void *out,
+                size_t *ret_offset) {
+    struct wire_reader r = wire_reader_of(msg);
+    struct wire_field f = {0};
+
+    ASSERT(table);
+    ASSERT(out);
+    while (r.p != r.end) {
+        *ret_offset = wire_offset(&r);
+        r.p = read_field(r.p, r.end, &f);
+        if (!r.p)
+            return ERR_PROTO;
+        if (f.number >= table_len || table[f.number].kind == WIRE_KIND_NONE)
+            continue;
+        if (!store((enum wire_kind) table[f.number].kind, &f,
+                   (char *) out + table[f.number].offset))
+            return ERR_PROTO;
+    }
+    return 0;
+}
+
+uint8_t *wire_put_bytes(uint8_t *p, uint32_t number, struct slice s) {
+    p = wire_field_tag(p, number, WIRE_LEN);
+    p = wire_put_varint(p, s.len);
+    if (s.len > 0)
+        memcpy(p, s.data, s.len);
+    return p + s.len;
+}
+
+size_t wire_encode_bytes_max(const struct wire_desc *table, size_t table_len, const void *in) {
+    size_t n = 0;
+
+    for (size_t i = 1; i < table_len; i++)
+        n += wire_field_bytes_max(table[i], in);
+    return n;
+}
+
+uint8_t *wire_encode(const struct wire_desc *table, size_t table_len, const void *in, uint8_t *p) {
+    ASSERT(table);
+    ASSERT(p);
+    for (size_t i = 1; i < table_len; i++)
+        p = wire_field_put(table[i], (uint32_t) i, in, p);
+    return p;
+}
+
+size_t wire_bytes_below(struct slice msg, uint32_t number) {
+    struct wire_reader r = wire_reader_of(msg);
+    struct wire_field f;
+    const uint8_t *next;
+
+    while (r.p != r.end && (next = read_field(r.p, r.end, &f)) && f.number < number)
+        r.p = next;
+    return wire_offset(&r);
+}

@@ -1,0 +1,70 @@
+/* Writing one field by its row of a table (wire.h).
+ *
+ * These functions are inlined. In an unrolled loop over a constant table the compiler leaves one
+ * comparison for each empty field, and most fields of a job's record are empty. Pure. */
+#pragma once
+
+#include "base/codec.h"
+#include "lib/codec/wire.h"
+
+#include <string.h>
+
+#define WIRE_INLINE static inline __attribute__((always_inline))
+#define WIRE_FIELD_OVERHEAD_MAX 15 /* a 5-byte tag and a 10-byte number or length */
+
+WIRE_INLINE uint8_t *wire_field_tag(uint8_t *p, uint32_t number, enum wire_type type) {
+    return wire_put_varint(p, ((uint64_t) number << 3) | (uint64_t) type);
+}
+
+/* The number as proto3 puts it on the wire: signed ones are sign-extended to 64 bits. Of bytes,
+ * their length. 0: the field is left out. */
+WIRE_INLINE uint64_t wire_field_load(enum wire_kind kind, const void *at) {
+    uint64_t v = 0;
+    int32_t i = 0;
+    uint32_t u = 0;
+
+    switch (kind) {
+    case WIRE_KIND_I32:
+        memcpy(&i, at, sizeof(i));
+        return (uint64_t) (int64_t) i;
+    case WIRE_KIND_U32:
+        memcpy(&u, at, sizeof(u));
+        return u;
+    case WIRE_KIND_U64:
+    case WIRE_KIND_I64:
+    case WIRE_KIND_FIXED64:
+        memcpy(&v, at, sizeof(v));
+        return v;
+    case WIRE_KIND_BOOL:
+        return *(const bool *) at ? 1 : 0;
+    case WIRE_KIND_BYTES:
+        return ((const struct slice *) at)->len;
+    case WIRE_KIND_NONE:
+    case WIRE_KIND_NESTED:
+        break;
+    }
+    return 0;
+}
+
+WIRE_INLINE size_t wire_field_bytes_max(struct wire_desc row, const void *in) {
+    const void *at = (const char *) in + row.offset;
+
+    return WIRE_FIELD_OVERHEAD_MAX +
+           (row.kind == WIRE_KIND_BYTES ? ((const struct slice *) at)->len : 0);
+}
+
+WIRE_INLINE uint8_t *wire_field_put(struct wire_desc row, uint32_t number, const void *in,
+                                    uint8_t *p) {
+    const void *at = (const char *) in + row.offset;
+    uint64_t v = wire_field_load((enum wire_kind) row.kind, at);
+
+    if (v == 0)
+        return p;
+    if (row.kind == WIRE_KIND_BYTES)
+        return wire_put_bytes(p, number, *(const struct slice *) at);
+    if (row.kind != WIRE_KIND_FIXED64)
+        return wire_put_varint(wire_field_tag(p, number, WIRE_VARINT), v);
+    p = wire_field_tag(p, number, WIRE_FIXED64);
+    put_le64(p, v);
+    return p + 8;
+}

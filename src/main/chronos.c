@@ -1,0 +1,184 @@
+/* main(): the tree of commands. Each command lives in its own folder; this file only names them. */
+#include "cli/bench/bench_main.h"
+#include "lib/args/args.h"
+#include "cli/host/cmd_backup.h"
+#include "cli/commands.h"
+#include "cli/complete.h"
+#include "common/config/config.h"
+#include "cli/manual.h"
+#include "server/cmd_server.h"
+#include "platform/crypto/join_token.h"
+#include "platform/os/standard_files.h"
+#include "worker/worker_main.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+static int run_completion(void *values, char **rest, size_t rest_count);
+static int run_manual(void *values, char **rest, size_t rest_count);
+
+static const struct arg_command completion_command = {
+    .name = "completion",
+    .summary = "print the shell completion script",
+    .positional = "bash|zsh|fish",
+    .details =
+        "It completes commands, options and their values, and asks the cluster for jobs,\n"
+        "schedules, queues and workers. Packages install it; by hand:",
+    .examples =
+        "  source <(chronos completion bash)\n"
+        "  source <(chronos completion zsh)\n"
+        "  chronos completion fish | source",
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_completion,
+};
+
+static const struct arg_command manual_command = {
+    .name = "manual",
+    .summary = "write the manual pages into a directory",
+    .positional = "DIR",
+    .details =
+        "What --help says, as pages for man. Packages and \"make install\" bring them along.",
+    .examples = "  chronos manual /usr/local/share/man/man1",
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_manual,
+};
+
+/* The table lives in cli/; the function is here, where the layers meet. */
+static const struct arg_command *server_command(struct arg_command *out) {
+    *out = config_server_command;
+    out->main = cmd_server;
+    return out;
+}
+
+#define ROOT_DETAILS                                                                               \
+    "Chronos runs commands on a cluster of nodes that agree through Raft. Any node takes any\n"    \
+    "call; what was acknowledged survives the loss of a minority.\n\n"                             \
+    "Exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 unavailable, 5 outcome unknown."
+
+/* What describes the very tree it stands in cannot go through a constant of it. */
+static bool describe(const struct arg_command *root, int argc, char **argv, int *ret_code) {
+    const char *const *words = (const char *const *) (uintptr_t) argv + 4;
+
+    if (strcmp(argv[1], "manual") == 0 && argc == 3 && argv[2][0] != '-') {
+        *ret_code = manual_write(root, argv[2]);
+        return true;
+    }
+    if (strcmp(argv[1], "completion") != 0)
+        return false;
+    if (strcmp(argv[2], "words") == 0 && argc > 4 && strcmp(argv[3], "--") == 0) {
+        complete_words(root, words, (size_t) argc - 4, stdout);
+        return true;
+    }
+    return argc == 3 && complete_script(argv[2], stdout);
+}
+
+static int dispatch(int argc, char **argv) {
+    char version[] = "version";
+    int code = EXIT_CODE_OK;
+    struct arg_command server;
+    const struct arg_command *const children[] = {server_command(&server),
+                                                  &worker_command,
+                                                  &cmd_dev,
+                                                  &cmd_setup,
+                                                  &cmd_job,
+                                                  &cmd_schedule,
+                                                  &cmd_queue,
+                                                  &cmd_notify,
+                                                  &cmd_why,
+                                                  &cmd_check,
+                                                  &cmd_cluster,
+                                                  &cmd_audit,
+                                                  &cmd_token,
+                                                  &cmd_login,
+                                                  &cmd_logout,
+                                                  &cmd_backup,
+                                                  &cmd_restore,
+                                                  &cmd_recover,
+                                                  &cmd_inspect,
+                                                  &bench_command,
+                                                  &cmd_version,
+                                                  &completion_command,
+                                                  &manual_command,
+                                                  NULL};
+    const struct arg_command root = {
+        .name = "chronos",
+        .summary = "a distributed job scheduler",
+        .details = ROOT_DETAILS,
+        .examples =
+            "  chronos dev\n"
+            "  chronos job submit --wait -- echo hello\n"
+            "  chronos cluster status",
+        .children = children,
+    };
+
+    if (argc >= 3 && describe(&root, argc, argv, &code))
+        return code;
+    if (argc == 2 && strcmp(argv[1], "--version") == 0)
+        argv[1] = version;
+    return args_dispatch(&root, argc, argv);
+}
+
+/* Both are reached only with words that describe() does not take. */
+static int run_completion(void *values, char **rest, size_t rest_count) {
+    (void) values;
+    ASSERT(rest_count == 1);
+    fprintf(stderr, "chronos completion: \"%.32s\" is not supported; bash, zsh and fish are\n",
+            rest[0]);
+    return EXIT_CODE_USAGE;
+}
+
+static int run_manual(void *values, char **rest, size_t rest_count) {
+    (void) values;
+    ASSERT(rest_count == 1);
+    fprintf(stderr, "chronos manual: write \"chronos manual ./%.128s\"\n", rest[0]);
+    return EXIT_CODE_USAGE;
+}
+
+/* Before the constructors of the libraries, some of which open descriptors of their own: only the
+ * functions of .preinit_array run earlier (System V ABI, initialization functions). */
+static void before_libraries(int argc, char **argv, char **envp) {
+    (void) argc, (void) argv, (void) envp;
+    if (standard_files_open() < 0)
+        _exit(EXIT_CODE_FAILED);
+}
+__attribute__((section(".preinit_array"),
+               used)) static void (*const preinit)(int, char **, char **) = before_libraries;
+
+/* Output that is lost is a failure: whoever redirects it to a full disk would take it for whole. Of
+ * a reader that has gone nobody wants to be told (chronos job list | head -1). */
+static int end_output(int code) {
+    int r = standard_output_end();
+
+    if (r == 0)
+        return code;
+    if (r != -EPIPE && code == EXIT_CODE_OK)
+        (void) fprintf(stderr, "chronos: standard output: %s\n", strerror(-r));
+    return code == EXIT_CODE_OK ? EXIT_CODE_FAILED : code;
+}
+
+/* What a join token has of secrets would stand in the list of processes for as long as this one
+ * runs. The words themselves go on as copies. */
+static void hide_tokens(int argc, char **argv) {
+    for (int i = 1; i < argc; i++) {
+        char *begin = strstr(argv[i], JOIN_TOKEN_PREFIX), *copy = begin ? strdup(argv[i]) : NULL;
+
+        if (!copy)
+            continue;
+        argv[i] = copy;
+        memset(begin + strlen(JOIN_TOKEN_PREFIX), '*', strlen(begin + strlen(JOIN_TOKEN_PREFIX)));
+    }
+}
+
+int main(int argc, char **argv) {
+    /* A closed pipe is an error of write(2), not the end of the process. */
+    (void) signal(SIGPIPE, SIG_IGN);
+    if (argc < 1)
+        return EXIT_CODE_USAGE;
+    hide_tokens(argc, argv);
+    return end_output(dispatch(argc, argv));
+}

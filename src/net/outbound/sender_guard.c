@@ -1,0 +1,142 @@
+/* The special ranges are those of the IANA registries of special-purpose addresses (RFC 6890). */
+#include "net/outbound/sender_guard.h"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define V4_BITS 96 /* of the prefix ::ffff:0:0 */
+
+static const struct special {
+    const char *range;
+    const char *what;
+} specials[] = {
+    {"127.0.0.0/8", "an address of the node itself"},
+    {"0.0.0.0/8", "an address of the node itself"},
+    {"10.0.0.0/8", "a private address"},
+    {"172.16.0.0/12", "a private address"},
+    {"192.168.0.0/16", "a private address"},
+    {"100.64.0.0/10", "a private address"},
+    {"169.254.0.0/16", "a link-local address"},
+    {"192.0.0.0/24", "a special address"},
+    {"192.0.2.0/24", "a special address"},
+    {"192.88.99.0/24", "a special address"},
+    {"198.18.0.0/15", "a special address"},
+    {"198.51.100.0/24", "a special address"},
+    {"203.0.113.0/24", "a special address"},
+    {"224.0.0.0/4", "a multicast address"},
+    {"240.0.0.0/4", "a special address"},
+    {"::1", "an address of the node itself"},
+    {"::", "an address of the node itself"},
+    {"fc00::/7", "a private address"},
+    {"fe80::/10", "a link-local address"},
+    {"ff00::/8", "a multicast address"},
+    /* These hold an IPv4 address, to which a gateway may lead. */
+    {"64:ff9b::/32", "an address of a gateway to IPv4"},
+    {"2002::/16", "an address of a gateway to IPv4"},
+    {"2001::/23", "a special address"},
+    {"2001:db8::/32", "a special address"},
+    {"3fff::/20", "a special address"},
+};
+
+static void map_v4(const void *four, uint8_t out[16]) {
+    memset(out, 0, 10);
+    out[10] = out[11] = 0xff;
+    memcpy(out + 12, four, 4);
+}
+
+/* "10.0.0.0/8". False: it is none. */
+static bool parse(const char *text, size_t len, struct sender_guard_range *ret) {
+    char copy[64];
+    char *slash, *end = NULL;
+    struct in_addr v4;
+    unsigned long bits;
+    bool is_v4;
+
+    if (len == 0 || len >= sizeof(copy))
+        return false;
+    memcpy(copy, text, len);
+    copy[len] = '\0';
+    slash = strchr(copy, '/');
+    if (slash)
+        *slash++ = '\0';
+    is_v4 = inet_pton(AF_INET, copy, &v4) == 1;
+    if (is_v4)
+        map_v4(&v4, ret->address);
+    else if (inet_pton(AF_INET6, copy, ret->address) != 1)
+        return false;
+    bits = is_v4 ? 32 : 128;
+    if (slash) {
+        unsigned long most = bits;
+
+        bits = *slash >= '0' && *slash <= '9' ? strtoul(slash, &end, 10) : most + 1;
+        if (bits > most || *end)
+            return false;
+    }
+    ret->bits = (unsigned) bits + (is_v4 ? V4_BITS : 0);
+    return true;
+}
+
+static bool is_in(const uint8_t address[16], const struct sender_guard_range *r) {
+    unsigned whole = r->bits / 8, rest = r->bits % 8;
+    unsigned mask = 0xff00U >> rest & 0xffU;
+
+    return memcmp(address, r->address, whole) == 0 &&
+           (rest == 0 || ((address[whole] ^ r->address[whole]) & mask) == 0);
+}
+
+int sender_guard_init(struct sender_guard *g, const char *list, struct errtext *reterr) {
+    *g = (struct sender_guard){0};
+    for (const char *p = list && list[0] ? list : NULL; p;) {
+        size_t len = strcspn(p, ",");
+
+        if (g->count == SENDER_GUARD_RANGES_MAX) {
+            errtext_set(reterr, "has more than %d ranges", SENDER_GUARD_RANGES_MAX);
+            return 1;
+        }
+        if (!parse(p, len, &g->allowed[g->count])) {
+            errtext_set(reterr,
+                        "%.64s: write addresses or ranges such as 10.1.2.3 or 10.0.0.0/8, "
+                        "with commas between them",
+                        p);
+            return 1;
+        }
+        g->count++;
+        p = p[len] ? p + len + 1 : NULL;
+    }
+    return 0;
+}
+
+/* Outside of 2000::/3 there are no public IPv6 addresses, whatever the table says. */
+static const char *special_of(const uint8_t address[16]) {
+    static const uint8_t v4_prefix[12] = {[10] = 0xff, [11] = 0xff};
+    struct sender_guard_range r = {.bits = 0};
+
+    for (size_t i = 0; i < ARRAY_LEN(specials); i++) {
+        bool ok = parse(specials[i].range, strlen(specials[i].range), &r);
+
+        ASSERT(ok);
+        if (is_in(address, &r))
+            return specials[i].what;
+    }
+    if (memcmp(address, v4_prefix, sizeof(v4_prefix)) == 0 || (address[0] & 0xe0) == 0x20)
+        return NULL;
+    return "a special address";
+}
+
+const char *sender_guard_check(const struct sender_guard *g, const struct sockaddr *to) {
+    uint8_t address[16];
+
+    if (to->sa_family == AF_INET)
+        map_v4(&((const struct sockaddr_in *) (const void *) to)->sin_addr, address);
+    else if (to->sa_family == AF_INET6)
+        memcpy(address, &((const struct sockaddr_in6 *) (const void *) to)->sin6_addr, 16);
+    else
+        return "no address of the internet";
+    for (size_t i = 0; i < g->count; i++)
+        if (is_in(address, &g->allowed[i]))
+            return NULL;
+    return special_of(address);
+}

@@ -1,0 +1,74 @@
+#include "net/outbound/sender_mail.h"
+
+#include "base/base64.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#define LINE_BYTES 57 /* 76 characters in base64 */
+#define WORD_BYTES 42 /* of a subject: with what stands around it the word stays below 75 */
+
+static int write_base64(struct buf *out, const uint8_t *data, size_t len) {
+    char text[BASE64_BYTES(LINE_BYTES)];
+
+    ASSERT(len <= LINE_BYTES);
+    return buf_append(out, text, base64_encode(data, len, text));
+}
+
+/* As words of RFC 2047, none of which cuts a character. */
+static int write_subject(struct buf *out, const char *subject) {
+    int r = buf_append_str(out, "Subject:");
+
+    for (size_t len = strlen(subject), n; r == 0 && len > 0; subject += n, len -= n) {
+        n = len < WORD_BYTES ? len : WORD_BYTES;
+        while (n < len && n > 1 && ((unsigned char) subject[n] & 0xc0) == 0x80)
+            n--;
+        r = buf_append_str(out, " =?utf-8?B?");
+        if (r == 0)
+            r = write_base64(out, (const uint8_t *) subject, n);
+        if (r == 0)
+            r = buf_append_str(out, n < len ? "?=\r\n" : "?=");
+    }
+    return r == 0 ? buf_append_str(out, "\r\n") : r;
+}
+
+static int write_date(struct buf *out, int64_t at_s) {
+    static const char *const days[] = {"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"};
+    static const char *const months[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
+                                         "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
+    time_t t = (time_t) at_s;
+    struct tm tm;
+
+    if (!gmtime_r(&t, &tm))
+        return 0;
+    return buf_printf(out, "Date: %s, %02d %s %d %02d:%02d:%02d +0000\r\n", days[tm.tm_wday],
+                      tm.tm_mday, months[tm.tm_mon], tm.tm_year + 1900, tm.tm_hour, tm.tm_min,
+                      tm.tm_sec);
+}
+
+int sender_mail_write(const struct env_message *m, const char *from, struct buf *out) {
+    const char *at = strchr(from, '@');
+    int r = buf_printf(out, "From: Chronos <%s>\r\nTo: <%s>\r\n", from, m->to);
+
+    if (r == 0)
+        r = write_subject(out, m->subject);
+    if (r == 0)
+        r = write_date(out, m->at_s);
+    if (r == 0 && m->id)
+        r = buf_printf(out, "Message-ID: <%s%s>\r\n", m->id, at ? at : "@chronos");
+    if (r == 0)
+        r = buf_append_str(out,
+                           "Auto-Submitted: auto-generated\r\n"
+                           "MIME-Version: 1.0\r\n"
+                           "Content-Type: text/plain; charset=utf-8\r\n"
+                           "Content-Transfer-Encoding: base64\r\n\r\n");
+    for (size_t i = 0; r == 0 && i < m->body.len; i += LINE_BYTES) {
+        size_t rest = m->body.len - i;
+
+        r = write_base64(out, m->body.data + i, rest < LINE_BYTES ? rest : LINE_BYTES);
+        if (r == 0)
+            r = buf_append_str(out, "\r\n");
+    }
+    return r;
+}

@@ -1,0 +1,147 @@
+/* peer_tls: TLS between nodes: who is who, and sealed bytes to and from one connection.
+ *
+ * A node's certificate has its id as a name of the form "chronos:node:3" (a URI): an authority that
+ * also signs clients does not make them nodes, and no node can speak for another.
+ * What it is not: the judge of a HELLO (peer_net.c); it says whether the sender may say so.
+ * Thread: the loop's. */
+#include "net/peer/peer_net_impl.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* The first byte of a TLS record with a handshake; frames of plain text begin with "CHRP". */
+#define TLS_FIRST_BYTE 0x16
+#define SEALED_BYTES_MAX ((size_t) 1024 * 1024)
+
+/* A handshake's bytes: the socket buffer of a fresh connection takes them at once. */
+static int send_sealed(struct peer_conn *c) {
+    uv_buf_t b = uv_buf_init((char *) c->sealed.data, (unsigned) c->sealed.len);
+    int r = 0;
+
+    if (b.len == 0 || (c->link && c->link->writing))
+        return 0; /* or it leaves with the next write */
+    r = uv_try_write((uv_stream_t *) &c->tcp, &b, 1);
+    buf_clear(&c->sealed);
+    if (r < 0)
+        return r;
+    return (size_t) r == b.len ? 0 : -EAGAIN;
+}
+
+static int start(struct peer_conn *c, struct tls_context *context) {
+    c->tls = tls_new(context, NULL);
+    buf_init(&c->sealed, SEALED_BYTES_MAX);
+    buf_init(&c->early, 2 * PEER_FRAME_HANDSHAKE_BYTES_MAX);
+    return c->tls ? 0 : -ENOMEM;
+}
+
+int peer_tls_dial(struct peer_conn *c) {
+    const struct peer_net_options *o = &c->net->o;
+    int r = 0;
+
+    if (o->tls == PEER_NET_PLAIN || (o->tls == PEER_NET_TLS_BOTH && c->link->plain_turn))
+        return 0;
+    r = start(c, o->tls_out);
+    if (r == 0)
+        r = tls_begin(c->tls, &c->sealed);
+    return r == 0 ? send_sealed(c) : r;
+}
+
+int peer_tls_answer(struct peer_conn *c, size_t len, struct errtext *why) {
+    const struct peer_net_options *o = &c->net->o;
+
+    c->begun = true;
+    if (o->tls == PEER_NET_PLAIN || c->link)
+        return 0;
+    if (c->in[0] != TLS_FIRST_BYTE) {
+        if (o->tls == PEER_NET_TLS_BOTH)
+            return 0;
+        errtext_set(why, "it speaks plain text, and tls.peers asks for TLS");
+        return ERR_PROTO;
+    }
+    if (start(c, o->tls_in) < 0)
+        return -ENOMEM;
+    ASSERT(len <= PEER_TLS_IN_BYTES);
+    memcpy(c->net->tls_bytes, c->in, len);
+    c->in_len = 0;
+    return peer_tls_open(c, len, why);
+}
+
+int peer_tls_open(struct peer_conn *c, size_t len, struct errtext *why) {
+    size_t opened = 0;
+    int r = peer_conn_reserve(c, c->in_len + len + PEER_TLS_RECORD_BYTES);
+
+    if (r < 0)
+        return r;
+    r = tls_open(c->tls, slice_of(c->net->tls_bytes, len), c->in + c->in_len, c->in_cap - c->in_len,
+                 &opened, &c->sealed, why);
+    c->in_len += opened;
+    if (r == 0 && tls_is_ready(c->tls) && c->early.len > 0) {
+        r = tls_seal(c->tls, slice_of(c->early.data, c->early.len), &c->sealed);
+        buf_done(&c->early);
+    }
+    if (r > 0)
+        errtext_set(why, "closed by the other side");
+    if (send_sealed(c) < 0 && r == 0) {
+        errtext_set(why, "it does not take the handshake");
+        r = ERR_CLOSED;
+    }
+    return r > 0 ? ERR_CLOSED : r;
+}
+
+int peer_tls_write(struct peer_conn *c, struct slice frame) {
+    int r = 0;
+
+    if (!tls_is_ready(c->tls))
+        return buf_append(&c->early, frame.data, frame.len);
+    r = tls_seal(c->tls, frame, &c->sealed);
+    return r == 0 ? send_sealed(c) : r;
+}
+
+int peer_tls_seal(struct peer_conn *c, const uv_buf_t *bufs, unsigned n) {
+    struct buf *plain = &c->net->tls_plain;
+    int r = 0;
+
+    buf_clear(plain);
+    for (unsigned i = 0; i < n && r == 0; i++)
+        r = buf_append(plain, bufs[i].base, bufs[i].len);
+    return r == 0 ? tls_seal(c->tls, slice_of(plain->data, plain->len), &c->sealed) : r;
+}
+
+/* Certificates of the cluster's making name it; others need not. */
+static bool is_of_cluster(const struct peer_conn *c) {
+    char name[48], own[33];
+
+    if (!tls_other_name(c->tls, "chronos:cluster:", name, sizeof(name)))
+        return true;
+    for (size_t i = 0; i < sizeof(c->net->o.cluster_id); i++)
+        (void) snprintf(own + 2 * i, 3, "%02x", c->net->o.cluster_id[i]);
+    return strcmp(name, own) == 0;
+}
+
+bool peer_tls_is_node(const struct peer_conn *c, uint64_t id, struct errtext *why) {
+    char name[48];
+
+    if (!c->tls)
+        return true;
+    if (!is_of_cluster(c)) {
+        errtext_set(why, "its certificate is of another cluster");
+        return false;
+    }
+    (void) snprintf(name, sizeof(name), "chronos:node:%" PRIu64, id);
+    if (tls_other_is(c->tls, name))
+        return true;
+    errtext_set(why, "its certificate is not node %" PRIu64 "'s: the name %s is missing", id, name);
+    return false;
+}
+
+int peer_tls_net_init(struct peer_net *n) {
+    if (n->o.tls == PEER_NET_PLAIN)
+        return 0;
+    ASSERT(n->o.tls_in && n->o.tls_out);
+    buf_init(&n->tls_plain, SEALED_BYTES_MAX / 2);
+    n->tls_bytes = malloc(PEER_TLS_IN_BYTES);
+    return n->tls_bytes ? 0 : -ENOMEM;
+}

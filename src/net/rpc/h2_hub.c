@@ -1,0 +1,241 @@
+/* The hub: turns of the loop, events, deadlines. See h2.h. */
+#include "net/rpc/h2.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define SWEEP_MS 1000
+#define HUB_HANDLES 4
+/* Frames behind the first one of a block of headers. What is too much for a call is refused with
+ * words up to a megabyte; beyond that the connection ends. */
+#define CONTINUATIONS_MAX 64
+
+static struct mono now_mono(void) {
+    return (struct mono){.ns = uv_hrtime()};
+}
+
+static void on_idle(uv_idle_t *i) {
+    (void) i; /* that it runs is enough: the loop does not wait */
+}
+
+void h2_hub_kick(struct h2_hub *h) {
+    if (!h->closed)
+        (void) uv_idle_start(&h->idle, on_idle);
+}
+
+void h2_hub_deliver(struct h2_hub *h) {
+    struct list *l = NULL;
+
+    if (h->delivering || h->closed)
+        return;
+    h->delivering = true;
+    while (!h->closed && (l = list_first(&h->events))) {
+        list_remove(l);
+        h->role->on_event(CONTAINER_OF(l, struct h2_stream, event));
+    }
+    h->delivering = false;
+    if (!h->closed && h->role->on_settled)
+        h->role->on_settled(h); /* may free the owner, and with it the hub */
+}
+
+/* Somebody asks for much and does not read it. */
+static void close_worst(struct h2_hub *h) {
+    struct h2_conn *worst = NULL;
+
+    for (struct list *l = h->conns.next; l != &h->conns; l = l->next) {
+        struct h2_conn *c = CONTAINER_OF(l, struct h2_conn, of_hub);
+
+        if (!worst || c->unsent_bytes > worst->unsent_bytes)
+            worst = c;
+    }
+    if (worst)
+        h2_conn_close(worst, "too much waits for it to be read");
+}
+
+/* Streams end and get room while their frames are written: the second delivery is theirs. What the
+ * owner writes then goes out in the next turn, which comes at once. */
+static void on_prepare(uv_prepare_t *p) {
+    struct h2_hub *h = CONTAINER_OF(p, struct h2_hub, prepare);
+    struct list *l = NULL;
+    struct list now;
+
+    if (!uv_is_active((uv_handle_t *) &h->idle))
+        return;
+    h->unpacked_bytes = 0;
+    list_move(&h->late, &h->events);
+    h2_hub_deliver(h);
+    list_init(&now);
+    list_move(&h->dirty, &now);
+    while ((l = list_first(&now))) {
+        list_remove(l);
+        h2_conn_flush(CONTAINER_OF(l, struct h2_conn, of_dirty));
+    }
+    if (!h->closed && h->unsent_bytes > h->role->unsent_bytes_max)
+        close_worst(h);
+    h2_hub_deliver(h);
+    if (!h->closed && list_is_empty(&h->dirty) && list_is_empty(&h->events) &&
+        list_is_empty(&h->late))
+        (void) uv_idle_stop(&h->idle);
+}
+
+static void on_sweep(uv_timer_t *t) {
+    struct h2_hub *h = CONTAINER_OF(t, struct h2_hub, sweep);
+    struct list *l = h->conns.next;
+
+    while (l != &h->conns) {
+        struct h2_conn *c = CONTAINER_OF(l, struct h2_conn, of_hub);
+
+        l = l->next; /* it may be closed */
+        h2_conn_sweep(c, uv_now(h->loop));
+    }
+    if (h->conns_count == 0)
+        (void) uv_timer_stop(t);
+    h2_hub_deliver(h);
+}
+
+void h2_hub_watch(struct h2_hub *h) {
+    if (!uv_is_active((uv_handle_t *) &h->sweep))
+        (void) uv_timer_start(&h->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
+}
+
+/* --- deadlines --- */
+
+static void hub_arm(struct h2_hub *h);
+
+static void on_timer(uv_timer_t *t) {
+    struct h2_hub *h = CONTAINER_OF(t, struct h2_hub, timer);
+    struct mono now = now_mono();
+
+    h->timer_at = MONO_NEVER;
+    while (mono_reached(now, timer_heap_deadline(&h->deadlines))) {
+        struct timer_entry *e = timer_heap_first(&h->deadlines);
+        struct h2_stream *s = NULL;
+
+        if (!e)
+            break;
+        s = CONTAINER_OF(e, struct h2_stream, deadline);
+        timer_heap_remove(&h->deadlines, e);
+        s->expired = true;
+        h2_stream_post(s, h);
+    }
+    hub_arm(h);
+    h2_hub_deliver(h);
+}
+
+/* The timer is never moved back when its deadline goes: it finds nothing then. So a call that ends
+ * in time costs no work on timers. */
+static void hub_arm(struct h2_hub *h) {
+    struct mono at = timer_heap_deadline(&h->deadlines);
+    uint64_t ms = 0;
+
+    if (at.ns >= h->timer_at.ns)
+        return;
+    h->timer_at = at;
+    ms = (mono_diff_ns(at, now_mono()) + NS_PER_MS - 1) / NS_PER_MS;
+    uv_update_time(h->loop);
+    (void) uv_timer_start(&h->timer, on_timer, ms, 0);
+}
+
+int h2_stream_set_deadline(struct h2_stream *s, struct h2_hub *h, struct mono at) {
+    int r = 0;
+
+    timer_heap_remove(&h->deadlines, &s->deadline);
+    if (at.ns == MONO_NEVER.ns)
+        return 0;
+    r = timer_heap_add(&h->deadlines, &s->deadline, at);
+    if (r == 0)
+        hub_arm(h);
+    return r;
+}
+
+/* --- making and unmaking --- */
+
+void h2_hub_unref(struct h2_hub *h) {
+    ASSERT(h->handles > 0);
+    if (--h->handles > 0)
+        return;
+    nghttp2_session_callbacks_del(h->callbacks);
+    nghttp2_option_del(h->option);
+    h2_memory_done(&h->memory);
+    timer_heap_done(&h->deadlines);
+    free(h->opened);
+    free(h->in);
+    free(h->out);
+    free(h);
+}
+
+static void on_hub_handle_closed(uv_handle_t *handle) {
+    struct h2_hub *h = handle->data;
+
+    h2_hub_unref(h);
+}
+
+static int hub_init(struct h2_hub *h) {
+    h->in = malloc(H2_IN_BYTES_MAX);
+    h->out = malloc(H2_OUT_BYTES_MAX);
+    if (!h->in || !h->out || nghttp2_session_callbacks_new(&h->callbacks) != 0 ||
+        nghttp2_option_new(&h->option) != 0)
+        return -ENOMEM;
+    h2_frames_set_callbacks(h->callbacks);
+    h2_stream_set_callbacks(h->callbacks);
+    nghttp2_option_set_max_continuations(h->option, CONTINUATIONS_MAX);
+    /* Released programs send messages with spaces at their ends. */
+    nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(h->option, 1);
+    return 0;
+}
+
+int h2_hub_new(uv_loop_t *loop, const struct h2_role *role, void *owner, struct h2_hub **ret) {
+    struct h2_hub *h = calloc(1, sizeof(*h));
+    int r = 0;
+
+    if (!h)
+        return -ENOMEM;
+    h->loop = loop;
+    h->role = role;
+    h->owner = owner;
+    h->timer_at = MONO_NEVER;
+    list_init(&h->conns);
+    list_init(&h->dirty);
+    list_init(&h->events);
+    list_init(&h->late);
+    h2_memory_init(&h->memory);
+    timer_heap_init(&h->deadlines);
+    r = hub_init(h);
+    if (r < 0) {
+        h->handles = 1;
+        h2_hub_unref(h);
+        return r;
+    }
+    (void) uv_prepare_init(loop, &h->prepare);
+    (void) uv_idle_init(loop, &h->idle);
+    (void) uv_timer_init(loop, &h->sweep);
+    (void) uv_timer_init(loop, &h->timer);
+    h->prepare.data = h->idle.data = h->sweep.data = h->timer.data = h;
+    h->handles = HUB_HANDLES;
+    (void) uv_prepare_start(&h->prepare, on_prepare);
+    *ret = h;
+    return 0;
+}
+
+int h2_hub_set_tls(struct h2_hub *h, struct tls_context *tls) {
+    ASSERT(!h->tls);
+    h->opened = malloc(H2_OPENED_BYTES_MAX);
+    if (!h->opened)
+        return -ENOMEM;
+    h->tls = tls;
+    return 0;
+}
+
+void h2_hub_free(struct h2_hub *h) {
+    struct list *l = NULL;
+
+    ASSERT(!h->closed);
+    h->closed = true;
+    while ((l = list_first(&h->conns)))
+        h2_conn_close(CONTAINER_OF(l, struct h2_conn, of_hub), "closed here");
+    ASSERT(list_is_empty(&h->events) && list_is_empty(&h->late));
+    uv_close((uv_handle_t *) &h->prepare, on_hub_handle_closed);
+    uv_close((uv_handle_t *) &h->idle, on_hub_handle_closed);
+    uv_close((uv_handle_t *) &h->sweep, on_hub_handle_closed);
+    uv_close((uv_handle_t *) &h->timer, on_hub_handle_closed);
+}

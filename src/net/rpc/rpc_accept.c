@@ -1,0 +1,240 @@
+#include "net/rpc/rpc_accept.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define ACCEPT_BACKLOG 1024
+/* At a time, so that a crowd at the door does not stop those inside. */
+#define ACCEPT_BATCH 64
+#define ACCEPT_LOG_MS 1000
+
+/* --- accepting --- */
+
+static void log_turned_away(struct rpc_accept *a) {
+    uint64_t now = uv_now(a->hub->loop);
+
+    if (a->turned_away == 0 || !a->log || (a->logged_ms > 0 && now - a->logged_ms < ACCEPT_LOG_MS))
+        return;
+    log_warn(a->log, "too many client connections, closed new ones",
+             "closed=%llu open=%zu limits.connections=%u "
+             "limits.connections_per_address=%u",
+             (unsigned long long) a->turned_away, a->hub->conns_count, a->connections_max,
+             a->per_address_max);
+    a->turned_away = 0;
+    a->logged_ms = now;
+}
+
+/* Who has one IPv6 address has 2^64 of them: their network counts. 0: neither. */
+static uint64_t origin_of(const struct sockaddr_storage *from) {
+    const struct in6_addr *in6 = &((const struct sockaddr_in6 *) from)->sin6_addr;
+    uint64_t network = 0;
+    uint32_t in4 = 0;
+
+    if (from->ss_family == AF_INET)
+        return (uint64_t) 1 << 32 | ((const struct sockaddr_in *) from)->sin_addr.s_addr;
+    if (from->ss_family != AF_INET6)
+        return 0;
+    if (IN6_IS_ADDR_V4MAPPED(in6)) { /* IPv4 at a socket for both */
+        memcpy(&in4, in6->s6_addr + 12, sizeof(in4));
+        return (uint64_t) 1 << 32 | in4;
+    }
+    memcpy(&network, in6, sizeof(network));
+    return network ^ (uint64_t) 1 << 63;
+}
+
+static uintptr_t count_from(const struct rpc_accept *a, uint64_t origin) {
+    return (uintptr_t) u64map_get(&a->origins, origin);
+}
+
+/* The count itself is the map's value. Without memory for it a connection is not counted. */
+static bool set_count(struct rpc_accept *a, uint64_t origin, uintptr_t count) {
+    if (count > 0)
+        return u64map_put(&a->origins, origin, (void *) count) == 0;
+    (void) u64map_del(&a->origins, origin);
+    return true;
+}
+
+void rpc_accept_left(struct rpc_accept *a, const struct h2_conn *c) {
+    if (c->origin != 0)
+        (void) set_count(a, c->origin, count_from(a, c->origin) - 1);
+}
+
+static bool is_too_much(const struct rpc_accept *a, uint64_t origin) {
+    if (a->connections_max > 0 && a->hub->conns_count >= a->connections_max)
+        return true;
+    return a->per_address_max > 0 && origin != 0 && count_from(a, origin) >= a->per_address_max;
+}
+
+/* No descriptor is left. With the spare one the waiting client gets its answer; left alone, it
+ * would wait for ever, and the loop would not rest. */
+static bool turn_away_with_spare(struct rpc_accept *a, int listener) {
+    int fd = -1;
+
+    if (a->spare >= 0)
+        (void) close(a->spare);
+    fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+    if (fd >= 0)
+        (void) close(fd);
+    a->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    a->turned_away += fd >= 0;
+    return fd >= 0;
+}
+
+/* False when nobody waits any more. */
+static bool accept_one(struct rpc_accept *a, int listener) {
+    struct sockaddr_storage from = {0};
+    socklen_t len = sizeof(from);
+    int fd = accept4(listener, (struct sockaddr *) &from, &len, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    uint64_t origin = origin_of(&from);
+    struct h2_conn *c = NULL;
+
+    if (fd < 0 && (errno == EMFILE || errno == ENFILE))
+        return turn_away_with_spare(a, listener);
+    if (fd < 0) /* other errors are of a connection that is gone (accept(2)) */
+        return errno != EAGAIN && errno != EWOULDBLOCK && errno != ENOBUFS && errno != ENOMEM;
+    if (is_too_much(a, origin)) {
+        (void) close(fd);
+        a->turned_away++;
+        return true;
+    }
+    /* It closes the descriptor when there is no memory. */
+    c = h2_conn_new(a->hub, NULL, NULL, fd, /* connected= */ true);
+    if (c && origin != 0 && set_count(a, origin, count_from(a, origin) + 1))
+        c->origin = origin;
+    return true;
+}
+
+static void on_waiting(uv_poll_t *p, int status, int events) {
+    const struct rpc_door *d = CONTAINER_OF(p, struct rpc_door, poll);
+    struct rpc_accept *a = d->accept;
+
+    (void) status; /* accept4() says it */
+    (void) events;
+    for (int i = 0; i < ACCEPT_BATCH && accept_one(a, d->fd); i++)
+        continue;
+    log_turned_away(a);
+}
+
+/* --- listening --- */
+
+/* Resolved now: at the start waiting for a name is right. */
+static int resolve(const char *address, struct addrinfo **ret) {
+    const struct addrinfo hints = {.ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM};
+    _cleanup_(freep) char *host = strdup(address);
+    char *colon = host ? strrchr(host, ':') : NULL;
+    char *name = host;
+
+    if (!host)
+        return -ENOMEM;
+    if (!colon)
+        return -EINVAL;
+    *colon = '\0';
+    if (host[0] == '[' && colon > host + 1 && colon[-1] == ']') {
+        colon[-1] = '\0';
+        name = host + 1;
+    }
+    /* "Any IPv4 address" has always meant IPv6 too, where there is some. */
+    if (strcmp(name, "0.0.0.0") == 0 && getaddrinfo("::", colon + 1, &hints, ret) == 0)
+        return 0;
+    return getaddrinfo(name, colon + 1, &hints, ret) == 0 ? 0 : -EADDRNOTAVAIL;
+}
+
+static void set_port(struct sockaddr_storage *a, int port) {
+    /* sin_port and sin6_port are at the same place. */
+    ((struct sockaddr_in *) a)->sin_port = htons((uint16_t) port);
+}
+
+/* @port  0: as @at says */
+static int listen_at(const struct addrinfo *at, int port, int *ret_fd, int *ret_port) {
+    int fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, at->ai_protocol);
+    struct sockaddr_storage own = {0};
+    socklen_t len = sizeof(own);
+    int one = 1, zero = 0, r = 0;
+
+    if (fd < 0)
+        return -errno;
+    memcpy(&own, at->ai_addr, MIN((size_t) at->ai_addrlen, sizeof(own)));
+    if (port > 0)
+        set_port(&own, port);
+    (void) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+    if (at->ai_family == AF_INET6)
+        (void) setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero));
+    if (bind(fd, (struct sockaddr *) &own, at->ai_addrlen) < 0 || listen(fd, ACCEPT_BACKLOG) < 0 ||
+        getsockname(fd, (struct sockaddr *) &own, &len) < 0) {
+        r = -errno;
+        (void) close(fd);
+        return r;
+    }
+    *ret_fd = fd;
+    *ret_port = ntohs(((const struct sockaddr_in *) &own)->sin_port);
+    return 0;
+}
+
+static int open_door(struct rpc_accept *a, const struct addrinfo *at) {
+    struct rpc_door *d = &a->doors[a->doors_count];
+    int r = listen_at(at, a->port, &d->fd, &a->port);
+
+    if (r < 0)
+        return r;
+    r = uv_poll_init(a->hub->loop, &d->poll, d->fd);
+    if (r < 0) {
+        (void) close(d->fd);
+        return r;
+    }
+    d->accept = a;
+    a->doors_count++;
+    r = uv_poll_start(&d->poll, UV_READABLE, on_waiting);
+    ASSERT(r == 0); /* only a closing handle is refused */
+    return 0;
+}
+
+/* A host may lack one of the families; a port that is taken is an error in any case. */
+static int open_doors(struct rpc_accept *a, const struct addrinfo *list) {
+    int why = 0;
+
+    for (; list && a->doors_count < RPC_ACCEPT_DOORS_MAX; list = list->ai_next) {
+        int r = open_door(a, list);
+
+        if (r == -EADDRINUSE)
+            return r;
+        why = r < 0 ? r : why;
+    }
+    return a->doors_count > 0 ? 0 : why;
+}
+
+int rpc_accept_start(struct rpc_accept *a, struct h2_hub *h, const struct rpc_server_options *o,
+                     struct errtext *reterr) {
+    struct addrinfo *list = NULL;
+    int r = resolve(o->address, &list);
+
+    a->hub = h;
+    a->connections_max = o->connections_max;
+    a->per_address_max = o->per_address_max;
+    a->log = o->log;
+    a->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    u64map_init(&a->origins);
+    if (r == 0) {
+        r = open_doors(a, list);
+        freeaddrinfo(list);
+    }
+    if (r < 0)
+        errtext_set(reterr, "cannot listen on %s: %s", o->address, strerror(-r));
+    return r;
+}
+
+void rpc_accept_stop(struct rpc_accept *a, uv_close_cb on_closed, void *data) {
+    for (unsigned i = 0; i < a->doors_count; i++) {
+        a->doors[i].poll.data = data;
+        uv_close((uv_handle_t *) &a->doors[i].poll, on_closed);
+        (void) close(a->doors[i].fd);
+    }
+    if (a->spare >= 0)
+        (void) close(a->spare);
+    a->spare = -1;
+}

@@ -1,0 +1,356 @@
+/* A channel: one address, at most one connection that takes new calls. See rpc_channel.h.
+ *
+ * Invariants: a call is in `waiting` until it is on a connection; what was on a connection that is
+ * lost fails, and is never sent again from here.
+ * Thread: the loop's. */
+#include "net/rpc/rpc_channel.h"
+
+#include "net/rpc/rpc_wire.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define CHANNEL_BACKOFF_MIN_MS 100
+#define CHANNEL_BACKOFF_MAX_MS 1000
+#define CHANNEL_CONNECT_MS 2000
+#define CHANNEL_METADATA_MAX 8
+#define CHANNEL_METADATA_BYTES_MAX (16 * 1024)
+#define CHANNEL_MESSAGE_BYTES_DEFAULT (4 * 1024 * 1024)
+
+static const uint8_t channel_edges[] = {
+    [RPC_CHANNEL_IDLE] = 1u << RPC_CHANNEL_RESOLVING,
+    [RPC_CHANNEL_RESOLVING] = 1u << RPC_CHANNEL_CONNECTING | 1u << RPC_CHANNEL_BACKOFF,
+    [RPC_CHANNEL_CONNECTING] =
+        1u << RPC_CHANNEL_CONNECTING | 1u << RPC_CHANNEL_READY | 1u << RPC_CHANNEL_BACKOFF,
+    [RPC_CHANNEL_READY] = 1u << RPC_CHANNEL_IDLE,
+    [RPC_CHANNEL_BACKOFF] = 1u << RPC_CHANNEL_IDLE,
+};
+
+static void channel_set_state(struct rpc_channel *ch, enum rpc_channel_state to) {
+    ASSERT((size_t) ch->state < ARRAY_LEN(channel_edges));
+    ASSERT(channel_edges[ch->state] >> to & 1u);
+    ch->state = to;
+}
+
+static void channel_connect(struct rpc_channel *ch);
+
+/* --- failing --- */
+
+static void fail_if_in_a_hurry(struct rpc_channel *ch, struct rpc_stream *s) {
+    if (s->wait_ready)
+        return;
+    s->stream.closed = true;
+    s->stream.error = H2_LOST;
+    h2_stream_post(&s->stream, ch->client->hub);
+}
+
+static void drop_addresses(struct rpc_channel *ch) {
+    if (ch->found)
+        uv_freeaddrinfo(ch->found);
+    ch->found = ch->next = NULL;
+}
+
+static void on_backoff_over(uv_timer_t *t) {
+    struct rpc_channel *ch = t->data;
+
+    channel_set_state(ch, RPC_CHANNEL_IDLE);
+    if (!list_is_empty(&ch->waiting))
+        channel_connect(ch);
+}
+
+static void channel_fail(struct rpc_channel *ch, const char *why) {
+    uint64_t ms = 0;
+
+    (void) snprintf(ch->why, sizeof(ch->why), "cannot connect to %.80s: %s", ch->authority, why);
+    drop_addresses(ch);
+    channel_set_state(ch, RPC_CHANNEL_BACKOFF);
+    /* Clients that lost the same node do not come back all at once. */
+    ms = ch->backoff_ms - rng_below(&ch->rng, ch->backoff_ms / 4 + 1);
+    ch->backoff_ms = MIN(ch->backoff_ms * 2, (uint64_t) CHANNEL_BACKOFF_MAX_MS);
+    uv_update_time(ch->client->hub->loop);
+    (void) uv_timer_start(&ch->timer, on_backoff_over, ms, 0);
+    for (struct list *l = ch->waiting.next; l != &ch->waiting; l = l->next)
+        fail_if_in_a_hurry(ch, CONTAINER_OF(l, struct rpc_stream, of_channel));
+}
+
+/* --- connecting --- */
+
+static void on_connect_late(uv_timer_t *t) {
+    struct rpc_channel *ch = t->data;
+
+    h2_conn_close(ch->conn, "no answer in time");
+    h2_hub_deliver(ch->client->hub);
+}
+
+/* 0 when a connection is on its way, else an errno. */
+static int dial(struct rpc_channel *ch, const struct sockaddr *a, socklen_t len) {
+    int fd = socket(a->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+    if (fd < 0)
+        return errno;
+    if (connect(fd, a, len) < 0 && errno != EINPROGRESS) {
+        int r = errno;
+
+        (void) close(fd);
+        return r;
+    }
+    ch->conn = h2_conn_new(ch->client->hub, ch, ch->addr.host, fd, /* connected= */ false);
+    return ch->conn ? 0 : ENOMEM;
+}
+
+/* The next address of the name; when there is none left this round has failed. */
+static void try_next(struct rpc_channel *ch, const char *why) {
+    int r = 0;
+
+    while (ch->next) {
+        const struct addrinfo *a = ch->next;
+
+        ch->next = a->ai_next;
+        channel_set_state(ch, RPC_CHANNEL_CONNECTING);
+        r = dial(ch, a->ai_addr, a->ai_addrlen);
+        if (r == 0) {
+            uv_update_time(ch->client->hub->loop);
+            (void) uv_timer_start(&ch->timer, on_connect_late, CHANNEL_CONNECT_MS, 0);
+            return;
+        }
+        why = strerror(r);
+    }
+    channel_fail(ch, why);
+}
+
+static void channel_unref(struct rpc_channel *ch) {
+    ASSERT(ch->refs > 0);
+    if (--ch->refs > 0)
+        return;
+    buf_done(&ch->metadata);
+    free(ch);
+}
+
+static void on_resolved(uv_getaddrinfo_t *r, int status, struct addrinfo *found) {
+    struct rpc_channel *ch = r->data;
+
+    if (ch->closed) {
+        if (found)
+            uv_freeaddrinfo(found);
+        channel_unref(ch);
+        return;
+    }
+    ch->refs--; /* the timer's remains */
+    ch->found = ch->next = found;
+    if (status < 0)
+        channel_fail(ch, uv_strerror(status));
+    else
+        try_next(ch, "the name has no address");
+    h2_hub_deliver(ch->client->hub);
+}
+
+/* Numbers need no resolver, which works in a thread of its own. */
+static int dial_number(struct rpc_channel *ch) {
+    struct sockaddr_in in4 = {.sin_family = AF_INET, .sin_port = htons(ch->addr.port)};
+    struct sockaddr_in6 in6 = {.sin6_family = AF_INET6, .sin6_port = htons(ch->addr.port)};
+
+    if (inet_pton(AF_INET, ch->addr.host, &in4.sin_addr) == 1)
+        return dial(ch, (const struct sockaddr *) &in4, sizeof(in4));
+    if (inet_pton(AF_INET6, ch->addr.host, &in6.sin6_addr) == 1)
+        return dial(ch, (const struct sockaddr *) &in6, sizeof(in6));
+    return -1;
+}
+
+static void channel_connect(struct rpc_channel *ch) {
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    char port[8];
+    int r = dial_number(ch);
+
+    channel_set_state(ch, RPC_CHANNEL_RESOLVING);
+    if (r == 0) {
+        channel_set_state(ch, RPC_CHANNEL_CONNECTING);
+        uv_update_time(ch->client->hub->loop);
+        (void) uv_timer_start(&ch->timer, on_connect_late, CHANNEL_CONNECT_MS, 0);
+    } else if (r > 0) {
+        channel_fail(ch, strerror(r));
+    } else {
+        (void) snprintf(port, sizeof(port), "%u", ch->addr.port);
+        ch->resolve.data = ch;
+        r = uv_getaddrinfo(ch->client->hub->loop, &ch->resolve, on_resolved, ch->addr.host, port,
+                           &hints);
+        if (r < 0)
+            channel_fail(ch, uv_strerror(r));
+        else
+            ch->refs++;
+    }
+}
+
+/* --- the connection's life --- */
+
+static void send_waiting(struct rpc_channel *ch) {
+    struct list now, *l = NULL;
+
+    list_init(&now);
+    list_move(&ch->waiting, &now);
+    while ((l = list_first(&now))) {
+        list_remove(l);
+        list_append(&ch->running, l);
+        rpc_call_send(CONTAINER_OF(l, struct rpc_stream, of_channel));
+    }
+}
+
+void rpc_channel_on_greeted(struct h2_conn *c) {
+    struct rpc_channel *ch = c->owner;
+
+    if (!ch)
+        return;
+    ASSERT(ch->conn == c);
+    (void) uv_timer_stop(&ch->timer);
+    drop_addresses(ch);
+    ch->backoff_ms = CHANNEL_BACKOFF_MIN_MS;
+    channel_set_state(ch, RPC_CHANNEL_READY);
+    send_waiting(ch);
+}
+
+void rpc_channel_on_conn_end(struct h2_conn *c, const char *why) {
+    struct rpc_channel *ch = c->owner;
+
+    if (!ch)
+        return;
+    ch->conn = NULL;
+    (void) uv_timer_stop(&ch->timer);
+    if (ch->state == RPC_CHANNEL_CONNECTING) {
+        try_next(ch, why);
+        return;
+    }
+    (void) snprintf(ch->why, sizeof(ch->why), "the connection to %.80s broke: %s", ch->authority,
+                    why);
+    channel_set_state(ch, RPC_CHANNEL_IDLE);
+    if (!list_is_empty(&ch->waiting))
+        channel_connect(ch);
+}
+
+/* The server has said that it takes no more calls, or stream numbers have run out: what runs may
+ * end where it is, what comes gets a new connection. */
+static void channel_leave_conn(struct rpc_channel *ch) {
+    ch->conn->owner = NULL;
+    h2_conn_wake(ch->conn);
+    ch->conn = NULL;
+    channel_set_state(ch, RPC_CHANNEL_IDLE);
+}
+
+void rpc_channel_push(struct rpc_channel *ch, struct rpc_stream *s) {
+    if (ch->state == RPC_CHANNEL_READY && !nghttp2_session_check_request_allowed(ch->conn->session))
+        channel_leave_conn(ch);
+    if (ch->state == RPC_CHANNEL_READY) {
+        list_remove(&s->of_channel);
+        list_append(&ch->running, &s->of_channel);
+        rpc_call_send(s);
+    } else if (ch->state == RPC_CHANNEL_IDLE) {
+        channel_connect(ch);
+    } else if (ch->state == RPC_CHANNEL_BACKOFF) {
+        fail_if_in_a_hurry(ch, s);
+    }
+}
+
+/* --- making and unmaking --- */
+
+static int show_token(struct rpc_channel *ch, const char *token) {
+    char value[16 + TOKEN_TEXT_BYTES];
+    const struct rpc_metadata md = {.key = "authorization", .value = value};
+    int r;
+
+    if (token[0] == '\0')
+        return 0;
+    (void) snprintf(value, sizeof(value), "Bearer %s", token);
+    r = rpc_channel_set_metadata(ch, &md, 1);
+    explicit_bzero(value, sizeof(value));
+    return r;
+}
+
+int rpc_channel_new(struct rpc_client *c, const char *address, size_t message_bytes_max,
+                    struct rpc_channel **ret) {
+    struct rpc_channel *ch = NULL;
+    struct peer_addr addr;
+    int r = peer_addr_parse(address, &addr, NULL);
+
+    ASSERT(c);
+    ASSERT(ret);
+    if (r < 0)
+        return r;
+    ch = calloc(1, sizeof(*ch));
+    if (!ch)
+        return -ENOMEM;
+    ch->client = c;
+    ch->addr = addr;
+    (void) snprintf(ch->authority, sizeof(ch->authority), "%s", address);
+    ch->message_bytes_max = message_bytes_max ? message_bytes_max : CHANNEL_MESSAGE_BYTES_DEFAULT;
+    ch->backoff_ms = CHANNEL_BACKOFF_MIN_MS;
+    ch->rng = rng_seed(uv_hrtime() ^ (uint64_t) getpid() << 32);
+    buf_init(&ch->metadata, CHANNEL_METADATA_BYTES_MAX);
+    r = show_token(ch, c->token);
+    if (r < 0) {
+        buf_done(&ch->metadata);
+        free(ch);
+        return r;
+    }
+    list_init(&ch->waiting);
+    list_init(&ch->running);
+    list_init(&ch->of_client);
+    list_append(&c->channels, &ch->of_client);
+    (void) uv_timer_init(c->hub->loop, &ch->timer);
+    ch->timer.data = ch;
+    ch->refs = 1;
+    *ret = ch;
+    return 0;
+}
+
+int rpc_channel_set_metadata(struct rpc_channel *ch, const struct rpc_metadata *md, size_t count) {
+    int r = 0;
+
+    ASSERT(md || count == 0);
+    if (count > CHANNEL_METADATA_MAX)
+        return ERR_LIMIT;
+    buf_clear(&ch->metadata);
+    for (size_t i = 0; i < count && r == 0; i++) {
+        r = ERR_PROTO;
+        if (rpc_wire_key_ok(md[i].key) && rpc_wire_value_ok(md[i].value))
+            r = rpc_wire_add_pair(&ch->metadata, slice_of(md[i].key, strlen(md[i].key)),
+                                  slice_of(md[i].value, strlen(md[i].value)));
+    }
+    if (r < 0)
+        buf_clear(&ch->metadata);
+    return r;
+}
+
+static void on_timer_closed(uv_handle_t *h) {
+    channel_unref(h->data);
+}
+
+static void abandon_all(struct list *calls) {
+    struct list *l = NULL;
+
+    while ((l = list_first(calls)))
+        rpc_call_abandon(CONTAINER_OF(l, struct rpc_stream, of_channel));
+}
+
+struct rpc_channel *rpc_channel_free(struct rpc_channel *ch) {
+    if (!ch)
+        return NULL;
+    ASSERT(!ch->closed);
+    ch->closed = true;
+    /* Out of the list first: a callback that frees the client must not find it again. */
+    list_remove(&ch->of_client);
+    abandon_all(&ch->waiting);
+    abandon_all(&ch->running);
+    if (ch->conn) {
+        ch->conn->owner = NULL;
+        h2_conn_close(ch->conn, "closed here");
+        ch->conn = NULL;
+    }
+    drop_addresses(ch);
+    if (ch->state == RPC_CHANNEL_RESOLVING)
+        (void) uv_cancel((uv_req_t *) &ch->resolve); /* on_resolved comes in any case */
+    uv_close((uv_handle_t *) &ch->timer, on_timer_closed);
+    return NULL;
+}

@@ -1,0 +1,130 @@
+#include "platform/crypto/pki_dir.h"
+
+#include "platform/crypto/cert.h"
+#include "platform/os/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static int fail(struct errtext *e, int error, const char *what, const char *path) {
+    errtext_set(e, "%s %.300s: %s", what, path, strerror(error));
+    return -error;
+}
+
+static bool is_key(const char *name) {
+    const char *end = strrchr(name, '.');
+
+    return end && strcmp(end, ".key") == 0;
+}
+
+static int read_all(int fd, char **ret) {
+    char *text = calloc(1, CERT_TEXT_BYTES_MAX);
+    size_t len = 0;
+    ssize_t n = 1;
+
+    if (!text)
+        return -ENOMEM;
+    while (n > 0 && len < CERT_TEXT_BYTES_MAX - 1) {
+        n = read(fd, text + len, CERT_TEXT_BYTES_MAX - 1 - len);
+        len += n > 0 ? (size_t) n : 0;
+    }
+    if (n < 0) {
+        int error = errno;
+
+        (void) cert_free(text);
+        return -error;
+    }
+    *ret = text;
+    return 0;
+}
+
+int pki_dir_read(const char *dir, const char *name, char **ret, struct errtext *reterr) {
+    char path[PATH_MAX];
+    struct stat st;
+    int fd, r;
+
+    (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return errno == ENOENT ? PKI_DIR_NONE : fail(reterr, errno, "cannot read", path);
+    if (is_key(name) && fstat(fd, &st) == 0 && (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
+        (void) close(fd);
+        errtext_set(reterr, "%.300s: others can read it; chmod 600", path);
+        return ERR_CONFIG;
+    }
+    r = read_all(fd, ret);
+    (void) close(fd);
+    return r < 0 ? fail(reterr, -r, "cannot read", path) : 0;
+}
+
+static int sync_dir(const char *dir) {
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int r = fd >= 0 && fsync(fd) == 0 ? 0 : -errno;
+
+    if (fd >= 0)
+        (void) close(fd);
+    return r;
+}
+
+int pki_dir_write(const char *dir, const char *name, const char *text, struct errtext *reterr) {
+    char path[PATH_MAX], fresh[PATH_MAX];
+    int fd, r;
+
+    ASSERT(text);
+    if (mkdir(dir, 0700) < 0 && errno != EEXIST)
+        return fail(reterr, errno, "cannot make", dir);
+    (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
+    (void) snprintf(fresh, sizeof(fresh), "%s/%s.new", dir, name);
+    (void) unlink(fresh); /* of a process that was killed here */
+    fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return fail(reterr, errno, "cannot write", fresh);
+    r = files_write_all(fd, text, strlen(text));
+    if (r == 0 && fsync(fd) < 0)
+        r = -errno;
+    (void) close(fd);
+    if (r == 0 && rename(fresh, path) < 0)
+        r = -errno;
+    if (r == 0)
+        r = sync_dir(dir);
+    return r < 0 ? fail(reterr, -r, "cannot write", path) : 0;
+}
+
+int pki_dir_key(const char *dir, char **ret, struct errtext *reterr) {
+    char *key = NULL;
+    int r = pki_dir_read(dir, PKI_KEY, ret, reterr);
+
+    if (r != PKI_DIR_NONE)
+        return r;
+    r = cert_new_key(&key);
+    if (r < 0)
+        errtext_set(reterr, "no key could be made: out of memory");
+    else
+        r = pki_dir_write(dir, PKI_KEY, key, reterr);
+    if (r < 0)
+        (void) cert_free(key);
+    else
+        *ret = key;
+    return r;
+}
+
+int pki_dir_make_authority(const char *dir, const char *name, struct wall now,
+                           struct errtext *reterr) {
+    _cleanup_(cert_freep) char *key = NULL, *cert = NULL;
+    int r = cert_new_key(&key);
+
+    if (r == 0)
+        r = cert_new_authority(key, name, now, &cert);
+    if (r < 0) {
+        errtext_set(reterr, "no authority could be made: out of memory");
+        return r;
+    }
+    r = pki_dir_write(dir, PKI_CA_KEY, key, reterr);
+    return r == 0 ? pki_dir_write(dir, PKI_CA_CERT, cert, reterr) : r;
+}

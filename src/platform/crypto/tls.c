@@ -1,0 +1,474 @@
+#include "platform/crypto/tls.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <limits.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+struct tls_context {
+    unsigned refs; /* its owner's, and one for each connection */
+    bool is_server, ca_optional, pinned, met_stranger;
+    uint8_t authority[32];     /* pinned */
+    struct timespec cert_time; /* of the file that was read */
+    char *cert, *key, *ca;     /* owned; NULL = none */
+    SSL_CTX *ssl;              /* owned; connections hold the one they began with */
+    BIO_METHOD *bio;           /* owned */
+};
+
+struct tls {
+    struct tls_context *context; /* a counted reference */
+    SSL *ssl;                    /* owned */
+    struct slice in;             /* during a call: not yet taken */
+    struct buf *out;             /* during a call */
+};
+
+/* --- bytes instead of a socket --- */
+
+static int bio_read(BIO *b, char *out, int len) {
+    struct tls *t = BIO_get_data(b);
+    size_t n = MIN((size_t) len, t->in.len);
+
+    BIO_clear_retry_flags(b);
+    if (n == 0) {
+        BIO_set_retry_read(b);
+        return -1;
+    }
+    memcpy(out, t->in.data, n);
+    t->in = slice_of(t->in.data + n, t->in.len - n);
+    return (int) n;
+}
+
+static int bio_write(BIO *b, const char *data, int len) {
+    struct tls *t = BIO_get_data(b);
+
+    BIO_clear_retry_flags(b);
+    return t->out && buf_append(t->out, data, (size_t) len) == 0 ? len : -1;
+}
+
+static long bio_ctrl(BIO *b, int what, long number, void *arg) {
+    (void) b;
+    (void) number;
+    (void) arg;
+    return what == BIO_CTRL_FLUSH;
+}
+
+/* --- certificates --- */
+
+/* The newest reason of OpenSSL's queue, which is per thread and emptied here. */
+static const char *last_reason(void) {
+    unsigned long e = ERR_peek_last_error();
+    const char *reason = ERR_reason_error_string(e);
+
+    if (ERR_GET_LIB(e) == ERR_LIB_SYS)
+        reason = strerror((int) ERR_GET_REASON(e));
+    ERR_clear_error();
+    return reason ? reason : "no reason is known";
+}
+
+static int refuse(struct errtext *e, const char *what, const char *file) {
+    errtext_set(e, "%s %.200s: %s", what, file, last_reason());
+    return ERR_CONFIG;
+}
+
+static int load_key(SSL_CTX *ssl, const char *file, struct errtext *e) {
+    struct stat st;
+
+    if (stat(file, &st) == 0 && (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
+        errtext_set(e, "tls.key %.200s: others can read it; chmod 600", file);
+        return ERR_CONFIG;
+    }
+    if (SSL_CTX_use_PrivateKey_file(ssl, file, SSL_FILETYPE_PEM) != 1 ||
+        SSL_CTX_check_private_key(ssl) != 1)
+        return refuse(e, "tls.key", file);
+    return 0;
+}
+
+static int load_ca(SSL_CTX *ssl, const struct tls_context *c, struct errtext *e) {
+    STACK_OF(X509_NAME) *names = NULL;
+
+    if (SSL_CTX_load_verify_locations(ssl, c->ca, NULL) != 1)
+        return refuse(e, "tls.ca", c->ca);
+    if (!c->is_server)
+        return 0;
+    /* Clients with several certificates choose by these. */
+    names = SSL_load_client_CA_file(c->ca);
+    if (!names)
+        return refuse(e, "tls.ca", c->ca);
+    SSL_CTX_set_client_CA_list(ssl, names);
+    return 0;
+}
+
+/* HTTP/2 when it is offered, HTTP/1.1 for the rest; with anything else there is nothing to say. */
+static int on_protocols(SSL *ssl, const unsigned char **out, unsigned char *out_len,
+                        const unsigned char *in, unsigned in_len, void *arg) {
+    static const unsigned char ours[] = "\x02h2\x08http/1.1";
+    unsigned char *chosen = NULL;
+
+    (void) ssl;
+    (void) arg;
+    if (SSL_select_next_proto(&chosen, out_len, ours, sizeof(ours) - 1, in, in_len) !=
+        OPENSSL_NPN_NEGOTIATED)
+        return SSL_TLSEXT_ERR_ALERT_FATAL;
+    *out = chosen;
+    return SSL_TLSEXT_ERR_OK;
+}
+
+/* The server shows its authority with its certificate. That one is trusted if it has the hash that
+ * the client was told; all else is checked as ever. */
+static int verify_pinned(X509_STORE_CTX *ctx, void *arg) {
+    struct tls_context *c = arg;
+    STACK_OF(X509) *shown = X509_STORE_CTX_get0_untrusted(ctx);
+    STACK_OF(X509) *trusted = sk_X509_new_null();
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    int r = 0;
+
+    for (int i = 0; trusted && i < sk_X509_num(shown); i++) {
+        X509 *x = sk_X509_value(shown, i);
+
+        if (X509_check_ca(x) > 0 && X509_digest(x, EVP_sha256(), hash, NULL) == 1 &&
+            memcmp(hash, c->authority, sizeof(c->authority)) == 0)
+            (void) sk_X509_push(trusted, x);
+    }
+    if (trusted && sk_X509_num(trusted) > 0) {
+        X509_STORE_CTX_set0_trusted_stack(ctx, trusted);
+        r = X509_verify_cert(ctx);
+    } else {
+        c->met_stranger = true;
+        X509_STORE_CTX_set_error(ctx, X509_V_ERR_CERT_UNTRUSTED);
+    }
+    sk_X509_free(trusted);
+    return r;
+}
+
+static void set_rules(SSL_CTX *ssl, const struct tls_context *c) {
+    static const unsigned char h2[] = "\x02h2";
+    int verify = SSL_VERIFY_PEER;
+
+    (void) SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION);
+    (void) SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
+    (void) SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
+    (void) SSL_CTX_set_num_tickets(ssl, 0);
+    /* A certificate in tls.ca is trusted as it is: also one that signed itself. */
+    (void) X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ssl), X509_V_FLAG_PARTIAL_CHAIN);
+    if (c->is_server)
+        verify = !c->ca           ? SSL_VERIFY_NONE
+                 : c->ca_optional ? SSL_VERIFY_PEER
+                                  : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
+    SSL_CTX_set_verify(ssl, verify, NULL);
+    if (c->pinned)
+        SSL_CTX_set_cert_verify_callback(ssl, verify_pinned, (void *) (uintptr_t) c);
+    if (c->is_server)
+        SSL_CTX_set_alpn_select_cb(ssl, on_protocols, NULL);
+    else
+        (void) SSL_CTX_set_alpn_protos(ssl, h2, sizeof(h2) - 1);
+}
+
+static struct timespec time_of(const char *file) {
+    struct stat st = {0};
+
+    return file && stat(file, &st) == 0 ? st.st_mtim : (struct timespec){0};
+}
+
+int tls_context_reload(struct tls_context *c, struct errtext *reterr) {
+    struct timespec cert_time = time_of(c->cert);
+    SSL_CTX *ssl = NULL;
+    int r = 0;
+
+    ERR_clear_error();
+    ssl = SSL_CTX_new(TLS_method());
+    if (!ssl)
+        return -ENOMEM;
+    set_rules(ssl, c);
+    if (c->cert && SSL_CTX_use_certificate_chain_file(ssl, c->cert) != 1)
+        r = refuse(reterr, "tls.cert", c->cert);
+    if (r == 0 && c->key)
+        r = load_key(ssl, c->key, reterr);
+    if (r == 0 && c->ca)
+        r = load_ca(ssl, c, reterr);
+    if (r < 0) {
+        SSL_CTX_free(ssl);
+        return r;
+    }
+    SSL_CTX_free(c->ssl);
+    c->ssl = ssl;
+    c->cert_time = cert_time;
+    return 0;
+}
+
+/* A client that lives for months goes on with the certificate that took the place of its own. */
+static void follow_file(struct tls_context *c) {
+    struct timespec now = time_of(c->cert);
+    struct errtext ignored;
+
+    if (c->is_server || !c->cert ||
+        (now.tv_sec == c->cert_time.tv_sec && now.tv_nsec == c->cert_time.tv_nsec))
+        return;
+    /* Key and certificate may be replaced one after the other: the next connection looks again. */
+    if (tls_context_reload(c, &ignored) < 0)
+        return;
+}
+
+static int copy(const char *from, char **ret) {
+    if (!from || !from[0])
+        return 0;
+    *ret = strdup(from);
+    return *ret ? 0 : -ENOMEM;
+}
+
+int tls_context_new(const struct tls_options *o, struct tls_context **ret, struct errtext *reterr) {
+    struct tls_context *c = calloc(1, sizeof(*c));
+    int r = 0;
+
+    if (!c)
+        return -ENOMEM;
+    c->refs = 1;
+    c->is_server = o->is_server;
+    c->ca_optional = o->ca_optional;
+    c->pinned = o->authority != NULL;
+    if (c->pinned)
+        memcpy(c->authority, o->authority, sizeof(c->authority));
+    r = copy(o->cert, &c->cert);
+    if (r == 0)
+        r = copy(o->key, &c->key);
+    if (r == 0)
+        r = copy(o->ca, &c->ca);
+    c->bio = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "bytes");
+    if (r < 0 || !c->bio || BIO_meth_set_read(c->bio, bio_read) != 1 ||
+        BIO_meth_set_write(c->bio, bio_write) != 1 || BIO_meth_set_ctrl(c->bio, bio_ctrl) != 1)
+        r = -ENOMEM;
+    if (r == 0)
+        r = tls_context_reload(c, reterr);
+    if (r < 0) {
+        (void) tls_context_free(c);
+        return r;
+    }
+    *ret = c;
+    return 0;
+}
+
+int tls_context_from_environment(struct tls_context **ret, struct errtext *reterr) {
+    const struct tls_options o = {.cert = getenv("CHRONOS_TLS_CERT"),
+                                  .key = getenv("CHRONOS_TLS_KEY"),
+                                  .ca = getenv("CHRONOS_TLS_CA")};
+
+    *ret = NULL;
+    return o.ca && o.ca[0] ? tls_context_new(&o, ret, reterr) : 0;
+}
+
+static int64_t ends_ms(const X509 *x) {
+    struct tm tm;
+
+    return ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) == 1 ? timegm(&tm) * 1000 : 0;
+}
+
+/* Of several certificates of one authority the last to end counts: the others are being replaced.
+ */
+static void note_issuer(X509 *own, X509 *x, struct tls_ends *e) {
+    if (x && X509_check_issued(x, own) == X509_V_OK)
+        e->authority.ms = MAX(e->authority.ms, ends_ms(x));
+}
+
+void tls_context_ends(const struct tls_context *c, struct tls_ends *ret) {
+    X509 *own = SSL_CTX_get0_certificate(c->ssl);
+    STACK_OF(X509_OBJECT) *trusted = X509_STORE_get0_objects(SSL_CTX_get_cert_store(c->ssl));
+    STACK_OF(X509) *chain = NULL;
+
+    *ret = (struct tls_ends){0};
+    if (!own)
+        return;
+    ret->own.ms = ends_ms(own);
+    (void) SSL_CTX_get0_chain_certs(c->ssl, &chain);
+    for (int i = 0; i < sk_X509_num(chain); i++)
+        note_issuer(own, sk_X509_value(chain, i), ret);
+    for (int i = 0; i < sk_X509_OBJECT_num(trusted); i++)
+        note_issuer(own, X509_OBJECT_get0_X509(sk_X509_OBJECT_value(trusted, i)), ret);
+}
+
+bool tls_context_met_stranger(struct tls_context *c) {
+    bool met = c->met_stranger;
+
+    c->met_stranger = false;
+    return met;
+}
+
+struct tls_context *tls_context_free(struct tls_context *c) {
+    if (!c || --c->refs > 0)
+        return NULL;
+    SSL_CTX_free(c->ssl);
+    BIO_meth_free(c->bio);
+    free(c->cert);
+    free(c->key);
+    free(c->ca);
+    free(c);
+    return NULL;
+}
+
+/* --- one connection --- */
+
+/* The name is also told to the server, unless it is a number (RFC 6066, 3). */
+static bool expect_name(SSL *ssl, const char *name) {
+    unsigned char parsed[sizeof(struct in6_addr)];
+
+    /* The names are those of the extension made for them (RFC 6125, 6.4.4). */
+    SSL_set_hostflags(ssl, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
+    if (inet_pton(AF_INET, name, parsed) == 1 || inet_pton(AF_INET6, name, parsed) == 1)
+        return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) == 1;
+    return SSL_set1_host(ssl, name) == 1 && SSL_set_tlsext_host_name(ssl, name) == 1;
+}
+
+struct tls *tls_new(struct tls_context *c, const char *name) {
+    struct tls *t = calloc(1, sizeof(*t));
+    BIO *bio = t ? BIO_new(c->bio) : NULL;
+
+    if (!bio) {
+        free(t);
+        return NULL;
+    }
+    follow_file(c);
+    t->context = c;
+    c->refs++;
+    t->ssl = SSL_new(c->ssl);
+    if (!t->ssl || (name && !expect_name(t->ssl, name))) {
+        BIO_free(bio);
+        return tls_free(t);
+    }
+    BIO_set_data(bio, t);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(t->ssl, bio, bio);
+    if (c->is_server)
+        SSL_set_accept_state(t->ssl);
+    else
+        SSL_set_connect_state(t->ssl);
+    return t;
+}
+
+struct tls *tls_free(struct tls *t) {
+    if (!t)
+        return NULL;
+    SSL_free(t->ssl);
+    (void) tls_context_free(t->context);
+    free(t);
+    return NULL;
+}
+
+static int fail(struct tls *t, struct errtext *e) {
+    long verified = SSL_get_verify_result(t->ssl);
+
+    if (verified != X509_V_OK)
+        errtext_set(e, "TLS: the certificate of the other side is refused: %s",
+                    X509_verify_cert_error_string(verified));
+    else
+        errtext_set(e, "TLS: %s", last_reason());
+    ERR_clear_error();
+    return ERR_PROTO;
+}
+
+int tls_begin(struct tls *t, struct buf *sealed) {
+    int r = 0;
+
+    ERR_clear_error();
+    t->out = sealed;
+    r = SSL_do_handshake(t->ssl);
+    t->out = NULL;
+    return SSL_get_error(t->ssl, r) == SSL_ERROR_WANT_READ ? 0 : fail(t, NULL);
+}
+
+bool tls_is_ready(const struct tls *t) {
+    return SSL_is_init_finished(t->ssl) == 1;
+}
+
+int tls_open(struct tls *t, struct slice in, uint8_t *out, size_t out_bytes, size_t *ret_len,
+             struct buf *sealed, struct errtext *reterr) {
+    size_t len = 0;
+    int n = 0, why = 0;
+
+    ERR_clear_error();
+    t->in = in;
+    t->out = sealed;
+    do {
+        ASSERT(len < out_bytes);
+        n = SSL_read(t->ssl, out + len, (int) MIN(out_bytes - len, (size_t) INT_MAX));
+        len += n > 0 ? (size_t) n : 0;
+    } while (n > 0);
+    why = SSL_get_error(t->ssl, n);
+    t->out = NULL;
+    *ret_len = len;
+    if (why == SSL_ERROR_WANT_READ)
+        return 0;
+    return why == SSL_ERROR_ZERO_RETURN ? 1 : fail(t, reterr);
+}
+
+int tls_seal(struct tls *t, struct slice plain, struct buf *sealed) {
+    int n = 0;
+
+    ASSERT(plain.len > 0 && plain.len <= INT_MAX);
+    ERR_clear_error();
+    t->out = sealed;
+    n = SSL_write(t->ssl, plain.data, (int) plain.len);
+    t->out = NULL;
+    return n == (int) plain.len ? 0 : fail(t, NULL);
+}
+
+bool tls_other_is(const struct tls *t, const char *uri) {
+    X509 *x = SSL_get1_peer_certificate(t->ssl);
+    GENERAL_NAMES *names = x ? X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL) : NULL;
+    size_t len = strlen(uri);
+    bool found = false;
+
+    for (int i = 0; names && i < sk_GENERAL_NAME_num(names) && !found; i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        const ASN1_IA5STRING *text = name->d.uniformResourceIdentifier;
+
+        found = name->type == GEN_URI && (size_t) ASN1_STRING_length(text) == len &&
+                memcmp(ASN1_STRING_get0_data(text), uri, len) == 0;
+    }
+    GENERAL_NAMES_free(names);
+    X509_free(x);
+    return found;
+}
+
+bool tls_other_name(const struct tls *t, const char *prefix, char *out, size_t out_bytes) {
+    X509 *x = SSL_get1_peer_certificate(t->ssl);
+    GENERAL_NAMES *names = x ? X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL) : NULL;
+    size_t begin = strlen(prefix);
+    bool found = false;
+
+    for (int i = 0; names && i < sk_GENERAL_NAME_num(names) && !found; i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        const ASN1_IA5STRING *text = name->d.uniformResourceIdentifier;
+        size_t len = name->type == GEN_URI ? (size_t) ASN1_STRING_length(text) : 0;
+        const char *data = len > 0 ? (const char *) ASN1_STRING_get0_data(text) : "";
+
+        if (len <= begin || len - begin >= out_bytes || memcmp(data, prefix, begin) != 0 ||
+            memchr(data, 0, len))
+            continue;
+        memcpy(out, data + begin, len - begin);
+        out[len - begin] = '\0';
+        found = true;
+    }
+    GENERAL_NAMES_free(names);
+    X509_free(x);
+    return found;
+}
+
+bool tls_common_name(const struct tls *t, char *out, size_t out_bytes) {
+    const X509 *x = SSL_get0_peer_certificate(t->ssl);
+
+    ASSERT(out_bytes <= INT_MAX);
+    return x && X509_NAME_get_text_by_NID(X509_get_subject_name(x), NID_commonName, out,
+                                          (int) out_bytes) > 0;
+}
+
+void tls_end(struct tls *t, struct buf *sealed) {
+    ERR_clear_error();
+    t->out = sealed;
+    if (tls_is_ready(t))
+        (void) SSL_shutdown(t->ssl);
+    t->out = NULL;
+    ERR_clear_error();
+}

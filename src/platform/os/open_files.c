@@ -1,0 +1,33 @@
+#include "platform/os/open_files.h"
+
+#include <errno.h>
+#include <sys/resource.h>
+
+/* What a node itself may have open at a time: 128 tables of the state store and what it writes,
+ * about 60 connections of peers and strangers there, files of the log, handles of the libraries. */
+#define FILES_OWN 224U
+#define CONNECTIONS_MIN 32U
+
+int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct errtext *reterr) {
+    const rlim_t want = (rlim_t) connections + FILES_OWN;
+    struct rlimit files;
+
+    if (getrlimit(RLIMIT_NOFILE, &files) < 0)
+        return -errno;
+    if (files.rlim_cur < want && files.rlim_cur < files.rlim_max) {
+        files.rlim_cur = MIN(want, files.rlim_max);
+        (void) setrlimit(RLIMIT_NOFILE, &files); /* what then counts is read again */
+        if (getrlimit(RLIMIT_NOFILE, &files) < 0)
+            return -errno;
+    }
+    if (files.rlim_cur < FILES_OWN + CONNECTIONS_MIN) {
+        errtext_set(reterr,
+                    "at most %llu open files are allowed; a node needs %u, of which %u are for "
+                    "clients (ulimit -n, LimitNOFILE of systemd)",
+                    (unsigned long long) files.rlim_cur, FILES_OWN + CONNECTIONS_MIN,
+                    CONNECTIONS_MIN);
+        return ERR_LIMIT;
+    }
+    *ret_connections = (uint32_t) MIN((rlim_t) connections, files.rlim_cur - FILES_OWN);
+    return 0;
+}

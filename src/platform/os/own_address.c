@@ -1,0 +1,165 @@
+#include "platform/os/own_address.h"
+
+#include "base/address.h"
+
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define HOST_BYTES_MAX 256
+
+static const struct sockaddr_in *as_in4(const struct sockaddr *a) {
+    return (const struct sockaddr_in *) (const void *) a;
+}
+
+static const struct sockaddr_in6 *as_in6(const struct sockaddr *a) {
+    return (const struct sockaddr_in6 *) (const void *) a;
+}
+
+static bool same_host(const struct sockaddr *a, const struct sockaddr *b) {
+    if (a->sa_family != b->sa_family)
+        return false;
+    if (a->sa_family == AF_INET)
+        return as_in4(a)->sin_addr.s_addr == as_in4(b)->sin_addr.s_addr;
+    return a->sa_family == AF_INET6 &&
+           IN6_ARE_ADDR_EQUAL(&as_in6(a)->sin6_addr, &as_in6(b)->sin6_addr);
+}
+
+/* All of 127.0.0.0/8 is this host's, but only 127.0.0.1 stands at an interface. */
+static bool is_loopback(const struct sockaddr *a) {
+    return a->sa_family == AF_INET && ntohl(as_in4(a)->sin_addr.s_addr) >> 24 == 127;
+}
+
+/* What @address means. NULL: it does not resolve. */
+static struct addrinfo *resolve(const char *address, int type) {
+    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = type};
+    struct addrinfo *found = NULL;
+    const char *end = strrchr(address, ':');
+    char host[HOST_BYTES_MAX];
+    size_t len;
+
+    if (!end)
+        return NULL;
+    if (address[0] == '[' && end > address + 1 && end[-1] == ']') {
+        address++;
+        end--;
+    }
+    len = (size_t) (end - address);
+    if (len >= sizeof(host))
+        return NULL;
+    memcpy(host, address, len);
+    host[len] = '\0';
+    return getaddrinfo(host, "7400", &hints, &found) == 0 ? found : NULL;
+}
+
+bool own_address(const char *address) {
+    struct addrinfo *found = NULL;
+    struct ifaddrs *own = NULL;
+    bool here = address_is_loopback(address);
+
+    if (here)
+        return true;
+    found = resolve(address, SOCK_STREAM);
+    if (!found)
+        return false;
+    if (getifaddrs(&own) != 0)
+        own = NULL;
+    for (const struct addrinfo *f = found; f && !here; f = f->ai_next) {
+        here = is_loopback(f->ai_addr);
+        for (const struct ifaddrs *i = own; i && !here; i = i->ifa_next)
+            here = i->ifa_addr && same_host(f->ai_addr, i->ifa_addr);
+    }
+    if (own)
+        freeifaddrs(own);
+    freeaddrinfo(found);
+    return here;
+}
+
+/* A datagram socket that is connected has an address of its own, and has sent nothing. */
+static bool find_way(const struct addrinfo *to, char ret[46]) {
+    struct sockaddr_storage own;
+    socklen_t len = sizeof(own);
+    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    bool found = fd >= 0 && connect(fd, to->ai_addr, to->ai_addrlen) == 0 &&
+                 getsockname(fd, (struct sockaddr *) &own, &len) == 0 &&
+                 getnameinfo((struct sockaddr *) &own, len, ret, 46, NULL, 0, NI_NUMERICHOST) == 0;
+
+    if (fd >= 0)
+        (void) close(fd);
+    return found;
+}
+
+bool own_address_towards(const char *address, char ret[46]) {
+    struct addrinfo *found = resolve(address, SOCK_DGRAM);
+    bool way = false;
+
+    for (const struct addrinfo *f = found; f && !way; f = f->ai_next)
+        way = find_way(f, ret);
+    if (found)
+        freeaddrinfo(found);
+    return way;
+}
+
+/* The interface of the IPv4 default route, by /proc/net/route; "" = there is none. */
+static void find_default(char ret[IF_NAMESIZE]) {
+    FILE *f = fopen("/proc/net/route", "re");
+    char line[256], name[IF_NAMESIZE];
+    unsigned long destination, mask;
+
+    ret[0] = '\0';
+    while (f && !ret[0] && fgets(line, sizeof(line), f)) {
+        /* Iface Destination Gateway Flags RefCnt Use Metric Mask ... */
+        if (sscanf(line, "%15s %lx %*s %*s %*s %*s %*s %lx", name, &destination, &mask) == 3 &&
+            destination == 0 && mask == 0)
+            (void) snprintf(ret, IF_NAMESIZE, "%s", name);
+    }
+    if (f)
+        (void) fclose(f);
+}
+
+static bool reaches_others(const struct ifaddrs *i, int family) {
+    return i->ifa_addr && i->ifa_addr->sa_family == family && (i->ifa_flags & IFF_UP) &&
+           !(i->ifa_flags & IFF_LOOPBACK) &&
+           (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&as_in6(i->ifa_addr)->sin6_addr));
+}
+
+/* Those of @family at the interface @name, "" = any. */
+static size_t list(const struct ifaddrs *own, int family, const char *name, char *out,
+                   size_t bytes) {
+    socklen_t len = family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
+    size_t count = 0, used = 0;
+    char host[46];
+
+    out[0] = '\0';
+    for (const struct ifaddrs *i = own; i && used < bytes; i = i->ifa_next) {
+        if (!reaches_others(i, family) || (name[0] && strcmp(i->ifa_name, name) != 0) ||
+            getnameinfo(i->ifa_addr, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST) != 0)
+            continue;
+        used += (size_t) snprintf(out + used, bytes - used, "%s%s", count > 0 ? ", " : "", host);
+        count++;
+    }
+    return count;
+}
+
+size_t own_address_list(char *out, size_t bytes) {
+    struct ifaddrs *own = NULL;
+    char name[IF_NAMESIZE];
+    size_t count;
+
+    out[0] = '\0';
+    if (getifaddrs(&own) != 0)
+        return 0;
+    find_default(name);
+    count = list(own, AF_INET, name, out, bytes);
+    if (count == 0)
+        count = list(own, AF_INET, "", out, bytes);
+    if (count == 0)
+        count = list(own, AF_INET6, "", out, bytes);
+    freeifaddrs(own);
+    return count;
+}

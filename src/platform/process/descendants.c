@@ -1,0 +1,142 @@
+#include "platform/process/descendants.h"
+
+#include "platform/process/procstat.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define PROCESSES_MAX 65536U
+
+struct process {
+    pid_t pid, ppid;
+};
+
+struct list {
+    struct process *p; /* owned */
+    size_t count, cap;
+};
+
+static int add(struct list *l, pid_t pid, pid_t ppid) {
+    if (l->count == l->cap) {
+        size_t cap = l->cap ? l->cap * 2 : 64;
+        struct process *grown = cap <= PROCESSES_MAX ? realloc(l->p, cap * sizeof(*grown)) : NULL;
+
+        if (!grown)
+            return cap <= PROCESSES_MAX ? -ENOMEM : ERR_LIMIT;
+        l->p = grown;
+        l->cap = cap;
+    }
+    l->p[l->count++] = (struct process){.pid = pid, .ppid = ppid};
+    return 0;
+}
+
+/* The children of one thread, as the kernel lists them: "12 34 ". 0; 1 = it has no such file. */
+static int add_children_of(struct list *l, pid_t pid, const char *thread) {
+    char path[80];
+    long child;
+    FILE *f;
+    int r = 0;
+
+    (void) snprintf(path, sizeof(path), "/proc/%d/task/%.20s/children", (int) pid, thread);
+    f = fopen(path, "re");
+    if (!f)
+        return 1;
+    while (r == 0 && fscanf(f, "%ld", &child) == 1)
+        r = add(l, (pid_t) child, pid);
+    (void) fclose(f);
+    return r;
+}
+
+/* One generation after the other. 0; 1 = this kernel does not list children. */
+static int list_by_children(struct list *l) {
+    size_t next = 0;
+    pid_t pid = getpid();
+    int r = 0;
+
+    for (;;) {
+        char path[40];
+        const struct dirent *e;
+        DIR *tasks;
+
+        (void) snprintf(path, sizeof(path), "/proc/%d/task", (int) pid);
+        tasks = opendir(path); /* gone meanwhile: its children have another parent now */
+        while (r == 0 && tasks && (e = readdir(tasks)) != NULL)
+            if (e->d_name[0] != '.')
+                r = add_children_of(l, pid, e->d_name);
+        if (tasks)
+            (void) closedir(tasks);
+        if (r == 1 && pid != getpid())
+            r = 0; /* that thread has ended */
+        if (r != 0 || next == l->count)
+            return r;
+        pid = l->p[next++].pid;
+    }
+}
+
+static int list_all(struct list *l) {
+    DIR *dir = opendir("/proc");
+    const struct dirent *e;
+    int r = 0;
+
+    if (!dir)
+        return -errno;
+    while (r == 0 && (e = readdir(dir)) != NULL) {
+        long pid = strtol(e->d_name, NULL, 10);
+        struct procstat_ids ids;
+
+        if (pid > 0 && procstat_read_ids((pid_t) pid, &ids) == 0)
+            r = add(l, ids.pid, ids.ppid);
+    }
+    (void) closedir(dir);
+    return r;
+}
+
+/* Move what descends from @root to the front, one generation after the other. */
+static size_t select_below(struct list *l, pid_t root) {
+    size_t found = 0, next = 0;
+    pid_t parent = root;
+
+    for (;;) {
+        for (size_t i = found; i < l->count; i++) {
+            if (l->p[i].ppid == parent) {
+                struct process p = l->p[i];
+
+                l->p[i] = l->p[found];
+                l->p[found++] = p;
+            }
+        }
+        if (next == found)
+            return found;
+        parent = l->p[next++].pid;
+    }
+}
+
+int descendants_signal(int sig, pid_t except) {
+    struct list l = {0};
+    int r = list_by_children(&l);
+
+    if (r == 1) {
+        l.count = 0;
+        r = list_all(&l);
+        if (r == 0)
+            l.count = select_below(&l, getpid());
+    }
+    for (size_t i = 0; i < l.count; i++)
+        if (except == 0 || getpgid(l.p[i].pid) != except)
+            (void) kill(l.p[i].pid, sig);
+    if (r == 0)
+        r = (int) l.count;
+    free(l.p);
+    return r;
+}
+
+bool descendants_none(void) {
+    siginfo_t info;
+
+    return waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) < 0 && errno == ECHILD;
+}

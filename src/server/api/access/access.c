@@ -1,0 +1,388 @@
+#include "server/api/access/access.h"
+
+#include "server/api/api_impl.h"
+#include "server/api/access/guesses.h"
+#include "server/api/http/pages.h"
+#include "server/api/access/refused.h"
+#include "server/api/http/web.h"
+#include "platform/crypto/cert.h"
+#include "platform/crypto/token.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* A revoked token is taken nowhere any more after a second. */
+#define FRESH_NS (500 * NS_PER_MS)
+/* Streams outlive an election, and not much more. */
+#define STREAM_FRESH_NS (5 * NS_PER_S)
+#define ASK_MS 3000
+#define HEADER "authorization"
+#define SCHEME "Bearer "
+
+struct access {
+    struct token_hasher *hasher; /* owned */
+    struct guesses guesses;
+    struct mono confirmed; /* the state here was as new as the leader's then */
+    struct mono asked;     /* since when the next answer about it is waited for, for streams */
+    bool asking;
+};
+
+struct access *access_new(void) {
+    struct access *x = calloc(1, sizeof(*x));
+
+    if (!x)
+        return NULL;
+    x->hasher = token_hasher_new();
+    return x->hasher ? x : access_free(x);
+}
+
+struct access *access_free(struct access *x) {
+    if (!x)
+        return NULL;
+    (void) token_hasher_free(x->hasher);
+    free(x);
+    return NULL;
+}
+
+/* ---- who ------------------------------------------------------------------------------------- */
+
+static const struct fsm_token *find(const struct api_call *call) {
+    return fsm_token_find(replica_fsm(call->api->replica),
+                          slice_of(call->token_id, strlen(call->token_id)));
+}
+
+struct api_caller api_caller(const struct api_call *call) {
+    const struct fsm_token *t = call->token_id[0] != '\0' ? find(call) : NULL;
+
+    return (struct api_caller){.name = t ? t->name : "",
+                               .token_id = call->token_id,
+                               .address = call->rpc ? rpc_call_peer(call->rpc) : ""};
+}
+
+const struct fsm_token *access_token(const struct api_call *call) {
+    /* Forgotten while the call waited. */
+    static const struct fsm_token nobody = {
+        .id = "", .name = "", .queues = "/", .schedules = "/", .created_by = "", .revoked_ms = 1};
+    const struct fsm_token *t;
+
+    if (call->token_id[0] == '\0')
+        return NULL;
+    t = find(call);
+    return t ? t : &nobody;
+}
+
+static bool is_good(const struct api *a, const struct fsm_token *t) {
+    return fsm_token_good(replica_fsm(a->replica), t, replica_wall(a->replica).ms);
+}
+
+/* The token that @text is, if it is good. */
+static const struct fsm_token *identify(struct api *a, const char *text) {
+    uint8_t hash[TOKEN_HASH_BYTES];
+    const struct fsm_token *t;
+    struct token shown;
+
+    STATIC_ASSERT(sizeof(hash) == sizeof(t->secret), "both are SHA-256");
+    if (strncasecmp(text, SCHEME, strlen(SCHEME)) != 0 ||
+        token_parse(text + strlen(SCHEME), &shown) < 0 ||
+        token_hash(a->access->hasher, &shown, hash) < 0)
+        return NULL;
+    t = fsm_token_find(replica_fsm(a->replica), slice_of(shown.id, strlen(shown.id)));
+    return t && token_equal(t->secret, hash) && is_good(a, t) ? t : NULL;
+}
+
+/* ---- what ------------------------------------------------------------------------------------ */
+
+static const char *role_name(enum fsm_role role) {
+    switch (role) {
+    case FSM_ROLE_VIEWER:
+        return "a viewer";
+    case FSM_ROLE_SUBMITTER:
+        return "a submitter";
+    case FSM_ROLE_OPERATOR:
+        return "an operator";
+    case FSM_ROLE_ADMIN:
+        return "an admin";
+    case FSM_ROLE_WORKER:
+        return "a worker";
+    }
+    return "nobody";
+}
+
+/* The first that may. */
+static enum fsm_role role_of(enum api_right right) {
+    switch (right) {
+    case API_ANYBODY:
+    case API_VIEWER:
+        return FSM_ROLE_VIEWER;
+    case API_SUBMITTER:
+        return FSM_ROLE_SUBMITTER;
+    case API_OPERATOR:
+        return FSM_ROLE_OPERATOR;
+    case API_ADMIN:
+        return FSM_ROLE_ADMIN;
+    case API_WORKER:
+        return FSM_ROLE_WORKER;
+    case API_NOBODY:
+        break;
+    }
+    return (enum fsm_role) 0;
+}
+
+static enum access_verdict check_role(struct api_call *call, const struct fsm_token *t) {
+    const struct api_method *m = call->served->method;
+    enum fsm_role wanted = role_of(m->right);
+    bool is_worker = t->role == FSM_ROLE_WORKER;
+
+    if (is_worker != (wanted == FSM_ROLE_WORKER) || t->role < wanted) {
+        api_fail(call, RPC_PERMISSION_DENIED, "%s takes the role of %s; the token %s is that of %s",
+                 m->name, role_name(wanted), t->name, role_name(t->role));
+        return ACCESS_NO;
+    }
+    if (!m->scope && access_is_scoped(t)) {
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "%s concerns all queues and schedules; the token %s is for some of them", m->name,
+                 t->name);
+        return ACCESS_NO;
+    }
+    return ACCESS_YES;
+}
+
+/* ---- the check ------------------------------------------------------------------------------- */
+
+void access_confirm(struct api *a, struct mono since) {
+    if (since.ns > a->access->confirmed.ns)
+        a->access->confirmed = since;
+}
+
+static void refuse_for_now(struct api_call *call, uint64_t wait_ms) {
+    struct errtext text;
+
+    errtext_set(&text,
+                "this address has shown too many tokens that are not good: the next one is looked "
+                "at in %" PRIu64 " s",
+                (wait_ms + 999) / 1000);
+    refused_note(call, text.s);
+    api_fail_for(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_GUESSING, wait_ms, text.s);
+}
+
+/* It shows a token that is not good here. */
+static enum access_verdict refuse(struct api_call *call, struct mono now) {
+    struct api *a = call->api;
+    uint64_t origin = rpc_call_origin(call->rpc);
+    uint64_t wait_ms = guesses_wait_ms(&a->access->guesses, origin, now);
+
+    if (wait_ms > 0) {
+        refuse_for_now(call, wait_ms);
+        return ACCESS_NO;
+    }
+    if (!call->is_fresh)
+        return ACCESS_ASK; /* it may have been made a moment ago */
+    if (guesses_note(&a->access->guesses, origin, now) == GUESSES_FREE)
+        log_warn(a->o.log, "an address shows tokens that are not good", "address=%s",
+                 rpc_call_peer(call->rpc));
+    api_fail(call, RPC_UNAUTHENTICATED,
+             "the token is not good: it was revoked, has expired, or is of another cluster");
+    return ACCESS_NO;
+}
+
+bool access_is_guessing(struct api_call *call) {
+    struct guesses *g = &call->api->access->guesses;
+    uint64_t origin = rpc_call_origin(call->rpc);
+    struct mono now = {uv_hrtime()};
+    uint64_t wait_ms = guesses_wait_ms(g, origin, now);
+
+    if (wait_ms > 0)
+        refuse_for_now(call, wait_ms);
+    else
+        (void) guesses_note(g, origin, now);
+    return wait_ms > 0;
+}
+
+static bool was_removed(const struct api_call *call, const char *node) {
+    const struct fsm_node *n =
+        fsm_node_find(replica_fsm(call->api->replica), strtoull(node, NULL, 10));
+
+    return n && n->removed;
+}
+
+/* Machines show certificates. A node's is good for everything: it can write the log as well. One
+ * that joins is not known yet. */
+static bool is_machine(const struct api_call *call, enum api_right right) {
+    char name[FSM_WORKER_ID_BYTES_MAX + 1];
+
+    if (rpc_call_client_name(call->rpc, CERT_NODE_PREFIX, name, sizeof(name)))
+        return !was_removed(call, name);
+    return (right == API_WORKER &&
+            rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, name, sizeof(name)));
+}
+
+/* Browsers show theirs in a cookie. */
+static const char *shown(const struct api_call *call) {
+    if (call->web && call->web->token)
+        return call->web->token;
+    return rpc_call_metadata(call->rpc, HEADER);
+}
+
+enum access_verdict access_check(struct api_call *call) {
+    const struct api_method *m = call->served->method;
+    struct api *a = call->api;
+    const struct fsm_token *t;
+    const char *text;
+    struct mono now;
+
+    call->token_id[0] = '\0';
+    if (m->right == API_ANYBODY)
+        return ACCESS_YES;
+    if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
+        if (!a->closing)
+            return ACCESS_YES;
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
+                         "this cluster is being formed, and will ask for tokens");
+        return ACCESS_NO;
+    }
+    text = shown(call);
+    call->is_machine = !text && is_machine(call, m->right);
+    if (call->is_machine)
+        return ACCESS_YES;
+    if (!text) {
+        api_fail(call, RPC_UNAUTHENTICATED,
+                 "this cluster asks for a token: \"chronos login\", or CHRONOS_TOKEN");
+        return ACCESS_NO;
+    }
+    now = (struct mono){uv_hrtime()};
+    t = identify(a, text);
+    if (!t)
+        return refuse(call, now);
+    if (!call->is_fresh && !m->without_contact &&
+        mono_diff_ns(now, a->access->confirmed) > FRESH_NS)
+        return ACCESS_ASK;
+    (void) snprintf(call->token_id, sizeof(call->token_id), "%s", t->id);
+    return check_role(call, t);
+}
+
+/* ---- pages ----------------------------------------------------------------------------------- */
+
+static void refuse_page(struct page_call *p, const struct page *page, const char *name,
+                        unsigned status, struct http_answer *a, const char *text) {
+    const char *address = strchr(http_request_peer(p->request), ':'); /* behind "ipv4:" */
+
+    refused_add(p->api->refused,
+                &(struct refused_call){.name = name,
+                                       .address = address ? address + 1 : "",
+                                       .method = page->path,
+                                       .reason = text},
+                replica_wall(p->api->replica));
+    http_answer_text(a, status, text);
+    if (status == 401)
+        http_answer_add(a, "www-authenticate", "Bearer realm=\"chronos\"");
+}
+
+/* It shows a token that is not good here. */
+static enum access_verdict refuse_page_token(struct page_call *p, const struct page *page,
+                                             struct http_answer *a) {
+    struct guesses *g = &p->api->access->guesses;
+    uint64_t origin = http_request_origin(p->request);
+    struct mono now = {uv_hrtime()};
+    uint64_t wait_ms = guesses_wait_ms(g, origin, now);
+    char seconds[24];
+
+    if (wait_ms > 0) {
+        (void) snprintf(seconds, sizeof(seconds), "%" PRIu64, (wait_ms + 999) / 1000);
+        refuse_page(p, page, "", 429, a,
+                    "this address has shown too many tokens that are not good\n");
+        http_answer_add(a, "retry-after", seconds);
+        return ACCESS_NO;
+    }
+    if (p->state == PAGE_STATE_LOCAL)
+        return ACCESS_ASK; /* it may have been made a moment ago */
+    (void) guesses_note(g, origin, now);
+    if (p->state == PAGE_STATE_FRESH)
+        refuse_page(p, page, "", 401, a, "the token is not good here\n");
+    else
+        refuse_page(p, page, "", 503, a,
+                    "this node does not know the token, and cannot ask the leader about it\n");
+    return ACCESS_NO;
+}
+
+/* A node without contact to the others must still show its metrics, like its status. So a token
+ * that is good here is taken without asking the leader. */
+enum access_verdict access_check_page(struct page_call *p, const struct page *page,
+                                      struct http_answer *a) {
+    char room[WEB_TOKEN_BYTES_MAX];
+    const char *text = web_guard_token(p->request, room);
+    enum fsm_role wanted = role_of(page->right);
+    const struct fsm_token *t;
+
+    ASSERT(page->right != API_NOBODY);
+    if (page->right == API_ANYBODY)
+        return ACCESS_YES;
+    if (fsm_access(replica_fsm(p->api->replica)) != FSM_ACCESS_TOKENS) {
+        if (!p->api->closing)
+            return ACCESS_YES;
+        http_answer_text(a, 503, "this cluster is being formed, and will ask for tokens\n");
+        return ACCESS_NO;
+    }
+    if (!text) {
+        refuse_page(p, page, "", 401, a, "this cluster asks for a token\n");
+        return ACCESS_NO;
+    }
+    t = identify(p->api, text);
+    if (!t)
+        return refuse_page_token(p, page, a);
+    if (t->role == FSM_ROLE_WORKER || t->role < wanted ||
+        (!page->for_some && access_is_scoped(t))) {
+        refuse_page(p, page, t->name, 403, a, "the token does not allow this\n");
+        return ACCESS_NO;
+    }
+    p->token = t;
+    return ACCESS_YES;
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+static void on_confirmed(void *arg, enum replica_status status, uint64_t index) {
+    struct api *a = arg;
+
+    (void) index;
+    a->access->asking = false;
+    if (status == REPLICA_OK)
+        access_confirm(a, a->access->asked);
+}
+
+static void ask(struct api *a, struct mono now) {
+    struct access *x = a->access;
+
+    if (x->asking || a->stopping)
+        return;
+    x->asked = now;
+    x->asking = replica_read(a->replica, mono_add_ms(now, ASK_MS), on_confirmed, a) == 0;
+}
+
+void access_tick(struct api *a, struct mono now) {
+    struct mono confirmed = a->access->confirmed;
+    bool wanted = false;
+
+    if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS)
+        return;
+    for (struct api_call *c = a->streams; c; c = c->next) {
+        enum api_right right = c->served->method->right;
+        const struct fsm_token *t = access_token(c);
+        struct mono since = confirmed.ns > c->started.ns ? confirmed : c->started;
+
+        if (c->ended || !c->begun || right == API_ANYBODY)
+            continue;
+        /* When it began the cluster was open, and asked nobody. */
+        c->is_machine = c->is_machine || (c->token_id[0] == '\0' && is_machine(c, right));
+        if (c->is_machine)
+            continue;
+        /* A worker can do nothing with a node that has no contact, and keeps its jobs. */
+        wanted = wanted || right != API_WORKER;
+        if (!t || !is_good(a, t) ||
+            (right != API_WORKER && mono_diff_ns(now, since) > STREAM_FRESH_NS))
+            rpc_call_cut(c->rpc);
+    }
+    if (wanted && mono_diff_ns(now, confirmed) > FRESH_NS)
+        ask(a, now);
+}

@@ -1,0 +1,412 @@
+/* AccessService: tokens are made, shown and revoked; the cluster is closed and opened.
+ *
+ * A secret is made here and leaves only with the answer: the log gets its hash. It is wiped with
+ * the call. Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/access/access.h"
+#include "server/api/validate/validate_job.h"
+#include "server/api/validate/validate_queue.h"
+#include "platform/crypto/token.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define ACCESS_LEVEL 3
+#define PATTERN_BYTES_MAX 128
+
+/* ---- a secret until the call is over --------------------------------------------------------- */
+
+struct made {
+    struct token token;
+    uint8_t hash[TOKEN_HASH_BYTES];
+};
+
+static void wipe(void *data) {
+    explicit_bzero(data, sizeof(struct made));
+    free(data);
+}
+
+/* NULL: the call was failed. */
+static struct made *make_token(struct api_call *call) {
+    struct token_hasher *h = token_hasher_new();
+    struct made *t = calloc(1, sizeof(*t));
+    bool done = h && t && token_make(&t->token) == 0 && token_hash(h, &t->token, t->hash) == 0;
+
+    (void) token_hasher_free(h);
+    call->data = t;
+    call->data_free = t ? wipe : NULL;
+    if (!done)
+        api_fail_memory(call);
+    return done ? t : NULL;
+}
+
+/* ---- proposing ------------------------------------------------------------------------------- */
+
+static void propose(struct api_call *call, Chronos__Internal__V1__SetAccess *body,
+                    api_proposed_fn *done) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+
+    if (fsm_feature_level(replica_fsm(call->api->replica)) < ACCESS_LEVEL) {
+        api_fail_error(call, ERR_VERSION);
+        return;
+    }
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ACCESS;
+    cmd.set_access = body;
+    /* Not proposed twice: the second would find the first. */
+    api_propose(call, &cmd, 0, done);
+}
+
+/* With the hash of @t in the place of its secret. */
+static void propose_token(struct api_call *call, struct made *t,
+                          Chronos__Internal__V1__SetAccess *body, api_proposed_fn *done) {
+    struct api_caller who = api_caller(call);
+
+    body->token->id = t->token.id;
+    body->token->secret = (ProtobufCBinaryData){.data = t->hash, .len = sizeof(t->hash)};
+    body->token->created_by = (char *) (uintptr_t) who.name; /* packing reads only */
+    propose(call, body, done);
+}
+
+/* The one result; NULL: the call was failed. */
+static const struct fsm_result *result_of(struct api_call *call,
+                                          const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+
+    if (!result || result->code == FSM_OK)
+        return result;
+    if (result->code == FSM_NAME_TAKEN)
+        api_fail(call, RPC_ALREADY_EXISTS, "name: there is a good token of this name already");
+    else if (result->code == FSM_NOT_FOUND)
+        api_fail(call, RPC_NOT_FOUND, "token: there is none of this id or name");
+    else
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason ? result->reason : "refused");
+    return NULL;
+}
+
+/* ---- CreateToken ----------------------------------------------------------------------------- */
+
+static void on_created(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__CreateTokenResponse resp = CHRONOS__V1__CREATE_TOKEN_RESPONSE__INIT;
+    struct made *t = call->data;
+    char text[TOKEN_TEXT_BYTES];
+
+    if (!result_of(call, res))
+        return;
+    token_print(&t->token, text);
+    resp.token = text;
+    resp.id = t->token.id;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+    explicit_bzero(text, sizeof(text));
+}
+
+/* The words of a scope with spaces between them; NULL: the call was failed. */
+static char *join(struct api_call *call, char *const *words, size_t count, const char *field,
+                  const char *also) {
+    char *out = arena_alloc(&call->api->scratch, FSM_TOKEN_SCOPE_BYTES_MAX + 1);
+    size_t len = 0;
+
+    if (!out) {
+        api_fail_memory(call);
+        return NULL;
+    }
+    out[0] = '\0';
+    for (size_t i = 0; i < count; i++) {
+        size_t more = strlen(words[i]);
+
+        if (more == 0 || more > PATTERN_BYTES_MAX || !validate_is_word(words[i], also)) {
+            api_fail(call, RPC_INVALID_ARGUMENT, "%s[%zu]: must be 1 to %d bytes of [A-Za-z0-9%s]",
+                     field, i, PATTERN_BYTES_MAX, also);
+            return NULL;
+        }
+        if (len + more + 1 > FSM_TOKEN_SCOPE_BYTES_MAX) {
+            api_fail(call, RPC_INVALID_ARGUMENT, "%s: must be at most %d bytes together", field,
+                     FSM_TOKEN_SCOPE_BYTES_MAX);
+            return NULL;
+        }
+        len += (size_t) snprintf(out + len, more + 2, "%s%s", len > 0 ? " " : "", words[i]);
+    }
+    return out;
+}
+
+/* 0; 1: the call was failed. */
+static int check(struct api_call *call, const Chronos__V1__CreateTokenRequest *req) {
+    bool for_all =
+        req->role == CHRONOS__V1__ROLE__ROLE_ADMIN || req->role == CHRONOS__V1__ROLE__ROLE_WORKER;
+
+    if (req->name[0] == '\0' || strlen(req->name) > FSM_TOKEN_NAME_BYTES_MAX ||
+        !validate_is_word(req->name, "._-"))
+        api_fail(call, RPC_INVALID_ARGUMENT, "name: must be 1 to %d bytes of [A-Za-z0-9._-]",
+                 FSM_TOKEN_NAME_BYTES_MAX);
+    else if (req->role < CHRONOS__V1__ROLE__ROLE_VIEWER ||
+             req->role > CHRONOS__V1__ROLE__ROLE_WORKER)
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "role: must be viewer, submitter, operator, admin or worker");
+    else if (for_all && (req->n_queues > 0 || req->n_schedules > 0))
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "queues: an admin and a worker are for all queues and schedules");
+    else if (req->ttl_ms < 0 || req->ttl_ms > FSM_TOKEN_TTL_MS_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "ttl_ms: must be 0 (until it is revoked) to 315,360,000,000 (10 years)");
+    else
+        return 0;
+    return 1;
+}
+
+void access_on_create(struct api_call *call, void *request) {
+    const Chronos__V1__CreateTokenRequest *req = request;
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    Chronos__Internal__V1__TokenRecord rec = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
+    struct made *t;
+
+    if (check(call, req) != 0)
+        return;
+    for (size_t i = 0; i < req->n_rights; i++) {
+        if (req->rights[i] < CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL ||
+            req->rights[i] > CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT) {
+            api_fail(call, RPC_INVALID_ARGUMENT, "rights[%zu]: is none that this node knows", i);
+            return;
+        }
+        rec.rights |= 1U << req->rights[i];
+    }
+    rec.queues = join(call, req->queues, req->n_queues, "queues", "._-");
+    rec.schedules =
+        rec.queues ? join(call, req->schedules, req->n_schedules, "schedules", "._-*") : NULL;
+    if (!rec.schedules)
+        return;
+    t = make_token(call);
+    if (!t)
+        return;
+    rec.name = req->name;
+    rec.role = req->role;
+    body.token = &rec;
+    body.ttl_ms = req->ttl_ms;
+    propose_token(call, t, &body, on_created);
+}
+
+/* ---- ListTokens, GetCaller ------------------------------------------------------------------- */
+
+/* The words of @text, in @arena. 0 or -ENOMEM. */
+static int split(const char *text, struct arena *arena, char ***ret, size_t *ret_count) {
+    size_t most = 1;
+
+    for (const char *p = text; *p != '\0'; p++)
+        most += *p == ' ';
+    *ret_count = 0;
+    *ret = arena_alloc(arena, most * sizeof(**ret));
+    if (!*ret)
+        return -ENOMEM;
+    while (*text != '\0') {
+        size_t len = strcspn(text, " ");
+        char *word = arena_printf(arena, "%.*s", (int) len, text);
+
+        if (!word)
+            return -ENOMEM;
+        (*ret)[(*ret_count)++] = word;
+        text += len + (text[len] == ' ');
+    }
+    return 0;
+}
+
+/* NULL without memory. */
+static Chronos__V1__Token *view_of(const struct api *a, const struct fsm_token *t,
+                                   struct arena *arena) {
+    Chronos__V1__Token *out = arena_alloc(arena, sizeof(*out));
+
+    if (!out)
+        return NULL;
+    chronos__v1__token__init(out);
+    out->id = (char *) (uintptr_t) t->id; /* packing reads only */
+    out->name = (char *) (uintptr_t) t->name;
+    out->created_by = (char *) (uintptr_t) t->created_by;
+    out->role = (Chronos__V1__Role) t->role;
+    out->created_at_ms = t->created_ms;
+    out->revoked_at_ms = t->revoked_ms;
+    if (t->expires_ms != 0)
+        out->expires_at_ms = t->expires_ms + fsm_clock_steps_ms(replica_fsm(a->replica));
+    out->rights = arena_alloc(arena, (CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT + 1) *
+                                         sizeof(*out->rights));
+    for (int i = 1; out->rights && i <= CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT; i++)
+        if (t->rights >> i & 1U)
+            out->rights[out->n_rights++] = (Chronos__V1__ExtraRight) i;
+    return out->rights && split(t->queues, arena, &out->queues, &out->n_queues) == 0 &&
+                   split(t->schedules, arena, &out->schedules, &out->n_schedules) == 0
+               ? out
+               : NULL;
+}
+
+static void list(struct api_call *call, void *request) {
+    Chronos__V1__ListTokensResponse resp = CHRONOS__V1__LIST_TOKENS_RESPONSE__INIT;
+    const struct api *a = call->api;
+    const struct fsm *f = replica_fsm(a->replica);
+    struct arena *arena = &call->api->scratch;
+
+    (void) request;
+    resp.tokens = arena_alloc(arena, FSM_TOKENS_MAX * sizeof(*resp.tokens));
+    for (const struct fsm_token *t = fsm_token_first(f); resp.tokens && t; t = t->next) {
+        ASSERT(resp.n_tokens < FSM_TOKENS_MAX);
+        resp.tokens[resp.n_tokens] = view_of(a, t, arena);
+        if (!resp.tokens[resp.n_tokens++])
+            resp.tokens = NULL;
+    }
+    if (!resp.tokens) {
+        api_fail_memory(call);
+        return;
+    }
+    resp.closed = fsm_access(f) == FSM_ACCESS_TOKENS;
+    resp.index = call->index;
+    api_answer(call, &resp.base);
+}
+
+void access_on_list(struct api_call *call, void *request) {
+    (void) request;
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, list);
+}
+
+void access_on_caller(struct api_call *call, void *request) {
+    Chronos__V1__GetCallerResponse resp = CHRONOS__V1__GET_CALLER_RESPONSE__INIT;
+    const struct fsm_token *t = access_token(call);
+
+    (void) request;
+    resp.closed = fsm_access(replica_fsm(call->api->replica)) == FSM_ACCESS_TOKENS;
+    if (t)
+        resp.token = view_of(call->api, t, &call->api->scratch);
+    if (t && !resp.token)
+        api_fail_memory(call);
+    else
+        api_answer(call, &resp.base);
+}
+
+/* ---- RevokeToken ----------------------------------------------------------------------------- */
+
+static void on_revoked(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__RevokeTokenResponse resp = CHRONOS__V1__REVOKE_TOKEN_RESPONSE__INIT;
+    const struct fsm_result *result = result_of(call, res);
+
+    if (!result)
+        return;
+    resp.changed = result->changed;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+/* The good token of that name, else the last one that was: who asks again hears that it is done. */
+static const struct fsm_token *token_named(const struct api *a, const char *name) {
+    const struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_token *last = NULL;
+
+    for (const struct fsm_token *t = fsm_token_first(f); t; t = t->next) {
+        if (strcmp(t->name, name) != 0)
+            continue;
+        if (fsm_token_good(f, t, replica_wall(a->replica).ms))
+            return t;
+        if (!last || t->created_ms > last->created_ms)
+            last = t;
+    }
+    return last;
+}
+
+static void revoke_named(struct api_call *call, void *request) {
+    const Chronos__V1__RevokeTokenRequest *req = request;
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    const struct fsm_token *t = token_named(call->api, req->token);
+
+    body.revoke = t ? (char *) (uintptr_t) t->id : req->token; /* packing reads only */
+    propose(call, &body, on_revoked);
+}
+
+void access_on_revoke(struct api_call *call, void *request) {
+    const Chronos__V1__RevokeTokenRequest *req = request;
+
+    if (req->token[0] == '\0')
+        api_fail(call, RPC_INVALID_ARGUMENT, "token: must be the id or name of a token");
+    else
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, revoke_named);
+}
+
+/* ---- CloseCluster, OpenCluster --------------------------------------------------------------- */
+
+/* The file is for whoever works on this host; the answer has the same for all others. */
+static void keep_admin(const struct api *a, const char *text) {
+    int r = a->o.admin_token_path ? token_file_write(a->o.admin_token_path, text) : 0;
+
+    if (r < 0)
+        log_warn(a->o.log, "the admin's token was not written to a file", "file=%s error=\"%s\"",
+                 a->o.admin_token_path, err_name(r));
+}
+
+static void on_closed(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__CloseClusterResponse resp = CHRONOS__V1__CLOSE_CLUSTER_RESPONSE__INIT;
+    const struct fsm_result *result = result_of(call, res);
+    const struct made *t = call->data;
+    char text[TOKEN_TEXT_BYTES] = "";
+
+    if (!result)
+        return;
+    if (t) {
+        token_print(&t->token, text);
+        keep_admin(call->api, text);
+        resp.token = text;
+    }
+    resp.changed = result->changed;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+    explicit_bzero(text, sizeof(text));
+}
+
+static void close_cluster(struct api_call *call, void *request) {
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    Chronos__Internal__V1__TokenRecord rec = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
+    struct fsm *f = replica_fsm(call->api->replica);
+    int64_t now_ms = replica_wall(call->api->replica).ms;
+    bool has_admin = false, name_is_free = true;
+    struct made *t;
+
+    (void) request;
+    for (const struct fsm_token *x = fsm_token_first(f); x; x = x->next) {
+        if (!fsm_token_good(f, x, now_ms))
+            continue;
+        has_admin = has_admin || (x->role == FSM_ROLE_ADMIN && x->expires_ms == 0);
+        name_is_free = name_is_free && strcmp(x->name, "admin") != 0;
+    }
+    body.access = FSM_ACCESS_TOKENS;
+    if (has_admin) {
+        propose(call, &body, on_closed);
+        return;
+    }
+    t = make_token(call);
+    if (!t)
+        return;
+    rec.name = (char *) (uintptr_t) (name_is_free ? "admin" : t->token.id); /* packing reads only */
+    rec.role = FSM_ROLE_ADMIN;
+    body.token = &rec;
+    propose_token(call, t, &body, on_closed);
+}
+
+void access_on_close(struct api_call *call, void *request) {
+    (void) request;
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, close_cluster);
+}
+
+static void on_opened(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__OpenClusterResponse resp = CHRONOS__V1__OPEN_CLUSTER_RESPONSE__INIT;
+    const struct fsm_result *result = result_of(call, res);
+
+    if (!result)
+        return;
+    resp.changed = result->changed;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+void access_on_open(struct api_call *call, void *request) {
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+
+    (void) request;
+    body.access = FSM_ACCESS_OPEN;
+    propose(call, &body, on_opened);
+}

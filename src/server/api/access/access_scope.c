@@ -1,0 +1,395 @@
+/* Which jobs, schedules and queues a token is for.
+ *
+ * A token for some queues is for the jobs there, and for the schedules whose jobs go there. One for
+ * some schedules is for these; without queues also for their jobs, and for no others. What is not
+ * the caller's is answered like what is not there. Thread: the loop's. */
+#include "server/api/access/access.h"
+
+#include "server/api/api_impl.h"
+#include "server/api/jobs/convert.h"
+#include "server/api/validate/validate_job.h"
+
+#include "chronos/v1/schedule_service.pb-c.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define LOOK_BYTES_MAX (16UL * 1024 * 1024) /* one record */
+#define HIDDEN "(hidden)"
+
+/* ---- tokens ---------------------------------------------------------------------------------- */
+
+bool access_is_scoped(const struct fsm_token *t) {
+    return t && (t->queues[0] != '\0' || t->schedules[0] != '\0');
+}
+
+bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right) {
+    if (!t || t->role == FSM_ROLE_ADMIN || (t->rights >> right & 1U))
+        return true;
+    return right == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT && t->role > FSM_ROLE_VIEWER;
+}
+
+/* Whether @text is what @pattern says, whose "*" stand for any characters. */
+static bool matches(struct slice pattern, struct slice text) {
+    size_t at = 0, star = SIZE_MAX, from = 0, i = 0;
+
+    while (i < text.len) {
+        if (at < pattern.len && pattern.data[at] == '*') {
+            star = at++;
+            from = i;
+        } else if (at < pattern.len && pattern.data[at] == text.data[i]) {
+            at++;
+            i++;
+        } else if (star != SIZE_MAX) {
+            at = star + 1;
+            i = ++from;
+        } else {
+            return false;
+        }
+    }
+    while (at < pattern.len && pattern.data[at] == '*')
+        at++;
+    return at == pattern.len;
+}
+
+/* One of the words of @list. */
+static bool is_one_of(const char *list, struct slice text) {
+    for (const char *p = list; *p != '\0'; p += *p == ' ') {
+        size_t len = strcspn(p, " ");
+
+        if (matches(slice_of(p, len), text))
+            return true;
+        p += len;
+    }
+    return false;
+}
+
+bool access_sees_queue(const struct fsm_token *t, const char *queue) {
+    return !access_is_scoped(t) || is_one_of(t->queues, slice_of_text(queue));
+}
+
+bool access_sees_job(const struct fsm_token *t, const struct record_job *rec) {
+    if (!access_is_scoped(t))
+        return true;
+    if (t->queues[0] != '\0')
+        return is_one_of(t->queues, rec->queue);
+    return rec->schedule.len > 0 && is_one_of(t->schedules, rec->schedule);
+}
+
+bool access_sees_schedule(const struct fsm_token *t, const char *name, const char *queue) {
+    if (!access_is_scoped(t))
+        return true;
+    return (t->schedules[0] == '\0' || is_one_of(t->schedules, slice_of_text(name))) &&
+           (t->queues[0] == '\0' || is_one_of(t->queues, slice_of_text(queue)));
+}
+
+/* ---- values of variables --------------------------------------------------------------------- */
+
+void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec) {
+    if (!spec || access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
+        return;
+    for (size_t i = 0; i < spec->n_env; i++)
+        spec->env[i]->value = (char *) (uintptr_t) HIDDEN; /* packing only reads it */
+}
+
+int access_hide_values(const struct fsm_token *t, struct slice *spec, struct arena *arena) {
+    Chronos__V1__JobSpec *s;
+    uint8_t *hidden;
+
+    if (access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
+        return 0;
+    s = chronos__v1__job_spec__unpack(arena_pb(arena), spec->len, spec->data);
+    if (!s)
+        return ERR_CORRUPT;
+    access_hide_spec(t, s);
+    hidden = arena_alloc(arena, chronos__v1__job_spec__get_packed_size(s) + 1);
+    if (!hidden)
+        return -ENOMEM;
+    *spec = slice_of(hidden, chronos__v1__job_spec__pack(s, hidden));
+    return 0;
+}
+
+/* ---- what is there --------------------------------------------------------------------------- */
+
+/* 0; FSM_READ_NOT_FOUND: it is not there, or not @t's; negative. */
+static int look_job(struct api *a, const struct fsm_token *t, uint64_t seq) {
+    struct record_job rec;
+    struct arena arena; /* that of the api holds the request */
+    int r;
+
+    arena_init(&arena, LOOK_BYTES_MAX);
+    r = fsm_read_job_flat(replica_fsm(a->replica), seq, &arena, &rec);
+    if (r == 0 && !access_sees_job(t, &rec))
+        r = FSM_READ_NOT_FOUND;
+    arena_done(&arena);
+    return r;
+}
+
+bool access_sees_number(struct api *a, const struct fsm_token *t, uint64_t seq) {
+    return !access_is_scoped(t) || look_job(a, t, seq) == 0;
+}
+
+static int look_schedule(struct api *a, const struct fsm_token *t, const char *name) {
+    struct fsm *f = replica_fsm(a->replica);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
+    struct arena arena;
+    int r = fsm_schedule_find(f, slice_of(name, strlen(name)), &s);
+
+    if (r != 0)
+        return r;
+    arena_init(&arena, LOOK_BYTES_MAX);
+    r = fsm_read_schedule(f, s->seq, &arena, &rec);
+    if (r == 0 && !access_sees_schedule(t, name, rec->queue))
+        r = FSM_READ_NOT_FOUND;
+    arena_done(&arena);
+    return r;
+}
+
+/* What is not there may not be there yet. */
+static bool is_too_early(const struct api_call *call, int r) {
+    return r == FSM_READ_NOT_FOUND && !call->is_fresh;
+}
+
+static enum access_verdict job_verdict(struct api_call *call, uint64_t seq) {
+    int r = look_job(call->api, access_token(call), seq);
+
+    if (r == 0)
+        return ACCESS_YES;
+    if (is_too_early(call, r))
+        return ACCESS_ASK;
+    convert_fail_read(call, seq, r);
+    return ACCESS_NO;
+}
+
+static enum access_verdict schedule_verdict(struct api_call *call, const char *name,
+                                            const char *field) {
+    int r = look_schedule(call->api, access_token(call), name);
+
+    if (r == 0)
+        return ACCESS_YES;
+    if (is_too_early(call, r))
+        return ACCESS_ASK;
+    if (r < 0)
+        api_fail_read(call, "a schedule", r);
+    else
+        api_fail(call, RPC_NOT_FOUND, "%s: there is no schedule %s", field, name);
+    return ACCESS_NO;
+}
+
+/* ---- what a job is made of ------------------------------------------------------------------- */
+
+/* The extra rights that @spec takes. @field: where it stands. */
+static enum access_verdict check_rights(struct api_call *call, const Chronos__V1__JobSpec *spec,
+                                        const char *field) {
+    const struct fsm_token *t = access_token(call);
+
+    if (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
+        !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL)) {
+        api_fail(
+            call, RPC_PERMISSION_DENIED,
+            "%s.shell: a line for the shell takes the right \"shell\", which the token %s does "
+            "not have; a program with arguments does not",
+            field, t->name);
+        return ACCESS_NO;
+    }
+    if (spec->user[0] != '\0' && !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_USER)) {
+        api_fail(
+            call, RPC_PERMISSION_DENIED,
+            "%s.user: running as another user takes the right \"user\", which the token %s does "
+            "not have",
+            field, t->name);
+        return ACCESS_NO;
+    }
+    return ACCESS_YES;
+}
+
+static enum access_verdict check_queue(struct api_call *call, const char *queue,
+                                       const char *field) {
+    const struct fsm_token *t = access_token(call);
+
+    if (access_sees_queue(t, queue))
+        return ACCESS_YES;
+    api_fail(call, RPC_PERMISSION_DENIED, "%s: the token %s is not for the queue %s", field,
+             t->name, queue);
+    return ACCESS_NO;
+}
+
+static enum access_verdict check_job(struct api_call *call, const Chronos__V1__JobSpec *spec) {
+    enum access_verdict v;
+
+    if (!spec)
+        return ACCESS_YES; /* the handler says what is missing */
+    v = check_rights(call, spec, "spec");
+    if (v != ACCESS_YES || !access_is_scoped(access_token(call)))
+        return v;
+    v = check_queue(call, spec->queue[0] != '\0' ? spec->queue : "default", "spec.queue");
+    for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++) {
+        uint64_t seq;
+
+        if (validate_job_place(spec->after[i]) == VALIDATE_NO_PLACE &&
+            job_id_parse(spec->after[i], &seq) == 0)
+            v = job_verdict(call, seq);
+    }
+    return v;
+}
+
+static enum access_verdict check_schedule(struct api_call *call,
+                                          const Chronos__V1__ScheduleSpec *spec) {
+    const struct fsm_token *t = access_token(call);
+    const char *queue;
+    enum access_verdict v;
+
+    if (!spec || !spec->job)
+        return ACCESS_YES;
+    v = check_rights(call, spec->job, "spec.job");
+    if (v != ACCESS_YES || !access_is_scoped(t))
+        return v;
+    queue = spec->job->queue[0] != '\0' ? spec->job->queue : "default";
+    if (!access_sees_schedule(t, spec->name, queue)) {
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "spec.name: the token %s is not for a schedule %s in the queue %s", t->name,
+                 spec->name, queue);
+        return ACCESS_NO;
+    }
+    for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++)
+        v = schedule_verdict(call, spec->after[i], "spec.after");
+    return v;
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static const void *member(const ProtobufCMessage *m, const char *name) {
+    const ProtobufCFieldDescriptor *f =
+        protobuf_c_message_descriptor_get_field_by_name(m->descriptor, name);
+
+    ASSERT(f && f->type == PROTOBUF_C_TYPE_STRING);
+    return (const uint8_t *) m + f->offset;
+}
+
+static const char *text_of(const ProtobufCMessage *m, const char *name) {
+    return *(const char *const *) member(m, name);
+}
+
+enum access_verdict scope_none(struct api_call *call, const ProtobufCMessage *request) {
+    (void) call;
+    (void) request;
+    return ACCESS_YES;
+}
+
+enum access_verdict scope_list(struct api_call *call, const ProtobufCMessage *request) {
+    return scope_none(call, request);
+}
+
+enum access_verdict scope_submit(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__SubmitJobRequest *req = (const void *) request;
+
+    return check_job(call, req->spec);
+}
+
+enum access_verdict scope_submits(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__SubmitJobsRequest *req = (const void *) request;
+    enum access_verdict v = ACCESS_YES;
+
+    for (size_t i = 0; v == ACCESS_YES && i < req->n_jobs; i++)
+        v = check_job(call, req->jobs[i]->spec);
+    return v;
+}
+
+static enum access_verdict check_id(struct api_call *call, const char *id) {
+    uint64_t seq;
+
+    /* What is no id at all is told by the handler. */
+    return access_is_scoped(access_token(call)) && job_id_parse(id, &seq) == 0
+               ? job_verdict(call, seq)
+               : ACCESS_YES;
+}
+
+enum access_verdict scope_job(struct api_call *call, const ProtobufCMessage *request) {
+    return check_id(call, text_of(request, "job_id"));
+}
+
+enum access_verdict scope_jobs(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__RetryJobsRequest *req = (const void *) request;
+    enum access_verdict v = ACCESS_YES;
+
+    for (size_t i = 0; v == ACCESS_YES && i < req->n_job_ids; i++)
+        v = check_id(call, req->job_ids[i]);
+    return v;
+}
+
+enum access_verdict scope_create(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__CreateScheduleRequest *req = (const void *) request;
+
+    return check_schedule(call, req->spec);
+}
+
+/* Of another queue before, and after. */
+enum access_verdict scope_update(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__UpdateScheduleRequest *req = (const void *) request;
+    enum access_verdict v = check_schedule(call, req->spec);
+
+    return v == ACCESS_YES && req->spec && access_is_scoped(access_token(call))
+               ? schedule_verdict(call, req->spec->name, "spec.name")
+               : v;
+}
+
+static enum access_verdict check_name(struct api_call *call, const char *name) {
+    const struct fsm_token *t = access_token(call);
+
+    if (!access_is_scoped(t))
+        return ACCESS_YES;
+    if (name[0] != '\0')
+        return schedule_verdict(call, name, "name");
+    api_fail(call, RPC_PERMISSION_DENIED, "name: the token %s is not for all schedules", t->name);
+    return ACCESS_NO;
+}
+
+enum access_verdict scope_schedule(struct api_call *call, const ProtobufCMessage *request) {
+    return check_name(call, text_of(request, "name"));
+}
+
+/* Other arguments or variables make another job of it: who gives them needs what that one takes. */
+enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__TriggerScheduleRequest *req = (const void *) request;
+    struct fsm *f = replica_fsm(call->api->replica);
+    enum access_verdict v = check_name(call, req->name);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__V1__JobSpec *spec = NULL;
+    const struct fsm_schedule *s;
+    struct arena arena;
+    int r;
+
+    if (v != ACCESS_YES || !access_token(call) || (req->n_env == 0 && req->n_args == 0))
+        return v;
+    r = fsm_schedule_find(f, slice_of(req->name, strlen(req->name)), &s);
+    if (r == FSM_READ_NOT_FOUND)
+        return is_too_early(call, r) ? ACCESS_ASK : ACCESS_YES; /* the handler says it */
+    arena_init(&arena, LOOK_BYTES_MAX);
+    if (r == 0)
+        r = fsm_read_schedule(f, s->seq, &arena, &rec);
+    if (r == 0)
+        spec = chronos__v1__job_spec__unpack(arena_pb(&arena), rec->job.len, rec->job.data);
+    if (!spec) /* the handler's own read might succeed, with no right checked */
+        api_fail_read(call, "a schedule", r < 0 ? r : -ENOMEM);
+    v = spec ? check_rights(call, spec, "the schedule's job") : ACCESS_NO;
+    arena_done(&arena);
+    return v;
+}
+
+enum access_verdict scope_preview(struct api_call *call, const ProtobufCMessage *request) {
+    const char *name = text_of(request, "name");
+
+    return name[0] != '\0' ? check_name(call, name) : ACCESS_YES;
+}
+
+enum access_verdict scope_explain(struct api_call *call, const ProtobufCMessage *request) {
+    const char *schedule = text_of(request, "schedule");
+
+    return schedule[0] != '\0' ? check_name(call, schedule)
+                               : check_id(call, text_of(request, "job_id"));
+}
+
+enum access_verdict scope_queue(struct api_call *call, const ProtobufCMessage *request) {
+    return check_queue(call, text_of(request, "name"), "name");
+}

@@ -1,0 +1,217 @@
+#include "server/api/access/audit.h"
+
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+#include "server/api/page_token.h"
+#include "server/api/access/refused.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#define PAGE_SIZE_DEFAULT 100U
+#define PAGE_SIZE_MAX 1000U
+#define LOOKED_AT_MAX 2000 /* records for one page: a few milliseconds */
+#define FIND_BYTES_MAX (1UL << 20)
+
+/* ---- who asks -------------------------------------------------------------------------------- */
+
+static bool members_know(const struct api_call *call) {
+    return fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_AUDIT_LEVEL;
+}
+
+/* Of the token or certificate; "" where there is neither. */
+static void name_of(const struct api_call *call, char out[FSM_AUDIT_NAME_BYTES_MAX + 1]) {
+    const char *token = api_caller(call).name;
+
+    if (token[0] != '\0')
+        (void) snprintf(out, FSM_AUDIT_NAME_BYTES_MAX + 1, "%s", token);
+    else if (!rpc_call_client_subject(call->rpc, out, FSM_AUDIT_NAME_BYTES_MAX + 1))
+        out[0] = '\0';
+}
+
+bool audit_caller(const struct api_call *call, struct audit_caller *ret) {
+    const char *address;
+
+    if (!members_know(call))
+        return false;
+    name_of(call, ret->name);
+    address = strchr(api_caller(call).address, ':'); /* behind "ipv4:" */
+    (void) snprintf(ret->address, sizeof(ret->address), "%s", address ? address + 1 : "");
+    chronos__internal__v1__caller__init(&ret->pb);
+    ret->pb.name = ret->name;
+    ret->pb.address = ret->address;
+    ret->pb.method = (char *) (uintptr_t) call->served->method->name; /* packing reads only */
+    return true;
+}
+
+const char *audit_submitter(const struct api_call *call, char out[FSM_AUDIT_NAME_BYTES_MAX + 1]) {
+    out[0] = '\0';
+    if (members_know(call))
+        name_of(call, out);
+    return out;
+}
+
+/* ---- ListAudit ------------------------------------------------------------------------------- */
+
+/* So that a page token is refused with other filters than its own. */
+static uint64_t hash_of(const Chronos__V1__ListAuditRequest *req) {
+    uint64_t h = 0xcbf29ce484222325ULL; /* FNV-1a */
+    const char *texts[] = {req->name, req->object};
+
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        for (const char *c = texts[i];; c++) {
+            h = (h ^ (uint8_t) *c) * 0x100000001b3ULL;
+            if (!*c)
+                break;
+        }
+    return (h ^ (uint64_t) req->since_ms) * 0x100000001b3ULL ^ req->after_index;
+}
+
+/* Where there is no name, the host is one. */
+static bool is_by(const Chronos__Internal__V1__AuditRecord *rec, const char *name) {
+    size_t len = strlen(name);
+
+    if (rec->name[0])
+        return strcmp(rec->name, name) == 0;
+    return strncmp(rec->address, name, len) == 0 &&
+           (rec->address[len] == '\0' || strrchr(rec->address, ':') == rec->address + len);
+}
+
+static bool is_wanted(const Chronos__V1__ListAuditRequest *req,
+                      const Chronos__Internal__V1__AuditRecord *rec) {
+    return (!req->name[0] || is_by(rec, req->name)) &&
+           (!req->object[0] || strcmp(rec->object, req->object) == 0);
+}
+
+static Chronos__V1__AuditEntry *entry_of(struct arena *arena,
+                                         const Chronos__Internal__V1__AuditRecord *rec) {
+    Chronos__V1__AuditEntry *e = arena_alloc(arena, sizeof(*e));
+
+    if (!e)
+        return NULL;
+    chronos__v1__audit_entry__init(e);
+    e->at_ms = rec->at_ms;
+    e->index = rec->index;
+    e->name = rec->name;
+    e->address = rec->address;
+    e->method = rec->method;
+    e->kind = rec->kind;
+    e->object = rec->object;
+    e->more = rec->more;
+    e->refused = rec->refused;
+    e->detail = rec->detail;
+    return e;
+}
+
+/* The records from *@at on into @resp, as many as one page has; *@at is where to go on. */
+static int fill(struct api *a, const Chronos__V1__ListAuditRequest *req, uint64_t last,
+                uint64_t *at, Chronos__V1__ListAuditResponse *resp) {
+    size_t size = req->page_size ? req->page_size : PAGE_SIZE_DEFAULT;
+
+    resp->entries = arena_alloc(&a->scratch, size * sizeof(*resp->entries));
+    if (!resp->entries)
+        return -ENOMEM;
+    for (size_t i = 0; i < LOOKED_AT_MAX && *at <= last && resp->n_entries < size; i++, ++*at) {
+        Chronos__Internal__V1__AuditRecord *rec;
+        int r = fsm_read_audit(replica_fsm(a->replica), *at, &a->scratch, &rec);
+
+        if (r != 0)
+            return r < 0 ? r : ERR_CORRUPT;
+        if (!is_wanted(req, rec))
+            continue;
+        resp->entries[resp->n_entries] = entry_of(&a->scratch, rec);
+        if (!resp->entries[resp->n_entries])
+            return -ENOMEM;
+        resp->n_entries++;
+    }
+    return 0;
+}
+
+/* The first record that may be wanted. */
+static int find(struct fsm *f, const Chronos__V1__ListAuditRequest *req, uint64_t *ret) {
+    struct arena arena; /* the request is in the scratch one */
+    int r;
+
+    arena_init(&arena, FIND_BYTES_MAX);
+    r = fsm_find_audit(f, req->since_ms, req->after_index, &arena, ret);
+    arena_done(&arena);
+    return r;
+}
+
+static void list(struct api_call *call, void *request) {
+    Chronos__V1__ListAuditResponse resp = CHRONOS__V1__LIST_AUDIT_RESPONSE__INIT;
+    const Chronos__V1__ListAuditRequest *req = request;
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct page_token token = {.ascending = true, .filter_hash = hash_of(req)};
+    char text[PAGE_TOKEN_TEXT_BYTES];
+    uint64_t first, last, at = 0;
+    int r = 0;
+
+    (void) fsm_audit_range(f, &first, &last);
+    if (req->page_token[0] && page_token_parse(req->page_token, &token) == 0)
+        at = MAX(token.next_seq, first); /* what came before may be gone by now */
+    else
+        r = find(f, req, &at);
+    if (r == 0)
+        r = fill(call->api, req, last, &at, &resp);
+    if (r < 0) {
+        api_fail_read(call, "the audit trail", r);
+        return;
+    }
+    if (at <= last) {
+        token.next_seq = at;
+        page_token_format(&token, text);
+        resp.next_page_token = text;
+    }
+    resp.index = call->index;
+    resp.node_id = call->api->o.node_id;
+    api_answer(call, &resp.base);
+}
+
+/* The newest lines of this node's file, as they are. */
+static void list_refused(struct api_call *call) {
+    Chronos__V1__ListAuditResponse resp = CHRONOS__V1__LIST_AUDIT_RESPONSE__INIT;
+    struct arena *scratch = &call->api->scratch;
+    struct slice text = refused_lines(call->api->refused);
+    char *copy = arena_alloc(scratch, text.len + 1), *line = copy, *end;
+    size_t lines = 0;
+
+    for (size_t i = 0; i < text.len; i++)
+        lines += text.data[i] == '\n';
+    resp.refused_calls = arena_alloc(scratch, (lines + 1) * sizeof(*resp.refused_calls));
+    if (!copy || !resp.refused_calls) {
+        api_fail_memory(call);
+        return;
+    }
+    if (text.len > 0)
+        memcpy(copy, text.data, text.len);
+    copy[text.len] = '\0';
+    for (; (end = strchr(line, '\n')); line = end + 1) {
+        *end = '\0';
+        if (resp.n_refused_calls < lines)
+            resp.refused_calls[resp.n_refused_calls++] = line;
+    }
+    resp.index = replica_applied(call->api->replica);
+    resp.node_id = call->api->o.node_id;
+    api_answer(call, &resp.base);
+}
+
+void audit_on_list(struct api_call *call, void *request) {
+    const Chronos__V1__ListAuditRequest *req = request;
+    struct page_token token;
+
+    if (req->refused)
+        list_refused(call);
+    else if (req->page_size > PAGE_SIZE_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "page_size: must be at most %u", PAGE_SIZE_MAX);
+    else if (req->page_token[0] && page_token_parse(req->page_token, &token) != 0)
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "page_token: is not the next_page_token of an earlier answer");
+    else if (req->page_token[0] && token.filter_hash != hash_of(req))
+        api_fail(call, RPC_INVALID_ARGUMENT, "page_token: belongs to a request with other filters");
+    else
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, list);
+}

@@ -1,0 +1,307 @@
+/* JoinService: machines come into a cluster that signs its own certificates.
+ *
+ * Any node answers: each has the authority's key, and what a secret is good for is in the state.
+ * The log has the hash of the secret and of the newcomer's key, nothing else of them.
+ * Thread: the loop's. */
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+
+#include "platform/crypto/cert.h"
+#include "platform/crypto/join_token.h"
+
+#include "chronos/v1/join_service.pb-c.h"
+
+#include <ctype.h>
+#include <string.h>
+
+#define HOSTS_MAX (CERT_HOSTS_MAX - 2) /* beside those of this very host */
+
+/* False: the call was failed. */
+static bool signs(struct api_call *call) {
+    if (call->api->o.authority)
+        return true;
+    api_fail(call, RPC_FAILED_PRECONDITION,
+             "this cluster did not make its certificates itself, so it signs none; nodes join it "
+             "with --join ADDRESS");
+    return false;
+}
+
+static void cluster_name(const struct api_call *call, char ret[33]) {
+    const uint8_t *id = replica_cluster_id(call->api->replica);
+
+    for (size_t i = 0; i < 16; i++)
+        (void) snprintf(ret + 2 * i, 3, "%02x", id[i]);
+}
+
+/* ---- CreateJoinToken ------------------------------------------------------------------------- */
+
+/* Where newcomers find the cluster: all that others can reach, or what there is. */
+static size_t find_addresses(const struct api_call *call, char **ret, size_t max) {
+    const struct fsm *f = replica_fsm(call->api->replica);
+    size_t n = 0;
+
+    for (const struct fsm_node *x = fsm_node_first(f); x && n < max; x = x->next)
+        if (!x->removed && x->client_address[0])
+            ret[n++] = (char *) (uintptr_t) x->client_address; /* packing reads only */
+    return n;
+}
+
+static void on_created(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__CreateJoinTokenResponse resp = CHRONOS__V1__CREATE_JOIN_TOKEN_RESPONSE__INIT;
+    const struct fsm_result *result = api_result(call, res);
+    char *addresses[7];
+    uint8_t hash[CERT_HASH_BYTES];
+    struct errtext why;
+
+    if (!result)
+        return;
+    if (result->code != FSM_OK) {
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
+        return;
+    }
+    if (cert_hash(call->api->o.authority->cert, hash, &why) < 0) {
+        api_fail_memory(call);
+        return;
+    }
+    resp.index = res->index;
+    resp.authority_sha256 = (ProtobufCBinaryData){.len = sizeof(hash), .data = hash};
+    resp.addresses = addresses;
+    resp.n_addresses = find_addresses(call, addresses, ARRAY_LEN(addresses));
+    api_answer(call, &resp.base);
+}
+
+void join_on_create_token(struct api_call *call, void *request) {
+    const Chronos__V1__CreateJoinTokenRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__PutJoinToken body = CHRONOS__INTERNAL__V1__PUT_JOIN_TOKEN__INIT;
+
+    if (!signs(call))
+        return;
+    if (req->secret_sha256.len != FSM_JOIN_HASH_BYTES)
+        api_fail(call, RPC_INVALID_ARGUMENT, "secret_sha256: must have 32 bytes");
+    else if (req->kind != CHRONOS__V1__MACHINE_KIND__MACHINE_NODE &&
+             req->kind != CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER)
+        api_fail(call, RPC_INVALID_ARGUMENT, "kind: a token is for nodes or for workers");
+    else if (req->ttl_ms <= 0 || req->ttl_ms > FSM_JOIN_TTL_MS_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "ttl_ms: must be above 0 and at most 7 days");
+    else if (req->uses == 0 || req->uses > FSM_JOIN_USES_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "uses: must be 1 to %d", FSM_JOIN_USES_MAX);
+    if (call->ended)
+        return;
+    body.hash = req->secret_sha256;
+    body.kind = (uint32_t) req->kind;
+    body.ttl_ms = req->ttl_ms;
+    body.uses = req->uses;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PUT_JOIN_TOKEN;
+    cmd.put_join_token = &body;
+    api_propose(call, &cmd, 0, on_created);
+}
+
+/* ---- Join ------------------------------------------------------------------------------------ */
+
+static bool is_plain_word(const char *s, size_t max, const char *more) {
+    size_t len = strlen(s);
+
+    for (size_t i = 0; i < len; i++)
+        if (!isalnum((unsigned char) s[i]) && !strchr(more, s[i]))
+            return false;
+    return len > 0 && len <= max;
+}
+
+/* NULL, or what is wrong with what a newcomer says of itself. */
+static const char *check_newcomer(const Chronos__V1__JoinRequest *req) {
+    if (req->secret.len != JOIN_TOKEN_SECRET_BYTES)
+        return "secret: must have 32 bytes";
+    if (req->kind == CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER)
+        return is_plain_word(req->worker_id, FSM_WORKER_ID_BYTES_MAX, "._-")
+                   ? NULL
+                   : "worker_id: 1 to 64 of the characters A-Za-z0-9._-";
+    if (req->kind != CHRONOS__V1__MACHINE_KIND__MACHINE_NODE)
+        return "kind: a machine is a node or a worker";
+    if (req->n_hosts > HOSTS_MAX)
+        return "hosts: at most 6";
+    for (size_t i = 0; i < req->n_hosts; i++)
+        if (!is_plain_word(req->hosts[i], CERT_HOST_BYTES_MAX - 1, ".-_:"))
+            return "hosts: names and addresses of the node";
+    return NULL;
+}
+
+static int sign(struct api_call *call, const char *request, const struct cert_subject *who,
+                char **ret) {
+    struct wall now = replica_wall(call->api->replica);
+    struct errtext why;
+    int r =
+        cert_sign(call->api->o.authority, request, who, (struct cert_time){now, now}, ret, &why);
+
+    if (r == ERR_PROTO)
+        api_fail(call, RPC_INVALID_ARGUMENT, "certificate_request: %s", why.s);
+    else if (r < 0)
+        api_fail_memory(call);
+    return r;
+}
+
+static void let_in(struct api_call *call, const Chronos__V1__JoinRequest *req, uint64_t node_id) {
+    static const char *const own[] = {"localhost", "127.0.0.1"};
+    bool is_node = req->kind == CHRONOS__V1__MACHINE_KIND__MACHINE_NODE;
+    Chronos__V1__JoinResponse resp = CHRONOS__V1__JOIN_RESPONSE__INIT;
+    _cleanup_(cert_freep) char *cert = NULL;
+    struct cert_subject who = {0};
+    char cluster[33];
+
+    cluster_name(call, cluster);
+    who.cluster = cluster;
+    who.node_id = is_node ? node_id : 0;
+    who.worker_id = is_node ? NULL : req->worker_id;
+    for (size_t i = 0; is_node && i < req->n_hosts; i++)
+        who.hosts[who.hosts_count++] = req->hosts[i];
+    for (size_t i = 0; is_node && i < ARRAY_LEN(own); i++)
+        who.hosts[who.hosts_count++] = own[i];
+    if (sign(call, req->certificate_request, &who, &cert) < 0)
+        return;
+    resp.certificate = cert;
+    resp.authority = (char *) (uintptr_t) call->api->o.authority->cert;
+    if (is_node)
+        resp.authority_key = (char *) (uintptr_t) call->api->o.authority->key;
+    resp.node_id = who.node_id;
+    resp.cluster_id = cluster;
+    log_info(call->api->o.log, "a machine came in with a join token",
+             "kind=%s node=%llu worker=\"%s\" from=%s", is_node ? "node" : "worker",
+             (unsigned long long) who.node_id, is_node ? "" : who.worker_id,
+             rpc_call_peer(call->rpc));
+    api_answer(call, &resp.base);
+}
+
+static void refuse_newcomer(struct api_call *call, const char *why) {
+    log_warn(call->api->o.log, "refused a join token", "from=%s why=\"%s\"",
+             rpc_call_peer(call->rpc), why);
+    api_fail(call, RPC_PERMISSION_DENIED, "%s", why);
+}
+
+/* Whoever guesses gets slower. */
+static void refuse_unknown(struct api_call *call) {
+    if (!access_is_guessing(call))
+        refuse_newcomer(call,
+                        "this cluster has no such join token; ask for a new one (chronos "
+                        "cluster join-token)");
+}
+
+static void on_used(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+    const struct bytes *kept = call->data;
+    uint64_t node_id;
+    void *request;
+
+    if (!result)
+        return;
+    if (result->code == FSM_NOT_FOUND)
+        refuse_unknown(call);
+    else if (result->code != FSM_OK)
+        refuse_newcomer(call, result->reason);
+    if (result->code != FSM_OK)
+        return;
+    node_id = result->node_id;
+    request = api_unpack(call, &chronos__v1__join_request__descriptor, bytes_slice(kept));
+    if (request)
+        let_in(call, request, node_id);
+}
+
+/* False: the call was failed. */
+static bool may_join(struct api_call *call, const struct fsm_join *j) {
+    struct replica *r = call->api->replica;
+    const char *why = NULL;
+    int rc = fsm_check_join(replica_fsm(r), j, replica_wall(r).ms, &call->api->scratch, &why);
+
+    if (rc == FSM_READ_NOT_FOUND)
+        refuse_unknown(call);
+    else if (rc < 0)
+        api_fail_read(call, "the join tokens", rc);
+    else if (why && !access_is_guessing(call))
+        refuse_newcomer(call, why);
+    return !call->ended;
+}
+
+/* Strangers get no further than this: what they say is never in the log. */
+static void on_look(struct api_call *call, void *request) {
+    const Chronos__V1__JoinRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__UseJoinToken body = CHRONOS__INTERNAL__V1__USE_JOIN_TOKEN__INIT;
+    uint8_t hash[FSM_JOIN_HASH_BYTES], key[CERT_HASH_BYTES];
+    struct fsm_join j = {.hash = hash, .kind = (enum fsm_join_kind) req->kind};
+    struct errtext why;
+    int r = join_token_hash(req->secret.data, hash);
+
+    if (r < 0) {
+        api_fail_memory(call);
+        return;
+    }
+    if (!may_join(call, &j))
+        return;
+    r = cert_request_key(req->certificate_request, key, &why);
+    if (r < 0) {
+        if (r == ERR_PROTO)
+            api_fail(call, RPC_INVALID_ARGUMENT, "certificate_request: %s", why.s);
+        else
+            api_fail_memory(call);
+        return;
+    }
+    j.key = key;
+    if (!may_join(call, &j))
+        return;
+    body.hash = (ProtobufCBinaryData){.len = sizeof(hash), .data = hash};
+    body.kind = (uint32_t) req->kind;
+    body.key = (ProtobufCBinaryData){.len = FSM_JOIN_KEY_BYTES, .data = key};
+    body.node_id = req->node_id;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_USE_JOIN_TOKEN;
+    cmd.use_join_token = &body;
+    api_propose(call, &cmd, 0, on_used);
+}
+
+static void free_request(void *data) {
+    struct bytes *b = data;
+
+    explicit_bzero(b->data, b->len); /* contains the secret */
+    (void) bytes_unref(b);
+}
+
+void join_on_join(struct api_call *call, void *request) {
+    const char *wrong;
+
+    if (!signs(call))
+        return;
+    wrong = check_newcomer(request);
+    if (wrong) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", wrong);
+        return;
+    }
+    call->data = bytes_copy(call->request.data, call->request.len);
+    if (!call->data) {
+        api_fail_memory(call);
+        return;
+    }
+    call->data_free = free_request;
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, on_look);
+}
+
+/* ---- RenewCertificate
+ * ------------------------------------------------------------------------ */
+
+void join_on_renew(struct api_call *call, void *request) {
+    const Chronos__V1__RenewCertificateRequest *req = request;
+    Chronos__V1__RenewCertificateResponse resp = CHRONOS__V1__RENEW_CERTIFICATE_RESPONSE__INIT;
+    _cleanup_(cert_freep) char *cert = NULL;
+    char worker[FSM_WORKER_ID_BYTES_MAX + 1], cluster[33];
+    const struct cert_subject who = {.cluster = cluster, .worker_id = worker};
+
+    if (!signs(call))
+        return;
+    if (!rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, worker, sizeof(worker))) {
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "only a worker that shows its certificate gets a new one");
+        return;
+    }
+    cluster_name(call, cluster);
+    if (sign(call, req->certificate_request, &who, &cert) < 0)
+        return;
+    resp.certificate = cert;
+    api_answer(call, &resp.base);
+}

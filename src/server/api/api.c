@@ -1,0 +1,211 @@
+/* The api's life, and the tick of its open streams.
+ * Thread: the loop's. */
+#include "server/api/api.h"
+
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+#include "server/api/reflection.h"
+#include "server/api/access/refused.h"
+#include "server/api/http/web.h"
+#include "core/node/duty.h"
+
+#include "proto_descriptors.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+/* ---- events and time ------------------------------------------------------------------------- */
+
+static void on_events(void *arg) {
+    struct api *a = arg;
+
+    watch_on_events(a);
+    logs_on_events(a);
+}
+
+static void on_tick(uv_timer_t *t) {
+    struct api *a = t->data;
+
+    watch_tick(a, replica_now(a->replica));
+    health_tick(a);
+    access_tick(a, replica_now(a->replica));
+    web_tick(a, replica_now(a->replica));
+}
+
+void api_tick_update(struct api *a) {
+    bool wanted = a->streams != NULL;
+    bool active = uv_is_active((uv_handle_t *) &a->tick) != 0;
+
+    if (uv_is_closing((uv_handle_t *) &a->tick))
+        return;
+    if (wanted && !active)
+        (void) uv_timer_start(&a->tick, on_tick, API_TICK_MS, API_TICK_MS);
+    else if (!wanted && active)
+        (void) uv_timer_stop(&a->tick);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void api_options_default(struct api_options *o) {
+    *o = (struct api_options){
+        .commit_timeout_ms = 5000,
+        .retry_after_ms = 50,
+        .request_bytes_max = 4UL * 1024 * 1024,
+        .stream_queue_bytes_max = 1024UL * 1024,
+        .jobs_per_call_max = FSM_ITEMS_MAX,
+        .watches_max = 1000,
+        .logs_max = 1000,
+        .lists_max = 256,
+        .backups_max = 2,
+        .sessions_max = 10000,
+        .sign_of_life_ms = 5000,
+    };
+}
+
+static int serve(struct api *a, uv_loop_t *loop, const char *address, struct errtext *reterr) {
+    struct rpc_server_options so = {
+        .address = address,
+        .methods = a->rpc_methods,
+        .methods_count = api_methods_count,
+        .message_bytes_max = a->o.request_bytes_max,
+        .write_queue_bytes_max = a->o.stream_queue_bytes_max,
+        .connections_max = a->o.connections_max,
+        .per_address_max = a->o.per_address_max,
+        .log = a->o.log,
+        .tls = a->o.tls,
+        .plain = &a->plain,
+        .ctx = a,
+    };
+
+    a->plain = (struct rpc_method){.kind = RPC_PLAIN,
+                                   .on_call = web_on_call,
+                                   .on_gone = web_on_gone,
+                                   .on_writable = web_on_writable};
+    return rpc_server_new(loop, &so, &a->server, reterr);
+}
+
+int api_new(uv_loop_t *loop, const struct api_options *o, struct api **ret,
+            struct errtext *reterr) {
+    struct api *a;
+    int r;
+
+    ASSERT(o->replica);
+    ASSERT(o->address);
+    ASSERT(o->jobs_per_call_max > 0);
+    ASSERT(o->jobs_per_call_max <= FSM_ITEMS_MAX);
+    a = calloc(1, sizeof(*a));
+    if (!a)
+        return -ENOMEM;
+    a->o = *o;
+    a->o.address = NULL; /* borrowed for this call only */
+    a->replica = o->replica;
+    a->closing = o->closing;
+    a->began_ms = (int64_t) replica_own_wall_ms(a->replica);
+    arena_init(&a->scratch, API_SCRATCH_BYTES_MAX);
+    a->access = access_new();
+    r = a->access ? api_calls_init(a) : -ENOMEM;
+    if (r == 0)
+        r = reflection_new(slice_of(proto_descriptors, proto_descriptors_len), &a->reflection,
+                           reterr);
+    if (r == 0)
+        r = refused_new(replica_env(a->replica), &a->refused);
+    if (r == 0)
+        r = serve(a, loop, o->address, reterr);
+    if (r < 0) {
+        (void) refused_free(a->refused);
+        (void) reflection_free(a->reflection);
+        api_calls_done(a);
+        (void) access_free(a->access);
+        free(a);
+        return r;
+    }
+    (void) uv_timer_init(loop, &a->tick);
+    (void) uv_idle_init(loop, &a->scan);
+    a->tick.data = a->scan.data = a;
+    a->handles_open = 2;
+    a->listener = (struct replica_listener){.on_events = on_events, .arg = a};
+    replica_listen(a->replica, &a->listener);
+    *ret = a;
+    return 0;
+}
+
+int api_port(const struct api *a) {
+    return rpc_server_port(a->server);
+}
+
+static void on_handle_closed(uv_handle_t *h) {
+    struct api *a = h->data;
+
+    ASSERT(a->handles_open > 0);
+    if (--a->handles_open == 0 && a->on_stopped)
+        a->on_stopped(a->on_stopped_arg);
+}
+
+/* What was served, for whoever looks at debug lines. */
+static void log_counts(const struct api *a) {
+    const struct api_counts *c;
+
+    for (size_t i = 0; (c = api_counts_of(a, i)); i++) {
+        uint64_t all = 0, mean_us;
+
+        for (size_t code = 0; code < ARRAY_LEN(c->ended); code++)
+            all += c->ended[code];
+        if (all == 0)
+            continue;
+        mean_us = c->spent_ns / NS_PER_US / all;
+        log_debug(a->o.log, "calls served",
+                  "method=%s count=%" PRIu64 " failed=%" PRIu64 " mean_us=%" PRIu64, c->path, all,
+                  all - c->ended[RPC_OK], mean_us);
+    }
+}
+
+static void on_server_stopped(void *arg) {
+    struct api *a = arg;
+
+    log_counts(a);
+    replica_unlisten(a->replica, &a->listener);
+    uv_close((uv_handle_t *) &a->tick, on_handle_closed);
+    uv_close((uv_handle_t *) &a->scan, on_handle_closed);
+}
+
+void api_set_closing(struct api *a, bool on) {
+    a->closing = on;
+}
+
+void api_leave(struct api *a) {
+    a->leaving = true;
+    health_tick(a);
+}
+
+void api_stop(struct api *a, uint64_t grace_ms, void (*on_stopped)(void *arg), void *arg) {
+    ASSERT(!a->stopping);
+    a->leaving = true;
+    a->stopping = true;
+    a->on_stopped = on_stopped;
+    a->on_stopped_arg = arg;
+    watch_stop(a);
+    logs_stop(a);
+    backup_stop(a);
+    health_stop(a);
+    worker_stream_stop(a);
+    log_info(a->o.log, "api stopping", "pending=%zu", a->calls_waiting);
+    rpc_server_stop(a->server, grace_ms, on_server_stopped, a);
+}
+
+struct api *api_free(struct api *a) {
+    if (!a)
+        return NULL;
+    ASSERT(a->handles_open == 0);
+    ASSERT(a->lists_count == 0);
+    ASSERT(!a->watches && !a->logs && !a->backups && !a->sessions && !a->health_watches);
+    (void) rpc_server_free(a->server);
+    a->openapi = bytes_unref(a->openapi);
+    (void) refused_free(a->refused);
+    (void) reflection_free(a->reflection);
+    api_calls_done(a);
+    (void) access_free(a->access);
+    arena_done(&a->scratch);
+    free(a);
+    return NULL;
+}

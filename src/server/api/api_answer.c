@@ -1,0 +1,217 @@
+/* What handlers say, and the requests that they read: see api_call.h. */
+#include "server/api/api_call.h"
+
+#include "server/api/api_impl.h"
+#include "server/api/error_details.h"
+#include "server/api/message_check.h"
+#include "server/api/access/refused.h"
+#include "server/api/http/web.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#define FAIL_TEXT_BYTES 600
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+void *api_unpack(struct api_call *call, const ProtobufCMessageDescriptor *d, struct slice message) {
+    struct arena *scratch = &call->api->scratch;
+    ProtobufCMessage *m;
+    struct errtext e;
+
+    arena_clear(scratch);
+    if (message_check(d, message, &e) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+        return NULL;
+    }
+    m = protobuf_c_message_unpack(d, arena_pb(scratch), message.len, message.data);
+    if (!m)
+        api_fail(call, RPC_INVALID_ARGUMENT, "the request is not a valid %s", d->name);
+    return m;
+}
+
+int api_job_id(struct api_call *call, const char *id, uint64_t *ret_seq) {
+    if (id[0] == '\0') {
+        api_fail(call, RPC_INVALID_ARGUMENT, "job_id: is missing");
+        return 1;
+    }
+    if (strlen(id) >= JOB_ID_BYTES_MAX || job_id_parse(id, ret_seq) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "job_id: is not a job id such as j11");
+        return 1;
+    }
+    return 0;
+}
+
+const struct fsm_result *api_result(struct api_call *call, const struct replica_proposed *res) {
+    if (res->output->results_count == 1)
+        return &res->output->results[0];
+    api_fail(call, RPC_INTERNAL, "a command about one thing gave %zu results",
+             res->output->results_count);
+    return NULL;
+}
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+struct bytes *api_pack(const ProtobufCMessage *m) {
+    size_t len = protobuf_c_message_get_packed_size(m);
+    struct bytes *b = bytes_new(len);
+
+    if (b)
+        (void) protobuf_c_message_pack(m, b->data);
+    return b;
+}
+
+void api_answer(struct api_call *call, const ProtobufCMessage *m) {
+    ASSERT(m->descriptor == call->served->types->output);
+    api_reply(call, api_pack(m));
+}
+
+void api_reply(struct api_call *call, struct bytes *reply) {
+    _cleanup_(bytes_unrefp) struct bytes *b = reply;
+
+    if (!b) {
+        api_fail_memory(call);
+        return;
+    }
+    api_call_ended(call, RPC_OK);
+    if (call->web)
+        web_reply(call->web, b);
+    else
+        rpc_call_reply(call->rpc, b);
+}
+
+int api_write(struct api_call *call, const ProtobufCMessage *m) {
+    _cleanup_(bytes_unrefp) struct bytes *b = api_pack(m);
+
+    return b ? api_write_encoded(call, b) : -ENOMEM;
+}
+
+int api_write_encoded(struct api_call *call, struct bytes *message) {
+    ASSERT(!call->ended);
+    return call->web ? web_write(call->web, message) : rpc_call_write(call->rpc, message);
+}
+
+static void end(struct api_call *call, enum rpc_code code, const char *message,
+                const struct rpc_metadata *md, size_t count) {
+    if (code == RPC_UNAUTHENTICATED || code == RPC_PERMISSION_DENIED)
+        refused_note(call, message);
+    api_call_ended(call, code);
+    if (call->web)
+        web_finish(call->web, code, message, md, count);
+    else
+        rpc_call_finish(call->rpc, code, message, md, count);
+}
+
+void api_end(struct api_call *call, enum rpc_code code, const char *message) {
+    end(call, code, message, NULL, 0);
+}
+
+void api_finish(struct api_call *call) {
+    end(call, RPC_OK, NULL, NULL, 0);
+}
+
+void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) {
+    char text[FAIL_TEXT_BYTES], details[ERROR_DETAILS_BYTES_MAX];
+    const struct rpc_metadata md = {.key = ERROR_DETAILS_KEY, .value = details};
+    va_list ap;
+
+    ASSERT(code != RPC_OK);
+    ASSERT(code != RPC_RESOURCE_EXHAUSTED);
+    ASSERT(code != RPC_DEADLINE_EXCEEDED);
+    ASSERT(code != RPC_UNAVAILABLE);
+    va_start(ap, fmt);
+    (void) vsnprintf(text, sizeof(text), fmt, ap);
+    va_end(ap);
+    if (code == RPC_INVALID_ARGUMENT && error_details_of(code, text, details))
+        end(call, code, text, &md, 1);
+    else
+        end(call, code, text, NULL, 0);
+}
+
+void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
+                      const char *fmt, ...) {
+    const struct rpc_metadata md = {.key = RPC_REASON_KEY, .value = rpc_reason_row(reason)->word};
+    char text[FAIL_TEXT_BYTES];
+    va_list ap;
+
+    ASSERT(code != RPC_OK);
+    ASSERT(reason != RPC_REASON_NONE);
+    va_start(ap, fmt);
+    (void) vsnprintf(text, sizeof(text), fmt, ap);
+    va_end(ap);
+    end(call, code, text, &md, 1);
+}
+
+/* "retry-after-ms", and the same for libraries of gRPC that repeat calls by themselves. @number is
+ * theirs as long as they are used. */
+static void put_retry(uint64_t wait_ms, char number[24], struct rpc_metadata md[2]) {
+    (void) snprintf(number, 24, "%" PRIu64, wait_ms);
+    md[0] = (struct rpc_metadata){.key = "retry-after-ms", .value = number};
+    md[1] = (struct rpc_metadata){.key = "grpc-retry-pushback-ms", .value = number};
+}
+
+void api_fail_for_now(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
+                      const char *text) {
+    api_fail_for(call, code, reason, call->api->o.retry_after_ms, text);
+}
+
+void api_fail_for(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
+                  uint64_t wait_ms, const char *text) {
+    struct rpc_metadata md[3] = {{.key = RPC_REASON_KEY, .value = rpc_reason_row(reason)->word}};
+    char number[24];
+
+    put_retry(wait_ms, number, &md[1]);
+    end(call, code, text, md, ARRAY_LEN(md));
+}
+
+void api_fail_memory(struct api_call *call) {
+    api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_NO_MEMORY,
+                     "this node is out of memory");
+}
+
+void api_fail_read(struct api_call *call, const char *what, int r) {
+    ASSERT(r < 0);
+    if (r == -ENOMEM)
+        api_fail_memory(call);
+    else if (r == ERR_CORRUPT && fsm_store_damaged(replica_fsm(call->api->replica)))
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_DAMAGED,
+                         "the record of %s is damaged on this node's disk, and the node stops; ask "
+                         "another node",
+                         what);
+    else
+        api_fail(call, r == ERR_CORRUPT ? RPC_DATA_LOSS : RPC_INTERNAL,
+                 "the record of %s cannot be read: %s", what, err_name(r));
+}
+
+void api_fail_status(struct api_call *call, enum status_kind kind, enum replica_status status) {
+    const struct api *a = call->api;
+    struct errtext text;
+    struct status_answer answer = status_of(
+        kind, status, status_wait_ms(call->started, call->deadline, a->o.commit_timeout_ms), &text);
+    struct rpc_metadata md[3] = {
+        {.key = RPC_REASON_KEY, .value = rpc_reason_row(answer.reason)->word}};
+    size_t count = 1;
+    uint64_t leader = replica_leader(a->replica);
+    char number[24];
+
+    switch (answer.metadata) {
+    case STATUS_RETRY_AFTER:
+        put_retry(a->o.retry_after_ms, number, &md[1]);
+        count += 2;
+        break;
+    case STATUS_LEADER_ADDRESS:
+        md[1].key = "leader-address";
+        if (leader != 0 && leader != a->o.node_id)
+            md[1].value = replica_client_address(a->replica, leader);
+        count += md[1].value != NULL;
+        break;
+    case STATUS_NONE:
+        break;
+    }
+    ASSERT(answer.reason != RPC_REASON_NONE || answer.code == RPC_INTERNAL);
+    end(call, answer.code, text.s, md, answer.reason == RPC_REASON_NONE ? 0 : count);
+}

@@ -1,0 +1,428 @@
+#include "server/api/api_call.h"
+
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+#include "server/api/access/audit.h"
+#include "base/chain.h"
+#include "core/fsm/command.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define CALLS_POOL_MAX 1024
+#define FAIL_TEXT_BYTES 600
+
+/* ---- the object ------------------------------------------------------------------------------ */
+
+struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_served *served) {
+    struct api_call *call = a->calls_free;
+
+    if (call) {
+        a->calls_free = call->next;
+        a->calls_free_count--;
+    } else {
+        call = malloc(sizeof(*call));
+        if (!call)
+            return NULL;
+    }
+    *call = (struct api_call){.api = a, .served = served, .rpc = rpc, .started = {uv_hrtime()}};
+    call->deadline = status_answer_by(rpc_call_deadline(rpc), call->started);
+    a->calls_count++;
+    return call;
+}
+
+static void drop_data(struct api_call *call) {
+    if (call->data_free)
+        call->data_free(call->data);
+    call->data = NULL;
+    call->data_free = NULL;
+}
+
+static void call_free(struct api_call *call) {
+    struct api *a = call->api;
+
+    ASSERT(!call->rpc && !call->waiting);
+    ASSERT(a->calls_count > 0);
+    a->calls_count--;
+    drop_data(call);
+    if (call->kept)
+        free((void *) (uintptr_t) call->request.data);
+    if (a->calls_free_count >= CALLS_POOL_MAX) {
+        free(call);
+        return;
+    }
+    call->next = a->calls_free;
+    a->calls_free = call;
+    a->calls_free_count++;
+}
+
+/* ---- what the transport brings --------------------------------------------------------------- */
+
+static void count(struct api_served *served, enum rpc_code code, uint64_t spent_ns) {
+    ASSERT((size_t) code < ARRAY_LEN(served->counts.ended));
+    served->counts.ended[code]++;
+    served->counts.spent_ns += spent_ns;
+}
+
+void api_call_ended(struct api_call *call, enum rpc_code code) {
+    ASSERT(call->rpc);
+    ASSERT(!call->ended);
+    call->ended = true;
+    count(call->served, code, mono_diff_ns((struct mono){uv_hrtime()}, call->started));
+}
+
+/* No memory for a call: its client is told all the same. */
+static void refuse_memory(struct rpc_call *rpc, struct api_served *served) {
+    const struct rpc_metadata md = {.key = RPC_REASON_KEY,
+                                    .value = rpc_reason_row(RPC_REASON_NO_MEMORY)->word};
+
+    count(served, RPC_RESOURCE_EXHAUSTED, 0);
+    rpc_call_finish(rpc, RPC_RESOURCE_EXHAUSTED, "this node is out of memory", &md, 1);
+}
+
+/* Keep the request beyond its handler. 0 or -ENOMEM. */
+static int keep(struct api_call *call) {
+    uint8_t *copy;
+
+    if (call->kept)
+        return 0;
+    copy = malloc(call->request.len + 1);
+    if (!copy)
+        return -ENOMEM;
+    if (call->request.len > 0)
+        memcpy(copy, call->request.data, call->request.len);
+    call->request.data = copy;
+    call->kept = true;
+    return 0;
+}
+
+static void start(struct api_call *call);
+
+static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
+    struct api_call *call = arg;
+
+    (void) index;
+    if (!api_resume(call))
+        return;
+    if (status != REPLICA_OK) {
+        api_fail_status(call, STATUS_READ, status);
+        return;
+    }
+    access_confirm(call->api, call->started);
+    call->is_fresh = true;
+    drop_data(call);
+    start(call);
+}
+
+/* What the state here does not say is asked of the leader, and all is looked at again. */
+static void ask(struct api_call *call) {
+    int r;
+
+    ASSERT(!call->is_fresh);
+    if (keep(call) < 0) {
+        api_fail_memory(call);
+        return;
+    }
+    r = replica_read(call->api->replica, call->deadline, on_fresh, api_wait(call));
+    if (r != 0)
+        api_fail_unsent(call, STATUS_READ, r);
+}
+
+bool api_look_again(struct api_call *call) {
+    /* A call that has waited for a read or a command has seen all that came before it. */
+    if (call->resumed || call->served->method->kind != RPC_UNARY)
+        return false;
+    ask(call);
+    return true;
+}
+
+/* The request of @call is here: may it be, and what does it say? */
+static void start(struct api_call *call) {
+    const struct api_served *served = call->served;
+    const struct api_method *m = served->method;
+    enum access_verdict verdict;
+    void *message = NULL;
+
+    /* Nothing was handed on, so the text of a read is right for a write as well. */
+    if (call->api->stopping && !m->while_stopping) {
+        api_fail_status(call, STATUS_READ, REPLICA_STOPPING);
+        return;
+    }
+    verdict = access_check(call);
+    if (verdict == ACCESS_YES && m->request_bytes_max > 0 &&
+        call->request.len > m->request_bytes_max) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s: are too long", m->long_field);
+        return;
+    }
+    if (verdict == ACCESS_YES && m->kind != RPC_BIDI_STREAM) {
+        message = api_unpack(call, served->types->input, call->request);
+        if (!message)
+            return;
+        if (m->scope && call->token_id[0] != '\0')
+            verdict = m->scope(call, message);
+    }
+    if (verdict == ACCESS_ASK)
+        ask(call);
+    if (verdict != ACCESS_YES)
+        return;
+    call->begun = true;
+    if (m->on_call)
+        m->on_call(call, message);
+}
+
+void api_call_run(struct api_call *call, struct slice request) {
+    const struct api_method *m = call->served->method;
+
+    /* Messages of the client may come at once: such a call does not wait. */
+    call->is_fresh = m->kind == RPC_BIDI_STREAM;
+    if (m->kind != RPC_UNARY) {
+        CHAIN_PUSH(call->api->streams, call);
+        api_tick_update(call->api);
+    }
+    call->request = request;
+    start(call);
+    if (!call->kept)
+        call->request = slice_of(NULL, 0);
+}
+
+void api_call_writable(struct api_call *call) {
+    if (!call->ended && call->begun && call->served->method->on_writable)
+        call->served->method->on_writable(call);
+}
+
+void api_call_gone(struct api_call *call) {
+    if (!call->ended)
+        api_call_ended(call, RPC_CANCELLED);
+    call->rpc = NULL;
+    if (call->served->method->kind != RPC_UNARY) {
+        CHAIN_REMOVE(call->api->streams, call);
+        api_tick_update(call->api);
+    }
+    if (call->begun && call->served->method->on_gone)
+        call->served->method->on_gone(call);
+    if (!call->waiting) /* else a proposal goes on, and its answer is dropped */
+        call_free(call);
+}
+
+/* ---- the same for gRPC ----------------------------------------------------------------------- */
+
+static void on_call(void *ctx, struct rpc_call *rpc, struct slice request) {
+    struct api *a = ctx;
+    struct api_served *served = &a->served[rpc_call_method(rpc) - a->rpc_methods];
+    struct api_call *call = api_call_new(a, rpc, served);
+
+    rpc_call_set_user(rpc, call);
+    if (call)
+        api_call_run(call, request);
+    else
+        refuse_memory(rpc, served);
+}
+
+static void on_message(void *ctx, struct rpc_call *rpc, struct slice message, bool end) {
+    struct api_call *call = rpc_call_user(rpc);
+
+    (void) ctx;
+    if (call && !call->ended)
+        call->served->method->on_message(call, message, end);
+}
+
+static void on_writable(void *ctx, struct rpc_call *rpc) {
+    struct api_call *call = rpc_call_user(rpc);
+
+    (void) ctx;
+    if (call)
+        api_call_writable(call);
+}
+
+static void on_gone(void *ctx, struct rpc_call *rpc) {
+    struct api_call *call = rpc_call_user(rpc);
+
+    (void) ctx;
+    if (call)
+        api_call_gone(call);
+}
+
+/* ---- the table as the transport wants it ----------------------------------------------------- */
+
+int api_calls_init(struct api *a) {
+    a->served = calloc(api_methods_count, sizeof(*a->served));
+    a->rpc_methods = calloc(api_methods_count, sizeof(*a->rpc_methods));
+    if (!a->served || !a->rpc_methods)
+        return -ENOMEM;
+    for (size_t i = 0; i < api_methods_count; i++) {
+        const struct api_method *m = &api_methods[i];
+        struct api_served *s = &a->served[i];
+        int n = snprintf(s->path, sizeof(s->path), "/%s/%s", m->service->name, m->name);
+
+        ASSERT(n > 0 && (size_t) n < sizeof(s->path));
+        s->method = m;
+        s->types = protobuf_c_service_descriptor_get_method_by_name(m->service, m->name);
+        ASSERT(s->types);
+        ASSERT(m->right != API_NOBODY); /* nobody could ever call it */
+        s->counts.path = s->path;
+        a->rpc_methods[i] = (struct rpc_method){.path = s->path,
+                                                .kind = m->kind,
+                                                .on_call = on_call,
+                                                .on_message = on_message,
+                                                .on_gone = on_gone,
+                                                .on_writable = on_writable};
+    }
+    return 0;
+}
+
+void api_calls_done(struct api *a) {
+    ASSERT(a->calls_count == 0);
+    while (a->calls_free) {
+        struct api_call *call = a->calls_free;
+
+        a->calls_free = call->next;
+        free(call);
+    }
+    free(a->rpc_methods);
+    free(a->served);
+}
+
+struct api_served *api_served_find(struct api *a, const ProtobufCServiceDescriptor *service,
+                                   const char *method) {
+    for (size_t i = 0; i < api_methods_count; i++) {
+        if (api_methods[i].service == service && strcmp(api_methods[i].name, method) == 0)
+            return &a->served[i];
+    }
+    return NULL;
+}
+
+const struct api_counts *api_counts_of(const struct api *a, size_t i) {
+    return i < api_methods_count ? &a->served[i].counts : NULL;
+}
+
+/* ---- asking the replica ---------------------------------------------------------------------- */
+
+struct api_call *api_wait(struct api_call *call) {
+    ASSERT(!call->ended && !call->waiting);
+    call->waiting = true;
+    call->api->calls_waiting++;
+    return call;
+}
+
+static void waited(struct api_call *call) {
+    ASSERT(call->waiting);
+    ASSERT(call->api->calls_waiting > 0);
+    call->waiting = false;
+    call->api->calls_waiting--;
+}
+
+bool api_resume(struct api_call *call) {
+    waited(call);
+    call->resumed = true;
+    if (!call->rpc) {
+        call_free(call);
+        return false;
+    }
+    arena_clear(&call->api->scratch);
+    return !call->ended; /* a stream that was ended while it waited */
+}
+
+void api_fail_error(struct api_call *call, int r) {
+    ASSERT(r < 0);
+    if (r == ERR_VERSION && api_look_again(call))
+        return;
+    if (r == ERR_LIMIT)
+        api_fail(call, RPC_INVALID_ARGUMENT, "the request is too large for one log entry");
+    else if (r == -ENOMEM)
+        api_fail_memory(call);
+    else if (r == ERR_VERSION)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "not all members of the cluster know this yet: upgrade them first (feature_level "
+                 "in the cluster's status)");
+    else
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_FAILED, "this node has failed: %s",
+                         err_name(r));
+}
+
+void api_fail_unsent(struct api_call *call, enum status_kind kind, int r) {
+    ASSERT(r != 0);
+    waited(call);
+    if (r > 0)
+        api_fail_status(call, kind, (enum replica_status) r);
+    else
+        api_fail_error(call, r);
+}
+
+static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
+    struct api_call *call = arg;
+    void *request = NULL;
+
+    if (!api_resume(call))
+        return;
+    if (status != REPLICA_OK) {
+        api_fail_status(call, STATUS_READ, status);
+        return;
+    }
+    if (call->kept) {
+        request = api_unpack(call, call->served->types->input, call->request);
+        if (!request)
+            return;
+    }
+    call->index = MAX(index, replica_applied(call->api->replica));
+    call->then.read(call, request);
+}
+
+void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void *request,
+              api_handler *then) {
+    int r;
+
+    if (consistency == CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE) {
+        call->index = replica_applied(call->api->replica);
+        then(call, request);
+        return;
+    }
+    if (request && keep(call) < 0) {
+        api_fail_memory(call);
+        return;
+    }
+    call->then.read = then;
+    r = replica_read(call->api->replica, call->deadline, on_barrier, api_wait(call));
+    if (r != 0)
+        api_fail_unsent(call, STATUS_READ, r);
+}
+
+static void on_proposed(void *arg, const struct replica_proposed *res) {
+    struct api_call *call = arg;
+
+    if (!api_resume(call))
+        return;
+    if (res->status != REPLICA_OK)
+        api_fail_status(call, STATUS_WRITE, res->status);
+    else
+        call->then.proposed(call, res);
+}
+
+void api_propose_encoded(struct api_call *call, struct bytes *command, unsigned flags,
+                         api_proposed_fn *then) {
+    int r;
+
+    ASSERT(call->served->method->access == STATUS_WRITE);
+    call->then.proposed = then;
+    r = replica_propose(call->api->replica, command, flags, call->deadline, on_proposed,
+                        api_wait(call));
+    if (r != 0)
+        api_fail_unsent(call, STATUS_WRITE, r);
+}
+
+void api_propose(struct api_call *call, const Chronos__Internal__V1__LogCommand *cmd,
+                 unsigned flags, api_proposed_fn *then) {
+    Chronos__Internal__V1__LogCommand named = *cmd;
+    struct bytes *command = NULL;
+    struct audit_caller caller;
+    int r;
+
+    if (audit_caller(call, &caller))
+        named.caller = &caller.pb;
+    r = command_encode(&named, &command);
+    if (r == 0)
+        api_propose_encoded(call, command, flags, then);
+    else
+        api_fail_error(call, r);
+}

@@ -1,0 +1,235 @@
+/* ClusterService: what changes the cluster: members, the leader, drains.
+ *
+ * Checked here is what needs no state (ids, lengths); what the leader alone can judge comes back
+ * from it with its code and words. Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/access/audit.h"
+#include "core/controllers/drain.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define NODE_ID_MAX 65535
+#define DISK_BYTES 16
+#define DRAIN_MS_MAX (7LL * 24 * 3600 * 1000)
+
+static bool id_ok(struct api_call *call, const char *field, uint64_t id) {
+    if (id > 0 && id <= NODE_ID_MAX)
+        return true;
+    api_fail(call, RPC_INVALID_ARGUMENT, "%s: %" PRIu64 " is no node id; 1 to 65535 expected",
+             field, id);
+    return false;
+}
+
+static bool disk_ok(struct api_call *call, const ProtobufCBinaryData *disk) {
+    static const uint8_t none[DISK_BYTES];
+
+    if (disk->len == 0 || (disk->len == DISK_BYTES && memcmp(disk->data, none, sizeof(none)) != 0))
+        return true;
+    api_fail(call, RPC_INVALID_ARGUMENT, "disk: 16 bytes that are not all zero expected, or none");
+    return false;
+}
+
+/* ---- membership --------------------------------------------------------------------------------
+ */
+
+static void reply_change(struct api_call *call, uint64_t index, bool changed) {
+    Chronos__V1__ChangeMembershipResponse resp = CHRONOS__V1__CHANGE_MEMBERSHIP_RESPONSE__INIT;
+    char hex[2 * 16 + 1];
+    const uint8_t *id = replica_cluster_id(call->api->replica);
+
+    for (size_t i = 0; i < 16; i++)
+        (void) snprintf(hex + 2 * i, 3, "%02x", id[i]);
+    resp.index = index;
+    resp.cluster_id = hex;
+    resp.changed = changed;
+    api_answer(call, &resp.base);
+}
+
+/* The replica keeps UNAVAILABLE for "nothing was changed" and DEADLINE_EXCEEDED for what it does
+ * not know. */
+static void fail_change(struct api_call *call, enum rpc_code code, const char *message) {
+    if (code == RPC_UNAVAILABLE)
+        api_fail_because(call, code, RPC_REASON_NO_LEADER, "%s", message);
+    else if (code == RPC_DEADLINE_EXCEEDED)
+        api_fail_because(call, code, RPC_REASON_UNCONFIRMED, "%s", message);
+    else if (code == RPC_RESOURCE_EXHAUSTED)
+        api_fail_because(call, code, RPC_REASON_BUSY, "%s", message);
+    else
+        api_fail(call, code, "%s", message);
+}
+
+static void on_changed(void *arg, uint32_t code, const char *message, uint64_t index,
+                       bool changed) {
+    struct api_call *call = arg;
+
+    if (!api_resume(call))
+        return;
+    if (code != 0)
+        fail_change(call, (enum rpc_code) code, message);
+    else
+        reply_change(call, index, changed);
+}
+
+static void change(struct api_call *call, const struct replica_change *asked) {
+    struct replica_change c = *asked;
+    struct audit_caller caller;
+    char id[24];
+    int r;
+
+    if (audit_caller(call, &caller)) {
+        (void) snprintf(id, sizeof(id), "%" PRIu64, c.id);
+        caller.pb.object = id;
+        c.caller = &caller.pb;
+    }
+    r = replica_change_membership(call->api->replica, &c, call->deadline, on_changed,
+                                  api_wait(call));
+    if (r != 0)
+        api_fail_unsent(call, STATUS_WRITE, r);
+}
+
+static const uint8_t *disk_of(const ProtobufCBinaryData *disk) {
+    return disk->len == DISK_BYTES ? disk->data : NULL;
+}
+
+void cluster_on_add(struct api_call *call, void *request) {
+    const Chronos__V1__AddNodeRequest *req = request;
+
+    if (!id_ok(call, "id", req->id) || !disk_ok(call, &req->disk))
+        return;
+    change(call, &(struct replica_change){.kind = REPLICA_CHANGE_ADD,
+                                          .id = req->id,
+                                          .peer_address = req->peer_address,
+                                          .client_address = req->client_address,
+                                          .disk = disk_of(&req->disk),
+                                          .stay_learner = req->stay_learner});
+}
+
+void cluster_on_remove(struct api_call *call, void *request) {
+    const Chronos__V1__RemoveNodeRequest *req = request;
+
+    if (id_ok(call, "id", req->id))
+        change(call, &(struct replica_change){.kind = REPLICA_CHANGE_REMOVE, .id = req->id});
+}
+
+void cluster_on_promote(struct api_call *call, void *request) {
+    const Chronos__V1__PromoteNodeRequest *req = request;
+
+    if (id_ok(call, "id", req->id))
+        change(call, &(struct replica_change){.kind = REPLICA_CHANGE_PROMOTE, .id = req->id});
+}
+
+void cluster_on_demote(struct api_call *call, void *request) {
+    const Chronos__V1__DemoteNodeRequest *req = request;
+
+    if (id_ok(call, "id", req->id))
+        change(call, &(struct replica_change){.kind = REPLICA_CHANGE_DEMOTE, .id = req->id});
+}
+
+void cluster_on_replace(struct api_call *call, void *request) {
+    const Chronos__V1__ReplaceNodeRequest *req = request;
+
+    if (!id_ok(call, "old_id", req->old_id) || !id_ok(call, "new_id", req->new_id) ||
+        !disk_ok(call, &req->disk))
+        return;
+    change(call, &(struct replica_change){.kind = REPLICA_CHANGE_REPLACE,
+                                          .id = req->old_id,
+                                          .new_id = req->new_id,
+                                          .peer_address = req->peer_address,
+                                          .client_address = req->client_address,
+                                          .disk = disk_of(&req->disk)});
+}
+
+/* ---- leadership --------------------------------------------------------------------------------
+ */
+
+static void on_transferred(void *arg, uint32_t code, const char *message, uint64_t index,
+                           bool changed) {
+    Chronos__V1__TransferLeaderResponse resp = CHRONOS__V1__TRANSFER_LEADER_RESPONSE__INIT;
+    struct api_call *call = arg;
+
+    (void) index;
+    (void) changed;
+    if (!api_resume(call))
+        return;
+    if (code != 0) {
+        fail_change(call, (enum rpc_code) code, message);
+        return;
+    }
+    resp.leader_id = replica_leader(call->api->replica);
+    resp.term = raft_term(replica_raft(call->api->replica));
+    api_answer(call, &resp.base);
+}
+
+void cluster_on_transfer(struct api_call *call, void *request) {
+    const Chronos__V1__TransferLeaderRequest *req = request;
+    int r;
+
+    if (req->to != 0 && !id_ok(call, "to", req->to))
+        return;
+    r = replica_request_transfer(call->api->replica, req->to, call->deadline, on_transferred,
+                                 api_wait(call));
+    if (r != 0)
+        api_fail_unsent(call, STATUS_WRITE, r);
+}
+
+/* ---- draining ----------------------------------------------------------------------------------
+ */
+
+static void on_drained(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__SetDrainResponse resp = CHRONOS__V1__SET_DRAIN_RESPONSE__INIT;
+    const struct fsm_result *result = api_result(call, res);
+
+    if (!result)
+        return;
+    if (result->code == FSM_NOT_FOUND) {
+        api_fail(call, RPC_NOT_FOUND, "node_id, worker_id: no such node or worker is known");
+    } else if (result->code != FSM_OK) {
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "the drain was refused: the node is no member of this cluster any more");
+    } else {
+        resp.index = res->index;
+        api_answer(call, &resp.base);
+    }
+}
+
+static bool drain_ok(struct api_call *call, const Chronos__V1__SetDrainRequest *req) {
+    size_t len = strlen(req->worker_id);
+
+    if ((req->node_id == 0) == (len == 0))
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "node_id, worker_id: exactly one of them must be given");
+    else if (req->node_id > NODE_ID_MAX)
+        (void) id_ok(call, "node_id", req->node_id);
+    else if (len > FSM_WORKER_ID_BYTES_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "worker_id: at most %d bytes",
+                 FSM_WORKER_ID_BYTES_MAX);
+    else if (req->timeout_ms < 0 || req->timeout_ms > DRAIN_MS_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "timeout_ms: from 0 to %lld (7 days)", DRAIN_MS_MAX);
+    else
+        return true;
+    return false;
+}
+
+void cluster_on_drain(struct api_call *call, void *request) {
+    const Chronos__V1__SetDrainRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__Drain body = CHRONOS__INTERNAL__V1__DRAIN__INIT;
+
+    if (!drain_ok(call, req))
+        return;
+    body.node_id = req->node_id;
+    body.worker_id = req->worker_id;
+    body.on = req->on;
+    if (req->on)
+        body.timeout_ms =
+            req->timeout_ms > 0 ? req->timeout_ms : drain_timeout_ms(call->api->replica);
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DRAIN;
+    cmd.drain = &body;
+    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    api_propose(call, &cmd, 0, on_drained);
+}

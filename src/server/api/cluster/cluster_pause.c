@@ -1,0 +1,38 @@
+/* ClusterService.SetWorkPause: all work stops, or goes on.
+ * Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <string.h>
+
+static void on_set(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__SetWorkPauseResponse resp = CHRONOS__V1__SET_WORK_PAUSE_RESPONSE__INIT;
+
+    resp.index = res->index;
+    resp.changed = res->output->results_count == 1 && res->output->results[0].changed;
+    api_answer(call, &resp.base);
+}
+
+void cluster_on_work_pause(struct api_call *call, void *request) {
+    const Chronos__V1__SetWorkPauseRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__PauseWork body = CHRONOS__INTERNAL__V1__PAUSE_WORK__INIT;
+
+    if (strlen(req->reason) > FSM_SCHEDULE_REASON_BYTES_MAX) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "reason: at most %d bytes",
+                 FSM_SCHEDULE_REASON_BYTES_MAX);
+        return;
+    }
+    if (!req->on && req->reason[0]) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "reason: can be given only when work is paused (on: true)");
+        return;
+    }
+    body.on = req->on;
+    body.reason = req->reason;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_WORK;
+    cmd.pause_work = &body;
+    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    api_propose(call, &cmd, 0, on_set);
+}

@@ -1,0 +1,118 @@
+/* WorkerService.Session: the bytes between a worker's stream and duties/worker_session.
+ * What it is not: the protocol; that is the node's half in core/controllers/worker_session.h.
+ * Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "base/chain.h"
+#include "core/controllers/worker_session.h"
+#include "platform/crypto/cert.h"
+
+#include "chronos/v1/worker_service.pb-c.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct api_session {
+    struct api *api;
+    struct api_call *call;          /* valid until on_gone, which frees this */
+    struct worker_session *session; /* owned */
+    bool heard;                     /* its first message has come */
+    struct api_session *prev, *next;
+};
+
+static void session_finish(struct api_session *s, enum rpc_code code, const char *message) {
+    if (!s->call->ended) /* in on_gone the session's last words have nowhere to go */
+        api_end(s->call, code, message);
+}
+
+static int on_send(void *arg, struct bytes *node_message) {
+    _cleanup_(bytes_unrefp) struct bytes *b = node_message;
+    struct api_session *s = arg;
+
+    return s->call->ended ? 0 : api_write_encoded(s->call, b);
+}
+
+static void on_end(void *arg, int grpc_code, const char *message) {
+    session_finish(arg, (enum rpc_code) grpc_code, message);
+}
+
+static const struct worker_session_ops session_ops = {.send = on_send, .end = on_end};
+
+void worker_stream_on_call(struct api_call *call, void *request) {
+    struct api *a = call->api;
+    struct api_session *s;
+
+    (void) request; /* a bidirectional stream brings its messages later */
+    if (a->sessions_count >= a->o.sessions_max) {
+        api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
+                         "this node serves at most %zu workers", a->o.sessions_max);
+        return;
+    }
+    s = calloc(1, sizeof(*s));
+    if (!s || worker_session_new(a->replica, &session_ops, s, &s->session) != 0) {
+        free(s);
+        api_fail_memory(call);
+        return;
+    }
+    s->api = a;
+    s->call = call;
+    CHAIN_PUSH(a->sessions, s);
+    a->sessions_count++;
+    call->data = s;
+}
+
+/* A worker's certificate speaks for no other one. Only a hello names a worker, and comes first. */
+static bool is_itself(struct api_session *s, struct slice message) {
+    char name[FSM_WORKER_ID_BYTES_MAX + 1], why[256];
+    Chronos__V1__WorkerMessage *m;
+    bool same;
+
+    if (s->heard || !rpc_call_client_name(s->call->rpc, CERT_WORKER_PREFIX, name, sizeof(name)))
+        return true;
+    m = api_unpack(s->call, &chronos__v1__worker_message__descriptor, message);
+    if (!m)
+        return false;
+    same = m->body_case != CHRONOS__V1__WORKER_MESSAGE__BODY_HELLO ||
+           strcmp(m->hello->worker_id, name) == 0;
+    if (!same) {
+        (void) snprintf(why, sizeof(why), "the certificate is of worker %s, not of %.100s", name,
+                        m->hello->worker_id);
+        session_finish(s, RPC_PERMISSION_DENIED, why);
+    }
+    return same;
+}
+
+void worker_stream_on_message(struct api_call *call, struct slice message, bool end) {
+    struct api_session *s = call->data;
+
+    if (end)
+        session_finish(s, RPC_OK, NULL);
+    else if (is_itself(s, message))
+        worker_session_message(s->session, message);
+    s->heard = true;
+}
+
+void worker_stream_on_writable(struct api_call *call) {
+    struct api_session *s = call->data;
+
+    worker_session_writable(s->session);
+}
+
+void worker_stream_on_gone(struct api_call *call) {
+    struct api *a = call->api;
+    struct api_session *s = call->data;
+
+    if (!s)
+        return;
+    (void) worker_session_free(s->session);
+    CHAIN_REMOVE(a->sessions, s);
+    ASSERT(a->sessions_count > 0);
+    a->sessions_count--;
+    free(s);
+}
+
+void worker_stream_stop(struct api *a) {
+    for (struct api_session *s = a->sessions; s; s = s->next)
+        session_finish(s, RPC_UNAVAILABLE, "this node is stopping; connect to another node");
+}

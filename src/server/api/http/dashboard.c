@@ -1,0 +1,71 @@
+/* The dashboard: four files that are part of the program, each compressed when it was built
+ * (web/build.js). What they show they ask for like any other client, so there is nothing in them
+ * that anybody may not see. Thread: the loop's. */
+#include "server/api/http/pages.h"
+
+#include "server/api/http/dashboard_files.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <xxhash.h>
+
+/* The page runs its own script and style and talks to its own node, and nothing else: a text that
+ * got into it as markup could neither run nor send anything. Nobody may show it in a frame. */
+#define POLICY                                                                                     \
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "                \
+    "img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+
+struct file {
+    const char *path;
+    const char *type;
+    const uint8_t *data; /* gzip */
+    const uint8_t *end;
+};
+
+static const struct file files[] = {
+    {"/", "text/html; charset=utf-8", dashboard_html, dashboard_html_end},
+    {"/pages/app.js", "text/javascript; charset=utf-8", dashboard_js, dashboard_js_end},
+    {"/pages/app.css", "text/css; charset=utf-8", dashboard_css, dashboard_css_end},
+    {"/pages/icon.svg", "image/svg+xml", dashboard_icon, dashboard_icon_end},
+};
+
+static void answer(const struct page_call *p, const struct file *f, struct http_answer *ret) {
+    size_t len = (size_t) (f->end - f->data);
+    const char *known = http_request_header(p->request, "if-none-match");
+    char tag[32];
+
+    (void) snprintf(tag, sizeof(tag), "\"%016llx\"",
+                    (unsigned long long) XXH3_64bits(f->data, len));
+    http_answer_add(ret, "etag", tag);
+    /* Kept by the browser, and asked for each time whether it is still the same: after an upgrade
+     * it is not. */
+    http_answer_add(ret, "cache-control", "no-cache");
+    http_answer_add(ret, "content-security-policy", POLICY);
+    http_answer_add(ret, "referrer-policy", "no-referrer");
+    if (known && strstr(known, tag)) {
+        ret->status = 304;
+        return;
+    }
+    _cleanup_(bytes_unrefp) struct bytes *body = bytes_copy(f->data, len);
+
+    if (!body) {
+        ret->error = -ENOMEM;
+        return;
+    }
+    http_answer_add(ret, "content-encoding", "gzip");
+    http_answer_body(ret, f->type, body);
+    ret->status = 200;
+}
+
+void dashboard_on_get(const struct page_call *p, struct http_answer *ret) {
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        if (strcmp(p->request->path, files[i].path) != 0)
+            continue;
+        if (files[i].data == files[i].end)
+            http_answer_text(ret, 404,
+                             "This program was built without its dashboard: node or its packages "
+                             "were not there.\nThe command line shows the same: chronos --help\n");
+        else
+            answer(p, &files[i], ret);
+    }
+}

@@ -1,0 +1,56 @@
+#include "server/api/http/pages.h"
+
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+#include "server/api/http/web.h"
+
+#include <string.h>
+
+/* clang-format off */
+const struct page pages[] = {
+    /* path, also below it, who may, also tokens for some queues and schedules, what it shows */
+    {"/healthz", false, API_ANYBODY, true, health_on_live},
+    {"/readyz", false, API_ANYBODY, true, health_on_ready},
+    {"/metrics", false, API_VIEWER, false, metrics_on_get},
+    {"/", false, API_ANYBODY, true, dashboard_on_get},
+    {"/pages/", true, API_ANYBODY, true, dashboard_on_get},
+    {"/openapi.json", false, API_VIEWER, true, openapi_on_get},
+};
+/* clang-format on */
+const size_t pages_count = ARRAY_LEN(pages);
+
+const struct page *pages_find(const char *path) {
+    for (size_t i = 0; i < pages_count; i++) {
+        const char *own = pages[i].path;
+
+        if (pages[i].below ? strncmp(path, own, strlen(own)) == 0 : strcmp(path, own) == 0)
+            return &pages[i];
+    }
+    return NULL;
+}
+
+bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
+                  enum page_state state) {
+    struct http_request q = rpc_call_http(rpc);
+    struct page_call call = {.api = a, .request = &q, .state = state};
+    _cleanup_(http_answer_done) struct http_answer answer = {0};
+    const char *why = NULL;
+    unsigned status = page->right != API_ANYBODY ? web_guard(a, &q, &why) : 0;
+
+    http_answer_init(&answer);
+    if (status != 0) {
+        http_answer_text(&answer, status, why);
+    } else if (strcmp(q.method, "GET") != 0) {
+        http_answer_text(&answer, 405, "only GET\n");
+        http_answer_add(&answer, "allow", "GET, HEAD");
+    } else {
+        enum access_verdict verdict = access_check_page(&call, page, &answer);
+
+        if (verdict == ACCESS_ASK)
+            return false;
+        if (verdict == ACCESS_YES)
+            page->get(&call, &answer);
+    }
+    rpc_call_answer(rpc, &answer);
+    return true;
+}

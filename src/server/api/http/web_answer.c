@@ -1,0 +1,349 @@
+/* What a method's handler says, as HTTP has it: JSON, problems (RFC 9457), server-sent events, or
+ * the bytes alone. See web.h. Thread: the loop's. */
+#include "server/api/http/web.h"
+
+#include "server/api/api_impl.h"
+#include "server/api/error_details.h"
+#include "lib/codec/json.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* Proxies give up a stream that says nothing for a minute. */
+#define SIGN_OF_LIFE_MS 15000
+#define PROBLEM_TYPE "application/problem+json"
+
+/* ---- JSON ------------------------------------------------------------------------------------ */
+
+struct bytes *web_json(json_t *j) {
+    char *text = j ? json_dumps(j, JSON_COMPACT) : NULL;
+    size_t len = text ? strlen(text) : 0;
+    struct bytes *b = text ? bytes_new(len + 1) : NULL;
+
+    if (b) {
+        memcpy(b->data, text, len);
+        b->data[len] = '\n';
+    }
+    free(text);
+    return b;
+}
+
+/* In the scratch arena, behind what the handler has there. NULL: no memory. */
+static ProtobufCMessage *unpack(struct web_call *w, const struct bytes *b) {
+    return protobuf_c_message_unpack(w->call->served->types->output, arena_pb(&w->api->scratch),
+                                     b->len, b->data);
+}
+
+/* ---- problems -------------------------------------------------------------------------------- */
+
+struct code_row {
+    const char *name;
+    unsigned status;
+};
+
+/* Where one code has several causes, status_of_code() looks at them. */
+static const struct code_row codes[API_CODES_COUNT] = {
+    [RPC_OK] = {"OK", 200},
+    [RPC_CANCELLED] = {"CANCELLED", 499},
+    [RPC_UNKNOWN] = {"UNKNOWN", 500},
+    [RPC_INVALID_ARGUMENT] = {"INVALID_ARGUMENT", 400},
+    [RPC_DEADLINE_EXCEEDED] = {"DEADLINE_EXCEEDED", 504},
+    [RPC_NOT_FOUND] = {"NOT_FOUND", 404},
+    [RPC_ALREADY_EXISTS] = {"ALREADY_EXISTS", 409},
+    [RPC_PERMISSION_DENIED] = {"PERMISSION_DENIED", 403},
+    [RPC_RESOURCE_EXHAUSTED] = {"RESOURCE_EXHAUSTED", 429},
+    [RPC_FAILED_PRECONDITION] = {"FAILED_PRECONDITION", 409},
+    [RPC_ABORTED] = {"ABORTED", 409},
+    [RPC_OUT_OF_RANGE] = {"OUT_OF_RANGE", 400},
+    [RPC_UNIMPLEMENTED] = {"UNIMPLEMENTED", 501},
+    [RPC_INTERNAL] = {"INTERNAL", 500},
+    [RPC_UNAVAILABLE] = {"UNAVAILABLE", 503},
+    [RPC_DATA_LOSS] = {"DATA_LOSS", 500},
+    [RPC_UNAUTHENTICATED] = {"UNAUTHENTICATED", 401},
+};
+
+static const char *find(const struct rpc_metadata *md, size_t count, const char *key) {
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(md[i].key, key) == 0)
+            return md[i].value;
+    }
+    return "";
+}
+
+static unsigned status_of_code(const struct web_call *w, enum rpc_code code, const char *reason) {
+    enum rpc_reason why = rpc_reason_from_word(reason);
+
+    if (code == RPC_ABORTED && w->has_version)
+        return 412;
+    if (code == RPC_OUT_OF_RANGE && w->route->resume)
+        return 410;
+    /* It is not the client who does too much. */
+    if (why == RPC_REASON_NO_MEMORY || why == RPC_REASON_DISK_FULL)
+        return 503;
+    return codes[code].status;
+}
+
+static void add(json_t *o, const char *name, const char *text) {
+    if (text[0] != '\0') /* without memory web_json() has less to say */
+        (void) json_object_set_new(o, name, json_text((const uint8_t *) text, strlen(text)));
+}
+
+static json_t *problem(unsigned status, const char *code, const char *reason, const char *detail) {
+    size_t field_len = error_details_field(detail);
+    json_t *o = json_object();
+
+    if (!o)
+        return NULL;
+    (void) json_object_set_new(o, "status", json_integer(status));
+    add(o, "title", http_reason(status));
+    add(o, "detail", detail);
+    add(o, "code", code);
+    add(o, "reason", reason);
+    if (field_len > 0)
+        (void) json_object_set_new(o, "field", json_stringn(detail, field_len));
+    return o;
+}
+
+static void put_problem(struct http_answer *a, unsigned status, json_t *o) {
+    _cleanup_(bytes_unrefp) struct bytes *b = web_json(o);
+
+    a->status = status;
+    if (b)
+        http_answer_body(a, PROBLEM_TYPE, b);
+    json_decref(o);
+    if (status == 401)
+        http_answer_add(a, "www-authenticate", "Bearer realm=\"chronos\"");
+}
+
+void web_problem(struct http_answer *a, unsigned status, const char *detail) {
+    const char *code = "";
+
+    for (size_t i = 0; i < ARRAY_LEN(codes) && code[0] == '\0'; i++) {
+        if (codes[i].status == status)
+            code = codes[i].name;
+    }
+    put_problem(a, status, problem(status, code, "", detail));
+}
+
+/* ---- the end of a call ----------------------------------------------------------------------- */
+
+static void add_retry_after(struct http_answer *a, const char *ms) {
+    char seconds[24];
+
+    if (ms[0] == '\0')
+        return;
+    (void) snprintf(seconds, sizeof(seconds), "%llu", (strtoull(ms, NULL, 10) + 999) / 1000);
+    http_answer_add(a, "retry-after", seconds);
+}
+
+/* The answer has begun: its status can no longer say it. */
+static void end_with_problem(struct web_call *w, json_t *o) {
+    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
+    char *text = w->in_events && o ? json_dumps(o, JSON_COMPACT) : NULL;
+    struct buf event;
+
+    json_decref(o);
+    if (!text) {
+        rpc_call_cut(w->rpc); /* the client sees that there was to be more */
+        return;
+    }
+    buf_init(&event, 2 * strlen(text) + 64);
+    if (buf_printf(&event, "event: error\ndata: %s\n\n", text) == 0)
+        b = bytes_copy(event.data, event.len);
+    buf_done(&event);
+    free(text);
+    if (b)
+        (void) rpc_call_put(w->rpc, b);
+    rpc_call_end(w->rpc);
+}
+
+static void begin(struct web_call *w) {
+    _cleanup_(http_answer_done) struct http_answer a = {0};
+
+    if (w->began)
+        return;
+    w->began = true;
+    http_answer_init(&a);
+    a.status = 200;
+    a.type = w->in_events ? "text/event-stream" : w->route->content;
+    if (w->in_events) /* nginx would keep events for itself */
+        http_answer_add(&a, "x-accel-buffering", "no");
+    rpc_call_begin(w->rpc, &a);
+}
+
+void web_finish(struct web_call *w, enum rpc_code code, const char *message,
+                const struct rpc_metadata *md, size_t count) {
+    _cleanup_(http_answer_done) struct http_answer a = {0};
+    const char *reason = find(md, count, RPC_REASON_KEY);
+    unsigned status = status_of_code(w, code, reason);
+    json_t *o;
+
+    if (web_wait_takes_end(w, code))
+        return;
+    if (code == RPC_OK) {
+        begin(w);
+        rpc_call_end(w->rpc);
+        return;
+    }
+    o = problem(status, codes[code].name, reason, message ? message : "");
+    if (o && w->job_id[0] != '\0') /* it is submitted, whatever became of the waiting */
+        add(o, "job_id", w->job_id);
+    if (w->began) {
+        end_with_problem(w, o);
+        return;
+    }
+    http_answer_init(&a);
+    add_retry_after(&a, find(md, count, "retry-after-ms"));
+    put_problem(&a, status, o);
+    rpc_call_answer(w->rpc, &a);
+}
+
+/* ---- one answer ------------------------------------------------------------------------------ */
+
+/* "\"5\"": the version of what has one. */
+static bool tag_of(const json_t *o, char out[32]) {
+    const json_t *version = json_object_get(json_object_get(o, "schedule"), "version");
+
+    if (!json_is_integer(version))
+        return false;
+    (void) snprintf(out, 32, "\"%" JSON_INTEGER_FORMAT "\"", json_integer_value(version));
+    return true;
+}
+
+static bool client_has(const struct web_call *w, const char *tag) {
+    const char *known = rpc_call_metadata(w->rpc, "if-none-match");
+
+    return known && strcmp(known, tag) == 0;
+}
+
+/* A job that is waited for and has not ended in time is no answer yet. */
+static unsigned status_of_job(const struct web_call *w, const json_t *o) {
+    const json_t *end = json_object_get(json_object_get(o, "job"), "finished_at_ms");
+
+    return w->wait_end.ns != MONO_NEVER.ns && json_integer_value(end) == 0 ? 202 : 200;
+}
+
+void web_reply(struct web_call *w, struct bytes *reply) {
+    _cleanup_(http_answer_done) struct http_answer a = {0};
+    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
+    const ProtobufCMessage *m = unpack(w, reply);
+    json_t *o = NULL;
+    char tag[32];
+
+    if (m && web_wait_takes_reply(w, m))
+        return;
+    http_answer_init(&a);
+    o = m ? json_from_message(m) : NULL;
+    b = web_json(o);
+    if (!b) {
+        json_decref(o);
+        web_problem(&a, 503, "this node is out of memory");
+        rpc_call_answer(w->rpc, &a);
+        return;
+    }
+    a.status = status_of_job(w, o);
+    http_answer_body(&a, "application/json", b);
+    if (tag_of(o, tag)) {
+        http_answer_add(&a, "etag", tag);
+        a.status = client_has(w, tag) ? 304 : a.status;
+    }
+    if (w->route->is_login && json_is_true(json_object_get(o, "closed")))
+        web_guard_set_cookie(w->api, w->token, &a);
+    json_decref(o);
+    rpc_call_answer(w->rpc, &a);
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+static const ProtobufCFieldDescriptor *field(const ProtobufCMessage *m, const char *name) {
+    return protobuf_c_message_descriptor_get_field_by_name(m->descriptor, name);
+}
+
+/* `data` of the message; empty when it has none. */
+static struct slice data_of(const ProtobufCMessage *m) {
+    const ProtobufCFieldDescriptor *f = field(m, "data");
+    const ProtobufCBinaryData *d = f ? (const void *) ((const char *) m + f->offset) : NULL;
+
+    return d ? slice_of(d->data, d->len) : slice_of("", 0);
+}
+
+static uint64_t number_of(const ProtobufCMessage *m, const char *name) {
+    const ProtobufCFieldDescriptor *f = field(m, name);
+
+    ASSERT(f && f->type == PROTOBUF_C_TYPE_UINT64);
+    return *(const uint64_t *) (const void *) ((const char *) m + f->offset);
+}
+
+/* What a client says to get what follows @m. An event has a whole message, so its id is right for
+ * all that is in it. */
+static uint64_t id_of(const struct web_call *w, const ProtobufCMessage *m) {
+    if (strcmp(w->route->resume, "offset") == 0)
+        return number_of(m, "offset") + data_of(m).len;
+    return number_of(m, "index");
+}
+
+/* A sign of life of WatchJobs: its id moves the client on, and without data it is no event. */
+static bool is_quiet(const ProtobufCMessage *m) {
+    const ProtobufCFieldDescriptor *f = field(m, "events");
+
+    return f && *(const size_t *) (const void *) ((const char *) m + f->quantifier_offset) == 0;
+}
+
+static struct bytes *event_of(const struct web_call *w, const ProtobufCMessage *m) {
+    json_t *o = is_quiet(m) ? NULL : json_from_message(m);
+    char *text = o ? json_dumps(o, JSON_COMPACT) : NULL;
+    struct bytes *b = NULL;
+    struct buf event;
+    int r = o && !text ? -1 : 0;
+
+    buf_init(&event, SIZE_MAX / 2);
+    if (r == 0 && w->route->resume)
+        r = buf_printf(&event, "id: %" PRIu64 "\n", id_of(w, m));
+    if (r == 0 && text)
+        r = buf_append_str(&event, "data: ");
+    if (r == 0 && text)
+        r = buf_append_str(&event, text);
+    if (r == 0)
+        r = buf_append_str(&event, text ? "\n\n" : "\n");
+    if (r == 0)
+        b = bytes_copy(event.data, event.len);
+    buf_done(&event);
+    free(text);
+    json_decref(o);
+    return b;
+}
+
+int web_write(struct web_call *w, struct bytes *message) {
+    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
+    const ProtobufCMessage *m = unpack(w, message);
+    struct slice data;
+
+    if (m && web_wait_takes_message(w, m))
+        return 0;
+    begin(w);
+    w->said = replica_now(w->api->replica);
+    if (m && w->in_events) {
+        b = event_of(w, m);
+    } else if (m) {
+        data = data_of(m);
+        b = bytes_copy(data.data, data.len);
+    }
+    if (b)
+        return rpc_call_put(w->rpc, b);
+    rpc_call_cut(w->rpc); /* a hole would go unnoticed */
+    return 0;
+}
+
+void web_answer_tick(struct web_call *w, struct mono now) {
+    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
+
+    if (!w->began || !w->in_events || !w->call || w->call->ended ||
+        mono_diff_ns(now, w->said) < SIGN_OF_LIFE_MS * NS_PER_MS)
+        return;
+    w->said = now;
+    b = bytes_copy(":\n\n", 3);
+    if (b)
+        (void) rpc_call_put(w->rpc, b);
+}

@@ -1,0 +1,326 @@
+/* What a method's request is made of: the path, the query, headers and the body, which say the same
+ * fields in different places. They become one JSON object, which json_read.h turns into the
+ * message. See web.h. Thread: the loop's. */
+#include "server/api/http/web.h"
+
+#include "base/units.h"
+#include "lib/codec/json_read.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#define WAIT_MS_MAX (60ULL * 60 * 1000)
+#define NAME_BYTES_MAX 128
+#define TEXT_BYTES_MAX ((size_t) 8 * 1024) /* of a URL's part */
+
+struct reading {
+    struct web_call *w;
+    const ProtobufCMessageDescriptor *type;
+    json_t *fields;
+    struct errtext *why;
+};
+
+static unsigned refuse(struct reading *r, unsigned status, const char *name, const char *what) {
+    errtext_set(r->why, "%.200s: %s", name, what);
+    return status;
+}
+
+static unsigned no_memory(struct reading *r) {
+    errtext_set(r->why, "this node is out of memory");
+    return 503;
+}
+
+static bool has_field(const struct reading *r, const char *name) {
+    return protobuf_c_message_descriptor_get_field_by_name(r->type, name) != NULL;
+}
+
+/* ---- one field by its name ------------------------------------------------------------------- */
+
+/* The object in @o that is called @name; it is made when it is missing. Borrowed; NULL: it is
+ * something else, or there is no memory. */
+static json_t *object_in(json_t *o, const char *name) {
+    json_t *child = json_object_get(o, name);
+
+    if (!child && json_object_set_new(o, name, json_object()) == 0)
+        child = json_object_get(o, name);
+    return json_is_object(child) ? child : NULL;
+}
+
+/* Takes @value. */
+static unsigned put(struct reading *r, json_t *o, const char *shown, const char *name,
+                    json_t *value) {
+    json_t *old = json_object_get(o, name);
+    bool same = old && value && json_equal(old, value);
+
+    if (!value)
+        return no_memory(r);
+    if (old && !same) {
+        json_decref(value);
+        return refuse(r, 400, shown, "is given twice, and differently");
+    }
+    return json_object_set_new(o, name, value) == 0 ? 0 : no_memory(r);
+}
+
+static unsigned append(struct reading *r, json_t *o, const char *name, json_t *value) {
+    json_t *list = json_object_get(o, name);
+
+    if (!list && json_object_set_new(o, name, json_array()) == 0)
+        list = json_object_get(o, name);
+    if (!json_is_array(list)) {
+        json_decref(value);
+        return refuse(r, 400, name, "must be an array");
+    }
+    return json_array_append_new(list, value) == 0 ? 0 : no_memory(r);
+}
+
+/* "name", "spec.name", "labels[team]": @text is what it says there. Unknown names stay in as they
+ * are: json_to_message() refuses them in words. */
+static unsigned set(struct reading *r, const char *path, const char *text) {
+    const ProtobufCMessageDescriptor *d = r->type;
+    const ProtobufCFieldDescriptor *f = NULL;
+    char name[NAME_BYTES_MAX], *rest = NULL, *end = NULL;
+    json_t *o = r->fields;
+
+    if (snprintf(name, sizeof(name), "%s", path) >= (int) sizeof(name))
+        return refuse(r, 400, path, "is no field");
+    rest = name;
+    /* Keys of labels may have dots. */
+    while ((end = strpbrk(rest, ".[")) && *end == '.' && o) {
+        *end = '\0';
+        f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
+        if (!f || f->type != PROTOBUF_C_TYPE_MESSAGE || f->label == PROTOBUF_C_LABEL_REPEATED)
+            return refuse(r, 400, path, "is no field");
+        d = f->descriptor;
+        o = object_in(o, rest);
+        rest = end + 1;
+    }
+    end = strchr(rest, '[');
+    if (end && end[strlen(end) - 1] == ']') {
+        end[strlen(end) - 1] = '\0';
+        *end++ = '\0';
+        f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
+        if (!f || !json_is_map(f))
+            return refuse(r, 400, path, "is no field");
+        o = o ? object_in(o, rest) : NULL;
+        return o ? put(r, o, path, end, json_string(text)) : no_memory(r);
+    }
+    if (!o)
+        return refuse(r, 400, path, "is in something that is no object");
+    f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
+    if (!f)
+        return put(r, o, path, rest, json_string(text));
+    if (f->label == PROTOBUF_C_LABEL_REPEATED)
+        return append(r, o, rest, json_of_text(f, text));
+    return put(r, o, path, rest, json_of_text(f, text));
+}
+
+/* ---- the places ------------------------------------------------------------------------------ */
+
+static unsigned read_path(struct reading *r, const struct route_match *m) {
+    char name[NAME_BYTES_MAX], text[TEXT_BYTES_MAX + 1];
+    unsigned status = 0;
+
+    for (size_t i = 0; i < m->fields_count && status == 0; i++) {
+        const struct route_field *f = &m->fields[i];
+
+        ASSERT(f->name.len < sizeof(name));
+        memcpy(name, f->name.data, f->name.len);
+        name[f->name.len] = '\0';
+        if (f->value.len > TEXT_BYTES_MAX || !routes_decode(f->value, /* plus= */ false, text))
+            return refuse(r, 400, name, "is not encoded as URLs are");
+        status = set(r, name, text);
+    }
+    return status;
+}
+
+static bool is_off(const char *value) {
+    return strcmp(value, "false") == 0;
+}
+
+/* "?wait=30s" */
+static unsigned read_wait(struct reading *r, const char *value) {
+    struct errtext e = {""};
+    uint64_t ms = 0;
+
+    if (strcmp(r->w->route->method, "SubmitJob") != 0 && strcmp(r->w->route->method, "GetJob") != 0)
+        return refuse(r, 400, "wait", "is for submitting or reading one job");
+    if (units_parse_duration(value, &ms, &e) != 0 || ms == 0 || ms > WAIT_MS_MAX)
+        return refuse(r, 400, "wait", "must be a time up to 1h, such as 30s");
+    r->w->wait_end = mono_add_ns(r->w->said, ms * NS_PER_MS);
+    return 0;
+}
+
+static unsigned read_parameter(struct reading *r, const char *name, const char *value) {
+    if (strcmp(name, "wait") == 0)
+        return read_wait(r, value);
+    if (strcmp(name, "stale") == 0 && has_field(r, "consistency"))
+        return is_off(value) ? 0 : set(r, "consistency", "CONSISTENCY_STALE");
+    return set(r, name, value);
+}
+
+static unsigned read_query(struct reading *r, const char *query) {
+    char name[TEXT_BYTES_MAX + 1], value[TEXT_BYTES_MAX + 1];
+    unsigned status = 0;
+
+    while (*query != '\0' && status == 0) {
+        size_t len = strcspn(query, "&"), name_len = MIN(strcspn(query, "="), len);
+        size_t from = MIN(name_len + 1, len);
+
+        if (len > TEXT_BYTES_MAX || !routes_decode(slice_of(query, name_len), true, name) ||
+            !routes_decode(slice_of(query + from, len - from), true, value))
+            return refuse(r, 400, "the query", "is not encoded as URLs are");
+        if (name[0] != '\0')
+            status = read_parameter(r, name, value);
+        query += len + (query[len] == '&');
+    }
+    return status;
+}
+
+/* "\"5\"", as this API writes it. */
+static unsigned read_version(struct reading *r, const char *tag) {
+    char number[24];
+    size_t len = strlen(tag);
+
+    if (strcmp(tag, "*") == 0)
+        return 0;
+    if (!has_field(r, "version"))
+        return refuse(r, 400, "If-Match", "is not for this: it has no version");
+    if (len < 3 || len > sizeof(number) || tag[0] != '"' || tag[len - 1] != '"' ||
+        strspn(tag + 1, "0123456789") != len - 2)
+        return refuse(r, 400, "If-Match", "must be one ETag of this API, such as \"5\"");
+    memcpy(number, tag + 1, len - 2);
+    number[len - 2] = '\0';
+    r->w->has_version = true;
+    return set(r, "version", number);
+}
+
+static unsigned read_headers(struct reading *r, const struct http_request *q) {
+    const char *key = http_request_header(q, "idempotency-key");
+    const char *tag = http_request_header(q, "if-match");
+    const char *last = http_request_header(q, "last-event-id");
+    const char *resume = r->w->route->resume;
+    unsigned status = 0;
+
+    if (key && !has_field(r, "idempotency_key"))
+        return refuse(r, 400, "Idempotency-Key", "is not for this; it may be repeated as it is");
+    if (key)
+        status = set(r, "idempotency_key", key);
+    if (status == 0 && tag)
+        status = read_version(r, tag);
+    if (status == 0 && last && last[0] != '\0' && resume) {
+        /* A browser repeats the first URL, and says here how far it came. */
+        (void) json_object_del(r->fields, resume);
+        status = set(r, resume, last);
+    }
+    return status;
+}
+
+static bool is_json(const char *type) {
+    size_t len = type ? strcspn(type, "; ") : 0;
+
+    return len == strlen("application/json") && strncasecmp(type, "application/json", len) == 0;
+}
+
+static unsigned read_body(struct reading *r, const struct http_request *q, struct slice body) {
+    const char *encoding = http_request_header(q, "content-encoding");
+    json_error_t e;
+
+    r->fields = NULL;
+    if (body.len == 0) {
+        r->fields = json_object();
+        return r->fields ? 0 : no_memory(r);
+    }
+    if (strcmp(q->method, "GET") == 0)
+        return refuse(r, 400, "the body", "is not read with GET: fields are given in the query");
+    if (!is_json(http_request_header(q, "content-type")))
+        return refuse(r, 415, "the body",
+                      "must be JSON, and say so: \"Content-Type: application/json\" (curl --json)");
+    if (encoding && strcasecmp(encoding, "identity") != 0)
+        return refuse(r, 415, "the body", "must not be compressed");
+    r->fields = json_loadb((const char *) body.data, body.len, JSON_REJECT_DUPLICATES, &e);
+    if (!r->fields) {
+        errtext_set(r->why, "the body is no JSON: line %d, column %d: %s", e.line, e.column,
+                    e.text);
+        return 400;
+    }
+    if (!json_is_object(r->fields))
+        return refuse(r, 400, "the body", "must be an object");
+    return 0;
+}
+
+/* {"token": "chr_..."} is shown as if it had been in the header. */
+static unsigned read_login(struct reading *r) {
+    const char *token = json_string_value(json_object_get(r->fields, "token"));
+    size_t len = token ? strlen(token) : 0;
+    struct web_call *w = r->w;
+
+    if (len == 0 || json_object_size(r->fields) != 1 || len + 8 > WEB_TOKEN_BYTES_MAX ||
+        strspn(token, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-") != len)
+        return refuse(r, 400, "token", "must be a token, and nothing else is needed");
+    free(w->token);
+    w->token = malloc(len + 8);
+    if (!w->token)
+        return no_memory(r);
+    (void) snprintf(w->token, len + 8, "Bearer %s", token);
+    (void) json_object_clear(r->fields);
+    return 0;
+}
+
+/* Several jobs would be several answers. */
+static unsigned check_wait(struct reading *r) {
+    const json_t *spec = json_object_get(r->fields, "spec");
+    const char *run_on = json_string_value(json_object_get(spec, "run_on"));
+
+    if (r->w->wait_end.ns != MONO_NEVER.ns && run_on && strcmp(run_on, "RUN_ON_EACH") == 0)
+        return refuse(r, 400, "wait", "is for one job, and this makes one for each worker");
+    return 0;
+}
+
+static unsigned encode(struct reading *r) {
+    int e = json_to_message(r->fields, r->type, &r->w->request, r->why);
+
+    if (e == ERR_LIMIT)
+        return refuse(r, 413, "the request", "is too large");
+    return e == -ENOMEM ? no_memory(r) : e < 0 ? 400 : 0;
+}
+
+/* A cookie or a login stands in for the header. */
+static unsigned read_token(struct reading *r, const struct http_request *q) {
+    char room[WEB_TOKEN_BYTES_MAX];
+    const char *token = web_guard_token(q, room);
+
+    if (token != room)
+        return 0;
+    r->w->token = strdup(room);
+    return r->w->token ? 0 : no_memory(r);
+}
+
+unsigned web_request_read(struct web_call *w, const struct http_request *q,
+                          const struct route_match *m, struct slice body, struct errtext *why) {
+    const ProtobufCMethodDescriptor *types =
+        protobuf_c_service_descriptor_get_method_by_name(m->route->service, m->route->method);
+    struct reading r = {.w = w, .type = types->input, .why = why};
+    const char *accept = http_request_header(q, "accept");
+    unsigned status = read_token(&r, q);
+
+    w->in_events = !m->route->content || (accept && strstr(accept, "text/event-stream"));
+    if (status == 0)
+        status = read_body(&r, q, body);
+    if (status == 0 && m->route->is_login)
+        status = read_login(&r);
+    if (status == 0)
+        status = read_path(&r, m);
+    if (status == 0)
+        status = read_query(&r, q->query);
+    if (status == 0)
+        status = read_headers(&r, q);
+    if (status == 0)
+        status = check_wait(&r);
+    if (status == 0)
+        status = encode(&r);
+    json_decref(r.fields);
+    return status;
+}

@@ -1,0 +1,111 @@
+/* "?wait=30s": the answer is the job when it has ended.
+ *
+ *              submitted             not ended yet
+ * SubmitJob ------------> GetJob ------------------> WatchJobs, after the index of the answer
+ *                           ^                           |
+ *                           +---it ended, time is over--+
+ *
+ * So every step is a call as clients make it, and nothing that happens in between is missed. A call
+ * can only begin when the one before is over: web_on_writable() comes from the loop.
+ * See web.h. Thread: the loop's. */
+#include "server/api/api_impl.h"
+#include "server/api/jobs/convert.h"
+#include "server/api/http/web.h"
+
+#include <stdio.h>
+#include <string.h>
+
+static void go(struct web_call *w, enum web_next next) {
+    w->next = next;
+    rpc_call_wake(w->rpc);
+}
+
+static bool is_waiting(const struct web_call *w) {
+    return w->wait_end.ns != MONO_NEVER.ns;
+}
+
+static bool time_is_over(const struct web_call *w) {
+    return mono_reached(replica_now(w->api->replica), w->wait_end);
+}
+
+bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m) {
+    if (!is_waiting(w))
+        return false;
+    if (m->descriptor == &chronos__v1__submit_job_response__descriptor) {
+        const Chronos__V1__SubmitJobResponse *s = (const void *) m;
+
+        (void) snprintf(w->job_id, sizeof(w->job_id), "%s", s->job_id);
+        go(w, WEB_LOOK);
+        return true;
+    }
+    if (m->descriptor == &chronos__v1__get_job_response__descriptor) {
+        const Chronos__V1__GetJobResponse *g = (const void *) m;
+
+        if (!g->job || convert_is_terminal(g->job->state) || time_is_over(w))
+            return false;
+        (void) snprintf(w->job_id, sizeof(w->job_id), "%s", g->job->id);
+        w->index = g->index;
+        go(w, WEB_WATCH);
+        return true;
+    }
+    return false;
+}
+
+bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m) {
+    const Chronos__V1__WatchJobsResponse *s = (const void *) m;
+
+    if (!w->watches)
+        return false;
+    for (size_t i = 0; i < s->n_events && w->next == WEB_NOTHING; i++) {
+        if (convert_is_terminal(s->events[i]->to))
+            go(w, WEB_LOOK);
+    }
+    return true;
+}
+
+bool web_wait_takes_end(struct web_call *w, enum rpc_code code) {
+    /* Events are kept for a while only: the job itself says how it stands. */
+    if (!w->watches || code != RPC_OUT_OF_RANGE)
+        return false;
+    go(w, WEB_LOOK);
+    return true;
+}
+
+void web_wait_tick(struct web_call *w, struct mono now) {
+    if (w->watches && w->next == WEB_NOTHING && mono_reached(now, w->wait_end))
+        go(w, WEB_LOOK);
+}
+
+static void look(struct web_call *w) {
+    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
+
+    req.job_id = w->job_id;
+    if (buf_reserve(&w->request, protobuf_c_message_get_packed_size(&req.base)) == 0)
+        w->request.len = protobuf_c_message_pack(&req.base, w->request.data);
+    web_run(w, &chronos__v1__job_service__descriptor, "GetJob");
+}
+
+static void watch(struct web_call *w) {
+    Chronos__V1__WatchJobsRequest req = CHRONOS__V1__WATCH_JOBS_REQUEST__INIT;
+    char *id = w->job_id;
+
+    req.after_index = w->index;
+    req.job_ids = &id;
+    req.n_job_ids = 1;
+    if (buf_reserve(&w->request, protobuf_c_message_get_packed_size(&req.base)) == 0)
+        w->request.len = protobuf_c_message_pack(&req.base, w->request.data);
+    w->watches = true;
+    web_run(w, &chronos__v1__job_service__descriptor, "WatchJobs");
+}
+
+void web_wait_go_on(struct web_call *w) {
+    enum web_next next = w->next;
+
+    w->next = WEB_NOTHING;
+    w->watches = false;
+    buf_clear(&w->request);
+    if (next == WEB_LOOK)
+        look(w);
+    else
+        watch(w);
+}

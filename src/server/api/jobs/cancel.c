@@ -1,0 +1,73 @@
+/* CancelJob.
+ * A cancel is idempotent: it is proposed again when a leader is lost in between, and a job that is
+ * cancelled already is answered as it stands, so that a client may repeat it as well.
+ * Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/jobs/convert.h"
+#include "lib/domain/job_id.h"
+
+static void answer(struct api_call *call, uint64_t index, bool was_terminal) {
+    struct api *a = call->api;
+    struct record_job rec;
+    int r = fsm_read_job_flat(replica_fsm(a->replica), call->seq, &a->scratch, &rec);
+
+    if (r != 0)
+        convert_fail_read(call, call->seq, r);
+    else if (was_terminal && rec.state != CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED)
+        api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already ended, as %s",
+                 convert_state_name((Chronos__V1__JobState) rec.state));
+    else
+        convert_reply_job(call, &rec, index);
+}
+
+static void on_done(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+
+    if (!result)
+        return;
+    switch (result->code) {
+    case FSM_OK:
+        answer(call, res->index, false);
+        return;
+    case FSM_TERMINAL:
+        answer(call, res->index, true);
+        return;
+    case FSM_NOT_FOUND:
+        convert_fail_read(call, call->seq, FSM_READ_NOT_FOUND);
+        return;
+    case FSM_EXISTING:
+    case FSM_KEY_CONFLICT:
+    case FSM_NOT_PENDING:
+    case FSM_WORKER_GONE:
+    case FSM_STALE:
+    case FSM_REFUSED:
+    case FSM_WORKER_DRAINING:
+    case FSM_WORK_PAUSED:
+    case FSM_QUEUE_CLOSED:
+    case FSM_QUEUE_FULL:
+    case FSM_UNIQUE_TAKEN:
+    case FSM_NAME_TAKEN:
+    case FSM_VERSION_MISMATCH:
+    case FSM_PARTIAL:
+        break;
+    }
+    api_fail(call, RPC_INTERNAL, "unexpected result %d of a cancel", (int) result->code);
+}
+
+void cancel_on_call(struct api_call *call, void *request) {
+    const Chronos__V1__CancelJobRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__CancelJobItem item = CHRONOS__INTERNAL__V1__CANCEL_JOB_ITEM__INIT;
+    Chronos__Internal__V1__CancelJobItem *items[] = {&item};
+
+    if (api_job_id(call, req->job_id, &call->seq) != 0)
+        return;
+    item.job_seq = call->seq;
+    body.n_items = 1;
+    body.items = items;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
+    cmd.cancel_job = &body;
+    api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_done);
+}

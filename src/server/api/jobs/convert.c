@@ -1,0 +1,260 @@
+#include "server/api/jobs/convert.h"
+
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+#include "base/units.h"
+#include "lib/codec/wire_field.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+struct convert_facts convert_facts_of(const struct fsm *f, uint64_t seq) {
+    return (struct convert_facts){.silent_since_ms = fsm_job_silent_since_ms(f, seq),
+                                  .clock_steps_ms = fsm_clock_steps_ms(f)};
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+/* A chronos.v1.Job: the record, and what the message has beside it. */
+struct flat_job {
+    struct record_job rec;
+    struct slice id, retry_of, retried_as;
+    int64_t tick_ms, unreachable_since_ms, starts_at_ms, ends_by_ms;
+};
+
+#define J(member, kind) WIRE_FIELD(flat_job, member, WIRE_KIND_##kind)
+static const struct wire_desc job_fields[] = {
+    [1] = J(id, BYTES),
+    [2] = J(rec.spec, BYTES),
+    [3] = J(rec.state, I32),
+    [4] = J(rec.attempt, U32),
+    [5] = J(rec.worker_id, BYTES),
+    [6] = J(rec.fencing_token, U64),
+    [7] = J(rec.cancel_requested, BOOL),
+    [8] = J(rec.created_at_ms, I64),
+    [9] = J(rec.started_at_ms, I64),
+    [10] = J(rec.finished_at_ms, I64),
+    [11] = J(rec.exit_code, I32),
+    [12] = J(rec.term_signal, I32),
+    [13] = J(rec.failure_reason, I32),
+    [14] = J(rec.failure_message, BYTES),
+    [15] = J(rec.output_tail, BYTES),
+    [16] = J(rec.output_bytes, U64),
+    [17] = J(rec.output_truncated, BOOL),
+    [18] = J(rec.created_index, U64),
+    [19] = J(rec.updated_index, U64),
+    [20] = J(rec.schedule, BYTES),
+    [21] = J(tick_ms, I64),
+    [22] = J(unreachable_since_ms, I64),
+    [24] = J(starts_at_ms, I64),
+    [25] = J(rec.failures, U32),
+    [26] = J(retry_of, BYTES),
+    [27] = J(retried_as, BYTES),
+    [28] = J(ends_by_ms, I64),
+    [29] = J(rec.submitted_by, BYTES),
+    [30] = J(rec.cancelled_by, BYTES),
+};
+#define JOB_EARLIER_ATTEMPTS 23
+#define JOB_AFTER 35
+
+static struct slice id_of(uint64_t seq, char out[JOB_ID_BYTES_MAX]) {
+    if (seq == 0)
+        return slice_of(NULL, 0);
+    job_id_format(seq, out);
+    return slice_of_text(out);
+}
+
+/* A record keeps a list as a message whose field 1 is repeated. A job has the items as its own
+ * field @number, which adds one byte to each. Returns the end, or NULL when @list is malformed. */
+static uint8_t *put_list(uint8_t *p, uint32_t number, struct slice list) {
+    struct wire_reader items = wire_reader_of(list);
+    struct wire_field item;
+    int r;
+
+    while ((r = wire_next(&items, &item)) == 0) {
+        if (item.number == 1 && item.type != WIRE_LEN)
+            return NULL;
+        if (item.number == 1)
+            p = wire_put_bytes(p, number, item.bytes);
+    }
+    return r == WIRE_END ? p : NULL;
+}
+
+/* The loops are unrolled: see wire_field.h. */
+static int job_encode(const struct flat_job *job, struct arena *arena, struct slice *ret) {
+    size_t room = 2 * (job->rec.earlier.len + job->rec.after.len);
+    uint8_t *begin, *p;
+
+#pragma GCC unroll 64
+    for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
+        room += wire_field_bytes_max(job_fields[i], job);
+    p = begin = arena_alloc(arena, room);
+    if (!begin)
+        return -ENOMEM;
+#pragma GCC unroll 64
+    for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
+        p = wire_field_put(job_fields[i], (uint32_t) i, job, p);
+    p = put_list(p, JOB_EARLIER_ATTEMPTS, job->rec.earlier);
+    p = p ? put_list(p, JOB_AFTER, job->rec.after) : NULL;
+    if (!p)
+        return ERR_CORRUPT;
+    ASSERT((size_t) (p - begin) <= room);
+    *ret = slice_of(begin, (size_t) (p - begin));
+    return 0;
+}
+
+int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts facts,
+                struct arena *arena, struct slice *ret) {
+    char id[JOB_ID_BYTES_MAX], retry_of[JOB_ID_BYTES_MAX], retried_as[JOB_ID_BYTES_MAX];
+    struct flat_job job = {.rec = *rec,
+                           .id = id_of(seq, id),
+                           .retry_of = id_of(rec->retry_of, retry_of),
+                           .retried_as = id_of(rec->retried_as, retried_as),
+                           .tick_ms = rec->tick_s * 1000,
+                           .unreachable_since_ms = facts.silent_since_ms};
+
+    ASSERT(seq > 0);
+    if (rec->run_at_ms != 0)
+        job.starts_at_ms = rec->run_at_ms;
+    else if (rec->wait_until_ms != 0)
+        job.starts_at_ms = rec->wait_until_ms + facts.clock_steps_ms;
+    if (rec->end_by_ms > 0)
+        job.ends_by_ms = rec->end_by_ms + facts.clock_steps_ms;
+    return job_encode(&job, arena, ret);
+}
+
+struct bytes *convert_job_response(struct slice job, uint64_t index) {
+    struct bytes *b =
+        bytes_new(2 + wire_varint_bytes(job.len) + job.len + wire_varint_bytes(index));
+
+    if (b)
+        (void) wire_put_varint(wire_field_tag(wire_put_bytes(b->data, 1, job), 2, WIRE_VARINT),
+                               index);
+    return b;
+}
+
+void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t index) {
+    struct api *a = call->api;
+    struct slice job;
+    int r = access_hide_values(access_token(call), &rec->spec, &a->scratch);
+
+    if (r == 0)
+        r = convert_job(call->seq, rec, convert_facts_of(replica_fsm(a->replica), call->seq),
+                        &a->scratch, &job);
+    if (r == 0)
+        api_reply(call, convert_job_response(job, index));
+    else
+        convert_fail_read(call, call->seq, r);
+}
+
+/* ---- events and states ----------------------------------------------------------------------- */
+
+struct flat_event {
+    uint64_t index;
+    int64_t at_ms;
+    struct slice job_id, worker_id;
+    struct fsm_event e;
+};
+
+#define F(member, kind) WIRE_FIELD(flat_event, member, WIRE_KIND_##kind)
+static const struct wire_desc event_fields[] = {
+    [1] = F(index, U64),
+    [2] = F(job_id, BYTES),
+    [3] = F(e.from, I32),
+    [4] = F(e.to, I32),
+    [5] = F(e.attempt, U32),
+    [6] = F(worker_id, BYTES),
+    [7] = F(e.fencing_token, U64),
+    [8] = F(at_ms, I64),
+    [9] = F(e.failure_reason, I32),
+    [10] = F(e.exit_code, I32),
+    [11] = F(e.term_signal, I32),
+    [12] = F(e.cancel_requested, BOOL),
+};
+
+struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,
+                           uint8_t out[CONVERT_EVENT_BYTES_MAX]) {
+    struct flat_event flat = {.index = index, .at_ms = at_ms, .e = *event};
+    char id[JOB_ID_BYTES_MAX];
+    const uint8_t *end;
+
+    flat.job_id = id_of(event->job_seq, id);
+    flat.worker_id = slice_of_text(event->worker_id);
+    /* A tag of one byte and a number of ten for each field. */
+    ASSERT(ARRAY_LEN(event_fields) * 11 + sizeof(id) + flat.worker_id.len <=
+           CONVERT_EVENT_BYTES_MAX);
+    end = wire_encode(event_fields, ARRAY_LEN(event_fields), &flat, out);
+    return slice_of(out, (size_t) (end - out));
+}
+
+const char *convert_state_name(Chronos__V1__JobState state) {
+    switch (state) {
+    case CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING:
+        return "PENDING";
+    case CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING:
+        return "RUNNING";
+    case CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED:
+        return "COMPLETED";
+    case CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED:
+        return "FAILED";
+    case CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED:
+        return "CANCELLED";
+    case CHRONOS__V1__JOB_STATE__JOB_STATE_UNSPECIFIED:
+    case _CHRONOS__V1__JOB_STATE_IS_INT_SIZE:
+        break;
+    }
+    return "UNSPECIFIED";
+}
+
+bool convert_is_terminal(Chronos__V1__JobState state) {
+    return state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
+           state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED ||
+           state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED;
+}
+
+static const char *stay_text(int64_t ms, char out[UNITS_TEXT_BYTES_MAX]) {
+    const int64_t day_ms = 24LL * 3600 * 1000;
+
+    if (ms <= 0)
+        return "ever";
+    if (ms % day_ms != 0)
+        return units_print_duration((uint64_t) ms, out);
+    (void) snprintf(out, UNITS_TEXT_BYTES_MAX, "%" PRId64 " day%s", ms / day_ms,
+                    ms == day_ms ? "" : "s");
+    return out;
+}
+
+bool convert_removed(const struct fsm *f, uint64_t seq, struct errtext *ret) {
+    char ended[UNITS_TEXT_BYTES_MAX], failed[UNITS_TEXT_BYTES_MAX], runs[UNITS_TEXT_BYTES_MAX];
+    char id[JOB_ID_BYTES_MAX];
+    struct fsm_retention t;
+
+    if (!fsm_was_removed(f, seq))
+        return false;
+    job_id_format(seq, id);
+    fsm_retention(f, &t);
+    errtext_set(ret,
+                "job %s was removed: ended jobs stay for %s, failed ones for %s, runs of schedules "
+                "for %s%s, unless their queue or schedule says otherwise",
+                id, stay_text(t.ended_ms, ended), stay_text(t.failed_ms, failed),
+                stay_text(t.runs_ms, runs),
+                t.max_jobs > 0 || t.max_bytes > 0 ? ", and the oldest go when there are too many"
+                                                  : "");
+    return true;
+}
+
+void convert_fail_read(struct api_call *call, uint64_t seq, int r) {
+    char id[JOB_ID_BYTES_MAX];
+    struct errtext removed;
+
+    ASSERT(r != 0);
+    job_id_format(seq, id);
+    if (r == FSM_READ_NOT_FOUND && convert_removed(replica_fsm(call->api->replica), seq, &removed))
+        api_fail(call, RPC_NOT_FOUND, "job_id: %s", removed.s);
+    else if (r == FSM_READ_NOT_FOUND)
+        api_fail(call, RPC_NOT_FOUND, "job_id: there is no job %s", id);
+    else
+        api_fail_read(call, id, r);
+}

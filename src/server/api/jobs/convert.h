@@ -1,0 +1,46 @@
+/* Records of the state machine -> messages of chronos.v1.
+ *
+ * Jobs and events are written field by field (lib/codec/wire.h): protobuf-c takes several times as
+ * long. The specification inside a record is passed on as it was submitted. Thread: the loop's. */
+#pragma once
+
+#include "core/fsm/fsm.h"
+#include "lib/domain/job_id.h"
+#include "core/fsm/record.h"
+#include "net/rpc/rpc_server.h"
+
+#include "chronos/v1/job.pb-c.h"
+
+struct api_call;
+
+/* What a record does not hold. */
+struct convert_facts {
+    int64_t silent_since_ms; /* of its worker */
+    int64_t clock_steps_ms;  /* fsm_clock_steps_ms() */
+};
+struct convert_facts convert_facts_of(const struct fsm *f, uint64_t seq);
+
+/* A chronos.v1.Job, encoded in @arena. 0, ERR_CORRUPT, -ENOMEM. */
+int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts facts,
+                struct arena *arena, struct slice *ret) _must_check_;
+
+/* An encoded GetJobResponse (CancelJobResponse is the same); NULL when memory is out. */
+struct bytes *convert_job_response(struct slice job, uint64_t index) _must_check_;
+/* Answer @call with its job. Values that the caller may not see are taken out of @rec. */
+void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t index);
+
+/* A chronos.v1.JobEvent, encoded. The result points into @out. */
+#define CONVERT_EVENT_BYTES_MAX 384
+struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,
+                           uint8_t out[CONVERT_EVENT_BYTES_MAX]);
+
+/* "PENDING", ...; never NULL. */
+const char *convert_state_name(Chronos__V1__JobState state);
+bool convert_is_terminal(Chronos__V1__JobState state);
+
+/* Whether job @seq, which cannot be read, was there once. Then @ret says how long jobs stay: by
+ * which rule it went is not kept. */
+bool convert_removed(const struct fsm *f, uint64_t seq, struct errtext *ret);
+/* Fail @call with what fsm_read_job returned: NOT_FOUND for FSM_READ_NOT_FOUND, else as
+ * api_fail_read() says. */
+void convert_fail_read(struct api_call *call, uint64_t seq, int r);

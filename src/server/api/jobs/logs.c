@@ -1,0 +1,512 @@
+/* GetJobLogs: the output of an attempt, from the worker that has it.
+ *
+ * What it is: find the attempt in the job's record, have the replica fetch its output from wherever
+ * the worker's stream ends, pass the chunks on. A pending job with follow waits for its start. When
+ * the worker's copy is out of reach, or its disk did not take it, the tail in the result stands in,
+ * marked tail_only. The end is told when the state knows it, so that whoever asks then is told so.
+ * Backpressure: the fetch cannot be paused, so chunks that arrive while the client's queue is full
+ * are dropped and fetched again from where the client stands once it has room. One queue of memory
+ * per stream, however slow its client.
+ * Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/jobs/convert.h"
+#include "base/chain.h"
+#include "core/controllers/logs.h"
+#include "lib/domain/job_id.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/*            running or ended        fetch
+ * BARRIER --------------------------> FETCHING <--on_writable-- BLOCKED
+ *    |                                 ^   |  \----queue full-----^
+ *    |pending, follow    started       |   |
+ *    +----------------> PENDING -------+   +--the worker has no more--> SETTLING
+ *                          ^               |                               |  |
+ *                          |               |       the state knows the end |  |
+ *                          |               +--end, error, stop--> ENDED <--+  |
+ *                          +-------the next attempt is wanted-----------------+
+ * ENDED --on_gone--> freed. The next attempt may also be wanted from FETCHING, and have begun. */
+enum logs_state {
+    LOGS_BARRIER,
+    LOGS_PENDING,
+    LOGS_FETCHING,
+    LOGS_BLOCKED,
+    LOGS_SETTLING,
+    LOGS_ENDED
+};
+
+struct api_logs {
+    struct api *api;
+    struct api_call *call;
+    enum logs_state state;
+    uint64_t seq;
+    uint32_t attempt; /* as asked for, then the one being fetched */
+    uint64_t offset;  /* next byte the client is owed */
+    bool follow;
+    bool latest;        /* no certain attempt was asked for */
+    bool sent;          /* the client has some output */
+    bool over;          /* the attempt had ended when its output was asked for */
+    uint64_t tail_from; /* from here on the tail in the result is the better copy */
+    uint64_t index;
+    char worker_id[FSM_WORKER_NAME_BYTES_MAX + 1];
+    uint64_t fencing_token;
+    struct logs_stream *fetch; /* owned; NULL when none is open */
+    struct api_logs *prev, *next;
+};
+
+static const uint8_t logs_edges[] = {
+    [LOGS_BARRIER] = 1u << LOGS_PENDING | 1u << LOGS_FETCHING | 1u << LOGS_ENDED,
+    [LOGS_PENDING] = 1u << LOGS_FETCHING | 1u << LOGS_ENDED,
+    [LOGS_FETCHING] = 1u << LOGS_FETCHING | 1u << LOGS_BLOCKED | 1u << LOGS_SETTLING |
+                      1u << LOGS_PENDING | 1u << LOGS_ENDED,
+    [LOGS_BLOCKED] = 1u << LOGS_FETCHING | 1u << LOGS_ENDED,
+    [LOGS_SETTLING] = 1u << LOGS_FETCHING | 1u << LOGS_PENDING | 1u << LOGS_ENDED,
+    [LOGS_ENDED] = 0,
+};
+
+static void logs_set_state(struct api_logs *l, enum logs_state to) {
+    ASSERT((size_t) l->state < ARRAY_LEN(logs_edges));
+    ASSERT(logs_edges[l->state] >> to & 1u);
+    l->state = to;
+}
+
+static void logs_free(struct api_logs *l) {
+    struct api *a = l->api;
+
+    if (l->fetch)
+        logs_close(l->fetch);
+    CHAIN_REMOVE(a->logs, l);
+    ASSERT(a->logs_count > 0);
+    a->logs_count--;
+    free(l);
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static void finish(struct api_logs *l) {
+    logs_set_state(l, LOGS_ENDED);
+    api_finish(l->call);
+}
+
+/* One message. 0, 1 = the queue is full now; negative: the call was failed and is ENDED. */
+static int send_message(struct api_logs *l, struct slice data, bool end, bool tail_only) {
+    Chronos__V1__GetJobLogsResponse resp = CHRONOS__V1__GET_JOB_LOGS_RESPONSE__INIT;
+    int r;
+
+    resp.offset = l->offset;
+    resp.data.data = (uint8_t *) (uintptr_t) data.data; /* packing only reads it */
+    resp.data.len = data.len;
+    resp.end = end;
+    resp.tail_only = tail_only;
+    resp.attempt = l->attempt;
+    resp.index = l->index;
+    r = api_write(l->call, &resp.base);
+    if (r < 0) {
+        logs_set_state(l, LOGS_ENDED);
+        api_fail_memory(l->call);
+        return r;
+    }
+    l->offset += data.len;
+    l->sent = l->sent || data.len > 0;
+    return r;
+}
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+/* NULL: the call was failed. The record lives until the scratch arena is cleared. */
+static const Chronos__Internal__V1__JobRecord *read_record(struct api_logs *l) {
+    Chronos__Internal__V1__JobRecord *rec = NULL;
+    int r;
+
+    arena_clear(&l->api->scratch);
+    l->index = replica_applied(l->api->replica);
+    r = fsm_read_job(replica_fsm(l->api->replica), l->seq, &l->api->scratch, &rec);
+    if (r == 0)
+        return rec;
+    logs_set_state(l, LOGS_ENDED);
+    convert_fail_read(l->call, l->seq, r);
+    return NULL;
+}
+
+static bool is_result_of(const struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
+    return convert_is_terminal(rec->state) && rec->attempt == l->attempt;
+}
+
+/* So much of the output its worker keeps when its disk takes it. */
+static uint64_t bytes_to_keep(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
+    const Chronos__V1__JobSpec *spec =
+        chronos__v1__job_spec__unpack(arena_pb(&l->api->scratch), rec->spec.len, rec->spec.data);
+    uint64_t limit = spec ? spec->output_limit_bytes : 0;
+
+    return limit > 0 ? MIN(limit, rec->output_bytes) : rec->output_bytes;
+}
+
+static uint64_t tail_begin(const Chronos__Internal__V1__JobRecord *rec) {
+    return rec->output_bytes - MIN(rec->output_bytes, (uint64_t) rec->output_tail.len);
+}
+
+/* What the worker does not have: the end of the output that came with the result. */
+static void send_tail(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
+    struct slice tail = slice_of(rec->output_tail.data, rec->output_tail.len);
+    uint64_t skip = l->offset - MIN(l->offset, tail_begin(rec));
+
+    l->offset = MAX(l->offset, tail_begin(rec));
+    skip = MIN(skip, (uint64_t) tail.len); /* the client has, or does not want, the first of it */
+    tail = slice_of(tail.data + skip, tail.len - skip);
+    if (send_message(l, tail, /* end= */ true, /* tail_only= */ true) >= 0)
+        finish(l);
+}
+
+static void send_end(struct api_logs *l, bool end) {
+    if (send_message(l, slice_of(NULL, 0), end, /* tail_only= */ false) >= 0)
+        finish(l);
+}
+
+static void resolve(struct api_logs *l);
+
+/* The state knows that the attempt has ended, and the worker has no more of it. */
+static void conclude(struct api_logs *l) {
+    const Chronos__Internal__V1__JobRecord *rec = read_record(l);
+
+    if (!rec)
+        return;
+    if (is_result_of(l, rec) && l->offset < bytes_to_keep(l, rec)) {
+        send_tail(l, rec);
+    } else if (l->latest && l->follow && !l->sent && !convert_is_terminal(rec->state)) {
+        l->attempt = 0; /* it was given back before it wrote anything: the next one is wanted */
+        resolve(l);
+    } else {
+        send_end(l, /* end= */ true);
+    }
+}
+
+static bool has_ended(const struct api_logs *l) {
+    const struct fsm_job *job = fsm_job_find(replica_fsm(l->api->replica), l->seq);
+
+    return !job || job->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ||
+           job->attempt != l->attempt;
+}
+
+/* The worker has no more. It knows of the attempt's end before the log does; the client hears of it
+ * when GetJob knows it, too. */
+static void worker_is_done(struct api_logs *l) {
+    if (l->over || (l->follow && has_ended(l)))
+        conclude(l);
+    else if (!l->follow) /* what it has written so far; more may have come since */
+        send_end(l, /* end= */ false);
+    else
+        logs_set_state(l, LOGS_SETTLING);
+}
+
+static void unavailable(struct api_logs *l, const char *why, bool nothing_kept) {
+    const Chronos__Internal__V1__JobRecord *rec;
+
+    if (nothing_kept && !l->over) {
+        worker_is_done(l);
+        return;
+    }
+    rec = read_record(l);
+    if (!rec)
+        return;
+    if (is_result_of(l, rec)) {
+        bool silent =
+            rec->output_bytes == 0 &&
+            rec->failure_reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+
+        if (silent)
+            send_end(l, /* end= */ true);
+        else
+            send_tail(l, rec);
+        return;
+    }
+    logs_set_state(l, LOGS_ENDED);
+    if (nothing_kept)
+        api_fail(l->call, RPC_NOT_FOUND,
+                 "attempt: worker %s keeps no output of attempt %" PRIu32
+                 ": it wrote none, or that was too long ago",
+                 l->worker_id, l->attempt);
+    else
+        api_fail_because(l->call, RPC_UNAVAILABLE, RPC_REASON_UNREACHABLE,
+                         "the output of attempt %" PRIu32 " cannot be had: %s", l->attempt, why);
+}
+
+/* ---- the fetch ------------------------------------------------------------------------------- */
+
+/* What the client lacks of @chunk, up to where the tail in the result is the better copy. */
+static struct slice clip(struct api_logs *l, const struct logs_chunk *chunk) {
+    struct slice data = chunk->data;
+    uint64_t skip, room;
+
+    if (chunk->offset > l->offset)
+        l->offset = chunk->offset; /* beyond what the worker kept */
+    skip = MIN(l->offset - chunk->offset, (uint64_t) data.len);
+    if (data.len > 0)
+        data = slice_of(data.data + skip, data.len - skip);
+    room = l->tail_from - MIN(l->tail_from, l->offset);
+    return slice_of(data.data, MIN((uint64_t) data.len, room));
+}
+
+static void on_chunk(void *arg, const struct logs_chunk *chunk) {
+    struct api_logs *l = arg;
+    bool done = chunk->end;
+    struct slice data;
+    int r = 0;
+
+    if (chunk->end)
+        l->fetch = NULL;
+    if (l->state != LOGS_FETCHING)
+        return; /* blocked: on_writable fetches this again; ended: nobody wants it */
+    if (chunk->end && chunk->error) {
+        unavailable(l, chunk->error, chunk->nothing_kept);
+        return;
+    }
+    l->index = replica_applied(l->api->replica);
+    data = clip(l, chunk);
+    if (data.len > 0)
+        r = send_message(l, data, /* end= */ false, /* tail_only= */ false);
+    if (r < 0)
+        return;
+    done = done || l->offset >= l->tail_from;
+    if (!done) {
+        if (r > 0)
+            logs_set_state(l, LOGS_BLOCKED);
+        return;
+    }
+    if (l->fetch)
+        logs_close(TAKE_PTR(l->fetch));
+    worker_is_done(l);
+}
+
+/* Open the fetch at the client's offset; FETCHING. */
+static void fetch(struct api_logs *l) {
+    struct logs_stream *opened = NULL;
+    int r;
+
+    ASSERT(!l->fetch);
+    logs_set_state(l, LOGS_FETCHING);
+    if (l->offset >= l->tail_from) {
+        worker_is_done(l);
+        return;
+    }
+    r = logs_open(l->api->replica, l->worker_id, l->seq, l->attempt, l->fencing_token, l->offset,
+                  l->follow && !l->over, on_chunk, l, &opened);
+    if (r == 0) {
+        l->fetch = opened;
+        return;
+    }
+    if (r == REPLICA_REFUSED) {
+        unavailable(l, "its worker is not connected", false);
+        return;
+    }
+    logs_set_state(l, LOGS_ENDED);
+    if (r > 0)
+        api_fail_status(l->call, STATUS_READ, (enum replica_status) r);
+    else
+        api_fail_memory(l->call);
+}
+
+void logs_on_writable(struct api_call *call) {
+    struct api_logs *l = call->data;
+
+    if (!l || l->state != LOGS_BLOCKED)
+        return;
+    if (l->fetch)
+        logs_close(l->fetch);
+    l->fetch = NULL;
+    fetch(l);
+}
+
+/* ---- finding the attempt --------------------------------------------------------------------- */
+
+static void no_such_attempt(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
+    uint32_t first = rec->attempt;
+
+    if (rec->attempt == 0) {
+        logs_set_state(l, LOGS_ENDED);
+        api_fail(l->call, RPC_NOT_FOUND, "attempt: the job has not had any yet");
+        return;
+    }
+    if (rec->earlier && rec->earlier->n_items > 0)
+        first = MIN(first, rec->earlier->items[0]->attempt);
+    logs_set_state(l, LOGS_ENDED);
+    api_fail(l->call, RPC_NOT_FOUND,
+             "attempt: %" PRIu32 " was asked for; the job has had %" PRIu32
+             ", the first that is still known is %" PRIu32,
+             l->attempt, rec->attempt, first);
+}
+
+/* The job has not begun the attempt that is wanted. */
+static void not_begun(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
+    if (convert_is_terminal(rec->state)) {
+        if (l->attempt > 0)
+            no_such_attempt(l, rec);
+        else
+            send_end(l, /* end= */ true); /* cancelled before it ran: there will be none */
+    } else if (l->follow) {
+        if (l->state != LOGS_PENDING)
+            logs_set_state(l, LOGS_PENDING);
+    } else if (l->attempt > 0) {
+        no_such_attempt(l, rec);
+    } else {
+        send_end(l, /* end= */ false);
+    }
+}
+
+static const Chronos__V1__EarlierAttempt *find_earlier(const Chronos__Internal__V1__JobRecord *rec,
+                                                       uint32_t attempt) {
+    for (size_t i = 0; rec->earlier && i < rec->earlier->n_items; i++)
+        if (rec->earlier->items[i]->attempt == attempt)
+            return rec->earlier->items[i];
+    return NULL;
+}
+
+static void fetch_from(struct api_logs *l, const char *worker_id, uint64_t fencing_token) {
+    l->fencing_token = fencing_token;
+    (void) snprintf(l->worker_id, sizeof(l->worker_id), "%s", worker_id);
+    fetch(l);
+}
+
+/* Of a result that its worker's disk did not take whole, the tail is taken as early as possible:
+ * the worker's copy may end with a line that says so. */
+static void fetch_newest(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
+    l->over = rec->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
+    l->tail_from = UINT64_MAX;
+    if (is_result_of(l, rec) && rec->output_truncated && bytes_to_keep(l, rec) == rec->output_bytes)
+        l->tail_from = tail_begin(rec);
+    fetch_from(l, rec->worker_id, rec->fencing_token);
+}
+
+/* Look at the record and do what it allows: fetch, wait, or end. */
+static void resolve(struct api_logs *l) {
+    const Chronos__Internal__V1__JobRecord *rec = read_record(l);
+    const Chronos__V1__EarlierAttempt *earlier;
+    uint32_t wanted = l->attempt;
+
+    if (!rec)
+        return;
+    if (wanted == 0) {
+        wanted = rec->attempt;
+        /* The last one is over; the one to follow is the next. */
+        if (rec->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING && l->follow)
+            wanted++;
+    }
+    if (wanted == 0 || wanted > rec->attempt) {
+        not_begun(l, rec);
+        return;
+    }
+    earlier = find_earlier(rec, wanted);
+    if (!earlier && (wanted < rec->attempt || rec->worker_id[0] == '\0')) {
+        no_such_attempt(l, rec);
+        return;
+    }
+    l->attempt = wanted;
+    if (!earlier) {
+        fetch_newest(l, rec);
+        return;
+    }
+    l->over = true;
+    l->tail_from = UINT64_MAX;
+    if (earlier->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED)
+        send_end(l, /* end= */ true); /* nothing of it has run */
+    else
+        fetch_from(l, earlier->worker_id, earlier->fencing_token);
+}
+
+void logs_on_events(struct api *a) {
+    for (struct api_logs *l = a->logs; l; l = l->next) {
+        const struct fsm_job *job;
+
+        if (l->state == LOGS_SETTLING && has_ended(l))
+            conclude(l);
+        if (l->state != LOGS_PENDING)
+            continue;
+        job = fsm_job_find(replica_fsm(a->replica), l->seq);
+        if (!job || job->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
+            resolve(l);
+    }
+}
+
+/* ---- the call -------------------------------------------------------------------------------- */
+
+static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
+    struct api_call *call = arg;
+    struct api_logs *l;
+
+    (void) index;
+    if (!api_resume(call))
+        return;
+    l = call->data;
+    if (status == REPLICA_OK) {
+        resolve(l);
+        return;
+    }
+    logs_set_state(l, LOGS_ENDED);
+    api_fail_status(call, STATUS_READ, status);
+}
+
+static struct api_logs *logs_new(struct api_call *call) {
+    struct api_logs *l = calloc(1, sizeof(*l));
+    struct api *a = call->api;
+
+    if (!l)
+        return NULL;
+    l->api = a;
+    l->call = call;
+    CHAIN_PUSH(a->logs, l);
+    a->logs_count++;
+    call->data = l;
+    return l;
+}
+
+void logs_on_call(struct api_call *call, void *request) {
+    const Chronos__V1__GetJobLogsRequest *req = request;
+    const struct api *a = call->api;
+    struct api_logs *l;
+    uint64_t seq;
+    int r;
+
+    if (a->logs_count >= a->o.logs_max) {
+        api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
+                         "this node serves at most %zu log streams", a->o.logs_max);
+        return;
+    }
+    if (api_job_id(call, req->job_id, &seq) != 0)
+        return;
+    l = logs_new(call);
+    if (!l) {
+        api_fail_memory(call);
+        return;
+    }
+    l->seq = seq;
+    l->attempt = req->attempt;
+    l->latest = req->attempt == 0;
+    l->offset = req->offset;
+    l->follow = req->follow;
+    r = replica_read(a->replica, call->deadline, on_barrier, api_wait(call));
+    if (r == 0)
+        return;
+    logs_set_state(l, LOGS_ENDED);
+    api_fail_unsent(call, STATUS_READ, r);
+}
+
+void logs_on_gone(struct api_call *call) {
+    struct api_logs *l = call->data;
+
+    if (!l)
+        return;
+    if (l->state != LOGS_ENDED)
+        logs_set_state(l, LOGS_ENDED);
+    logs_free(l);
+}
+
+void logs_stop(struct api *a) {
+    for (struct api_logs *l = a->logs; l; l = l->next) {
+        if (l->state == LOGS_ENDED)
+            continue;
+        logs_set_state(l, LOGS_ENDED);
+        api_fail_status(l->call, STATUS_READ, REPLICA_STOPPING);
+    }
+}

@@ -1,0 +1,309 @@
+/* QueueService: settings of queues, and what is in them.
+ * Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/access/access.h"
+#include "server/api/notify/notify_rule.h"
+#include "server/api/validate/validate_queue.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define PAGE_SIZE_DEFAULT 100
+#define PAGE_SIZE_MAX 1000
+
+/* A queue as clients see it, with all that it points to. */
+struct view {
+    Chronos__V1__Queue queue;
+    Chronos__V1__QueueSettings settings;
+    Chronos__V1__Rate rate;
+};
+
+/* @v is to stay where it is. 0 or negative. */
+static int view_of(struct api *a, const char *name, struct view *v) {
+    struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_queue *q = fsm_queue_find(f, name);
+    const struct fsm_queue_limits *l = q ? &q->limits : NULL;
+    Chronos__Internal__V1__QueueRecord *rec;
+
+    chronos__v1__queue__init(&v->queue);
+    chronos__v1__queue_settings__init(&v->settings);
+    chronos__v1__rate__init(&v->rate);
+    v->queue.name = (char *) (uintptr_t) name;
+    v->queue.settings = &v->settings;
+    if (!q)
+        return 0;
+    v->queue.running = q->running;
+    v->queue.pending = q->pending;
+    v->settings.max_running = l->max_running;
+    v->settings.max_running_per_key = l->max_running_per_key;
+    v->settings.fair = l->fair;
+    v->settings.max_pending = l->max_pending;
+    v->rate.starts = l->rate_starts;
+    v->rate.period_ms = l->rate_period_ms;
+    v->settings.rate = l->rate_starts > 0 ? &v->rate : NULL;
+    v->settings.remove_after_ms = l->remove_after_ms;
+    v->settings.keep_jobs_max = l->keep_jobs_max;
+    v->settings.keep_bytes_max = l->keep_bytes_max;
+    v->queue.paused = fsm_queue_paused(q, replica_wall(a->replica).ms);
+    if (!v->queue.paused && !l->notifies)
+        return 0;
+    if (fsm_read_queue(f, name, &a->scratch, &rec) != 0)
+        return -ENOENT;
+    if (l->notifies)
+        v->settings.notify = chronos__v1__notify_rule__unpack(arena_pb(&a->scratch),
+                                                              rec->notify.len, rec->notify.data);
+    if (l->notifies && !v->settings.notify)
+        return -ENOMEM;
+    if (!v->queue.paused)
+        return 0;
+    v->queue.paused_until_ms = l->paused_until_ms;
+    v->queue.pause_reason = rec->pause_reason;
+    return 0;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void on_changed(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+    Chronos__V1__SetQueueResponse resp = CHRONOS__V1__SET_QUEUE_RESPONSE__INIT;
+    struct view v;
+    int r;
+
+    if (!result)
+        return;
+    if (result->code != FSM_OK) {
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
+        return;
+    }
+    r = view_of(call->api, call->data, &v);
+    if (r < 0) {
+        api_fail_read(call, "a queue", r);
+        return;
+    }
+    resp.queue = &v.queue;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    struct errtext e;
+
+    if (validate_queue_name(body->name, &e) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+        return;
+    }
+    call->data = strdup(body->name);
+    call->data_free = free;
+    if (!call->data) {
+        api_fail_memory(call);
+        return;
+    }
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
+    cmd.set_queue = body;
+    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    api_propose(call, &cmd, 0, on_changed);
+}
+
+#define NOTIFY_BIT (1U << 30)
+
+static const struct {
+    const char *name;
+    uint32_t bit; /* of SetQueue.fields */
+} fields[] = {
+    {"max_running", 1U << 3},    {"max_running_per_key", 1U << 4},
+    {"fair", 1U << 5},           {"max_pending", 1U << 6},
+    {"rate", 1U << 7},           {"remove_after_ms", 1U << 14},
+    {"keep_jobs_max", 1U << 15}, {"keep_bytes_max", 1U << 16},
+    {"notify", NOTIFY_BIT},
+};
+#define PAUSE_BIT (1U << 9)
+
+/* 0: one of them is none. */
+static uint32_t bits_of(const Chronos__V1__SetQueueRequest *req) {
+    uint32_t bits = 0;
+
+    for (size_t i = 0; i < req->n_fields; i++) {
+        size_t k = 0;
+
+        while (k < ARRAY_LEN(fields) && strcmp(fields[k].name, req->fields[i]) != 0)
+            k++;
+        if (k == ARRAY_LEN(fields))
+            return 0;
+        bits |= fields[k].bit;
+    }
+    for (size_t k = 0; k < ARRAY_LEN(fields) && req->n_fields == 0; k++)
+        bits |= fields[k].bit;
+    return bits;
+}
+
+void queue_on_set(struct api_call *call, void *request) {
+    const Chronos__V1__SetQueueRequest *req = request;
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    const Chronos__V1__QueueSettings *s = req->settings;
+    struct errtext e;
+
+    if (!s) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "settings: is missing");
+        return;
+    }
+    body.fields = bits_of(req);
+    if (body.fields == 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "fields: must be of max_running, max_running_per_key, fair, max_pending, rate, "
+                 "remove_after_ms, keep_jobs_max, keep_bytes_max, notify");
+        return;
+    }
+    if (validate_queue_settings(s, &e) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+        return;
+    }
+    /* Older nodes know no such field: where there is nothing to set it is not named. */
+    if (!s->notify && fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL)
+        body.fields &= ~NOTIFY_BIT;
+    if ((body.fields & NOTIFY_BIT) &&
+        notify_rule_take(call, s->notify, "settings.notify", &body.notify) != 0)
+        return;
+    body.name = req->name;
+    body.max_running = s->max_running;
+    body.max_running_per_key = s->max_running_per_key;
+    body.fair = s->fair;
+    body.max_pending = s->max_pending;
+    body.rate_starts = s->rate ? s->rate->starts : 0;
+    body.rate_period_ms = s->rate ? s->rate->period_ms : 0;
+    body.remove_after_ms = s->remove_after_ms;
+    body.keep_jobs_max = s->keep_jobs_max;
+    body.keep_bytes_max = s->keep_bytes_max;
+    propose(call, &body);
+}
+
+void queue_on_pause(struct api_call *call, void *request) {
+    const Chronos__V1__PauseQueueRequest *req = request;
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "until_ms: must be in the future; 0 = until it is resumed");
+        return;
+    }
+    if (strlen(req->reason) > FSM_SCHEDULE_REASON_BYTES_MAX || validate_has_control(req->reason)) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "reason: must be at most 256 bytes without control characters");
+        return;
+    }
+    body.name = req->name;
+    body.fields = PAUSE_BIT;
+    body.paused = true;
+    body.paused_until_ms = req->until_ms;
+    body.pause_reason = req->reason;
+    propose(call, &body);
+}
+
+void queue_on_resume(struct api_call *call, void *request) {
+    const Chronos__V1__ResumeQueueRequest *req = request;
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    body.name = req->name;
+    body.fields = PAUSE_BIT;
+    propose(call, &body);
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+static void get(struct api_call *call, void *request) {
+    const Chronos__V1__GetQueueRequest *req = request;
+    Chronos__V1__GetQueueResponse resp = CHRONOS__V1__GET_QUEUE_RESPONSE__INIT;
+    struct view v;
+    int r = view_of(call->api, req->name, &v);
+
+    if (r < 0) {
+        api_fail_read(call, "a queue", r);
+        return;
+    }
+    resp.queue = &v.queue;
+    resp.index = call->index;
+    api_answer(call, &resp.base);
+}
+
+void queue_on_get(struct api_call *call, void *request) {
+    const Chronos__V1__GetQueueRequest *req = request;
+    struct errtext e;
+
+    if (validate_queue_name(req->name, &e) != 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    else
+        api_read(call, req->consistency, request, get);
+}
+
+/* 0 or negative. @found: one more than a page has, so that the last page is known for one. */
+static int fill_page(struct api *a, const struct fsm_queue **found, size_t count, size_t size,
+                     Chronos__V1__ListQueuesResponse *resp) {
+    size_t n = MIN(count, size);
+    struct view *views = arena_alloc(&a->scratch, (n + 1) * sizeof(*views));
+
+    resp->queues = arena_alloc(&a->scratch, (n + 1) * sizeof(*resp->queues));
+    if (!views || !resp->queues)
+        return -ENOMEM;
+    for (; resp->n_queues < n; resp->n_queues++) {
+        int r = view_of(a, found[resp->n_queues]->name, &views[resp->n_queues]);
+
+        if (r < 0)
+            return r;
+        resp->queues[resp->n_queues] = &views[resp->n_queues].queue;
+    }
+    if (count > size)
+        resp->next_page_token = found[size - 1]->name;
+    return 0;
+}
+
+/* Those behind @after that the caller may see, at most @most. */
+static size_t find(struct api_call *call, const char *after, const struct fsm_queue **found,
+                   size_t most) {
+    const struct fsm_token *t = access_token(call);
+    struct fsm *f = replica_fsm(call->api->replica);
+    size_t n = fsm_queues_list(f, after, found, most), kept = 0;
+
+    while (access_is_scoped(t) && n > kept) {
+        size_t seen = n;
+
+        after = found[n - 1]->name;
+        for (size_t i = kept; i < seen; i++)
+            if (access_sees_queue(t, found[i]->name))
+                found[kept++] = found[i];
+        n = kept;
+        if (kept < most)
+            n += fsm_queues_list(f, after, found + kept, most - kept);
+    }
+    return n;
+}
+
+static void list(struct api_call *call, void *request) {
+    const Chronos__V1__ListQueuesRequest *req = request;
+    Chronos__V1__ListQueuesResponse resp = CHRONOS__V1__LIST_QUEUES_RESPONSE__INIT;
+    size_t size = req->page_size ? req->page_size : PAGE_SIZE_DEFAULT, count;
+    const struct fsm_queue *found[PAGE_SIZE_MAX + 1];
+    int r;
+
+    count = find(call, req->page_token, found, size + 1);
+    r = fill_page(call->api, found, count, size, &resp);
+    if (r < 0) {
+        api_fail_read(call, "a queue", r);
+        return;
+    }
+    resp.index = call->index;
+    api_answer(call, &resp.base);
+}
+
+void queue_on_list(struct api_call *call, void *request) {
+    const Chronos__V1__ListQueuesRequest *req = request;
+    struct errtext e;
+
+    if (req->page_size > PAGE_SIZE_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "page_size: must be at most %d", PAGE_SIZE_MAX);
+    else if (req->page_token[0] != '\0' && validate_queue_name(req->page_token, &e) != 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "page_token: is not one of a page before");
+    else
+        api_read(call, req->consistency, request, list);
+}

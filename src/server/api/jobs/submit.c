@@ -1,0 +1,364 @@
+/* SubmitJob and SubmitJobs.
+ *
+ * What it is: request -> checked -> one log entry -> answer once it is committed and applied here.
+ * The hot path of the server: one decode, one encode (submit_encode.c).
+ * An item of SubmitJobs that is refused fails alone; the others are submitted.
+ * Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/access/audit.h"
+#include "server/api/jobs/submit_encode.h"
+#include "server/api/validate/validate_job.h"
+#include "lib/domain/job_id.h"
+#include "lib/codec/wire.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define REPLY_BYTES_MAX 64
+#define REPLY_JOB_IDS 4 /* field of SubmitJobResponse */
+
+/* ---- what the state machine said ------------------------------------------------------------- */
+
+/* The status of one item; @ret_text is set unless it is OK. */
+static enum rpc_code result_code(const struct fsm_result *res, struct errtext *ret_text) {
+    char id[JOB_ID_BYTES_MAX];
+
+    ASSERT(res);
+    switch (res->code) {
+    case FSM_OK:
+    case FSM_EXISTING:
+        return RPC_OK;
+    case FSM_KEY_CONFLICT:
+        if (res->job_seq > 0) {
+            job_id_format(res->job_seq, id);
+            errtext_set(ret_text,
+                        "idempotency_key: was used with another request, which became job %s", id);
+        } else {
+            errtext_set(ret_text, "idempotency_key: was used with another request");
+        }
+        return RPC_ALREADY_EXISTS;
+    case FSM_UNIQUE_TAKEN:
+        job_id_format(res->job_seq, id);
+        errtext_set(ret_text, "spec.unique.key: job %s has it and has not ended", id);
+        return RPC_ALREADY_EXISTS;
+    case FSM_QUEUE_FULL:
+        errtext_set(ret_text,
+                    "not submitted: as many jobs wait in its queue as it may hold "
+                    "(max_pending); safe to retry later");
+        return RPC_RESOURCE_EXHAUSTED;
+    case FSM_NOT_FOUND:
+        if (res->job_seq > 0) {
+            job_id_format(res->job_seq, id);
+            errtext_set(ret_text, "spec.after: there is no job %s (any more)", id);
+        } else {
+            errtext_set(ret_text,
+                        "spec.after: \"#0\" is the first job of the same call, if that was "
+                        "accepted; others are named by their ids");
+        }
+        return RPC_NOT_FOUND;
+    case FSM_REFUSED:
+        errtext_set(ret_text, "%s", res->reason ? res->reason : "spec: refused");
+        return RPC_FAILED_PRECONDITION;
+    case FSM_TERMINAL:
+    case FSM_NOT_PENDING:
+    case FSM_WORKER_GONE:
+    case FSM_STALE:
+    case FSM_WORKER_DRAINING:
+    case FSM_WORK_PAUSED:
+    case FSM_QUEUE_CLOSED:
+    case FSM_NAME_TAKEN:
+    case FSM_VERSION_MISMATCH:
+    case FSM_PARTIAL:
+        break;
+    }
+    errtext_set(ret_text, "unexpected result %d of a submit", (int) res->code);
+    return RPC_INTERNAL;
+}
+
+/* ---- SubmitJob ------------------------------------------------------------------------------- */
+
+/* @head, and the ids of all jobs that the submit made. */
+static struct bytes *with_ids(const uint8_t *head, size_t head_bytes,
+                              const struct fsm_result *res) {
+    struct bytes *b = bytes_new(head_bytes + (res->more_jobs + 1) * (JOB_ID_BYTES_MAX + 2));
+    uint8_t *p;
+
+    if (!b)
+        return NULL;
+    memcpy(b->data, head, head_bytes);
+    p = b->data + head_bytes;
+    for (uint64_t i = 0; i <= res->more_jobs; i++) {
+        char id[JOB_ID_BYTES_MAX];
+
+        job_id_format(res->job_seq + i, id);
+        p = wire_put_bytes(p, REPLY_JOB_IDS, slice_of(id, strlen(id)));
+    }
+    ASSERT(p <= b->data + b->len);
+    b->len = (uint32_t) (p - b->data);
+    return b;
+}
+
+/* chronos.v1.SubmitJobResponse. Written by hand because every submit ends here. */
+static struct bytes *encode_reply(const struct fsm_result *res, uint64_t index) {
+    uint8_t raw[REPLY_BYTES_MAX];
+    uint8_t *p = raw;
+    char id[JOB_ID_BYTES_MAX];
+
+    job_id_format(res->job_seq, id);
+    p = wire_put_bytes(p, 1, slice_of(id, strlen(id)));
+    *p++ = 2 << 3 | WIRE_VARINT;
+    p = wire_put_varint(p, index);
+    if (res->code == FSM_EXISTING) {
+        *p++ = 3 << 3 | WIRE_VARINT;
+        *p++ = 1;
+    }
+    ASSERT(p <= raw + sizeof(raw));
+    return res->more_jobs > 0 ? with_ids(raw, (size_t) (p - raw), res)
+                              : bytes_copy(raw, (size_t) (p - raw));
+}
+
+static void on_job_done(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *item = api_result(call, res);
+    struct errtext text;
+    enum rpc_code code;
+
+    if (!item)
+        return;
+    code = result_code(item, &text);
+    if (code == RPC_RESOURCE_EXHAUSTED)
+        api_fail_for_now(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_QUEUE_FULL, text.s);
+    else if (code != RPC_OK)
+        api_fail(call, code, "%s", text.s);
+    else
+        api_reply(call, encode_reply(item, res->index));
+}
+
+/* Encode and propose; fails the call when that cannot be. */
+static void propose(struct api_call *call, const struct submit_item *items, size_t count,
+                    api_proposed_fn *done) {
+    char submitter[FSM_AUDIT_NAME_BYTES_MAX + 1];
+    struct bytes *command = NULL;
+    unsigned flags = REPLICA_RETRY_SAFE;
+    int r;
+
+    for (size_t i = 0; i < count; i++) {
+        /* Without a key a second proposal would be a second job. */
+        if (items[i].key[0] == '\0')
+            flags = 0;
+    }
+    r = submit_encode(items, count, audit_submitter(call, submitter), &command);
+    if (r == 0)
+        api_propose_encoded(call, command, flags, done);
+    else
+        api_fail_error(call, r);
+}
+
+/* The call begins anew: api_look_again(). */
+enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
+
+/* 0; VALIDATE_BAD with its text; LOOKS_AGAIN; -ENOMEM. */
+static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest *req,
+                      struct submit_item *ret, struct errtext *reterr) {
+    struct api *a = call->api;
+    int r;
+
+    r = validate_job_key(req->idempotency_key, reterr);
+    if (r != 0)
+        return r;
+    r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
+    if (r != 0)
+        return r;
+    if (validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr) != 0)
+        return api_look_again(call) ? LOOKS_AGAIN : VALIDATE_BAD;
+    ret->spec = req->spec;
+    ret->key = req->idempotency_key;
+    return 0;
+}
+
+void submit_on_job(struct api_call *call, void *request) {
+    struct submit_item item;
+    struct errtext e;
+    int r = check_item(call, request, &item, &e);
+
+    if (r == LOOKS_AGAIN)
+        return;
+    if (r > 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    else if (r < 0)
+        api_fail_memory(call);
+    else
+        propose(call, &item, 1, on_job_done);
+}
+
+/* ---- SubmitJobs ------------------------------------------------------------------------------ */
+
+/* What stands between the request and its answer: which items were refused here, and why. */
+struct batch {
+    size_t count;
+    size_t submitted;
+    char *refused[]; /* per item: owned text, NULL = was submitted */
+};
+
+static void batch_free(void *data) {
+    struct batch *b = data;
+
+    for (size_t i = 0; i < b->count; i++)
+        free(b->refused[i]);
+    free(b);
+}
+
+static char *id_in(struct arena *arena, uint64_t seq) {
+    char *id = arena_alloc(arena, JOB_ID_BYTES_MAX);
+
+    if (id)
+        job_id_format(seq, id);
+    return id;
+}
+
+/* One item's result in @arena; NULL when memory is out. */
+static Chronos__V1__SubmitJobResult *batch_result(struct arena *arena, char *refused,
+                                                  const struct fsm_result *res) {
+    Chronos__V1__SubmitJobResult *out = arena_alloc(arena, sizeof(*out));
+    struct errtext text;
+
+    if (!out)
+        return NULL;
+    chronos__v1__submit_job_result__init(out);
+    if (refused) {
+        out->code = RPC_INVALID_ARGUMENT;
+        out->message = refused;
+        return out;
+    }
+    out->code = (int32_t) result_code(res, &text);
+    if (out->code != RPC_OK) {
+        out->message = arena_strdup(arena, text.s);
+        return out->message ? out : NULL;
+    }
+    out->existing = res->code == FSM_EXISTING;
+    out->job_id = id_in(arena, res->job_seq);
+    if (!out->job_id)
+        return NULL;
+    if (res->more_jobs == 0)
+        return out;
+    out->job_ids = arena_alloc(arena, (res->more_jobs + 1) * sizeof(*out->job_ids));
+    for (; out->job_ids && out->n_job_ids <= res->more_jobs; out->n_job_ids++) {
+        out->job_ids[out->n_job_ids] = id_in(arena, res->job_seq + out->n_job_ids);
+        if (!out->job_ids[out->n_job_ids])
+            return NULL;
+    }
+    return out->job_ids ? out : NULL;
+}
+
+static struct bytes *batch_encode(struct api *a, const struct batch *b,
+                                  const struct fsm_result *results, uint64_t index) {
+    Chronos__V1__SubmitJobsResponse resp = CHRONOS__V1__SUBMIT_JOBS_RESPONSE__INIT;
+    size_t next = 0;
+
+    arena_clear(&a->scratch);
+    resp.results = arena_alloc(&a->scratch, b->count * sizeof(*resp.results));
+    if (!resp.results)
+        return NULL;
+    for (size_t i = 0; i < b->count; i++) {
+        const struct fsm_result *res = b->refused[i] ? NULL : &results[next++];
+
+        resp.results[i] = batch_result(&a->scratch, b->refused[i], res);
+        if (!resp.results[i])
+            return NULL;
+    }
+    resp.n_results = b->count;
+    resp.index = index;
+    return api_pack(&resp.base);
+}
+
+static void on_jobs_done(struct api_call *call, const struct replica_proposed *res) {
+    const struct batch *b = call->data;
+
+    if (res->output->results_count != b->submitted)
+        api_fail(call, RPC_INTERNAL, "a submit of %zu jobs gave %zu results", b->submitted,
+                 res->output->results_count);
+    else
+        api_reply(call, batch_encode(call->api, b, res->output->results, res->index));
+}
+
+/* Places in the call -> places in the command, which has only what was accepted. 0, or
+ * VALIDATE_BAD; -ENOMEM. */
+static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct batch *b, size_t at,
+                       struct errtext *reterr) {
+    for (size_t i = 0; spec && i < spec->n_after; i++) {
+        size_t to = 0, from = validate_job_place(spec->after[i]);
+        char *text;
+
+        if (from == VALIDATE_NO_PLACE)
+            continue;
+        if (from >= at || b->refused[from]) {
+            errtext_set(reterr, "spec.after[%zu]: %s is %s", i, spec->after[i],
+                        from >= at ? "no job before this one in the call"
+                                   : "a job that was refused");
+            return VALIDATE_BAD;
+        }
+        for (size_t k = 0; k < from; k++)
+            to += b->refused[k] == NULL;
+        text = arena_alloc(&a->scratch, VALIDATE_PLACE_BYTES);
+        if (!text)
+            return -ENOMEM;
+        (void) snprintf(text, VALIDATE_PLACE_BYTES, "#%zu", to);
+        spec->after[i] = text;
+    }
+    return 0;
+}
+
+/* Check all items: those that are fine go to @items. 0, LOOKS_AGAIN or -ENOMEM. */
+static int batch_check(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
+                       struct batch *b, struct submit_item *items) {
+    for (size_t i = 0; i < req->n_jobs; i++) {
+        struct errtext e;
+        int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
+
+        if (r == 0)
+            r = check_item(call, req->jobs[i], &items[b->submitted], &e);
+
+        if (r < 0 || r == LOOKS_AGAIN)
+            return r;
+        if (r == 0) {
+            b->submitted++;
+            continue;
+        }
+        b->refused[i] = strdup(e.s);
+        if (!b->refused[i])
+            return -ENOMEM;
+    }
+    return 0;
+}
+
+void submit_on_jobs(struct api_call *call, void *request) {
+    const Chronos__V1__SubmitJobsRequest *req = request;
+    struct api *a = call->api;
+    struct submit_item *items;
+    struct batch *b;
+    int r;
+
+    if (req->n_jobs == 0 || req->n_jobs > a->o.jobs_per_call_max) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "jobs: must have 1 to %zu elements, has %zu",
+                 a->o.jobs_per_call_max, req->n_jobs);
+        return;
+    }
+    items = arena_alloc(&a->scratch, req->n_jobs * sizeof(*items));
+    b = calloc(1, sizeof(*b) + req->n_jobs * sizeof(b->refused[0]));
+    if (b) {
+        b->count = req->n_jobs;
+        call->data = b;
+        call->data_free = batch_free;
+    }
+    r = items && b ? batch_check(call, req, b, items) : -ENOMEM;
+    if (r == LOOKS_AGAIN)
+        return;
+    if (r < 0)
+        api_fail_memory(call);
+    else if (b->submitted > 0)
+        propose(call, items, b->submitted, on_jobs_done);
+    else /* nothing for the log; the answer reflects what is applied here */
+        api_reply(call, batch_encode(a, b, NULL, replica_applied(a->replica)));
+}

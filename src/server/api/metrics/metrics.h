@@ -1,0 +1,31 @@
+/* What a node tells a Prometheus server: one page of text.
+ *
+ * Three kinds of series, so that sums over all nodes are right (docs/adr/0043-metrics.md):
+ * those of the node itself; counters of what happens in the cluster, where each event counts on the
+ * node that led then, all nodes having the series; and what is in the cluster, from the leader
+ * only. Nothing is counted here: the figures are kept as things happen, so a page costs the same
+ * however many jobs and schedules there are.
+ *
+ * To add a series: metrics_gauge() or metrics_counter() with its name and a line of help, and its
+ * values behind it, in one of the functions of metrics*.c; a row in docs/operations.md.
+ * Private to api/. Thread: the loop's. */
+#pragma once
+
+#include "server/api/metrics/metrics_text.h"
+
+#include <protobuf-c/protobuf-c.h>
+
+struct api;
+
+/* Append the page to @out. 0; -ENOMEM; ERR_LIMIT. */
+int metrics_write(struct api *a, struct buf *out) _must_check_;
+
+/* ---- its parts --------------------------------------------------------------------------------
+ */
+
+#define METRICS_WORD_BYTES 48
+/* FAILURE_REASON_EXIT_CODE as "exit_code". */
+const char *metrics_word(const ProtobufCEnumDescriptor *d, int value, char ret[METRICS_WORD_BYTES]);
+
+void metrics_jobs(struct api *a, struct metrics_text *t);    /* metrics_jobs.c */
+void metrics_cluster(struct api *a, struct metrics_text *t); /* metrics_cluster.c */

@@ -1,0 +1,153 @@
+/* Schedules, workers, members. See metrics.h. */
+#include "server/api/metrics/metrics.h"
+
+#include "server/api/api_impl.h"
+#include "core/controllers/backups.h"
+#include "core/controllers/figures.h"
+#include "core/controllers/leases.h"
+#include "core/node/duty.h"
+#include "core/node/figures.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* Named on a page: each is a read of the state. */
+#define TROUBLES_MAX 200
+
+/* ---- what has happened: on all nodes --------------------------------------------------------- */
+
+/* All reasons have a value from the start: ticks that were missed while there was no leader are
+ * the first that a new one decides, and must be seen as an increase. */
+static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text *t) {
+    const ProtobufCEnumDescriptor *d = &chronos__v1__tick_reason__descriptor;
+    char word[METRICS_WORD_BYTES];
+
+    for (unsigned i = 0; i < d->n_values; i++) {
+        int reason = d->values[i].value;
+
+        /* What was not run has its reasons from WINDOW on. */
+        if (reason > 0 && (reason < CHRONOS__V1__TICK_REASON__TICK_REASON_WINDOW) == fired)
+            metrics_value(t,
+                          METRICS_LABELS("outcome", fired ? "fired" : "skipped", "reason",
+                                         metrics_word(d, reason, word)),
+                          counts[reason]);
+    }
+}
+
+static void put_ticks(const struct api *a, struct metrics_text *t) {
+    const struct tick_figures *f = figures_of_ticks(a->replica);
+
+    metrics_counter(t, "chronos_ticks_total",
+                    "Ticks of schedules, by whether they ran and why; the reasons are those of "
+                    "\"chronos schedule history\".");
+    put_outcomes(f->fired, true, t);
+    put_outcomes(f->not_run, false, t);
+    metrics_histogram(t, "chronos_tick_lateness_seconds",
+                      "How long after their instant ticks ran that waited for nothing else.");
+    metrics_buckets(t, NULL, &f->late, &buckets_late);
+}
+
+/* ---- what is: on the leader -------------------------------------------------------------------
+ */
+
+static void put_schedules(const struct api *a, struct metrics_text *t) {
+    const struct fsm *f = replica_fsm(a->replica);
+    uint64_t paused = fsm_schedules_paused(f);
+    struct fsm_schedules_pause all;
+    struct fsm_work_pause work;
+
+    fsm_schedules_pause(f, &all);
+    fsm_work_pause(f, &work);
+    metrics_gauge(t, "chronos_schedules", "Schedules, by whether they are paused themselves.");
+    metrics_value(t, METRICS_LABELS("state", "active"), fsm_schedules_count(f) - paused);
+    metrics_value(t, METRICS_LABELS("state", "paused"), paused);
+    metrics_gauge(t, "chronos_paused",
+                  "1 while all schedules, or all work of the cluster, is paused.");
+    metrics_value(t, METRICS_LABELS("what", "schedules"),
+                  all.paused && (all.until_ms == 0 || replica_wall(a->replica).ms < all.until_ms));
+    metrics_value(t, METRICS_LABELS("what", "work"), work.paused);
+}
+
+/* What is wrong with schedules has their names: whoever is told must not look for them. */
+static void put_troubles(const struct api *a, struct metrics_text *t) {
+    struct fsm *f = replica_fsm(a->replica);
+    struct fsm_trouble *found = calloc(TROUBLES_MAX, sizeof(*found));
+    size_t n = 0, pos = 0;
+
+    if (!found) {
+        t->error = -ENOMEM;
+        return;
+    }
+    while (n < TROUBLES_MAX && fsm_schedule_next_trouble(f, &pos, &found[n]) == 0)
+        n++;
+    metrics_gauge(
+        t, "chronos_schedules_unwell",
+        "Schedules that \"chronos check\" would name: broken, late, alarmed or with missed "
+        "ticks.");
+    metrics_value(t, NULL, fsm_schedules_unwell(f));
+    metrics_gauge(t, "chronos_schedule_broken_since_timestamp_seconds",
+                  "Since when the runs of the schedule fail; only while they do.");
+    for (size_t i = 0; i < n; i++)
+        if (found[i].broken_since_ms > 0)
+            metrics_ms(t, METRICS_LABELS("schedule", found[i].name), found[i].broken_since_ms);
+    metrics_gauge(
+        t, "chronos_schedule_late",
+        "1 while a run of the schedule has not begun or ended when it should have, or takes "
+        "too long.");
+    for (size_t i = 0; i < n; i++)
+        if (found[i].late)
+            metrics_value(t, METRICS_LABELS("schedule", found[i].name), 1);
+    free(found);
+}
+
+/* Bounded: there are at most FSM_WORKERS_MAX, and usually a few. */
+static void put_workers(const struct api *a, struct metrics_text *t) {
+    static const char *const states[] = {"live",    "draining",    "held_off",
+                                         "awaited", "unreachable", "lost"};
+    uint64_t counts[ARRAY_LEN(states)] = {0}, busy = 0, free_slots = 0;
+
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(a->replica)); w; w = w->next) {
+        const char *state = leases_state(a->replica, w);
+        size_t i = 0;
+
+        while (i + 1 < ARRAY_LEN(states) && strcmp(states[i], state) != 0)
+            i++;
+        counts[i]++;
+        busy += w->running;
+        free_slots += i == 0 && w->slots > w->running ? w->slots - w->running : 0;
+    }
+    metrics_gauge(t, "chronos_workers", "Workers, by the states of \"chronos cluster status\".");
+    for (size_t i = 0; i < ARRAY_LEN(states); i++)
+        metrics_value(t, METRICS_LABELS("state", states[i]), counts[i]);
+    metrics_gauge(t, "chronos_worker_slots",
+                  "Attempts that workers have, and that the live ones could take beside them.");
+    metrics_value(t, METRICS_LABELS("state", "busy"), busy);
+    metrics_value(t, METRICS_LABELS("state", "free"), free_slots);
+}
+
+static void put_members(const struct api *a, struct metrics_text *t) {
+    const struct backup_known *backup = backups_last(a->replica);
+    struct replica_figures f;
+
+    replica_figures(a->replica, &f);
+    metrics_gauge(t, "chronos_nodes",
+                  "Members of the cluster, by whether the leader reaches them.");
+    metrics_value(t, METRICS_LABELS("state", "up"), f.nodes_up);
+    metrics_value(t, METRICS_LABELS("state", "down"), f.nodes - f.nodes_up);
+    if (!backup)
+        return;
+    metrics_gauge(t, "chronos_backup_timestamp_seconds",
+                  "When the newest backup was written that the cluster made by itself.");
+    metrics_ms(t, NULL, backup->at_ms);
+}
+
+void metrics_cluster(struct api *a, struct metrics_text *t) {
+    put_ticks(a, t);
+    if (!replica_is_leader(a->replica))
+        return;
+    put_schedules(a, t);
+    put_troubles(a, t);
+    put_workers(a, t);
+    put_members(a, t);
+}

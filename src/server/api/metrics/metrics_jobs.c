@@ -1,0 +1,165 @@
+/* Jobs by queue. See metrics.h, and core/fsm/jobs/tally.h, which counts. */
+#include "server/api/metrics/metrics.h"
+
+#include "server/api/api_impl.h"
+#include "core/node/duty.h"
+
+#define EXIT_CODE CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE
+
+typedef void put_row(const struct api *a, const struct fsm_tally *row, const char *queue,
+                     struct metrics_text *t);
+
+/* The last row is that of all queues without one of their own. No queue can be called as it is. */
+static void each(const struct api *a, struct metrics_text *t, put_row *put) {
+    const struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_tally *row;
+
+    for (size_t i = 0; (row = fsm_tally_at(f, i)); i++)
+        if (!row->is_rest || row->submitted + row->pending + row->running > 0)
+            put(a, row, row->is_rest ? "(other)" : row->name, t);
+}
+
+/* ---- what has happened: on all nodes --------------------------------------------------------- */
+
+static void put_submitted(const struct api *a, const struct fsm_tally *row, const char *queue,
+                          struct metrics_text *t) {
+    (void) a;
+    metrics_value(t, METRICS_LABELS("queue", queue), row->submitted);
+}
+
+/* The usual outcomes are there from the start, so that the first one is seen as an increase. */
+static void put_finished(const struct api *a, const struct fsm_tally *row, const char *queue,
+                         struct metrics_text *t) {
+    char word[METRICS_WORD_BYTES];
+
+    (void) a;
+    metrics_value(t, METRICS_LABELS("queue", queue, "outcome", "completed", "reason", ""),
+                  row->completed);
+    metrics_value(t, METRICS_LABELS("queue", queue, "outcome", "cancelled", "reason", ""),
+                  row->cancelled);
+    for (int i = 0; i < FSM_TALLY_REASONS; i++)
+        if (row->failed[i] > 0 || i == (int) EXIT_CODE)
+            metrics_value(
+                t,
+                METRICS_LABELS("queue", queue, "outcome", "failed", "reason",
+                               metrics_word(&chronos__v1__failure_reason__descriptor, i, word)),
+                row->failed[i]);
+}
+
+static void put_repeated(const struct api *a, const struct fsm_tally *row, const char *queue,
+                         struct metrics_text *t) {
+    static const char *const reasons[] = {
+        [FSM_AGAIN_FAILED] = "failed",
+        [FSM_AGAIN_LOST] = "worker_lost",
+        [FSM_AGAIN_GIVEN_BACK] = "given_back",
+    };
+
+    (void) a;
+    for (size_t i = 0; i < FSM_AGAIN_COUNT; i++)
+        metrics_value(t, METRICS_LABELS("queue", queue, "reason", reasons[i]), row->again[i]);
+}
+
+static void put_wait(const struct api *a, const struct fsm_tally *row, const char *queue,
+                     struct metrics_text *t) {
+    (void) a;
+    if (buckets_count(&row->wait) > 0)
+        metrics_buckets(t, METRICS_LABELS("queue", queue), &row->wait, &buckets_long);
+}
+
+static void put_run(const struct api *a, const struct fsm_tally *row, const char *queue,
+                    struct metrics_text *t) {
+    (void) a;
+    if (buckets_count(&row->run) > 0)
+        metrics_buckets(t, METRICS_LABELS("queue", queue), &row->run, &buckets_long);
+}
+
+static void put_events(const struct api *a, struct metrics_text *t) {
+    metrics_counter(t, "chronos_jobs_submitted_total",
+                    "Jobs that came to the queue, runs of schedules included.");
+    each(a, t, put_submitted);
+    metrics_counter(t, "chronos_jobs_finished_total",
+                    "Jobs that have ended, by outcome and why they failed.");
+    each(a, t, put_finished);
+    metrics_counter(t, "chronos_attempts_repeated_total",
+                    "Attempts that did not end their job, which is tried again.");
+    each(a, t, put_repeated);
+    metrics_histogram(t, "chronos_job_wait_seconds",
+                      "From when a job could start until a worker got it.");
+    each(a, t, put_wait);
+    metrics_histogram(t, "chronos_job_run_seconds",
+                      "How long attempts ran whose end their worker told.");
+    each(a, t, put_run);
+}
+
+/* ---- what is: on the leader -------------------------------------------------------------------
+ */
+
+static void put_states(const struct api *a, const struct fsm_tally *row, const char *queue,
+                       struct metrics_text *t) {
+    (void) a;
+    metrics_value(t, METRICS_LABELS("queue", queue, "state", "pending"), row->ready);
+    metrics_value(t, METRICS_LABELS("queue", queue, "state", "held"), row->pending - row->ready);
+    metrics_value(t, METRICS_LABELS("queue", queue, "state", "running"), row->running);
+}
+
+static void put_oldest(const struct api *a, const struct fsm_tally *row, const char *queue,
+                       struct metrics_text *t) {
+    if (row->ready > 0)
+        metrics_ms(t, METRICS_LABELS("queue", queue),
+                   fsm_tally_oldest_ms(replica_fsm(a->replica), row));
+}
+
+/* What an operator has set, beside what there is. */
+static void put_limit(const struct api *a, const struct fsm_tally *row, const char *queue,
+                      struct metrics_text *t) {
+    const struct fsm_queue *q =
+        row->is_rest ? NULL : fsm_queue_find(replica_fsm(a->replica), queue);
+
+    if (q && q->limits.max_running > 0)
+        metrics_value(t, METRICS_LABELS("queue", queue, "state", "running"), q->limits.max_running);
+    if (q && q->limits.max_pending > 0)
+        metrics_value(t, METRICS_LABELS("queue", queue, "state", "pending"), q->limits.max_pending);
+}
+
+static void put_paused(const struct api *a, const struct fsm_tally *row, const char *queue,
+                       struct metrics_text *t) {
+    const struct fsm_queue *q =
+        row->is_rest ? NULL : fsm_queue_find(replica_fsm(a->replica), queue);
+
+    if (q && fsm_queue_paused(q, replica_wall(a->replica).ms))
+        metrics_value(t, METRICS_LABELS("queue", queue), 1);
+}
+
+static void put_present(const struct api *a, struct metrics_text *t) {
+    static const Chronos__V1__JobState ended[] = {CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED,
+                                                  CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED,
+                                                  CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED};
+    char word[METRICS_WORD_BYTES];
+
+    metrics_gauge(
+        t, "chronos_jobs",
+        "Jobs that have not ended: pending ones could start, held ones wait for a time or "
+        "for other jobs.");
+    each(a, t, put_states);
+    metrics_gauge(t, "chronos_queue_oldest_pending_timestamp_seconds",
+                  "Since when the job that has waited longest could start.");
+    each(a, t, put_oldest);
+    metrics_gauge(
+        t, "chronos_queue_limit",
+        "How many jobs of the queue may be running, and how many may wait, where that is set.");
+    each(a, t, put_limit);
+    metrics_gauge(t, "chronos_queue_paused", "1, only while the queue is paused.");
+    each(a, t, put_paused);
+    metrics_gauge(t, "chronos_jobs_kept", "Jobs that have ended and are not removed yet.");
+    for (size_t i = 0; i < ARRAY_LEN(ended); i++)
+        metrics_value(t,
+                      METRICS_LABELS("state", metrics_word(&chronos__v1__job_state__descriptor,
+                                                           (int) ended[i], word)),
+                      fsm_jobs_count(replica_fsm(a->replica), ended[i]));
+}
+
+void metrics_jobs(struct api *a, struct metrics_text *t) {
+    put_events(a, t);
+    if (replica_is_leader(a->replica))
+        put_present(a, t);
+}

@@ -1,0 +1,316 @@
+/* NotifyService: where messages go, and who is told of what.
+ *
+ * Addresses and secrets go into the state, for whoever leads has to use them; they are in no
+ * answer, no log line and no audit record. Thread: the loop's. */
+#include "server/api/api_impl.h"
+
+#include "server/api/notify/notify_rule.h"
+#include "server/api/validate/validate_job.h"
+#include "base/url.h"
+#include "platform/crypto/sender_sign.h"
+
+#include "chronos/v1/notify_service.pb-c.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
+#define SITE_BYTES 128
+
+/* ---- proposing ------------------------------------------------------------------------------- */
+
+static void propose(struct api_call *call, Chronos__Internal__V1__SetNotifier *body,
+                    api_proposed_fn *done) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+
+    if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL) {
+        api_fail_error(call, ERR_VERSION);
+        return;
+    }
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NOTIFIER;
+    cmd.set_notifier = body;
+    api_propose(call, &cmd, 0, done);
+}
+
+/* The one result; NULL: the call was failed. */
+static const struct fsm_result *result_of(struct api_call *call,
+                                          const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+
+    if (!result || result->code == FSM_OK)
+        return result;
+    if (result->code == FSM_NAME_TAKEN)
+        api_fail(call, RPC_ALREADY_EXISTS, "name: there is another notifier of this name");
+    else if (result->code == FSM_NOT_FOUND)
+        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier of this name");
+    else
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason ? result->reason : "refused");
+    return NULL;
+}
+
+/* ---- secrets --------------------------------------------------------------------------------- */
+
+static void wipe(void *data) {
+    explicit_bzero(data, SENDER_SECRET_TEXT_BYTES);
+    free(data);
+}
+
+/* @given, or a new one, kept for the answer. NULL: the call was failed. */
+static char *take_secret(struct api_call *call, const char *given) {
+    char *secret = calloc(1, SENDER_SECRET_TEXT_BYTES);
+    struct errtext why;
+
+    call->data = secret;
+    call->data_free = secret ? wipe : NULL;
+    if (!secret || (!given[0] && sender_sign_make(secret) < 0)) {
+        api_fail_memory(call);
+        return NULL;
+    }
+    if (given[0] && (strchr(given, ' ') || sender_sign_check(given, &why) != 0)) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "secret: must be whsec_ and 24 to 64 random bytes in base64");
+        return NULL;
+    }
+    if (given[0])
+        memcpy(secret, given, strlen(given) + 1);
+    return secret;
+}
+
+/* ---- CreateNotifier -------------------------------------------------------------------------- */
+
+static void on_created(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__CreateNotifierResponse resp = CHRONOS__V1__CREATE_NOTIFIER_RESPONSE__INIT;
+
+    if (!result_of(call, res))
+        return;
+    resp.secret = call->data ? call->data : resp.secret;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+/* 0; 1: the call was failed. */
+static int check_new(struct api_call *call, const Chronos__V1__CreateNotifierRequest *req) {
+    struct errtext why = {""};
+
+    if (req->name[0] == '\0' || strlen(req->name) > FSM_NOTIFIER_NAME_BYTES_MAX ||
+        !validate_is_word(req->name, "._-") || strcmp(req->name, "none") == 0)
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "name: must be 1 to %d bytes of [A-Za-z0-9._-], and not \"none\"",
+                 FSM_NOTIFIER_NAME_BYTES_MAX);
+    else if (req->format < FORMAT(WEBHOOK) || req->format > FORMAT(EMAIL))
+        api_fail(call, RPC_INVALID_ARGUMENT, "format: must be WEBHOOK (1), SLACK (2) or EMAIL (3)");
+    else if ((req->format == FORMAT(EMAIL) ? url_check_mail(req->address, &why)
+                                           : url_check(req->address, &why)) != 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "address: %s", why.s);
+    else if (req->format != FORMAT(WEBHOOK) && req->secret[0])
+        api_fail(call, RPC_INVALID_ARGUMENT, "secret: only webhooks are signed");
+    else
+        return 0;
+    return 1;
+}
+
+/* NULL: the call was failed. */
+static bool pack(struct api_call *call, const Chronos__Internal__V1__NotifierRecord *rec,
+                 ProtobufCBinaryData *ret) {
+    ret->len = chronos__internal__v1__notifier_record__get_packed_size(rec);
+    ret->data = arena_alloc(&call->api->scratch, ret->len + 1);
+    if (!ret->data)
+        api_fail_memory(call);
+    else
+        (void) chronos__internal__v1__notifier_record__pack(rec, ret->data);
+    return ret->data;
+}
+
+void notify_on_create(struct api_call *call, void *request) {
+    const Chronos__V1__CreateNotifierRequest *req = request;
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
+
+    if (check_new(call, req) != 0)
+        return;
+    rec.format = (uint32_t) req->format;
+    rec.address = req->address;
+    rec.only_named = req->only_named;
+    if (req->format == FORMAT(WEBHOOK)) {
+        rec.secret = take_secret(call, req->secret);
+        if (!rec.secret)
+            return;
+    }
+    body.name = req->name;
+    body.action = FSM_NOTIFIER_CREATE;
+    if (pack(call, &rec, &body.notifier))
+        propose(call, &body, on_created);
+}
+
+/* ---- other changes --------------------------------------------------------------------------- */
+
+static void on_secret(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__ChangeNotifierSecretResponse resp =
+        CHRONOS__V1__CHANGE_NOTIFIER_SECRET_RESPONSE__INIT;
+
+    if (!result_of(call, res))
+        return;
+    resp.secret = call->data;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+void notify_on_secret(struct api_call *call, void *request) {
+    const Chronos__V1__ChangeNotifierSecretRequest *req = request;
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
+
+    rec.secret = take_secret(call, req->secret);
+    if (!rec.secret)
+        return;
+    body.name = req->name;
+    body.action = FSM_NOTIFIER_SECRET;
+    if (pack(call, &rec, &body.notifier))
+        propose(call, &body, on_secret);
+}
+
+static void on_deleted(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__DeleteNotifierResponse resp = CHRONOS__V1__DELETE_NOTIFIER_RESPONSE__INIT;
+
+    if (!result_of(call, res))
+        return;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+void notify_on_delete(struct api_call *call, void *request) {
+    const Chronos__V1__DeleteNotifierRequest *req = request;
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+
+    body.name = req->name;
+    body.action = FSM_NOTIFIER_DELETE;
+    propose(call, &body, on_deleted);
+}
+
+static void on_tested(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__TestNotifierResponse resp = CHRONOS__V1__TEST_NOTIFIER_RESPONSE__INIT;
+    const struct fsm_result *result = result_of(call, res);
+
+    if (!result)
+        return;
+    resp.number = result->version;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+void notify_on_test(struct api_call *call, void *request) {
+    const Chronos__V1__TestNotifierRequest *req = request;
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+
+    body.name = req->name;
+    body.action = FSM_NOTIFIER_TEST;
+    propose(call, &body, on_tested);
+}
+
+static void on_ruled(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__SetNotifyRuleResponse resp = CHRONOS__V1__SET_NOTIFY_RULE_RESPONSE__INIT;
+
+    if (!result_of(call, res))
+        return;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+void notify_on_rule(struct api_call *call, void *request) {
+    const Chronos__V1__SetNotifyRuleRequest *req = request;
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+
+    if (notify_rule_take(call, req->rule, "rule", &body.rule) != 0)
+        return;
+    body.action = FSM_NOTIFIER_RULE;
+    propose(call, &body, on_ruled);
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+/* 0 or negative. */
+static int view_of(struct api *a, const struct fsm_notifier *n, Chronos__V1__Notifier *ret) {
+    struct fsm *f = replica_fsm(a->replica);
+    Chronos__Internal__V1__NotifierRecord *rec;
+    char *site = arena_alloc(&a->scratch, SITE_BYTES);
+    int r = site ? fsm_read_notifier(f, n->number, &a->scratch, &rec) : -ENOMEM;
+
+    chronos__v1__notifier__init(ret);
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    ret->name = rec->name;
+    ret->format = (Chronos__V1__NotifierFormat) rec->format;
+    ret->address = rec->format == (uint32_t) FORMAT(EMAIL)
+                       ? rec->address
+                       : (char *) (uintptr_t) url_site(rec->address, site, SITE_BYTES);
+    ret->created_at_ms = rec->created_at_ms;
+    ret->created_by = rec->created_by;
+    ret->waiting = rec->next - rec->first;
+    ret->tries = rec->tries;
+    if (ret->waiting > 0 && n->try_ms > 0)
+        ret->next_try_at_ms = n->try_ms + fsm_clock_steps_ms(f);
+    ret->error = rec->error;
+    ret->switched_off = rec->off;
+    ret->delivered = rec->delivered;
+    ret->lost = rec->lost;
+    ret->delivered_at_ms = rec->delivered_at_ms;
+    ret->settled = rec->first - 1;
+    ret->only_named = rec->only_named;
+    return 0;
+}
+
+static void get(struct api_call *call, void *request) {
+    const Chronos__V1__GetNotifierRequest *req = request;
+    Chronos__V1__GetNotifierResponse resp = CHRONOS__V1__GET_NOTIFIER_RESPONSE__INIT;
+    const struct fsm_notifier *n = fsm_notifier_find(replica_fsm(call->api->replica), req->name);
+    Chronos__V1__Notifier view;
+    int r = n ? view_of(call->api, n, &view) : 0;
+
+    if (!n) {
+        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier of this name");
+        return;
+    }
+    if (r < 0) {
+        api_fail_read(call, "a notifier", r);
+        return;
+    }
+    resp.notifier = &view;
+    resp.index = call->index;
+    api_answer(call, &resp.base);
+}
+
+void notify_on_get(struct api_call *call, void *request) {
+    const Chronos__V1__GetNotifierRequest *req = request;
+
+    api_read(call, req->consistency, request, get);
+}
+
+static void list(struct api_call *call, void *request) {
+    Chronos__V1__ListNotifiersResponse resp = CHRONOS__V1__LIST_NOTIFIERS_RESPONSE__INIT;
+    Chronos__V1__Notifier views[FSM_NOTIFIERS_MAX], *all[FSM_NOTIFIERS_MAX];
+    struct api *a = call->api;
+    const struct fsm *f = replica_fsm(a->replica);
+    struct slice rule = fsm_notify_rule(f);
+    int r = 0;
+
+    (void) request;
+    resp.notifiers = all;
+    for (const struct fsm_notifier *n = fsm_notifier_first(f); r == 0 && n; n = n->following) {
+        all[resp.n_notifiers] = &views[resp.n_notifiers];
+        r = view_of(a, n, &views[resp.n_notifiers++]);
+    }
+    resp.rule = chronos__v1__notify_rule__unpack(arena_pb(&a->scratch), rule.len, rule.data);
+    if (r == 0 && !resp.rule)
+        r = -ENOMEM;
+    resp.index = call->index;
+    if (r < 0)
+        api_fail_read(call, "a notifier", r);
+    else
+        api_answer(call, &resp.base);
+}
+
+void notify_on_list(struct api_call *call, void *request) {
+    const Chronos__V1__ListNotifiersRequest *req = request;
+
+    api_read(call, req->consistency, request, list);
+}

@@ -1,0 +1,79 @@
+#include "server/api/notify/notify_rule.h"
+
+#include "server/api/api_impl.h"
+
+#include <string.h>
+
+#define REMIND_MS_MIN 60000
+
+static bool is_event(const char *word) {
+    static const char *const words[] = {"broken", "fixed",    "missed", "late",
+                                        "long",   "finished", "none"};
+
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        if (strcmp(words[i], word) == 0)
+            return true;
+    return false;
+}
+
+/* 0; 1: the call was failed, or begins anew. */
+static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field) {
+    const struct fsm *f = replica_fsm(call->api->replica);
+
+    if (fsm_feature_level(f) < FSM_NOTICES_LEVEL) {
+        if (api_look_again(call))
+            return 1;
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "%s: not all members of the cluster know this yet: upgrade them first "
+                 "(feature_level in the cluster's status)",
+                 field);
+        return 1;
+    }
+    for (size_t i = 0; i < rule->n_to; i++)
+        if (strcmp(rule->to[i], "none") != 0 && !fsm_notifier_find(f, rule->to[i])) {
+            if (api_look_again(call))
+                return 1;
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "%s.to[%zu]: there is no notifier %.64s: make it first, with \"chronos notify "
+                     "create\"",
+                     field, i, rule->to[i]);
+            return 1;
+        }
+    for (size_t i = 0; i < rule->n_when; i++)
+        if (!is_event(rule->when[i])) {
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "%s.when[%zu]: must be broken, fixed, missed, late, long, finished or none",
+                     field, i);
+            return 1;
+        }
+    if (rule->n_to > FSM_NOTIFY_TO_MAX)
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s.to: must be at most %d", field, FSM_NOTIFY_TO_MAX);
+    else if (rule->remind_ms != 0 && rule->remind_ms != -1 && rule->remind_ms < REMIND_MS_MIN)
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "%s.remind_ms: must be 0 (inherited), -1 (never) or at least 60,000 (1 minute)",
+                 field);
+    else
+        return 0;
+    return 1;
+}
+
+int notify_rule_take(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field,
+                     ProtobufCBinaryData *ret) {
+    size_t len = rule ? chronos__v1__notify_rule__get_packed_size(rule) : 0;
+
+    *ret = (ProtobufCBinaryData){0};
+    if (len == 0)
+        return 0;
+    if (check(call, rule, field) != 0)
+        return 1;
+    ret->data = arena_alloc(&call->api->scratch, len);
+    if (!ret->data) {
+        api_fail_memory(call);
+        return 1;
+    }
+    ret->len = chronos__v1__notify_rule__pack(rule, ret->data);
+    if (fsm_notify_rule_ok(slice_of(ret->data, ret->len)))
+        return 0;
+    api_fail(call, RPC_INVALID_ARGUMENT, "%s: is too long", field);
+    return 1;
+}

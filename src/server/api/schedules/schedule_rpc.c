@@ -1,0 +1,386 @@
+/* CreateSchedule and UpdateSchedule, and what all methods of the service share.
+ *
+ * An update decides whether a new generation begins by comparing what decides the ticks with the
+ * definition it replaces, and what becomes of ticks that are due and not decided, so it is proposed
+ * against the very version and watermark it was compared with, and done again when another change,
+ * or a tick, came in between.
+ * Thread: the loop's. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "server/api/notify/notify_rule.h"
+#include "core/scheduler/handover.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
+
+#define UPDATE_TRIES_MAX 64 /* then somebody else always is first */
+
+/* ---- the state ------------------------------------------------------------------------------- */
+
+int schedule_rpc_name(struct api_call *call, const char *name) {
+    struct errtext e;
+
+    if (validate_schedule_name(name, &e) == 0)
+        return 0;
+    api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    return 1;
+}
+
+int schedule_rpc_find(struct api_call *call, const char *name, const struct fsm_schedule **ret,
+                      Chronos__Internal__V1__ScheduleRecord **ret_rec) {
+    struct api *a = call->api;
+    struct fsm *f = replica_fsm(a->replica);
+    char what[VALIDATE_SCHEDULE_NAME_BYTES_MAX + 16];
+    int r = fsm_schedule_find(f, slice_of(name, strlen(name)), ret);
+
+    if (r == 0)
+        r = fsm_read_schedule(f, (*ret)->seq, &a->scratch, ret_rec);
+    if (r == 0)
+        return 0;
+    if (r == FSM_READ_NOT_FOUND) {
+        api_fail(call, RPC_NOT_FOUND, "name: there is no schedule %s", name);
+        return 1;
+    }
+    (void) snprintf(what, sizeof(what), "schedule %s", name);
+    schedule_rpc_fail_read(call, what, r);
+    return 1;
+}
+
+int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                            Chronos__V1__ScheduleSpec **ret, struct timetable **ret_timetable,
+                            struct errtext *reterr) {
+    struct api *a = call->api;
+    int r;
+
+    *ret = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
+                                    slice_of(rec->job.data, rec->job.len), &a->scratch);
+    if (!*ret) {
+        schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
+        return 1;
+    }
+    r = timetable_new(*ret, ticks_zones(a->replica), ret_timetable, reterr);
+    if (r == -ENOMEM) {
+        api_fail_memory(call);
+        return 1;
+    }
+    return 0;
+}
+
+int schedule_rpc_needs_level_2(struct api_call *call, const char *field) {
+    if (fsm_feature_level(replica_fsm(call->api->replica)) >= 2)
+        return 0;
+    if (api_look_again(call))
+        return 1;
+    api_fail(call, RPC_FAILED_PRECONDITION,
+             "%s: not all members of the cluster know this yet: upgrade them first (feature_level "
+             "in the cluster's status)",
+             field);
+    return 1;
+}
+
+/* ---- writes ---------------------------------------------------------------------------------- */
+
+static int fail_result(struct api_call *call, const struct fsm_result *res, const char *field) {
+    switch (res->code) {
+    case FSM_OK:
+    case FSM_EXISTING:
+        return 0;
+    case FSM_NOT_FOUND:
+        if (res->reason) {
+            schedule_rpc_fail_after(call, res->reason);
+            return 1;
+        }
+        api_fail(call, RPC_NOT_FOUND, "%s: there is no schedule of this name", field);
+        return 1;
+    case FSM_NAME_TAKEN:
+        api_fail(call, RPC_ALREADY_EXISTS,
+                 "%s: there is a schedule of this name already: update it, or take another name",
+                 field);
+        return 1;
+    case FSM_KEY_CONFLICT:
+        api_fail(call, RPC_ALREADY_EXISTS, "idempotency_key: was used with another request");
+        return 1;
+    case FSM_VERSION_MISMATCH:
+        api_fail(call, RPC_ABORTED,
+                 "version: the schedule is at version %" PRIu64 ": read it and try again",
+                 res->version);
+        return 1;
+    case FSM_REFUSED:
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", res->reason ? res->reason : "refused");
+        return 1;
+    case FSM_TERMINAL:
+    case FSM_NOT_PENDING:
+    case FSM_WORKER_GONE:
+    case FSM_STALE:
+    case FSM_WORKER_DRAINING:
+    case FSM_WORK_PAUSED:
+    case FSM_QUEUE_CLOSED:
+    case FSM_QUEUE_FULL:
+    case FSM_UNIQUE_TAKEN:
+    case FSM_PARTIAL:
+        break;
+    }
+    api_fail(call, RPC_INTERNAL, "unexpected result %d of a command about a schedule",
+             (int) res->code);
+    return 1;
+}
+
+const struct fsm_result *
+schedule_rpc_result(struct api_call *call, const struct replica_proposed *res, const char *field) {
+    const struct fsm_result *result = api_result(call, res);
+
+    return result && fail_result(call, result, field) == 0 ? result : NULL;
+}
+
+/* ---- create and update ----------------------------------------------------------------------- */
+
+int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
+                           struct timetable **ret, struct schedule_packed *ret_packed) {
+    struct api *a = call->api;
+    const struct validate_schedule o = {
+        .zones = ticks_zones(a->replica),
+        .now_s = replica_wall(a->replica).ms / 1000,
+        .with_job = true,
+        .with_name = true,
+        .must_tick = is_new,
+    };
+    ProtobufCBinaryData rule; /* it is in the specification */
+    struct errtext e = {0};
+    int r = validate_schedule(spec, &o, &a->scratch, ret, &e);
+
+    if (r == 0) {
+        uint32_t level = fsm_feature_level(replica_fsm(a->replica));
+        struct errtext why = {0};
+
+        r = validate_job_level(spec->job, level, &why);
+        if (r != 0) /* "spec.user: ..." of the job */
+            errtext_set(&e, "spec.job%.500s", why.s + strlen("spec"));
+        else
+            r = validate_schedule_level(spec, level, &e);
+        if (r != 0 && api_look_again(call))
+            return 1;
+    }
+    if (r == 0)
+        r = validate_schedule_pack(spec, &a->scratch, ret_packed, &e);
+    if (r > 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    else if (r < 0)
+        api_fail_memory(call);
+    return r != 0 || notify_rule_take(call, spec->notify, "spec.notify", &rule) != 0;
+}
+
+static ProtobufCBinaryData binary(struct slice s) {
+    union {
+        const uint8_t *in;
+        uint8_t *out;
+    } u = {.in = s.data}; /* protobuf-c has no const bytes; packing only reads them */
+
+    return (ProtobufCBinaryData){.data = u.out, .len = s.len};
+}
+
+static void fill_put(Chronos__Internal__V1__PutSchedule *put, const Chronos__V1__ScheduleSpec *spec,
+                     const struct schedule_packed *packed) {
+    chronos__internal__v1__put_schedule__init(put);
+    put->name = spec->name;
+    put->spec = binary(packed->spec);
+    put->job = binary(packed->job);
+    put->max_attempts = spec->job->max_attempts;
+    put->queue = spec->job->queue;
+    put->overlap = spec->overlap;
+    put->pause_on_failure = spec->pause_on_failure;
+    put->max_runs = spec->max_runs;
+    put->on_each = spec->job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+    put->remove_after_ms = spec->remove_after_ms;
+    put->keep_runs = spec->keep_runs;
+    put->keep_runs_max = spec->keep_runs_max;
+    put->keep_bytes_max = spec->keep_bytes_max;
+}
+
+static void propose_put(struct api_call *call, Chronos__Internal__V1__PutSchedule *put,
+                        unsigned flags, api_proposed_fn *done) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PUT_SCHEDULE;
+    cmd.put_schedule = put;
+    api_propose(call, &cmd, flags, done);
+}
+
+static void on_put(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = schedule_rpc_result(call, res, "spec.name");
+
+    if (result)
+        schedule_rpc_reply(call, result->schedule_seq, res->index);
+}
+
+void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHEDULES_HASH_BYTES]) {
+    uint8_t hashes[SCHEDULES_HASH_PARTS_MAX * SCHEDULES_HASH_BYTES];
+    XXH128_canonical_t hash;
+
+    STATIC_ASSERT(sizeof(hash.digest) == SCHEDULES_HASH_BYTES, "XXH3-128");
+    ASSERT(count <= SCHEDULES_HASH_PARTS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        XXH128_canonicalFromHash(&hash, XXH3_128bits(parts[i].data, parts[i].len));
+        memcpy(hashes + i * SCHEDULES_HASH_BYTES, hash.digest, SCHEDULES_HASH_BYTES);
+    }
+    XXH128_canonicalFromHash(&hash, XXH3_128bits(hashes, count * SCHEDULES_HASH_BYTES));
+    memcpy(ret, hash.digest, SCHEDULES_HASH_BYTES);
+}
+
+void schedule_rpc_on_create(struct api_call *call, void *request) {
+    const Chronos__V1__CreateScheduleRequest *req = request;
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__Internal__V1__PutSchedule put;
+    struct schedule_packed packed;
+    uint8_t hash[SCHEDULES_HASH_BYTES];
+    struct errtext e;
+
+    if (validate_job_key(req->idempotency_key, &e) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+        return;
+    }
+    if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0)
+        return;
+    fill_put(&put, req->spec, &packed);
+    put.create = true;
+    put.paused = req->paused;
+    if (req->idempotency_key[0] != '\0') {
+        const struct slice parts[] = {packed.spec, packed.job,
+                                      slice_of(req->paused ? "paused" : "", req->paused ? 6 : 0)};
+
+        schedule_rpc_hash(parts, ARRAY_LEN(parts), hash);
+        put.idempotency_key = req->idempotency_key;
+        put.request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
+    }
+    /* Without a key a second proposal would find the name taken, by the first. */
+    propose_put(call, &put, req->idempotency_key[0] != '\0' ? REPLICA_RETRY_SAFE : 0, on_put);
+}
+
+static api_handler update;
+
+static void on_updated(struct api_call *call, const struct replica_proposed *res) {
+    /* Somebody else was first, or this update itself, when it was proposed twice. */
+    if (res->output->results_count == 1 && res->output->results[0].code == FSM_VERSION_MISMATCH &&
+        call->tries < UPDATE_TRIES_MAX) {
+        call->tries++;
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, update);
+        return;
+    }
+    on_put(call, res);
+}
+
+static bool equal(ProtobufCBinaryData a, struct slice b) {
+    return a.len == b.len && (b.len == 0 || memcmp(a.data, b.data, b.len) == 0);
+}
+
+/* Whether the update may go ahead; else the call was answered. */
+static bool may_update(struct api_call *call, const Chronos__V1__UpdateScheduleRequest *req,
+                       const Chronos__Internal__V1__ScheduleRecord *rec,
+                       const struct schedule_packed *packed) {
+    if (req->version == 0 || req->version == rec->version)
+        return true;
+    if (call->tries > 0 && rec->version == req->version + 1 && equal(rec->spec, packed->spec) &&
+        equal(rec->job, packed->job))
+        schedule_rpc_reply(call, rec->seq, call->index); /* it was this one */
+    else
+        api_fail(call, RPC_ABORTED,
+                 "version: the schedule is at version %" PRIu64 ", not %" PRIu64
+                 ": read it and try again",
+                 rec->version, req->version);
+    return false;
+}
+
+/* The instant of an edit. When the first try was refused, the time that the state machine has from
+ * the leader: this node's clock may have been the reason. */
+static int64_t edit_ms(const struct api_call *call) {
+    struct replica *r = call->api->replica;
+    int64_t last_ms = fsm_last_now_ms(replica_fsm(r));
+
+    return call->tries > 0 ? last_ms : MAX(replica_wall(r).ms, last_ms);
+}
+
+/* Another generation begins. @before: the timetable until now, NULL when it does not compile here
+ * (then nobody can tell what its ticks were). 0; 1: the call was failed. */
+static int begin_generation(struct api_call *call, const struct fsm_schedule *s, const char *name,
+                            const struct timetable *before, const struct timetable *after,
+                            Chronos__Internal__V1__PutSchedule *put) {
+    Chronos__Internal__V1__ScheduleHandover *h = put->handover;
+    struct handover x = {.watermark_s = MAX(s->watermark_s, h->at_ms / 1000)};
+
+    /* One whose runs are used up has no tick any more. */
+    if (before && s->runs_left > 0 &&
+        handover_of(before, after, timetable_name_hash(name), s->watermark_s, h->at_ms, &x) > 0) {
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "name: %s has too many late ticks to decide about; update it when it has caught "
+                 "up",
+                 name);
+        return 1;
+    }
+    put->new_generation = true;
+    h->from_s = s->watermark_s;
+    h->watermark_s = x.watermark_s;
+    h->first_s = x.first_s;
+    h->last_s = x.last_s;
+    h->count = x.count;
+    return 0;
+}
+
+/* Whether what decides the ticks differs; a definition that no longer compiles here does. And more
+ * runs for one that had used up its own: what it would have run meanwhile is past. */
+static int compare(struct api_call *call, const struct fsm_schedule *s,
+                   const Chronos__Internal__V1__ScheduleRecord *rec, const struct timetable *after,
+                   Chronos__Internal__V1__PutSchedule *put) {
+    _cleanup_(timetable_unrefp) struct timetable *before = NULL;
+    Chronos__V1__ScheduleSpec *old;
+    bool same = false, revived;
+
+    if (schedule_rpc_definition(call, rec, &old, &before, NULL) != 0)
+        return 1;
+    if (before) {
+        struct slice x = timetable_bytes(before), y = timetable_bytes(after);
+
+        same = x.len == y.len && memcmp(x.data, y.data, x.len) == 0;
+    }
+    revived = s->runs_left == 0 && (put->max_runs == 0 || put->max_runs > rec->max_runs);
+    put->handover->keep_waiting = same;
+    if (same && !revived) {
+        put->handover = NULL;
+        return 0;
+    }
+    /* What followed others had no ticks that could be late. */
+    return begin_generation(call, s, rec->name, old->n_after > 0 ? NULL : before, after, put);
+}
+
+static void update(struct api_call *call, void *request) {
+    const Chronos__V1__UpdateScheduleRequest *req = request;
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__Internal__V1__ScheduleHandover handover =
+        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
+    Chronos__Internal__V1__PutSchedule put;
+    const struct fsm_schedule *s;
+    struct schedule_packed packed;
+
+    if (schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
+        schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
+        !may_update(call, req, rec, &packed))
+        return;
+    fill_put(&put, req->spec, &packed);
+    put.version = rec->version;
+    handover.at_ms = edit_ms(call);
+    put.handover = &handover;
+    if (compare(call, s, rec, t, &put) == 0)
+        propose_put(call, &put, REPLICA_RETRY_SAFE, on_updated);
+}
+
+void schedule_rpc_on_update(struct api_call *call, void *request) {
+    const Chronos__V1__UpdateScheduleRequest *req = request;
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    struct schedule_packed packed;
+
+    /* Checked before anything is waited for, so that what is wrong is said without a leader. */
+    if (schedule_rpc_take_spec(call, req->spec, false, &t, &packed) == 0)
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, update);
+}

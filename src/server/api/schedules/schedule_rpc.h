@@ -1,0 +1,125 @@
+/* What the files of the ScheduleService share. Private to api/.
+ *
+ * schedule_rpc.c         create and update
+ * schedule_rpc_act.c     delete, pause, resume
+ * schedule_rpc_run.c     trigger, backfill
+ * schedule_rpc_read.c    get, ticks, preview
+ * schedule_rpc_list.c    list
+ * schedule_rpc_view.c    records -> messages of chronos.v1
+ * schedule_rpc_runs.c    what became of runs
+ * schedule_rpc_recent.c  which ticks were not run of late
+ * schedule_rpc_after.c   those that follow others, in words
+ * explain_schedule.c     one line about a schedule
+ * Thread: the loop's. */
+#pragma once
+
+#include "server/api/api_impl.h"
+#include "server/api/validate/validate_schedule.h"
+#include "core/controllers/ticks.h"
+#include "lib/cron/preview.h"
+
+#include "chronos/v1/schedule_service.pb-c.h"
+
+/* Searches for instants within one call, about 20 ms: heartbeats wait behind them. */
+#define SCHEDULES_STEPS_MAX 65536U
+#define SCHEDULES_LIST_BYTES_MAX (256UL * 1024) /* a request of ListSchedules */
+#define SCHEDULES_HASH_BYTES 16
+#define SCHEDULES_HASH_PARTS_MAX 5
+
+/* ---- the state ------------------------------------------------------------------------------- */
+
+/* Is @name one that a schedule may have? 0; 1: the call was failed. */
+int schedule_rpc_name(struct api_call *call, const char *name) _must_check_;
+
+/* The schedule of a name with its record in the scratch arena (which is not cleared).
+ * 0; 1: the call was failed. */
+int schedule_rpc_find(struct api_call *call, const char *name, const struct fsm_schedule **ret,
+                      Chronos__Internal__V1__ScheduleRecord **ret_rec) _must_check_;
+
+/* Its definition with the timetable (owned by the caller), in the scratch arena. The timetable is
+ * NULL when the definition cannot be compiled here (its zone's name is no longer known ...).
+ * 0; 1: the call was failed. */
+int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                            Chronos__V1__ScheduleSpec **ret, struct timetable **ret_timetable,
+                            struct errtext *reterr) _must_check_;
+
+/* ---- answers (schedule_rpc_view.c) ------------------------------------------------------------
+ */
+
+struct schedule_rpc_next {
+    int64_t tick_s;      /* CRON_NEVER = none */
+    int64_t tick_run_ms; /* when that one is due to start */
+    int64_t run_ms;      /* of the first one that is not paused; 0 = none */
+    int64_t run_tick_s;  /* its tick; CRON_NEVER = none */
+    enum cron_note note; /* of run_tick_s */
+    bool finished;       /* no tick will ever come */
+};
+/* What comes next by the timetable (NULL: nothing) and the state. */
+void schedule_rpc_next(struct api *a, const struct fsm_schedule *s,
+                       const Chronos__Internal__V1__ScheduleRecord *rec,
+                       const Chronos__V1__ScheduleSpec *spec, const struct timetable *t,
+                       struct schedule_rpc_next *ret);
+
+/* Whether it is paused now, by itself or with all others. @ret_until_ms: 0 = until resumed. */
+struct schedule_rpc_pause {
+    bool paused;
+    int64_t until_ms;
+    char *reason; /* in @arena; "" */
+};
+int schedule_rpc_pause_of(struct api *a, const struct fsm_schedule *s,
+                          const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
+                          struct schedule_rpc_pause *ret) _must_check_;
+
+/* A record as the public message, in @arena. 0; ERR_CORRUPT: the definition does not decode;
+ * -ENOMEM; kv errors. */
+int schedule_rpc_view(struct api *a, const struct fsm_schedule *s,
+                      const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
+                      Chronos__V1__Schedule **ret) _must_check_;
+/* A line of the history, in @arena; NULL when memory is out. */
+Chronos__V1__TickOutcome *schedule_rpc_outcome(const Chronos__Internal__V1__TickRecord *rec,
+                                               uint64_t ordinal, struct arena *arena) _must_check_;
+/* NULL when nothing is promised. 0 or -ENOMEM. */
+int schedule_rpc_promises(unsigned promises, struct arena *arena,
+                          Chronos__V1__Promises **ret) _must_check_;
+/* What @out says of the schedule's health and of its runs, in @arena. 0 or -ENOMEM. */
+int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                           struct arena *arena, Chronos__V1__Schedule *out) _must_check_;
+/* What became of the run whose first job is @job_seq; *ret stays NULL when nobody knows any more.
+ * 0, -ENOMEM, kv errors. */
+int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                          uint64_t job_seq, struct arena *arena,
+                          Chronos__V1__RunOutcome **ret) _must_check_;
+/* Adds what lists have only when they are asked for it: its time in words, and which of its newest
+ * ticks were not run. 0, -ENOMEM, kv errors. */
+int schedule_rpc_view_recent(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                             struct arena *arena, Chronos__V1__Schedule *out) _must_check_;
+/* "every hour; and every day at 00:30; but not: ... (Europe/Berlin)". NULL when memory is out. */
+char *schedule_rpc_in_words(const Chronos__V1__ScheduleSpec *s, struct arena *arena) _must_check_;
+/* Answer with a ScheduleResponse of the schedule @seq. */
+void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index);
+/* Fail with what a read of the state returned. @what: "the schedule nightly". */
+/* "after backup and sync, when it fails"; NULL: memory is out. */
+char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct arena *arena);
+/* A definition names a schedule that is not there. */
+void schedule_rpc_fail_after(struct api_call *call, const char *name);
+void schedule_rpc_fail_read(struct api_call *call, const char *what, int r);
+
+/* Fail the call when members of the cluster do not know @field yet. 0; 1: the call was failed, or
+ * begins anew (api_look_again). */
+int schedule_rpc_needs_level_2(struct api_call *call, const char *field) _must_check_;
+
+/* ---- writes ---------------------------------------------------------------------------------- */
+
+/* Check a definition as a write does, complete and pack it into the scratch arena. @is_new: refuse
+ * one that would never fire. *ret is owned by the caller. 0; 1: the call was failed, or begins
+ * anew. */
+int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
+                           struct timetable **ret, struct schedule_packed *ret_packed) _must_check_;
+
+/* What an idempotency key is bound to: a hash of @parts, at most SCHEDULES_HASH_PARTS_MAX. */
+void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHEDULES_HASH_BYTES]);
+/* The one result of a command about schedules. NULL: the state machine said no, and @call was
+ * failed in words. @field: what the name stands in, "name" or "spec.name". */
+const struct fsm_result *schedule_rpc_result(struct api_call *call,
+                                             const struct replica_proposed *res,
+                                             const char *field) _must_check_;

@@ -1,0 +1,89 @@
+/* DeleteSchedule, PauseSchedule, ResumeSchedule.
+ * Thread: the loop's. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include <string.h>
+
+#define REASON_BYTES_MAX 255
+
+/* ---- delete ---------------------------------------------------------------------------------- */
+
+static void on_deleted(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__DeleteScheduleResponse resp = CHRONOS__V1__DELETE_SCHEDULE_RESPONSE__INIT;
+
+    if (!schedule_rpc_result(call, res, "name"))
+        return;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+void schedule_rpc_on_delete(struct api_call *call, void *request) {
+    const Chronos__V1__DeleteScheduleRequest *req = request;
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__DeleteSchedule body = CHRONOS__INTERNAL__V1__DELETE_SCHEDULE__INIT;
+
+    if (schedule_rpc_name(call, req->name) != 0)
+        return;
+    body.name = req->name;
+    body.version = req->version;
+    body.cancel_open_runs = req->cancel_open_runs;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DELETE_SCHEDULE;
+    cmd.delete_schedule = &body;
+    /* Not proposed twice: the second would find nothing, or another schedule of the same name. */
+    api_propose(call, &cmd, 0, on_deleted);
+}
+
+/* ---- pause and resume ------------------------------------------------------------------------ */
+
+static void on_paused(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__PauseScheduleResponse resp = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
+    const struct fsm_result *result = schedule_rpc_result(call, res, "name");
+
+    if (!result)
+        return;
+    resp.index = res->index;
+    resp.changed = result->changed;
+    api_answer(call, &resp.base);
+}
+
+static void propose_pause(struct api_call *call, Chronos__Internal__V1__PauseSchedule *body) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_SCHEDULE;
+    cmd.pause_schedule = body;
+    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    api_propose(call, &cmd, 0, on_paused);
+}
+
+void schedule_rpc_on_pause(struct api_call *call, void *request) {
+    const Chronos__V1__PauseScheduleRequest *req = request;
+    Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
+
+    if (req->name[0] != '\0' && schedule_rpc_name(call, req->name) != 0)
+        return;
+    if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "until_ms: must be in the future; 0 = until it is resumed");
+        return;
+    }
+    if (strlen(req->reason) > REASON_BYTES_MAX || validate_has_control(req->reason)) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "reason: must be at most 255 bytes without control characters");
+        return;
+    }
+    body.name = req->name;
+    body.on = true;
+    body.until_ms = req->until_ms;
+    body.reason = req->reason;
+    propose_pause(call, &body);
+}
+
+void schedule_rpc_on_resume(struct api_call *call, void *request) {
+    const Chronos__V1__ResumeScheduleRequest *req = request;
+    Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
+
+    if (req->name[0] != '\0' && schedule_rpc_name(call, req->name) != 0)
+        return;
+    body.name = req->name;
+    propose_pause(call, &body);
+}

@@ -1,0 +1,60 @@
+/* Schedules that follow others, in words. Thread: the loop's. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "lib/args/args.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define NAMES_MAX 1000 /* that are looked at for one to suggest */
+
+char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
+    char *text = arena_strdup(arena, "after ");
+
+    for (size_t i = 0; text && i < spec->n_after; i++)
+        text = arena_printf(arena, "%s%s%s", text,
+                            i == 0                   ? ""
+                            : i + 1 == spec->n_after ? " and "
+                                                     : ", ",
+                            spec->after[i]);
+    if (!text || spec->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS)
+        return text;
+    return arena_printf(arena, "%s, %s", text,
+                        spec->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE
+                            ? "however it ends"
+                            : "when it fails");
+}
+
+struct names {
+    struct arena *arena;
+    const char *items[NAMES_MAX];
+    size_t count;
+};
+
+static int add_name(void *arg, const struct fsm_schedule *s,
+                    const Chronos__Internal__V1__ScheduleRecord *rec) {
+    struct names *n = arg;
+
+    (void) s;
+    n->items[n->count] = arena_strdup(n->arena, rec->name);
+    return n->items[n->count] && ++n->count < NAMES_MAX ? 0 : 1;
+}
+
+void schedule_rpc_fail_after(struct api_call *call, const char *name) {
+    struct api *a = call->api;
+    struct names *n = arena_zalloc(&a->scratch, sizeof(*n));
+    const char *near = NULL;
+    struct arena records;
+
+    /* Those that begin like it: a cluster may have a million. */
+    arena_init(&records, FSM_SCHEDULE_BYTES_MAX * 4);
+    if (n) {
+        n->arena = &a->scratch;
+        if (fsm_scan_schedules(replica_fsm(a->replica), slice_of(name, MIN(strlen(name), 1UL)),
+                               &records, add_name, n) >= 0)
+            near = args_suggest(name, n->items, n->count);
+    }
+    api_fail(call, RPC_NOT_FOUND, "spec.after: there is no schedule %s%s%s%s", name,
+             near ? "; did you mean " : "", near ? near : "", near ? "?" : "");
+    arena_done(&records);
+}

@@ -1,0 +1,517 @@
+/* TriggerSchedule, BackfillSchedule: runs by hand.
+ * Thread: the loop's. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "base/codec.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define TRIGGER_TRIES_MAX 16 /* then somebody changes the schedule all the time */
+
+/* What became of the ticks of a RunSchedule, one for each in their order, in the scratch arena
+ * (cleared). What the history no longer holds stays NULL and is left out. @output: of the command;
+ * NULL when it was applied earlier.
+ * 0 with *ret_count; negative. */
+static int run_outcomes(struct api *a, const struct fsm_output *output,
+                        const struct fsm_result *result, Chronos__V1__TickOutcome ***ret,
+                        size_t *ret_count) {
+    size_t n = (size_t) MIN(result->ordinals, (uint64_t) FSM_RUN_TICKS_MAX), count = 0;
+    Chronos__V1__TickOutcome **all;
+
+    arena_clear(&a->scratch);
+    all = arena_zalloc(&a->scratch, (n + 1) * sizeof(*all));
+    if (!all)
+        return -ENOMEM;
+    for (size_t i = 0; output && i < output->ticks_count; i++) {
+        const struct fsm_tick *t = &output->ticks[i];
+        Chronos__Internal__V1__TickRecord rec = CHRONOS__INTERNAL__V1__TICK_RECORD__INIT;
+        uint64_t at = t->ordinal - result->first_ordinal;
+
+        if (t->schedule_seq != result->schedule_seq || t->ordinal < result->first_ordinal ||
+            at >= n)
+            continue;
+        rec.tick_s = t->tick_s;
+        rec.last_tick_s = t->last_tick_s;
+        rec.count = t->count;
+        rec.fired = t->fired;
+        rec.waiting = t->waiting;
+        rec.reason = t->reason;
+        rec.job_seq = t->job_seq;
+        rec.decided_at_ms = output->now_ms;
+        rec.generation = t->generation;
+        all[at] = schedule_rpc_outcome(&rec, t->ordinal, &a->scratch);
+        if (!all[at])
+            return -ENOMEM;
+    }
+    for (size_t i = 0; i < n; i++) {
+        Chronos__Internal__V1__TickRecord *rec = NULL;
+        uint64_t ordinal = result->first_ordinal + i;
+        int r = 0;
+
+        if (!all[i]) /* the key was known: what the first request did is in the history */
+            r = fsm_read_tick(replica_fsm(a->replica), result->schedule_seq, ordinal, &a->scratch,
+                              &rec);
+        if (r < 0)
+            return r;
+        if (!all[i] && r == 0)
+            all[i] = schedule_rpc_outcome(rec, ordinal, &a->scratch);
+        if (all[i])
+            all[count++] = all[i];
+    }
+    *ret = all;
+    *ret_count = count;
+    return 0;
+}
+
+static void propose_run(struct api_call *call, Chronos__Internal__V1__RunSchedule *body,
+                        unsigned flags, api_proposed_fn *done) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_RUN_SCHEDULE;
+    cmd.run_schedule = body;
+    api_propose(call, &cmd, flags, done);
+}
+
+static void on_triggered(struct api_call *call, const struct replica_proposed *res) {
+    Chronos__V1__TriggerScheduleResponse resp = CHRONOS__V1__TRIGGER_SCHEDULE_RESPONSE__INIT;
+    const struct fsm_result *result = schedule_rpc_result(call, res, "name");
+    Chronos__V1__TickOutcome **outcomes;
+    size_t count;
+    int r;
+
+    if (!result)
+        return;
+    r = run_outcomes(call->api, res->output, result, &outcomes, &count);
+    if (r < 0) {
+        schedule_rpc_fail_read(call, "what the trigger did", r);
+        return;
+    }
+    resp.outcome = count > 0 ? outcomes[0] : NULL;
+    resp.index = res->index;
+    api_answer(call, &resp.base);
+}
+
+/* Its variables behind those of the job: of two of one name the last one counts. 0 or -ENOMEM. */
+static int once_env(const Chronos__V1__TriggerScheduleRequest *req, struct arena *arena,
+                    Chronos__V1__JobSpec *spec) {
+    size_t n = spec->n_env;
+    Chronos__V1__JobSpec__EnvEntry **all = arena_alloc(arena, (n + req->n_env + 1) * sizeof(*all));
+
+    if (!all)
+        return -ENOMEM;
+    if (n > 0)
+        memcpy(all, spec->env, n * sizeof(*all));
+    for (size_t i = 0; i < req->n_env; i++) {
+        Chronos__V1__JobSpec__EnvEntry *e = arena_alloc(arena, sizeof(*e));
+
+        if (!e)
+            return -ENOMEM;
+        chronos__v1__job_spec__env_entry__init(e);
+        e->key = req->env[i]->key;
+        e->value = req->env[i]->value;
+        all[n + i] = e;
+    }
+    spec->env = all;
+    spec->n_env = n + req->n_env;
+    return 0;
+}
+
+/* The job of the schedule as this run alone has it, packed into the scratch arena.
+ * 0; 1: the call was failed. */
+static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleRequest *req,
+                    ProtobufCBinaryData job, ProtobufCBinaryData *ret) {
+    struct arena *arena = &call->api->scratch;
+    Chronos__V1__JobSpec *spec = chronos__v1__job_spec__unpack(arena_pb(arena), job.len, job.data);
+    size_t n_argv, bytes = 0;
+    struct errtext e = {0};
+    char **argv;
+    int r;
+
+    if (!spec || once_env(req, arena, spec) < 0) {
+        api_fail_memory(call);
+        return 1;
+    }
+    if (req->n_args > 0 && spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "args: the schedule's job is a line for the shell, which takes none; use env");
+        return 1;
+    }
+    if (req->n_args > 0) {
+        n_argv = spec->command->n_argv;
+        argv = arena_alloc(arena, (n_argv + req->n_args) * sizeof(*argv));
+        if (!argv) {
+            api_fail_memory(call);
+            return 1;
+        }
+        memcpy(argv, spec->command->argv, n_argv * sizeof(*argv));
+        memcpy(argv + n_argv, req->args, req->n_args * sizeof(*argv));
+        spec->command->argv = argv;
+        spec->command->n_argv += req->n_args;
+    }
+    r = validate_job(spec, arena, &bytes, &e);
+    ret->len = bytes;
+    ret->data = r == 0 ? arena_alloc(arena, bytes + 1) : NULL;
+    if (r > 0) /* "spec.env[...]: ..." */
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s + strlen("spec."));
+    else if (!ret->data)
+        api_fail_memory(call);
+    else
+        (void) chronos__v1__job_spec__pack(spec, ret->data);
+    return ret->data ? 0 : 1;
+}
+
+/* A hash of what the key stands for. */
+static void trigger_hash(const Chronos__V1__TriggerScheduleRequest *req, struct slice changes,
+                         uint8_t ret[SCHEDULES_HASH_BYTES]) {
+    const struct slice parts[] = {
+        slice_of("trigger", 7), slice_of(req->name, strlen(req->name)),
+        slice_of(req->ignore_overlap ? "ignore_overlap" : "", req->ignore_overlap ? 14 : 0),
+        changes};
+
+    /* Without changes: what nodes of 0.1.0 make of the same request. */
+    schedule_rpc_hash(parts, changes.len > 0 ? 4 : 3, ret);
+}
+
+static void propose_trigger(struct api_call *call, const Chronos__V1__TriggerScheduleRequest *req,
+                            struct slice changes, Chronos__Internal__V1__RunSchedule *body,
+                            api_proposed_fn *done) {
+    bool with_key = req->idempotency_key[0] != '\0';
+    uint8_t hash[SCHEDULES_HASH_BYTES];
+
+    body->name = req->name;
+    body->reason = CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER;
+    body->ignore_overlap = req->ignore_overlap;
+    if (with_key) {
+        trigger_hash(req, changes, hash);
+        body->idempotency_key = req->idempotency_key;
+        body->request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
+    }
+    propose_run(call, body, with_key ? REPLICA_RETRY_SAFE : 0, done);
+}
+
+static api_handler trigger_once;
+
+static void on_triggered_once(struct api_call *call, const struct replica_proposed *res) {
+    /* The schedule was changed after its job had been read. */
+    if (res->output->results_count == 1 && res->output->results[0].code == FSM_VERSION_MISMATCH &&
+        call->tries < TRIGGER_TRIES_MAX) {
+        call->tries++;
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, trigger_once);
+        return;
+    }
+    on_triggered(call, res);
+}
+
+static int by_name(const void *a, const void *b) {
+    const Chronos__V1__TriggerScheduleRequest__EnvEntry *const *x = a, *const *y = b;
+
+    return strcmp((*x)->key, (*y)->key);
+}
+
+/* With variables or arguments of its own: made from the schedule as it is now. */
+static void trigger_once(struct api_call *call, void *request) {
+    const Chronos__V1__TriggerScheduleRequest *req = request;
+    Chronos__V1__TriggerScheduleRequest changes = CHRONOS__V1__TRIGGER_SCHEDULE_REQUEST__INIT;
+    Chronos__Internal__V1__RunSchedule body = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
+    uint8_t *packed;
+    size_t bytes;
+
+    if (schedule_rpc_find(call, req->name, &s, &rec) != 0 ||
+        once_job(call, req, rec->job, &body.job) != 0)
+        return;
+    body.version = rec->version;
+    /* A map has no order: the same request may come with another one. */
+    if (req->n_env > 0)
+        qsort(req->env, req->n_env, sizeof(*req->env), by_name);
+    changes.env = req->env;
+    changes.n_env = req->n_env;
+    changes.args = req->args;
+    changes.n_args = req->n_args;
+    bytes = chronos__v1__trigger_schedule_request__get_packed_size(&changes);
+    packed = arena_alloc(&call->api->scratch, bytes);
+    if (!packed) {
+        api_fail_memory(call);
+        return;
+    }
+    (void) chronos__v1__trigger_schedule_request__pack(&changes, packed);
+    propose_trigger(call, req, slice_of(packed, bytes), &body, on_triggered_once);
+}
+
+void schedule_rpc_on_trigger(struct api_call *call, void *request) {
+    const Chronos__V1__TriggerScheduleRequest *req = request;
+    Chronos__Internal__V1__RunSchedule body = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
+    struct errtext e;
+
+    if (schedule_rpc_name(call, req->name) != 0)
+        return;
+    if (validate_job_key(req->idempotency_key, &e) != 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    else if (req->n_env == 0 && req->n_args == 0)
+        propose_trigger(call, req, (struct slice){0}, &body, on_triggered);
+    else if (schedule_rpc_needs_level_2(call, req->n_env > 0 ? "env" : "args") == 0)
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, trigger_once);
+}
+
+/* ---- backfill -------------------------------------------------------------------------------- */
+
+/* The first whole second that is not before it. */
+static int64_t second_from(int64_t ms) {
+    return (ms + 999) / 1000;
+}
+
+/* The lines that are kept of a schedule's history, oldest first. */
+struct history {
+    Chronos__Internal__V1__TickRecord **lines;
+    size_t count;
+    int64_t begin_s; /* what became of earlier ticks is not known */
+};
+
+static bool is_by_hand(const Chronos__Internal__V1__TickRecord *l) {
+    return l->cause == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER ||
+           l->cause == CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
+}
+
+/* 0; 1: the call was failed. */
+static int read_history(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                        uint64_t schedule_seq, struct history *ret) {
+    struct api *a = call->api;
+    size_t most = (size_t) (rec->next_ordinal - rec->first_ordinal);
+
+    *ret = (struct history){.begin_s = rec->first_ordinal > 1 ? INT64_MAX : 0};
+    ret->lines = arena_alloc(&a->scratch, (most + 1) * sizeof(*ret->lines));
+    if (!ret->lines) {
+        api_fail_memory(call);
+        return 1;
+    }
+    for (size_t i = 0; i < most; i++) {
+        Chronos__Internal__V1__TickRecord *l;
+        int r = fsm_read_tick(replica_fsm(a->replica), schedule_seq, rec->first_ordinal + i,
+                              &a->scratch, &l);
+
+        if (r < 0) {
+            schedule_rpc_fail_read(call, "the schedule's history", r);
+            return 1;
+        }
+        if (r != 0)
+            continue;
+        ret->lines[ret->count++] = l;
+        if (!is_by_hand(l))
+            ret->begin_s = MIN(ret->begin_s, l->tick_s);
+    }
+    return 0;
+}
+
+/* Whether the tick was not run. The newest line about it counts: it may have been run by hand since
+ * it was missed. */
+static bool was_missed(const struct history *h, int64_t tick_s) {
+    for (size_t i = h->count; i > 0; i--) {
+        const Chronos__Internal__V1__TickRecord *l = h->lines[i - 1];
+
+        if (tick_s >= l->tick_s && tick_s <= l->last_tick_s &&
+            l->cause != CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER)
+            return !l->fired && !l->waiting &&
+                   l->reason != CHRONOS__V1__TICK_REASON__TICK_REASON_RAN_BEFORE;
+    }
+    return false;
+}
+
+/* The ticks from @from_s to before @until_s; with @missed only those that were. *ret_count may be
+ * one more than the bound: too many. 0; 1: the call was failed. */
+static int backfill_ticks(struct api_call *call, const struct timetable *t,
+                          const struct history *missed, int64_t from_s, int64_t until_s,
+                          int64_t *ticks, size_t *ret_count) {
+    int64_t at = from_s - 1;
+    uint32_t steps = 0;
+    size_t n = 0;
+
+    while (n <= FSM_RUN_TICKS_MAX) {
+        struct timetable_instant i = timetable_next(t, at, &steps);
+
+        if (i.at_s >= until_s)
+            break;
+        if (steps > SCHEDULES_STEPS_MAX) {
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "until_ms: the range is too long to search at once; take a shorter one");
+            return 1;
+        }
+        at = i.at_s;
+        if (!i.is_tick)
+            continue;
+        if (missed && at < missed->begin_s) {
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "from_ms: there are ticks in the range from before what the history still "
+                     "holds (schedule history); take a later one");
+            return 1;
+        }
+        if (missed && !was_missed(missed, at))
+            continue;
+        if (n < FSM_RUN_TICKS_MAX)
+            ticks[n] = at;
+        n++;
+    }
+    *ret_count = n;
+    return 0;
+}
+
+static void reply_backfill(struct api_call *call, const struct fsm_output *output,
+                           const struct fsm_result *result, uint64_t index) {
+    Chronos__V1__BackfillScheduleResponse resp = CHRONOS__V1__BACKFILL_SCHEDULE_RESPONSE__INIT;
+    int r = run_outcomes(call->api, output, result, &resp.outcomes, &resp.n_outcomes);
+
+    if (r < 0) {
+        schedule_rpc_fail_read(call, "what the backfill did", r);
+        return;
+    }
+    resp.ticks = result->ordinals;
+    resp.index = index;
+    api_answer(call, &resp.base);
+}
+
+static void on_backfilled(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = schedule_rpc_result(call, res, "name");
+
+    if (result)
+        reply_backfill(call, res->output, result, res->index);
+}
+
+/* What the key is bound to: the instants as they are counted, in whole seconds. */
+static void backfill_hash(const Chronos__V1__BackfillScheduleRequest *req,
+                          uint8_t ret[SCHEDULES_HASH_BYTES]) {
+    uint8_t range[16];
+    const struct slice parts[] = {
+        slice_of("backfill", 8), slice_of(req->name, strlen(req->name)),
+        slice_of(range, sizeof(range)),
+        slice_of(req->ignore_overlap ? "ignore_overlap" : "", req->ignore_overlap ? 14 : 0),
+        slice_of("only_missed", 11)};
+
+    put_le64(range, (uint64_t) second_from(req->from_ms));
+    put_le64(range + 8, (uint64_t) second_from(req->until_ms));
+    schedule_rpc_hash(parts, req->only_missed ? 5 : 4, ret);
+}
+
+/* A request that was carried out before is answered from the history, whatever the schedule's ticks
+ * are by now. True: the call was answered. */
+static bool backfill_known(struct api_call *call, const Chronos__V1__BackfillScheduleRequest *req,
+                           uint64_t schedule_seq) {
+    struct api *a = call->api;
+    Chronos__Internal__V1__IdempotencyRecord *rec;
+    struct slice key = slice_of(req->idempotency_key, strlen(req->idempotency_key));
+    uint8_t hash[SCHEDULES_HASH_BYTES];
+    int r = key.len > 0 && !req->dry_run
+                ? fsm_read_key(replica_fsm(a->replica), key, &a->scratch, &rec)
+                : FSM_READ_NOT_FOUND;
+
+    if (r == FSM_READ_NOT_FOUND)
+        return false;
+    if (r != 0) {
+        schedule_rpc_fail_read(call, "the idempotency key", r);
+        return true;
+    }
+    backfill_hash(req, hash);
+    if (rec->schedule_seq != schedule_seq || rec->request_hash.len != sizeof(hash) ||
+        memcmp(rec->request_hash.data, hash, sizeof(hash)) != 0) {
+        api_fail(call, RPC_ALREADY_EXISTS, "idempotency_key: was used with another request");
+        return true;
+    }
+    reply_backfill(call, NULL,
+                   &(struct fsm_result){.schedule_seq = schedule_seq,
+                                        .first_ordinal = rec->first_ordinal,
+                                        .ordinals = rec->ordinals},
+                   call->index);
+    return true;
+}
+
+/* What is to be run is known: refuse, count, or propose. */
+static void backfill_run(struct api_call *call, const Chronos__V1__BackfillScheduleRequest *req,
+                         uint32_t job_bytes, int64_t *ticks, size_t count) {
+    Chronos__V1__BackfillScheduleResponse resp = CHRONOS__V1__BACKFILL_SCHEDULE_RESPONSE__INIT;
+    Chronos__Internal__V1__RunSchedule body = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
+    bool with_key = req->idempotency_key[0] != '\0';
+    uint8_t hash[SCHEDULES_HASH_BYTES];
+    size_t most =
+        MIN((size_t) FSM_RUN_TICKS_MAX, MAX(FSM_CREATED_BYTES_MAX / (job_bytes + 1), 1UL));
+
+    if (count > most) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "until_ms: there are more than %zu ticks in the range, which is the most at once "
+                 "for this schedule; take a shorter one",
+                 most);
+        return;
+    }
+    if (req->dry_run || count == 0) {
+        resp.ticks = count;
+        api_answer(call, &resp.base);
+        return;
+    }
+    body.name = req->name;
+    body.tick_s = ticks;
+    body.n_tick_s = count;
+    body.reason = CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
+    body.ignore_overlap = req->ignore_overlap;
+    if (with_key) {
+        backfill_hash(req, hash);
+        body.idempotency_key = req->idempotency_key;
+        body.request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
+    }
+    /* Without a key it is not proposed twice: each time would be other jobs. */
+    propose_run(call, &body, with_key ? REPLICA_RETRY_SAFE : 0, on_backfilled);
+}
+
+static void backfill(struct api_call *call, void *request) {
+    const Chronos__V1__BackfillScheduleRequest *req = request;
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__V1__ScheduleSpec *spec;
+    const struct fsm_schedule *s;
+    struct history history;
+    struct errtext e = {0};
+    int64_t *ticks;
+    size_t count;
+
+    if (schedule_rpc_find(call, req->name, &s, &rec) != 0 || backfill_known(call, req, s->seq) ||
+        schedule_rpc_definition(call, rec, &spec, &t, &e) != 0)
+        return;
+    if (spec->n_after > 0) {
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "name: %s has no ticks of its own: it follows those that are backfilled of %s",
+                 req->name, spec->after[0]);
+        return;
+    }
+    if (!t || (timetable_zone(t) && !timetable_zone(t)->tz)) {
+        api_fail(call, RPC_FAILED_PRECONDITION, "the schedule has no ticks here: %s",
+                 t ? timetable_zone(t)->error.s : e.s);
+        return;
+    }
+    if (req->only_missed && read_history(call, rec, s->seq, &history) != 0)
+        return;
+    ticks = arena_alloc(&call->api->scratch, FSM_RUN_TICKS_MAX * sizeof(*ticks));
+    if (!ticks)
+        api_fail_memory(call);
+    else if (backfill_ticks(call, t, req->only_missed ? &history : NULL, second_from(req->from_ms),
+                            second_from(req->until_ms), ticks, &count) == 0)
+        backfill_run(call, req, s->job_bytes, ticks, count);
+}
+
+void schedule_rpc_on_backfill(struct api_call *call, void *request) {
+    const Chronos__V1__BackfillScheduleRequest *req = request;
+    int64_t now_ms = replica_wall(call->api->replica).ms;
+    struct errtext e;
+
+    if (schedule_rpc_name(call, req->name) != 0)
+        return;
+    if (req->from_ms <= 0 || req->from_ms > now_ms)
+        api_fail(call, RPC_INVALID_ARGUMENT, "from_ms: must be an instant in the past");
+    else if (req->until_ms <= req->from_ms)
+        api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must be after from_ms");
+    else if (req->until_ms > now_ms)
+        api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must not be in the future");
+    else if (validate_job_key(req->idempotency_key, &e) != 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    else if (!req->only_missed || schedule_rpc_needs_level_2(call, "only_missed") == 0)
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, backfill);
+}

@@ -1,0 +1,159 @@
+/* What became of a schedule's runs, as messages. Thread: the loop's. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "server/api/message_check.h"
+#include "lib/domain/job_id.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define LATE_RUNS_MAX 100
+#define JOB_ARENA_BYTES_MAX (8UL * 1024 * 1024) /* a record with its specification and output */
+
+int schedule_rpc_promises(unsigned promises, struct arena *arena, Chronos__V1__Promises **ret) {
+    *ret = NULL;
+    if (promises == 0)
+        return 0;
+    *ret = arena_alloc(arena, sizeof(**ret));
+    if (!*ret)
+        return -ENOMEM;
+    chronos__v1__promises__init(*ret);
+    (*ret)->start = (Chronos__V1__PromiseOutcome) fsm_promise(promises, PROMISE_START);
+    (*ret)->finish = (Chronos__V1__PromiseOutcome) fsm_promise(promises, PROMISE_FINISH);
+    (*ret)->length = (Chronos__V1__PromiseOutcome) fsm_promise(promises, PROMISE_LENGTH);
+    return 0;
+}
+
+static Chronos__V1__RunOutcome *new_outcome(uint64_t job_seq, struct slice last_line,
+                                            struct arena *arena) {
+    Chronos__V1__RunOutcome *o = arena_alloc(arena, sizeof(*o));
+    char *id = arena_alloc(arena, JOB_ID_BYTES_MAX), *line = message_text(last_line, arena);
+
+    if (!o || !id || !line)
+        return NULL;
+    chronos__v1__run_outcome__init(o);
+    if (job_seq > 0)
+        job_id_format(job_seq, id);
+    else
+        id[0] = '\0';
+    o->job_id = id;
+    o->last_line = line;
+    return o;
+}
+
+static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice last_line,
+                                       struct arena *arena) {
+    Chronos__V1__RunOutcome *o = new_outcome(run->job_seq, last_line, arena);
+
+    if (!o || schedule_rpc_promises(run->promises, arena, &o->promises) < 0)
+        return NULL;
+    o->tick_ms = run->tick_s * 1000;
+    o->state = run->state;
+    o->started_at_ms = run->began_ms;
+    o->ended_at_ms = run->ended_ms;
+    o->duration_ms = run->began_ms == 0 ? 0 : run->ended_ms - run->began_ms;
+    o->failure_reason = run->reason;
+    o->exit_code = run->exit_code;
+    o->term_signal = run->term_signal;
+    o->jobs = run->jobs;
+    o->jobs_not_completed = run->bad;
+    return o;
+}
+
+/* Those that should have begun or ended by now. */
+static int view_late(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                     struct arena *arena, Chronos__V1__Schedule *out) {
+    struct fsm_run late[LATE_RUNS_MAX];
+    size_t n = fsm_schedule_late(rec, late, LATE_RUNS_MAX);
+
+    out->late_runs = arena_alloc(arena, (n + 1) * sizeof(*out->late_runs));
+    if (!out->late_runs)
+        return -ENOMEM;
+    for (; out->n_late_runs < n; out->n_late_runs++) {
+        struct fsm_run *run = &late[out->n_late_runs];
+        const struct fsm_job *j = fsm_job_find(replica_fsm(a->replica), run->job_seq);
+
+        run->state = j ? j->state : CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING;
+        out->late_runs[out->n_late_runs] = of_run(run, (struct slice){0}, arena);
+        if (!out->late_runs[out->n_late_runs])
+            return -ENOMEM;
+    }
+    return 0;
+}
+
+int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                           struct arena *arena, Chronos__V1__Schedule *out) {
+    struct slice last = slice_of(rec->last_line.data, rec->last_line.len), none = {0};
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    size_t n = fsm_schedule_runs(rec, runs);
+
+    out->consecutive_failures = rec->consecutive_failures;
+    out->broken_since_ms = rec->broken_since_ms;
+    out->missed = rec->missed;
+    out->usual_duration_ms = fsm_schedule_usual_ms(runs, n);
+    if (view_late(a, rec, arena, out) < 0)
+        return -ENOMEM;
+    if (n == 0)
+        return 0;
+    out->last_run = of_run(&runs[n - 1], last, arena);
+    out->recent_runs = arena_alloc(arena, n * sizeof(*out->recent_runs));
+    if (!out->last_run || !out->recent_runs)
+        return -ENOMEM;
+    for (; out->n_recent_runs < n; out->n_recent_runs++) {
+        Chronos__V1__RunOutcome *o = of_run(&runs[n - 1 - out->n_recent_runs], none, arena);
+
+        if (!o)
+            return -ENOMEM;
+        out->recent_runs[out->n_recent_runs] = o;
+    }
+    return 0;
+}
+
+/* By its record alone: it goes on, or the schedule no longer remembers it. */
+static Chronos__V1__RunOutcome *of_job(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
+                                       struct arena *arena) {
+    struct slice output = slice_of(rec->output_tail.data, rec->output_tail.len);
+    Chronos__V1__RunOutcome *o = new_outcome(seq, fsm_last_line(output), arena);
+
+    if (!o)
+        return NULL;
+    o->tick_ms = rec->tick_s * 1000;
+    o->state = rec->state;
+    o->started_at_ms = rec->started_at_ms;
+    o->ended_at_ms = rec->finished_at_ms;
+    if (rec->started_at_ms > 0 && rec->finished_at_ms > rec->started_at_ms)
+        o->duration_ms = rec->finished_at_ms - rec->started_at_ms;
+    o->failure_reason = rec->failure_reason;
+    o->exit_code = rec->exit_code;
+    o->term_signal = rec->term_signal;
+    o->jobs = 1;
+    o->jobs_not_completed = rec->state != CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED;
+    return o;
+}
+
+int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                          uint64_t job_seq, struct arena *arena, Chronos__V1__RunOutcome **ret) {
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    size_t n = fsm_schedule_runs(rec, runs), i = 0;
+    Chronos__Internal__V1__JobRecord *job;
+    struct arena own;
+    int r;
+
+    while (i < n && runs[i].first_job != job_seq)
+        i++;
+    arena_init(&own, JOB_ARENA_BYTES_MAX);
+    r = fsm_read_job(replica_fsm(a->replica), i < n ? runs[i].job_seq : job_seq, &own, &job);
+    if (r >= 0 && i < n) {
+        struct slice output = {0};
+
+        if (r == 0)
+            output = slice_of(job->output_tail.data, job->output_tail.len);
+        *ret = of_run(&runs[i], fsm_last_line(output), arena);
+    } else if (r == 0) {
+        *ret = of_job(job_seq, job, arena);
+    }
+    arena_done(&own);
+    if (r < 0)
+        return r;
+    return r == FSM_READ_NOT_FOUND && i == n ? 0 : *ret ? 0 : -ENOMEM;
+}

@@ -1,0 +1,241 @@
+/* Tokens that a node has for itself: an admin's, which closes a new cluster, and that of the worker
+ * beside it, whether it starts that one itself or a service does (chronos worker --beside).
+ *
+ * Each lies in a file of the data directory that only its owner may read. It is written under
+ * another name first, then agreed upon, then renamed: so a node that is killed in between goes on
+ * with the same one, and a renamed file names a token that the cluster knows. Thread: the loop. */
+#include "server/server_internal.h"
+
+#include "core/fsm/command.h"
+#include "platform/crypto/token.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#define LOOK_MS 200
+#define LOOKS_MISSED_MAX 15
+#define PAUSE_LOOKS_MAX 300 /* a minute between two tries that come to nothing */
+#define ACCESS_LEVEL 3
+
+static const char *path_of(struct server *s, const char *name, const char *end) {
+    return arena_printf(&s->arena, "%s/%s%s", s->config.node.data_dir, name, end);
+}
+
+static int init_token(struct server *s, struct server_token *t, const char *what) {
+    char text[TOKEN_TEXT_BYTES];
+
+    t->server = s;
+    t->path = path_of(s, what, "-token");
+    t->pending = path_of(s, what, "-token.pending");
+    t->name = arena_printf(&s->arena, "%s-node%" PRIu64, what, s->config.node.id);
+    if (!t->path || !t->pending || !t->name)
+        return -ENOMEM;
+    t->is_pending = token_file_read(t->pending, text) == 0;
+    t->is_known = t->is_pending || token_file_read(t->path, text) == 0;
+    if (t->is_known)
+        t->is_known = token_parse(text, &t->token) == 0;
+    explicit_bzero(text, sizeof(text));
+    return 0;
+}
+
+/* A new one, in its file. 0 or negative. */
+static int make(struct server_token *t) {
+    char text[TOKEN_TEXT_BYTES];
+    int r = token_make(&t->token);
+
+    if (r < 0)
+        return r;
+    token_print(&t->token, text);
+    r = token_file_write(t->pending, text);
+    explicit_bzero(text, sizeof(text));
+    t->is_known = t->is_pending = r == 0;
+    return r;
+}
+
+static const struct fsm_token *find(const struct server_token *t) {
+    return fsm_token_find(replica_fsm(t->server->replica),
+                          slice_of(t->token.id, strlen(t->token.id)));
+}
+
+/* ---- agreeing -------------------------------------------------------------------------------- */
+
+static void on_proposed(void *arg, const struct replica_proposed *res) {
+    struct server_token *t = arg;
+
+    (void) res; /* the state says what became of it */
+    t->is_proposed = false;
+}
+
+/* The next try comes later, should this one be in vain. */
+static void hold(struct server_token *t) {
+    t->last_pause = MIN(MAX(2 * t->last_pause, 1U), (unsigned) PAUSE_LOOKS_MAX);
+    t->pause = t->last_pause;
+}
+
+static void propose(struct server_token *t, Chronos__Internal__V1__SetAccess *body) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    struct bytes *command = NULL;
+
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ACCESS;
+    cmd.set_access = body;
+    hold(t);
+    if (command_encode(&cmd, &command) == 0)
+        t->is_proposed =
+            replica_propose(t->server->replica, command, 0, MONO_NEVER, on_proposed, t) == 0;
+}
+
+/* A good one of this name whose file is lost. */
+static const struct fsm_token *find_lost(const struct server_token *t) {
+    const struct fsm *f = replica_fsm(t->server->replica);
+
+    for (const struct fsm_token *x = fsm_token_first(f); x; x = x->next)
+        if (x->revoked_ms == 0 && strcmp(x->name, t->name) == 0)
+            return x;
+    return NULL;
+}
+
+static void agree(struct server_token *t, const char *name, enum fsm_role role,
+                  enum fsm_access access) {
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    Chronos__Internal__V1__TokenRecord rec = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
+    struct token_hasher *h = token_hasher_new();
+    uint8_t hash[TOKEN_HASH_BYTES];
+
+    if (h && token_hash(h, &t->token, hash) == 0) {
+        rec.id = t->token.id;
+        rec.name = (char *) (uintptr_t) name; /* packing reads only */
+        rec.role = role;
+        rec.secret = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
+        body.access = access;
+        body.token = &rec;
+        propose(t, &body);
+    }
+    (void) token_hasher_free(h);
+}
+
+/* The cluster knows it. A file that keeps its name is found under it at the next start. */
+static void settle(struct server_token *t) {
+    t->is_pending = false;
+    t->last_pause = 0;
+    if (rename(t->pending, t->path) < 0)
+        log_warn(&t->server->log, "a token's file cannot be renamed", "file=%s error=\"%s\"",
+                 t->pending, strerror(errno));
+}
+
+/* ---- the first admin ------------------------------------------------------------------------- */
+
+/* On a terminal it is seen by who started the node; a log must not have it. */
+static void show(struct server_token *t) {
+    char text[TOKEN_TEXT_BYTES];
+
+    log_info(&t->server->log, "the cluster asks for tokens; an admin's is in a file",
+             "file=%s note=\"chronos login --token-file FILE\"", t->path);
+    if (!isatty(STDERR_FILENO))
+        return;
+    token_print(&t->token, text);
+    (void) fprintf(stderr, "\nThe admin's token, shown this once:\n  %s\n\n", text);
+    explicit_bzero(text, sizeof(text));
+}
+
+static void look_at_admin(struct server *s) {
+    struct server_token *t = &s->admin_token;
+    char name[FSM_TOKEN_NAME_BYTES_MAX + 1];
+
+    if (!t->is_pending)
+        return;
+    if (!find(t)) {
+        /* The one before may be in use somewhere: it stays, and this one gets another name. */
+        (void) snprintf(name, sizeof(name), "%s%s%s", t->name, find_lost(t) ? "-" : "",
+                        find_lost(t) ? t->token.id : "");
+        agree(t, name, FSM_ROLE_ADMIN, FSM_ACCESS_TOKENS);
+        return;
+    }
+    settle(t);
+    api_set_closing(s->api, false);
+    show(t);
+}
+
+/* ---- the worker beside it ---------------------------------------------------------------------
+ */
+
+static void agree_worker(struct server_token *t) {
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    const struct fsm_token *lost = find_lost(t);
+
+    if (!lost) {
+        agree(t, t->name, FSM_ROLE_WORKER, FSM_ACCESS_UNSAID);
+        return;
+    }
+    body.revoke = (char *) (uintptr_t) lost->id; /* packing reads only */
+    propose(t, &body);
+}
+
+static void look_at_worker(struct server *s) {
+    const struct fsm *f = replica_fsm(s->replica);
+    struct server_token *t = &s->worker_token;
+    const struct fsm_token *x = t->is_known ? find(t) : NULL;
+
+    if (fsm_access(f) != FSM_ACCESS_TOKENS)
+        return;
+    if (x && fsm_token_good(f, x, replica_wall(s->replica).ms)) {
+        if (t->is_pending)
+            settle(t);
+        return;
+    }
+    /* A node that was away may not have heard of its token yet. */
+    if (t->is_known && !t->is_pending && !x && ++t->missed < LOOKS_MISSED_MAX)
+        return;
+    t->missed = 0;
+    if (!t->is_pending || x) {
+        int r = make(t);
+
+        if (r < 0) {
+            log_warn(&s->log, "no token for the worker of this node", "file=%s error=\"%s\"",
+                     t->pending, err_name(r));
+            hold(t);
+            return;
+        }
+    }
+    agree_worker(t);
+}
+
+static bool is_due(struct server_token *t) {
+    if (t->pause > 0)
+        t->pause--;
+    return !t->is_proposed && t->pause == 0;
+}
+
+static void on_look(uv_timer_t *timer) {
+    struct server *s = timer->data;
+
+    if (s->state != SERVER_SERVING || replica_leader(s->replica) == 0 ||
+        fsm_feature_level(replica_fsm(s->replica)) < ACCESS_LEVEL)
+        return;
+    if (is_due(&s->admin_token))
+        look_at_admin(s);
+    if (is_due(&s->worker_token))
+        look_at_worker(s);
+}
+
+int server_access_init(struct server *s) {
+    struct errtext why = {""};
+    int r = init_token(s, &s->admin_token, "admin");
+
+    if (r == 0)
+        r = init_token(s, &s->worker_token, "worker");
+    if (r == 0 && !s->admin_token.is_pending &&
+        (s->config.new_admin_token || (s->forming && s->config.security.tokens)))
+        r = make(&s->admin_token);
+    if (r < 0)
+        server_fail(s, "cannot make the first token", r, &why);
+    return r;
+}
+
+void server_access_start(struct server *s) {
+    (void) uv_timer_init(&s->loop, &s->access_timer);
+    s->access_timer.data = s;
+    (void) uv_timer_start(&s->access_timer, on_look, LOOK_MS, LOOK_MS);
+}

@@ -1,0 +1,85 @@
+/* Whether a node and the cluster that it joins can reach each other by what they tell.
+ *
+ * An address that means something else on each host - loopback, a wildcard - joins nobody: the node
+ * would be a member that hears nothing, for ever. On one host all of them work, so what counts is
+ * where the cluster is. */
+#include "server/server_internal.h"
+
+#include "base/address.h"
+#include "platform/os/own_address.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+/* The first address of another host in a list, or false. */
+static bool find_elsewhere(const char *addresses, char ret[RAFT_ADDRESS_BYTES_MAX]) {
+    for (const char *p = addresses; p;) {
+        size_t len = strcspn(p, ",");
+
+        (void) snprintf(ret, RAFT_ADDRESS_BYTES_MAX, "%.*s", (int) len, p);
+        if (!own_address(ret))
+            return true;
+        p = p[len] ? p + len + 1 : NULL;
+    }
+    return false;
+}
+
+static int refuse_own(const struct server *s, const char *other, struct errtext *why) {
+    errtext_set(why,
+                "the cluster could not reach this node: %.128s is on another host, where "
+                "%.128s means that host itself. Set node.advertise_peer to the address at which "
+                "the other nodes reach this one, and node.peer_listen to listen there",
+                other, s->config.node.advertise_peer);
+    return ERR_CONFIG;
+}
+
+int server_check_way(const struct server *s, struct errtext *why) {
+    char other[RAFT_ADDRESS_BYTES_MAX];
+
+    if (!address_is_loopback(s->config.node.advertise_peer) ||
+        !find_elsewhere(s->config.join, other))
+        return 0;
+    return refuse_own(s, other, why);
+}
+
+int server_check_members(const struct server *s, const Chronos__V1__GetClusterStatusResponse *res,
+                         struct errtext *why) {
+    const struct config *c = &s->config;
+    char other[RAFT_ADDRESS_BYTES_MAX];
+    bool elsewhere = find_elsewhere(c->join, other);
+
+    for (size_t i = 0; i < res->n_nodes; i++) {
+        const Chronos__V1__NodeStatus *n = res->nodes[i];
+        bool vague = address_is_loopback(n->peer_address) || address_is_wildcard(n->peer_address);
+
+        if (n->id == c->node.id || strcmp(n->membership, "voter") != 0)
+            continue;
+        if (vague && elsewhere) {
+            errtext_set(why,
+                        "this node could not reach node %" PRIu64
+                        ": it is on another host and "
+                        "tells the others to find it at %.128s. Set node.advertise_peer there (and "
+                        "node.peer_listen, to listen there), start it again, then join",
+                        n->id, n->peer_address);
+            return ERR_CONFIG;
+        }
+        if (!vague && address_is_loopback(c->node.advertise_peer) && !own_address(n->peer_address))
+            return refuse_own(s, n->peer_address, why);
+        elsewhere |= !vague && !own_address(n->peer_address);
+    }
+    if (elsewhere && address_is_loopback(c->node.advertise))
+        log_warn(&s->log, "clients on other hosts are told a loopback address of this node",
+                 "node=%" PRIu64 " node.advertise=%s", c->node.id, c->node.advertise);
+    return 0;
+}
+
+void server_warn_wildcard(const struct server *s) {
+    const struct config *c = &s->config;
+
+    if (address_is_wildcard(c->node.advertise_peer))
+        log_warn(&s->log, "other nodes cannot reach this one by what it tells them",
+                 "node=%" PRIu64
+                 " node.advertise_peer=%s note=\"set it to an address of this host "
+                 "before another node joins\"",
+                 c->node.id, c->node.advertise_peer);
+}

@@ -1,0 +1,374 @@
+/* See server/server_backup.h.
+ *
+ * A backup is written to an unfinished name, made durable, read again byte by byte, and only then
+ * gets its name; after that, older ones go. A failure leaves all earlier ones, is an alarm and is
+ * tried again, also by the next leader, who knows from the others when the last good one was. */
+#include "server/server_backup.h"
+
+#include "common/backup/backup_dir.h"
+#include "common/backup/backup_times.h"
+#include "server/server_internal.h"
+#include "core/controllers/backups.h"
+#include "platform/os/clock.h"
+#include "platform/os/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define LOOK_MS 500
+#define PIECE_BYTES (1024UL * 1024)
+/* A new leader first hears from the others what was written; they tell once a second. */
+#define SETTLE_MS 3000
+/* Between two backups at the least, whatever clocks and schedules say; doubled by each failure. */
+#define PAUSE_MS 10000
+#define PAUSE_MS_MAX (10UL * 60 * 1000)
+
+/*                due                  read            written, more to come
+ * IDLE ------------> READING ------------> WRITING ------------------------> READING
+ *  ^                    |                    |  last piece
+ *  |                    | error, stop        |--------------> FINISHING (check, name, rotate)
+ *  |                    v                    v error, stop        |
+ *  +--------------- DROPPING <--------------------- error --------+--- done --> IDLE
+ */
+enum backup_phase { PHASE_IDLE, PHASE_READING, PHASE_WRITING, PHASE_FINISHING, PHASE_DROPPING };
+
+static const uint8_t phase_edges[] = {
+    [PHASE_IDLE] = 1u << PHASE_READING,
+    [PHASE_READING] = 1u << PHASE_WRITING | 1u << PHASE_DROPPING,
+    [PHASE_WRITING] = 1u << PHASE_READING | 1u << PHASE_FINISHING | 1u << PHASE_DROPPING,
+    [PHASE_FINISHING] = 1u << PHASE_IDLE | 1u << PHASE_DROPPING,
+    [PHASE_DROPPING] = 1u << PHASE_IDLE,
+};
+
+struct server_backup {
+    struct server *server;
+    struct disk_queue *queue;
+    struct backup_times times;
+    const char *dir; /* of the configuration */
+    uint64_t keep;
+    enum backup_phase phase;
+    bool stopping;
+    struct mono since;    /* it looks for backups; without any, their age counts from here */
+    struct mono leads;    /* since when; MONO_NEVER = does not */
+    struct mono again_at; /* none is begun before */
+    uint64_t pause_ms;
+    char failure[256]; /* of the last try; "" = it went well */
+
+    /* The backup being written. While a job runs these are the thread's. */
+    struct disk_job job;
+    struct replica_view *view; /* owned; the loop's */
+    struct backup_name name;
+    struct buf piece;
+    bool last;
+    int fd; /* -1: not open yet */
+    uint64_t bytes;
+    unsigned removed;
+    int rc;
+    struct errtext why;
+};
+
+static void set_phase(struct server_backup *b, enum backup_phase to) {
+    ASSERT(phase_edges[b->phase] >> to & 1u);
+    b->phase = to;
+}
+
+static void submit(struct server_backup *b, void (*run)(struct disk_job *),
+                   void (*done)(struct disk_job *)) {
+    struct env_disk_queue q = disk_queue_env(b->queue);
+
+    b->job = (struct disk_job){.run = run, .done = done};
+    q.submit(q.ctx, &b->job);
+}
+
+/* ---- giving up ------------------------------------------------------------------------------- */
+
+static void run_drop(struct disk_job *job) {
+    struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+    char path[PATH_MAX];
+
+    if (b->fd >= 0)
+        (void) close(b->fd);
+    b->fd = -1;
+    backup_dir_partial(b->dir, &b->name, path, sizeof(path));
+    (void) unlink(path);
+}
+
+static void on_dropped(struct disk_job *job) {
+    struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+
+    set_phase(b, PHASE_IDLE);
+}
+
+static void drop(struct server_backup *b) {
+    struct server *s = b->server;
+
+    b->view = replica_view_close(b->view);
+    buf_clear(&b->piece);
+    set_phase(b, PHASE_DROPPING);
+    if (!b->stopping) {
+        (void) snprintf(b->failure, sizeof(b->failure), "%.250s",
+                        b->why.s[0] ? b->why.s : err_name(b->rc));
+        b->again_at = mono_add_ms(clock_mono(), b->pause_ms);
+        log_error(&s->log, "the backup failed", "dir=\"%s\" error=\"%s\" again_in_s=%llu", b->dir,
+                  b->failure, (unsigned long long) (b->pause_ms / 1000));
+        b->pause_ms = MIN(2 * b->pause_ms, PAUSE_MS_MAX);
+    }
+    submit(b, run_drop, on_dropped);
+}
+
+/* ---- the end of a good one ------------------------------------------------------------------- */
+
+static void run_finish(struct disk_job *job) {
+    struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+
+    b->rc = close(b->fd) < 0 ? -errno : 0;
+    b->fd = -1;
+    if (b->rc < 0)
+        errtext_set(&b->why, "%s", strerror(-b->rc));
+    else
+        b->rc = backup_dir_publish(b->dir, &b->name, &b->why);
+    if (b->rc == 0)
+        b->removed = backup_dir_rotate(b->dir, &b->name, b->keep);
+}
+
+static void note(struct server_backup *b, const struct backup_name *n, uint64_t bytes) {
+    struct backup_known known = {
+        .number = n->number, .at_ms = n->at_s * 1000, .node_id = n->node_id, .bytes = bytes};
+
+    STATIC_ASSERT(sizeof(known.file) >= BACKUP_NAME_BYTES, "a name fits");
+    backup_name_print(n, known.file);
+    backups_note(b->server->replica, &known);
+}
+
+static void on_finished(struct disk_job *job) {
+    struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+    char name[BACKUP_NAME_BYTES];
+
+    if (b->rc < 0) {
+        drop(b);
+        return;
+    }
+    set_phase(b, PHASE_IDLE);
+    b->failure[0] = '\0';
+    b->pause_ms = PAUSE_MS;
+    note(b, &b->name, b->bytes);
+    backup_name_print(&b->name, name);
+    log_info(&b->server->log, "backup written", "file=\"%s/%s\" bytes=%llu removed=%u", b->dir,
+             name, (unsigned long long) b->bytes, b->removed);
+}
+
+/* ---- pieces ---------------------------------------------------------------------------------- */
+
+static void on_blocks(void *arg, int rc, struct slice blocks, bool last);
+
+static void read_on(struct server_backup *b) {
+    set_phase(b, PHASE_READING);
+    replica_view_next(b->view, PIECE_BYTES, on_blocks, b);
+}
+
+static void run_write(struct disk_job *job) {
+    struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+    char path[PATH_MAX];
+
+    if (b->fd < 0) {
+        backup_dir_partial(b->dir, &b->name, path, sizeof(path));
+        b->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    }
+    b->rc = b->fd < 0 ? -errno : files_write_all(b->fd, b->piece.data, b->piece.len);
+    if (b->rc < 0)
+        errtext_set(&b->why, "%s", strerror(-b->rc));
+}
+
+static void on_written(struct disk_job *job) {
+    struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+
+    if (b->rc < 0 || b->stopping) {
+        drop(b);
+        return;
+    }
+    b->bytes += b->piece.len;
+    buf_clear(&b->piece);
+    if (!b->last) {
+        read_on(b);
+        return;
+    }
+    b->view = replica_view_close(b->view);
+    set_phase(b, PHASE_FINISHING);
+    submit(b, run_finish, on_finished);
+}
+
+static void on_blocks(void *arg, int rc, struct slice blocks, bool last) {
+    struct server_backup *b = arg;
+
+    b->rc = rc < 0 ? rc : buf_append(&b->piece, blocks.data, blocks.len);
+    if (b->rc < 0) {
+        drop(b);
+        return;
+    }
+    b->last = last;
+    set_phase(b, PHASE_WRITING);
+    submit(b, run_write, on_written);
+}
+
+static void begin(struct server_backup *b, int64_t now_s) {
+    struct server *s = b->server;
+    const struct backup_known *newest = backups_last(s->replica);
+
+    b->again_at = mono_add_ms(clock_mono(), PAUSE_MS);
+    b->rc = replica_view_open(s->replica, &b->view);
+    if (b->rc == -EBUSY)
+        return; /* others read the state: later */
+    b->why.s[0] = '\0';
+    b->name.at_s = now_s;
+    b->name.number = newest ? newest->number + 1 : 1;
+    b->bytes = 0;
+    b->removed = 0;
+    set_phase(b, PHASE_READING);
+    if (b->rc < 0)
+        drop(b);
+    else
+        replica_view_next(b->view, PIECE_BYTES, on_blocks, b);
+}
+
+/* ---- looking ----------------------------------------------------------------------------------
+ */
+
+static void tell_alarm(struct server_backup *b, const struct backup_known *newest, int64_t now_s) {
+    int64_t old_s = (int64_t) (mono_diff_ns(clock_mono(), b->since) / NS_PER_S);
+    int64_t last_s = newest ? newest->at_ms / 1000 : now_s - old_s;
+    char text[400] = "";
+
+    if (b->failure[0] && b->leads.ns != MONO_NEVER.ns)
+        (void) snprintf(text, sizeof(text), "backup_failed: %s: %s; it is tried again", b->dir,
+                        b->failure);
+    else if (now_s >= backup_times_overdue(&b->times, last_s) && newest)
+        (void) snprintf(text, sizeof(text),
+                        "backup_overdue: the newest backup is %lld minutes old, written by node "
+                        "%llu; backup.schedule is \"%s\"",
+                        (long long) ((now_s - last_s) / 60), (unsigned long long) newest->node_id,
+                        b->server->config.backup.schedule);
+    else if (now_s >= backup_times_overdue(&b->times, last_s))
+        (void) snprintf(text, sizeof(text),
+                        "backup_overdue: no backup is known; backup.schedule is \"%s\"",
+                        b->server->config.backup.schedule);
+    backups_set_alarm(b->server->replica, text);
+}
+
+static void on_timer(uv_timer_t *t) {
+    struct server_backup *b = t->data;
+    struct replica *r = b->server->replica;
+    const struct backup_known *newest = backups_last(r);
+    int64_t now_s = replica_wall(r).ms / 1000;
+    struct mono now = clock_mono();
+
+    if (raft_role(replica_raft(r)) != RAFT_LEADER)
+        b->leads = MONO_NEVER;
+    else if (b->leads.ns == MONO_NEVER.ns)
+        b->leads = now;
+    tell_alarm(b, newest, now_s);
+    if (b->phase == PHASE_IDLE && b->leads.ns != MONO_NEVER.ns &&
+        mono_reached(now, mono_add_ms(b->leads, SETTLE_MS)) && mono_reached(now, b->again_at) &&
+        (!newest || backup_times_due(&b->times, newest->at_ms / 1000, now_s)))
+        begin(b, now_s);
+}
+
+/* ---- beginning and end ----------------------------------------------------------------------- */
+
+int server_backup_check(struct server *s) {
+    const struct config *c = &s->config;
+    struct errtext why = {0};
+    int rc;
+
+    if (!c->backup.dir)
+        return 0;
+    rc = backup_dir_check(c->backup.dir, c->node.data_dir, &why);
+    if (rc < 0)
+        server_fail(s, "backup.dir", rc, &why);
+    return rc;
+}
+
+/* What this node's own directory has, and what a crash left in it. */
+static void look_into_directory(struct server_backup *b) {
+    struct backup_name newest;
+    uint64_t bytes = 0;
+    int rc;
+
+    backup_dir_clean(b->dir, b->name.id, b->name.node_id);
+    rc = backup_dir_newest(b->dir, b->name.id, &newest, &bytes);
+    if (rc == 0)
+        note(b, &newest, bytes);
+    else if (rc < 0)
+        log_warn(&b->server->log, "the directory of backups cannot be read",
+                 "dir=\"%s\" error=\"%s\"", b->dir, strerror(-rc));
+}
+
+static void fill_name(struct server_backup *b) {
+    const uint8_t *id = replica_cluster_id(b->server->replica);
+
+    (void) snprintf(b->name.cluster, sizeof(b->name.cluster), "%s", b->server->config.cluster.name);
+    for (size_t i = 0; i < 16; i++)
+        (void) snprintf(b->name.id + 2 * i, 3, "%02x", id[i]);
+    b->name.node_id = b->server->config.node.id;
+}
+
+int server_backup_start(struct server *s) {
+    struct errtext why = {0};
+    struct server_backup *b;
+    int rc;
+
+    if (!s->config.backup.dir)
+        return 0;
+    b = calloc(1, sizeof(*b));
+    rc = b ? backup_times_init(&b->times, s->config.backup.schedule, &why) : -ENOMEM;
+    if (rc == 0)
+        rc = disk_queue_new(&s->loop, &b->queue);
+    if (rc < 0) {
+        server_fail(s, "backup.schedule", rc, &why);
+        if (b)
+            backup_times_done(&b->times);
+        free(b);
+        return rc;
+    }
+    b->server = s;
+    b->dir = s->config.backup.dir;
+    b->keep = s->config.backup.keep;
+    b->fd = -1;
+    b->since = clock_mono();
+    b->leads = MONO_NEVER;
+    b->pause_ms = PAUSE_MS;
+    buf_init(&b->piece, 64 * PIECE_BYTES);
+    fill_name(b);
+    look_into_directory(b);
+    (void) uv_timer_init(&s->loop, &s->backup_timer); /* it outlives what is freed here */
+    s->backup_timer.data = b;
+    (void) uv_timer_start(&s->backup_timer, on_timer, LOOK_MS, LOOK_MS);
+    s->backup = b;
+    return 0;
+}
+
+void server_backup_stop(struct server_backup *b) {
+    if (!b || b->stopping)
+        return;
+    b->stopping = true;
+    (void) uv_timer_stop(&b->server->backup_timer);
+    if (b->phase == PHASE_READING) /* its callback does not come any more */
+        drop(b);
+}
+
+struct server_backup *server_backup_free(struct server_backup *b) {
+    if (!b)
+        return NULL;
+    ASSERT(b->stopping);
+    b->queue = disk_queue_stop(b->queue);
+    ASSERT(b->phase == PHASE_IDLE);
+    b->view = replica_view_close(b->view);
+    buf_done(&b->piece);
+    backup_times_done(&b->times);
+    free(b);
+    return NULL;
+}

@@ -1,0 +1,69 @@
+/* What the service manager is told: that the node serves, what it is in its cluster, and signs of
+ * life for the watchdog.
+ *
+ * The signs come from a timer of the loop, which does all of the node's work: a loop that hangs
+ * sends none and is killed; so is a node that has stopped working but not ended. A disk that hangs
+ * is no reason: the node does without it as long as it can, and a new process would find the same
+ * disk. Thread: the loop. */
+#include "server/server_internal.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define LOOK_MS 1000
+/* Beyond the drain: the worker's own end, calls, the last writes. */
+#define STOP_MORE_MS 30000
+
+/* As "leader, term 7". */
+static void describe(const struct server *s, char out[NOTIFY_STATUS_BYTES]) {
+    uint64_t leader = replica_leader(s->replica), own = s->config.node.id;
+    uint64_t term = raft_term(replica_raft(s->replica));
+
+    if (leader == own)
+        (void) snprintf(out, NOTIFY_STATUS_BYTES, "node %" PRIu64 ": leader, term %" PRIu64, own,
+                        term);
+    else if (leader > 0)
+        (void) snprintf(out, NOTIFY_STATUS_BYTES,
+                        "node %" PRIu64 ": follows node %" PRIu64 ", term %" PRIu64, own, leader,
+                        term);
+    else
+        (void) snprintf(out, NOTIFY_STATUS_BYTES,
+                        "node %" PRIu64 ": waits for a leader, term %" PRIu64, own, term);
+}
+
+static void on_look(uv_timer_t *t) {
+    struct server *s = t->data;
+    char status[NOTIFY_STATUS_BYTES];
+
+    if (s->state != SERVER_SERVING)
+        return;
+    notify_send(&s->notify, "WATCHDOG=1");
+    describe(s, status);
+    if (strcmp(status, s->notify_status) == 0)
+        return;
+    (void) snprintf(s->notify_status, sizeof(s->notify_status), "%s", status);
+    notify_send(&s->notify, "STATUS=%s", status);
+}
+
+void server_notify_serving(struct server *s) {
+    uint64_t every = LOOK_MS;
+
+    if (s->notify.fd < 0)
+        return;
+    if (s->notify.watchdog_ms > 0) /* three signs in its time, so that a late one does not matter */
+        every = MAX(MIN(every, s->notify.watchdog_ms / 3), (uint64_t) 1);
+    describe(s, s->notify_status);
+    notify_send(&s->notify, "READY=1\nSTATUS=%s", s->notify_status);
+    (void) uv_timer_init(&s->loop, &s->notify_timer);
+    s->notify_timer.data = s;
+    (void) uv_timer_start(&s->notify_timer, on_look, every, every);
+}
+
+void server_notify_stopping(struct server *s) {
+    uint64_t ms = (s->worker ? s->config.worker.drain_timeout_ms : 0) + STOP_MORE_MS;
+
+    notify_send(&s->notify,
+                "STOPPING=1\nSTATUS=node %" PRIu64
+                ": gives leadership away and stops\nEXTEND_TIMEOUT_USEC=%" PRIu64,
+                s->config.node.id, ms * 1000);
+}

@@ -1,0 +1,315 @@
+/* Certificates of the cluster's own making: an authority at the bootstrap, one certificate for each
+ * node, replaced in time while all goes on.
+ *
+ * Every node has the authority's key, so it signs its own certificate whenever names or days ask
+ * for it, and lets machines in (server/api/access/join.c). Connections keep what they began with.
+ * Invariant: DATA_DIR/pki is there before the first entry of a cluster's log is. */
+#include "server/server_internal.h"
+
+#include "base/address.h"
+#include "platform/os/clock.h"
+#include "common/client/join.h"
+#include "platform/os/own_address.h"
+#include "platform/crypto/pki_dir.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define LOOK_MS 1000
+
+/* ---- coming in ------------------------------------------------------------------------------- */
+
+static bool is_stopped(void *arg) {
+    struct server *s = arg;
+
+    (void) uv_run(&s->loop, UV_RUN_NOWAIT); /* signals */
+    return s->stop_wanted;
+}
+
+static void on_waiting(void *arg, const char *why) {
+    struct server *s = arg;
+
+    log_warn(&s->log, "waits for the cluster that it joins", "reason=\"%s\"", why);
+}
+
+static void add_host(const struct server *s, struct join_self *self, const char *address) {
+    char *host = arena_alloc((struct arena *) (uintptr_t) &s->arena, CERT_HOST_BYTES_MAX);
+    struct errtext ignored;
+    uint16_t port;
+
+    if (!host || address_split(address, host, &port, &ignored) != 0 || address_is_wildcard(host) ||
+        self->hosts_count == JOIN_HOSTS_MAX)
+        return;
+    for (size_t i = 0; i < self->hosts_count; i++)
+        if (strcmp(self->hosts[i], host) == 0)
+            return;
+    self->hosts[self->hosts_count++] = host;
+}
+
+/* The host at which the cluster reaches this machine, when nobody has said it. */
+static bool find_place(const char *addresses, char ret[46]) {
+    for (const char *p = addresses; p;) {
+        char one[RAFT_ADDRESS_BYTES_MAX];
+        size_t len = strcspn(p, ",");
+
+        (void) snprintf(one, sizeof(one), "%.*s", (int) len, p);
+        if (own_address_towards(one, ret))
+            return true;
+        p = p[len] ? p + len + 1 : NULL;
+    }
+    return false;
+}
+
+static int come_in(struct server *s, struct errtext *why) {
+    struct config *c = &s->config;
+    struct join_self self = {.node_id = c->id_given ? c->node.id : 0,
+                             .is_stopped = is_stopped,
+                             .on_waiting = on_waiting,
+                             .arg = s};
+    char host[46];
+
+    if (c->is_placed) {
+        add_host(s, &self, c->node.advertise);
+        add_host(s, &self, c->node.listen);
+    } else if (find_place(c->join, host)) {
+        self.hosts[self.hosts_count++] = host;
+    } else {
+        errtext_set(why, "there is no way from here to %.200s; is this machine on a network?",
+                    c->join);
+        return ERR_CONFIG;
+    }
+    return join_with_token(c->join_token, s->pki_dir, &self, why);
+}
+
+/* What the certificate says of this node holds, unless somebody says something else. */
+static int take_place(struct server *s, struct errtext *why) {
+    _cleanup_(cert_freep) char *cert = NULL;
+    struct cert_facts facts;
+    int r = pki_dir_read(s->pki_dir, PKI_CERT, &cert, why);
+
+    if (r == 0)
+        r = cert_read(cert, &facts, why);
+    if (r != 0)
+        return r;
+    r = config_take_place(&s->config, facts.host[0] ? facts.host : "127.0.0.1", facts.node_id);
+    s->members.count = 0;
+    server_members(s);
+    return r;
+}
+
+static int use_files(struct server *s) {
+    struct config *c = &s->config;
+
+    c->tls.cert = arena_printf(&s->arena, "%s/" PKI_CERT, s->pki_dir);
+    c->tls.key = arena_printf(&s->arena, "%s/" PKI_KEY, s->pki_dir);
+    c->tls.ca = arena_printf(&s->arena, "%s/" PKI_CA_CERT, s->pki_dir);
+    if (!c->tls.cert || !c->tls.key || !c->tls.ca)
+        return -ENOMEM;
+    c->tls.peers = CONFIG_TLS_PEERS_REQUIRED;
+    return server_tls_tell(s);
+}
+
+int server_pki_join(struct server *s) {
+    struct config *c = &s->config;
+    struct errtext why = {0};
+    int r;
+
+    if (!c->tls.own)
+        return 0;
+    s->pki_dir = arena_printf(&s->arena, "%s/" CONFIG_PKI_DIR, c->node.data_dir);
+    r = s->pki_dir ? take_place(s, &why) : -ENOMEM;
+    if (r == PKI_DIR_NONE && c->join_token) {
+        r = come_in(s, &why);
+        if (r == 0)
+            r = take_place(s, &why);
+    }
+    if (r == PKI_DIR_NONE)
+        return 0; /* it forms a cluster, or was killed when it did */
+    if (r == 0)
+        r = use_files(s);
+    if (r == -ECANCELED)
+        log_info(&s->log, "stopped", "reason=\"%s\"", why.s);
+    else if (r < 0)
+        server_fail(s, "the node refuses to start", r, &why);
+    return r;
+}
+
+/* ---- signing --------------------------------------------------------------------------------- */
+
+static int load_authority(struct server *s, struct errtext *why) {
+    int r = pki_dir_read(s->pki_dir, PKI_CA_CERT, &s->authority_cert, why);
+
+    if (r == PKI_DIR_NONE && s->forming) {
+        r = pki_dir_make_authority(s->pki_dir, s->config.cluster.name, clock_wall(), why);
+        if (r == 0)
+            r = pki_dir_read(s->pki_dir, PKI_CA_CERT, &s->authority_cert, why);
+    }
+    if (r == 0)
+        r = pki_dir_read(s->pki_dir, PKI_CA_KEY, &s->authority_key, why);
+    s->authority = (struct cert_authority){.cert = s->authority_cert, .key = s->authority_key};
+    if (r != PKI_DIR_NONE)
+        return r;
+    errtext_set(why,
+                "%.300s has no " PKI_CA_CERT " and " PKI_CA_KEY
+                "; copy both from another node, or "
+                "join anew with a token (chronos cluster join-token)",
+                s->pki_dir);
+    return ERR_CONFIG;
+}
+
+/* Whom this node's certificate is to speak for. */
+static void describe_self(const struct server *s, const char cluster[33],
+                          struct cert_subject *ret) {
+    const struct config *c = &s->config;
+    struct join_self self = {0};
+
+    add_host(s, &self, c->node.advertise);
+    add_host(s, &self, c->node.listen);
+    add_host(s, &self, "localhost:1");
+    add_host(s, &self, "127.0.0.1:1");
+    *ret = (struct cert_subject){.cluster = cluster, .node_id = c->node.id};
+    for (size_t i = 0; i < self.hosts_count; i++)
+        ret->hosts[ret->hosts_count++] = self.hosts[i];
+}
+
+static bool speaks_for(const struct cert_facts *f, const struct cert_subject *who) {
+    if (f->node_id != who->node_id || strcmp(f->cluster, who->cluster) != 0)
+        return false;
+    for (size_t i = 0; i < who->hosts_count; i++) {
+        bool found = false;
+
+        for (size_t k = 0; k < f->hosts_count; k++)
+            found |= strcmp(f->hosts[k], who->hosts[i]) == 0;
+        if (!found)
+            return false;
+    }
+    return true;
+}
+
+static int sign_own(struct server *s, const struct cert_subject *who, struct cert_time now,
+                    char **ret_cert, struct errtext *why) {
+    _cleanup_(cert_freep) char *key = NULL, *request = NULL;
+    int r = pki_dir_key(s->pki_dir, &key, why);
+
+    if (r == 0)
+        r = cert_new_request(key, &request);
+    return r == 0 ? cert_sign(&s->authority, request, who, now, ret_cert, why) : r;
+}
+
+/* By this host's clock and by the cluster's. They differ when one of them was set, or a machine has
+ * slept for months: then it is the certificate that lets it ask the others for the time. */
+static struct cert_time time_now(struct server *s) {
+    struct wall own = clock_wall(), agreed = s->replica ? replica_wall(s->replica) : own;
+
+    return own.ms < agreed.ms ? (struct cert_time){own, agreed} : (struct cert_time){agreed, own};
+}
+
+static bool is_good(const struct cert_facts *f, struct cert_time now) {
+    return now.earliest.ms >= f->begins.ms && now.latest.ms < cert_renew_at(f).ms;
+}
+
+/* See that the certificate is good now and for this node. If it is not, *ret_new is a new one,
+ * which the caller writes. */
+static int refresh(struct server *s, char **ret_new, struct errtext *why) {
+    struct cert_time now = time_now(s);
+    _cleanup_(cert_freep) char *cert = NULL;
+    struct cert_facts facts = {0};
+    struct cert_subject who;
+    char cluster[33];
+    bool is_fresh = false;
+    int r;
+
+    for (size_t i = 0; i < sizeof(s->cluster_id); i++)
+        (void) snprintf(cluster + 2 * i, 3, "%02x", s->cluster_id[i]);
+    describe_self(s, cluster, &who);
+    r = pki_dir_read(s->pki_dir, PKI_CERT, &cert, why);
+    if (r == 0)
+        r = cert_read(cert, &facts, why);
+    if (r == PKI_DIR_NONE || (r == 0 && (!is_good(&facts, now) || !speaks_for(&facts, &who)))) {
+        cert = cert_free(cert);
+        r = sign_own(s, &who, now, &cert, why);
+        if (r == 0)
+            r = cert_read(cert, &facts, why);
+        is_fresh = true;
+    }
+    if (r < 0)
+        return r;
+    s->renew_at = cert_renew_at(&facts);
+    *ret_new = is_fresh ? TAKE_PTR(cert) : NULL;
+    return 0;
+}
+
+int server_pki_start(struct server *s) {
+    _cleanup_(cert_freep) char *cert = NULL;
+    struct errtext why = {0};
+    int r;
+
+    if (!s->config.tls.own)
+        return 0;
+    r = load_authority(s, &why);
+    if (r == 0)
+        r = refresh(s, &cert, &why);
+    if (r == 0 && cert)
+        r = pki_dir_write(s->pki_dir, PKI_CERT, cert, &why);
+    if (r >= 0)
+        r = use_files(s);
+    if (r < 0) {
+        server_fail(s, "the node's certificates cannot be used", r, &why);
+        return r;
+    }
+    return server_tls_start(s);
+}
+
+/* ---- renewal --------------------------------------------------------------------------------- */
+
+static void try_later(struct server *s) {
+    s->renew_at.ms = time_now(s).latest.ms + 3600 * 1000; /* there is a month left */
+    log_error(&s->log, "the certificate cannot be renewed; tried again in an hour", "reason=\"%s\"",
+              s->renewal.why.s);
+}
+
+/* Bulk thread: on a busy disk two syncs in the loop would cost a leader its term. */
+static void write_run(struct disk_job *job) {
+    struct server *s = CONTAINER_OF(job, struct server, renewal.job);
+
+    s->renewal.result = pki_dir_write(s->pki_dir, PKI_CERT, s->renewal.cert, &s->renewal.why);
+}
+
+static void write_done(struct disk_job *job) {
+    struct server *s = CONTAINER_OF(job, struct server, renewal.job);
+
+    s->renewal.cert = cert_free(s->renewal.cert);
+    if (s->state != SERVER_SERVING)
+        return;
+    if (s->renewal.result < 0) {
+        try_later(s);
+        return;
+    }
+    log_info(&s->log, "certificate renewed", "node=%" PRIu64, s->config.node.id);
+    server_tls_reload(s);
+}
+
+static void on_look(uv_timer_t *t) {
+    struct server *s = t->data;
+    struct env_disk_queue bulk;
+
+    if (s->state != SERVER_SERVING || s->renewal.cert || time_now(s).latest.ms < s->renew_at.ms)
+        return;
+    s->renewal = (struct server_renewal){.job = {.run = write_run, .done = write_done}};
+    if (refresh(s, &s->renewal.cert, &s->renewal.why) < 0)
+        try_later(s);
+    if (!s->renewal.cert)
+        return;
+    bulk = disk_queue_env(s->bulk_queue);
+    bulk.submit(bulk.ctx, &s->renewal.job);
+}
+
+void server_pki_watch(struct server *s) {
+    if (!s->config.tls.own)
+        return;
+    (void) uv_timer_init(&s->loop, &s->pki_timer);
+    s->pki_timer.data = s;
+    (void) uv_timer_start(&s->pki_timer, on_look, LOOK_MS, LOOK_MS);
+}

@@ -1,0 +1,138 @@
+/* The certificates of both ports: read at the start, and again at SIGHUP. */
+#include "server/server_internal.h"
+
+#include "core/controllers/certificates.h"
+#include "platform/crypto/cert.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+
+/* What this process and its worker need to reach the cluster as clients. What the environment says
+ * already comes first. No other thread runs yet. */
+int server_tls_tell(struct server *s) {
+    const struct config *c = &s->config;
+    const char *ca = c->tls.ca ? c->tls.ca : c->tls.cert;
+    int anyway = c->tls.own; /* others have no certificate that would do */
+
+    if (setenv("CHRONOS_TLS_CA", ca, anyway) < 0 ||
+        setenv("CHRONOS_TLS_CERT", c->tls.cert, anyway) < 0 ||
+        setenv("CHRONOS_TLS_KEY", c->tls.key, anyway) < 0)
+        return -ENOMEM;
+    return 0;
+}
+
+/* Keys are in memory from now on: no other process of this user may look into it. */
+static void close_memory(struct server *s) {
+    if (!s->config.security.debug && prctl(PR_SET_DUMPABLE, 0) < 0)
+        log_warn(&s->log, "other processes of this user can read the keys in memory",
+                 "reason=\"%s\"", strerror(errno));
+}
+
+int server_tls_start(struct server *s) {
+    const struct config *c = &s->config;
+    const struct tls_options o = {
+        .is_server = true, .cert = c->tls.cert, .key = c->tls.key, .ca = c->tls.ca};
+    const struct tls_options for_clients = {.is_server = true,
+                                            .cert = c->tls.cert,
+                                            .key = c->tls.key,
+                                            .ca = c->tls.ca,
+                                            .ca_optional = c->tls.own};
+    const struct tls_options as_client = {
+        .is_server = false, .cert = c->tls.cert, .key = c->tls.key, .ca = c->tls.ca};
+    struct errtext why = {0};
+    int rc;
+
+    if (!c->tls.cert)
+        return 0;
+    close_memory(s);
+    rc = tls_context_new(&for_clients, &s->tls, &why);
+    if (rc == 0 && c->tls.peers != CONFIG_TLS_PEERS_OFF)
+        rc = tls_context_new(&o, &s->peers_in, &why);
+    if (rc == 0 && c->tls.peers != CONFIG_TLS_PEERS_OFF)
+        rc = tls_context_new(&as_client, &s->peers_out, &why);
+    if (rc == 0)
+        rc = server_tls_tell(s);
+    if (rc < 0)
+        server_fail(s, "cannot use TLS", rc, &why);
+    return rc;
+}
+
+/* ---- its end --------------------------------------------------------------------------------- */
+
+/* Those that the cluster makes are replaced a month before it. */
+#define ENDS_SOON_DAYS 7
+#define DAY_MS (24LL * 3600 * 1000)
+#define LOOK_MS (3600ULL * 1000)
+
+static int read_ends(const char *path, struct wall *ret, struct errtext *why) {
+    _cleanup_(freep) char *text = calloc(1, CERT_TEXT_BYTES_MAX + 1);
+    FILE *f = text ? fopen(path, "re") : NULL;
+    struct cert_facts facts;
+    size_t len;
+    int r;
+
+    if (!text)
+        return -ENOMEM;
+    if (!f) {
+        errtext_set(why, "%s", strerror(errno));
+        return ERR_CONFIG;
+    }
+    len = fread(text, 1, CERT_TEXT_BYTES_MAX, f);
+    (void) fclose(f);
+    text[len] = '\0';
+    r = cert_read(text, &facts, why);
+    if (r == 0)
+        *ret = facts.ends;
+    return r;
+}
+
+static void look(struct server *s) {
+    struct errtext why = {0};
+    char text[400] = "";
+    struct wall ends = {0};
+    int64_t left_ms;
+
+    if (read_ends(s->config.tls.cert, &ends, &why) < 0) {
+        (void) snprintf(text, sizeof(text), "certificate: %.200s cannot be read: %.100s",
+                        s->config.tls.cert, why.s);
+    } else {
+        left_ms = ends.ms - replica_wall(s->replica).ms;
+        if (left_ms <= 0)
+            (void) snprintf(text, sizeof(text), "certificate: %.200s has ended",
+                            s->config.tls.cert);
+        else if (left_ms < ENDS_SOON_DAYS * DAY_MS)
+            (void) snprintf(text, sizeof(text), "certificate: %.200s ends in %d days",
+                            s->config.tls.cert, (int) (left_ms / DAY_MS));
+    }
+    certificates_set_alarm(s->replica, text);
+}
+
+static void on_look(uv_timer_t *t) {
+    look(t->data);
+}
+
+void server_tls_watch(struct server *s) {
+    if (!s->tls)
+        return;
+    look(s);
+    (void) uv_timer_init(&s->loop, &s->tls_timer);
+    s->tls_timer.data = s;
+    (void) uv_timer_start(&s->tls_timer, on_look, LOOK_MS, LOOK_MS);
+}
+
+void server_tls_reload(struct server *s) {
+    struct errtext why = {0};
+
+    if (!s->tls)
+        return;
+    if (tls_context_reload(s->tls, &why) == 0 &&
+        (!s->peers_in || (tls_context_reload(s->peers_in, &why) == 0 &&
+                          tls_context_reload(s->peers_out, &why) == 0)))
+        log_info(&s->log, "certificates reloaded", "tls.cert=\"%s\"", s->config.tls.cert);
+    else
+        log_error(&s->log, "certificates not reloaded, the old ones stay", "reason=\"%s\"", why.s);
+    if (s->replica)
+        look(s);
+}

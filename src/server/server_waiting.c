@@ -1,0 +1,69 @@
+/* Why this node takes no part in its cluster yet: said every few seconds, with the peers that do
+ * not answer and the last error of each. Thread: the loop. */
+#include "server/server_internal.h"
+
+#include <inttypes.h>
+
+#define LOOK_MS 1000
+#define FIRST_LOOKS 2  /* an election is no reason to say anything */
+#define REPORT_LOOKS 5 /* between two reports */
+
+/* NULL: it waits for nothing. */
+static const char *waits_for(const struct server *s) {
+    const struct raft_config *members = raft_config_latest(replica_raft(s->replica));
+
+    if (members->count == 0)
+        return "to hear from the cluster's leader, which has to reach this node at its "
+               "node.advertise_peer";
+    if (replica_leader(s->replica) == 0)
+        return "for a leader: most of the voters must reach each other";
+    if (replica_is_receiving(s->replica))
+        return "for the state that the leader is sending";
+    return NULL;
+}
+
+static void report_peer(const struct server *s, const struct raft_member *m, size_t *ret_answer) {
+    struct peer_net_status st;
+
+    if (m->id == s->config.node.id || peer_net_status(s->peers, m->id, &st) != 0)
+        return;
+    if (st.connected) {
+        ++*ret_answer;
+        return;
+    }
+    log_warn(&s->log, "a peer does not answer", "node=%" PRIu64 " peer=%" PRIu64 " error=\"%s\"",
+             s->config.node.id, m->id, st.error[0] ? st.error : "not tried yet");
+}
+
+static void report(const struct server *s, const char *what) {
+    const struct raft_config *members = raft_config_latest(replica_raft(s->replica));
+    size_t answer = 0;
+
+    if (members->count == 0)
+        members = &s->members; /* of the configuration: where it looks first */
+    for (size_t i = 0; i < members->count; i++)
+        report_peer(s, &members->members[i], &answer);
+    log_warn(&s->log, "takes no part in the cluster yet: waits",
+             "node=%" PRIu64 " what=\"%s\" peers_connected=%zu own_address=%s", s->config.node.id,
+             what, answer, s->config.node.advertise_peer);
+}
+
+static void on_look(uv_timer_t *t) {
+    struct server *s = t->data;
+    const char *what = s->state == SERVER_SERVING ? waits_for(s) : NULL;
+
+    if (!what) {
+        s->waiting_looks = 0;
+        return;
+    }
+    if (s->waiting_looks++ < FIRST_LOOKS)
+        return;
+    if ((s->waiting_looks - FIRST_LOOKS) % REPORT_LOOKS == 1)
+        report(s, what);
+}
+
+void server_watch_waiting(struct server *s) {
+    (void) uv_timer_init(&s->loop, &s->waiting_timer);
+    s->waiting_timer.data = s;
+    (void) uv_timer_start(&s->waiting_timer, on_look, LOOK_MS, LOOK_MS);
+}

@@ -1,0 +1,212 @@
+/* The keeper's end of the socket to its worker, and waiting for the next worker. */
+#include "worker/keeper/keeper_impl.h"
+
+#include "platform/os/clock.h"
+#include "platform/process/procstat.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define RETRY_MS 1000
+/* How long a result waits for a worker that does not come back. */
+#define FORGET_MS (7ULL * 24 * 3600 * 1000)
+
+/* Read when it is first told: a program that ends at once saves the look into /proc. */
+static uint64_t start_ticks(struct keeper *k) {
+    struct procstat_ids ids;
+
+    if (k->start_ticks == 0 && k->pid != 0 && !k->exited && procstat_read_ids(k->pid, &ids) == 0)
+        k->start_ticks = ids.start_ticks;
+    return k->start_ticks;
+}
+
+static struct keeper_state state_of(struct keeper *k, enum keeper_news news, int error) {
+    struct keeper_state s = {.type = news,
+                             .head_bytes = sizeof(s),
+                             .cause = k->cause,
+                             .pid = k->pid,
+                             .step = k->step,
+                             .error = error,
+                             .exit_code = k->end.exit_code,
+                             .term_signal = k->end.term_signal,
+                             .started_ms = k->started.ms,
+                             .finished_ms = k->finished.ms,
+                             .start_ticks = start_ticks(k),
+                             .run_timeout_ms = k->plan.run_timeout_ms,
+                             .lost_after_ms = k->plan.lost_after_ms,
+                             .output_total = k->output.total,
+                             .output_stored = k->output.stored,
+                             .memory_bytes = k->plan.limits.memory_bytes};
+
+    s.flags = (k->output.truncated ? KEEPER_FLAG_TRUNCATED : 0) |
+              (k->plan.own_cwd ? KEEPER_FLAG_OWN_DIRECTORY : 0) |
+              (k->directory_left ? KEEPER_FLAG_DIRECTORY_LEFT : 0) |
+              (k->reason.s[0] ? KEEPER_FLAG_REASON : 0) |
+              (k->out_of_memory ? KEEPER_FLAG_OUT_OF_MEMORY : 0);
+    return s;
+}
+
+static void lose_channel(struct keeper *k) {
+    (void) close(k->channel);
+    k->channel = -1;
+    k->end_untold = false;
+    k->retry_at = (struct mono){0};
+    k->forget_at = mono_add_ms(clock_mono(), FORGET_MS);
+}
+
+/* 0, or -errno. */
+static int send_state(struct keeper *k, struct keeper_state *s, uint8_t *tail, size_t tail_bytes) {
+    struct iovec iov[2] = {{.iov_base = s, .iov_len = sizeof(*s)},
+                           {.iov_base = tail, .iov_len = tail_bytes}};
+    struct msghdr m = {.msg_iov = iov, .msg_iovlen = tail_bytes > 0 ? 2 : 1};
+
+    return sendmsg(k->channel, &m, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -errno : 0;
+}
+
+void channel_tell(struct keeper *k, enum keeper_news news, int error) {
+    struct keeper_state s = state_of(k, news, error);
+    _cleanup_(freep) uint8_t *tail = NULL;
+    size_t n = 0;
+    int r;
+
+    if (k->channel < 0)
+        return;
+    k->tell_at = MONO_NEVER;
+    if (news == KEEPER_ENDED && k->reason.s[0]) { /* then there is no output */
+        n = strlen(k->reason.s);
+        tail = malloc(n);
+        if (tail)
+            memcpy(tail, k->reason.s, n);
+        n = tail ? n : 0;
+    } else if (news == KEEPER_ENDED && k->output.tail_len > 0) {
+        tail = malloc(k->output.tail_len);
+        n = tail ? output_tail(&k->output, tail, k->output.tail_len) : 0;
+    }
+    r = send_state(k, &s, tail, n);
+    while (r == -EMSGSIZE && n > 0) { /* a host with small socket buffers: the last bytes matter */
+        size_t half = n / 2;
+
+        memmove(tail, tail + (n - half), half);
+        n = half;
+        r = send_state(k, &s, tail, n);
+    }
+    k->end_untold = news == KEEPER_ENDED && r == -EAGAIN;
+    if (r < 0 && r != -EAGAIN)
+        lose_channel(k);
+}
+
+void channel_readable(struct keeper *k) {
+    struct keeper_order o = {0};
+    ssize_t n = recv(k->channel, &o, sizeof(o), MSG_DONTWAIT);
+
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return;
+    if (n <= 0) {
+        lose_channel(k);
+        return;
+    }
+    switch ((enum keeper_order_type) o.type) {
+    case KEEPER_STOP:
+        keeper_stop(k, o.cause, o.grace_ms);
+        break;
+    case KEEPER_KILL:
+        keeper_kill(k, o.cause);
+        break;
+    case KEEPER_CONTACT:
+        keeper_contact(k, o.contact_ns);
+        break;
+    case KEEPER_DONE:
+    case KEEPER_STAY:
+        k->dismissed = k->phase == KEEPER_PHASE_ENDED;
+        k->stays = k->dismissed && o.type == KEEPER_STAY;
+        break;
+    }
+}
+
+/* --- waiting for the next worker --- */
+
+static int open_listener(struct keeper *k) {
+    struct sockaddr_un a = {.sun_family = AF_UNIX};
+    char name[sizeof(a.sun_path)];
+    int fd, n;
+
+    n = snprintf(name, sizeof(name), KEEPER_SOCKETS "/%s", k->plan.key);
+    if (n < 0 || (size_t) n >= sizeof(name))
+        return -ENAMETOOLONG;
+    /* The path of the data directory may be too long for a socket address; its descriptor is not.
+     */
+    n = snprintf(a.sun_path, sizeof(a.sun_path), "/proc/self/fd/%d/%s", KEEPER_DATA_FD, name);
+    if (n < 0 || (size_t) n >= sizeof(a.sun_path))
+        return -ENAMETOOLONG;
+    fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return -errno;
+    (void) unlinkat(KEEPER_DATA_FD, name, 0);
+    if (bind(fd, (struct sockaddr *) &a, sizeof(a)) < 0 || listen(fd, 1) < 0) {
+        int r = -errno;
+
+        (void) close(fd);
+        return r;
+    }
+    k->listener = fd;
+    return 0;
+}
+
+static void close_listener(struct keeper *k) {
+    char name[128];
+
+    (void) close(k->listener);
+    k->listener = -1;
+    (void) snprintf(name, sizeof(name), KEEPER_SOCKETS "/%s", k->plan.key);
+    (void) unlinkat(KEEPER_DATA_FD, name, 0);
+}
+
+void channel_accept(struct keeper *k) {
+    int fd = accept4(k->listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+
+    if (fd < 0)
+        return;
+    k->channel = fd;
+    close_listener(k);
+    channel_tell(k, k->phase == KEEPER_PHASE_ENDED ? KEEPER_ENDED : KEEPER_RUNS, k->error);
+}
+
+/* A result is of no use when another worker may have the job, or when its directory was removed, or
+ * after days. */
+static bool pointless(const struct keeper *k, struct mono now, struct mono boot) {
+    struct stat st;
+
+    return k->phase == KEEPER_PHASE_ENDED &&
+           (lease_check(&k->lease, boot) == LEASE_KILL || mono_reached(now, k->forget_at) ||
+            fstat(KEEPER_DATA_FD, &st) < 0 || st.st_nlink == 0);
+}
+
+void channel_on_time(struct keeper *k, struct mono now) {
+    if (k->channel >= 0) {
+        if (k->end_untold)
+            channel_tell(k, KEEPER_ENDED, k->error);
+        else if (mono_reached(now, k->tell_at))
+            channel_tell(k, KEEPER_RUNS, 0);
+        return;
+    }
+    if (pointless(k, now, clock_boot())) {
+        if (k->listener >= 0)
+            close_listener(k);
+        k->dismissed = true;
+        return;
+    }
+    if (!mono_reached(now, k->retry_at))
+        return;
+    if (k->listener < 0)
+        (void) open_listener(k); /* no room: again soon */
+    /* With a listener the only thing left to notice is that waiting has become pointless. */
+    k->retry_at = mono_add_ms(now, k->listener < 0 ? RETRY_MS : 60 * RETRY_MS);
+}

@@ -1,0 +1,353 @@
+#include "worker/keeper/keeper_impl.h"
+
+#include "platform/os/clock.h"
+#include "platform/process/descendants.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <sys/timerfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define READ_BYTES 65536
+/* What the dead may have left in their pipe: the largest pipe a privileged job can make is bounded
+ * only by the kernel, so the reading is. */
+#define DRAIN_READS_MAX 256
+#define LOOK_MS_MIN 2
+#define LOOK_MS_MAX 500
+/* A job that has ended by then saves the worker a message. */
+#define TELL_MS 20
+
+/* The one place where the phase changes. */
+static void move(struct keeper *k, enum keeper_event event) {
+    int to = keeper_phase_next(k->phase, event);
+
+    ASSERT(to >= 0);
+    k->phase = (enum keeper_phase) to;
+}
+
+/* --- output --- */
+
+static void close_output(struct keeper *k) {
+    if (k->output_fd >= 0)
+        (void) close(k->output_fd);
+    k->output_fd = -1;
+}
+
+/* One piece. False when nothing more is there now, or ever. */
+static bool read_output(struct keeper *k) {
+    uint8_t buf[READ_BYTES];
+    ssize_t n = read(k->output_fd, buf, sizeof(buf));
+    int r;
+
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return false;
+    if (n <= 0) {
+        close_output(k);
+        return false;
+    }
+    r = output_append(&k->output, buf, (size_t) n);
+    if (r < 0)
+        channel_tell(k, KEEPER_TROUBLE, r);
+    return true;
+}
+
+/* --- the processes --- */
+
+static void signal_all(struct keeper *k, int sig) {
+    pid_t group = k->exited ? 0 : k->pid; /* afterwards the number may be another's */
+
+    if (sig == SIGKILL && k->plan.cgroup[0])
+        cgroup_kill(k->plan.cgroup);
+    if (group != 0)
+        (void) kill(-group, sig);
+    if (group != 0 && sig == SIGKILL && k->look_ms == LOOK_MS_MIN)
+        return; /* mostly nobody has left the group: the next look tells */
+    (void) !descendants_signal(sig, group); /* the group has it: two SIGTERM look like impatience */
+    if (sig == SIGTERM && group != 0)
+        (void) kill(-group, SIGCONT); /* a stopped process gets its SIGTERM only when it goes on */
+}
+
+/* The open descriptor puts off freeing the directory's block until the close. Inside rmdir it would
+ * happen under the lock of the parent directory, for which all other keepers wait. */
+static bool remove_directory(const char *path) {
+    int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    bool gone = rmdir(path) == 0 || errno == ENOENT;
+
+    if (fd >= 0)
+        (void) close(fd);
+    return gone;
+}
+
+static void end(struct keeper *k) {
+    for (int i = 0; i < DRAIN_READS_MAX && k->output_fd >= 0; i++)
+        if (!read_output(k))
+            break;
+    close_output(k);
+    output_close(&k->output);
+    k->finished = clock_wall();
+    k->run_end = k->grace_end = k->look_at = MONO_NEVER;
+    k->directory_left = k->plan.own_cwd && !remove_directory(k->plan.cwd);
+    if (k->plan.cgroup[0]) {
+        k->out_of_memory = cgroup_ran_out_of_memory(k->plan.cgroup);
+        (void) !cgroup_remove(k->plan.cgroup);
+    }
+    channel_tell(k, KEEPER_ENDED, k->error);
+}
+
+/* The kernel's own word for it, when there is a group. */
+static bool nothing_left(const struct keeper *k) {
+    return k->exited && descendants_none() &&
+           (k->plan.cgroup[0] == '\0' || cgroup_is_empty(k->plan.cgroup));
+}
+
+/* TERMINATING or KILLING: is it over, and if not, when to look again? */
+static void look(struct keeper *k) {
+    struct mono now = clock_mono();
+
+    if (nothing_left(k)) {
+        move(k, KEEPER_EVENT_NOTHING_LEFT);
+        end(k);
+        return;
+    }
+    if (k->phase == KEEPER_PHASE_TERMINATING && mono_reached(now, k->grace_end))
+        move(k, KEEPER_EVENT_GRACE_OVER);
+    if (k->phase != KEEPER_PHASE_KILLING)
+        return; /* each end is announced, and the grace has its time */
+    signal_all(k, SIGKILL);
+    k->look_at = mono_add_ms(now, k->look_ms);
+    k->look_ms = MIN(k->look_ms * 2, (uint64_t) LOOK_MS_MAX);
+}
+
+static void on_exit_of(void *arg, const struct spawn_exit *e) {
+    struct keeper *k = arg;
+
+    if (e->pid != k->pid || k->exited)
+        return; /* an orphan: it counts for nothing */
+    k->exited = true;
+    k->end = *e;
+    k->run_end = MONO_NEVER;
+    move(k, KEEPER_EVENT_MAIN_EXITED);
+}
+
+static void on_children(struct keeper *k) {
+    siginfo_t info = {.si_pid = 0};
+
+    if (k->pid == 0 || k->phase == KEEPER_PHASE_ENDED)
+        return;
+    /* What the main process leaves in its group, while the number is still its own. */
+    if (!k->exited && k->phase != KEEPER_PHASE_TERMINATING &&
+        waitid(P_PID, (id_t) k->pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid != 0)
+        (void) kill(-k->pid, SIGKILL);
+    (void) spawn_reap(on_exit_of, k);
+    if (k->exited)
+        look(k);
+}
+
+void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
+    enum keeper_phase before = k->phase;
+    struct mono grace_end = mono_add_ms(
+        clock_mono(), MIN(MIN(k->plan.kill_grace_ms, grace_ms), UINT64_MAX / 4 / NS_PER_MS));
+
+    /* A main process that ended by itself has its result already; only its owner can lose it. */
+    if (before == KEEPER_PHASE_ENDED || (k->exited && cause != KEEPER_CAUSE_DISCARDED))
+        return;
+    k->cause = MAX(k->cause, cause);
+    move(k, KEEPER_EVENT_STOP);
+    k->run_end = MONO_NEVER;
+    if (before == KEEPER_PHASE_RUNNING) {
+        k->grace_end = grace_end;
+        signal_all(k, SIGTERM);
+    } else {
+        k->grace_end = mono_min(k->grace_end, grace_end);
+    }
+}
+
+void keeper_kill(struct keeper *k, uint32_t cause) {
+    if (k->phase == KEEPER_PHASE_ENDED)
+        return;
+    /* As in keeper_stop: the result stands, but what the main process left behind dies. */
+    if (!k->exited || cause == KEEPER_CAUSE_DISCARDED)
+        k->cause = MAX(k->cause, cause);
+    move(k, KEEPER_EVENT_KILL);
+    k->run_end = MONO_NEVER;
+    k->look_ms = LOOK_MS_MIN;
+    look(k);
+}
+
+/* --- time --- */
+
+static void arm_lease(struct keeper *k) {
+    struct mono at = lease_deadline(&k->lease, clock_boot());
+    struct itimerspec t = {
+        .it_value = {.tv_sec = (time_t) (at.ns / NS_PER_S), .tv_nsec = (long) (at.ns % NS_PER_S)}};
+
+    if (k->lease_fd >= 0)
+        (void) timerfd_settime(k->lease_fd, TFD_TIMER_ABSTIME, &t, NULL);
+}
+
+void keeper_contact(struct keeper *k, uint64_t contact_ns) {
+    if (contact_ns <= k->lease.renewed.ns)
+        return;
+    k->lease.renewed.ns = contact_ns;
+    arm_lease(k);
+}
+
+static void on_lease(struct keeper *k) {
+    uint64_t times;
+
+    if (read(k->lease_fd, &times, sizeof(times)) < 0)
+        return;
+    switch (lease_check(&k->lease, clock_boot())) {
+    case LEASE_FINE:
+        arm_lease(k);
+        break;
+    case LEASE_TERM:
+        keeper_stop(k, KEEPER_CAUSE_SILENCE, KEEPER_NEVER);
+        arm_lease(k);
+        break;
+    case LEASE_KILL:
+        keeper_kill(k, KEEPER_CAUSE_SILENCE);
+        break;
+    }
+}
+
+static void on_time(struct keeper *k, struct mono now) {
+    if (mono_reached(now, k->run_end))
+        keeper_stop(k, KEEPER_CAUSE_TIMEOUT, KEEPER_NEVER);
+    if ((k->phase == KEEPER_PHASE_TERMINATING && mono_reached(now, k->grace_end)) ||
+        (k->phase == KEEPER_PHASE_KILLING && mono_reached(now, k->look_at)))
+        look(k);
+    channel_on_time(k, now);
+}
+
+static int wait_ms(const struct keeper *k) {
+    struct mono now = clock_mono();
+    struct mono next = mono_min(mono_min(k->run_end, k->look_at),
+                                k->phase == KEEPER_PHASE_TERMINATING ? k->grace_end : MONO_NEVER);
+
+    next = mono_min(next, k->channel < 0 ? k->retry_at : k->tell_at);
+    if (k->end_untold)
+        next = mono_min(next, mono_add_ms(now, LOOK_MS_MAX));
+    if (next.ns == MONO_NEVER.ns)
+        return -1;
+    return (int) MIN(mono_diff_ns(next, now) / NS_PER_MS + 1, (uint64_t) 3600 * 1000);
+}
+
+/* --- life --- */
+
+/* Any signal but SIGCHLD means that the host or the service stops: the job goes elsewhere. */
+static void on_signal(struct keeper *k) {
+    struct signalfd_siginfo info;
+
+    while (read(k->signal_fd, &info, sizeof(info)) == (ssize_t) sizeof(info)) {
+        if (info.ssi_signo == SIGCHLD)
+            continue;
+        k->spent = true;
+        keeper_stop(k, KEEPER_CAUSE_RELEASED, KEEPER_NEVER);
+    }
+    on_children(k);
+}
+
+static void start(struct keeper *k) {
+    struct spawn_request req = {.argv = k->plan.argv,
+                                .cwd = k->plan.cwd,
+                                .own_cwd = k->plan.own_cwd,
+                                .user = k->plan.other_user ? &k->plan.user : NULL,
+                                .shares_files = k->plan.shares_files,
+                                .no_new_privileges = k->plan.no_new_privileges};
+    struct spawn_result res = {.output_fd = -1};
+    int r;
+
+    (void) unlinkat(k->output_dir_fd, k->plan.output, 0); /* of another attempt, before a restore */
+    k->started = clock_wall();
+    r = prepare(k);
+    req.env = k->env;
+    req.cgroup_procs = k->cgroup_procs;
+    if (r == 0)
+        r = spawn_start(&req, &res, &k->step);
+    prepare_done(k);
+    if (r < 0) {
+        k->error = r;
+        move(k, KEEPER_EVENT_SPAWN_FAILED);
+        end(k);
+        return;
+    }
+    k->pid = res.pid;
+    k->output_fd = res.output_fd;
+    move(k, KEEPER_EVENT_SPAWNED);
+    k->tell_at = mono_add_ms(clock_mono(), TELL_MS);
+    if (k->plan.run_timeout_ms != KEEPER_NEVER)
+        k->run_end = mono_add_ms(clock_mono(), k->plan.run_timeout_ms);
+}
+
+/* 0 or -errno. */
+static int set_up(struct keeper *k) {
+    k->output_dir_fd = openat(KEEPER_DATA_FD, "output", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    output_init(&k->output, k->output_dir_fd, k->plan.output, k->plan.output_limit_bytes);
+    k->lease = (struct lease){.lease_ms = k->plan.lost_after_ms,
+                              .renewed = {.ns = k->plan.contact_ns},
+                              .held = k->plan.lost_after_ms != KEEPER_NEVER};
+    if (k->lease.held) {
+        k->lease_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC | TFD_NONBLOCK);
+        if (k->lease_fd < 0)
+            return -errno;
+        arm_lease(k);
+    }
+    return 0;
+}
+
+static void keeper_done(struct keeper *k) {
+    output_done(&k->output);
+    if (k->output_dir_fd >= 0)
+        (void) close(k->output_dir_fd);
+    if (k->lease_fd >= 0)
+        (void) close(k->lease_fd);
+}
+
+bool keeper_hold(const struct keeper_plan *plan, int signal_fd) {
+    _cleanup_(keeper_done) struct keeper k = {.plan = *plan,
+                                              .signal_fd = signal_fd,
+                                              .phase = KEEPER_PHASE_STARTING,
+                                              .output_fd = -1,
+                                              .lease_fd = -1,
+                                              .channel = KEEPER_CHANNEL_FD,
+                                              .listener = -1,
+                                              .look_ms = LOOK_MS_MIN,
+                                              .run_end = MONO_NEVER,
+                                              .grace_end = MONO_NEVER,
+                                              .look_at = MONO_NEVER,
+                                              .tell_at = MONO_NEVER,
+                                              .forget_at = MONO_NEVER};
+
+    if (set_up(&k) < 0)
+        return false; /* the worker sees the channel close */
+    start(&k);
+    while (!k.dismissed) {
+        struct pollfd p[] = {{.fd = k.signal_fd, .events = POLLIN},
+                             {.fd = k.output_fd, .events = POLLIN},
+                             {.fd = k.channel, .events = POLLIN},
+                             {.fd = k.listener, .events = POLLIN},
+                             {.fd = k.lease_fd, .events = POLLIN}};
+
+        (void) poll(p, ARRAY_LEN(p), wait_ms(&k));
+        if (p[1].revents && k.output_fd >= 0)
+            (void) read_output(&k);
+        if (p[0].revents)
+            on_signal(&k);
+        if (p[2].revents && k.channel >= 0)
+            channel_readable(&k);
+        if (p[3].revents && k.listener >= 0)
+            channel_accept(&k);
+        if (p[4].revents)
+            on_lease(&k);
+        if (!k.dismissed)
+            on_time(&k, clock_mono());
+    }
+    return k.stays && !k.spent;
+}

@@ -1,0 +1,95 @@
+/* The life of a keeper's process: it waits for a plan, holds that attempt, and waits again.
+ *
+ * Starting a keeper costs as much as starting a small job, so one whose attempt is over stays for a
+ * moment as a spare. It never holds two attempts: it has no child left when it takes the next plan.
+ * A plan that the worker has sent is always run, also when the worker has died since. */
+#include "worker/keeper/keeper_impl.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+struct life {
+    char *argument, *mark; /* KEEPER_KEY_ROOM bytes each, which /proc shows to others */
+    int signal_fd;
+};
+
+/* The next worker may read @place meanwhile. The first byte comes last, so it finds no half key. */
+static void write_key(char *place, const char *key) {
+    size_t len = strlen(key);
+
+    ASSERT(len > 0 && len <= KEEPER_KEY_ROOM);
+    memset(place, 0, KEEPER_KEY_ROOM);
+    memcpy(place + 1, key + 1, len - 1);
+    __atomic_store_n(place, key[0], __ATOMIC_RELEASE);
+}
+
+static void show_key(const struct life *l, const char *key) {
+    write_key(l->argument, key);
+    write_key(l->mark, key);
+}
+
+static bool hold_next(const struct life *l) {
+    _cleanup_(freep) void *memory = NULL;
+    struct keeper_plan plan;
+
+    if (plan_receive(KEEPER_CHANNEL_FD, &plan, &memory) < 0)
+        return false;
+    show_key(l, plan.key);
+    return keeper_hold(&plan, l->signal_fd);
+}
+
+/* The worker ends the wait, by a plan or by closing the channel. A keeper that left by itself could
+ * lose a plan that is on its way. */
+static bool wait_as_spare(const struct life *l) {
+    struct pollfd p = {.fd = KEEPER_CHANNEL_FD, .events = POLLIN};
+    const uint32_t spare = KEEPER_SPARE;
+    struct signalfd_siginfo info;
+
+    show_key(l, "spare");
+    if (send(p.fd, &spare, sizeof(spare), MSG_NOSIGNAL) < 0)
+        return false;
+    while (poll(&p, 1, -1) < 0 && errno == EINTR)
+        continue;
+    while (read(l->signal_fd, &info, sizeof(info)) > 0)
+        continue; /* a signal for the spare must not stop the next job */
+    return true;
+}
+
+static int open_signals(void) {
+    static const int signals[] = {SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT};
+    sigset_t set;
+
+    (void) signal(SIGXFSZ, SIG_IGN); /* a limited file is output that cannot be kept */
+    (void) sigemptyset(&set);
+    for (size_t i = 0; i < ARRAY_LEN(signals); i++)
+        (void) sigaddset(&set, signals[i]);
+    (void) sigprocmask(SIG_SETMASK, &set, NULL);
+    return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+}
+
+int keeper_run(int argc, char **argv) {
+    char *mark = getenv(KEEPER_ENV);
+    struct life l;
+
+    if (argc != 2 || strlen(argv[1]) != KEEPER_KEY_ROOM || !mark || strlen(mark) < KEEPER_KEY_ROOM)
+        return 2; /* no worker has started it */
+    (void) umask(077);
+    (void) close_range(KEEPER_DATA_FD + 1, ~0U, 0);
+    (void) prctl(PR_SET_NAME, KEEPER_NAME);
+    l = (struct life){.argument = argv[1],
+                      .mark = mark + strlen(mark) - KEEPER_KEY_ROOM,
+                      .signal_fd = open_signals()};
+    if (l.signal_fd < 0 || spawn_init_reaper() < 0)
+        return 1; /* the worker sees the channel close */
+    while (hold_next(&l) && wait_as_spare(&l))
+        continue;
+    return 0;
+}

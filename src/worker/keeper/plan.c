@@ -1,0 +1,221 @@
+#include "worker/keeper/plan.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#ifndef MFD_NOEXEC_SEAL
+#define MFD_NOEXEC_SEAL 0x0008U
+#endif
+
+struct head {
+    uint64_t run_timeout_ms, kill_grace_ms, output_limit_bytes, lost_after_ms, contact_ns;
+    uint64_t memory_bytes;
+    uint32_t argc, envc;
+    uint32_t own_cwd, no_new_privileges, shares_files;
+    uint32_t other_user, uid, gid, groups; /* the groups' numbers follow, then the strings */
+    uint32_t cpu_milli, tasks, reserved;
+};
+STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
+
+static size_t count(const char *const *list, size_t *bytes) {
+    size_t n = 0;
+
+    for (; list[n]; n++)
+        *bytes += strlen(list[n]) + 1;
+    return n;
+}
+
+static char *put(char *at, const char *s) {
+    return stpcpy(at, s) + 1;
+}
+
+/* Linux 6.3 and later can forbid memory files that could be executed; earlier ones do not know the
+ * flag that says this one cannot. */
+static int memory_file(void) {
+    int fd = memfd_create("plan", MFD_CLOEXEC | MFD_NOEXEC_SEAL);
+
+    return fd < 0 && errno == EINVAL ? memfd_create("plan", MFD_CLOEXEC) : fd;
+}
+
+int plan_write(const struct keeper_plan *p, int *ret_fd) {
+    struct head h = {.run_timeout_ms = p->run_timeout_ms,
+                     .kill_grace_ms = p->kill_grace_ms,
+                     .output_limit_bytes = p->output_limit_bytes,
+                     .lost_after_ms = p->lost_after_ms,
+                     .contact_ns = p->contact_ns,
+                     .memory_bytes = p->limits.memory_bytes,
+                     .cpu_milli = p->limits.cpu_milli,
+                     .tasks = p->limits.tasks,
+                     .own_cwd = p->own_cwd,
+                     .no_new_privileges = p->no_new_privileges,
+                     .shares_files = p->shares_files,
+                     .other_user = p->other_user,
+                     .uid = p->user.uid,
+                     .gid = p->user.gid,
+                     .groups = (uint32_t) p->user.groups_count};
+    const size_t groups_bytes = p->user.groups_count * sizeof(gid_t);
+    const char *names[] = {p->key, p->output, p->cwd, p->env_file, p->cgroup, NULL};
+    size_t bytes = sizeof(h) + groups_bytes;
+    _cleanup_(freep) char *all = NULL;
+    char *at;
+    int fd;
+
+    (void) count(names, &bytes);
+    h.argc = (uint32_t) count(p->argv, &bytes);
+    h.envc = (uint32_t) count(p->env, &bytes);
+    all = malloc(bytes);
+    if (!all)
+        return -ENOMEM;
+    memcpy(all, &h, sizeof(h));
+    at = all + sizeof(h);
+    if (groups_bytes > 0)
+        memcpy(at, p->user.groups, groups_bytes);
+    at += groups_bytes;
+    for (size_t i = 0; names[i]; i++)
+        at = put(at, names[i]);
+    for (size_t i = 0; p->argv[i]; i++)
+        at = put(at, p->argv[i]);
+    for (size_t i = 0; p->env[i]; i++)
+        at = put(at, p->env[i]);
+    ASSERT(at == all + bytes);
+    fd = memory_file();
+    if (fd < 0)
+        return -errno;
+    if (write(fd, all, bytes) != (ssize_t) bytes) {
+        int r = errno ? -errno : -ENOSPC;
+
+        (void) close(fd);
+        return r;
+    }
+    *ret_fd = fd;
+    return 0;
+}
+
+/* The next string, or NULL when the bytes end before it does. */
+static const char *next(const char **at, const char *end) {
+    const char *s = *at, *nul = s < end ? memchr(s, '\0', (size_t) (end - s)) : NULL;
+
+    if (nul)
+        *at = nul + 1;
+    return nul ? s : NULL;
+}
+
+static int parse(char *all, size_t bytes, const char **pointers, struct keeper_plan *ret) {
+    const char *at = all + sizeof(struct head), *end = all + bytes;
+    struct head h;
+    const char **list = pointers;
+
+    memcpy(&h, all, sizeof(h));
+    *ret = (struct keeper_plan){
+        .run_timeout_ms = h.run_timeout_ms,
+        .kill_grace_ms = h.kill_grace_ms,
+        .output_limit_bytes = h.output_limit_bytes,
+        .lost_after_ms = h.lost_after_ms,
+        .contact_ns = h.contact_ns,
+        .limits = {.memory_bytes = h.memory_bytes, .cpu_milli = h.cpu_milli, .tasks = h.tasks},
+        .own_cwd = h.own_cwd != 0,
+        .no_new_privileges = h.no_new_privileges != 0,
+        .shares_files = h.shares_files != 0,
+        .other_user = h.other_user != 0,
+        .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
+    if (h.groups > (size_t) (end - at) / sizeof(gid_t))
+        return ERR_PROTO;
+    ret->user.groups = (const gid_t *) (const void *) at; /* aligned: behind the head */
+    at += h.groups * sizeof(gid_t);
+    ret->key = next(&at, end);
+    ret->output = next(&at, end);
+    ret->cwd = next(&at, end);
+    ret->env_file = next(&at, end);
+    ret->cgroup = next(&at, end);
+    ret->argv = list;
+    for (uint32_t i = 0; i < h.argc; i++)
+        *list++ = next(&at, end);
+    *list++ = NULL;
+    ret->env = list;
+    for (uint32_t i = 0; i < h.envc; i++)
+        *list++ = next(&at, end);
+    *list = NULL;
+    /* A string that is missing leaves the last one missing, too. */
+    if (h.argc == 0 || !ret->argv[h.argc - 1] || (h.envc > 0 && !list[-1]))
+        return ERR_PROTO;
+    return at == end ? 0 : ERR_PROTO;
+}
+
+int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) {
+    _cleanup_(freep) char *all = NULL;
+    size_t bytes, strings;
+    struct head h;
+    struct stat st;
+
+    if (fstat(fd, &st) < 0)
+        return -errno;
+    bytes = (size_t) st.st_size;
+    if (bytes < sizeof(h) || pread(fd, &h, sizeof(h), 0) != (ssize_t) sizeof(h))
+        return ERR_PROTO;
+    strings = (size_t) h.argc + h.envc;
+    if (strings > bytes) /* each has at least its NUL */
+        return ERR_PROTO;
+    /* The pointers come first: they must be aligned. */
+    all = malloc((strings + 2) * sizeof(char *) + bytes);
+    if (!all)
+        return -ENOMEM;
+    if (pread(fd, all + (strings + 2) * sizeof(char *), bytes, 0) != (ssize_t) bytes)
+        return ERR_PROTO;
+    if (parse(all + (strings + 2) * sizeof(char *), bytes, (const char **) (void *) all, ret) < 0)
+        return ERR_PROTO;
+    *ret_memory = TAKE_PTR(all);
+    return 0;
+}
+
+/* One byte with one descriptor. */
+struct envelope {
+    struct msghdr message;
+    struct iovec iov;
+    char byte;
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+};
+
+static void envelope_init(struct envelope *e) {
+    *e = (struct envelope){.iov = {.iov_base = &e->byte, .iov_len = 1},
+                           .message = {.msg_iov = &e->iov,
+                                       .msg_iovlen = 1,
+                                       .msg_control = e->control,
+                                       .msg_controllen = sizeof(e->control)}};
+}
+
+int plan_send(int channel, int fd) {
+    struct envelope e;
+    struct cmsghdr *c;
+
+    envelope_init(&e);
+    c = CMSG_FIRSTHDR(&e.message);
+    c->cmsg_len = CMSG_LEN(sizeof(fd));
+    c->cmsg_level = SOL_SOCKET;
+    c->cmsg_type = SCM_RIGHTS;
+    memcpy(CMSG_DATA(c), &fd, sizeof(fd));
+    return sendmsg(channel, &e.message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -errno : 0;
+}
+
+int plan_receive(int channel, struct keeper_plan *ret, void **ret_memory) {
+    const struct cmsghdr *c;
+    struct envelope e;
+    ssize_t n;
+    int fd, r;
+
+    envelope_init(&e);
+    n = recvmsg(channel, &e.message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    if (n <= 0)
+        return n < 0 ? -errno : ERR_CLOSED;
+    c = CMSG_FIRSTHDR(&e.message);
+    if (!c || c->cmsg_type != SCM_RIGHTS || c->cmsg_len != CMSG_LEN(sizeof(fd)))
+        return ERR_PROTO;
+    memcpy(&fd, CMSG_DATA(c), sizeof(fd));
+    r = plan_read(fd, ret, ret_memory);
+    (void) close(fd);
+    return r;
+}

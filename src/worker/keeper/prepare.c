@@ -1,0 +1,145 @@
+/* What an attempt needs before its program can be started: its directory, its control group, the
+ * variables of a file. What the job asks for and cannot have is told in words (keeper.reason): it
+ * is the job's affair, not this worker's. */
+#include "worker/keeper/env_file.h"
+#include "worker/keeper/keeper_impl.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* The directory in which it is belongs to the worker, so nobody can put another one in its place.
+ */
+static int make_directory(const struct keeper_plan *p) {
+    if (mkdir(p->cwd, 0700) < 0 && errno != EEXIST)
+        return -errno;
+    if (p->other_user && lchown(p->cwd, p->user.uid, p->user.gid) < 0)
+        return -errno;
+    return 0;
+}
+
+/* ---- the file of variables -------------------- */
+
+static int become(const struct spawn_user *u) {
+    return setgroups(u->groups_count, u->groups) < 0 || setegid(u->gid) < 0 || seteuid(u->uid) < 0
+               ? -errno
+               : 0;
+}
+
+/* With the rights of the job's user: root's would read to a job what it may not see. */
+static int open_as(const struct keeper_plan *p) {
+    gid_t gid = getegid();
+    int fd, r = p->other_user ? become(&p->user) : 0;
+
+    fd = r < 0 ? r : open(p->env_file, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
+    if (fd < 0 && r == 0)
+        fd = -errno;
+    if (!p->other_user)
+        return fd;
+    /* The way back is open, for the real user is still root; root needs no other groups. */
+    r = seteuid(0) < 0 || setegid(gid) < 0 || setgroups(0, NULL) < 0 ? -errno : 0;
+    ASSERT(r == 0);
+    (void) prctl(PR_SET_DUMPABLE, 1UL); /* so that the next worker can read whose keeper this is */
+    return fd;
+}
+
+static int read_text(int fd, char **ret, size_t *ret_len, struct errtext *reterr) {
+    struct stat st;
+    size_t len = 0;
+    ssize_t n = 1;
+
+    if (fstat(fd, &st) < 0)
+        return -errno;
+    if (!S_ISREG(st.st_mode) || st.st_size > (off_t) ENV_FILE_BYTES_MAX) {
+        errtext_set(reterr, "it is %s",
+                    S_ISREG(st.st_mode) ? "larger than 1 MiB" : "no regular file");
+        return ENV_FILE_E_REFUSED;
+    }
+    *ret = malloc((size_t) st.st_size + 1);
+    if (!*ret)
+        return -ENOMEM;
+    while (n > 0 && len < (size_t) st.st_size) {
+        n = read(fd, *ret + len, (size_t) st.st_size - len);
+        len += n > 0 ? (size_t) n : 0;
+    }
+    *ret_len = len;
+    return n < 0 ? -errno : 0;
+}
+
+/* The file's variables replace those of the same name. */
+static int merge(struct keeper *k) {
+    const char *const *old = k->plan.env;
+    const char *var = k->env_file.memory, **all;
+    size_t n = 0;
+
+    while (old[n])
+        n++;
+    all = malloc((n + k->env_file.count + 1) * sizeof(*all));
+    if (!all)
+        return -ENOMEM;
+    memcpy(all, old, n * sizeof(*all));
+    for (size_t i = 0; i < k->env_file.count; i++, var += strlen(var) + 1) {
+        size_t name = (size_t) (strchr(var, '=') + 1 - var), at = 0;
+
+        while (at < n && strncmp(all[at], var, name) != 0)
+            at++;
+        all[at] = var;
+        n += at == n;
+    }
+    all[n] = NULL;
+    k->env = all;
+    return 0;
+}
+
+static int read_variables(struct keeper *k) {
+    struct errtext why = {.s = ""};
+    char *text = NULL;
+    size_t len = 0;
+    int fd = open_as(&k->plan), r = fd < 0 ? fd : read_text(fd, &text, &len, &why);
+
+    k->spent |= k->plan.other_user;
+    if (fd >= 0)
+        (void) close(fd);
+    if (r == 0)
+        r = env_file_parse(text, len, &k->env_file, &why);
+    if (text)
+        explicit_bzero(text, len);
+    free(text);
+    if (r == 0)
+        return merge(k);
+    errtext_set(&k->reason, "env_file %.300s: %s", k->plan.env_file, r > 0 ? why.s : err_name(r));
+    return r > 0 ? -EINVAL : r;
+}
+
+/* ---- all of it -------------------- */
+
+int prepare(struct keeper *k) {
+    int r = k->plan.own_cwd ? make_directory(&k->plan) : 0;
+
+    k->env = k->plan.env;
+    if (r == 0 && k->plan.env_file[0])
+        r = read_variables(k);
+    if (r == 0 && k->plan.cgroup[0]) {
+        r = cgroup_make(k->plan.cgroup, &k->plan.limits, &k->reason);
+        if (r == 0 && asprintf(&k->cgroup_procs, "%s/cgroup.procs", k->plan.cgroup) < 0) {
+            k->cgroup_procs = NULL; /* it says nothing then */
+            r = -ENOMEM;
+        }
+    }
+    return r;
+}
+
+void prepare_done(struct keeper *k) {
+    if (k->env != k->plan.env)
+        free((void *) (uintptr_t) k->env);
+    k->env = NULL;
+    free(k->cgroup_procs);
+    k->cgroup_procs = NULL;
+    env_file_done(&k->env_file);
+}

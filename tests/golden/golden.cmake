@@ -1,0 +1,21 @@
+foreach(kind raft state storage)
+  chronos_test_program(test_${kind}_golden golden/test_${kind}_golden.c DEPS core)
+endforeach()
+
+file(GLOB scripts CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/raft/*.txt)
+foreach(script ${scripts})
+  get_filename_component(name ${script} NAME_WE)
+  add_test(NAME golden.raft.${name} COMMAND test_raft_golden ${script})
+endforeach()
+
+# Each release has a directory of log entries and records (state), and one of files (storage). Every
+# later release must be able to read them.
+foreach(kind state storage)
+  file(GLOB directories CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/${kind}/*)
+  foreach(directory ${directories})
+    if(IS_DIRECTORY ${directory})
+      get_filename_component(release ${directory} NAME)
+      add_test(NAME golden.${kind}.${release} COMMAND test_${kind}_golden ${directory})
+    endif()
+  endforeach()
+endforeach()

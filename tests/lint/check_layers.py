@@ -1,0 +1,199 @@
+#!/usr/bin/env python3
+"""Checks that includes point down the layers, and that the deterministic code has no effects.
+
+Every #include of src/ and tests/sim/ is compared with USES, and every third-party header with
+WRAPPERS. The sources of the PURE folders are searched for calls to clock, random, socket, file and
+thread functions. The undefined symbols of their objects are checked too, because a macro cannot
+hide a call there.
+Usage: check_layers.py [BUILD_DIR]
+"""
+import glob
+import os
+import re
+import subprocess
+import sys
+
+ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+# The folders that each folder may include, besides itself and base. The longest matching key applies.
+USES = {
+    "base": (),
+    "lib": ("lib",),
+    "core/raft": (),
+    "core/storage": ("lib",),
+    "core/fsm": ("lib",),
+    "core/scheduler": ("lib", "core/fsm"),
+    "core/node": ("lib", "core/raft", "core/storage", "core/fsm", "core/scheduler"),
+    "core/controllers": ("lib", "core"),
+    "platform": (),
+    "net": ("platform", "lib"),
+    "common": ("net", "platform", "core", "lib"),
+    "worker/keeper": ("platform", "lib"),
+    "worker": ("common", "net", "platform", "lib"),
+    "cli": ("common", "net", "platform", "core", "lib"),
+    "server": ("worker", "common", "net", "platform", "core", "lib"),
+    "main": ("cli", "server", "worker", "common", "net", "platform", "core", "lib"),
+    "sim": ("core", "lib"),
+}
+# The only folders that may include the headers of each third-party library.
+WRAPPERS = {
+    "rocksdb/": "platform/rocks", "openssl/": "platform/crypto", "nghttp2/": "net/rpc", "llhttp.h": "net/rpc",
+    "zlib.h": "net/rpc", "curl/": "net/outbound", "yaml.h": "lib/yaml",
+}
+PURE = ("core", "lib/cron", "lib/domain")
+FILES_PER_FOLDER_MAX = 55
+
+# Written by the build, into no folder.
+GENERATED = {"proto_descriptors.h", "proto_comments.h"}
+
+EFFECTS = {
+    # clock
+    "time", "clock_gettime", "clock", "gettimeofday", "timespec_get", "localtime", "localtime_r",
+    "gmtime", "mktime", "uv_hrtime", "uv_now",
+    # random
+    "rand", "random", "srand", "srandom", "rand_r", "drand48", "getrandom", "getentropy",
+    "arc4random",
+    # sockets
+    "socket", "connect", "bind", "listen", "accept", "send", "recv", "sendto", "recvfrom",
+    "sendmsg", "recvmsg", "getaddrinfo", "poll", "select", "epoll_wait",
+    # files and processes
+    "open", "openat", "creat", "fopen", "fdopen", "read", "write", "pread", "pwrite", "close",
+    "fsync", "fdatasync", "rename", "unlink", "mkdir", "stat", "fstat", "mmap", "printf", "fprintf",
+    "puts", "fputs", "fwrite", "fread", "getenv", "setenv", "fork", "execve", "system", "popen",
+    "kill", "signal", "sigaction", "exit", "_exit",
+    # threads
+    "pthread_create", "pthread_mutex_lock", "pthread_mutex_unlock", "pthread_cond_wait",
+    "thrd_create", "sem_wait", "sem_post", "usleep", "nanosleep", "sleep",
+}
+EFFECT_PREFIXES = ("uv_", "nghttp2_", "rocksdb_", "pthread_", "SSL_", "curl_")
+
+
+def strip(text):
+    """Blank comments and string literals, keeping line numbers."""
+    def blank(match):
+        return re.sub(r"[^\n]", " ", match.group(0))
+    return re.sub(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', blank, text,
+                  flags=re.S)
+
+
+def sources(folder):
+    top = os.path.join(ROOT, "tests" if folder == "sim" else "src", folder)
+    return sorted(glob.glob(os.path.join(top, "**", "*.[ch]"), recursive=True))
+
+
+def inside(path, folder):
+    return path.startswith(folder + "/")
+
+
+def include_problem(name, layer, bracket, header):
+    """Returns the reason why the file `name` of `layer` may not include `header`, or None."""
+    if bracket == "<":
+        wrapper = next((folder for prefix, folder in WRAPPERS.items() if header.startswith(prefix)), None)
+        return "only %s may include <%s>" % (wrapper, header) if wrapper and not inside(name, wrapper) else None
+    if header in GENERATED or header.startswith(("chronos/", "grpc/")):
+        return None
+    if not any(inside(header, folder) for folder in ("base", layer) + USES[layer]):
+        return "%s may not include %s" % (layer, header)
+    return None
+
+
+def check_includes(problems):
+    seen = 0
+    for path in sources("") + sources("sim"):
+        where = os.path.relpath(path, ROOT)
+        name = where.split("/", 1)[1]
+        layer = max((key for key in USES if inside(name, key)), key=len, default=None)
+        if not layer:
+            problems.append("%s: its folder has no layer; add it to USES in check_layers.py" % where)
+            continue
+        for number, line in enumerate(open(path, encoding="utf-8"), 1):
+            match = re.match(r'\s*#\s*include\s+(["<])([^">]+)', line)
+            problem = match and include_problem(name, layer, *match.groups())
+            seen += bool(match)
+            if problem:
+                problems.append("%s:%d: %s" % (where, number, problem))
+    return seen
+
+
+def check_folder_sizes(problems):
+    folders = [os.path.dirname(path) for path in sources("") + sources("sim")]
+    for folder in sorted(set(folders)):
+        if folders.count(folder) > FILES_PER_FOLDER_MAX:
+            problems.append("%s has %d files; group them into subfolders" %
+                            (os.path.relpath(folder, ROOT), folders.count(folder)))
+
+
+def check_tokens(problems):
+    seen = 0
+    call = re.compile(r"(?<![\w.>])([A-Za-z_]\w*)\s*\(")
+    for folder in PURE:
+        for path in sources(folder):
+            seen += 1
+            for number, line in enumerate(strip(open(path, encoding="utf-8").read()).split("\n"), 1):
+                for match in call.finditer(line):
+                    name = match.group(1)
+                    if name in EFFECTS or name.startswith(EFFECT_PREFIXES):
+                        problems.append("%s:%d: calls %s; %s/ is pure" %
+                                        (os.path.relpath(path, ROOT), number, name, folder))
+    return seen
+
+
+def check_symbols(build, problems):
+    seen = 0
+    for folder in PURE:
+        directory = os.path.join(build, "src/CMakeFiles/chronos_%s.dir" % folder.split("/")[0])
+        objects = [os.path.join(directory, os.path.relpath(path, os.path.join(ROOT, "src")) + ".o")
+                   for path in sources(folder) if path.endswith(".c")]
+        if not all(map(os.path.exists, objects)):
+            problems.append("src/%s is not built: its symbols cannot be checked" % folder)
+            continue
+        out = subprocess.run(["nm", "-u", *objects], capture_output=True, text=True, check=True).stdout
+        for line in out.split("\n"):
+            parts = line.split()
+            if len(parts) != 2 or parts[0] != "U":
+                continue
+            seen += 1
+            name = parts[1].split("@")[0]
+            base = re.sub(r"^__(\w+)_chk$", r"\1", name)
+            if base in EFFECTS or base.startswith(EFFECT_PREFIXES):
+                problems.append("src/%s uses %s, but must be deterministic" % (folder, name))
+    return seen
+
+
+def check_duplicates(build, problems):
+    """Every library ends up in one program: a public name may be defined once."""
+    owners = {}
+    for library in sorted(glob.glob(os.path.join(build, "*", "libchronos_*.a"))):
+        folder = os.path.basename(library)
+        out = subprocess.run(["nm", "-g", "--defined-only", library], capture_output=True, text=True,
+                             check=True).stdout
+        for line in out.split("\n"):
+            parts = line.split()
+            if len(parts) != 3 or parts[2].startswith("__odr_asan"):
+                continue
+            if parts[2] in owners:
+                problems.append("%s is defined in %s and in %s" % (parts[2], owners[parts[2]],
+                                                                  folder))
+            owners[parts[2]] = folder
+
+
+def main():
+    build = sys.argv[1] if len(sys.argv) > 1 else os.path.join(ROOT, "build", "release")
+    problems = []
+    includes = check_includes(problems)
+    check_folder_sizes(problems)
+    files = check_tokens(problems)
+    symbols = check_symbols(build, problems)
+    check_duplicates(build, problems)
+    for problem in problems:
+        print(problem)
+    if includes < 10 or files < 3:
+        print("only %d includes and %d pure files seen: this check looks at nothing" %
+              (includes, files))
+        return 1
+    print("%d includes, %d pure files, %d symbols: %d problems" %
+          (includes, files, symbols, len(problems)))
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# The Python of tests and tools names only what exists: functions, attributes, arguments. A case of chaos
+# that runs once a day must not be the first to find out.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+off=(union-attr var-annotated index arg-type operator misc call-overload assignment return-value
+    import func-returns-value list-item dict-item type-var override has-type)
+check() { # folder, where its imports are
+    (cd "$1" && MYPYPATH=$2 mypy --check-untyped-defs --ignore-missing-imports --no-error-summary \
+        --no-incremental --cache-dir=/dev/null "${off[@]/#/--disable-error-code=}" ./*.py)
+}
+for folder in tests/system/*/; do
+    [[ $folder == */lib/ ]] || check "$folder" ../lib
+done
+check tests/chaos .:../system/lib
+check tests/lint .
+check tools .
+echo "0 problems"

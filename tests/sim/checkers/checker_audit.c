@@ -1,0 +1,44 @@
+/* Checker of the audit trail: a change that somebody asked for, and was told of, has one record on
+ * every node, at its own entry. That the records are the same everywhere is the digest's matter.
+ * Thread: one. */
+#include "sim/checkers/checker_model.h"
+
+#include <errno.h>
+
+void checker_audit_done(struct world *w, const struct replica_proposed *res) {
+    struct sim_asked *a = &w->asked;
+
+    if (res->status == REPLICA_OK && res->output->results[0].code == FSM_OK)
+        a->index[a->count++ % ARRAY_LEN(a->index)] = res->index;
+}
+
+/* How many records there are of the entry @index: 0, 1, or more. */
+static unsigned records_of(struct world *w, struct fsm *f, uint64_t index) {
+    uint64_t first, last, at = 0;
+    unsigned count = 0;
+    int rc = fsm_find_audit(f, 0, index - 1, &w->arena, &at);
+
+    if (!fsm_audit_range(f, &first, &last))
+        return 0;
+    for (; rc == 0 && at <= last && count < 2; at++, count++) {
+        Chronos__Internal__V1__AuditRecord *rec = NULL;
+
+        rc = fsm_read_audit(f, at, &w->arena, &rec);
+        if (rc == 0 && rec->index != index)
+            break;
+    }
+    w->no_memory = w->no_memory || rc == -ENOMEM;
+    return count;
+}
+
+void checker_audit_final(struct world *w, struct sim_node *n) {
+    const struct sim_asked *a = &w->asked;
+
+    for (size_t i = 0; i < MIN(a->count, ARRAY_LEN(a->index)); i++) {
+        unsigned count = records_of(w, replica_fsm(n->replica), a->index[i]);
+
+        if (count != 1 && !w->no_memory)
+            sim_fail(w, "node %u: the change of entry %llu has %s audit record", n->slot + 1,
+                     (unsigned long long) a->index[i], count == 0 ? "no" : "more than one");
+    }
+}

@@ -1,0 +1,60 @@
+/* Numbers that the world outside remembers: ids of jobs and fencing tokens. None is given twice,
+ * whatever is restored (docs/semantics.md, fencing tokens).
+ *
+ * A restored cluster is another one: its log begins elsewhere, and of what the old one did only the
+ * backup's part is true. So nothing else of the checkers applies to it. Thread: one. */
+#include "sim/checkers/checker_numbers.h"
+
+#include <string.h>
+
+#define AT_ONCE 64
+
+void checker_numbers_given(struct world *w, const struct replica_event *e) {
+    struct sim_numbers *x = &w->numbers;
+
+    x->job = MAX(x->job, e->event.job_seq);
+    x->token = MAX(x->token, e->event.fencing_token);
+}
+
+void checker_numbers_begin(struct world *w) {
+    w->restored = true;
+    w->numbers_before = w->numbers;
+}
+
+/* A backup remembers workers that nobody may have started again. */
+static void check_came(struct world *w, const struct sim_node *n, const struct replica_event *e) {
+    for (const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica)); k; k = k->next)
+        if (strcmp(k->id, e->worker_id) == 0 && k->registered_index <= w->restored_index)
+            sim_fail(w, "job %llu is given to %s, which has not come to the restored cluster",
+                     (unsigned long long) e->event.job_seq, e->worker_id);
+}
+
+static void check(struct world *w, const struct sim_node *n, const struct replica_event *e) {
+    const struct sim_numbers *before = &w->numbers_before;
+    bool made = e->event.from == 0;
+    bool assigned = e->event.fencing_token == e->index;
+
+    if (made && e->event.job_seq <= before->job)
+        sim_fail(w, "job id %llu is given again after a restore: %llu was given before",
+                 (unsigned long long) e->event.job_seq, (unsigned long long) before->job);
+    if (assigned && e->event.fencing_token <= before->token)
+        sim_fail(w, "token %llu is given again after a restore: %llu was given before",
+                 (unsigned long long) e->event.fencing_token, (unsigned long long) before->token);
+    if (assigned)
+        check_came(w, n, e);
+    checker_numbers_given(w, e);
+}
+
+void checker_numbers(struct world *w, struct sim_node *n) {
+    const struct replica_event *events = NULL;
+    uint64_t upto = 0;
+    size_t count = 0;
+
+    do {
+        if (replica_events_read(n->replica, n->events_cursor, &events, AT_ONCE, &count, &upto) != 0)
+            count = 0;
+        for (size_t i = 0; i < count && !w->failed; i++)
+            check(w, n, &events[i]);
+        n->events_cursor = upto;
+    } while (count > 0 && !w->failed);
+}

@@ -1,0 +1,63 @@
+/* Who may have a job by its labels, and which jobs wait in vain: no worker has what they ask for,
+ * or they follow one of those. Such a job is nobody's duty; any other one must come to its end.
+ * Labels are read by the model of jobs, not by the state machine. Thread: one. */
+#include "sim/checkers/checker_model.h"
+
+bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j) {
+    char text[FSM_REQUIRE_BYTES_MAX];
+    const char *require = fsm_requires(j, text);
+
+    return !require || jm_labels_hold(require, k->labels, k->id);
+}
+
+/* One that asks for nothing waits for whoever comes, also when all workers were forgotten. */
+static bool nobody_may_have(const struct fsm *f, const struct fsm_job *j) {
+    if (!fsm_is_picky(j))
+        return false;
+    for (const struct fsm_worker *k = fsm_worker_first(f); k; k = k->next)
+        if (!k->apart && checker_may_have(k, j))
+            return false;
+    return true;
+}
+
+bool checker_in_vain(const struct fsm *f, uint64_t seq) {
+    const struct fsm_job *j = fsm_job_find(f, seq);
+    uint64_t first;
+
+    if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
+        j->due_pos > 0) /* something happens to it by time */
+        return false;
+    if (j->holds == FSM_HOLD_AFTER) /* whom it follows is looked at as well */
+        return fsm_after_open(f, seq, &first) > 0 && fsm_job_find(f, first);
+    return j->holds == 0 && nobody_may_have(f, j);
+}
+
+bool checker_all_in_vain(const struct fsm *f) {
+    uint64_t left = fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING);
+
+    for (uint64_t seq = fsm_next_seq(f); left > 0 && seq > 0; seq--) {
+        const struct fsm_job *j = fsm_job_find(f, seq);
+
+        if (!j)
+            continue;
+        if (!checker_in_vain(f, seq))
+            return false;
+        left--;
+    }
+    return true;
+}
+
+bool checker_any_times_out(const struct fsm *f) {
+    uint64_t left = fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING);
+
+    for (uint64_t seq = fsm_next_seq(f); left > 0 && seq > 0; seq--) {
+        const struct fsm_job *j = fsm_job_find(f, seq);
+
+        if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
+            continue;
+        if (j->due_pos > 0 && nobody_may_have(f, j))
+            return true;
+        left--;
+    }
+    return false;
+}

@@ -1,0 +1,81 @@
+/* Checkers of jobs whose worker is out of reach: what may not run again is not given up while there
+ * may be a result (docs/semantics.md, Leases). Looked at from the workers' side, by what they have.
+ * Thread: one. */
+#include "sim/checkers/checker_model.h"
+
+#include "core/fsm/command.h"
+
+#define SLACK_NS (2 * NS_PER_S) /* of clocks that differ, and of the way to who tells */
+
+/* The time limit of any job, with its grace and the margin behind it: sim_client_limits(). */
+static uint64_t life_ns(const struct world *w) {
+    return 2 * w->lease_ns + (uint64_t) FSM_LIMIT_MARGIN_MS * NS_PER_MS + 2 * NS_PER_S;
+}
+
+/* Clocks that are set make the time between two stamps another. */
+static bool is_over(const struct world *w, const struct job_ghost *g) {
+    return w->now_ns + SLACK_NS >= g->assigned_at + life_ns(w) ||
+           w->result->stats[SIM_STAT_CLOCK_FAULTS] + w->result->stats[SIM_STAT_CLOCK_STEPS] > 0;
+}
+
+static const struct sim_attempt *find(const struct world *w, uint64_t seq, uint64_t token,
+                                      const struct sim_worker **ret) {
+    for (unsigned i = 0; i < w->workers_count; i++)
+        for (const struct sim_attempt *a = w->workers[i].attempts; a; a = a->next)
+            if (a->seq == seq && a->token == token) {
+                *ret = &w->workers[i];
+                return a;
+            }
+    return NULL;
+}
+
+/* It was assigned to a worker that keeps a journal, after the cluster had learned what that is; and
+ * the journal is still there. */
+static bool is_known(const struct world *w, uint64_t seq, uint64_t token) {
+    const struct jm_job *j = job_model_find(w->checker.model->jobs, seq);
+
+    return j && j->token == token && j->borne_ms > 0 && !w->old_workers && w->journals_lost == 0;
+}
+
+void checker_note_declaration(struct world *w, uint64_t key, struct slice command) {
+    Chronos__Internal__V1__LoseWorker *lose;
+    struct command_view view;
+    struct errtext why;
+
+    if (command_parse(command, &view, &why) < 0 ||
+        view.kind != CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER)
+        return;
+    lose = chronos__internal__v1__lose_worker__unpack(NULL, view.body.len, view.body.data);
+    if (!lose) {
+        w->no_memory = true;
+        return;
+    }
+    if (lose->n_items == 1 && lose->items[0]->declared)
+        (void) checker_remember(w, &w->checker.declarations, key, 1);
+    chronos__internal__v1__lose_worker__free_unpacked(lose, NULL);
+}
+
+/* An operator's word ends all attempts that the worker has by then, also those that the operator
+ * has not seen. */
+static bool is_declaration(const struct world *w, uint64_t index) {
+    const struct checker *c = &w->checker;
+
+    return index < c->committed_cap &&
+           u64map_get(&c->declarations, checker_entry_key(index, c->committed[index].term));
+}
+
+void checker_given_up(struct world *w, const struct job_ghost *g, const struct replica_event *e) {
+    uint64_t seq = e->event.job_seq, token = e->event.fencing_token;
+    const struct sim_worker *wk = NULL;
+    const struct sim_attempt *a = find(w, seq, token, &wk);
+
+    if (w->restored || is_declaration(w, e->index) || is_over(w, g))
+        return;
+    if (a && !a->gone && a->lost_after_ms < 0 &&
+        a->outcome != CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
+        sim_fail(w, "job %llu may not run again and is given up, although worker %s still has it",
+                 (unsigned long long) seq, wk->id);
+    if (!a && is_known(w, seq, token) && !u64map_get(&w->checker.started, seq << 36 ^ token))
+        sim_fail(w, "job %llu may not run again and is given up, although it never ran",
+                 (unsigned long long) seq);
+}

@@ -1,0 +1,333 @@
+/* How a simulated worker lives: what a silence ends there, how it ends and starts again, and what
+ * becomes of its attempts then. See sim_worker.h. */
+#include "sim/sim_internal.h"
+
+#include "core/fsm/command.h"
+
+#include <stdlib.h>
+
+#define STREAMS_PERMILLE 120
+#define ORDERLY_PERMILLE 120
+#define UNLIKE_PERMILLE 150 /* worlds whose workers do not have the same programs */
+#define OLD_PERMILLE 200    /* worlds with workers of the release before */
+#define RETRIES_PERMILLE 300
+#define PLANNED_NS NS_PER_S
+#define RELEASED CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED
+
+void sim_worker_draw(struct world *w) {
+    struct rng rng = rng_seed(w->o.seed ^ 0x776f726bULL),
+               own = rng_seed(w->o.seed ^ 0x7265747279ULL);
+
+    w->stream_max = rng_chance(&rng, STREAMS_PERMILLE) ? (unsigned) rng_range(&rng, 1, 4) : 0;
+    w->orderly = rng_chance(&rng, ORDERLY_PERMILLE);
+    w->unlike = rng_chance(&rng, UNLIKE_PERMILLE);
+    w->retries = rng_chance(&own, RETRIES_PERMILLE);
+    w->old_workers = rng_chance(&rng, OLD_PERMILLE);
+    w->lost_after_ns = w->lease_ns;
+    if (rng_chance(&rng, 800))
+        w->lost_after_ns = rng_range(&rng, w->lease_ns, 2 * w->lease_ns);
+    w->node_options.worker_lost_after_ns = w->lost_after_ns;
+}
+
+/* ---- silences -------------------------------------------------------------------------------- */
+
+/* What holds for @a: its own time, counted as production counts a lease (lib/domain/lease.h). */
+static struct lease lease_of(const struct sim_worker *wk, const struct sim_attempt *a) {
+    struct lease l = {.lease_ms = wk->lease.lease_ms,
+                      .renewed = wk->lease.renewed,
+                      .held = wk->lease.held && a->lost_after_ms >= 0};
+
+    if (a->lost_after_ms > 0)
+        l.lease_ms = (uint64_t) a->lost_after_ms;
+    return l;
+}
+
+/* The next wake-up for it; one that was armed before is later than it need be when it is renewed.
+ */
+void sim_worker_arm_lease(struct sim_worker *wk) {
+    struct mono now = sim_clock_worker(wk), first = MONO_NEVER;
+    uint64_t at;
+
+    for (const struct sim_attempt *a = wk->attempts; a; a = a->next) {
+        struct lease l = lease_of(wk, a);
+
+        if (sim_attempt_lives(a))
+            first = mono_min(first, lease_deadline(&l, now));
+    }
+    if (first.ns == MONO_NEVER.ns)
+        return;
+    at = wk->world->now_ns + sim_clock_worker_until(wk, first);
+    if (wk->lease_wake_at > wk->world->now_ns && wk->lease_wake_at <= at)
+        return;
+    wk->lease_wake_at = at;
+    sim_worker_wake_in(wk, at - wk->world->now_ns);
+}
+
+static void end_it(struct sim_worker *wk, struct sim_attempt *a) {
+    sim_trace(wk->world, "worker %s: ends job %llu, nobody has answered for too long", wk->id,
+              (unsigned long long) a->seq);
+    if (!wk->tells_gone) {
+        sim_worker_forget(wk, a);
+        return;
+    }
+    a->ended = a->started = true;
+    a->outcome = RELEASED;
+    sim_worker_wake_in(wk, 0);
+}
+
+/* What runs is asked to end when its time is nearly over, and none of it does (trap '' TERM); then
+ * it is killed, also when somebody has answered in between. An old worker leaves its stream
+ * meanwhile: a hello that does not name an attempt that lives would have the node give it to
+ * another worker. */
+void sim_worker_check_lease(struct sim_worker *wk) {
+    struct mono now = sim_clock_worker(wk);
+    bool over = lease_check(&wk->lease, now) == LEASE_KILL, lost = false;
+    struct sim_attempt *next;
+
+    wk->stopped = false;
+    for (struct sim_attempt *a = wk->attempts; a; a = next) {
+        struct lease l = lease_of(wk, a);
+        enum lease_verdict verdict = lease_check(&l, now);
+
+        next = a->next;
+        if (!sim_attempt_lives(a))
+            continue;
+        a->outlasted = a->outlasted || (over && verdict == LEASE_FINE);
+        if (verdict != LEASE_FINE && !a->lease_lost) {
+            sim_count(wk->world, SIM_STAT_LEASES_OVER);
+            a->lease_lost = true;
+            a->ends_at = wk->world->now_ns + sim_clock_worker_until(wk, lease_deadline(&l, now));
+            sim_worker_wake_in(wk, a->ends_at - wk->world->now_ns);
+        }
+        lost = lost || a->lease_lost;
+        if (verdict == LEASE_KILL ||
+            (a->lease_lost && wk->tells_gone && wk->world->now_ns >= a->ends_at))
+            end_it(wk, a);
+    }
+    if (lost && !wk->tells_gone && wk->session)
+        sim_worker_leave(wk);
+    sim_worker_arm_lease(wk);
+}
+
+bool sim_worker_holds_back(const struct sim_worker *wk) {
+    for (const struct sim_attempt *a = wk->attempts; a && !wk->tells_gone; a = a->next)
+        if (a->lease_lost && sim_attempt_lives(a))
+            return true;
+    return false;
+}
+
+void sim_worker_cut(struct sim_worker *wk) {
+    struct world *w = wk->world;
+    uint64_t ns = rng_chance(&w->rng, 500)
+                      ? rng_range(&w->rng, w->lease_ns / 2, 2 * w->lease_ns)
+                      : rng_range(&w->rng, w->lost_after_ns, 3 * w->lost_after_ns);
+
+    if (!wk->up)
+        return;
+    sim_trace(w, "worker %s: cut off for %llu ms", wk->id, (unsigned long long) (ns / NS_PER_MS));
+    sim_count(w, SIM_STAT_WORKERS_CUT);
+    wk->cut_until = w->now_ns + ns;
+    if (wk->session)
+        sim_worker_leave(wk);
+    sim_worker_wake_in(wk, ns);
+}
+
+/* ---- starts ---------------------------------------------------------------------------------- */
+
+static bool draw_program(struct world *w) {
+    return !w->old_workers || rng_chance(&w->rng, 500);
+}
+
+/* A process begins. */
+static void start(struct sim_worker *wk) {
+    struct world *w = wk->world;
+
+    wk->up = true;
+    wk->silent_until = 0;
+    wk->stopped = false;
+    wk->stopping = false;
+    wk->known_at = wk->nothing_after = 0;
+    wk->next_node = wk->slot;
+    wk->starts++;
+    wk->connect_at = 0;
+    wk->incarnation = rng_next(&w->rng) | 1;
+    sim_worker_wake_in(wk, rng_range(&w->rng, 0, 100 * NS_PER_MS));
+    sim_worker_wake_in(wk, w->beat_ns);
+}
+
+void sim_worker_begin(struct sim_worker *wk) {
+    wk->directory = wk->slot + 1;
+    wk->tells_gone = draw_program(wk->world);
+    lease_init(&wk->lease);
+    start(wk);
+}
+
+/* Its process is gone, and another begins. What it began is in its journal, and so are most
+ * results; a program of the release before keeps none and leaves another's alone. @lives_on: what
+ * runs does so without it, and counts on from the last contact there was. */
+static void start_again(struct sim_worker *wk, bool lives_on) {
+    struct world *w = wk->world;
+    bool knew = wk->tells_gone;
+    struct sim_attempt *next;
+
+    if (wk->session)
+        sim_worker_leave(wk);
+    wk->tells_gone = lives_on || draw_program(w);
+    if (!lives_on)
+        lease_init(&wk->lease);
+    for (struct sim_attempt *a = wk->attempts; a; a = next) {
+        next = a->next;
+        if (!knew && !a->gone)
+            sim_worker_forget(wk, a);
+        else if (!lives_on && (!a->ended || !wk->tells_gone || rng_chance(&w->rng, 300)))
+            a->gone = true;
+    }
+    if (!lives_on && wk->tells_gone && rng_chance(&w->rng, 200)) {
+        w->journals_lost++;
+        wk->others_gone = true;
+    }
+    start(wk);
+}
+
+/* Another directory, or another disk: nobody knows what ran here. */
+static void set_up_anew(struct sim_worker *wk) {
+    sim_trace(wk->world, "worker %s: its host is set up anew", wk->id);
+    sim_count(wk->world, SIM_STAT_HOSTS_ANEW);
+    wk->world->journals_lost++;
+    sim_worker_free(wk);
+    wk->directory += SIM_WORKERS_MAX;
+    wk->starts = 0;
+    wk->others_gone = false;
+    wk->tells_gone = draw_program(wk->world);
+    lease_init(&wk->lease);
+    start(wk);
+}
+
+void sim_worker_kill(struct sim_worker *wk) {
+    uint64_t dice = rng_below(&wk->world->rng, 100);
+
+    if (wk->tells_gone && dice < 10) {
+        set_up_anew(wk);
+        return;
+    }
+    sim_trace(wk->world, "worker %s: killed", wk->id);
+    start_again(wk, wk->tells_gone && dice < 40);
+}
+
+void sim_worker_free(struct sim_worker *wk) {
+    if (wk->session)
+        sim_worker_leave(wk);
+    while (wk->attempts)
+        sim_worker_forget(wk, wk->attempts);
+    wk->up = false;
+}
+
+/* ---- stopping in good order -------------------------------------------------------------------
+ */
+
+void sim_worker_stop_known(struct sim_worker *wk, uint64_t beat) {
+    struct world *w = wk->world;
+
+    if (!wk->stopping || wk->stop_beat == 0 || beat < wk->stop_beat || wk->known_at != 0)
+        return;
+    wk->known_at = w->now_ns;
+    sim_worker_wake_in(wk, PLANNED_NS);
+}
+
+/* What was planned before the leader knew is in the log by now. */
+void sim_worker_stop_settles(struct sim_worker *wk) {
+    const struct world *w = wk->world;
+
+    if (wk->known_at == 0 || wk->nothing_after != 0 || w->now_ns < wk->known_at + PLANNED_NS)
+        return;
+    for (unsigned i = 0; i < w->nodes_count; i++)
+        if (w->nodes[i].up)
+            wk->nothing_after =
+                MAX(wk->nothing_after, raft_last_index(replica_raft(w->nodes[i].replica)));
+}
+
+/* Half of the time what runs is given back, else it may end. */
+void sim_worker_stop(struct sim_worker *wk) {
+    struct world *w = wk->world;
+    bool gives_back = rng_chance(&w->rng, 500);
+
+    if (!wk->up || wk->stopping)
+        return;
+    sim_trace(w, "worker %s: stops", wk->id);
+    sim_count(w, SIM_STAT_WORKERS_STOPPED);
+    wk->stopping = true;
+    wk->stop_at = w->now_ns + rng_range(&w->rng, NS_PER_MS, 5 * NS_PER_S);
+    wk->next_beat = w->now_ns;
+    for (struct sim_attempt *a = wk->attempts; a && gives_back; a = a->next) {
+        if (!sim_attempt_lives(a) || a->lease_lost)
+            continue;
+        a->ended = a->started = true;
+        a->outcome = RELEASED;
+    }
+    sim_worker_wake_in(wk, 0);
+    sim_worker_wake_in(wk, wk->stop_at - w->now_ns);
+}
+
+/* True: it has ended, and starts again. */
+bool sim_worker_stop_ends(struct sim_worker *wk) {
+    if (!wk->stopping || wk->world->now_ns < wk->stop_at ||
+        (wk->attempts && wk->world->now_ns < wk->stop_at + 2 * wk->world->lease_ns))
+        return false;
+    sim_trace(wk->world, "worker %s: has stopped", wk->id);
+    start_again(wk, false);
+    return true;
+}
+
+/* ---- the operator ---------------------------------------------------------------------------- */
+
+/* Nobody has it, nor its result. */
+static bool is_nowhere(const struct world *w, const struct fsm_job *j) {
+    for (unsigned i = 0; i < w->workers_count; i++)
+        for (const struct sim_attempt *a = w->workers[i].attempts; a; a = a->next)
+            if (a->seq == j->seq && a->token == j->fencing_token && !a->gone)
+                return false;
+    return true;
+}
+
+static void declared(void *arg, const struct replica_proposed *res) {
+    struct world *w = arg;
+
+    if (res->status == REPLICA_OK && res->output->results[0].changed)
+        sim_count(w, SIM_STAT_DECLARED_LOST);
+}
+
+static void declare(struct world *w, struct sim_node *n, const struct fsm_worker *k) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
+    Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
+    Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
+    struct bytes *command = NULL;
+
+    sim_trace(w, "operator: declares %s lost", k->id);
+    item.worker_id = k->id;
+    item.incarnation = k->incarnation;
+    item.declared = true;
+    body.items = items;
+    body.n_items = 1;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
+    cmd.lose_worker = &body;
+    if (command_encode(&cmd, &command) < 0)
+        w->no_memory = true;
+    else if (replica_propose(n->replica, command, 0, MONO_NEVER, declared, w) == 0)
+        sim_node_turn(n);
+}
+
+void sim_worker_declare(struct world *w, struct sim_node *n) {
+    const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica));
+
+    for (; k; k = k->next) {
+        const struct fsm_job *j = k->lost ? k->first_job : NULL;
+
+        while (j && is_nowhere(w, j))
+            j = j->worker_next;
+        if (k->lost && k->running > 0 && !j) {
+            declare(w, n, k);
+            return;
+        }
+    }
+}

@@ -1,0 +1,151 @@
+/* The scenario of restores: a backup, life that goes on, the loss of all nodes, and one new node
+ * made of the backup by production's code, for the clients and workers that are still there. */
+#include "sim/checkers/checker_model.h"
+#include "sim/checkers/checker_numbers.h"
+#include "sim/models/schedule_model.h"
+#include "sim/faults/topology_internal.h"
+
+#include "core/node/new_cluster.h"
+
+#include <string.h>
+
+#define ROUNDS_MAX 3
+#define RECORDS_AT_ONCE 64
+#define WORK_NS (40 * NS_PER_S) /* until a job has ended: leases of before are over by then */
+
+/* ---- backups --------------------------------------------------------------------------------- */
+
+/* All records of @from as they are now, in a store of their own; NULL: there are none, or memory.
+ */
+static struct sim_kv *copy_records(struct world *w, struct kv *from) {
+    struct sim_kv *to = NULL;
+    struct kv_iter *it = NULL;
+    size_t count = 0;
+    int rc = sim_kv_new(0, &to);
+
+    if (rc == 0)
+        rc = from->ops->iter_open(from, &it);
+    if (rc == 0)
+        it->ops->seek(it, slice_of("", 0));
+    for (; rc == 0 && it->ops->valid(it); it->ops->next(it), count++) {
+        struct kv_op op = {.key = it->ops->key(it), .value = it->ops->value(it)};
+        struct kv *kv = sim_kv_interface(to);
+
+        rc = kv->ops->write(kv, &op, 1);
+    }
+    if (it)
+        it->ops->close(it);
+    w->no_memory = w->no_memory || rc < 0;
+    return rc == 0 && count > 0 ? to : sim_kv_free(to);
+}
+
+/* ---- a new cluster --------------------------------------------------------------------------- */
+
+/* What clients were told by the old cluster binds the new one only as far as the backup has it. */
+static void forget(struct world *w) {
+    w->checker.model->lost = w->checker.schedules->lost = true;
+    w->checker.model->recording = false;
+    w->keys_before += w->ops_count; /* the backup knows their keys */
+    w->ops_count = 0;
+    w->asked.count = 0;
+    for (unsigned i = 1; i < w->nodes_count; i++)
+        w->nodes[i].gone = true;
+}
+
+static void draw_id(struct world *w, uint8_t id[16]) {
+    for (size_t i = 0; i < 16; i++)
+        id[i] = (uint8_t) rng_range(&w->rng, 1, 255);
+}
+
+static void restore(struct world *w, struct sim_kv *backup) {
+    struct sim_node *n = &w->nodes[0];
+    char address[SIM_ADDRESS_BYTES];
+    struct new_cluster c = {.node_id = 1, .peer_address = address, .client_address = address};
+    struct errtext why = {0};
+    struct sim_kv *state = copy_records(w, sim_kv_interface(backup));
+    int rc;
+
+    if (!state)
+        return;
+    forget(w);
+    sim_net_address(n, address);
+    draw_id(w, c.cluster_id);
+    draw_id(w, c.disk);
+    c.now = sim_clock_wall(n);
+    n->disk = sim_disk_free(n->disk);
+    n->kv = sim_kv_free(n->kv);
+    atlas_free(n);
+    n->atlas = (struct atlas_node){0};
+    n->life++;
+    if (!sim_node_make(w, 0)) {
+        (void) sim_kv_free(state);
+        return;
+    }
+    (void) sim_kv_free(n->kv);
+    n->kv = state;
+    rc = new_cluster_state(sim_kv_interface(n->kv), &c, &why);
+    if (rc ==
+        ERR_CONFIG) { /* clocks were ahead for a while: the operator says that this one is right */
+        c.sure = true;
+        rc = new_cluster_state(sim_kv_interface(n->kv), &c, &why);
+    }
+    if (rc == 0)
+        rc = new_cluster_files(sim_disk_interface(n->disk), &c, &why);
+    if (rc < 0) {
+        sim_fail(w, "restore: %s: %s", err_name(rc), why.s);
+        return;
+    }
+    sim_trace(w, "restored: the log goes on after %llu", (unsigned long long) c.index);
+    memcpy(w->node_options.cluster_id, c.cluster_id, sizeof(c.cluster_id));
+    w->restored_index = c.index;
+    w->first_count = 1;
+    n->wiped = n->gone = n->fresh = false;
+    n->events_cursor = 0;
+    checker_numbers_begin(w);
+    sim_count(w, SIM_STAT_RESTORES);
+    (void) sim_node_start(n);
+}
+
+/* ---- the scenario ---------------------------------------------------------------------------- */
+
+/* Somebody's new job has been given and has ended. */
+static bool works(const struct world *w) {
+    for (unsigned i = w->ops_count; i > 0; i--) {
+        const struct sim_op *op = &w->ops[i - 1];
+        const struct fsm_job *j = op->state == OP_ACKED
+                                      ? fsm_job_find(replica_fsm(w->nodes[0].replica), op->job_seq)
+                                      : NULL;
+
+        if (op->state == OP_ACKED && !j)
+            return true; /* only those that have not ended are kept in memory */
+    }
+    return false;
+}
+
+static void must_work(struct world *w) {
+    uint64_t until = w->now_ns + WORK_NS + 2 * w->lease_ns;
+
+    while (sim_world_may_step(w) && w->now_ns < until && !(w->nodes[0].up && works(w)))
+        sim_world_step(w);
+    if (!w->failed && !(w->nodes[0].up && works(w)))
+        sim_fail(w, "restore: no new job has ended after %llu s",
+                 (unsigned long long) ((WORK_NS + 2 * w->lease_ns) / NS_PER_S));
+    topology_wait(w, 10);
+}
+
+void topology_restore(struct world *w) {
+    struct sim_node *source = &w->nodes[rng_below(&w->rng, w->nodes_count)];
+    struct sim_kv *backup = copy_records(w, sim_kv_interface(source->kv));
+    unsigned rounds = (unsigned) rng_range(&w->rng, 1, ROUNDS_MAX);
+
+    w->busy = true;
+    topology_wait(w, rng_range(&w->rng, 1, 40));
+    for (unsigned i = 0; i < rounds && backup && !w->failed && !w->no_memory; i++) {
+        faults_outage_begins(w);
+        topology_wait(w, rng_range(&w->rng, 1, 10));
+        restore(w, backup);
+        if (!w->failed && !w->no_memory)
+            must_work(w);
+    }
+    (void) sim_kv_free(backup);
+}

@@ -1,0 +1,111 @@
+/* Scenarios of time: what was off for long goes on, and what a wrong clock did is over with it. */
+#include "sim/models/schedule_model.h"
+#include "sim/faults/topology_internal.h"
+
+#define LEADER_TIMEOUTS 7 /* 2 s */
+#define HOLD_TIMEOUTS 30
+#define HEARD_TIMEOUTS 2 /* until all have heard others' clocks, and a hand-over has ended */
+#define OFF_TIMEOUTS 10  /* of an outage that workers live through: their leases end in it */
+#define STARTED_AHEAD_MS (20LL * 3600 * 1000)
+#define BENT_MS 600000           /* more than clocks were off before the scenario */
+#define GO_ON_NS (25 * NS_PER_S) /* ticks of the first 15 s are looked at */
+
+/* Clients that keep schedules, most of them with ticks in every minute. */
+void topology_time_draw(struct world *w) {
+    w->schedules = (unsigned) rng_range(&w->rng, 2, 5);
+    w->schedule_permille = 400;
+    w->rolling = false; /* before feature level 2 the time cannot be set back */
+}
+
+/* What clocks did before is not what this is about. */
+void topology_outage_draw(struct world *w) {
+    topology_time_draw(w);
+    faults_spare_clocks(w);
+}
+
+static int64_t right_ms(const struct world *w) {
+    return w->wall_base_ms + (int64_t) (w->now_ns / NS_PER_MS);
+}
+
+/* Nodes and clocks are right since @since_ms, and know it. */
+static void must_go_on(struct world *w, int64_t since_ms) {
+    uint64_t until = w->now_ns + GO_ON_NS;
+
+    if (!topology_await_leader(w, EVERYBODY, LEADER_TIMEOUTS))
+        return;
+    w->busy = true;
+    topology_hold(w, HOLD_TIMEOUTS);
+    w->busy = false;
+    while (sim_world_may_step(w) && w->now_ns < until)
+        sim_world_step(w);
+    if (!w->failed)
+        checker_schedules_go_on(w, since_ms);
+}
+
+/* A leader stands within 2 s of the start and stays, whatever has become due meanwhile. */
+void topology_outage(struct world *w) {
+    int64_t ms = faults_draw_outage_ms(w);
+
+    sim_trace(w, "outage of %lld s", (long long) (ms / 1000));
+    faults_outage_begins(w);
+    topology_wait(w, OFF_TIMEOUTS + w->lease_ns / TIMEOUT_NS);
+    faults_outage_lasts(w, ms);
+    for (unsigned i = 0; i < w->nodes_count && !w->failed; i++)
+        (void) sim_node_start(&w->nodes[i]);
+    must_go_on(w, right_ms(w));
+}
+
+/* One node, mostly the one that leads, or some, or all; running, or set while it is off. */
+static uint64_t draw_victims(struct world *w, const struct sim_node *leader) {
+    uint64_t some = rng_next(&w->rng);
+
+    if (rng_chance(&w->rng, 500))
+        return NODE_BIT(leader->slot);
+    return rng_chance(&w->rng, 400) ? EVERYBODY : some;
+}
+
+/* What most clocks say is the time, whoever leads. */
+static void most_decide(struct world *w, uint64_t victims) {
+    const struct schedule_model *m = w->checker.schedules;
+    int64_t off_ms = m->now_ms - right_ms(w);
+    unsigned wrong = 0;
+
+    for (unsigned i = 0; i < w->nodes_count; i++)
+        wrong += (victims & NODE_BIT(i)) != 0;
+    if (w->failed || m->lost || 2 * wrong >= w->nodes_count)
+        return;
+    if (MAX(off_ms, -off_ms) > BENT_MS)
+        sim_fail(w, "the time of the log is off by %lld s, and only %u of %u clocks",
+                 (long long) off_ms / 1000, wrong, w->nodes_count);
+}
+
+void topology_wrong_clocks(struct world *w) {
+    const struct sim_node *l = topology_leader(w);
+    uint64_t victims = draw_victims(w, l);
+    bool stopped = rng_chance(&w->rng, 200), told = rng_chance(&w->rng, 700);
+    int64_t off_ms = faults_draw_leap_ms(w), since_ms;
+
+    if (stopped) /* nobody can tell it from an outage: keys get as much older by it */
+        off_ms %= STARTED_AHEAD_MS;
+    if (victims & NODE_BIT(l->slot) && off_ms > 3600000)
+        sim_count(w, SIM_STAT_CLOCKS_AHEAD);
+    for (unsigned i = 0; i < w->nodes_count && !w->failed; i++) {
+        struct sim_node *n = &w->nodes[i];
+
+        if (!(victims & NODE_BIT(i)))
+            continue;
+        if (stopped && n->up)
+            sim_node_crash(n, true);
+        sim_clock_set(n, off_ms, told);
+        if (stopped)
+            (void) sim_node_start(n);
+    }
+    topology_wait(w, rng_range(&w->rng, 1, 20));
+    most_decide(w, victims);
+    for (unsigned i = 0; i < w->nodes_count && !w->failed; i++)
+        if (victims & NODE_BIT(i))
+            sim_clock_set(&w->nodes[i], 0, told);
+    since_ms = right_ms(w);
+    topology_wait(w, HEARD_TIMEOUTS);
+    must_go_on(w, since_ms);
+}

@@ -1,0 +1,421 @@
+/* Jobs as the checkers know them: a sequential model of what the log says.
+ *
+ * What it is: from the committed commands, in their order, the state of every job and worker, the
+ * answer to every item of every command and every transition, written from docs/semantics.md and
+ * command.proto apart from fsm/. Plain lists and full copies: what it is compared with is fast, it
+ * is obvious. It remembers each state a job ever had, so that an answer is judged at its own index.
+ * What it is not: it decides nothing about schedules. What becomes of their ticks is predicted by
+ * schedule_model.c, which hands it over as hints; nor does it know the outputs of jobs.
+ * Thread: one. Pure. */
+#pragma once
+
+#include "base/bytes.h"
+#include "base/map.h"
+#include "core/fsm/fsm.h" /* numbers and codes; no code of it is called */
+
+#include "chronos/internal/v1/command.pb-c.h"
+
+#define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
+
+/* What a specification says of its time. */
+struct jm_limits {
+    int64_t run_ms; /* -1: none */
+    int64_t grace_ms, lost_after_ms;
+};
+
+/* What it says of when things happen to a job; 0 = nothing. */
+struct jm_times {
+    int64_t queue_ms, total_ms, at_ms, delay_ms;
+    unsigned tries; /* in all; 0 = it is not tried again */
+    int64_t wait_ms, longest_ms, factor_milli;
+    uint64_t final[4]; /* bits of exit codes */
+};
+
+/* What it asks of its worker; "" = nothing. */
+struct jm_wants {
+    char require[64], prefer[64]; /* labels */
+    char host[FSM_WORKER_ID_BYTES_MAX + 1];
+};
+
+/* The jobs that another one follows. */
+struct jm_leaders {
+    uint64_t seqs[FSM_AFTER_MAX];
+    size_t count;
+    int when; /* Chronos__V1__DependencyRule */
+};
+
+/* A job as it was from @index on. */
+struct jm_version {
+    uint64_t index;
+    int state;
+    uint32_t attempt;
+    uint64_t token;
+    bool cancel;
+    const struct jm_worker *worker; /* of the newest attempt; NULL: none yet */
+    uint64_t incarnation;           /* of the worker then */
+};
+
+/* What a specification says of its place among others. */
+struct jm_place {
+    int64_t head_start_ms;
+    uint64_t key_hash; /* of its limit key; 0: it names none */
+};
+
+/* What an operator has set, and when attempts began that count for the rate. */
+struct jm_queue {
+    struct jm_queue *next;
+    uint64_t name_hash;
+    uint32_t max_running, per_key, rate_starts;
+    int64_t rate_ms;
+    bool fair, paused;
+    int64_t paused_until_ms;
+    uint64_t changed_index;
+    int64_t stay_ms;        /* of its ended jobs; 0: as the cluster has it, -1: for ever */
+    uint64_t keep_max;      /* of the last that have ended, counted ... */
+    uint64_t counted_index; /* ... behind this entry; 0: no limit is set */
+    int64_t *began_ms;      /* owned; less the steps of the clock */
+    size_t began_count, began_cap;
+};
+
+struct jm_job {
+    uint64_t seq;
+    int state;
+    uint32_t attempt, max_attempts;
+    struct jm_worker *worker; /* of the newest attempt, also after its end */
+    uint64_t token;
+    bool cancel, kill;
+    int failure_reason;
+    int32_t exit_code, term_signal;
+    uint64_t lost, released;
+    const struct jm_worker *refused[FSM_REFUSALS_MAX]; /* they could not start it */
+    size_t refusals;
+    int64_t created_ms, started_ms, finished_ms;
+    uint64_t created_index, updated_index;
+    uint64_t spec_hash, queue_hash;
+    uint64_t schedule_seq, generation; /* of a run */
+    int64_t tick_s;
+    int tick_reason;
+    bool same_run; /* as the job before it: a run may have one on each worker */
+    struct jm_limits limits;
+    struct jm_place place;
+    int64_t line_ms;     /* its submit less its head start and the steps of the clock */
+    int64_t borne_ms;    /* a silence of its worker; 0: none beyond the lease */
+    bool last;           /* no other attempt may follow: silence alone ends nothing */
+    int64_t over_ms;     /* with last: when no process of it can live; -1: no such time */
+    uint64_t last_try;   /* index of the newest assignment, refused or not */
+    uint64_t offered_at; /* its newest attempt came of an offer: since which index it had waited */
+    struct jm_times times;
+    unsigned failures;
+    int64_t starts_ms;     /* PENDING, but not before; 0 = it is ready */
+    int64_t ready_ms;      /* ready: since when, as if the clock had never been set */
+    bool by_calendar;      /* starts_ms stays when the clock is set */
+    int64_t queue_ends_ms; /* ready, until then */
+    int64_t ends_ms;       /* all of it */
+    bool over;             /* it was asked to end by that */
+    uint64_t retry_of, retried_as;
+    struct jm_wants wants;
+    struct jm_leaders *leaders; /* owned; NULL: it follows nobody */
+    bool follows;               /* it waits for them, in no line */
+    bool untold;                /* it has ended, and who follows it has not been told */
+    struct jm_job *follow_next; /* those that wait for others, by number */
+    int64_t made_ms, ended_ms;  /* as if the clock had never been set */
+    uint64_t ended_no;          /* by which jobs are ordered by their ends */
+    uint64_t ended_index;
+    int64_t keyed_ms;            /* when a key last named it, by the same clock; 0: none tells */
+    bool removed;                /* it is no longer there */
+    struct jm_job *prev, *next;  /* the waiting ones, by number */
+    struct jm_version *versions; /* owned, by index */
+    size_t versions_count, versions_cap;
+};
+
+struct jm_worker {
+    struct jm_worker *next; /* by id */
+    char id[FSM_WORKER_NAME_BYTES_MAX + 1];
+    uint64_t incarnation, node_id, registered_index, hello, directory, start;
+    uint32_t slots, running;
+    bool lost, draining; /* draining: itself, not its node */
+    int64_t drain_until_ms;
+    bool tells_gone;  /* it knows what it has begun */
+    bool old_process; /* of a host whose id another has now */
+    char labels[128]; /* key, NUL, value, NUL, and so on; an empty key ends them */
+};
+
+struct jm_node {
+    uint64_t id;
+    uint64_t disk_hash; /* 0: not told yet */
+    uint32_t feature_max;
+    bool member, draining;
+    int64_t drain_until_ms;
+};
+
+/* A transition that every node must tell. */
+struct jm_event {
+    uint64_t seq;
+    int from, to;
+    uint32_t attempt;
+    const struct jm_worker *worker;
+    uint64_t token;
+    bool cancel, kill;
+    int failure_reason;
+    int32_t exit_code, term_signal;
+    uint64_t released;
+};
+
+struct jm_result {
+    int code; /* enum fsm_code */
+    uint64_t seq;
+    uint64_t more; /* jobs that the same submit made, numbered behind seq */
+};
+
+/* What an entry came to. */
+struct jm_output {
+    size_t first_event, events; /* in job_model.events */
+    size_t first_result, results;
+    int64_t now_ms; /* logical time after it */
+    int kind;       /* LogCommand body; 0 = none */
+};
+
+/* What the schedules do within an entry, in the order in which it happens. */
+enum jm_hint_kind {
+    JM_RUN_ENDED,     /* seq: what follows up to the next of these follows from it */
+    JM_RUN_CREATED,   /* seq, schedule, generation, tick, reason */
+    JM_RUN_CANCELLED, /* seq, kill */
+    JM_DEFINED,       /* the command's definition is that of schedule */
+    JM_COMMAND_ENDS,  /* what comes now follows from all of it */
+    JM_DROPPED,       /* schedule is there no longer */
+    JM_KEY_TAKEN      /* a key of the command names a schedule: it uses up a job number */
+};
+struct jm_hint {
+    enum jm_hint_kind kind;
+    uint64_t seq, schedule_seq, generation;
+    int64_t tick_s;
+    int reason;
+    bool kill;
+    unsigned worker; /* JM_RUN_CREATED: for the n-th that can have it; 0: for anyone */
+};
+
+struct jm_definition { /* what a schedule's runs are */
+    uint64_t seq;
+    uint32_t max_attempts;
+    uint64_t spec_hash, queue_hash;
+    struct jm_limits limits;
+    struct jm_times times;
+    struct jm_place place;
+    struct jm_wants wants;
+    uint8_t job[256]; /* as it is encoded */
+    size_t job_bytes;
+    int64_t stay_ms; /* of its runs; 0: as the cluster has it, -1: for ever */
+    uint64_t keep, keep_max;
+    bool dropped;
+};
+
+/* How long ended jobs stay: 0 and -1 = for ever. */
+struct jm_rules {
+    int64_t ended_ms, failed_ms, runs_ms, last_runs, max_jobs;
+    int64_t unsure_ms;    /* ages count a day later; 0: always */
+    uint64_t level_index; /* jobs up to here do not tell whether they have keys */
+};
+
+struct jm_token {
+    char id[16], name[16];
+    int role;
+    bool scoped, revoked;
+    int64_t ends_ms; /* as if the clock had never been set; 0 = never */
+};
+
+struct jm_key {
+    struct jm_key *next; /* in the order of their making */
+    uint64_t name_hash, request_hash;
+    uint64_t seq; /* 0: a schedule's */
+    uint64_t more;
+    int64_t created_ms;
+};
+
+struct job_model {
+    uint64_t index;      /* applied so far */
+    uint64_t term_began; /* index of the newest entry without a command: a leader's first */
+    int64_t now_ms;
+    uint64_t next_seq;
+    uint64_t ended_count;
+    size_t keys_max;
+    uint64_t counts[JM_STATE(CANCELLED) + 1];
+    struct u64map jobs;               /* struct jm_job, owned */
+    struct jm_job *waiting;           /* PENDING, by number */
+    struct jm_job *following;         /* PENDING behind others, by number */
+    uint64_t told[FSM_FOLLOWERS_MAX]; /* leaders whose followers this entry tells */
+    size_t told_count, followers_room;
+    size_t untold; /* leaders that are left for the next DueJobs */
+    uint64_t followers_released, followers_cancelled, placed; /* placed: by labels or host */
+    uint64_t offers, offers_taken;
+    uint64_t for_each;         /* jobs beyond the first of a submit */
+    struct jm_worker *workers; /* owned, by id */
+    struct jm_worker *former;  /* owned: forgotten, but jobs remember them */
+    int64_t steps_ms;          /* by which the clock was set, in all */
+    struct jm_node *nodes;     /* owned */
+    size_t nodes_count, nodes_cap;
+    struct jm_key *keys_first, *keys_last;
+    struct u64map keys;      /* by name_hash */
+    bool work_paused;        /* nothing is assigned */
+    struct jm_queue *queues; /* owned: with settings, ever */
+    uint32_t level;          /* the cluster's feature level */
+    uint64_t oldest_live;    /* no job before it is unfinished */
+    struct jm_rules rules;
+    int access; /* 0: nobody has said it, 1: open, 2: only with a token */
+    struct jm_token tokens[16];
+    size_t tokens_count;
+    size_t keys_count;
+    struct u64map definitions; /* struct jm_definition, owned, by schedule */
+    struct u64map reports;     /* job_model_report_key() -> which answers it had */
+    struct jm_output *outputs; /* owned, by index */
+    size_t outputs_cap;
+    struct jm_event *events;
+    size_t events_count, events_cap;
+    struct jm_result *results;
+    size_t results_count, results_cap;
+    const struct jm_hint *hints; /* of the entry being applied */
+    size_t hints_count, hints_at;
+    bool no_memory;
+    char wrong[256]; /* what the log does that nobody may do; "" = nothing */
+};
+
+/* @keys_max: idempotency keys remembered at most. NULL: memory. */
+struct job_model *job_model_new(size_t keys_max);
+struct job_model *job_model_free(struct job_model *m);
+
+/* Entry @index, which must be the next. @c: its command, NULL for entries without one. False when
+ * memory is out or m->wrong says what cannot be. */
+bool job_model_apply(struct job_model *m, uint64_t index,
+                     const Chronos__Internal__V1__LogCommand *c, const struct jm_hint *hints,
+                     size_t hints_count);
+/* A CONFIG entry: the ids of its members. */
+bool job_model_config(struct job_model *m, uint64_t index, const uint64_t *ids, size_t count);
+
+/* Also one that was removed. */
+const struct jm_job *job_model_find(const struct job_model *m, uint64_t seq);
+/* As it was at @index; NULL: not there yet, or no longer. */
+const struct jm_version *job_model_at(const struct job_model *m, uint64_t seq, uint64_t index);
+const struct jm_output *job_model_output(const struct job_model *m, uint64_t index);
+const struct jm_worker *job_model_worker(const struct job_model *m, const char *id);
+/* By itself or through its node; *ret_until_ms 0 when not. */
+bool job_model_drains(const struct job_model *m, const struct jm_worker *w, int64_t *ret_until_ms);
+uint64_t job_model_hash(const void *data, size_t len);
+
+enum { JM_REPORT_TAKEN = 1, JM_REPORT_STALE = 2 };
+/* Which answers reports of @outcome for an attempt have had so far: JM_REPORT_ bits. */
+unsigned job_model_report(const struct job_model *m, uint64_t seq, uint64_t token, int outcome);
+
+/* ---- job_model_run.c, for job_model.c -------------------- */
+
+void jm_wrong(struct job_model *m, const char *fmt, ...) _printf_(2, 3);
+/* A new waiting job; its kind of run is filled in by the caller. NULL: memory. */
+struct jm_job *jm_create(struct job_model *m, uint32_t max_attempts, const struct jm_times *times,
+                         const struct jm_leaders *leaders, uint64_t retry_of);
+void jm_wait_in_line(struct job_model *m, struct jm_job *j);
+struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__AssignJobItem *x);
+struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x);
+struct jm_result jm_cancel(struct job_model *m, uint64_t seq);
+bool jm_cancel_run(struct job_model *m, uint64_t seq, bool kill);
+/* Hints up to the next end of a run. */
+void jm_follow_hints(struct job_model *m);
+/* What @spec says. */
+struct jm_limits jm_limits_of(ProtobufCBinaryData spec);
+/* A transition; @by_schedule: its schedule asked, and goes on by itself. */
+void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule);
+
+/* ---- job_model_queues.c, for the others -------------------- */
+
+struct jm_place jm_place_of(ProtobufCBinaryData spec);
+/* @j waits from now on as @queue_hash and @place say. */
+void jm_line_up(const struct job_model *m, struct jm_job *j, uint64_t queue_hash,
+                struct jm_place place);
+struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__SetQueue *x);
+/* What its queue allows keeps @j from starting at @now_ms. */
+bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
+/* @j starts: the rate of its queue remembers. */
+void jm_queue_began(struct job_model *m, const struct jm_job *j);
+/* Of two that wait, @p has to start before @j, chosen by who knew all up to @known. */
+bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const struct jm_job *j,
+                    uint64_t known);
+void jm_free_queues(struct job_model *m);
+
+/* ---- job_model_after.c, for the two -------------------- */
+
+/* Whom a job of @spec follows; a code other than FSM_OK: it is refused so. */
+struct jm_result jm_read_leaders(const struct job_model *m, ProtobufCBinaryData spec,
+                                 struct jm_leaders *ret);
+/* The new job @j follows @l; and then, when it may have to end at once. */
+void jm_follow(struct job_model *m, struct jm_job *j, const struct jm_leaders *l);
+void jm_follow_judge(struct job_model *m, struct jm_job *j);
+/* @j is no longer what it was. */
+void jm_follow_moved(struct job_model *m, struct jm_job *j);
+/* DueJobs: what an earlier entry had no room for. */
+void jm_follow_resume(struct job_model *m);
+/* At the end of an entry: who follows those that have ended is told. */
+void jm_follow_tell(struct job_model *m);
+
+/* ---- job_model_places.c -------------------- */
+
+/* Whether a worker with @labels (as in jm_worker) has what @require says. */
+bool jm_labels_hold(const char *require, const char *labels, const char *worker);
+struct jm_wants jm_wants_of(ProtobufCBinaryData spec);
+/* The labels and the id of @w are those that @j asks for. */
+bool jm_may_have(const struct jm_worker *w, const struct jm_job *j);
+/* The first worker from @w on that gets work and has what @wants says; NULL: none. */
+const struct jm_worker *jm_next_able(const struct job_model *m, const struct jm_worker *w,
+                                     const struct jm_wants *wants);
+/* The hash of @spec made a job for worker @id alone. */
+uint64_t jm_spec_for(struct job_model *m, ProtobufCBinaryData spec, const char *id);
+/* @w says so of its labels. */
+void jm_label(struct jm_worker *w, const Chronos__Internal__V1__RegisterWorkerItem *x);
+
+/* ---- job_model_workers.c, for the two -------------------- */
+
+/* @j begins: what silence is borne for it from now on. */
+void jm_bear(const struct job_model *m, struct jm_job *j,
+             const Chronos__Internal__V1__AssignJobItem *x);
+/* At the end of an entry: old processes that have nothing left are forgotten. */
+void jm_forget_workers(struct job_model *m);
+struct jm_result jm_register(struct job_model *m,
+                             const Chronos__Internal__V1__RegisterWorkerItem *x);
+struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseWorkerItem *x);
+
+/* ---- job_model_times.c, for the two -------------------- */
+
+struct jm_times jm_times_of(ProtobufCBinaryData spec);
+/* It is pending, and in no line. */
+bool jm_is_held(const struct jm_job *j);
+/* It waits for one thing less. */
+void jm_release(struct job_model *m, struct jm_job *j);
+/* @j has come from state @from to the one that it has. */
+void jm_time_moved(const struct job_model *m, struct jm_job *j, int from);
+void jm_time_step(struct job_model *m, int64_t by_ms);
+/* Its attempt failed so: whether it is tried again. */
+bool jm_again(const struct job_model *m, struct jm_job *j, int reason, int32_t exit_code);
+struct jm_result jm_due(struct job_model *m);
+struct jm_result jm_retry(struct job_model *m, uint64_t seq);
+/* Lost ones that have nothing. */
+struct jm_result jm_forget(struct job_model *m, const char *id);
+
+/* ---- job_model_retention.c, for the others -------------------- */
+
+/* The feature level became 2. */
+void jm_begin_rules(struct job_model *m, const Chronos__Internal__V1__SetFeatureLevel *x);
+struct jm_result jm_set_rules(struct job_model *m, const Chronos__Internal__V1__SetRetention *x);
+struct jm_result jm_remove(struct job_model *m, uint64_t seq);
+/* A client may ask for @j by something that it remembers. */
+void jm_note_key(const struct job_model *m, struct jm_job *j);
+/* A job that waits follows @j. */
+bool jm_is_followed(const struct job_model *m, const struct jm_job *j);
+/* What @name_hash is allowed; NULL: it never had settings. */
+const struct jm_queue *jm_find_queue(const struct job_model *m, uint64_t name_hash);
+/* Logical time went on from @before_ms; it was set. */
+void jm_note_time(struct job_model *m, int64_t before_ms);
+void jm_note_step(struct job_model *m);
+/* From this entry on @j is not there (job_model_run.c). */
+void jm_gone(struct job_model *m, struct jm_job *j);
+
+/* ---- job_model_access.c -------------------- */
+
+struct jm_result jm_set_access(struct job_model *m, const Chronos__Internal__V1__SetAccess *x);
+/* What @f says otherwise, in words; NULL: nothing. */
+const char *job_model_access_differs(const struct job_model *m, const struct fsm *f);

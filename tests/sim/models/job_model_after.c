@@ -1,0 +1,202 @@
+/* The model of jobs: those that follow others. See job_model.h.
+ *
+ * What a rule says is found anew from the states of the jobs it is about, each time that one of
+ * them has ended and this is told. A command tells no more than so many followers; the rest comes
+ * with the next DueJobs, and until then its leaders count as not ended. */
+#include "sim/models/job_model.h"
+
+#include "lib/domain/job_id.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+
+enum verdict { WAITS, STARTS, NEVER };
+
+static bool is_open(const struct jm_job *j) {
+    return j->state < (int) JM_STATE(COMPLETED) || j->untold;
+}
+
+static enum verdict verdict_of(const struct job_model *m, const struct jm_leaders *l) {
+    size_t open = 0, failed = 0;
+
+    for (size_t i = 0; i < l->count; i++) {
+        const struct jm_job *j = job_model_find(m, l->seqs[i]);
+
+        open += is_open(j);
+        failed += !is_open(j) && j->state != (int) JM_STATE(COMPLETED);
+    }
+    switch (l->when) {
+    case RULE(ANY_FAILED):
+        return failed > 0 ? STARTS : open > 0 ? WAITS : NEVER;
+    case RULE(ALL_DONE):
+        return open > 0 ? WAITS : STARTS;
+    default:
+        return failed > 0 ? NEVER : open > 0 ? WAITS : STARTS;
+    }
+}
+
+static bool names(const struct jm_leaders *l, uint64_t seq) {
+    for (size_t i = 0; l && i < l->count; i++)
+        if (l->seqs[i] == seq)
+            return true;
+    return false;
+}
+
+static size_t followers_of(const struct job_model *m, uint64_t seq) {
+    size_t count = 0;
+
+    for (const struct jm_job *j = m->following; j; j = j->follow_next)
+        count += names(j->leaders, seq);
+    return count;
+}
+
+bool jm_is_followed(const struct job_model *m, const struct jm_job *j) {
+    return j->untold || followers_of(m, j->seq) > 0;
+}
+
+/* ---- a new job ------------------------------------------------------------------------------- */
+
+/* "j1h", or "#2": the job of an earlier place in the same call. 0: neither. */
+static uint64_t leader_of(const struct job_model *m, const char *text) {
+    size_t first = m->outputs[m->index].first_result, place;
+    const struct jm_result *r;
+    uint64_t seq = 0;
+    char *end;
+
+    if (text[0] != '#')
+        return job_id_parse(text, &seq) == 0 ? seq : 0;
+    place = strtoul(text + 1, &end, 10);
+    if (end == text + 1 || *end || first + place >= m->results_count)
+        return 0;
+    r = &m->results[first + place];
+    return r->code == FSM_OK || r->code == FSM_EXISTING ? r->seq : 0;
+}
+
+static int add(const struct job_model *m, struct jm_leaders *l, uint64_t seq) {
+    const struct jm_job *j = job_model_find(m, seq);
+
+    if (names(l, seq))
+        return FSM_OK;
+    if (l->count == FSM_AFTER_MAX || followers_of(m, seq) >= FSM_FOLLOWERS_MAX)
+        return FSM_REFUSED;
+    if (!j || j->removed)
+        return FSM_NOT_FOUND;
+    l->seqs[l->count++] = seq;
+    return FSM_OK;
+}
+
+struct jm_result jm_read_leaders(const struct job_model *m, ProtobufCBinaryData spec,
+                                 struct jm_leaders *ret) {
+    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
+    struct jm_result res = {.code = FSM_OK};
+
+    ret->count = 0;
+    ret->when = s ? (int) s->when : 0;
+    for (size_t i = 0; s && m->level >= 2 && i < s->n_after && res.code == FSM_OK; i++) {
+        res.seq = leader_of(m, s->after[i]);
+        res.code = add(m, ret, res.seq);
+    }
+    if (s)
+        chronos__v1__job_spec__free_unpacked(s, NULL);
+    return res;
+}
+
+static void stop_waiting(struct job_model *m, struct jm_job *j) {
+    struct jm_job **at = &m->following;
+
+    while (*at != j)
+        at = &(*at)->follow_next;
+    *at = j->follow_next;
+    j->follow_next = NULL;
+    j->follows = false;
+}
+
+/* What @j follows has changed. */
+static void decide(struct job_model *m, struct jm_job *j) {
+    enum verdict v = verdict_of(m, j->leaders);
+
+    if (v == STARTS) {
+        stop_waiting(m, j);
+        jm_release(m, j);
+        m->followers_released++;
+    } else if (v == NEVER) {
+        j->cancel = true;
+        jm_move(m, j, JM_STATE(CANCELLED), false);
+        m->followers_cancelled++;
+    }
+}
+
+void jm_follow(struct job_model *m, struct jm_job *j, const struct jm_leaders *l) {
+    struct jm_job **last = &m->following;
+
+    if (l->count == 0)
+        return;
+    j->leaders = malloc(sizeof(*l));
+    if (!j->leaders) {
+        m->no_memory = true;
+        return;
+    }
+    *j->leaders = *l;
+    if (verdict_of(m, l) == STARTS)
+        return;
+    while (*last)
+        last = &(*last)->follow_next;
+    *last = j;
+    j->follows = true;
+}
+
+void jm_follow_judge(struct job_model *m, struct jm_job *j) {
+    if (j->follows)
+        decide(m, j);
+}
+
+/* ---- ends ------------------------------------------------------------------------------------ */
+
+static void tell_later(struct job_model *m, struct jm_job *j, size_t followers) {
+    m->followers_room -= followers;
+    m->told[m->told_count++] = j->seq;
+}
+
+void jm_follow_moved(struct job_model *m, struct jm_job *j) {
+    size_t count;
+
+    if (j->follows && j->state != (int) JM_STATE(PENDING))
+        stop_waiting(m, j);
+    if (j->state < (int) JM_STATE(COMPLETED) || (count = followers_of(m, j->seq)) == 0)
+        return;
+    j->untold = true;
+    if (count > m->followers_room)
+        m->untold++;
+    else
+        tell_later(m, j, count);
+}
+
+void jm_follow_resume(struct job_model *m) {
+    for (uint64_t seq = 1; m->untold > 0 && seq < m->next_seq; seq++) {
+        struct jm_job *j = u64map_get(&m->jobs, seq);
+
+        if (!j || !j->untold)
+            continue;
+        if (followers_of(m, seq) > m->followers_room)
+            return;
+        m->untold--;
+        tell_later(m, j, followers_of(m, seq));
+    }
+}
+
+void jm_follow_tell(struct job_model *m) {
+    for (size_t i = 0; i < m->told_count; i++) {
+        struct jm_job *leader = u64map_get(&m->jobs, m->told[i]), *next;
+
+        leader->untold = false;
+        for (struct jm_job *j = m->following; j; j = next) {
+            next = j->follow_next;
+            if (names(j->leaders, leader->seq))
+                decide(m, j);
+        }
+    }
+    m->told_count = 0;
+    m->followers_room = FSM_FOLLOWERS_MAX;
+}

@@ -1,0 +1,170 @@
+/* The model of queues: what may start, and who before whom. See job_model.h.
+ *
+ * Nothing is kept that can be counted: how many run is seen by looking at all jobs. */
+#include "sim/models/job_model.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "chronos/v1/job.pb-c.h"
+
+struct jm_place jm_place_of(ProtobufCBinaryData spec) {
+    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
+    struct jm_place p = {0};
+
+    if (s) {
+        p.head_start_ms = s->head_start_ms;
+        p.key_hash = s->limit_key[0] ? job_model_hash(s->limit_key, strlen(s->limit_key)) : 0;
+    }
+    chronos__v1__job_spec__free_unpacked(s, NULL);
+    return p;
+}
+
+void jm_line_up(const struct job_model *m, struct jm_job *j, uint64_t queue_hash,
+                struct jm_place place) {
+    j->queue_hash = queue_hash;
+    j->place = place;
+    j->line_ms = m->now_ms - m->steps_ms - place.head_start_ms;
+}
+
+static struct jm_queue *find(const struct job_model *m, uint64_t name_hash) {
+    struct jm_queue *q = m->queues;
+
+    while (q && q->name_hash != name_hash)
+        q = q->next;
+    return q;
+}
+
+const struct jm_queue *jm_find_queue(const struct job_model *m, uint64_t name_hash) {
+    return find(m, name_hash);
+}
+
+void jm_free_queues(struct job_model *m) {
+    while (m->queues) {
+        struct jm_queue *q = m->queues;
+
+        m->queues = q->next;
+        free(q->began_ms);
+        free(q);
+    }
+}
+
+/* "A start is remembered for the period, up to the next 31st part of it." */
+static uint32_t began(const struct job_model *m, const struct jm_queue *q, int64_t now_ms) {
+    int64_t part_ms = (q->rate_ms + 30) / 31, part = (now_ms - m->steps_ms) / part_ms;
+    uint32_t n = 0;
+
+    for (size_t i = 0; i < q->began_count; i++)
+        n += q->began_ms[i] / part_ms > part - 32;
+    return n;
+}
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+static bool names(const Chronos__Internal__V1__SetQueue *x, unsigned field) {
+    return x->fields >> field & 1;
+}
+
+struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__SetQueue *x) {
+    uint64_t name = job_model_hash(x->name, strlen(x->name));
+    struct jm_queue *q = find(m, name);
+
+    if (!q) {
+        q = calloc(1, sizeof(*q));
+        if (!q) {
+            m->no_memory = true;
+            return (struct jm_result){0};
+        }
+        q->name_hash = name;
+        q->next = m->queues;
+        m->queues = q;
+    }
+    if (names(x, 3))
+        q->max_running = x->max_running;
+    if (names(x, 4))
+        q->per_key = x->max_running_per_key;
+    if (names(x, 5))
+        q->fair = x->fair;
+    if (names(x, 7) && (q->rate_starts != x->rate_starts || q->rate_ms != x->rate_period_ms)) {
+        /* What counted for the old rate counts for the new one, as if it began now. */
+        q->began_count = q->rate_starts > 0 ? began(m, q, m->now_ms) : 0;
+        for (size_t i = 0; i < q->began_count; i++)
+            q->began_ms[i] = m->now_ms - m->steps_ms;
+        q->rate_starts = x->rate_starts;
+        q->rate_ms = x->rate_period_ms;
+    }
+    if (names(x, 9)) {
+        q->paused = x->paused;
+        q->paused_until_ms = x->paused_until_ms;
+    }
+    if (names(x, 14))
+        q->stay_ms = x->remove_after_ms;
+    if (names(x, 15)) {
+        q->keep_max = x->keep_jobs_max;
+        q->counted_index = q->keep_max == 0 ? 0 : q->counted_index ? q->counted_index : m->index;
+    }
+    q->changed_index = m->index;
+    return (struct jm_result){.code = FSM_OK};
+}
+
+/* ---- what may start -------------------------------------------------------------------------- */
+
+/* Attempts of its queue that run; with @same_key only those of its key. */
+static uint32_t running(const struct job_model *m, const struct jm_job *j, bool same_key) {
+    struct u64map_slot *x;
+    uint32_t n = 0;
+    size_t pos = 0;
+
+    while ((x = u64map_next(&m->jobs, &pos))) {
+        const struct jm_job *other = x->value;
+
+        n += other->state == JM_STATE(RUNNING) && other->queue_hash == j->queue_hash &&
+             (!same_key || other->place.key_hash == j->place.key_hash);
+    }
+    return n;
+}
+
+bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t now_ms) {
+    const struct jm_queue *q = find(m, j->queue_hash);
+
+    if (!q)
+        return false;
+    return (q->paused && (q->paused_until_ms == 0 || now_ms < q->paused_until_ms)) ||
+           (q->max_running > 0 && running(m, j, false) >= q->max_running) ||
+           (q->per_key > 0 && j->place.key_hash != 0 && running(m, j, true) >= q->per_key) ||
+           (q->rate_starts > 0 && began(m, q, now_ms) >= q->rate_starts);
+}
+
+void jm_queue_began(struct job_model *m, const struct jm_job *j) {
+    struct jm_queue *q = find(m, j->queue_hash);
+
+    if (!q || q->rate_starts == 0)
+        return;
+    if (q->began_count == q->began_cap) {
+        size_t cap = MAX(q->began_cap * 2, (size_t) 64);
+        int64_t *grown = realloc(q->began_ms, cap * sizeof(*grown));
+
+        if (!grown) {
+            m->no_memory = true;
+            return;
+        }
+        q->began_ms = grown;
+        q->began_cap = cap;
+    }
+    q->began_ms[q->began_count++] = m->now_ms - m->steps_ms;
+}
+
+/* ---- who before whom ------------------------------------------------------------------------- */
+
+bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const struct jm_job *j,
+                    uint64_t known) {
+    const struct jm_queue *q = find(m, j->queue_hash);
+
+    if (q && q->changed_index > known) /* the leader may have chosen by other rules */
+        return false;
+    if (p->queue_hash != j->queue_hash ||
+        (p->line_ms != j->line_ms ? p->line_ms > j->line_ms : p->seq >= j->seq))
+        return false;
+    /* Another key may have had all it may, or its turn later. */
+    return !q || (!q->fair && q->per_key == 0) || p->place.key_hash == j->place.key_hash;
+}

@@ -1,0 +1,140 @@
+/* The model of jobs: which ended ones may go. See job_model.h.
+ *
+ * Written apart from fsm/: it counts the jobs that came after one, and looks through all keys. */
+#include "sim/models/job_model.h"
+
+#define DAY_MS (24LL * 3600 * 1000)
+#define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
+
+/* The time as if the clock had never been set. */
+static int64_t true_ms(const struct job_model *m) {
+    return m->now_ms - m->steps_ms;
+}
+
+void jm_begin_rules(struct job_model *m, const Chronos__Internal__V1__SetFeatureLevel *x) {
+    m->rules.level_index = m->index;
+    if (!x->formed && (m->next_seq > 1 || m->definitions.count > 0))
+        return; /* somebody relies on it that all jobs stay */
+    m->rules.ended_ms = 7 * DAY_MS;
+    m->rules.failed_ms = m->rules.runs_ms = 30 * DAY_MS;
+    m->rules.last_runs = 100;
+}
+
+struct jm_result jm_set_rules(struct job_model *m, const Chronos__Internal__V1__SetRetention *x) {
+    const int64_t given[] = {x->ended_ms, x->failed_ms, x->runs_ms, x->last_runs, x->max_jobs};
+    int64_t *const rules[] = {&m->rules.ended_ms, &m->rules.failed_ms, &m->rules.runs_ms,
+                              &m->rules.last_runs, &m->rules.max_jobs};
+
+    for (size_t i = 0; i < ARRAY_LEN(given); i++)
+        if (given[i] != 0)
+            *rules[i] = given[i];
+    return (struct jm_result){.code = FSM_OK};
+}
+
+void jm_note_time(struct job_model *m, int64_t before_ms) {
+    if (m->level >= 2 && before_ms > 0 && m->now_ms - before_ms > 2 * DAY_MS)
+        m->rules.unsure_ms = true_ms(m);
+}
+
+void jm_note_step(struct job_model *m) {
+    if (m->level >= 2)
+        m->rules.unsure_ms = true_ms(m);
+}
+
+void jm_note_key(const struct job_model *m, struct jm_job *j) {
+    if (m->level >= 2)
+        j->keyed_ms = true_ms(m);
+}
+
+/* A client may come back with its key and ask for it. */
+static bool may_have_key(const struct job_model *m, const struct jm_job *j) {
+    bool by_hand = j->tick_reason == (int) REASON(TRIGGER) ||
+                   j->tick_reason == (int) REASON(BACKFILL) ||
+                   j->tick_reason == (int) REASON(BUFFERED);
+
+    if (j->keyed_ms != 0 && true_ms(m) - j->keyed_ms < DAY_MS)
+        return true;
+    return (by_hand || j->created_index <= m->rules.level_index) &&
+           true_ms(m) - j->made_ms < DAY_MS;
+}
+
+/* Jobs that came after @j: runs of its schedule, or what ended in its queue behind @index. Runs of
+ * before feature level 2 are not counted. */
+static uint64_t count_newer(struct job_model *m, const struct jm_job *j, uint64_t index) {
+    struct u64map_slot *x;
+    uint64_t newer = 0;
+    size_t pos = 0;
+
+    while ((x = u64map_next(&m->jobs, &pos))) {
+        const struct jm_job *o = x->value;
+
+        if (o->schedule_seq != j->schedule_seq)
+            continue;
+        if (j->schedule_seq != 0)
+            newer += o->seq > j->seq && !o->same_run && o->created_index > m->rules.level_index;
+        else
+            newer += o->queue_hash == j->queue_hash && o->ended_no > j->ended_no &&
+                     o->ended_index > index;
+    }
+    return newer;
+}
+
+static bool is_too_many(const struct job_model *m) {
+    uint64_t ended = m->counts[JM_STATE(COMPLETED)] + m->counts[JM_STATE(FAILED)] +
+                     m->counts[JM_STATE(CANCELLED)];
+
+    return m->rules.max_jobs > 0 && ended > (uint64_t) m->rules.max_jobs;
+}
+
+static bool is_old(const struct job_model *m, const struct jm_job *j, int64_t stay_ms) {
+    if (m->rules.unsure_ms != 0 && true_ms(m) - m->rules.unsure_ms < DAY_MS)
+        return false;
+    return stay_ms > 0 && true_ms(m) - j->ended_ms >= stay_ms;
+}
+
+/* A run of a schedule that there is. */
+static bool may_run_go(struct job_model *m, const struct jm_job *j, const struct jm_definition *d) {
+    uint64_t newer = count_newer(m, j, 0);
+    uint64_t last = d->keep > 0 ? d->keep : (uint64_t) MAX(m->rules.last_runs, (int64_t) 0);
+
+    if (d->keep_max > 0 && newer >= d->keep_max && newer >= d->keep)
+        return true;
+    return newer >= last &&
+           (is_too_many(m) || is_old(m, j, d->stay_ms != 0 ? d->stay_ms : m->rules.runs_ms));
+}
+
+static bool may_go(struct job_model *m, const struct jm_job *j) {
+    const struct jm_definition *d = u64map_get(&m->definitions, j->schedule_seq);
+    const struct jm_queue *q = jm_find_queue(m, j->queue_hash);
+    int64_t stay_ms = j->state == (int) JM_STATE(FAILED) ? m->rules.failed_ms : m->rules.ended_ms;
+
+    if (j->schedule_seq != 0)
+        return d && !d->dropped ? may_run_go(m, j, d)
+                                : is_too_many(m) || is_old(m, j, m->rules.runs_ms);
+    if (q && q->keep_max > 0 && count_newer(m, j, q->counted_index) >= q->keep_max)
+        return true;
+    return is_too_many(m) || is_old(m, j, q && q->stay_ms != 0 ? q->stay_ms : stay_ms);
+}
+
+/* J2: what a remembered key names is there. */
+static void check_keys(struct job_model *m, const struct jm_job *j) {
+    for (const struct jm_key *k = m->keys_first; k; k = k->next)
+        if (k->seq != 0 && j->seq >= k->seq && j->seq - k->seq <= k->more &&
+            m->now_ms - k->created_ms < DAY_MS)
+            jm_wrong(m, "job %llu is removed, and a key still names it",
+                     (unsigned long long) j->seq);
+}
+
+struct jm_result jm_remove(struct job_model *m, uint64_t seq) {
+    struct jm_job *j = u64map_get(&m->jobs, seq);
+
+    if (!j || j->removed)
+        return (struct jm_result){.code = FSM_NOT_FOUND};
+    if (j->state <= (int) JM_STATE(RUNNING) || may_have_key(m, j) || jm_is_followed(m, j) ||
+        !may_go(m, j))
+        return (struct jm_result){.code = FSM_REFUSED};
+    check_keys(m, j);
+    m->counts[j->state]--;
+    jm_gone(m, j);
+    return (struct jm_result){.code = FSM_OK};
+}

@@ -1,0 +1,461 @@
+/* The model of jobs: what becomes of one job. See job_model.h. */
+#include "sim/models/job_model.h"
+
+#include "base/chain.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
+#define REASON_IS(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
+#define ATTEMPTS_DEFAULT 3
+
+void jm_wrong(struct job_model *m, const char *fmt, ...) {
+    va_list ap;
+
+    if (m->wrong[0])
+        return;
+    va_start(ap, fmt);
+    (void) vsnprintf(m->wrong, sizeof(m->wrong), fmt, ap);
+    va_end(ap);
+}
+
+static struct jm_result result(int code, uint64_t seq) {
+    return (struct jm_result){.code = code, .seq = seq};
+}
+
+static bool has_ended(const struct jm_job *j) {
+    return j->state == JM_STATE(COMPLETED) || j->state == JM_STATE(FAILED) ||
+           j->state == JM_STATE(CANCELLED);
+}
+
+/* ---- one transition -------------------------------------------------------------------------- */
+
+static void note_version(struct job_model *m, struct jm_job *j) {
+    struct jm_version *grown;
+
+    if (j->versions_count == j->versions_cap) {
+        size_t cap = MAX(j->versions_cap * 2, (size_t) 4);
+
+        grown = realloc(j->versions, cap * sizeof(*grown));
+        if (!grown) {
+            m->no_memory = true;
+            return;
+        }
+        j->versions = grown;
+        j->versions_cap = cap;
+    }
+    if (j->versions_count > 0 && j->versions[j->versions_count - 1].index == m->index)
+        j->versions_count--; /* within one entry only the last counts */
+    j->versions[j->versions_count++] =
+        (struct jm_version){.index = m->index,
+                            .state = j->removed ? 0 : j->state,
+                            .attempt = j->attempt,
+                            .token = j->token,
+                            .cancel = j->cancel,
+                            .worker = j->worker,
+                            .incarnation = j->worker ? j->worker->incarnation : 0};
+}
+
+static void tell(struct job_model *m, const struct jm_job *j, int from) {
+    struct jm_event *grown;
+
+    if (m->events_count == m->events_cap) {
+        size_t cap = MAX(m->events_cap * 2, (size_t) 256);
+
+        grown = realloc(m->events, cap * sizeof(*grown));
+        if (!grown) {
+            m->no_memory = true;
+            return;
+        }
+        m->events = grown;
+        m->events_cap = cap;
+    }
+    m->events[m->events_count++] = (struct jm_event){.seq = j->seq,
+                                                     .from = from,
+                                                     .to = j->state,
+                                                     .attempt = j->attempt,
+                                                     .worker = j->worker,
+                                                     .token = j->token,
+                                                     .cancel = j->cancel,
+                                                     .kill = j->kill,
+                                                     .failure_reason = j->failure_reason,
+                                                     .exit_code = j->exit_code,
+                                                     .term_signal = j->term_signal,
+                                                     .released = j->released};
+}
+
+/* The waiting ones stay in the order of their numbers (J20). */
+void jm_wait_in_line(struct job_model *m, struct jm_job *j) {
+    struct jm_job *before = NULL, *next = m->waiting;
+
+    j->ready_ms = m->level >= 3 ? m->now_ms - m->steps_ms : j->made_ms;
+    while (next && next->seq < j->seq) {
+        before = next;
+        next = next->next;
+    }
+    j->prev = before;
+    j->next = next;
+    if (before)
+        before->next = j;
+    else
+        m->waiting = j;
+    if (next)
+        next->prev = j;
+}
+
+static void leave_line(struct job_model *m, struct jm_job *j) {
+    CHAIN_REMOVE(m->waiting, j);
+    j->prev = j->next = NULL;
+}
+
+static void run_ended(struct job_model *m, const struct jm_job *j) {
+    const struct jm_hint *h = m->hints_at < m->hints_count ? &m->hints[m->hints_at] : NULL;
+
+    if (!h || h->kind != JM_RUN_ENDED || h->seq != j->seq) {
+        jm_wrong(m, "run %llu of schedule %llu ends, which the schedules do not know",
+                 (unsigned long long) j->seq, (unsigned long long) j->schedule_seq);
+        return;
+    }
+    m->hints_at++;
+    jm_follow_hints(m);
+}
+
+/* @by_schedule: its schedule asked, and goes on by itself. */
+void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
+    int from = j->state;
+
+    if (from == JM_STATE(PENDING) && to != from && !jm_is_held(j))
+        leave_line(m, j);
+    if (from == JM_STATE(RUNNING) && to != from)
+        j->worker->running--;
+    if (to == JM_STATE(RUNNING) && from != to)
+        j->worker->running++;
+    m->counts[to]++;
+    if (from != 0)
+        m->counts[from]--;
+    j->state = to;
+    j->updated_index = m->index;
+    if (from != to) {
+        jm_time_moved(m, j, from);
+        jm_follow_moved(m, j);
+    }
+    if (to == JM_STATE(PENDING) && from != to && !jm_is_held(j))
+        jm_wait_in_line(m, j);
+    if (has_ended(j)) {
+        j->finished_ms = m->now_ms;
+        j->ended_ms = m->now_ms - m->steps_ms;
+        j->ended_no = ++m->ended_count;
+        j->ended_index = m->index;
+    }
+    note_version(m, j);
+    tell(m, j, from);
+    if (has_ended(j) && j->schedule_seq != 0 && !by_schedule)
+        run_ended(m, j);
+}
+
+void jm_gone(struct job_model *m, struct jm_job *j) {
+    j->removed = true;
+    note_version(m, j);
+}
+
+static struct jm_job *live(struct job_model *m, uint64_t seq) {
+    struct jm_job *j = u64map_get(&m->jobs, seq);
+
+    return j && !has_ended(j) ? j : NULL;
+}
+
+/* Numbers below the next one that are no job's went to the keys of schedules. */
+static bool was_given(const struct job_model *m, uint64_t seq) {
+    return seq > 0 && seq < m->next_seq;
+}
+
+struct jm_job *jm_create(struct job_model *m, uint32_t max_attempts, const struct jm_times *times,
+                         const struct jm_leaders *leaders, uint64_t retry_of) {
+    struct jm_job *j = calloc(1, sizeof(*j));
+
+    if (!j || u64map_put(&m->jobs, m->next_seq, j) < 0) {
+        free(j);
+        m->no_memory = true;
+        return NULL;
+    }
+    j->seq = m->next_seq++;
+    j->max_attempts = max_attempts ? max_attempts : ATTEMPTS_DEFAULT;
+    j->times = *times;
+    j->retry_of = retry_of;
+    j->created_ms = m->now_ms;
+    j->created_index = m->index;
+    if (leaders)
+        jm_follow(m, j, leaders);
+    j->made_ms = m->now_ms - m->steps_ms;
+    jm_move(m, j, JM_STATE(PENDING), false);
+    return j;
+}
+
+/* ---- assignments ----------------------------------------------------------------------------- */
+
+/* By its id: one that was forgotten in between is the same to a job. */
+static bool refused_by(const struct jm_job *j, const struct jm_worker *w) {
+    for (size_t i = 0; i < j->refusals; i++)
+        if (strcmp(j->refused[i]->id, w->id) == 0)
+            return true;
+    return false;
+}
+
+/* A worker that may get work and has not tried to start it. */
+static bool is_untried(const struct job_model *m, const struct jm_job *j) {
+    for (const struct jm_worker *w = m->workers; w; w = w->next) {
+        int64_t until_ms;
+
+        if (!w->lost && !w->old_process && !job_model_drains(m, w, &until_ms) &&
+            !refused_by(j, w) && jm_may_have(w, j))
+            return true;
+    }
+    return false;
+}
+
+/* J20: who waits and comes first in its queue starts first. The leader has chosen @j when it knew
+ * all up to where its term began, @j came to wait and @tried it in vain. Who waited by then had to
+ * be chosen before, unless it was on its way in an earlier plan of this leader: that one is
+ * committed earlier, too, since plans of one term keep their order and those of another are not
+ * passed on. And unless @w could not start it.
+ *
+ * A leader that applies a submit before its offer plans that job, too. The plan may come true after
+ * the offer's attempt was lost, but was made when the job first waited: at @waited. */
+static void check_order(struct job_model *m, const struct jm_job *j, const struct jm_worker *w,
+                        uint64_t waited, uint64_t tried) {
+    uint64_t known = MAX(MAX(waited, tried), m->term_began);
+
+    for (const struct jm_job *p = m->waiting; p; p = p->next)
+        if (p->updated_index <= known && p->last_try <= known && jm_goes_before(m, p, j, known) &&
+            !refused_by(p, w) && jm_may_have(w, p))
+            jm_wrong(m, "job %llu starts before job %llu, which waits for longer",
+                     (unsigned long long) j->seq, (unsigned long long) p->seq);
+}
+
+/* J14, J15: what was tried before was lost, and not too often, or given back unrun. */
+static void check_attempts(struct job_model *m, const struct jm_job *j) {
+    if (j->lost + j->released + j->failures != j->attempt || j->lost >= j->max_attempts ||
+        (j->failures > 0 && j->failures >= j->times.tries))
+        jm_wrong(m,
+                 "job %llu starts again after %u attempts of %u: %llu lost, %llu given back, %u "
+                 "failed of %u tries",
+                 (unsigned long long) j->seq, j->attempt, j->max_attempts,
+                 (unsigned long long) j->lost, (unsigned long long) j->released, j->failures,
+                 j->times.tries);
+}
+
+/* An offer is for the n-th newest job when that has never begun, the worker suits it, and only the
+ * newer ones wait with it, all behind it. 0: it is void. */
+static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_worker *w) {
+    const struct jm_job *j = live(m, m->next_seq - newest);
+    const struct jm_queue *q = j ? jm_find_queue(m, j->queue_hash) : NULL;
+    uint32_t ready = 0;
+
+    if (m->level < 3)
+        jm_wrong(m, "an offer at feature level %u", m->level);
+    if (!j || j->attempt > 0 || !w || !jm_may_have(w, j) ||
+        !jm_labels_hold(j->wants.prefer, w->labels, w->id))
+        return 0;
+    for (const struct jm_job *p = m->waiting; p; p = p->next) {
+        if (jm_is_held(p))
+            continue;
+        if (p->seq < j->seq || p->line_ms < j->line_ms ||
+            (q && q->fair && p->queue_hash == j->queue_hash &&
+             p->place.key_hash != j->place.key_hash))
+            return 0;
+        ready++;
+    }
+    return ready == newest ? j->seq : 0;
+}
+
+struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__AssignJobItem *x) {
+    struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+    uint64_t seq = x->newest > 0 ? offered(m, x->newest, w) : x->job_seq;
+    struct jm_job *j = live(m, seq);
+    uint64_t tried = j ? j->last_try : 0;
+    int64_t until_ms;
+
+    m->offers += x->newest > 0;
+    if (!j && !was_given(m, seq))
+        return result(FSM_NOT_FOUND, seq);
+    if (j && x->newest == 0) /* of an offer's job the leader knew nothing */
+        j->last_try = m->index;
+    if (!j || j->state != JM_STATE(PENDING) || jm_is_held(j))
+        return result(FSM_NOT_PENDING, seq);
+    if (m->work_paused)
+        return result(FSM_WORK_PAUSED, j->seq);
+    if (jm_queue_closed(m, j, m->now_ms))
+        return result(FSM_QUEUE_CLOSED, j->seq);
+    if (!w || w->lost || w->old_process || w->incarnation != x->worker_incarnation ||
+        w->running >= w->slots)
+        return result(FSM_WORKER_GONE, j->seq);
+    if (job_model_drains(m, w, &until_ms))
+        return result(FSM_WORKER_DRAINING, j->seq);
+    if (!jm_may_have(w, j) || (refused_by(j, w) && is_untried(m, j)))
+        return result(FSM_WORKER_GONE, j->seq);
+    check_order(m, j, w, tried < j->offered_at ? j->offered_at : j->updated_index, tried);
+    j->offered_at = x->newest > 0 ? j->updated_index : 0;
+    check_attempts(m, j);
+    m->offers_taken += x->newest > 0;
+    m->placed += j->wants.require[0] || j->wants.host[0];
+    j->attempt++;
+    j->token = m->index;
+    j->worker = w;
+    j->started_ms = m->now_ms;
+    jm_bear(m, j, x);
+    jm_queue_began(m, j);
+    jm_move(m, j, JM_STATE(RUNNING), false);
+    return result(FSM_OK, j->seq);
+}
+
+/* ---- reports --------------------------------------------------------------------------------- */
+
+static uint64_t report_key(uint64_t seq, uint64_t token, int outcome) {
+    uint64_t facts[] = {seq, token, (uint64_t) outcome};
+
+    return job_model_hash(facts, sizeof(facts));
+}
+
+unsigned job_model_report(const struct job_model *m, uint64_t seq, uint64_t token, int outcome) {
+    return (unsigned) (uintptr_t) u64map_get(&m->reports, report_key(seq, token, outcome));
+}
+
+static struct jm_result note_report(struct job_model *m,
+                                    const Chronos__Internal__V1__UpdateJobStatus *x, int code) {
+    unsigned had = job_model_report(m, x->job_seq, x->fencing_token, (int) x->outcome);
+    unsigned bits = had | (code == FSM_OK ? JM_REPORT_TAKEN : JM_REPORT_STALE);
+
+    if (u64map_put(&m->reports, report_key(x->job_seq, x->fencing_token, (int) x->outcome),
+                   (void *) (uintptr_t) bits) < 0)
+        m->no_memory = true;
+    return result(code, x->job_seq);
+}
+
+static bool failed_by(const struct jm_job *j, int reason) {
+    return j->state == JM_STATE(FAILED) && j->failure_reason == reason;
+}
+
+/* J12: the same again for the attempt that ended the job is fine. */
+static bool says_the_same(const struct jm_job *j, const Chronos__Internal__V1__UpdateJobStatus *x) {
+    if (x->fencing_token == 0 || x->fencing_token != j->token)
+        return false;
+    if (x->outcome == OUTCOME(COMPLETED))
+        return j->state == JM_STATE(COMPLETED);
+    if (x->outcome == OUTCOME(FAILED))
+        return failed_by(j, (int) x->reason);
+    if (x->outcome == OUTCOME(CANCELLED))
+        return j->state == JM_STATE(CANCELLED) || failed_by(j, REASON_IS(SIGNAL)) ||
+               failed_by(j, REASON_IS(TOTAL_TIMEOUT));
+    if (x->outcome == OUTCOME(RELEASED))
+        return j->state == JM_STATE(CANCELLED) || failed_by(j, REASON_IS(TOTAL_TIMEOUT)) ||
+               (x->started && j->max_attempts == 1 && failed_by(j, REASON_IS(WORKER_LOST)));
+    return false;
+}
+
+/* The state a report leads to, 0 = none that is known; *ret_reason for FAILED. */
+static int report_leads_to(const struct jm_job *j, const Chronos__Internal__V1__UpdateJobStatus *x,
+                           int *ret_reason) {
+    *ret_reason = REASON_IS(UNSPECIFIED);
+    if (x->outcome == OUTCOME(COMPLETED))
+        return JM_STATE(COMPLETED);
+    if (x->outcome == OUTCOME(FAILED)) {
+        *ret_reason = (int) x->reason;
+        return *ret_reason > REASON_IS(UNSPECIFIED) && *ret_reason <= REASON_IS(OUT_OF_MEMORY)
+                   ? JM_STATE(FAILED)
+                   : 0;
+    }
+    if (x->outcome != OUTCOME(CANCELLED) && x->outcome != OUTCOME(RELEASED))
+        return 0;
+    if (j->over) { /* asked to end, but not by a user */
+        *ret_reason = REASON_IS(TOTAL_TIMEOUT);
+        return JM_STATE(FAILED);
+    }
+    if (j->cancel)
+        return JM_STATE(CANCELLED);
+    if (x->outcome == OUTCOME(CANCELLED)) {
+        *ret_reason = REASON_IS(SIGNAL); /* nobody asked: somebody else killed it */
+        return JM_STATE(FAILED);
+    }
+    if (!x->started || j->max_attempts != 1)
+        return JM_STATE(PENDING);
+    *ret_reason = REASON_IS(WORKER_LOST); /* J14: it may have had its effect */
+    return JM_STATE(FAILED);
+}
+
+/* The program or directory is not there: the job goes on while somebody has not tried, and uses up
+ * nothing. Nothing follows a cancel (J19). */
+static bool goes_on(const struct job_model *m, struct jm_job *j,
+                    const Chronos__Internal__V1__UpdateJobStatus *x) {
+    if (m->level < 2 || x->outcome != OUTCOME(FAILED) || x->reason != REASON_IS(START) ||
+        x->started || j->cancel)
+        return false;
+    if (!refused_by(j, j->worker))
+        j->refused[j->refusals++] = j->worker;
+    return j->refusals < FSM_REFUSALS_MAX && is_untried(m, j);
+}
+
+struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x) {
+    struct jm_job *j = u64map_get(&m->jobs, x->job_seq);
+    int to, reason;
+
+    if (!j || j->removed)
+        return note_report(m, x, FSM_NOT_FOUND);
+    if (has_ended(j))
+        return note_report(m, x, says_the_same(j, x) ? FSM_OK : FSM_STALE);
+    if (j->state != JM_STATE(RUNNING) || j->token != x->fencing_token)
+        return note_report(m, x, FSM_STALE);
+    to = report_leads_to(j, x, &reason);
+    if (to == 0)
+        return note_report(m, x, FSM_REFUSED);
+    if (goes_on(m, j, x))
+        to = JM_STATE(PENDING);
+    else if (to == JM_STATE(FAILED) && jm_again(m, j, reason, x->exit_code)) {
+        jm_move(m, j, JM_STATE(PENDING), false);
+        return note_report(m, x, FSM_OK);
+    }
+    if (to == JM_STATE(PENDING)) {
+        j->released++;
+    } else {
+        j->failure_reason = reason;
+        j->exit_code = x->exit_code;
+        j->term_signal = x->term_signal;
+        j->lost += x->outcome == OUTCOME(RELEASED) && reason == REASON_IS(WORKER_LOST);
+    }
+    jm_move(m, j, to, false);
+    return note_report(m, x, FSM_OK);
+}
+
+/* ---- cancels --------------------------------------------------------------------------------- */
+
+static void cancel(struct job_model *m, struct jm_job *j, bool kill, bool by_schedule) {
+    if (j->cancel && (j->kill || !kill))
+        return; /* nothing new */
+    j->cancel = true;
+    j->kill = kill;
+    jm_move(m, j, j->state == JM_STATE(PENDING) ? JM_STATE(CANCELLED) : JM_STATE(RUNNING),
+            by_schedule);
+}
+
+struct jm_result jm_cancel(struct job_model *m, uint64_t seq) {
+    const struct jm_job *ended = u64map_get(&m->jobs, seq);
+    struct jm_job *j = live(m, seq);
+
+    if (!j)
+        return result(ended && !ended->removed ? FSM_TERMINAL : FSM_NOT_FOUND, seq);
+    cancel(m, j, false, false);
+    return result(FSM_OK, seq);
+}
+
+bool jm_cancel_run(struct job_model *m, uint64_t seq, bool kill) {
+    struct jm_job *j = live(m, seq);
+
+    if (!j) {
+        jm_wrong(m, "run %llu is cancelled, which does not run", (unsigned long long) seq);
+        return false;
+    }
+    cancel(m, j, kill, true);
+    return true;
+}

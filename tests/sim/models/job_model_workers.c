@@ -1,0 +1,299 @@
+/* The model of jobs: workers, and what their silences and returns mean for what they run. See
+ * job_model.h. */
+#include "sim/models/job_model.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SLOTS_MAX 10000
+#define MINUTE_MS 60000LL
+#define MARGIN_MS 30000LL /* what may lie between an assignment and the start of its time limit */
+
+/* ---- patience -------------------------------------------------------------------------------- */
+
+struct jm_limits jm_limits_of(ProtobufCBinaryData spec) {
+    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
+    struct jm_limits l = {.run_ms = 5 * MINUTE_MS, .grace_ms = 10000};
+
+    if (!s)
+        return l;
+    if (s->run_timeout_ms != 0)
+        l.run_ms = s->run_timeout_ms;
+    if (s->kill_grace_ms != 0)
+        l.grace_ms = s->kill_grace_ms;
+    l.lost_after_ms = s->lost_after_ms;
+    chronos__v1__job_spec__free_unpacked(s, NULL);
+    return l;
+}
+
+/* From when on nothing of an attempt that begins now can live, by a clock that nobody sets. */
+static int64_t end_of(const struct job_model *m, const struct jm_job *j) {
+    if (j->limits.run_ms < 0)
+        return -1;
+    return m->now_ms - m->steps_ms + j->limits.run_ms + j->limits.grace_ms + MARGIN_MS;
+}
+
+void jm_bear(const struct job_model *m, struct jm_job *j,
+             const Chronos__Internal__V1__AssignJobItem *x) {
+    int64_t own_ms = j->limits.lost_after_ms;
+
+    j->borne_ms = j->over_ms = 0;
+    j->last = false;
+    if (x->lost_after_ms == 0 || !j->worker->tells_gone)
+        return;
+    j->last = j->lost + 1 >= j->max_attempts || (own_ms < 0 && j->limits.run_ms < 0);
+    j->over_ms = j->last ? end_of(m, j) : 0;
+    j->borne_ms = own_ms > 0 ? own_ms : x->lost_after_ms;
+    if (!j->last && own_ms < 0)
+        j->borne_ms = (j->limits.run_ms + j->limits.grace_ms + MARGIN_MS) / 4 * 5;
+    j->borne_ms = MAX(j->borne_ms, x->lease_ms);
+}
+
+/* Whether a silence of so long costs the worker this job. */
+static bool costs(const struct job_model *m, const struct jm_job *j, int64_t silent_ms) {
+    if (silent_ms < j->borne_ms)
+        return false;
+    return !j->last || (j->over_ms >= 0 && m->now_ms - m->steps_ms >= j->over_ms);
+}
+
+/* ---- losses ---------------------------------------------------------------------------------- */
+
+static void lose(struct job_model *m, struct jm_job *j) {
+    j->lost++;
+    if (j->over) {
+        j->failure_reason = (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT;
+        jm_move(m, j, JM_STATE(FAILED), false);
+    } else if (j->cancel) {
+        jm_move(m, j, JM_STATE(CANCELLED), false); /* J19 */
+    } else if (j->lost >= j->max_attempts) {
+        j->failure_reason = (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+        jm_move(m, j, JM_STATE(FAILED), false);
+    } else {
+        jm_move(m, j, JM_STATE(PENDING), false);
+    }
+}
+
+/* The next job after @seq that runs on @w; NULL: none. */
+static struct jm_job *next_on(struct job_model *m, const struct jm_worker *w, uint64_t seq) {
+    const struct jm_job *first;
+
+    while (m->oldest_live < m->next_seq &&
+           (!(first = u64map_get(&m->jobs, m->oldest_live)) || first->state >= JM_STATE(COMPLETED)))
+        m->oldest_live++;
+    for (seq = MAX(seq + 1, m->oldest_live); w->running > 0 && seq < m->next_seq; seq++) {
+        struct jm_job *j = u64map_get(&m->jobs, seq);
+
+        if (j && j->state == JM_STATE(RUNNING) && j->worker == w)
+            return j;
+    }
+    return NULL;
+}
+
+struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseWorkerItem *x) {
+    struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+
+    if (!w)
+        return (struct jm_result){.code = FSM_NOT_FOUND};
+    if (x->declared && !w->lost)
+        return (struct jm_result){.code = FSM_REFUSED};
+    if (w->incarnation != x->incarnation || (w->lost && w->running == 0 && !x->declared))
+        return (struct jm_result){.code = FSM_WORKER_GONE};
+    for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq))
+        if (x->declared || costs(m, j, x->silent_ms))
+            lose(m, j);
+    w->lost = true;
+    return (struct jm_result){.code = FSM_OK};
+}
+
+/* ---- registrations --------------------------------------------------------------------------- */
+
+static bool named(Chronos__Internal__V1__HeldAttempt *const *list, size_t n,
+                  const struct jm_job *j) {
+    uint64_t token = 0;
+
+    for (size_t i = 0; i < n; i++)
+        if (list[i]->job_seq == j->seq)
+            token = MAX(token, list[i]->fencing_token);
+    return token == j->token;
+}
+
+static struct jm_worker *worker_new(struct job_model *m, const char *id) {
+    struct jm_worker *w = calloc(1, sizeof(*w)), **at = &m->workers;
+
+    if (!w) {
+        m->no_memory = true;
+        return NULL;
+    }
+    (void) snprintf(w->id, sizeof(w->id), "%s", id);
+    while (*at && strcmp((*at)->id, id) < 0)
+        at = &(*at)->next;
+    w->next = *at;
+    *at = w;
+    return w;
+}
+
+static void hand_over(struct jm_job *j, struct jm_worker *to) {
+    j->worker->running--;
+    to->running++;
+    j->worker = to;
+}
+
+/* The process that was under the id of @w until now, under a name of its own. */
+static struct jm_worker *old_of(struct job_model *m, const struct jm_worker *w) {
+    char id[FSM_WORKER_NAME_BYTES_MAX + 1];
+    struct jm_worker *old, *next;
+
+    (void) snprintf(id, sizeof(id), "%.*s~%" PRIu64, FSM_WORKER_ID_BYTES_MAX, w->id,
+                    w->registered_index);
+    old = worker_new(m, id);
+    if (!old)
+        return NULL;
+    next = old->next;
+    *old = *w;
+    old->next = next;
+    (void) snprintf(old->id, sizeof(old->id), "%s", id);
+    old->running = 0;
+    old->lost = old->old_process = true;
+    old->draining = false;
+    old->drain_until_ms = 0;
+    return old;
+}
+
+/* @x comes from another host: what the one before may still run is not its own. */
+static void leave_to_old(struct job_model *m, struct jm_worker *w,
+                         const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    struct jm_worker *old = NULL;
+
+    for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
+        if (j->borne_ms == 0 || named(x->held, x->n_held, j))
+            continue;
+        if (!old)
+            old = old_of(m, w);
+        if (!old)
+            return;
+        hand_over(j, old);
+    }
+}
+
+/* The process whose name that was has its id again. */
+static void take_from_old(struct job_model *m, struct jm_worker *w,
+                          const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    size_t len = strlen(w->id);
+
+    for (struct jm_worker *o = m->workers; o && !w->old_process && x->directory; o = o->next)
+        if (o->old_process && o->directory == x->directory && strncmp(o->id, w->id, len) == 0 &&
+            o->id[len] == '~') {
+            for (struct jm_job *j = next_on(m, o, 0); j; j = next_on(m, o, j->seq))
+                hand_over(j, w);
+            return;
+        }
+}
+
+void jm_forget_workers(struct job_model *m) {
+    for (struct jm_worker **at = &m->workers; *at;) {
+        struct jm_worker *w = *at;
+
+        if (!w->old_process || w->running > 0) {
+            at = &w->next;
+            continue;
+        }
+        *at = w->next;
+        w->next = m->former;
+        m->former = w;
+    }
+}
+
+/* It has what it names. What it says is gone is lost, and what it never knew of it gets again; but
+ * one that does not say so has lost all else. */
+static void settle(struct job_model *m, const struct jm_worker *w,
+                   const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
+        if (named(x->held, x->n_held, j))
+            continue;
+        if (!x->tells_gone || x->others_gone || j->borne_ms == 0 || named(x->gone, x->n_gone, j)) {
+            lose(m, j);
+            continue;
+        }
+        j->started_ms = m->now_ms;
+        j->over_ms = j->last ? end_of(m, j) : 0;
+    }
+}
+
+/* FSM_OK when @x counts, and is the newest. */
+static int order(const struct job_model *m, struct jm_worker *w,
+                 const Chronos__Internal__V1__RegisterWorkerItem *x, bool *ret_again) {
+    if (w->directory && !x->directory && w->incarnation == x->incarnation)
+        return FSM_STALE; /* its node did not know yet that this is told */
+    if (w->hello && x->hello && w->incarnation == x->incarnation) {
+        if (x->hello == w->hello && !w->directory) { /* told when all know what it is */
+            w->directory = x->directory;
+            w->start = x->start;
+            w->tells_gone = x->tells_gone;
+        }
+        *ret_again = x->hello == w->hello;
+        return x->hello < w->hello ? FSM_STALE : FSM_OK;
+    }
+    if (x->applied_index && x->applied_index < w->registered_index)
+        return FSM_STALE;
+    if (m->level >= 3 && x->applied_index && !x->directory &&
+        x->applied_index < m->rules.level_index)
+        return FSM_STALE; /* its node left out what is gone */
+    if (w->lost || x->incarnation == w->incarnation || !x->directory || !w->directory)
+        return FSM_OK;
+    if (x->directory != w->directory) /* two hosts with one id */
+        return FSM_REFUSED;
+    return x->start <= w->start ? FSM_STALE : FSM_OK;
+}
+
+struct jm_result jm_register(struct job_model *m,
+                             const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+    int code = !w && strchr(x->worker_id, '~') ? FSM_STALE : FSM_OK;
+    bool again = false;
+
+    if (x->worker_id[0] == '\0' || x->slots == 0 || x->slots > SLOTS_MAX)
+        return (struct jm_result){.code = FSM_REFUSED};
+    if (w)
+        code = order(m, w, x, &again);
+    if (code != FSM_OK || again)
+        return (struct jm_result){.code = code};
+    if (!w)
+        w = worker_new(m, x->worker_id);
+    if (!w)
+        return (struct jm_result){0};
+    if (w->incarnation != x->incarnation && (!w->directory || w->directory != x->directory))
+        leave_to_old(m, w, x);
+    take_from_old(m, w, x);
+    settle(m, w, x);
+    if (x->directory || w->incarnation != x->incarnation) {
+        w->directory = x->directory;
+        w->start = x->start;
+        w->tells_gone = x->tells_gone;
+    }
+    w->incarnation = x->incarnation;
+    w->node_id = x->node_id;
+    w->slots = x->slots;
+    w->lost = false;
+    w->registered_index = m->index;
+    w->hello = x->hello;
+    jm_label(w, x);
+    return (struct jm_result){.code = FSM_OK};
+}
+
+struct jm_result jm_forget(struct job_model *m, const char *id) {
+    struct jm_worker **at = &m->workers, *w;
+
+    while (*at && strcmp((*at)->id, id) != 0)
+        at = &(*at)->next;
+    w = *at;
+    if (!w)
+        return (struct jm_result){.code = FSM_NOT_FOUND};
+    if (!w->lost || w->running > 0)
+        return (struct jm_result){.code = FSM_REFUSED};
+    *at = w->next;
+    w->next = m->former;
+    m->former = w;
+    return (struct jm_result){.code = FSM_OK};
+}

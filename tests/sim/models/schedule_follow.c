@@ -1,0 +1,333 @@
+/* Schedules that follow schedules, in the model. See schedule_model.h.
+ *
+ * A tick of such a schedule is what has become of it with each of those before it; what follows
+ * from that is found anew from all of it, each time that one of them tells. All is told when a
+ * command is over, in the order in which it happened. */
+#include "sim/models/schedule_model.h"
+
+#include "core/fsm/schedules/schedules.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+
+static bool by_hand(int cause) {
+    return cause == TICK_REASON(TRIGGER) || cause == TICK_REASON(BACKFILL);
+}
+
+static bool by_clock(int cause) {
+    return !by_hand(cause) && cause != TICK_REASON(FOLLOWED) && cause != TICK_REASON(NOT_FOLLOWED);
+}
+
+/* ---- definitions ----------------------------------------------------------------------------- */
+
+bool model_follows(const struct model_schedule *s) {
+    return s->before_count > 0;
+}
+
+static size_t place_among(const struct model_schedule *s, uint64_t seq) {
+    size_t i = 0;
+
+    while (i < s->before_count && s->before[i] != seq)
+        i++;
+    return i;
+}
+
+/* Over however many others. */
+static bool leads_to(struct schedule_model *m, uint64_t from, uint64_t to) {
+    bool more = true;
+
+    for (struct model_schedule *s = m->first; s; s = s->next)
+        s->reached = s->seq == from;
+    while (more) {
+        more = false;
+        for (struct model_schedule *s = m->first; s; s = s->next)
+            for (size_t i = 0; s->reached && i < s->before_count; i++) {
+                struct model_schedule *b = schedule_model_find(m, s->before[i]);
+
+                more = more || !b->reached;
+                b->reached = true;
+            }
+    }
+    return schedule_model_find(m, to)->reached;
+}
+
+int model_follow_read(struct schedule_model *m, const struct model_schedule *self, const char *name,
+                      const Chronos__V1__ScheduleSpec *spec, struct model_before *ret) {
+    *ret = (struct model_before){.when = (int) spec->when};
+    for (size_t i = 0; m->level >= 2 && i < spec->n_after; i++) {
+        const struct model_schedule *b = model_by_name(m, spec->after[i]);
+
+        if (strcmp(name, spec->after[i]) == 0)
+            return FSM_REFUSED;
+        if (!b)
+            return FSM_NOT_FOUND;
+        for (size_t k = 0; k < ret->count; k++)
+            if (ret->seqs[k] == b->seq)
+                return FSM_REFUSED;
+        ret->seqs[ret->count++] = b->seq;
+    }
+    for (size_t i = 0; self && i < ret->count; i++)
+        if (leads_to(m, ret->seqs[i], self->seq))
+            return FSM_REFUSED;
+    return FSM_OK;
+}
+
+bool model_is_followed(const struct schedule_model *m, uint64_t seq) {
+    for (const struct model_schedule *s = m->first; s; s = s->next)
+        if (place_among(s, seq) < s->before_count)
+            return true;
+    return false;
+}
+
+/* ---- what is told ---------------------------------------------------------------------------- */
+
+void model_follow_note(struct schedule_model *m, struct model_news n) {
+    if (!model_is_followed(m, n.seq))
+        return;
+    if (m->news_count == m->news_cap) {
+        size_t cap = MAX(m->news_cap * 2, (size_t) 16);
+        struct model_news *grown = realloc(m->news, cap * sizeof(*grown));
+
+        if (!grown) {
+            m->world->no_memory = true;
+            return;
+        }
+        m->news = grown;
+        m->news_cap = cap;
+    }
+    m->news[m->news_count++] = n;
+}
+
+/* What is decided of a tick by what has become of it before. */
+static enum model_verdict verdict_of(const struct model_schedule *s, const struct model_open *o) {
+    size_t known = 0, over = 0, good = 0, ran = 0;
+
+    for (size_t i = 0; i < s->before_count; i++) {
+        known += o->was[i] != MODEL_NOT_YET;
+        over += o->was[i] > MODEL_HAS;
+        good += o->was[i] == MODEL_GOOD;
+        ran += o->was[i] == MODEL_GOOD || o->was[i] == MODEL_BAD;
+    }
+    if (known < s->before_count)
+        return MODEL_WAITS; /* not a tick of all of them so far */
+    if (s->when == RULE(ALL_SUCCESS))
+        return good < over ? MODEL_NEVER : over == s->before_count ? MODEL_RUNS : MODEL_WAITS;
+    if (s->when == RULE(ANY_FAILED) && ran > 0 && good < over)
+        return MODEL_RUNS;
+    if (over < s->before_count)
+        return MODEL_WAITS;
+    return s->when == RULE(ALL_DONE) && ran > 0 ? MODEL_RUNS : MODEL_NEVER;
+}
+
+static struct model_line line_of(int64_t tick_s, uint64_t after, uint64_t job_seq, int reason) {
+    return (struct model_line){.tick_s = tick_s,
+                               .last_tick_s = tick_s,
+                               .count = 1,
+                               .reason = reason,
+                               .cause = TICK_REASON(NOT_FOLLOWED),
+                               .after = after,
+                               .job_seq = job_seq};
+}
+
+static void settle_tick(struct schedule_model *m, struct model_schedule *s,
+                        const struct model_open *o, const struct model_news *n) {
+    struct model_line l = line_of(o->tick_s, o->by, o->job_seq, TICK_REASON(NOT_FOLLOWED));
+
+    if (verdict_of(s, o) == MODEL_RUNS) {
+        sim_count(m->world, SIM_STAT_TICKS_FOLLOWED);
+        model_decide(m, s, o->tick_s, TICK_REASON(FOLLOWED), false);
+        return;
+    }
+    sim_count(m->world, SIM_STAT_TICKS_NOT_FOLLOWED);
+    if (by_hand(n->cause))
+        l.cause = n->cause;
+    l.apart = s->before_count == 1 && !n->joined;
+    model_add_line(m, s, l);
+}
+
+static void take(struct model_open *o, size_t i, const struct model_news *n) {
+    bool bad = false;
+
+    for (size_t k = 0; k < MODEL_BEFORE_MAX; k++)
+        bad = bad || o->was[k] == MODEL_BAD || o->was[k] == MODEL_NONE;
+    if (!bad) { /* the first that is not good is to blame, else the last */
+        o->by = n->seq;
+        o->job_seq = n->job_seq;
+    }
+    o->was[i] = n->job_seq == 0 ? MODEL_NONE : n->completed ? MODEL_GOOD : MODEL_BAD;
+}
+
+/* ---- after one ------------------------------------------------------------------------------- */
+
+static void withdraw(struct schedule_model *m, struct model_schedule *s,
+                     const struct model_news *n) {
+    for (uint64_t i = s->first_ordinal; i < s->next_ordinal; i++) {
+        struct model_line *l = model_line_at(s, i);
+
+        if (l->reason == TICK_REASON(NOT_FOLLOWED) && l->job_seq == 0 && !by_hand(l->cause) &&
+            l->generation == s->generation && l->after == n->seq && l->tick_s > n->tick_s)
+            model_withdraw_line(m, s, l);
+    }
+    model_follow_note(m,
+                      (struct model_news){.seq = s->seq, .withdrawn = true, .tick_s = n->tick_s});
+}
+
+static void hear_one(struct schedule_model *m, struct model_schedule *s,
+                     const struct model_news *n) {
+    struct model_open o = {.tick_s = n->tick_s, .by = n->seq};
+    struct model_line l = line_of(n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
+
+    if (n->count == 1) {
+        take(&o, 0, n);
+        settle_tick(m, s, &o, n);
+        return;
+    }
+    l.last_tick_s = n->last_tick_s;
+    l.count = n->count;
+    l.apart = !n->joined;
+    model_add_line(m, s, l);
+}
+
+/* ---- after several --------------------------------------------------------------------------- */
+
+static void drop(struct model_schedule *s, size_t i) {
+    s->ticks_count--;
+    memmove(s->ticks + i, s->ticks + i + 1, (s->ticks_count - i) * sizeof(s->ticks[0]));
+}
+
+static struct model_open *open_at(struct model_schedule *s, int64_t tick_s) {
+    for (size_t i = 0; i < s->ticks_count; i++)
+        if (s->ticks[i].tick_s == tick_s)
+            return &s->ticks[i];
+    return NULL;
+}
+
+/* The first of those before that has not told all of @o. */
+static uint64_t missing(const struct model_schedule *s, const struct model_open *o) {
+    for (int was = MODEL_NOT_YET; was <= MODEL_HAS; was++)
+        for (size_t i = 0; i < s->before_count; i++)
+            if ((int) o->was[i] == was)
+                return s->before[i];
+    return 0;
+}
+
+static void open_tick(struct schedule_model *m, struct model_schedule *s,
+                      const struct model_news *n) {
+    size_t at = 0;
+
+    if (open_at(s, n->tick_s) ||
+        (by_clock(n->cause) && s->gap_from_s <= n->tick_s && n->tick_s <= s->gap_to_s))
+        return;
+    while (at < s->ticks_count && s->ticks[at].tick_s < n->tick_s)
+        at++;
+    memmove(s->ticks + at + 1, s->ticks + at, (s->ticks_count - at) * sizeof(s->ticks[0]));
+    s->ticks_count++;
+    s->ticks[at] =
+        (struct model_open){.tick_s = n->tick_s,
+                            .by = s->before[0],
+                            .held = !by_clock(n->cause) && n->cause != TICK_REASON(TRIGGER)};
+    if (s->ticks_count <= FSM_SCHEDULE_OPEN_TICKS_MAX)
+        return;
+    sim_count(m->world, SIM_STAT_TICKS_NOT_FOLLOWED);
+    model_add_line(m, s,
+                   line_of(s->ticks[0].tick_s, missing(s, &s->ticks[0]), 0, TICK_REASON(CAP)));
+    drop(s, 0);
+}
+
+/* A span that one of them did not run: in one line, unless there is one of it. */
+static void close_span(struct schedule_model *m, struct model_schedule *s, size_t which,
+                       const struct model_news *n) {
+    bool known = n->tick_s <= s->gap_to_s && s->gap_from_s <= n->last_tick_s;
+    struct model_line l = line_of(n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
+
+    for (size_t i = 0; i < s->ticks_count;) {
+        struct model_open o = s->ticks[i];
+
+        if (o.tick_s < n->tick_s || o.tick_s > n->last_tick_s || o.held ||
+            o.was[which] != MODEL_NOT_YET) {
+            i++;
+            continue;
+        }
+        drop(s, i);
+        if (known)
+            model_add_line(m, s, line_of(o.tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED)));
+    }
+    l.last_tick_s = n->last_tick_s;
+    l.count = n->count;
+    if (!known)
+        model_add_line(m, s, l);
+    s->gap_from_s = known ? MIN(s->gap_from_s, n->tick_s) : n->tick_s;
+    s->gap_to_s = known ? MAX(s->gap_to_s, n->last_tick_s) : n->last_tick_s;
+}
+
+static void hear_several(struct schedule_model *m, struct model_schedule *s,
+                         const struct model_news *n) {
+    size_t which = place_among(s, n->seq);
+    struct model_open *o;
+
+    for (size_t i = 0; n->begins && by_clock(n->cause) && i < s->ticks_count;) {
+        if (s->ticks[i].tick_s < n->tick_s && !s->ticks[i].held &&
+            s->ticks[i].was[which] == MODEL_NOT_YET)
+            drop(s, i); /* not common to all */
+        else
+            i++;
+    }
+    if (n->count > 1) {
+        close_span(m, s, which, n);
+        return;
+    }
+    if (n->begins)
+        open_tick(m, s, n);
+    o = open_at(s, n->tick_s);
+    if (!o)
+        return;
+    if (n->begins && o->was[which] == MODEL_NOT_YET)
+        o->was[which] = MODEL_HAS;
+    if (n->ends && o->was[which] == MODEL_HAS)
+        take(o, which, n);
+    if (verdict_of(s, o) != MODEL_WAITS) {
+        struct model_open x = *o;
+
+        drop(s, (size_t) (o - s->ticks));
+        settle_tick(m, s, &x, n);
+    }
+}
+
+void model_follow_drop(struct schedule_model *m, struct model_schedule *s) {
+    for (size_t i = 0; i < s->ticks_count; i++)
+        model_add_line(m, s, line_of(s->ticks[i].tick_s, s->ticks[i].by, 0, TICK_REASON(DELETED)));
+    s->ticks_count = 0;
+    s->gap_from_s = s->gap_to_s = 0;
+}
+
+/* ---- the end of a command -------------------------------------------------------------------- */
+
+static void hear(struct schedule_model *m, struct model_schedule *s, const struct model_news *n) {
+    if (s->before_count == 1 ? !n->ends && !n->withdrawn : n->withdrawn)
+        return;
+    model_touch(m, &s->pause);
+    if (n->withdrawn)
+        withdraw(m, s, n);
+    else if (n->last_tick_s * 1000 < s->rule.start_ms ||
+             (s->rule.end_ms != 0 && n->tick_s * 1000 >= s->rule.end_ms))
+        return; /* none of its ticks */
+    else if (s->before_count == 1)
+        hear_one(m, s, n);
+    else
+        hear_several(m, s, n);
+}
+
+void model_follow_settle(struct schedule_model *m) {
+    if (m->news_count > 0)
+        model_hint(m, (struct jm_hint){.kind = JM_COMMAND_ENDS});
+    for (size_t i = 0; i < m->news_count && !m->world->failed && !m->world->no_memory; i++) {
+        const struct model_news n = m->news[i]; /* there may be more of them */
+
+        for (struct model_schedule *s = m->first; s; s = s->next)
+            if (place_among(s, n.seq) < s->before_count)
+                hear(m, s, &n);
+    }
+    m->news_count = 0;
+}

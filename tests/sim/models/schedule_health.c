@@ -1,0 +1,178 @@
+/* How the runs of schedules ended, and whether they are well, in the model. See schedule_model.h.
+ */
+#include "sim/models/schedule_model.h"
+
+#include "sim/checkers/checker_model.h"
+
+#include <string.h>
+
+#define S_COMPLETED CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED
+#define S_FAILED CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
+#define S_CANCELLED CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED
+#define LEVEL 3
+
+/* The newest failures, up to the run that completed. Older ones than are known count on. */
+static void recount(struct model_schedule *s) {
+    for (size_t i = 0; i < s->runs_count; i++) {
+        if (s->runs[i].state == S_COMPLETED) {
+            s->failures = 0;
+            s->broken_since_ms = 0;
+            for (size_t k = 0; k < i; k++)
+                if (s->runs[k].state == S_FAILED) {
+                    s->failures++;
+                    s->broken_since_ms = s->runs[k].ended_ms;
+                }
+            return;
+        }
+    }
+}
+
+static void add_run(struct schedule_model *m, struct model_schedule *s, struct model_run run) {
+    memmove(s->runs + 1, s->runs, sizeof(s->runs) - sizeof(s->runs[0]));
+    s->runs[0] = run;
+    s->runs_count = MIN(s->runs_count + 1, (size_t) FSM_SCHEDULE_RUNS_MAX);
+    s->news = true;
+    if (run.state == S_FAILED) {
+        sim_count(m->world, SIM_STAT_RUNS_FAILED);
+        s->broken_since_ms = s->failures++ == 0 ? run.ended_ms : s->broken_since_ms;
+    } else if (run.state == S_COMPLETED) {
+        s->missed = 0;
+        recount(s);
+    }
+}
+
+void model_health_job(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
+                      int state) {
+    struct model_job *first = u64map_get(&m->jobs, j->first);
+
+    if (state != S_COMPLETED) {
+        /* Before level 3 nobody notes more than that one of several did not complete. */
+        first->not_completed = m->level < LEVEL ? 1 : first->not_completed + 1;
+        first->failed = first->failed || state == S_FAILED || (m->level < LEVEL && first->many);
+    }
+    if (first->left > 0 || m->level < LEVEL)
+        return;
+    model_promise_run(m, j,
+                      first->not_completed == 0 ? S_COMPLETED
+                      : first->failed           ? S_FAILED
+                                                : S_CANCELLED);
+    add_run(m, s,
+            (struct model_run){.first = first->seq,
+                               .not_completed = first->not_completed,
+                               .tick_s = j->tick_s,
+                               .ended_ms = m->now_ms,
+                               .state = first->not_completed == 0 ? S_COMPLETED
+                                        : first->failed           ? S_FAILED
+                                                                  : S_CANCELLED});
+}
+
+/* The run of which @seq is another try by hand; NULL: of none, or one of them was made before the
+ * cluster knew this. */
+static struct model_job *origin_of(struct schedule_model *m, uint64_t seq) {
+    const struct job_model *jobs = m->world->checker.model->jobs;
+    const struct jm_job *j = u64map_get(&jobs->jobs, seq);
+
+    while (j && j->retry_of > 0 && j->created_index > m->level_3_index) {
+        struct model_job *run = u64map_get(&m->jobs, j->retry_of);
+
+        if (run)
+            return u64map_get(&m->jobs, run->first);
+        j = u64map_get(&jobs->jobs, j->retry_of);
+    }
+    return NULL;
+}
+
+void model_health_mended(struct schedule_model *m, uint64_t seq) {
+    struct model_job *first = m->level >= LEVEL ? origin_of(m, seq) : NULL;
+    struct model_schedule *s = first ? schedule_model_find(m, first->schedule_seq) : NULL;
+
+    if (!s || first->not_completed == 0)
+        return;
+    if (first->left > 0) {
+        first->failed = --first->not_completed > 0 && first->failed;
+        return;
+    }
+    for (size_t i = 0; i < s->runs_count; i++) {
+        struct model_run *run = &s->runs[i];
+
+        if (run->first != first->seq || run->not_completed == 0 || --run->not_completed > 0)
+            continue;
+        sim_count(m->world, SIM_STAT_RUNS_MENDED);
+        *run = (struct model_run){.first = run->first,
+                                  .tick_s = run->tick_s,
+                                  .ended_ms = m->now_ms,
+                                  .state = S_COMPLETED};
+        s->missed = i == 0 ? 0 : s->missed;
+        recount(s);
+    }
+    s->news = true;
+}
+
+static bool is_missed(int reason) {
+    return reason == TICK_REASON(WINDOW) || reason == TICK_REASON(MISSED) ||
+           reason == TICK_REASON(CAP);
+}
+
+/* An overlap breaks a promise, unless it was asked for by hand. */
+static bool is_promised(const struct model_schedule *s, const struct model_line *l) {
+    return l->reason == TICK_REASON(OVERLAP) && l->cause != TICK_REASON(TRIGGER) &&
+           l->cause != TICK_REASON(BACKFILL) && s->promises.start_ms + s->promises.finish_ms > 0;
+}
+
+void model_health_line(const struct schedule_model *m, struct model_schedule *s,
+                       const struct model_line *l, bool withdrawn) {
+    bool counts = is_missed(l->reason) || (withdrawn ? l->promises != 0 : is_promised(s, l));
+
+    if (m->level < LEVEL || l->fired || !counts)
+        return;
+    s->missed = withdrawn ? s->missed - MIN(s->missed, l->count) : s->missed + l->count;
+    s->news = true;
+}
+
+/* ---- what nodes hold ------------------------------------------------------------------------- */
+
+static bool same_run(const struct model_run *a, const struct fsm_run *b) {
+    return a->first == b->first_job && a->not_completed == b->bad && a->tick_s == b->tick_s &&
+           a->ended_ms == b->ended_ms && a->state == (int) b->state && b->began_ms <= b->ended_ms &&
+           (b->began_ms > 0 || a->state != S_COMPLETED);
+}
+
+void checker_health(struct schedule_model *m, struct sim_node *n, struct model_schedule *s) {
+    Chronos__Internal__V1__ScheduleRecord *rec = NULL;
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    struct world *w = m->world;
+    size_t count;
+    int rc;
+
+    s->news = false;
+    arena_clear(&w->arena);
+    rc = fsm_read_schedule(replica_fsm(n->replica), s->seq, &w->arena, &rec);
+    if (atlas_answers_loss(n, rc))
+        return;
+    if (rc != 0) {
+        sim_fail(w, "node %u: schedule %s cannot be read: %d", n->slot + 1, s->name, rc);
+        return;
+    }
+    count = fsm_schedule_runs(rec, runs);
+    if (rec->consecutive_failures != s->failures || rec->broken_since_ms != s->broken_since_ms ||
+        rec->missed != s->missed || count != s->runs_count)
+        sim_fail(
+            w,
+            "node %u: schedule %s has %llu failures since %lld, %llu missed, %zu runs; must be "
+            "%llu since %lld, %llu, %zu",
+            n->slot + 1, s->name, (unsigned long long) rec->consecutive_failures,
+            (long long) rec->broken_since_ms, (unsigned long long) rec->missed, count,
+            (unsigned long long) s->failures, (long long) s->broken_since_ms,
+            (unsigned long long) s->missed, s->runs_count);
+    for (size_t i = 0; i < count && !w->failed; i++)
+        if (!same_run(&s->runs[i], &runs[count - 1 - i]))
+            sim_fail(
+                w,
+                "node %u: schedule %s: the run of tick %lld with job %llu ended in state %d at "
+                "%lld, must be tick %lld, job %llu, state %d at %lld",
+                n->slot + 1, s->name, (long long) runs[count - 1 - i].tick_s,
+                (unsigned long long) runs[count - 1 - i].first_job, (int) runs[count - 1 - i].state,
+                (long long) runs[count - 1 - i].ended_ms, (long long) s->runs[i].tick_s,
+                (unsigned long long) s->runs[i].first, s->runs[i].state,
+                (long long) s->runs[i].ended_ms);
+}

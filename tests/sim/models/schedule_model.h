@@ -1,0 +1,312 @@
+/* Schedules as the checkers know them: a model of what the log says, written apart from fsm/ and
+ * sched/, and an oracle of when a definition is due.
+ *
+ * What it is: small, slow and literal. Definitions are the few forms that sim_schedules.c writes; a
+ * tick is found by asking every second whether it is one. What it is not: a second implementation
+ * for production, nor shared code: it includes nothing of fsm/ but the numbers of schedules.h.
+ * Thread: one. */
+#pragma once
+
+#include "sim/models/job_model.h"
+#include "sim/sim_internal.h"
+
+#include "core/fsm/schedules/schedule_health.h"
+#include "core/fsm/schedules/schedules.h"
+
+#include "chronos/internal/v1/schedule.pb-c.h"
+#include "chronos/v1/schedule.pb-c.h"
+
+#define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
+#define OVERLAP_IS(x) CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_##x
+#define MISSED_IS(x) CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_##x
+
+/* ---- schedule_rule.c -------------------- */
+
+#define RULE_EXPRESSIONS_MAX 2
+
+struct rule_expression {
+    bool every, manual;
+    int64_t every_s, phase_s;
+    unsigned second_step;
+    bool any_minute, any_hour;
+    unsigned minute_lo, minute_hi, hour_lo, hour_hi;
+};
+
+struct rule {
+    struct rule_expression expressions[RULE_EXPRESSIONS_MAX];
+    size_t count;
+    unsigned exclude_step; /* minutes that it divides are excluded; 0 = none */
+    int64_t start_ms, end_ms;
+    int dst;
+    bool central_europe; /* else UTC */
+    int64_t delay_max_ms;
+    int missed;
+    int64_t window_ms;
+};
+
+/* False: not one of the forms that sim_schedules.c writes. */
+bool rule_read(const Chronos__V1__ScheduleSpec *spec, struct rule *ret);
+bool rule_is_tick(const struct rule *r, int64_t at_s);
+/* Ticks in [from_s, to_s]. */
+uint64_t rule_count(const struct rule *r, int64_t from_s, int64_t to_s);
+/* The first tick in (after_s, to_s]; RULE_NEVER: there is none. */
+#define RULE_NEVER INT64_MAX
+int64_t rule_next(const struct rule *r, int64_t after_s, int64_t to_s);
+/* The same ticks for ever. */
+bool rule_same_ticks(const struct rule *a, const struct rule *b);
+/* Of central Europe, in seconds, by its rule since 1996. */
+int64_t rule_central_europe_offset(int64_t at_s);
+
+/* ---- schedule_model.c -------------------- */
+
+struct model_line { /* of the history */
+    int64_t tick_s, last_tick_s;
+    uint64_t count;
+    bool fired, waiting;
+    int reason, cause;
+    uint64_t job_seq;
+    int64_t decided_at_ms;
+    int64_t steps_ms; /* of the clock, in all, until then */
+    uint64_t generation;
+    uint64_t after; /* the schedule that decided it, by which it was not followed */
+    bool apart;     /* it shares no line with what came before */
+    bool news;      /* not compared yet */
+    /* schedule_promises.c, less the steps of the clock; 0: none. */
+    int64_t start_by_ms, finish_by_ms;
+    int64_t ran_ms, ended_ms; /* its run: when its first job began; when it ended */
+    int ended;                /* its state then */
+    bool waited, delayed;
+    bool alone; /* it may have broken a promise while it waited: no later tick joins it */
+    unsigned promises, seen; /* of one that was not run; what a node had last */
+};
+
+struct model_promises {
+    int64_t start_ms, finish_ms;
+};
+
+struct model_wait {
+    int64_t tick_s;
+    uint64_t ordinal;
+    int cause;
+    int64_t start_by_ms, finish_by_ms; /* as in its line, which may go before it runs */
+    bool delayed;
+};
+
+struct model_pause {
+    bool on;
+    int64_t until_ms, resumed_ms;
+    bool ran_out; /* resumed_ms is the end that it had from the start */
+};
+
+/* Ticks that ran, none left out between them. */
+struct model_ran {
+    int64_t from_s, to_s;
+};
+#define MODEL_RAN_MAX 8
+
+/* What has become of a tick with one of those that a schedule follows. */
+enum model_was { MODEL_NOT_YET, MODEL_HAS, MODEL_GOOD, MODEL_BAD, MODEL_NONE };
+enum model_verdict { MODEL_WAITS, MODEL_RUNS, MODEL_NEVER };
+#define MODEL_BEFORE_MAX 3 /* that the clients' definitions name */
+
+struct model_open {
+    int64_t tick_s;
+    bool held; /* until all have it */
+    enum model_was was[MODEL_BEFORE_MAX];
+    uint64_t by, job_seq; /* who decides it, and its run */
+};
+
+struct model_before {
+    uint64_t seqs[MODEL_BEFORE_MAX];
+    size_t count;
+    int when;
+};
+
+/* To be told to those that follow @seq. */
+struct model_news {
+    uint64_t seq, job_seq, count;
+    int64_t tick_s, last_tick_s;
+    int cause;
+    bool begins, ends, completed, joined, withdrawn;
+};
+
+/* A run that has ended. */
+struct model_run {
+    uint64_t first; /* job of its tick */
+    unsigned not_completed;
+    int64_t tick_s, ended_ms;
+    int state;
+};
+
+#define MODEL_LINES 128
+
+struct model_schedule {
+    struct model_schedule *next; /* by seq */
+    uint64_t seq, version, generation;
+    char name[16];
+    struct rule rule;
+    bool mixed;  /* policies were edited within this generation: plans may follow either */
+    bool behind; /* a backlog of `all` is worked off, which holds new ticks back */
+    bool torn;   /* other ticks without another generation: the name is of another schedule */
+    int overlap;
+    bool on_each; /* a tick makes a job for each worker that has what it wants */
+    struct jm_wants wants;
+    bool pause_on_failure;
+    uint64_t max_runs;
+    int64_t watermark_s;
+    int64_t clear_s; /* no tick without outcome up to here */
+    /* By a clock that is right: when it was defined last, and when ticks of it were decided last.
+     */
+    int64_t defined_at_ms, decided_at_ms;
+    struct model_pause pause;
+    uint64_t *open;
+    size_t open_count, open_cap;
+    struct model_wait *waits;
+    size_t waits_count, waits_cap;
+    uint64_t fired, skipped, runs_counted;
+    struct model_ran ran[MODEL_RAN_MAX + 1]; /* newest first */
+    size_t ran_count;
+    uint64_t before[MODEL_BEFORE_MAX];
+    size_t before_count;
+    int when;
+    struct model_open ticks[FSM_SCHEDULE_OPEN_TICKS_MAX + 1];
+    size_t ticks_count;
+    int64_t gap_from_s, gap_to_s;
+    bool reached; /* in a search */
+    struct model_promises promises;
+    struct model_run runs[FSM_SCHEDULE_RUNS_MAX]; /* newest first */
+    size_t runs_count;
+    uint64_t failures, missed;
+    int64_t broken_since_ms;
+    bool news; /* of these, not compared yet */
+    uint64_t first_ordinal, next_ordinal;
+    struct model_line lines[MODEL_LINES]; /* by ordinal */
+};
+
+struct model_job {
+    uint64_t seq, schedule_seq, generation;
+    int64_t tick_s;
+    int reason;
+    bool pending, cancelled;
+    uint64_t first;     /* job of its tick */
+    uint64_t left, bad; /* of the first: jobs of the tick that have not ended; one that failed */
+    /* Of the first, too: for the schedule's health. */
+    bool many, failed;
+    unsigned not_completed;
+};
+
+struct schedule_model {
+    struct world *world;
+    uint64_t index;    /* applied so far */
+    bool lost;         /* transitions that no node told: nothing can be compared any more */
+    int64_t now_ms;    /* the newest stamp */
+    int64_t stamp_ms;  /* of the entry being applied, as it is */
+    int64_t steps_ms;  /* sum of StepClock */
+    int64_t before_ms; /* now_ms before the last stamp */
+    int64_t latest_ms; /* of all stamps, also of those before the time was set back */
+    int64_t leap_ms, leap_at_ms; /* how far the time was last set ahead, and to what */
+    uint64_t odd_until;          /* the world's time: stamps went back not long before */
+    unsigned level;              /* feature level */
+    uint64_t level_3_index;      /* since when it is 3 */
+    bool other_clock; /* another node made the plan, or the clock may have gone back since */
+    uint64_t last_seq;
+    struct model_schedule *first;
+    struct model_pause pause; /* of all */
+    struct model_pause work;  /* of all work */
+    struct u64map jobs;       /* struct model_job, owned: of schedules, ended or not */
+    struct u64map entries;    /* index and term -> struct bytes: commands about schedules */
+    struct u64map stamps;     /* index and term -> now_ms */
+    struct u64map keys;       /* hash of an idempotency key -> struct model_key, owned */
+    struct u64map answers;    /* index -> what the state machine answered, or must */
+    struct u64map runs;       /* schedule, generation and tick -> it ran (J4) */
+    uint64_t term;            /* of the entry being applied */
+    uint64_t ticks_term;      /* of the last plan */
+    /* The transitions of the entry being applied. */
+    const struct replica_event *events;
+    size_t events_count, events_at;
+    /* What the schedules have done within it, for the model of jobs. */
+    struct jm_hint *hints; /* owned */
+    size_t hints_count, hints_cap;
+    struct model_news *news; /* owned */
+    size_t news_count, news_cap;
+    bool ending; /* the world has healed: what is due must come within J8's bounds */
+    uint64_t ending_at;
+};
+
+struct model_key {
+    uint64_t request;
+    uint64_t schedule_seq;
+    int64_t created_ms; /* less the steps of the clock until then */
+};
+
+struct schedule_model *schedule_model_new(struct world *w);
+struct schedule_model *schedule_model_free(struct schedule_model *m);
+/* An entry as some node has it in its log. */
+void schedule_model_entry(struct schedule_model *m, const struct raft_entry *e);
+/* Go on to @index, whose transitions are @events (none in between). */
+void schedule_model_apply(struct schedule_model *m, uint64_t index,
+                          const struct replica_event *events, size_t count);
+/* The log sets the time behind entry @after, up to @upto. */
+bool schedule_model_stepped(const struct schedule_model *m, uint64_t after, uint64_t upto);
+/* A caller was answered: code and schedule. */
+void schedule_model_answered(struct schedule_model *m, uint64_t index, int code,
+                             uint64_t schedule_seq);
+struct model_schedule *schedule_model_find(struct schedule_model *m, uint64_t seq);
+bool model_paused(const struct schedule_model *m, const struct model_schedule *s, int64_t at_ms);
+/* Now, by a clock that is right. */
+int64_t model_right_ms(const struct schedule_model *m);
+/* No tick comes any more, for max_runs. */
+bool model_finished(const struct model_schedule *s);
+
+/* schedule_run.c: what becomes of a tick, and of the runs. */
+void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
+                  bool ignore_overlap);
+void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
+                      int64_t last_s, uint64_t count, int reason);
+void model_run_ended(struct schedule_model *m, struct model_job *j, int state);
+void model_drop_waits(struct schedule_model *m, struct model_schedule *s, int reason);
+void model_settle(struct schedule_model *m, struct model_schedule *s);
+void model_cancel_runs(struct schedule_model *m, struct model_schedule *s, bool kill);
+/* schedule_ahead.c: what a clock that was ahead leaves, and how it is put right. */
+void model_ran(struct schedule_model *m, struct model_schedule *s, int64_t tick_s);
+void model_ran_not(struct model_schedule *s, int64_t tick_s);
+bool model_has_run(const struct model_schedule *s, int64_t tick_s);
+void model_rewind(struct schedule_model *m, struct model_schedule *s);
+void model_withdraw_line(struct schedule_model *m, struct model_schedule *s, struct model_line *l);
+/* schedule_health.c: how runs ended, and what nodes say of it. */
+void model_health_job(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
+                      int state);
+/* @seq, which may run a schedule's run again, has completed. */
+void model_health_mended(struct schedule_model *m, uint64_t seq);
+void model_health_line(const struct schedule_model *m, struct model_schedule *s,
+                       const struct model_line *l, bool withdrawn);
+void checker_health(struct schedule_model *m, struct sim_node *n, struct model_schedule *s);
+/* schedule_promises.c: what is promised of runs. */
+void model_promise_line(const struct schedule_model *m, const struct model_schedule *s,
+                        struct model_line *l);
+/* A job of a tick runs, or the run of a tick has ended so. */
+void model_promise_run(struct schedule_model *m, const struct model_job *j, int state);
+void checker_promises(struct schedule_model *m, struct sim_node *n, const struct model_schedule *s,
+                      struct model_line *l, unsigned promises);
+/* schedule_follow.c: those that follow others. */
+bool model_follows(const struct model_schedule *s);
+bool model_is_followed(const struct schedule_model *m, uint64_t seq);
+/* Whom a definition names; FSM_OK or the refusal. @self NULL: it is new. */
+int model_follow_read(struct schedule_model *m, const struct model_schedule *self, const char *name,
+                      const Chronos__V1__ScheduleSpec *spec, struct model_before *ret);
+void model_follow_note(struct schedule_model *m, struct model_news n);
+void model_follow_drop(struct schedule_model *m, struct model_schedule *s);
+void model_follow_settle(struct schedule_model *m);
+uint64_t model_add_line(struct schedule_model *m, struct model_schedule *s, struct model_line l);
+struct model_schedule *model_by_name(struct schedule_model *m, const char *name);
+struct model_line *model_line_at(struct model_schedule *s, uint64_t ordinal);
+/* The model of jobs hears of it. */
+void model_hint(struct schedule_model *m, struct jm_hint hint);
+/* A pause that is over by itself. */
+void model_touch(struct schedule_model *m, struct model_pause *p);
+
+/* ---- checker_schedules.c -------------------- */
+
+/* What the leader decided, against the oracle: before it is applied to the model. */
+void checker_ticks(struct schedule_model *m, const struct model_schedule *s,
+                   const Chronos__Internal__V1__ScheduleTicks *item);

@@ -1,0 +1,118 @@
+/* What schedules promise of their runs, in the model. See schedule_model.h.
+ *
+ * A line of the history knows its deadlines and what its run did; what a node has in it must follow
+ * from that. When the first try began is known only roughly: an attempt that its worker had never
+ * started, and starts later, makes no transition. */
+#include "sim/models/schedule_model.h"
+
+#include "sim/checkers/checker_model.h"
+
+#define LEVEL 3
+#define S_RUNNING CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING
+#define S_FAILED CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
+#define S_CANCELLED CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED
+#define START_BROKEN 2U
+#define FINISH_BROKEN 8U
+
+static int64_t now_of(const struct schedule_model *m) {
+    return m->now_ms - m->steps_ms;
+}
+
+static bool by_hand(int cause) {
+    return cause == TICK_REASON(TRIGGER) || cause == TICK_REASON(BACKFILL);
+}
+
+void model_promise_line(const struct schedule_model *m, const struct model_schedule *s,
+                        struct model_line *l) {
+    int64_t from_ms = l->tick_s * 1000 - m->steps_ms;
+    const struct model_promises *p = &s->promises;
+
+    if (m->level < LEVEL || by_hand(l->cause))
+        return;
+    if (l->fired && l->waited)
+        return; /* it keeps the deadlines that it had from the start */
+    l->delayed = l->fired && s->rule.delay_max_ms > 0;
+    if (l->fired && !l->delayed) {
+        l->start_by_ms = p->start_ms > 0 ? from_ms + p->start_ms + 1 : 0;
+        l->finish_by_ms = p->finish_ms > 0 ? from_ms + p->finish_ms + 1 : 0;
+    } else if (l->reason == TICK_REASON(WINDOW) || l->reason == TICK_REASON(MISSED) ||
+               l->reason == TICK_REASON(CAP) || l->reason == TICK_REASON(OVERLAP)) {
+        l->promises =
+            (p->start_ms > 0 ? START_BROKEN : 0U) | (p->finish_ms > 0 ? FINISH_BROKEN : 0U);
+    }
+}
+
+/* The line of the tick that made @j; NULL: it is no longer kept. */
+static struct model_line *line_of(struct schedule_model *m, const struct model_job *j) {
+    struct model_schedule *s = schedule_model_find(m, j->schedule_seq);
+
+    for (uint64_t i = s ? s->next_ordinal : 0; s && i > s->first_ordinal; i--) {
+        struct model_line *l = model_line_at(s, i - 1);
+
+        if (l->fired && !l->waiting && l->job_seq == j->first)
+            return l;
+    }
+    return NULL;
+}
+
+void model_promise_run(struct schedule_model *m, const struct model_job *j, int state) {
+    struct model_line *l = line_of(m, j);
+
+    if (!l || (l->start_by_ms == 0 && l->finish_by_ms == 0))
+        return;
+    l->news = true;
+    if (state == S_RUNNING)
+        l->ran_ms = l->ran_ms ? l->ran_ms : now_of(m);
+    else
+        l->ended = state;
+    l->ended_ms = now_of(m);
+}
+
+static bool may_start(const struct model_line *l, int64_t now_ms, enum promise_outcome o) {
+    if (o == PROMISE_KEPT)
+        return l->ran_ms != 0 && l->ran_ms < l->start_by_ms;
+    if (o == PROMISE_BROKEN)
+        return now_ms >= l->start_by_ms || l->ended == S_FAILED;
+    return l->ended == 0 || (l->ended == S_CANCELLED && l->ended_ms < l->start_by_ms);
+}
+
+static bool may_finish(const struct model_line *l, int64_t now_ms, enum promise_outcome o) {
+    if (l->ended == 0)
+        return o == PROMISE_NONE || (o == PROMISE_BROKEN && now_ms >= l->finish_by_ms);
+    if (l->ended_ms >= l->finish_by_ms)
+        return o == PROMISE_BROKEN;
+    return o == (l->ended == S_CANCELLED ? PROMISE_NONE : PROMISE_KEPT);
+}
+
+void checker_promises(struct schedule_model *m, struct sim_node *n, const struct model_schedule *s,
+                      struct model_line *l, unsigned promises) {
+    enum promise_outcome start = fsm_promise(promises, PROMISE_START);
+    enum promise_outcome finish = fsm_promise(promises, PROMISE_FINISH);
+    bool ok = true;
+
+    if (m->level < LEVEL || l->delayed)
+        return; /* by how much a start is delayed is not known here */
+    for (unsigned i = 0; i < PROMISE_COUNT; i++) /* decided once */
+        ok = ok &&
+             (fsm_promise(l->seen, (enum promise) i) == PROMISE_NONE ||
+              fsm_promise(l->seen, (enum promise) i) == fsm_promise(promises, (enum promise) i));
+    if (!l->fired)
+        ok = ok && (l->promises & ~promises) == 0 && (l->waited || l->promises == promises);
+    else if (l->start_by_ms > 0)
+        ok = ok && may_start(l, now_of(m), start);
+    else
+        ok = ok && start == PROMISE_NONE;
+    if (l->fired)
+        ok =
+            ok && (l->finish_by_ms > 0 ? may_finish(l, now_of(m), finish) : finish == PROMISE_NONE);
+    l->seen = promises;
+    if (promises & START_BROKEN)
+        sim_count(m->world, SIM_STAT_PROMISES_BROKEN);
+    if (!ok)
+        sim_fail(m->world,
+                 "node %u: schedule %s: promises of tick %lld are %#x at %lld: to start before "
+                 "%lld, ran %lld; to finish before %lld, ended %lld in state %d",
+                 n->slot + 1, s->name, (long long) l->tick_s, promises, (long long) now_of(m),
+                 (long long) l->start_by_ms, (long long) l->ran_ms, (long long) l->finish_by_ms,
+                 (long long) l->ended_ms, l->ended);
+}

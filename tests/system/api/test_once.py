@@ -1,0 +1,475 @@
+#!/usr/bin/python3
+"""A write is done once, whatever becomes of the connection.
+
+Goal: for every command of the command line and every method of the API that changes something: when
+the connection is cut before the node has the request, after it was carried out and before its
+answer, and in the middle of the answer, then it has happened exactly once, and the command says so;
+and when every try ends so, the command says that the outcome is unknown and how to find out, with
+exit code 5. Method: a proxy of the test's own between the command and a node. The table ROWS has a
+row for each command; commands and methods are taken from the binary and the schemas, so that a new
+one without a row fails here.
+"""
+import json
+import pathlib
+import re
+import socket
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+
+import grpc  # noqa: E402
+
+import checks  # noqa: E402
+import rpc  # noqa: E402
+from cluster import Cluster, cli  # noqa: E402
+from cutter import STAGES, Cutter  # noqa: E402
+from ghost import Ghost  # noqa: E402
+
+UNCLEAR = 5
+NOWHERE = "http://127.0.0.1:1/"
+
+
+class World:
+    def __init__(self):
+        self.cluster = Cluster(3, workers=False, flags=(
+            "--worker.lease", "1s", "--worker.heartbeat_interval", "200ms"))
+        self.client = self.cluster.nodes[0].client
+        self.cutter = Cutter(self.cluster.nodes[0].port)
+        self.count = 0
+        self.member = 20
+        self.bound = []
+
+    def name(self, what):
+        self.count += 1
+        return f"{what}-{self.count}"
+
+    def direct(self, *args):
+        code, out, err = self.cluster.cli(*args)
+        if code != 0:
+            raise checks.Abort(f"{args}: {code} {err}")
+        return out
+
+    def schedule(self, *options):
+        """A new one that has ticks in the past and never runs by itself meanwhile."""
+        name = self.name("s")
+        self.direct("schedule", "create", name, "--cron", "0 0 * * *", "--overlap", "allow",
+                    *options, "--", "true")
+        return name
+
+    def get(self, name):
+        try:
+            return self.client.schedule("GetSchedule", response="ScheduleResponse",
+                                        name=name).schedule
+        except grpc.RpcError as e:
+            if rpc.code_of(e) == "NOT_FOUND":
+                return None
+            raise
+
+    def ticks(self, name):
+        return len(self.client.schedule("ListTicks", name=name).ticks)
+
+    def jobs(self, name):
+        return len([j for j in self.client.list() if j.spec.name == name])
+
+    def membership(self, number):
+        for m in self.client.status().nodes:
+            if m.id == number:
+                return "draining" if m.draining else m.membership
+        return "none"
+
+    def nowhere(self):
+        """An address of this test's own on which nobody listens."""
+        s = socket.socket()
+        s.bind(("127.0.0.1", 0))
+        self.bound.append(s)
+        return f"127.0.0.1:{s.getsockname()[1]}"
+
+    def new_member(self):
+        """A learner that will never be heard of."""
+        number = self.next_member()
+        self.direct("cluster", "add", number, self.nowhere(), "--learner")
+        return number
+
+    def next_member(self):
+        self.member += 1
+        return str(self.member)
+
+
+class Row:
+    """prepare(w) gives what the two others get: argv(w, x), and done(w, x), which is how often it
+    has happened. @timeout: the option that bounds the call."""
+
+    def __init__(self, command, method, prepare, argv, done, timeout="--timeout"):
+        self.command, self.method = command, method
+        self.prepare, self.argv, self.done = prepare, argv, done
+        self.timeout = timeout
+
+
+def file_of(w, text):
+    path = pathlib.Path(w.cluster.directory, w.name("file"))
+    path.write_text(text, encoding="utf-8")
+    return str(path)
+
+
+def definition(w):
+    name = w.name("s")
+    return name, file_of(w, f"schedules:\n  - name: {name}\n    cron: '0 0 * * *'\n"
+                            "    job: {command: [/bin/true]}\n")
+
+
+def crontab(w):
+    name = w.name("s")
+    return name, file_of(w, f"# chronos: {name}\n0 0 * * * true\n")
+
+
+def voter(w, wanted):
+    """Node 3 as a voter or a learner."""
+    if w.membership(3) != wanted:
+        w.direct("cluster", "promote" if wanted == "voter" else "demote", "3")
+    if not checks.wait_for(lambda: w.membership(3) == wanted, 20):
+        raise checks.Abort(f"node 3 is no {wanted}")
+
+
+def follower(w):
+    leader = w.client.status().leader_id
+    return next(n.id for n in w.cluster.nodes if n.id != leader), w.client.status().term
+
+
+def transfers(w, x):
+    """How often leadership has moved since."""
+    s = w.client.status()
+    return s.term - x[1] if s.leader_id == x[0] else 0
+
+
+def drained(w, on):
+    w.direct("cluster", "drain" if on else "undrain", "2")
+
+
+def work_paused(w, on):
+    w.direct("cluster", "pause" if on else "resume")
+
+
+def paused_queue(w):
+    name = w.name("q")
+    w.direct("queue", "pause", name)
+    return name
+
+
+def unreachable(w):
+    """A worker that has taken a job, which may begin only once, and is silent since."""
+    name = w.name("worker")
+    ghost = Ghost(w.client, name, slots=10000)  # more jobs than this one wait for a worker
+    ghost.until("welcome")
+    job_id = w.client.submit(rpc.shell("true", max_attempts=1)).job_id
+    ghost.until_assigned(job_id)
+    ghost.leave()
+    if not checks.wait_for(lambda: w.client.get(job_id).unreachable_since_ms, 10):
+        raise checks.Abort(f"{name} is not unreachable")
+    return name, job_id
+
+
+def lost(w):
+    """A worker that has come, taken nothing and gone."""
+    name = w.name("worker")
+    ghost = Ghost(w.client, name)
+    ghost.until("welcome")
+    ghost.leave()
+    if not checks.wait_for(lambda: state_of(w, name) == "lost", 10):
+        raise checks.Abort(f"{name} is not lost")
+    return name
+
+
+def state_of(w, worker_id):
+    return next((x.state for x in w.client.status().workers if x.id == worker_id), None)
+
+
+def new_token(w):
+    name = w.name("t")
+    w.direct("token", "create", name, "--role", "viewer")
+    return name
+
+
+def token_named(w, name):
+    """The one of this name, which is there once."""
+    found = [t for t in json.loads(w.direct("token", "list", "-o", "json"))["tokens"]
+             if t["name"] == name]
+    return found[0] if len(found) == 1 else None
+
+
+def new_notifier(w):
+    """It is told of nothing, and nothing is connected to: this address is not allowed."""
+    name = w.name("n")
+    w.direct("notify", "create", name, "--webhook", NOWHERE)
+    return name
+
+
+def notifiers(w, name):
+    return [n for n in json.loads(w.direct("notify", "list", "-o", "json"))["notifiers"]
+            if n["name"] == name]
+
+
+def rule_after(w):
+    return json.loads(w.direct("notify", "list", "-o", "json"))["rule"]["after"]
+
+
+def is_whole(path):
+    if not pathlib.Path(path).exists():
+        return 0
+    return 1 if cli("backup", "verify", path)[0] == 0 else 99
+
+
+ROWS = [
+    Row("job submit", "SubmitJob", lambda w: w.name("j"),
+        lambda w, x: ["--name", x, "--", "true"], lambda w, x: w.jobs(x), "--call-timeout"),
+    Row("job cancel", "CancelJob", lambda w: w.client.submit(rpc.noop()).job_id,
+        lambda w, x: [x], lambda w, x: int(w.client.get(x).state == rpc.CANCELLED)),
+    Row("job retry", "RetryJobs", lambda w: w.client.cancel(
+        w.client.submit(rpc.noop()).job_id).id, lambda w, x: [x],
+        lambda w, x: len([j for j in w.client.list() if j.retry_of == x])),
+    Row("schedule create", "CreateSchedule", lambda w: w.name("s"),
+        lambda w, x: [x, "--cron", "@daily", "--", "true"], lambda w, x: int(bool(w.get(x)))),
+    Row("schedule update", "UpdateSchedule", lambda w: (lambda n: (n, w.get(n).version))(
+        w.schedule()), lambda w, x: [x[0], "--cron", "@weekly"],
+        lambda w, x: w.get(x[0]).version - x[1]),
+    Row("schedule delete", "DeleteSchedule", lambda w: w.schedule(),
+        lambda w, x: [x], lambda w, x: int(w.get(x) is None)),
+    Row("schedule pause", "PauseSchedule", lambda w: w.schedule(),
+        lambda w, x: [x], lambda w, x: int(w.get(x).paused)),
+    Row("schedule resume", "ResumeSchedule", lambda w: w.schedule("--paused"),
+        lambda w, x: [x], lambda w, x: int(not w.get(x).paused)),
+    Row("schedule trigger", "TriggerSchedule", lambda w: w.schedule(),
+        lambda w, x: [x], lambda w, x: w.ticks(x)),
+    Row("schedule backfill", "BackfillSchedule", lambda w: w.schedule(),
+        lambda w, x: [x, "--from", "72h", "--until", "0s"], lambda w, x: w.ticks(x) / 3),
+    Row("schedule apply", "CreateSchedule", definition,
+        lambda w, x: ["-f", x[1]], lambda w, x: int(bool(w.get(x[0])))),
+    Row("schedule import", "CreateSchedule", crontab,
+        lambda w, x: [x[1]], lambda w, x: int(bool(w.get(x[0])))),
+    Row("queue set", "SetQueue", lambda w: w.name("q"), lambda w, x: [x, "--max-running", "7"],
+        lambda w, x: int(w.client.queue(x).settings.max_running == 7)),
+    Row("queue pause", "PauseQueue", lambda w: w.name("q"), lambda w, x: [x],
+        lambda w, x: int(w.client.queue(x).paused)),
+    Row("queue resume", "ResumeQueue", paused_queue, lambda w, x: [x],
+        lambda w, x: int(not w.client.queue(x).paused)),
+    Row("cluster add", "AddNode", lambda w: (w.next_member(), w.nowhere()),
+        lambda w, x: [*x, "--learner"],
+        lambda w, x: int(w.membership(int(x[0])) == "learner")),
+    Row("cluster remove", "RemoveNode", lambda w: w.new_member(),
+        lambda w, x: [x], lambda w, x: int(w.membership(int(x)) == "none")),
+    Row("cluster replace", "ReplaceNode", lambda w: (w.new_member(), w.next_member(), w.nowhere()),
+        lambda w, x: [*x],
+        lambda w, x: int(w.membership(int(x[1])) != "none")),
+    Row("cluster demote", "DemoteNode", lambda w: voter(w, "voter"),
+        lambda w, x: ["3"], lambda w, x: int(w.membership(3) == "learner")),
+    Row("cluster promote", "PromoteNode", lambda w: voter(w, "learner"),
+        lambda w, x: ["3"], lambda w, x: int(w.membership(3) in ("voter", "catching_up"))),
+    Row("cluster drain", "SetDrain", lambda w: drained(w, False),
+        lambda w, x: ["2"], lambda w, x: int(w.membership(2) == "draining"), "--call-timeout"),
+    Row("cluster undrain", "SetDrain", lambda w: drained(w, True),
+        lambda w, x: ["2"], lambda w, x: int(w.membership(2) != "draining")),
+    Row("cluster pause", "SetWorkPause", lambda w: work_paused(w, False),
+        lambda w, x: [], lambda w, x: int(w.client.status().work_paused)),
+    Row("cluster resume", "SetWorkPause", lambda w: work_paused(w, True),
+        lambda w, x: [], lambda w, x: int(not w.client.status().work_paused)),
+    Row("cluster declare-lost", "DeclareWorkerLost", unreachable,
+        lambda w, x: [x[0]], lambda w, x: int(w.client.get(x[1]).state == rpc.FAILED)),
+    Row("cluster retention", "SetRetention",
+        lambda w: max(w.client.status().retention.max_jobs, 1_000_000) + 1,
+        lambda w, x: ["--max-jobs", str(x)],
+        lambda w, x: int(w.client.status().retention.max_jobs == x)),
+    Row("cluster forget-worker", "ForgetWorker", lost,
+        lambda w, x: [x], lambda w, x: int(state_of(w, x) is None)),
+    Row("token revoke", "RevokeToken", new_token, lambda w, x: [x],
+        lambda w, x: int(int(token_named(w, x).get("revoked_at_ms", 0)) > 0)),
+    Row("notify create", "CreateNotifier", lambda w: w.name("n"),
+        lambda w, x: [x, "--webhook", NOWHERE], lambda w, x: len(notifiers(w, x))),
+    Row("notify delete", "DeleteNotifier", new_notifier, lambda w, x: [x],
+        lambda w, x: int(not notifiers(w, x))),
+    Row("notify rule", "SetNotifyRule", lambda w: rule_after(w) + 1,
+        lambda w, x: ["--after", str(x)], lambda w, x: int(rule_after(w) == x)),
+    Row("cluster transfer-leader", "TransferLeader", follower,
+        lambda w, x: ["--to", str(x[0])], transfers),
+    Row("backup create", "CreateBackup",
+        lambda w: f"{w.cluster.directory}/{w.name('backup')}", lambda w, x: [x],
+        lambda w, x: is_whole(x)),
+]
+
+# What changes nothing in a cluster, or works without one.
+OTHERS = {
+    "job get", "job list", "job logs", "job watch", "schedule get", "schedule list",
+    "schedule preview", "schedule describe", "schedule history", "schedule missed",
+    "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
+    "backup verify", "backup inspect", "audit",
+    "server", "worker", "dev", "restore", "recover", "inspect wal", "inspect state",
+    "inspect meta", "bench", "version", "completion", "manual", "setup first",
+    "setup node", "setup worker",
+    "cluster join-token",  # this cluster signs nothing, and refuses
+    "login", "logout", "token list",
+    "cluster close", "cluster open",  # nobody else would get in: test_tokens.py
+    "token create",  # test_secret
+    "notify list", "notify get", "check",
+    "notify test",  # a second message does no harm
+    "notify secret"}  # it is made by the command, so that it is one however often it is sent
+READS = {
+    "GetJob", "ListJobs", "WatchJobs", "GetJobLogs", "GetSchedule", "ListSchedules",
+    "PreviewSchedule", "ListTicks", "GetQueue", "ListQueues", "Explain", "GetClusterStatus",
+    "ListLogEntries", "ListAudit", "ListTokens", "GetCaller",
+    "GetNotifier", "ListNotifiers"}
+NO_ROW = {
+    "SubmitJobs",  # test_batch
+    "CreateToken",  # test_secret
+    "TestNotifier", "ChangeNotifierSecret",  # as their commands
+    "CloseCluster", "OpenCluster"}  # as their commands
+
+
+def test_table_is_whole(c):
+    """Nothing that the binary or the schemas have is missing above."""
+    def leaves(*path):
+        part = re.search(r"^Commands:\n((?:  .*\n)+)", cli(*path, "--help")[1], re.M)
+        return {" ".join(path)} if not part else set().union(
+            *(leaves(*path, line.split()[0]) for line in part[1].splitlines()))
+    c.equal("every command has a row", leaves(), {r.command for r in ROWS} | OTHERS)
+    methods = {m.name for pb in (rpc.service_pb, rpc.schedules_pb, rpc.queues_pb, rpc.cluster_pb,
+                                    rpc.access_pb, rpc.notify_pb)
+               for s in pb.DESCRIPTOR.services_by_name.values() for m in s.methods}
+    c.equal("every method of the API has a row", methods,
+            {r.method for r in ROWS} | READS | NO_ROW)
+
+
+def run_row(w, row, stage, times=1, seconds=20, **options):
+    x = row.prepare(w)
+    w.cutter.arm(row.method, stage, times, **options)
+    code, out, err = cli(*row.command.split(), *row.argv(w, x), row.timeout, f"{seconds}s",
+                         address=w.cutter.address, seconds=seconds + 30)
+    cuts = w.cutter.cuts
+    w.cutter.arm("", stage, 0)
+    return x, code, out + err, cuts
+
+
+def happened(w, row, x, wanted):
+    """Some are seen a moment after the answer; what is too much stays."""
+    checks.wait_for(lambda: row.done(w, x) >= wanted, 10)
+    return row.done(w, x)
+
+
+def test_cut_once(c, w):
+    for row in ROWS:
+        for stage in STAGES:
+            x, code, text, cuts = run_row(w, row, stage)
+            what = f"{row.command}, cut {stage}"
+            if not c.equal(f"{what}: the connection was cut", cuts, 1):
+                continue
+            c.check(f"{what}: done once, exit code 0", code == 0 and
+                    happened(w, row, x, 1) == 1, (code, text, row.done(w, x)))
+
+
+def test_cut_always(c, w):
+    """Each try is carried out, and no answer ever comes back."""
+    for row in ROWS:
+        if row.command == "backup create":
+            continue  # it changes nothing in the cluster
+        x, code, text, cuts = run_row(w, row, "taken", times=1000, seconds=1)
+        done = happened(w, row, x, 1)
+        c.check(f"{row.command}, never answered: done once, outcome unknown, exit code {UNCLEAR}",
+                cuts > 0 and done == 1 and code == UNCLEAR and "unknown" in text and
+                "To find out: chronos " in text, (cuts, done, code, text))
+
+
+def test_not_sent_twice(c, w):
+    """To any node: a second time leadership would move on, so it is left at one try."""
+    row = Row("cluster transfer-leader", "TransferLeader", lambda w: w.client.status().term,
+              lambda w, x: [], lambda w, x: w.client.status().term - x)
+    # A second try would be cut as well. Terms only say that it was done: a busy machine elects, too.
+    x, code, text, cuts = run_row(w, row, "taken", times=1000)
+    c.check("transfer-leader without a target: one try, outcome unknown",
+            (cuts, code) == (1, UNCLEAR) and row.done(w, x) >= 1 and "cluster status" in text,
+            (cuts, code, text, row.done(w, x)))
+
+
+def test_secret(c, w):
+    """What the lost answer had cannot be had again: a second try would only find the name taken."""
+    row = Row("token create", "CreateToken", lambda w: w.name("t"),
+              lambda w, x: [x, "--role", "viewer"], token_named)
+    x, code, text, cuts = run_row(w, row, "taken", times=1000)
+    c.check("token create: one try, outcome unknown, and where to look", (cuts, code) == (1, UNCLEAR)
+            and "chronos token list" in text and row.done(w, x), (cuts, code, text))
+
+
+def test_another_of_the_name(c, w):
+    """A delete that is repeated leaves alone what was made anew under the name meanwhile."""
+    row = next(r for r in ROWS if r.command == "schedule delete")
+    made = []
+
+    def make_anew():
+        made.append(w.direct("schedule", "create", row_name[0], "--cron", "@yearly", "--", "true"))
+
+    row_name = [w.schedule()]
+    again = Row(row.command, row.method, lambda w: row_name[0], row.argv, row.done)
+    x, code, text, _ = run_row(w, again, "taken", at_cut=make_anew)
+    c.check("schedule delete: a new schedule of the name stays", made and w.get(x), (code, text))
+    c.equal("schedule delete: and the command says that it does not know", code, UNCLEAR)
+
+
+def test_refusals_are_no_success(c, w):
+    """One dead address among others, and a name that nobody has: not "deleted"."""
+    for _ in range(6):
+        code, out, err = cli("schedule", "delete", "nobody",
+                             address=f"{w.nowhere()},{w.cluster.nodes[0].address}")
+        c.check("schedule delete: an unknown name is not found", code == 3 and not out,
+                (code, out, err))
+
+
+def test_batch(c, w):
+    """SubmitJobs: the command line has no command for it."""
+    through = rpc.Client(w.cutter.address)
+    jobs = [rpc.service_pb.SubmitJobRequest(spec=rpc.noop(), idempotency_key=w.name("k"))
+            for _ in range(20)]
+    request = rpc.service_pb.SubmitJobsRequest(jobs=jobs)
+    response = rpc.service_pb.SubmitJobsResponse
+    w.cutter.arm("SubmitJobs", "taken")
+    try:
+        through.call("JobService", "SubmitJobs", request, response, 10)
+        c.check("a batch: the connection was cut", False)
+    except grpc.RpcError as e:
+        c.check("a batch: the connection was cut", w.cutter.cuts == 1, e)
+    first = w.client.call("JobService", "SubmitJobs", request, response, 10).results
+    again = w.client.call("JobService", "SubmitJobs", request, response, 10).results
+    c.check("a batch: sent again it is the same jobs", all(r.existing for r in first) and
+            len({r.job_id for r in first}) == 20 and list(first) == list(again), first)
+    through.close()
+
+
+def test_backfill_key(c, w):
+    """The same answer again, even when the schedule has other ticks by now; and without a key as
+    the API always was: each call runs the ticks."""
+    name = w.schedule()
+    now = int(time.time()) * 1000
+    fields = dict(name=name, from_ms=now - 3 * 86400000, until_ms=now)
+    first = w.client.schedule("BackfillSchedule", idempotency_key="once", **fields)
+    w.direct("schedule", "update", name, "--cron", "@yearly")
+    second = w.client.schedule("BackfillSchedule", idempotency_key="once", **fields)
+    c.check("backfill: the same key gives the first answer", first.ticks == second.ticks == 3 and
+            list(first.outcomes) == list(second.outcomes) and w.ticks(name) == 3, second)
+    for what, other in (("another range", dict(fields, until_ms=now - 86400000)),
+                        ("another policy", dict(fields, ignore_overlap=True))):
+        try:
+            got = w.client.schedule("BackfillSchedule", idempotency_key="once", **other)
+        except grpc.RpcError as e:
+            got = rpc.code_of(e)
+        c.equal(f"backfill: the same key with {what}", got, "ALREADY_EXISTS")
+    name = w.schedule()
+    fields["name"] = name
+    for _ in range(2):
+        w.client.schedule("BackfillSchedule", **fields)
+    c.equal("backfill: without a key each call runs the ticks", w.ticks(name), 6)
+    code, out, err = w.cluster.cli("schedule", "backfill", name, "--from", "72h", "--until", "0s",
+                                   "--idempotency-key", "cli", "-o", "json")
+    c.check("backfill: --idempotency-key", code == 0 and json.loads(out)["ticks"] == 3, err)
+
+
+if __name__ == "__main__":
+    world = World()
+    checks.run(test_table_is_whole, *checks.bind(
+        world, test_cut_once, test_cut_always, test_not_sent_twice, test_secret,
+        test_another_of_the_name, test_refusals_are_no_success, test_batch, test_backfill_key))

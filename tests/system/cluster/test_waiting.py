@@ -1,0 +1,68 @@
+#!/usr/bin/python3
+"""A node that waits says why.
+
+Goal: every few seconds a node that takes no part in its cluster yet says what it waits for, with
+the peers that do not answer and the last error of each; one that serves says nothing. Method: real
+processes whose peers are killed, or that nobody has added.
+"""
+import pathlib
+import signal
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+
+import checks  # noqa: E402
+from cluster import Cluster, silent_address  # noqa: E402
+
+
+def says(node, before, *words):
+    """All words in one line that was written since."""
+    return checks.wait_for(lambda: any(all(w in line for w in words)
+                                       for line in node.log()[before:].splitlines()), 20)
+
+
+def test_no_majority(c):
+    w = Cluster(3, workers=False)
+    left, *away = w.nodes
+    c.check("nobody waits in a cluster that works",
+            all("takes no part" not in n.log() for n in w.nodes))
+    for n in away:
+        n.kill(signal.SIGKILL)
+    before = len(left.log())
+    c.check("it waits for a leader", says(left, before, "waits", "for a leader"), left.log()[-900:])
+    for n in away:
+        c.check(f"node {n.id} is named with its error", says(
+            left, before, "a peer does not answer", f"peer={n.id}", n.peer_address, "refused"),
+            left.log()[-900:])
+    before = len(left.log())
+    c.check("and says so again", says(left, before, "waits", "for a leader"), left.log()[-900:])
+    away[0].start()
+    c.require("it has a leader again", checks.wait_for(w.leader, 15))
+    w.stop()
+
+
+def test_not_added(c):
+    w = Cluster(1, workers=False, room=1)
+    node = w.new_node(2)
+    dead = silent_address()
+    live = w.nodes[0].address
+    code = w.cli("cluster", "add", "7", silent_address())[0]
+    c.equal("a machine that is not up yet", code, 0)
+    node.join = f"{dead},{live}"
+    node.start()
+    c.check("a node that joins says what it waits for", says(
+        node, 0, "waits for the cluster that it joins", "another change is open"), node.log()[-900:])
+    c.check("and what each address answers", says(node, 0, "asked to join", dead, "refused") and
+            says(node, 0, "asked to join", live, "answers"), node.log()[-900:])
+    node.kill(signal.SIGKILL)
+    # Its identity is written, nobody has added it, and it is started without --join.
+    node.join, node.flags = None, ["--bootstrap=false"]
+    before = len(node.log())
+    node.start()
+    c.check("a node that nobody adds says so", says(node, before, "waits", "node.advertise_peer",
+                                                    node.peer_address), node.log()[-900:])
+    w.stop()
+
+
+if __name__ == "__main__":
+    checks.run(test_no_majority, test_not_added)

@@ -1,0 +1,556 @@
+/* Queues: their limits in the state machine, and which job the planner takes next. Method: commands
+ * applied one by one, on a worker that has room for everything; the state is opened anew in
+ * between. */
+#include "base/rand.h"
+#include "unit/core/fsm/fsm_fixture.h"
+#include "core/scheduler/sched.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define SLOTS 10000
+#define COMPLETED CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED
+#define FIELD(n) (1U << (n))
+#define ALL (FIELD(3) | FIELD(4) | FIELD(5) | FIELD(6) | FIELD(7))
+#define PAUSE FIELD(9)
+
+struct job {
+    const char *queue, *key, *unique, *idempotency_key;
+    int64_t head_start_ms;
+    bool refuse;
+};
+
+static char *text(const char *s) {
+    return (char *) (uintptr_t) (s ? s : "");
+}
+
+static void begin(struct fixture *x) {
+    fixture_init(x, NULL);
+    x->now_ms = 1000000;
+    assert_int_equal(fixture_do(x, cmd_set_feature_level(2, x->now_ms)), FSM_OK);
+    assert_int_equal(fixture_register(x, "w1", 7, SLOTS), FSM_OK);
+}
+
+static void reopen(struct fixture *x) {
+    fsm_check_invariants(x->f);
+    assert_int_equal(fsm_write_back(x->f), 0);
+    fixture_reopen(x);
+    fsm_check_invariants(x->f);
+}
+
+static void done(struct fixture *x) {
+    reopen(x);
+    fixture_done(x);
+}
+
+static enum fsm_code submit_as(struct fixture *x, struct job j) {
+    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    uint8_t packed[256];
+
+    spec.limit_key = text(j.key);
+    spec.head_start_ms = j.head_start_ms;
+    unique.key = text(j.unique);
+    unique.on_conflict = j.refuse ? CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE
+                                  : CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_EXISTING;
+    spec.unique = j.unique ? &unique : NULL;
+    item.spec.data = packed;
+    item.spec.len = chronos__v1__job_spec__pack(&spec, packed);
+    item.queue = text(j.queue ? j.queue : "q");
+    item.idempotency_key = text(j.idempotency_key);
+    body.items = items;
+    body.n_items = 1;
+    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
+    c.submit_job = &body;
+    return fixture_do(x, fixture_encode(&c, x->now_ms));
+}
+
+static uint64_t submit(struct fixture *x, struct job j) {
+    assert_int_equal(submit_as(x, j), FSM_OK);
+    return x->out->results[0].job_seq;
+}
+
+static enum fsm_code set(struct fixture *x, uint32_t fields, struct fsm_queue_limits l) {
+    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SetQueue m = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    m.name = text("q");
+    m.fields = fields;
+    m.max_running = l.max_running;
+    m.max_running_per_key = l.max_running_per_key;
+    m.fair = l.fair;
+    m.max_pending = l.max_pending;
+    m.rate_starts = l.rate_starts;
+    m.rate_period_ms = l.rate_period_ms;
+    m.paused = l.paused;
+    m.paused_until_ms = l.paused_until_ms;
+    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
+    c.set_queue = &m;
+    return fixture_do(x, fixture_encode(&c, x->now_ms));
+}
+
+static void limit(struct fixture *x, struct fsm_queue_limits l) {
+    assert_int_equal(set(x, ALL, l), FSM_OK);
+}
+
+/* What the planner takes next, without giving it to anybody; 0: nothing. */
+static uint64_t next(struct fixture *x) {
+    const struct sched_liveness live = {.now_ms = x->now_ms};
+    Chronos__Internal__V1__AssignJobItem item;
+    struct sched *s = NULL;
+    uint64_t plan = 0, seq = 0;
+    size_t n = 0;
+
+    assert_int_equal(sched_new(&s), 0);
+    assert_int_equal(sched_plan(s, x->f, &live, &item, 1, &n, &plan), 0);
+    if (n > 0) {
+        seq = item.job_seq;
+        sched_plan_done(s, plan);
+        fsm_lines_give_back(x->f, seq);
+    }
+    (void) sched_free(s);
+    return seq;
+}
+
+/* Start what is next; 0: nothing. */
+static uint64_t start(struct fixture *x) {
+    uint64_t seq = next(x);
+
+    if (seq > 0)
+        assert_int_equal(fixture_assign(x, seq, "w1", 7), FSM_OK);
+    return seq;
+}
+
+static void end(struct fixture *x, uint64_t seq) {
+    assert_int_equal(fixture_update(x, seq, fsm_job_find(x->f, seq)->fencing_token, COMPLETED),
+                     FSM_OK);
+}
+
+/* ---- order ----------------------------------------------------------------------------------- */
+
+/* Goal: a job goes before all that were submitted up to its head start earlier, over all queues,
+ * and a negative one behind what comes later. */
+static void test_head_start(void **state) {
+    struct fixture x;
+    uint64_t want[5];
+
+    (void) state;
+    begin(&x);
+    want[1] = submit(&x, (struct job){0});
+    x.now_ms += 1000;
+    want[4] = submit(&x, (struct job){.head_start_ms = -5000});
+    x.now_ms += 1000;
+    want[0] = submit(&x, (struct job){.queue = "other", .head_start_ms = 3000});
+    want[2] = submit(&x, (struct job){.head_start_ms = 1000});
+    x.now_ms += 2000;
+    want[3] = submit(&x, (struct job){.queue = "other"});
+    reopen(&x);
+    for (size_t i = 0; i < ARRAY_LEN(want); i++)
+        assert_int_equal(start(&x), want[i]);
+    done(&x);
+}
+
+/* Goal: in a fair queue keys take turns, whoever submitted how much; urgent jobs go first within
+ * their key only. */
+static void test_fair(void **state) {
+    struct fixture x;
+    uint64_t a[4], b[2], c;
+
+    (void) state;
+    begin(&x);
+    for (int i = 0; i < 3; i++)
+        a[i] = submit(&x, (struct job){.key = "a"});
+    for (int i = 0; i < 2; i++)
+        b[i] = submit(&x, (struct job){.key = "b"});
+    a[3] = submit(&x, (struct job){.key = "a", .head_start_ms = 60000});
+    assert_int_equal(next(&x), a[3]);
+    limit(&x, (struct fsm_queue_limits){.fair = true, .max_running = 1});
+    assert_int_equal(start(&x), a[3]);
+    assert_int_equal(start(&x), 0);
+    end(&x, a[3]);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(start(&x), b[i]);
+        end(&x, b[i]);
+        assert_int_equal(start(&x), a[i]);
+        end(&x, a[i]);
+    }
+    limit(&x, (struct fsm_queue_limits){.fair = true});
+    assert_int_equal(start(&x), a[2]);
+    a[0] = submit(&x, (struct job){.key = "a"});
+    c = submit(&x, (struct job){.key = "c"});
+    assert_int_equal(start(&x), c); /* it has nothing running, a has */
+    assert_int_equal(start(&x), a[0]);
+    done(&x);
+}
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+/* Goal: with a limit of 2 there are never 3, even when a leader asks for it; what waits for it is
+ * in nobody's way; the limit holds after the state was opened anew, and goes when it is taken back.
+ */
+static void test_max_running(void **state) {
+    struct fixture x;
+    uint64_t j[4], other;
+
+    (void) state;
+    begin(&x);
+    limit(&x, (struct fsm_queue_limits){.max_running = 2});
+    for (size_t i = 0; i < ARRAY_LEN(j); i++)
+        j[i] = submit(&x, (struct job){0});
+    other = submit(&x, (struct job){.queue = "other"});
+    assert_int_equal(start(&x), j[0]);
+    assert_int_equal(start(&x), j[1]);
+    reopen(&x);
+    assert_int_equal(fixture_assign(&x, j[2], "w1", 7), FSM_QUEUE_CLOSED);
+    assert_int_equal(start(&x), other);
+    assert_int_equal(start(&x), 0);
+    end(&x, j[0]);
+    assert_int_equal(start(&x), j[2]);
+    assert_int_equal(fixture_assign(&x, j[3], "w1", 7), FSM_QUEUE_CLOSED);
+    limit(&x, (struct fsm_queue_limits){0});
+    assert_int_equal(start(&x), j[3]);
+    assert_int_equal(fsm_queue_find(x.f, "q")->running, 3);
+    done(&x);
+}
+
+/* Goal: a key has no more running than it may, others pass it, and jobs without a key have no such
+ * limit. */
+static void test_per_key(void **state) {
+    struct fixture x;
+    uint64_t a[2], b, none[2];
+
+    (void) state;
+    begin(&x);
+    limit(&x, (struct fsm_queue_limits){.max_running_per_key = 1});
+    a[0] = submit(&x, (struct job){.key = "a"});
+    a[1] = submit(&x, (struct job){.key = "a"});
+    b = submit(&x, (struct job){.key = "b"});
+    none[0] = submit(&x, (struct job){0});
+    none[1] = submit(&x, (struct job){0});
+    assert_int_equal(start(&x), a[0]);
+    assert_int_equal(start(&x), b);
+    assert_int_equal(start(&x), none[0]);
+    assert_int_equal(start(&x), none[1]);
+    assert_int_equal(start(&x), 0);
+    reopen(&x);
+    assert_int_equal(fixture_assign(&x, a[1], "w1", 7), FSM_QUEUE_CLOSED);
+    end(&x, b);
+    assert_int_equal(start(&x), 0);
+    end(&x, a[0]);
+    assert_int_equal(start(&x), a[1]);
+    done(&x);
+}
+
+/* Goal: within any period no more start than the rate says, and what may start does, nearly as many
+ * as that. Method: drawn rates; time goes on by drawn steps, with everything started that can be;
+ * the instants are counted by hand. */
+static void test_rate(void **state) {
+    struct rng rng = rng_seed(17);
+
+    (void) state;
+    print_message("seed 17\n");
+    for (int round = 0; round < 30; round++) {
+        const int64_t period_ms = (int64_t) rng_range(&rng, 1000, 60000);
+        const uint32_t starts = (uint32_t) rng_range(&rng, 1, 20);
+        int64_t at[600], began_ms;
+        struct fixture x;
+        size_t n = 0;
+
+        begin(&x);
+        limit(&x, (struct fsm_queue_limits){.rate_starts = starts, .rate_period_ms = period_ms});
+        for (size_t i = 0; i < ARRAY_LEN(at); i++)
+            (void) submit(&x, (struct job){0});
+        began_ms = x.now_ms;
+        while (n < ARRAY_LEN(at)) {
+            while (n < ARRAY_LEN(at) && start(&x) > 0) {
+                at[n] = x.now_ms;
+                assert_true(n < starts || at[n] - at[n - starts] >= period_ms);
+                n++;
+            }
+            if (rng_chance(&rng, 20))
+                reopen(&x);
+            x.now_ms += (int64_t) rng_range(&rng, 1, (uint64_t) MAX(period_ms / 20, 1));
+        }
+        assert_true(x.now_ms - began_ms <=
+                    ((int64_t) (ARRAY_LEN(at) / starts) + 1) * (period_ms + period_ms / 8 + 34));
+        done(&x);
+    }
+}
+
+/* Goal: the planner knows when a rate or a pause lets the next one start, and not before: at that
+ * instant it does. */
+static void test_wakes(void **state) {
+    const struct sched_liveness live = {.now_ms = 0};
+    Chronos__Internal__V1__AssignJobItem item;
+    struct sched_liveness now = live;
+    struct sched *s = NULL;
+    struct fixture x;
+    uint64_t plan = 0;
+    size_t n = 0;
+
+    (void) state;
+    begin(&x);
+    limit(&x, (struct fsm_queue_limits){.rate_starts = 1, .rate_period_ms = 10000});
+    (void) submit(&x, (struct job){0});
+    (void) submit(&x, (struct job){0});
+    assert_int_equal(start(&x), 1);
+    assert_int_equal(sched_new(&s), 0);
+    for (int i = 0; i < 2; i++) {
+        now.now_ms = x.now_ms;
+        assert_int_equal(sched_plan(s, x.f, &now, &item, 1, &n, &plan), 0);
+        assert_int_equal(n, 0);
+        assert_in_range(sched_wake_ms(s), x.now_ms + 1, x.now_ms + 11000);
+        x.now_ms = sched_wake_ms(s) - 1;
+        assert_int_equal(fixture_assign(&x, 2, "w1", 7), FSM_QUEUE_CLOSED);
+        x.now_ms++;
+        assert_int_equal(next(&x), 2);
+        if (i == 0)
+            assert_int_equal(
+                set(&x, PAUSE,
+                    (struct fsm_queue_limits){.paused = true, .paused_until_ms = x.now_ms + 500}),
+                FSM_OK);
+    }
+    assert_int_equal(start(&x), 2);
+    (void) sched_free(s);
+    done(&x);
+}
+
+/* Goal: a pause holds until it is lifted, and leaves the other settings alone. */
+static void test_pause(void **state) {
+    struct fixture x;
+
+    (void) state;
+    begin(&x);
+    limit(&x, (struct fsm_queue_limits){.max_running = 1});
+    (void) submit(&x, (struct job){0});
+    (void) submit(&x, (struct job){0});
+    assert_int_equal(set(&x, PAUSE, (struct fsm_queue_limits){.paused = true}), FSM_OK);
+    reopen(&x);
+    assert_int_equal(start(&x), 0);
+    assert_int_equal(fixture_assign(&x, 1, "w1", 7), FSM_QUEUE_CLOSED);
+    assert_int_equal(set(&x, PAUSE, (struct fsm_queue_limits){0}), FSM_OK);
+    assert_int_equal(start(&x), 1);
+    assert_int_equal(start(&x), 0);
+    done(&x);
+}
+
+/* Goal: a full queue takes no submit, others do; it takes one again when one has started. */
+static void test_max_pending(void **state) {
+    struct fixture x;
+
+    (void) state;
+    begin(&x);
+    limit(&x, (struct fsm_queue_limits){.max_pending = 2});
+    (void) submit(&x, (struct job){0});
+    (void) submit(&x, (struct job){0});
+    reopen(&x);
+    assert_int_equal(submit_as(&x, (struct job){0}), FSM_QUEUE_FULL);
+    (void) submit(&x, (struct job){.queue = "other"});
+    assert_int_equal(start(&x), 1);
+    (void) submit(&x, (struct job){0});
+    assert_int_equal(submit_as(&x, (struct job){0}), FSM_QUEUE_FULL);
+    done(&x);
+}
+
+/* Goal: a queue of which nothing is left to know has no record, settings that cannot be are
+ * refused, and so is one more than there may be. */
+static void test_settings(void **state) {
+    struct fixture x;
+
+    (void) state;
+    begin(&x);
+    limit(&x, (struct fsm_queue_limits){.max_running = 1, .fair = true});
+    assert_int_equal(set(&x, FIELD(3), (struct fsm_queue_limits){0}), FSM_OK);
+    assert_true(fsm_queue_find(x.f, "q")->limits.fair);
+    assert_int_equal(set(&x, FIELD(7), (struct fsm_queue_limits){.rate_starts = 1}), FSM_REFUSED);
+    assert_int_equal(set(&x, FIELD(5), (struct fsm_queue_limits){0}), FSM_OK);
+    assert_null(fsm_queue_find(x.f, "q"));
+    done(&x);
+}
+
+/* ---- unique ---------------------------------------------------------------------------------- */
+
+/* Goal: while a job with the key has not ended there is no second one: its id, or a refusal.
+ * Whoever repeats a call gets the answer of the first time, also when that job has ended. */
+static void test_unique(void **state) {
+    struct fixture x;
+    uint64_t first;
+
+    (void) state;
+    begin(&x);
+    first = submit(&x, (struct job){.unique = "backup"});
+    reopen(&x);
+    assert_int_equal(submit_as(&x, (struct job){.unique = "backup", .refuse = true}),
+                     FSM_UNIQUE_TAKEN);
+    assert_int_equal(x.out->results[0].job_seq, first);
+    assert_int_equal(submit_as(&x, (struct job){.unique = "backup", .idempotency_key = "call"}),
+                     FSM_EXISTING);
+    assert_int_equal(x.out->results[0].job_seq, first);
+    assert_int_equal(start(&x), first);
+    assert_int_equal(submit_as(&x, (struct job){.unique = "backup"}), FSM_EXISTING);
+    end(&x, first);
+    reopen(&x);
+    assert_int_equal(submit_as(&x, (struct job){.unique = "backup", .idempotency_key = "call"}),
+                     FSM_EXISTING);
+    assert_int_equal(x.out->results[0].job_seq, first);
+    assert_true(submit(&x, (struct job){.unique = "backup"}) > first);
+    done(&x);
+}
+
+/* ---- against a slow planner ------------------------------------------------------------------ */
+
+#define JOBS_MAX 400
+#define KEYS 4
+
+struct known {
+    int64_t at_ms; /* its submit less its head start */
+    int queue, key;
+    int state; /* 0 ended, 1 waits, 2 runs */
+};
+
+static const char *const queue_names[] = {"q", "other"};
+static const char *const key_names[] = {"", "a", "b", "c"};
+
+static uint32_t running(const struct known *jobs, uint64_t count, int queue, int key) {
+    uint32_t n = 0;
+
+    for (uint64_t i = 1; i <= count; i++)
+        n += jobs[i].state == 2 && jobs[i].queue == queue && (key < 0 || jobs[i].key == key);
+    return n;
+}
+
+/* By looking at all jobs; "other" has no limits. */
+static uint64_t best(const struct known *jobs, uint64_t count, const struct fsm_queue_limits *l) {
+    bool closed = l->max_running > 0 && running(jobs, count, 0, -1) >= l->max_running;
+    uint64_t found = 0;
+
+    for (uint64_t i = 1; i <= count; i++) {
+        const struct known *j = &jobs[i];
+
+        if (j->state != 1 || (j->queue == 0 && closed) ||
+            (j->queue == 0 && j->key > 0 && l->max_running_per_key > 0 &&
+             running(jobs, count, 0, j->key) >= l->max_running_per_key))
+            continue;
+        if (found == 0 || j->at_ms < jobs[found].at_ms)
+            found = i;
+    }
+    return found;
+}
+
+/* Goal: whatever the limits, the planner takes the oldest job that may start, and apply agrees.
+ * Method: drawn submits, ends, limits and restarts; each choice is compared with a look at all. */
+static void test_against_all(void **state) {
+    struct rng rng = rng_seed(23);
+
+    (void) state;
+    print_message("seed 23\n");
+    for (int round = 0; round < 20; round++) {
+        struct fsm_queue_limits l = {0};
+        struct known jobs[JOBS_MAX + 1];
+        struct fixture x;
+        uint64_t count = 0;
+
+        begin(&x);
+        while (count < JOBS_MAX) {
+            uint64_t what = rng_below(&rng, 100), want, seq;
+
+            x.now_ms += (int64_t) rng_below(&rng, 3);
+            if (what < 45) {
+                struct known *j = &jobs[++count];
+                int64_t head_ms = rng_chance(&rng, 200) ? (int64_t) rng_below(&rng, 100) - 50 : 0;
+
+                *j = (struct known){.at_ms = x.now_ms - head_ms,
+                                    .queue = (int) rng_below(&rng, 2),
+                                    .key = (int) rng_below(&rng, KEYS),
+                                    .state = 1};
+                assert_int_equal(submit(&x, (struct job){.queue = queue_names[j->queue],
+                                                         .key = key_names[j->key],
+                                                         .head_start_ms = head_ms}),
+                                 count);
+            } else if (what < 75) {
+                want = best(jobs, count, &l);
+                assert_int_equal(start(&x), want);
+                jobs[want].state = 2;
+            } else if (what < 95 && count > 0) {
+                seq = rng_range(&rng, 1, count);
+                if (jobs[seq].state == 2)
+                    end(&x, seq);
+                else if (jobs[seq].state == 1)
+                    assert_int_equal(fixture_do(&x, cmd_cancel(seq, x.now_ms)), FSM_OK);
+                jobs[seq].state = 0;
+            } else if (what < 98) {
+                l.max_running = (uint32_t) rng_below(&rng, 6);
+                l.max_running_per_key = (uint32_t) rng_below(&rng, 3);
+                limit(&x, l);
+            } else {
+                reopen(&x);
+            }
+        }
+        done(&x);
+    }
+}
+
+/* The job that an offer starts; 0: none. */
+static uint64_t offer(struct fixture *x, uint32_t newest) {
+    return fixture_do(x, cmd_offer(newest, "w1", 7, x->now_ms)) == FSM_OK
+               ? x->out->results[0].job_seq
+               : 0;
+}
+
+/* An offer starts a job only when the planner could have chosen no other. */
+static void test_offers(void **state) {
+    struct fixture x;
+    uint64_t first, second;
+
+    (void) state;
+    begin(&x);
+    first = submit(&x, (struct job){0});
+    assert_int_equal(offer(&x, 1), 0); /* nodes of level 2 would see no job in it */
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    second = submit(&x, (struct job){0});
+    assert_int_equal(offer(&x, 1), 0); /* the first waits ahead */
+    assert_int_equal(offer(&x, 3), 0);
+    assert_int_equal(offer(&x, UINT32_MAX), 0);
+    assert_int_equal(offer(&x, 2), first);
+    assert_int_equal(offer(&x, 1), second);
+    assert_int_equal(offer(&x, 1), 0);
+
+    first = submit(&x, (struct job){0});
+    second = submit(&x, (struct job){.head_start_ms = 1});
+    assert_int_equal(offer(&x, 2), 0);
+    assert_int_equal(start(&x), second);
+    assert_int_equal(start(&x), first);
+
+    limit(&x, (struct fsm_queue_limits){.fair = true, .max_running = 5});
+    first = submit(&x, (struct job){.key = "a"});
+    second = submit(&x, (struct job){.key = "b"});
+    assert_int_equal(offer(&x, 2), 0);
+    assert_int_equal(fixture_assign(&x, first, "w1", 7), FSM_OK);
+    assert_int_equal(offer(&x, 1), 0); /* five run */
+    limit(&x, (struct fsm_queue_limits){0});
+    reopen(&x);
+    assert_int_equal(offer(&x, 1), second);
+    done(&x);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_offers),      cmocka_unit_test(test_head_start),
+        cmocka_unit_test(test_fair),        cmocka_unit_test(test_max_running),
+        cmocka_unit_test(test_per_key),     cmocka_unit_test(test_rate),
+        cmocka_unit_test(test_wakes),       cmocka_unit_test(test_pause),
+        cmocka_unit_test(test_max_pending), cmocka_unit_test(test_settings),
+        cmocka_unit_test(test_unique),      cmocka_unit_test(test_against_all),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

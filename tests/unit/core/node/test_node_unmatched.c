@@ -1,0 +1,76 @@
+/* The alarm for jobs that ask for a worker which is not there. */
+#include "unit/core/fsm/log_commands.h"
+#include "unit/core/node/node_stream.h"
+#include "unit/core/node/node_world.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "core/controllers/duties.h"
+
+/* require: "gpu", as it is encoded */
+static const uint8_t wants_gpu[] = {0xe2, 0x01, 3, 'g', 'p', 'u'};
+
+static const char *alarm_at(const struct node_world *w, unsigned slot) {
+    return unmatched_duty.alarm(w->nodes[slot].replica);
+}
+
+static void submit_picky(struct node_world *w, unsigned slot) {
+    struct answer a;
+
+    assert_int_equal(
+        node_world_propose(w, slot, log_submit_for(slice_of(wants_gpu, sizeof(wants_gpu)), "", 1),
+                           0, MONO_NEVER, &a),
+        0);
+    node_world_run(w, 100);
+    assert_int_equal(a.status, REPLICA_OK);
+}
+
+/* Goal: it comes after a minute and not before, names the oldest job, how many there are and what
+ * is missing, and goes when the last of them is gone. Method: a worker without labels, and
+ * simulated time. */
+static void test_comes_and_goes(void **state) {
+    struct node_world w;
+    struct stream s;
+    struct answer a;
+    unsigned lead;
+
+    (void) state;
+    lead = node_world_begin(&w, 3);
+    stream_open(&s, w.nodes[lead].replica);
+    stream_hello(&s, "w", 1, 4);
+    node_world_settle(&w);
+    submit_picky(&w, lead);
+    submit_picky(&w, lead);
+    for (uint64_t second = 1; second <= 63; second++) {
+        stream_beat(&s, second);
+        node_world_run(&w, 1000);
+        if (second < 56)
+            assert_string_equal(alarm_at(&w, lead), "");
+    }
+    assert_string_equal(alarm_at(&w, lead),
+                        "no_worker: job j11 and 1 more wait for a worker with "
+                        "'gpu': none of the 1 that are connected has that");
+    assert_string_equal(alarm_at(&w, (lead + 1) % 3), "");
+    for (uint64_t seq = 1; seq <= 2; seq++) {
+        Chronos__Internal__V1__CancelJobItem item = CHRONOS__INTERNAL__V1__CANCEL_JOB_ITEM__INIT;
+
+        item.job_seq = seq;
+        assert_int_equal(node_world_propose(&w, lead, COMMAND_OF(CANCEL_JOB, CancelJob, item, 0), 0,
+                                            MONO_NEVER, &a),
+                         0);
+        node_world_run(&w, 2000);
+    }
+    assert_string_equal(alarm_at(&w, lead), "");
+    stream_close(&s);
+    node_world_close(&w);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_comes_and_goes)};
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

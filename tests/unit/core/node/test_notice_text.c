@@ -1,0 +1,168 @@
+/* What messages look like.
+ *
+ * Goal: whatever users write stays text: JSON that a strict parser reads back, below 20 KB, with
+ * nothing that means something to Slack. Method: texts and output made to do harm, read back with
+ * another library. */
+#include "core/controllers/notice_text.h"
+
+#include "lib/codec/json_quote.h"
+#include "core/fsm/fsm.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+
+#include <cmocka.h>
+#include <jansson.h>
+
+#include "chronos/v1/notify_service.pb-c.h"
+
+#define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
+
+static char *text(const char *s) {
+    return (char *) (uintptr_t) s;
+}
+
+/* The body, parsed; *ret borrows from @a. */
+static json_t *write_as(Chronos__V1__NotifierFormat format,
+                        const Chronos__Internal__V1__NoticeRecord *x, struct arena *a,
+                        struct env_message *ret) {
+    Chronos__Internal__V1__NotifierRecord n = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
+
+    n.format = (uint32_t) format;
+    n.address = text("https://example.com/x");
+    n.secret = text("whsec_1");
+    n.old_secret = text("whsec_0");
+    n.old_until_ms = 5000;
+    assert_int_equal(notice_write(&n, x, 4000, 0, a, ret), 0);
+    assert_true(ret->body.len <= NOTICE_BODY_BYTES_MAX);
+    return json_loadb((const char *) ret->body.data, ret->body.len, 0, NULL);
+}
+
+static Chronos__Internal__V1__NoticeRecord failed(void) {
+    Chronos__Internal__V1__NoticeRecord x = CHRONOS__INTERNAL__V1__NOTICE_RECORD__INIT;
+
+    x.event = FSM_NOTICE_BROKEN;
+    x.at_ms = 1700000000000;
+    x.index = 77;
+    x.ordinal = 2;
+    x.job_seq = 5;
+    x.job_name = text("a \"b\"\n\\ <!channel> \xff");
+    x.state = CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED;
+    x.failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
+    x.exit_code = 7;
+    x.attempt = 3;
+    x.queue = text("default");
+    return x;
+}
+
+static const char *member(json_t *o, const char *name) {
+    return json_string_value(json_object_get(o, name));
+}
+
+static void test_webhook(void **state) {
+    Chronos__Internal__V1__NoticeRecord x = failed();
+    static uint8_t output[6000];
+    struct env_message m;
+    struct arena a;
+    json_t *o, *data;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    memset(output, 0x1b, sizeof(output)); /* each takes six bytes */
+    memcpy(output + sizeof(output) - 3, "end", 3);
+    x.output = (ProtobufCBinaryData){.len = sizeof(output), .data = output};
+    o = write_as(FORMAT(WEBHOOK), &x, &a, &m);
+    assert_non_null(o);
+    assert_string_equal(m.id, "msg_77_2");
+    assert_string_equal(m.secrets, "whsec_1 whsec_0");
+    assert_string_equal(member(o, "type"), "job.broken");
+    assert_string_equal(member(o, "timestamp"), "2023-11-14T22:13:20Z");
+    data = json_object_get(o, "data");
+    assert_string_equal(member(data, "job_name"), "a \"b\"\n\\ <!channel> \xef\xbf\xbd");
+    assert_string_equal(member(data, "why"), "exit code 7");
+    assert_string_equal(member(data, "failure_reason"), "EXIT_CODE");
+    assert_int_equal(json_integer_value(json_object_get(data, "exit_code")), 7);
+    assert_int_equal(json_integer_value(json_object_get(data, "attempt")), 3);
+    assert_string_equal(member(data, "output") + strlen(member(data, "output")) - 3, "end");
+    json_decref(o);
+    arena_done(&a);
+}
+
+static void test_slack(void **state) {
+    Chronos__Internal__V1__NoticeRecord x = failed();
+    struct env_message m;
+    struct arena a;
+    const char *said;
+    json_t *o;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    x.output = (ProtobufCBinaryData){.len = 12, .data = (uint8_t *) text("``` <!here>&")};
+    o = write_as(FORMAT(SLACK), &x, &a, &m);
+    assert_non_null(o);
+    assert_string_equal(m.secrets, "");
+    said = member(o, "text");
+    assert_null(strstr(said, "<!"));
+    assert_non_null(strstr(said, "&lt;!channel&gt;"));
+    assert_non_null(strstr(said, "```\n''' &lt;!here&gt;&amp;\n```"));
+    json_decref(o);
+    arena_done(&a);
+}
+
+static void test_mail(void **state) {
+    Chronos__Internal__V1__NoticeRecord x = failed();
+    struct env_message m;
+    struct arena a;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    assert_null(write_as(FORMAT(EMAIL), &x, &a, &m));
+    assert_null(m.url);
+    assert_string_equal(m.to, "https://example.com/x");
+    assert_non_null(strstr(m.subject, "has failed"));
+    arena_done(&a);
+}
+
+/* Each sequence of UTF-8 that is none, and what is cut. */
+static void test_json_quote(void **state) {
+    static const struct {
+        const char *in, *out;
+        size_t max;
+        bool head;
+    } cases[] = {
+        {"a\"\\\n\t\r\x01\x7f", "\"a\\\"\\\\\\n\\t\\r\\u0001\\u007f\"", 99, true},
+        {"\xc3\xa4\xe2\x82\xac\xf0\x9f\x98\x80", "\"\xc3\xa4\xe2\x82\xac\xf0\x9f\x98\x80\"", 99,
+         true},
+        {"\xc0\x80\xed\xa0\x80", "\"\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\"",
+         99, true},
+        {"\xf4\x90\x80\x80", "\"\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\"", 99, true},
+        {"ab\xc3", "\"ab\xef\xbf\xbd\"", 99, true},
+        {"ab\xc3\xa4", "\"ab\"", 3, true},
+        {"ab\xc3\xa4z", "\"\xc3\xa4z\"", 3, false},
+        {"\n\nz", "\"\\nz\"", 3, false},
+        {"", "\"\"", 3, false},
+    };
+    struct buf b;
+
+    (void) state;
+    buf_init(&b, 1024);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        buf_clear(&b);
+        assert_int_equal(
+            json_quote(&b, slice_of(cases[i].in, strlen(cases[i].in)), cases[i].max, cases[i].head),
+            0);
+        assert_int_equal(buf_append(&b, "", 1), 0);
+        assert_string_equal((const char *) b.data, cases[i].out);
+    }
+    buf_done(&b);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_webhook), cmocka_unit_test(test_slack),
+                                       cmocka_unit_test(test_mail),
+                                       cmocka_unit_test(test_json_quote)};
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,312 @@
+/* Messages to other servers: signatures, mails, and what libcurl is told.
+ *
+ * Goal: a receiver gets what was sent, signed as published; what it answers is understood; nothing
+ * is followed, and nothing is connected to that the guard refuses. Method: a small receiver on
+ * loopback, in the test's own loop. No other address is ever tried: names are resolved by an option
+ * of libcurl. */
+#include "net/outbound/sender.h"
+
+#include "net/outbound/sender_mail.h"
+#include "platform/crypto/sender_sign.h"
+
+#include "unit/platform/os_test.h"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+
+/* ---- without a network ----------------------------------------------------------------------- */
+
+/* By `openssl dgst -sha256 -mac HMAC -macopt hexkey:...` over "msg_1.1700000000.{"a":1}". */
+#define SECRET_1 "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
+#define SECRET_2 "whsec_ZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXp7"
+#define SIGNED_1 "v1,AMaOha7DUT/0J0JMycRuYOBSvbx3WtwLd2khXXbaVj4="
+#define SIGNED_2 "v1,uKqcym/DIyI6bA20KR6tnnVrb67on+Wu7eRLJPV/OqY="
+
+static const char body[] = "{\"a\":1}";
+
+static void test_signature(void **state) {
+    char out[SENDER_SIGNATURES_BYTES], made[SENDER_SECRET_TEXT_BYTES], again[sizeof(made)];
+    struct slice text = slice_of(body, sizeof(body) - 1);
+    struct errtext why;
+
+    (void) state;
+    assert_int_equal(sender_sign(SECRET_1, "msg_1", 1700000000, text, out), 0);
+    assert_string_equal(out, SIGNED_1);
+    assert_int_equal(sender_sign(SECRET_1 " " SECRET_2, "msg_1", 1700000000, text, out), 0);
+    assert_string_equal(out, SIGNED_1 " " SIGNED_2);
+    assert_int_equal(sender_sign_make(made), 0);
+    assert_int_equal(sender_sign_make(again), 0);
+    assert_string_not_equal(made, again);
+    assert_int_equal(sender_sign_check(made, &why), 0);
+    assert_int_equal(sender_sign(made, "msg_1", 1700000000, text, out), 0);
+}
+
+static void test_secrets(void **state) {
+    static const char *const wrong[] = {
+        "secret",
+        "whsec_",
+        "whsec_AAAA",
+        "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8",
+        "whsec_%%ECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=",
+        SECRET_1 "  " SECRET_2,
+        SECRET_1 " " SECRET_1 " " SECRET_1 " " SECRET_1 " " SECRET_1,
+    };
+    struct errtext why;
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(wrong); i++)
+        if (sender_sign_check(wrong[i], &why) == 0)
+            fail_msg("\"%s\" is taken", wrong[i]);
+}
+
+/* Users' texts are encoded: no line break of theirs can begin a header or end the mail. */
+static void test_mail(void **state) {
+    const struct env_message m = {
+        .to = "ops@example.com",
+        .subject = "broken: r\xc3\xa4umen\r\nBcc: other@example.com, and long enough for two words",
+        .id = "ntc_7",
+        .at_s = 1700000000,
+        .body = {.data = (const uint8_t *) "a\r\n.\r\nQUIT", .len = 10},
+    };
+    struct buf b;
+
+    (void) state;
+    buf_init(&b, 4096);
+    assert_int_equal(sender_mail_write(&m, "chronos@example.com", &b), 0);
+    assert_int_equal(buf_append(&b, "", 1), 0);
+    assert_null(strstr((const char *) b.data, "Bcc"));
+    assert_null(strstr((const char *) b.data, "QUIT"));
+    assert_non_null(strstr((const char *) b.data, "\r\nDate: Tue, 14 Nov 2023 22:13:20 +0000\r\n"));
+    assert_non_null(strstr((const char *) b.data, "\r\nMessage-ID: <ntc_7@example.com>\r\n"));
+    assert_non_null(strstr((const char *) b.data, "\r\nSubject: =?utf-8?B?YnJva2VuOiBy"));
+    assert_non_null(strstr((const char *) b.data, "\r\n\r\nYQ0KLg0KUVVJVA==\r\n"));
+    buf_done(&b);
+}
+
+/* ---- a receiver ------------------------------------------------------------------------------ */
+
+struct receiver {
+    uv_tcp_t listener, client;
+    uv_write_t write;
+    char answer[128 * 1024];
+    char got[8192];
+    size_t got_len, answer_len;
+    unsigned connections;
+    int port;
+};
+
+struct fixture {
+    uv_loop_t loop;
+    struct receiver r;
+    struct sender *sender;
+    unsigned answers;
+    struct env_sent last;
+};
+
+static void on_alloc(uv_handle_t *h, size_t wanted, uv_buf_t *b) {
+    struct receiver *r = h->data;
+
+    (void) wanted;
+    *b = uv_buf_init(r->got + r->got_len, (unsigned) (sizeof(r->got) - 1 - r->got_len));
+}
+
+static void on_written(uv_write_t *w, int status) {
+    struct receiver *r = w->data;
+
+    (void) status;
+    if (!uv_is_closing((uv_handle_t *) &r->client))
+        uv_close((uv_handle_t *) &r->client, NULL);
+}
+
+static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b) {
+    struct receiver *r = s->data;
+    uv_buf_t out = uv_buf_init(r->answer, (unsigned) r->answer_len);
+
+    (void) b;
+    if (n <= 0)
+        return;
+    r->got_len += (size_t) n;
+    r->got[r->got_len] = '\0';
+    if (!strstr(r->got, "\r\n\r\n") || (strncmp(r->got, "POST", 4) == 0 && !strstr(r->got, body)))
+        return;
+    r->write.data = r;
+    assert_int_equal(uv_write(&r->write, s, &out, 1, on_written), 0);
+}
+
+static void on_connection(uv_stream_t *s, int status) {
+    struct receiver *r = s->data;
+
+    assert_int_equal(status, 0);
+    r->connections++;
+    r->got_len = 0;
+    assert_int_equal(uv_tcp_init(s->loop, &r->client), 0);
+    r->client.data = r;
+    assert_int_equal(uv_accept(s, (uv_stream_t *) &r->client), 0);
+    assert_int_equal(uv_read_start((uv_stream_t *) &r->client, on_alloc, on_read), 0);
+}
+
+static int set_up(void **state) {
+    struct fixture *f = calloc(1, sizeof(*f));
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    int len = sizeof(at);
+
+    assert_non_null(f);
+    assert_int_equal(uv_loop_init(&f->loop), 0);
+    assert_int_equal(uv_tcp_init(&f->loop, &f->r.listener), 0);
+    f->r.listener.data = &f->r;
+    assert_int_equal(uv_tcp_bind(&f->r.listener, (struct sockaddr *) &at, 0), 0);
+    assert_int_equal(uv_listen((uv_stream_t *) &f->r.listener, 8, on_connection), 0);
+    assert_int_equal(uv_tcp_getsockname(&f->r.listener, (struct sockaddr *) &at, &len), 0);
+    f->r.port = ntohs(at.sin_port);
+    *state = f;
+    return 0;
+}
+
+static int tear_down(void **state) {
+    struct fixture *f = *state;
+
+    f->sender = sender_stop(f->sender);
+    uv_close((uv_handle_t *) &f->r.listener, NULL);
+    os_test_loop_done(&f->loop);
+    free(f);
+    return 0;
+}
+
+static void begin(struct fixture *f, const char *allow) {
+    struct sender_options o = {.allow = allow, .version = "1"};
+    struct errtext why;
+    char resolve[64];
+
+    (void) snprintf(resolve, sizeof(resolve), "hook.test:%d:127.0.0.1", f->r.port);
+    o.resolve = resolve;
+    assert_int_equal(sender_new(&f->loop, &o, &f->sender, &why), 0);
+}
+
+static void on_sent(void *arg, const struct env_sent *res) {
+    struct fixture *f = arg;
+
+    f->answers++;
+    f->last = *res;
+}
+
+static bool is_answered(void *arg) {
+    return ((struct fixture *) arg)->answers > 0;
+}
+
+/* The receiver says @answer; what the sender makes of it. */
+static enum env_sent_code post(struct fixture *f, const char *host, const char *answer) {
+    struct env_sender env = sender_env(f->sender);
+    char url[64];
+    const struct env_message m = {.url = url,
+                                  .id = "msg_1",
+                                  .at_s = 1700000000,
+                                  .secrets = SECRET_1 " " SECRET_2,
+                                  .type = "application/json",
+                                  .body = slice_of(body, sizeof(body) - 1)};
+
+    (void) snprintf(url, sizeof(url), "http://%s:%d/secret-path", host, f->r.port);
+    f->answers = 0;
+    f->r.answer_len = strlen(answer);
+    memcpy(f->r.answer, answer, f->r.answer_len);
+    assert_int_equal(env.send(env.ctx, &m, on_sent, f), 0);
+    os_test_run_until(&f->loop, is_answered, f);
+    assert_null(strstr(f->last.why, "secret-path"));
+    return f->last.code;
+}
+
+#define EMPTY "Content-Length: 0\r\n\r\n"
+
+static void test_webhook(void **state) {
+    struct fixture *f = *state;
+
+    begin(f, "127.0.0.1");
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 204 No Content\r\n\r\n"), ENV_SENT_OK);
+    assert_ptr_equal(strstr(f->r.got, "POST /secret-path HTTP/1.1\r\n"), f->r.got);
+    assert_non_null(strstr(f->r.got, "\r\nwebhook-id: msg_1\r\n"));
+    assert_non_null(strstr(f->r.got, "\r\nwebhook-timestamp: 1700000000\r\n"));
+    assert_non_null(strstr(f->r.got, "\r\nwebhook-signature: " SIGNED_1 " " SIGNED_2 "\r\n"));
+    assert_non_null(strstr(f->r.got, "\r\nContent-Type: application/json\r\n"));
+    assert_string_equal(strstr(f->r.got, "\r\n\r\n") + 4, body);
+    assert_int_equal(post(f, "hook.test", "HTTP/1.1 200 OK\r\n" EMPTY), ENV_SENT_OK);
+    assert_int_equal(f->r.connections, 2);
+}
+
+static void test_answers(void **state) {
+    struct fixture *f = *state;
+    char redirect[200];
+
+    begin(f, "127.0.0.1");
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 500 No\r\n" EMPTY), ENV_SENT_FAILED);
+    assert_int_equal(f->last.retry_after_ms, 0);
+    assert_non_null(strstr(f->last.why, "answers 500"));
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 429 Slow\r\nRetry-After: 7\r\n" EMPTY),
+                     ENV_SENT_FAILED);
+    assert_int_equal(f->last.retry_after_ms, 7000);
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 400 No\r\n" EMPTY), ENV_SENT_REFUSED);
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 410 Gone\r\n" EMPTY), ENV_SENT_GONE);
+    assert_int_equal(post(f, "127.0.0.1", "no HTTP at all\r\n\r\n"), ENV_SENT_FAILED);
+    assert_int_equal(f->r.connections, 5);
+    (void) snprintf(redirect, sizeof(redirect),
+                    "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:%d/other\r\n" EMPTY,
+                    f->r.port);
+    assert_int_equal(post(f, "127.0.0.1", redirect), ENV_SENT_REFUSED);
+    assert_int_equal(f->r.connections, 6); /* it was not followed */
+}
+
+/* An answer without an end is cut off, and was an answer all the same. */
+static void test_long_answer(void **state) {
+    static char answer[100 * 1024];
+    struct fixture *f = *state;
+
+    begin(f, "127.0.0.1");
+    memset(answer, 'x', sizeof(answer) - 1);
+    memcpy(answer, "HTTP/1.1 200 OK\r\n\r\n", 19);
+    assert_int_equal(post(f, "127.0.0.1", answer), ENV_SENT_OK);
+}
+
+/* The address counts that is connected to, not how it was written. */
+static void test_guarded(void **state) {
+    static const char *const hosts[] = {"127.0.0.1", "127.1", "0x7f000001", "2130706433",
+                                        "hook.test"};
+    struct fixture *f = *state;
+
+    begin(f, NULL);
+    for (size_t i = 0; i < ARRAY_LEN(hosts); i++) {
+        assert_int_equal(post(f, hosts[i], "HTTP/1.1 200 OK\r\n" EMPTY), ENV_SENT_FAILED);
+        assert_non_null(strstr(f->last.why, "notify.allow_addresses"));
+    }
+    assert_int_equal(f->r.connections, 0);
+}
+
+/* What is under way when the node ends is given up. */
+static void test_stopped(void **state) {
+    struct fixture *f = *state;
+    struct env_sender env;
+    char url[64];
+    const struct env_message m = {.url = url};
+
+    begin(f, "127.0.0.1");
+    env = sender_env(f->sender);
+    (void) snprintf(url, sizeof(url), "http://127.0.0.1:%d/", f->r.port);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(env.send(env.ctx, &m, on_sent, f), 0);
+    f->sender = sender_stop(f->sender);
+    assert_int_equal(f->answers, 0);
+}
+
+#define NET(t) cmocka_unit_test_setup_teardown(t, set_up, tear_down)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_signature),
+        cmocka_unit_test(test_secrets),
+        cmocka_unit_test(test_mail),
+        NET(test_webhook),
+        NET(test_answers),
+        NET(test_long_answer),
+        NET(test_guarded),
+        NET(test_stopped),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
