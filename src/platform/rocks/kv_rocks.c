@@ -179,7 +179,7 @@ static int store_write(struct kv_rocks *k, struct store *s, const struct kv_op *
 }
 
 /* One column family, its memtables flushed in order: covers every write before the call. Not begun
- * into a full quota, which would stop the store for good, or abort a packaged RocksDB. */
+ * into a full quota, which would stop the store for good. */
 static int store_flush(struct kv_rocks *k, struct store *s) {
     uint64_t bytes = property(s, "rocksdb.cur-size-all-mem-tables") + FLUSH_BYTES;
     char *err = NULL;

@@ -27,12 +27,13 @@
 #define FILE_BYTES (16 * MIB)
 #define REMOVED_WINDOW 1024 /* records that follow each other */
 #define REMOVED_MANY 256    /* of them */
+#define INFO_LOG_OFF 6 /* NUM_INFO_LOG_LEVELS of rocksdb/env.h: above the level of any message */
 #define BLOOM_BITS_PER_KEY 10.0
 /* Start writing back early, so that a finished file's fsync does not queue in front of the Raft
  * log's fdatasync with megabytes. */
 #define BYTES_PER_SYNC (MIB / 2)
-/* Opening writes a manifest and an options file. Packaged builds of RocksDB abort in an assertion
- * when there is no room for them (WritableFileWriter, seen with 7.8), so it is not tried. */
+/* Opening writes a manifest and an options file. Checking for the space first gives a clearer error
+ * than RocksDB's. */
 #define OPEN_BYTES (256UL * 1024)
 
 int rocks_error_of(const char *text) {
@@ -93,9 +94,12 @@ static void set_options(rocksdb_options_t *o) {
      * once there are few writes. A file with many marks of removal is such a request. */
     rocksdb_options_add_compact_on_deletion_collector_factory(o, REMOVED_WINDOW, REMOVED_MANY);
     rocksdb_options_set_bytes_per_sync(o, BYTES_PER_SYNC);
-    rocksdb_options_set_info_log_level(o, 2 /* warn */);
-    rocksdb_options_set_max_log_file_size(o, MIB);
-    rocksdb_options_set_keep_log_file_num(o, 2);
+    /* RocksDB must never write to its LOG file: in builds of 7.8 with assertions, such as Debian's,
+     * the logger aborts the process on the first message after a failed write. Errors still reach
+     * the caller as a status. Do not set max_log_file_size, because the rotating logger writes
+     * headers at any level. */
+    rocksdb_options_set_info_log_level(o, INFO_LOG_OFF);
+    rocksdb_options_set_keep_log_file_num(o, 1);
     rocksdb_options_set_max_manifest_file_size(o, 4 * MIB);
     rocksdb_options_set_stats_dump_period_sec(o, 0);
     rocksdb_options_set_stats_persist_period_sec(o, 0);

@@ -33,6 +33,7 @@ from cluster import Cluster  # noqa: E402
 DISK_MIB = 64
 RESERVE_MIB = 8
 HEALED_S = 10
+STAYS_FULL_S = 20  # RocksDB retries a failed flush every 5 s
 COMMON = ["--wal.segment_bytes", "1MiB", "--storage.reserve_bytes", f"{RESERVE_MIB}MiB",
           "--cluster.raft.log_bytes_kept", "1MiB"]
 APPENDING = ["--cluster.raft.snapshot_interval", "1h", "--cluster.raft.log_bytes_max", "24MiB"]
@@ -330,6 +331,38 @@ def test_no_room_for_the_log(c):
     cluster.stop()
 
 
+def test_disk_stays_full(c):
+    """The data directory, the worker's journal and the node's log file share a disk that stays
+    full. Nothing restarts the node or its worker: both must survive and recover."""
+    cluster = Cluster(1, flags=COMMON + SNAPSHOTS, start=False)
+    node = cluster.nodes[0]
+    disk, gate = f"{cluster.directory}/disk", f"{cluster.directory}/gate"
+    mounts.tmpfs(disk, DISK_MIB)
+    node.data_dir, node.log_path = f"{disk}/node", f"{disk}/node.log"
+    cluster.start()
+    job = node.client.submit(rpc.shell(f"until [ -e {gate} ]; do sleep 0.05; done; echo done"))
+    c.require("the job runs", checks.wait_for(
+        lambda: node.client.get(job.job_id).state == rpc.RUNNING, 10))
+    worker = node.worker_pid
+    mounts.fill(disk, 0)
+    pathlib.Path(gate).touch()
+    until = time.monotonic() + STAYS_FULL_S
+    while node.running() and time.monotonic() < until:
+        mounts.fill(disk, 0)  # also takes the space that the node releases
+        time.sleep(0.05)
+    c.require(f"the node survives {STAYS_FULL_S} s", node.running(), node.process.returncode)
+    c.check("the job has finished", node.client.get(job.job_id).state in rpc.TERMINAL)
+    os.unlink(f"{disk}/stranger")
+    probe = checks.wait_for(lambda: takes_jobs(node), HEALED_S)
+    c.require("the node accepts jobs again", probe)
+    c.check("the worker runs them", checks.wait_for(
+        lambda: node.client.get(probe).state == rpc.COMPLETED, 60))
+    c.equal("it is the same worker process", node.worker_pid, worker)
+    c.check("the state store accepts writes again",
+            isinstance(patient(node.client.list, HEALED_S), list))
+    cluster.stop()
+
+
 def lying_disk(directory, path):
     """An ext4 that shows free space while the tmpfs below it is about to be full: the kernel takes
     writes, fails the sync with EIO - and lets a second try succeed (reliability A1)."""
@@ -400,4 +433,4 @@ def test_failed_sync(c):
 
 if __name__ == "__main__":
     checks.run(test_while_appending, test_while_snapshots_are_made, test_no_room_for_a_snapshot,
-               test_no_room_for_the_log, test_failed_sync)
+               test_no_room_for_the_log, test_disk_stays_full, test_failed_sync)
