@@ -1,27 +1,31 @@
-# The user's words. CMake does the work; each preset builds in build/PRESET.
+# CMake does the work; each preset builds in build/PRESET. Every target except `make`, `make sim`,
+# `make format` and `make install` first installs the missing packages that it needs.
 #
 #   make            the release build: build/release/chronos
-#   make run        a local cluster with a guided tour (ONCE=1: only the tour)
-#   make check      the quick answer to a small change: tests it can touch, 300 seeds, lint of its files
-#                   (SINCE=COMMIT; else what differs from main)
-#   make test       everything that must hold; ends with "N passed, N failed"
+#   make run        a local cluster with a guided tour (ONCE=1: stop after the tour)
+#   make test       the tests in tests/quick.txt, within 10 minutes (ONLY='unit.wal tokens')
+#   make test-all   all tests: adds sanitizers, the other system tests, chaos, the browser, the model
+#                   and coverage (ONLY='asan chaos.kill')
+#   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
+#   make check      the tests that a change can affect, 300 seeds, and lint of the changed files
+#                   (compared with main, or with SINCE=COMMIT)
 #   make sim        the simulator: build/release/chronos-sim
-#   make bench      the benchmark (ARGS='--quick'; PEERS=1: beside etcd and RabbitMQ, which it installs)
-#   make mutants    known bugs, one at a time: each must be caught (ONLY=17, ONLY=M12, ONLY=lease)
-#   make soak       the simulator with fresh seeds (SECONDS=600; else without end); keeps what fails
-#                   (PART=schedules: schedules on real processes, leaders killed)
-#   make chaos      real processes under faults of network, disks, clocks (FULL=1: hours; ONLY=NAME)
-#   make races      the system tests with late connections and disks (ROUNDS=1; ONLY=tokens)
-#   make fuzz       each fuzz target for SECONDS=60 (TARGET=wal)
-#   make coverage   lines and branches that the tests reach of raft, storage, fsm and sched
-#   make model      the models of the protocol, searched by spin (FULL=1: larger bounds)
-#   make valgrind   the unit tests of the pure folders under memcheck
-#   make limits     tests of the limits of jobs, in a small virtual machine that has control groups
-#   make deb        the Debian package of the release build: build/chronos_VERSION_ARCH.deb
-#   make test-package  installs, upgrades, removes and purges it on a Debian 12 that boots (minutes)
-#   make format     clang-format over the sources
-#   make lint       formatting, clang-tidy, cppcheck
-#   make install    DESTDIR and PREFIX are honoured
+#   make bench      the benchmark (ARGS='--quick'; PEERS=1: compare with etcd and RabbitMQ)
+#   make mutants    plants known bugs one at a time; each must be caught (ONLY=17, ONLY=M12, ONLY=lease)
+#   make soak       the simulator with fresh seeds, until it is stopped or for SECONDS=600
+#                   (PART=schedules: schedules on real processes while leaders are killed)
+#   make chaos      real processes under network, disk and clock faults (FULL=1: hours; ONLY=NAME)
+#   make races      the system tests with delayed connections and disks (ROUNDS=1; ONLY=tokens)
+#   make fuzz       coverage-guided fuzzing of each target for SECONDS=60 (TARGET=wal)
+#   make coverage   line and branch coverage of raft, storage, fsm, scheduler and cron
+#   make model      checks the protocol model with spin (FULL=1: larger bounds)
+#   make valgrind   the unit tests of the deterministic code under memcheck
+#   make limits     the tests of job resource limits, in a virtual machine with cgroup v2
+#   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
+#   make test-package  installs, upgrades, removes and purges that package on a booted Debian 12
+#   make format     rewrites the C files with clang-format
+#   make packages   installs all packages of packages.txt (ONLY=build: only that group)
+#   make install    honours DESTDIR and PREFIX
 
 PREFIX ?= /usr/local
 DESTDIR ?=
@@ -36,14 +40,15 @@ PEERS ?=
 ROUNDS ?= 1
 PART ?= sim
 BUILD = build/release
+INSTALL = tools/packages.sh build
+TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all release sim packages run check test bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package format lint install clean
+.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
 
-# Configure once, then let ninja decide; the result is quiet when nothing changed. Only the program:
-# who tests builds the tests.
+# Builds only the program. The test runner builds the tests that it runs.
 release:
 	@test -f $(BUILD)/build.ninja || cmake --preset release
 	@cmake --build --preset release --target chronos
@@ -52,67 +57,87 @@ sim: release
 	@cmake --build --preset release --target chronos-sim
 
 packages:
-	@tools/packages.sh
+	@tools/packages.sh $(ONLY)
 
-run: packages
+run:
+	@$(INSTALL)
 	@$(MAKE) --no-print-directory release
 	@ONCE='$(ONCE)' tools/tour.sh $(BUILD)/chronos
 
-check: packages
+check:
+	@$(INSTALL) test test-all lint
 	@tools/check.py $(SINCE)
 
-test: packages
-	@tools/test.sh
+test:
+	@$(INSTALL) test
+	@tools/run_tests.py quick $(TESTS)
 
-bench: packages
+test-all:
+	@$(INSTALL) test test-all deb lint
+	@tools/run_tests.py all $(TESTS)
+
+bench:
+	@$(INSTALL) test
 	@$(MAKE) --no-print-directory release
 	@$(if $(PEERS),tools/peers.py $(BUILD)/chronos,$(BUILD)/chronos bench) $(ARGS)
 
-mutants: packages
+mutants:
+	@$(INSTALL) test
 	@tools/mutate.sh --jobs $(JOBS) $(foreach name,$(ONLY),--only '$(name)')
 
-soak: packages
+soak:
+	@$(INSTALL) test
 	@$(MAKE) --no-print-directory sim
 	@SECONDS_MAX='$(SECONDS)' tools/soak.sh $(BUILD)/chronos-sim '$(PART)'
 
-chaos: packages
+chaos:
+	@$(INSTALL) test test-all
 	@$(MAKE) --no-print-directory sim
 	@tools/chaos.sh $(BUILD)/chronos $(if $(FULL),--full) $(if $(ONLY),--only '$(ONLY)')
 
-races: packages
+races:
+	@$(INSTALL) test test-all
 	@test -f $(BUILD)/build.ninja || cmake --preset release
 	@cmake --build --preset release
 	@tools/races.sh $(BUILD)/chronos $(ROUNDS) $(ONLY)
 
-fuzz: packages
+fuzz:
+	@$(INSTALL) test fuzz
 	@JOBS=$(JOBS) tools/fuzz.sh $(or $(SECONDS),60) $(TARGET)
 
-coverage: packages
+coverage:
+	@$(INSTALL) test test-all
 	@tools/coverage.sh
 
-model: packages
+model:
+	@$(INSTALL) test-all
 	@model/run.sh $(if $(FULL),--full)
 
-valgrind: packages
+valgrind:
+	@$(INSTALL) valgrind
 	@tools/valgrind.sh
 
-limits: packages
+limits:
+	@$(INSTALL)
 	@test -f $(BUILD)/build.ninja || cmake --preset release
 	@cmake --build --preset release --target chronos test_worker_limits
 	@tools/vm.sh $(BUILD)/tests/test_worker_limits
 
-deb: packages
+deb:
+	@$(INSTALL) deb
 	@$(MAKE) --no-print-directory release
 	@tools/deb.sh $(BUILD)
 
 test-package: deb
+	@$(INSTALL) test test-all
 	@tools/test_package.sh $(BUILD)
 
 format:
 	@tools/lint.sh format
 
-lint: packages
-	@tools/lint.sh all
+lint:
+	@$(INSTALL) test lint
+	@tools/run_tests.py lint $(TESTS)
 
 install: release
 	DESTDIR='$(DESTDIR)' cmake --install $(BUILD) --prefix '$(PREFIX)'

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The quick answer to a small change: make check. It ends with one sentence; make test is the whole answer.
+"""The quick answer to a small change: make check. It ends with one sentence; make test-all runs everything.
 
     tools/check.py [COMMIT]
 
@@ -8,7 +8,7 @@ Looked at is what differs from COMMIT; else from main, or from the commit before
 - the unit and golden tests of the release build that contain it, in code or as their script
 - the checks of tests/lint that take some seconds
 - 300 seeds of the simulator
-- clang-format, clang-tidy and cppcheck of the changed files
+- the linters, on the changed files
 
 Logs of what fails stay in build/check."""
 import collections
@@ -24,9 +24,10 @@ BUILD = os.path.join(ROOT, "build/release")
 LOGS = os.path.join(ROOT, "build/check")
 SEEDS = "1-300"
 # check_sim.py runs more seeds than all else here, check_packages.sh is about the machine, and
-# check_touched.py wants all tests built, check_package.py packages the program.
-LEFT_OUT = ("check_sim.py", "check_packages.sh", "check_touched.py", "check_package.py")
-COMPILED = re.compile(r"(src|proto|tests/(unit|golden|sim))/.*\.(c|h|proto)$|(.*/)?CMakeLists\.txt$|.*\.cmake$")
+# check_touched.py wants all tests built, check_package.py packages the program, and
+# check_linters.sh is slow and tests only the linters.
+LEFT_OUT = ("check_sim.py", "check_packages.sh", "check_touched.py", "check_package.py", "check_linters.sh")
+COMPILED = re.compile(r"(src|proto|tests/(unit|golden|sim|fuzz))/.*\.(c|h|proto)$|(.*/)?CMakeLists\.txt$|.*\.cmake$")
 
 
 def output(*command):
@@ -110,7 +111,7 @@ def tests_of(files, found):
         names = [("/" + o[1]).encode() for o in objects if o]
     chosen = []
     for test in json.loads(output("ctest", "--test-dir", BUILD, "--show-only=json-v1") or "{}").get("tests", []):
-        program, *arguments = test["command"]
+        program, *arguments = test.get("command", [""])  # ctest omits it if the program is not built
         inside = found is None or program in found and contains(program, names)
         scripts = any(os.path.join(ROOT, path).startswith(argument) for path in files
                       for argument in arguments if argument.startswith(ROOT))
@@ -163,16 +164,15 @@ def main():
     if not os.path.exists(os.path.join(BUILD, "build.ninja")):
         subprocess.run(["cmake", "--preset", "release"], cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
     build("build.ninja")  # files that are new or gone are in its lists then
-    build("chronos_proto")  # the linters read its headers
 
-    sources = [path for path in files if re.match(r"(src|tests)/.*\.[ch]$", path) and os.path.exists(path)]
-    parts = [Part("lint", "tools/lint.sh", "files", *sources)] if sources else []
+    sources = [path for path in files if re.search(r"\.(c|h|py|sh)$", path) and os.path.exists(path)]
     found = reached(files)
     programs = [os.path.relpath(path, BUILD) for path in found or [] if os.path.dirname(path) == BUILD + "/tests"]
     build(*(["all"] if found is None else ["chronos", "chronos-sim", *programs]))
     tests = tests_of(files, found)
     print("built, %.0f s" % (time.monotonic() - began), flush=True)
 
+    parts = [Part("lint", "tools/lint.sh", "files", *sources)] if sources else []
     parts += [start_tests(tests)] if tests else []
     parts += [Part("simulator", os.path.join(BUILD, "chronos-sim"), "--seeds", SEEDS)]
     checks = start_checks()

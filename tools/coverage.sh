@@ -18,11 +18,8 @@ folders=(core/raft core/storage core/fsm core/scheduler lib/cron)
 seeds=${CHRONOS_COVERAGE_SEEDS:-1-300}
 log=$build/run.log
 
-# What is not about these folders, or has threads and real disks: tests of os, api, cli and above.
-others='^(api|args|backup|bench|cli|client|clock_watch|config|crontab|disk_posix|disk_queue|histogram|kv_rocks|linear|os_|peer_|rpc|schedule_yaml|spawn|tzdir|units|worker)'
-
 cmake --preset coverage >/dev/null
-mapfile -t tests < <(ctest --test-dir $build -N | sed -nE 's/^ *Test +#[0-9]+: unit\.//p' | grep -vE "$others")
+mapfile -t tests < <(find tests/unit/{base,core,lib,sim} -name 'test_*.c' | sed 's|.*/test_||; s|\.c$||')
 [[ ${#tests[@]} -gt 20 ]] || { echo "only ${#tests[@]} tests found: this looks at nothing" >&2; exit 1; }
 cmake --build --preset coverage --target chronos-sim "${tests[@]/#/test_}" \
     test_raft_golden test_state_golden test_storage_golden >$build/build.log 2>&1 ||

@@ -2,9 +2,6 @@
 # The fuzz targets of tests/fuzz:
 #
 #   tools/fuzz.sh SECONDS [TARGET...]   each for so long, JOBS at once (one a processor)
-#   tools/fuzz.sh --ci                  all of them, two at once, each for its number of runs in
-#                                       tests/fuzz/runs.txt, from the same seed ($FUZZ_SEED, 1) and
-#                                       the seeds alone: every machine finds the same
 #   tools/fuzz.sh --keep TARGET...      add to the seeds what the grown corpus reaches beyond them
 #
 # A TARGET is a name such as wal. Dictionaries and packed seeds lie in tests/fuzz; the build unpacks
@@ -21,11 +18,6 @@ mode=run
 seconds=60
 seed=${FUZZ_SEED:-}
 case ${1:-} in
---ci)
-    jobs=2
-    mode=ci
-    seed=${FUZZ_SEED:-1}
-    set -- ;;
 --keep)
     mode=keep
     shift ;;
@@ -74,27 +66,11 @@ if [[ $mode == keep ]]; then
     exit 0
 fi
 
-# The number of runs of a target within make test: about 20 s of a processor each.
-runs_of() { # name
-    local runs
-    runs=$(sed -n "s/^$1 \([1-9][0-9]*\)\$/\1/p" tests/fuzz/runs.txt)
-    [[ -n $runs ]] || { echo "tests/fuzz/runs.txt has no number of runs for $1" >&2; return 1; }
-    echo "$runs"
-}
-
 run() { # name
     local name=$1 code=0 seeds=$build/seeds/$1 dict=tests/fuzz/dict/$1.dict
     local corpus=$build/corpus/$1 begun=$SECONDS
     local options=(-rss_limit_mb=2048 -use_value_profile=1 -print_final_stats=1
-        -artifact_prefix="$build/findings/$name-")
-    if [[ $mode == ci ]]; then
-        # Nothing that a clock decides: no corpus of earlier runs, none read again meanwhile.
-        corpus=$build/corpus-ci/$name
-        rm -rf "$corpus"
-        options+=(-runs="$(runs_of "$name")" -timeout=120 -reload=0)
-    else
-        options+=(-max_total_time="$seconds" -timeout=10)
-    fi
+        -artifact_prefix="$build/findings/$name-" -max_total_time="$seconds" -timeout=10)
     [[ -n $seed ]] && options+=(-seed="$seed")
     [[ -f $dict ]] && options+=(-dict="$dict")
     mkdir -p "$corpus"
@@ -106,9 +82,6 @@ run() { # name
     echo $((SECONDS - begun)) >"$build/logs/$name.seconds"
 }
 
-if [[ $mode == ci ]]; then
-    for name in "${names[@]}"; do runs_of "$name" >/dev/null; done
-fi
 began=$SECONDS
 for name in "${names[@]}"; do
     while [[ $(jobs -rp | wc -l) -ge $jobs ]]; do wait -n || true; done

@@ -1,60 +1,83 @@
 #!/usr/bin/env bash
-# tools/lint.sh format   rewrite the sources by .clang-format
-# tools/lint.sh check    report what would change
-# tools/lint.sh all      check, then clang-tidy and cppcheck over src/ and tests/
-# tools/lint.sh files FILE...   the same for these files only; build/release has what they include
-# tools/lint.sh recent   check, and the same for all tests and the 30 sources that were changed last
+# tools/lint.sh files FILE...   runs every linter that applies to these files
+# tools/lint.sh LINTER          runs one linter on the whole tree (`make lint` runs them all):
+#                               clang-format, tidy, cppcheck, flake8, mypy or shellcheck
+# tools/lint.sh format          rewrites the C files according to .clang-format
+#
+# clang-format and cppcheck check all C code. The others skip the files in tests/lint/exempt.txt.
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit
+exempt=tests/lint/exempt.txt
 
-mapfile -t files < <(git ls-files 'src/*.c' 'src/*.h' 'tests/*.c' 'tests/*.h')
-mapfile -t tests < <(git ls-files 'tests/unit/*.c' 'tests/golden/*.c' 'tests/fuzz/*.c')
-mapfile -t sources < <(git ls-files 'src/*.c' 'tests/sim/*.c')
-sources+=("${tests[@]}")
-bad=0
-mode=${1:-all}
-if [[ $mode == files ]]; then
-    shift
-    [[ $# -gt 0 ]] || exit 0
-    files=("$@")
-    mapfile -t sources < <(printf '%s\n' "$@" | grep -xFf <(printf '%s\n' "${sources[@]}"))
-elif [[ $mode == recent ]]; then
-    mapfile -t sources < <({ git diff --name-only HEAD; git log -100 --format= --name-only; } |
-        grep -xFf <(git ls-files 'src/*.c') | awk '!seen[$0]++ && ++n <= 30')
-    sources+=("${tests[@]}")
-fi
-case $mode in
-format)
-    clang-format -i "${files[@]}"
-    exit
-    ;;
-check | all | files | recent)
-    clang-format --dry-run --Werror "${files[@]}" || bad=1
-    [[ $mode == check ]] && exit "$bad"
-    ;;
-*)
-    echo "usage: tools/lint.sh format|check|all|recent|files FILE..." >&2
-    exit 2
-    ;;
-esac
-
-[[ ${#sources[@]} -gt 0 ]] || exit "$bad"
-if [[ $mode == all ]]; then
-    test -f build/release/build.ninja || cmake --preset release >/dev/null
-    cmake --build --preset release --target chronos_proto >/dev/null || bad=1
-fi
-# Off: what cannot see _cleanup_ (unix.Malloc, DeadStores) or va_start, or cries at bytes, at constant
-# products and at arrays of pointers.
-checks='-*,bugprone-*,clang-analyzer-*,-bugprone-easily-swappable-parameters,-bugprone-reserved-identifier,-bugprone-assignment-in-if-condition,-bugprone-narrowing-conversions,-bugprone-implicit-widening-of-multiplication-result,-bugprone-not-null-terminated-result,-clang-analyzer-valist.Uninitialized,-clang-analyzer-deadcode.DeadStores,-bugprone-sizeof-expression,-clang-analyzer-unix.Malloc,-clang-analyzer-security.insecureAPI.DeprecatedOrUnsafeBufferHandling'
-tidy() { # folder checks
-    printf '%s\n' "${sources[@]}" | { grep "^$1/" || true; } |
-        xargs -r -P "$(nproc)" -n 4 clang-tidy --quiet -p build/release --warnings-as-errors='*' \
-            --checks="$2" 2>/dev/null
+# Runs a command on the selected files whose path matches an extended regular expression.
+on_all() { # PATTERN COMMAND...
+    printf '%s\n' "${files[@]}" | { grep -E "$1" || true; } | xargs -r -d '\n' "${@:2}"
 }
-tidy src "$checks" || bad=1
-# The analyzer does not know that a failed assertion of cmocka ends the test.
-tidy tests "$checks,-clang-analyzer-*" || bad=1
-# memleak and uninitvar: it sees neither _cleanup_ nor compound literals behind a macro.
-cppcheck --quiet --std=c17 --enable=warning,portability,performance --inline-suppr \
-    --suppress=missingIncludeSystem --suppress=memleak --suppress=legacyUninitvar --error-exitcode=1 -D_GNU_SOURCE -Isrc -Itests "${sources[@]}" || bad=1
-exit "$bad"
+
+# Does the same, but omits the exempt files.
+on_new() { # PATTERN COMMAND...
+    on_all "$1" printf '%s\n' | { grep -vxFf "$exempt" || true; } | xargs -r -d '\n' "${@:2}"
+}
+
+# Generates the headers that clang-tidy reads, and the compiler options of new sources.
+prepare_build() {
+    local output
+    output=$({ test -f build/release/build.ninja || cmake --preset release; } 2>&1 &&
+        ninja -C build/release chronos_proto 2>&1) || { echo "$output"; return 1; }
+}
+
+lint() { # LINTER
+    case $1 in
+    clang-format)
+        on_all '^(src|tests)/.*\.[ch]$' clang-format --dry-run --Werror
+        ;;
+    tidy)
+        [[ -z $(on_new '\.[ch]$' echo) ]] || { prepare_build && on_new '\.[ch]$' tools/tidy.py; }
+        ;;
+    cppcheck)
+        # memleak and legacyUninitvar: it sees neither _cleanup_ nor compound literals in macros.
+        on_all '^(src|tests/(unit|golden|fuzz|sim))/.*\.c$' cppcheck -j "$(nproc)" --quiet \
+            --std=c17 --enable=warning,portability,performance --inline-suppr --error-exitcode=1 \
+            --suppress=missingIncludeSystem --suppress=memleak --suppress=legacyUninitvar \
+            -D_GNU_SOURCE -Isrc -Itests
+        ;;
+    flake8)
+        on_new '\.py$' /usr/bin/python3 -m flake8 --max-line-length=120
+        ;;
+    mypy)
+        # Python files outside tests/ are source. Imported exempt files are not reported.
+        on_new '\.py$' printf '%s\n' | { grep -v '^tests/' || true; } |
+            xargs -r -d '\n' /usr/bin/python3 -m mypy --strict --follow-imports=silent \
+                --cache-dir=build/mypy
+        ;;
+    shellcheck)
+        on_new '\.sh$|^\.ci/run$' shellcheck
+        ;;
+    *)
+        sed -n '2,5s/^# //p' "$0" >&2
+        return 2
+        ;;
+    esac
+}
+
+if [[ ${1:-} == files ]]; then
+    files=()
+    for file in "${@:2}"; do
+        [[ -f $file ]] || { echo "$file: no such file in $PWD" >&2; exit 2; }
+        files+=("$(realpath -s --relative-to=. "$file")")
+    done
+    status=0
+    for linter in clang-format tidy cppcheck flake8 mypy shellcheck; do
+        lint "$linter" || status=1
+    done
+    exit "$status"
+fi
+
+mapfile -t files < <(git ls-files --cached --others --exclude-standard |
+    grep -vxFf <(git ls-files --deleted))
+[[ ${#files[@]} -gt 0 ]] || { echo "git lists no files: run this in a clone" >&2; exit 2; }
+if [[ ${1:-} == format ]]; then
+    on_all '^(src|tests)/.*\.[ch]$' clang-format -i
+else
+    lint "${1:-}"
+fi

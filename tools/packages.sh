@@ -1,16 +1,25 @@
 #!/usr/bin/env bash
-# Installs the packages of packages.txt that are missing. Does nothing when all are there. A line
-# "NAME  # command:CMD" is satisfied by a CMD from anywhere: Debian's package might conflict with it.
-# Of a line "NAME  # only:CMD" the program CMD is taken, to /usr/local/bin, and the package is not
-# installed: it would start a service.
+# Installs the missing packages of the given groups of packages.txt, or of all groups.
+# Usage: tools/packages.sh [GROUP...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
+
+list=${CHRONOS_PACKAGES:-packages.txt}
+for group in "$@"; do
+    grep -qxF "[$group]" "$list" || { echo "$list has no group [$group]" >&2; exit 2; }
+done
 
 # Asked once: a question for each package takes seconds on a busy machine.
 installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' 2>/dev/null || true)
 missing=()
 programs=() # PACKAGE:CMD
+group=
 while IFS= read -r line; do
+    if [[ $line =~ ^\[(.*)\]$ ]]; then
+        group=${BASH_REMATCH[1]}
+        continue
+    fi
+    [[ $# -eq 0 || " $* " == *" $group "* ]] || continue
     name=${line%%#*}
     name=${name//[[:space:]]/}
     [[ -n $name ]] || continue
@@ -23,7 +32,7 @@ while IFS= read -r line; do
         continue
     fi
     [[ $'\n'$installed$'\n' == *$'\n'"installed $name"$'\n'* ]] || missing+=("$name")
-done <"${CHRONOS_PACKAGES:-packages.txt}"
+done <"$list"
 [[ $((${#missing[@]} + ${#programs[@]})) -gt 0 ]] || exit 0
 
 if ! command -v apt-get >/dev/null; then
@@ -38,7 +47,7 @@ elif command -v sudo >/dev/null && [[ -t 0 ]]; then
     run=(sudo)
 else
     echo "Missing packages, and neither root nor sudo to install them. As root:" >&2
-    echo "  tools/packages.sh, or apt-get install --no-install-recommends ${missing[*]}" >&2
+    echo "  tools/packages.sh $*, or apt-get install --no-install-recommends ${missing[*]}" >&2
     exit 1
 fi
 

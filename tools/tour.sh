@@ -98,7 +98,7 @@ fi
   "
 cat <<TEXT
 
-The cluster stays up. In another terminal:
+The cluster stays up. Its dashboard is at http://$(node 0)/. In another terminal:
 
   ${prefix}build/release/chronos job submit --follow --shell 'date; sleep 2; date'
   build/release/chronos job watch

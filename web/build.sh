@@ -7,7 +7,8 @@ out=$1
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "$out"
 if "$here/packages.sh" 2>"$out/packages.log"; then
-    exec node "$here/build.js" "$out"
+    # The shared lock keeps `packages.sh all` from replacing node_modules during the build.
+    exec flock --shared "$here" node "$here/build.js" "$out"
 fi
 for file in index.html app.js app.css icon.svg; do
     : >"$out/$file.gz"

@@ -28,6 +28,7 @@ import namespaces  # noqa: E402
 
 KEPT = HERE.parents[1] / "build/chaos"
 REPEATS = 2
+EXIT_SKIPPED = 77
 FIELDS = ("calls", "ok", "faults", "ticks")
 
 
@@ -85,29 +86,32 @@ def main():
         signal.signal(number, lambda n, _: sys.exit(128 + n))  # files are removed on the way
     cases = menu()
     if args.list:
+        print(f"{'judges':13}       : the judges accept valid histories and reject invalid ones")
         for c in cases:
             print(f"{c['name']:13} {c['seconds']:4} s{'' if c['selected'] else ', --full only'}: "
                   f"{c['about']}")
         return 0
     wanted = [name for name in args.only.split(",") if name]
-    unknown = set(wanted) - {c["name"] for c in cases}
+    unknown = set(wanted) - {c["name"] for c in cases} - {"judges"}
     if unknown:
         sys.exit(f"no such case: {', '.join(sorted(unknown))}; --list shows all")
     chosen = [c for c in cases if (c["name"] in wanted if wanted else c["selected"] or args.full)]
     lacks = namespaces.missing()
     if lacks:
-        print(f"FAILED  the machine: {lacks}\n0 passed, {len(chosen)} failed")
-        return 1
+        print(f"SKIPPED {lacks}")
+        return EXIT_SKIPPED
     base = args.seed or random.SystemRandom().randrange(1, 1 << 31)
     binary = str(pathlib.Path(args.binary).resolve())
     if args.full:
         expected = sum(c["rounds"] * (c["full_seconds"] * 1.3 + 15) for c in chosen) / 60
         print(f"#       {len(chosen)} cases, about {expected:.0f} minutes", flush=True)
     begun, totals = time.monotonic(), {}
-    r = child(60, binary, "judges", 0, 0)
-    passed = int(not r["bad"])
-    failed = 1 - passed
-    print(f"ok      {r['line']}" if passed else f"FAILED  the judges: {r['bad']}", flush=True)
+    passed = failed = 0
+    if not wanted or "judges" in wanted:
+        r = child(60, binary, "judges", 0, 0)
+        passed = int(not r["bad"])
+        failed = 1 - passed
+        print(f"ok      {r['line']}" if passed else f"FAILED  the judges: {r['bad']}", flush=True)
     for case in chosen:
         for k in range(case["rounds"] if args.full else 1):
             seconds = args.seconds or case["full_seconds" if args.full else "seconds"]

@@ -1,11 +1,11 @@
 # Each tests/fuzz/fuzz_NAME.c becomes the program fuzz_NAME.
 # With CHRONOS_FUZZ (clang) it is a libFuzzer target, and every folder is compiled once with counters
-# on its branches. Otherwise it replays its seeds, as a test of the builds that check structures (debug,
-# asan). Seeds are packed, tests/fuzz/seeds/NAME.tar.xz, and unpacked to seeds/NAME of the build.
+# on its branches. Otherwise it is the test fuzz.NAME, which replays the stored corpus. The corpus is
+# packed in tests/fuzz/seeds/NAME.tar.xz, and unpacked to seeds/NAME of the build.
 if(CHRONOS_FUZZ)
   target_compile_options(chronos_options INTERFACE -fsanitize=fuzzer-no-link)
   add_custom_target(fuzz_targets)
-elseif(CHRONOS_CHECKS)
+else()
   add_library(fuzz_replay OBJECT fuzz/replay.c)
   target_link_libraries(fuzz_replay PRIVATE chronos_warnings chronos_options)
 endif()
@@ -39,10 +39,8 @@ function(chronos_fuzz name)
   endif()
 endfunction()
 
-if(CHRONOS_FUZZ OR CHRONOS_CHECKS)
-  file(GLOB fuzz_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/fuzz_*.c)
-  foreach(source ${fuzz_sources})
-    string(REGEX REPLACE ".*/fuzz_(.*)\\.c$" "\\1" name ${source})
-    chronos_fuzz(${name})
-  endforeach()
-endif()
+file(GLOB fuzz_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/fuzz_*.c)
+foreach(source ${fuzz_sources})
+  string(REGEX REPLACE ".*/fuzz_(.*)\\.c$" "\\1" name ${source})
+  chronos_fuzz(${name})
+endforeach()

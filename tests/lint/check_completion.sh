@@ -41,6 +41,8 @@ if command -v fish >/dev/null; then
     trap 'rm -rf "$home"' EXIT
     got=$(HOME=$home fish -c 'chronos completion fish | source; complete -C "chronos job submit --fo"')
     [[ $got == --follow* ]] || { echo "fish completes '$got'" >&2; exit 1; }
+else
+    echo "SKIPPED fish: it is not installed"
 fi
 if command -v zsh >/dev/null; then
     got=$(zsh -f -c '
@@ -48,5 +50,7 @@ if command -v zsh >/dev/null; then
         source <(chronos completion zsh)
         words=(chronos job submit --fo) CURRENT=4; _chronos')
     [[ $got == --follow:* ]] || { echo "zsh completes '$got'" >&2; exit 1; }
+else
+    echo "SKIPPED zsh: it is not installed"
 fi
 echo "words are completed"

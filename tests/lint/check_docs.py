@@ -138,7 +138,9 @@ def check_packages(build, problems):
     line = re.search(r"^apt-get install (lib.*)$", read("docs/operations.md"), re.M)
     if not line:
         problems.append("docs/operations.md: no line names the packages that a host needs")
-    if not line or not shutil.which("dpkg-query") or not os.path.exists(program):
+        return
+    if not shutil.which("dpkg-query") or not os.path.exists(program):
+        print("SKIPPED run-time packages: this check needs dpkg-query and the built program")
         return
     libraries = re.findall(r"NEEDED +(\S+)", subprocess.run(
         ["objdump", "-p", program], capture_output=True, text=True, check=True).stdout, re.M)

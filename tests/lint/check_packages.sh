@@ -17,10 +17,12 @@ printf '#!/bin/sh\n[ "$1" != -n ] || shift\nexec "$@"\n' >"$dir/sudo"
 chmod +x "$dir"/*
 cat >"$dir/list" <<'LIST'
 # a comment
+[one]
 first
 second  # command:present-command
 third   # command:absent-command
 
+[two]
 fourth # a remark
 fifth   # only:present-command
 sixth   # only:absent-tool
@@ -36,6 +38,15 @@ if [[ $got != "$want" ]]; then
 fi
 if [[ $(ls "$dir/programs") != absent-tool ]]; then
     echo "FAILED: taken out of packages: $(ls "$dir/programs")"
+    exit 1
+fi
+got=$(CHRONOS_PACKAGES="$dir/list" PATH="$dir:$PATH" tools/packages.sh one | tail -n 1)
+if [[ $got != "${want% fourth}" ]]; then
+    echo "FAILED: for the group [one], apt-get was called with: $got"
+    exit 1
+fi
+if CHRONOS_PACKAGES="$dir/list" PATH="$dir:$PATH" tools/packages.sh three 2>/dev/null; then
+    echo "FAILED: an unknown group was accepted"
     exit 1
 fi
 echo "ok: only what is missing is installed"

@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../web"
 if ! ./packages.sh all; then
-    echo "not run: the packages of web/package.json are not here"
-    exit 0
+    echo "SKIPPED the npm packages of web could not be installed"
+    exit 77
 fi
 node_modules/.bin/tsc -p .
 node_modules/.bin/eslint .

@@ -4,11 +4,14 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
+# The folders share one cache, so that the standard library is analyzed once.
+cache=$(mktemp -d)
+trap 'rm -rf "$cache"' EXIT
 off=(union-attr var-annotated index arg-type operator misc call-overload assignment return-value
     import func-returns-value list-item dict-item type-var override has-type)
 check() { # folder, where its imports are
     (cd "$1" && MYPYPATH=$2 mypy --check-untyped-defs --ignore-missing-imports --no-error-summary \
-        --no-incremental --cache-dir=/dev/null "${off[@]/#/--disable-error-code=}" ./*.py)
+        --cache-dir="$cache" "${off[@]/#/--disable-error-code=}" ./*.py)
 }
 for folder in tests/system/*/; do
     [[ $folder == */lib/ ]] || check "$folder" ../lib

@@ -159,8 +159,7 @@ def test_go(c, directory, plain, sealed, cert):
     """The same cases with Debian's gRPC for Go, where it is installed."""
     gopath = pathlib.Path("/usr/share/gocode")
     if not shutil.which("go") or not (gopath / "src/google.golang.org/grpc").exists():
-        print("not run Go: install golang-go and golang-google-grpc-dev")
-        return
+        raise checks.Skip("golang-go and golang-google-grpc-dev are not installed")
     source = pathlib.Path(__file__).parent / "client_go" / "interop.go"
     built = subprocess.run(
         ["go", "build", "-o", f"{directory}/interop", str(source)], capture_output=True, text=True,

@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
-The packages of web/package.json come from a registry, not from apt: without them this says so.
+The test is skipped without a browser, or without the npm packages of web/package.json.
 """
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 
@@ -27,8 +28,9 @@ def test_in_browser(c, world):
 def main():
     there = subprocess.run([str(ROOT / "web/packages.sh"), "all"], check=False)
     if there.returncode != 0:
-        print("not run: the packages of web/package.json are not here")
-        return
+        checks.skip_script("the npm packages of web could not be installed")
+    if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
+        checks.skip_script("Chromium is not installed")
     world = Cluster(1, start=False)
     checks.run(*checks.bind(world, test_in_browser), on_failure=world.print_logs)
 

@@ -40,9 +40,7 @@ def submit(world, *args):
 
 
 def test_placement(c, world):
-    if not ROOT:
-        print("SKIPPED: only root can run jobs as other users")
-        return
+    checks.need_root("run jobs as other users")
     directory = temporary_directory()
     db = start_worker(world, "db", directory, "--users", "daemon", "--slots", "2")
     c.require("the worker is there", checks.wait_for(
@@ -90,8 +88,7 @@ def test_password(c, world):
 
 
 def test_closed(c, world):
-    if not ROOT:
-        return
+    checks.need_root("run jobs as other users")
     os.chmod(world.directory, 0o711)
     node = world.nodes[0]
     # All that it can reach of the node's directory, but its own private one.
@@ -106,8 +103,7 @@ def test_closed(c, world):
 
 def test_misspelt(c, world):
     """A user that is not there is told at the start, not by the first job of the night."""
-    if not ROOT:
-        return
+    checks.need_root("run jobs as other users")
     directory = temporary_directory()
     p = start_worker(world, "misspelt", directory, "--users", "daemon,nosuch", "--default-user",
                      "nobdy")

@@ -1,24 +1,53 @@
 """Counts checks and ends a test script with "N passed, N failed".
 
 A check that fails does not stop the script; require() does, for what the rest depends on.
+A part that this machine cannot run raises Skip. The test runner counts it as skipped.
 """
 import functools
 import os
+import subprocess
 import sys
 import time
 import traceback
 
 PATIENCE_MAX = 10
+EXIT_SKIPPED = 77
 
 
 class Abort(Exception):
     """The rest of this test makes no sense."""
 
 
+class Skip(Exception):
+    """This machine cannot run this part of the test. The argument is the reason."""
+
+
+def skip_script(reason):
+    """Ends the script and reports it as skipped."""
+    print(f"SKIPPED {reason}", flush=True)
+    sys.exit(EXIT_SKIPPED)
+
+
+def need_root(purpose):
+    """Skips the current part unless the test runs as root."""
+    if os.geteuid() != 0:
+        raise Skip(f"only root can {purpose}")
+
+
+def restart_in_namespaces(*kinds):
+    """Restarts the script under unshare(1) with these options, or skips it if that is denied."""
+    unshare = ["unshare", *kinds, *([] if os.geteuid() == 0 else ["--map-root-user"])]
+    probe = subprocess.run([*unshare, "true"], capture_output=True, text=True, check=False)
+    if probe.returncode != 0:
+        skip_script(f"namespaces cannot be created: {probe.stderr.strip()}")
+    os.execvp("unshare", [*unshare, sys.executable, *sys.argv])
+
+
 class Checks:
     def __init__(self):
         self.passed = 0
         self.failed = 0
+        self.skipped = 0
         self.started = time.monotonic()
 
     def check(self, name, condition, detail=""):
@@ -37,9 +66,16 @@ class Checks:
         if not self.check(name, condition, detail):
             raise Abort(name)
 
+    def skip(self, name, reason):
+        self.skipped += 1
+        print(f"SKIPPED {name}: {reason}", flush=True)
+
     def end(self):
-        print(f"{self.passed} passed, {self.failed} failed "
+        skipped = f", {self.skipped} skipped" if self.skipped else ""
+        print(f"{self.passed} passed, {self.failed} failed{skipped} "
               f"({time.monotonic() - self.started:.1f} s)", flush=True)
+        if self.skipped and not self.passed and not self.failed:
+            return EXIT_SKIPPED
         return 0 if self.failed == 0 and self.passed > 0 else 1
 
 
@@ -56,6 +92,8 @@ def run(*parts, on_failure=None):
         failed = c.failed
         try:
             part(c)
+        except Skip as e:
+            c.skip(part.__name__, e)
         except Abort as e:
             if c.failed == failed:
                 c.check(part.__name__, False, e)

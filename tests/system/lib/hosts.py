@@ -5,7 +5,8 @@ own_namespace() first of all: everything ends with the script.
 """
 import os
 import subprocess
-import sys
+
+import checks
 
 _MARK = "CHRONOS_TEST_HOSTS"
 TEST_ADDRESS = "10.0.0.254"
@@ -15,8 +16,7 @@ def own_namespace():
     if os.environ.get(_MARK) == "yes":
         return
     os.environ[_MARK] = "yes"
-    more = [] if os.geteuid() == 0 else ["--map-root-user"]
-    os.execvp("unshare", ["unshare", "--mount", "--net", *more, sys.executable, *sys.argv])
+    checks.restart_in_namespaces("--mount", "--net")
 
 
 def _command(*argv):

@@ -6,7 +6,8 @@ that is mounted is seen outside or stays.
 import fcntl
 import os
 import subprocess
-import sys
+
+import checks
 
 _MARK = "CHRONOS_TEST_MOUNTS"
 _FICLONE = 0x40049409  # of linux/fs.h
@@ -16,8 +17,7 @@ def own_namespace():
     if os.environ.get(_MARK) == "yes":
         return
     os.environ[_MARK] = "yes"
-    more = [] if os.geteuid() == 0 else ["--map-root-user"]
-    os.execvp("unshare", ["unshare", "--mount", *more, sys.executable, *sys.argv])
+    checks.restart_in_namespaces("--mount")
 
 
 def tmpfs(path, mebibytes):
@@ -31,6 +31,7 @@ def resize(path, mebibytes):
 
 
 def loop(image, path, options="loop"):
+    checks.need_root("mount a loop device")
     os.makedirs(path, mode=0o700, exist_ok=True)
     subprocess.run(["mount", "-o", options, image, path], check=True)
 

@@ -1,0 +1,133 @@
+#!/usr/bin/python3
+"""Tests tools/run_tests.py: every outcome is counted correctly, and tasks share the machine as
+specified. The tasks are small shell commands, which run through the real scheduler."""
+import contextlib
+import io
+import pathlib
+import sys
+import tempfile
+import unittest
+from unittest import mock
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tools"))
+
+import run_tests  # noqa: E402
+from run_tests import FAILED, PASSED, SKIPPED, Result  # noqa: E402
+from suite import Load, Task  # noqa: E402
+
+CMOCKA_SKIP = """SKIPPED: needs root
+[  SKIPPED ] test_a
+[  SKIPPED ] test_b
+[  PASSED  ] {} test(s).
+[  SKIPPED ] 2 test(s), listed below:
+[  SKIPPED ] test_a
+[  SKIPPED ] test_b
+"""
+
+
+class RunnerTest(unittest.TestCase):
+    def setUp(self):
+        self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.printed = self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+
+    def task(self, name, script, **fields):
+        return Task(name, ["sh", "-c", script, "sh"], cwd=self.directory, **fields)
+
+    def run_tasks(self, *tests):
+        scheduler = run_tests.Scheduler(run_tests.with_steps(list(tests)), self.directory, lambda *_: None)
+        scheduler.run()
+        return [scheduler.results[test] for test in tests]
+
+    def statuses(self, *tests):
+        return [result.status for result in self.run_tasks(*tests)]
+
+    def main(self, tests, *arguments):
+        """Runs the command line with a journal. Returns its exit status."""
+        with mock.patch("suite.all_tests", return_value=tests), \
+                mock.patch("run_tests.LOGS", self.directory), mock.patch("signal.signal"), \
+                mock.patch("sys.argv", ["run_tests.py", *arguments]), \
+                mock.patch.dict("os.environ", CHRONOS_TEST_JOURNAL=str(self.directory / "journal")):
+            return run_tests.main()
+
+    def test_exit_statuses(self):
+        scripts = ("true", "exit 1", "exit 77", "kill -9 $$", "echo SKIPPED x; exit 1")
+        self.assertEqual(self.statuses(*(self.task(f"t{i}", s) for i, s in enumerate(scripts))),
+                         [PASSED, FAILED, SKIPPED, FAILED, FAILED])
+
+    def test_timeout(self):
+        with mock.patch.dict(run_tests.TIMEOUT_S, {Load.TIMED: 0.1}):
+            result, = self.run_tasks(self.task("hang", "sleep 600", load=Load.TIMED))
+        self.assertEqual(result.status, FAILED)
+        self.assertIn("timed out", result.detail)
+
+    def test_cmocka_skips(self):
+        some, every = self.run_tasks(*(self.task(f"t{n}", f"echo '{CMOCKA_SKIP.format(n)}'") for n in (3, 0)))
+        self.assertEqual((some.status, some.skips), (PASSED, ["test_a: needs root", "test_b"]))
+        self.assertEqual(every.status, SKIPPED)
+
+    def test_system_test_skips(self):
+        (self.directory / "t.py").write_text(
+            "import sys, checks\n"
+            "def skips(c): raise checks.Skip('no browser')\n"
+            "def passes(c): c.check('passes', True)\n"
+            "checks.run(*(globals()[name] for name in sys.argv[1:]))\n")
+        script = f"PYTHONPATH='{ROOT}/tests/system/lib' {sys.executable} t.py"
+        some, every = self.run_tasks(self.task("a", f"{script} skips passes"), self.task("b", f"{script} skips"))
+        self.assertEqual((some.status, some.skips), (PASSED, ["skips: no browser"]))
+        self.assertEqual(every.status, SKIPPED)
+
+    def test_unmet_needs(self):
+        broken = self.task("broken", "exit 1", is_test=False)
+        absent = self.task("absent", "exit 77", is_test=False)
+        needs = ((broken,), (absent,), (absent, broken))
+        tests = (self.task(f"t{i}", "touch ran", needs=n) for i, n in enumerate(needs))
+        self.assertEqual(self.statuses(*tests), [FAILED, SKIPPED, FAILED])
+        self.assertFalse((self.directory / "ran").exists())
+
+    def test_build_gets_the_targets_of_its_users(self):
+        build = self.task("build.x", 'echo "$@" >targets', is_test=False)
+        self.run_tasks(*(self.task(name, "true", needs=(build,), targets=(name, "c")) for name in "ab"))
+        self.assertEqual((self.directory / "targets").read_text(), "a b c\n")
+
+    def test_exclusive_task_runs_alone(self):
+        def timed(name):
+            script = f"touch {name}.on; sleep 0.1; test ! -e x.on; s=$?; rm {name}.on; exit $s"
+            return self.task(name, script, load=Load.TIMED)
+        alone = self.task("x", 'touch x.on; sleep 0.2; test "$(echo *.on)" = x.on; s=$?; rm x.on; exit $s',
+                          load=Load.EXCLUSIVE)
+        self.assertEqual(self.statuses(timed("a"), alone, timed("b")), [PASSED] * 3)
+        self.assertEqual(self.statuses(alone, timed("a")), [PASSED] * 2)
+
+    def test_user_settings_are_not_inherited(self):
+        with mock.patch.dict("os.environ", CHRONOS_TOKEN="secret"):
+            self.assertEqual(self.statuses(self.task("t", 'test -z "$CHRONOS_TOKEN"')), [PASSED])
+
+    def test_selection(self):
+        tests = [self.task(name, "true") for name in ("unit.wal", "unit.wal_damage", "fuzz.wal", "lint.tidy")]
+
+        def names(tier, *only):
+            return [test.name for test in run_tests.select(tests, tier, list(only))]
+        self.assertEqual(names("all"), ["unit.wal", "unit.wal_damage", "fuzz.wal"])
+        self.assertEqual(names("lint"), ["lint.tidy"])
+        self.assertEqual(names("all", "wal"), ["unit.wal", "fuzz.wal"])
+        self.assertEqual(names("all", "fuzz", "wal_*", "tidy"), ["unit.wal_damage", "fuzz.wal", "lint.tidy"])
+        self.assertRaises(SystemExit, names, "all", "wa")
+
+    def test_only_a_listed_skip_with_a_reason_is_allowed(self):
+        results = [Result("a", PASSED, skips=["one", "two"]), Result("b", SKIPPED, skips=["three"])]
+        failures = run_tests.unlisted_skips(results, ["a: one -- a reason", "b: *"])
+        self.assertEqual([failure.name for failure in failures], ["a: two", "b: three"])
+
+    def test_journal(self):
+        tests = [self.task("a", "echo a >>ran"), self.task("b", "echo b >>ran; exit 77")]
+        self.assertEqual(self.main(tests, "all", "a"), 0)
+        self.assertEqual(self.main(tests, "report"), 0)
+        self.assertEqual(self.main(tests, "all"), 0)
+        self.assertEqual((self.directory / "ran").read_text(), "a\nb\n")
+        self.assertEqual(self.main(tests, "report"), 1)
+        self.assertTrue(self.printed.getvalue().endswith("\n1 passed, 1 failed\n"))
+
+
+if __name__ == "__main__":
+    unittest.main(argv=sys.argv[:1])

@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# Runs the simulator seeds of sim.txt, which failed in the past. Usage: replay.sh CHRONOS_SIM
+set -eu
+while read -r seed description; do
+    [[ $seed == \#* || -z $seed ]] && continue
+    "$1" --seed "$seed" || { echo "FAILED seed $seed: $description"; exit 1; }
+done <"$(dirname "$0")/sim.txt"

@@ -1,0 +1,287 @@
+#!/usr/bin/python3
+"""Builds and runs the tests that tools/suite.py lists, and ends with "N passed, N failed".
+
+A test passes if it exits with status 0, and is skipped if it exits with status 77. It reports a
+skipped case with cmocka's skip(), or with a line that starts with "SKIPPED". The output of each
+test is kept in build/test-logs.
+
+If CHRONOS_TEST_JOURNAL names a file, results are appended to that file, tests that are already
+in it do not run again, and no total is printed. `report` then prints the total of all runs, and
+counts each skip that tests/skips.txt does not allow as a failure.
+"""
+import argparse
+import collections
+import dataclasses
+import fnmatch
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable
+
+import suite
+from suite import ROOT, Load, Task
+
+LOGS = ROOT / "build/test-logs"
+CORES = len(os.sched_getaffinity(0))
+LANES = CORES + 1  # The number of timed tasks that run concurrently.
+# These limits only end a task that hangs. A low-priority task can wait long for the CPU.
+TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 600, Load.EXCLUSIVE: 900}
+EXIT_TIMEOUT = 124  # The exit status of timeout(1).
+# Other CHRONOS_ variables would direct the tests at the user's own cluster or configuration.
+INHERITED = ("CHRONOS_KEEP", "CHRONOS_COVERAGE_SEEDS")
+PASSED, FAILED, SKIPPED = "ok", "FAILED", "skipped"
+
+
+@dataclasses.dataclass
+class Result:
+    name: str
+    status: str
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+    skips: list[str] = dataclasses.field(default_factory=list)
+    detail: str = ""  # For a failure, the relevant lines of the output.
+
+
+def read_list(path: pathlib.Path) -> list[str]:
+    """Returns the lines of a file, without comments and empty lines."""
+    lines = (line.strip() for line in path.read_text(encoding="utf-8").splitlines())
+    return [line for line in lines if line and not line.startswith("#")]
+
+
+def matching(tests: list[Task], pattern: str) -> list[Task]:
+    """Returns the tests whose name matches a glob, or has it as its first or last components."""
+    globs = (pattern, f"{pattern}.*", f"*.{pattern}")
+    return [t for t in tests if any(fnmatch.fnmatchcase(t.name, glob) for glob in globs)]
+
+
+def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
+    """Returns the tests of a tier, or those that match `only`. If a pattern matches no test of
+    the tier, it is looked up among all tests."""
+    for name, count in collections.Counter(test.name for test in tests).items():
+        if count > 1:
+            sys.exit(f"Two tests are named {name}. Rename one of their files.")
+    if tier == "quick":
+        members = []
+        for pattern in read_list(ROOT / "tests/quick.txt"):
+            found = [test for test in tests if fnmatch.fnmatchcase(test.name, pattern)]
+            if not found:
+                sys.exit(f"tests/quick.txt: no test matches {pattern}. Correct or remove it.")
+            members += found
+    else:
+        members = [test for test in tests if test.name.startswith("lint.") == (tier == "lint")]
+    chosen = set() if only else set(members)
+    for pattern in only:
+        found = matching(members, pattern) or matching(tests, pattern)
+        if not found:
+            sys.exit(f"No test matches {pattern}. `tools/run_tests.py all --list` lists them.")
+        chosen.update(found)
+    return [test for test in tests if test in chosen]
+
+
+def prerequisites(task: Task) -> list[Task]:
+    """Returns the steps that a task needs directly or indirectly, in the order to run them."""
+    return [step for need in task.needs for step in (*prerequisites(need), need)]
+
+
+def with_steps(tests: list[Task]) -> list[Task]:
+    """Returns the steps that the tests need, followed by the tests. Each build step is given the
+    targets of its users."""
+    steps = list(dict.fromkeys(step for test in tests for step in prerequisites(test)))
+    for step in steps:
+        targets = sorted({name for test in tests if test.needs[:1] == (step,)
+                          for name in test.targets})
+        if step.name.startswith("build."):
+            step.command += targets or ["build.ninja"]  # Without a target, ninja builds all.
+    return steps + tests
+
+
+def skips_in(output: str) -> list[str]:
+    """Returns a description of each skipped case in the output of a test."""
+    cases = re.findall(r"^(?:SKIPPED:? (.*)\n)?\[  SKIPPED \] (\w+)$|^SKIPPED:? (.*)$",
+                       output, re.M)
+    described = {case: reason for reason, case, _ in reversed(cases) if case}  # cmocka repeats.
+    return sorted({f"{case}: {reason}" if reason else case for case, reason in described.items()}
+                  | {line for _, _, line in cases if line})
+
+
+def judge(task: Task, code: int, log: pathlib.Path) -> Result:
+    """Returns the result of a task that has exited."""
+    output = log.read_text(encoding="utf-8", errors="replace")
+    skips = skips_in(output)
+    no_case_ran = code == 0 and skips and set(re.findall(r"PASSED  \] (\d+)", output)) == {"0"}
+    if code == suite.EXIT_SKIPPED or no_case_ran:
+        return Result(task.name, SKIPPED, skips=skips or ["no reason was given"])
+    if code == 0:
+        return Result(task.name, PASSED, skips=skips)
+    lines = output.splitlines()
+    marked = [i for i, line in enumerate(lines)
+              if re.search(r"FAILED|^not ok|ERROR|error:|Traceback", line)]
+    shown = sorted({i + k for i in marked for k in range(4) if i + k < len(lines)})
+    excerpt = [lines[i] for i in shown[:20]] or lines[-20:]
+    cause = "timed out" if code == EXIT_TIMEOUT else f"exit status {code}"
+    detail = [*(line[:300] for line in excerpt), f"{cause}; log: {os.path.relpath(log, ROOT)}"]
+    return Result(task.name, FAILED, skips=skips, detail="\n".join(detail))
+
+
+class Scheduler:
+    """Runs tasks in two pools: one for computing tasks, and one for timed tasks. Timed tasks
+    mostly wait, so computing tasks use the idle CPU time at a low priority."""
+
+    def __init__(self, tasks: list[Task], logs: pathlib.Path,
+                 on_result: Callable[[Task, Result], None]) -> None:
+        self.pending = list(tasks)
+        self.logs = logs
+        self.on_result = on_result
+        self.running: dict[int, tuple[Task, subprocess.Popen[bytes], float]] = {}
+        self.results: dict[Task, Result] = {}
+
+    def has_capacity(self, task: Task) -> bool:
+        loads = collections.Counter(other.load for other, _, _ in self.running.values())
+        if task.load is Load.COMPUTE:
+            return loads[Load.COMPUTE] < CORES
+        limit = 1 if task.load is Load.EXCLUSIVE else LANES
+        return not loads[Load.EXCLUSIVE] and loads[Load.TIMED] < limit
+
+    def can_disturb(self, task: Task) -> bool:
+        """Returns true if a timed test can run while this task does."""
+        unfinished = self.pending + [other for other, _, _ in self.running.values()]
+        return any(other.is_test and other.load is not Load.COMPUTE
+                   and task not in prerequisites(other) for other in unfinished)
+
+    def start(self, task: Task) -> None:
+        timed = task.load is not Load.COMPUTE
+        command = ["timeout", "-k", "10", str(TIMEOUT_S[task.load]), *task.command]
+        if not timed and self.can_disturb(task):
+            command = ["nice", "-n", "19", *command]
+        env = {name: value for name, value in os.environ.items()
+               if name in INHERITED or not name.startswith("CHRONOS_")}
+        with open(self.logs / f"{task.name}.log", "wb") as log:
+            # Linux can share the CPU by session (autogroups), so a timed task gets its own.
+            process = subprocess.Popen(command, cwd=task.cwd, env=env, stdin=subprocess.DEVNULL,
+                                       stdout=log, stderr=log, start_new_session=timed)
+        self.running[process.pid] = (task, process, time.monotonic())
+
+    def finish(self, task: Task, result: Result) -> None:
+        self.results[task] = result
+        self.on_result(task, result)
+
+    def start_ready(self) -> None:
+        for task in list(self.pending):
+            if not all(need in self.results for need in task.needs):
+                continue
+            unmet = [self.results[n] for n in task.needs if self.results[n].status != PASSED]
+            if unmet:
+                self.pending.remove(task)
+                cause = min(unmet, key=lambda result: result.status != FAILED)
+                self.finish(task, Result(task.name, cause.status, skips=cause.skips))
+            elif self.has_capacity(task):
+                self.pending.remove(task)
+                self.start(task)
+
+    def wait_for_one(self) -> None:
+        pid, status, usage = os.wait4(-1, 0)
+        if pid not in self.running:  # As process 1 of a container, we also reap orphans.
+            return
+        task, process, started = self.running.pop(pid)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        result = judge(task, process.returncode, self.logs / f"{task.name}.log")
+        result.seconds = time.monotonic() - started
+        result.cpu_seconds = usage.ru_utime + usage.ru_stime
+        self.finish(task, result)
+
+    def run(self) -> None:
+        self.logs.mkdir(parents=True, exist_ok=True)
+        try:
+            while self.pending or self.running:
+                self.start_ready()
+                if self.running:
+                    self.wait_for_one()
+        finally:
+            for _, process, _ in self.running.values():
+                process.terminate()  # timeout(1) forwards the signal to its process group.
+            for _, process, _ in self.running.values():
+                process.wait()
+
+
+def print_result(result: Result) -> None:
+    print(f"{result.status:7} {result.name:44} {result.seconds:6.1f} s "
+          f"{result.cpu_seconds:6.1f} s CPU")
+    for line in [*(f"skipped {skip}" for skip in result.skips), *result.detail.splitlines()]:
+        print(f"        | {line}")
+    sys.stdout.flush()
+
+
+def unlisted_skips(results: Iterable[Result], allowed: list[str]) -> list[Result]:
+    """Returns a failure for each skip that no line "GLOB -- reason" of `allowed` covers."""
+    globs = [glob.strip() for glob, _, reason in (line.partition(" -- ") for line in allowed)
+             if reason.strip()]
+    skips = (f"{result.name}: {skip}" for result in results for skip in result.skips)
+    return [Result(skip, FAILED, detail="This skip is not listed with a reason in tests/skips.txt.")
+            for skip in skips if not any(fnmatch.fnmatchcase(skip, glob) for glob in globs)]
+
+
+def print_total(results: list[Result]) -> int:
+    """Prints the skips, the failures and the total. Returns the exit status."""
+    print()
+    for result in results:
+        for skip in result.skips:
+            print(f"skipped {result.name}: {skip}")
+    # A test without detail did not run because its build failed; the build has the detail.
+    for result in results:
+        if result.detail:
+            print_result(dataclasses.replace(result, skips=[]))
+    count = collections.Counter(result.status for result in results)
+    cases = sum(len(result.skips) for result in results if result.status != SKIPPED)
+    print(f"Skipped: {count[SKIPPED]} tests, and {cases} cases of other tests.")
+    print(f"{count[PASSED]} passed, {count[FAILED]} failed")
+    return 0 if count[PASSED] and not count[FAILED] else 1
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("tier", choices=("quick", "all", "lint", "report"))
+    parser.add_argument("only", nargs="*", help="test names or globs: unit.wal, tokens, 'fuzz.*'")
+    parser.add_argument("--list", action="store_true", help="print the names and run nothing")
+    args = parser.parse_intermixed_args()
+    journal = os.environ.get("CHRONOS_TEST_JOURNAL")
+    results = []
+    if journal and os.path.exists(journal):
+        results = [Result(**json.loads(line)) for line in read_list(pathlib.Path(journal))]
+    if args.tier == "report":
+        return print_total(results + unlisted_skips(results, read_list(ROOT / "tests/skips.txt")))
+
+    done = {result.name for result in results}
+    tests = [t for t in select(suite.all_tests(), args.tier, args.only) if t.name not in done]
+    if args.list:
+        print("\n".join(test.name for test in tests))
+        return 0
+
+    def record(task: Task, result: Result) -> None:
+        print_result(result)
+        if task.is_test or result.status == FAILED:
+            results.append(result)
+            if journal:
+                with open(journal, "a", encoding="utf-8") as file:
+                    print(json.dumps(dataclasses.asdict(result)), file=file)
+
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+    print(f"Building and running {len(tests)} tests. Logs are in build/test-logs.", flush=True)
+    started = time.monotonic()
+    Scheduler(with_steps(tests), LOGS, record).run()
+    times = os.times()
+    print(f"Finished in {time.monotonic() - started:.0f} s, using "
+          f"{times.children_user + times.children_system:.0f} s of CPU time.")
+    if journal:
+        return int(any(result.status == FAILED for result in results))
+    return print_total(results)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

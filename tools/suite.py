@@ -1,0 +1,196 @@
+"""Lists every test of the project, with the builds and downloads that it needs.
+
+Tests are found by file name or through CMake, so adding one needs no change here.
+tests/quick.txt selects the tests of `make test`. tools/run_tests.py runs them.
+"""
+import dataclasses
+import enum
+import os
+import pathlib
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+RELEASE = ROOT / "build/release"
+CHRONOS = str(RELEASE / "chronos")
+SIM = str(RELEASE / "chronos-sim")
+PYTHON = "/usr/bin/python3"  # Debian's interpreter has the packages of packages.txt.
+EXIT_SKIPPED = 77
+
+# Unit tests in these folders use no real clock, thread or socket.
+DETERMINISTIC = ("base", "lib", "core", "sim")
+# Unit tests that also run under ThreadSanitizer.
+THREADED = ("disk_queue", "kv_behind", "kv_rocks_stage", "peer_net", "peer_net_bulk", "rpc",
+            "rpc_chaos")
+# Tests that read the calendar also run with the wall clock set to other dates: when all stored
+# data is old, just before a leap day, and just before a century year that is not a leap year.
+DATES = {"later": "400 days", "leap_day": "2096-02-28 23:59:50Z",
+         "century": "2099-12-31 23:59:50Z"}
+CALENDAR_UNITS = re.compile(
+    r"unit\.(api_(schedule_)?(calls|validate)|civil|cli_text|clock_watch|config|cron|crontab"
+    r"|handover|os_small|preview|replica_ticks|schedule_yaml|ticker|tz|tzdir)")
+CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
+# The mutant that shows that `make mutants` still builds and detects bugs.
+MUTANT = "M1"
+LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
+
+
+class Load(enum.Enum):
+    """How a task shares the machine."""
+
+    COMPUTE = enum.auto()  # Needs only CPU time, so it can run at a low priority.
+    TIMED = enum.auto()  # Runs real processes or timers, and mostly waits.
+    EXCLUSIVE = enum.auto()  # Timed, and no other timed task may run concurrently.
+
+
+@dataclasses.dataclass(eq=False)
+class Task:
+    """A test, or a step that prepares tests. A build step gets its targets from its users."""
+
+    name: str
+    command: list[str]
+    load: Load = Load.COMPUTE
+    needs: tuple["Task", ...] = ()
+    targets: tuple[str, ...] = ()  # The CMake targets that needs[0] must build for this task.
+    cwd: pathlib.Path = ROOT
+    is_test: bool = True
+
+
+def build_step(name: str, preset: str, needs: tuple[Task, ...] = ()) -> Task:
+    """Returns a step that builds the targets that are appended to its command."""
+    script = (f"test -f build/{preset}/build.ninja || cmake --preset {preset} && "
+              f'exec ninja -C build/{preset} "$@"')
+    return Task(f"build.{name}", ["sh", "-c", script, "sh"], needs=needs, is_test=False)
+
+
+def npm_step(folder: pathlib.Path, command: str) -> Task:
+    """Returns a step that installs npm packages. If it cannot, its users are skipped."""
+    script = (f"{command} || {{ echo 'SKIPPED the npm packages of {folder.relative_to(ROOT)} "
+              f"could not be installed'; exit {EXIT_SKIPPED}; }}")
+    return Task(f"npm.{folder.name}", ["sh", "-c", script], Load.TIMED, cwd=folder, is_test=False)
+
+
+def script_command(path: pathlib.Path) -> list[str]:
+    return [{".py": PYTHON, ".sh": "bash", ".js": "node"}[path.suffix], str(path)]
+
+
+def scripts(pattern: str) -> list[pathlib.Path]:
+    return sorted(p for p in ROOT.glob(pattern) if p.suffix in (".py", ".sh", ".js"))
+
+
+def output(*command: str) -> str:
+    """Returns the standard output of a command. If the command fails, the program exits."""
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        raise SystemExit(f"{done.stdout}Cannot list the tests: `{shlex.join(command)}` failed.")
+    return done.stdout
+
+
+def cmake_tests(build: Task) -> Iterator[Task]:
+    """Yields the unit, golden and fuzz replay tests that CMake registers."""
+    if (RELEASE / "build.ninja").exists():
+        output("ninja", "-C", str(RELEASE), "build.ninja")
+    else:
+        output("cmake", "--preset", "release")
+    timed = {p.stem for p in ROOT.glob("tests/unit/**/test_*.c")
+             if p.relative_to(ROOT).parts[2] not in DETERMINISTIC}
+    # `ctest --show-only` omits the command of a test whose program is not built yet.
+    registered = (RELEASE / "tests/CTestTestfile.cmake").read_text(encoding="utf-8")
+    found = re.findall(r"^add_test\((?:\[=\[)?([^] ]+)\S* (.*)\)$", registered, re.M)
+    for name, arguments in found:
+        command = shlex.split(arguments)
+        program = os.path.basename(command[0])
+        yield Task(name, command, Load.TIMED if program in timed else Load.COMPUTE, (build,),
+                   (program,), RELEASE / "tests")
+
+
+def sanitized(test: Task, preset: str, build: Task) -> Task:
+    """Returns the same test in the build of a sanitizer preset."""
+    directory = ROOT / "build" / preset
+    command = [word.replace(str(RELEASE), str(directory)) for word in test.command]
+    options = f'TSAN_OPTIONS=suppressions="{ROOT}/tools/tsan.supp" atexit_sleep_ms=0'
+    return dataclasses.replace(test, name=f"{preset}.{test.name}", needs=(build,),
+                               command=["env", options, *command], cwd=directory / "tests")
+
+
+def on_date(test: Task, date: str) -> Task:
+    """Returns the same test with the wall clock set to one of DATES."""
+    command = [str(ROOT / "tools/at_time.sh"), DATES[date], *test.command]
+    return dataclasses.replace(test, name=f"date.{date}.{test.name}", command=command)
+
+
+def system_tests(build: Task, web: Task) -> Iterator[Task]:
+    """Yields the system tests. Each gets the program as its argument, unless its first lines
+    mention CHRONOS_ADDRESSES: then it runs against a cluster that is started for it."""
+    port = 9600  # Below the range from which tests/system/lib/cluster.py draws.
+    installs: dict[pathlib.Path, Task] = {}
+    for path in scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js"):
+        name = "system." + path.stem.removeprefix("test_")
+        needs: tuple[Task, ...] = (build, web) if name == "system.pages" else (build,)
+        if path.suffix == ".js":
+            name += "_js"
+            npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"
+            needs += (installs.setdefault(path.parent, npm_step(path.parent, npm)),)
+        command = [*script_command(path), CHRONOS]
+        if "CHRONOS_ADDRESSES" in "".join(path.read_text(encoding="utf-8").splitlines()[:20]):
+            port += 30
+            command = ["env", f"BASE_PORT={port}", str(ROOT / "tools/with_cluster.sh"), CHRONOS,
+                       *script_command(path)]
+        yield Task(name, command, Load.TIMED, needs,
+                   ("chronos", "interop_server", "cron_next_lines"))
+
+
+def chaos_tests(build: Task) -> Iterator[Task]:
+    """Yields the short chaos cases. The seed is fixed, so every run injects the same faults."""
+    lines = output("tools/chaos.sh", CHRONOS, "--list").splitlines()
+    for name in (line.split()[0] for line in lines if "--full only" not in line):
+        yield Task(f"chaos.{name}", ["tools/chaos.sh", CHRONOS, "--only", name, "--seed", "1"],
+                   Load.EXCLUSIVE, (build,), ("chronos",))
+
+
+def tree_checks(build: Task, web: Task) -> Iterator[Task]:
+    """Yields the checks in tests/lint."""
+    for path in scripts("tests/lint/check_*"):
+        name = "check." + path.stem.removeprefix("check_")
+        yield Task(name, [*script_command(path), "build/release"],
+                   needs=(build, web) if name == "check.pages" else (build,),
+                   targets=("all",) if name == "check.touched" else ("chronos", "chronos-sim"))
+
+
+def all_tests() -> list[Task]:
+    """Returns every test in the order in which to start them: the long ones come first."""
+    # The program is built first, so that system tests run while the other tests are compiled.
+    program = build_step("program", "release")
+    release = build_step("release", "release", (program,))
+    asan = build_step("asan", "asan")
+    tsan = build_step("tsan", "tsan")
+    web = npm_step(ROOT / "web", "./packages.sh all")
+
+    def simulator(name: str, *command: str) -> Task:
+        return Task(f"sim.{name}", list(command), needs=(release,), targets=("chronos-sim",))
+
+    units = list(cmake_tests(release))
+    system = list(system_tests(program, web))
+    return [
+        *system,
+        *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
+        Task("model", ["model/run.sh"]),
+        Task("coverage", ["tools/coverage.sh"]),
+        Task("mutant.kill", ["tools/mutate.py", "--only", MUTANT]),
+        Task("mutant.entries", ["tools/mutate.py", "--check"]),
+        simulator("campaign", SIM, "--seeds", "1-10000", "--stats", "--require-counters", "30"),
+        simulator("scenarios", "tests/sim/run_scenarios.sh", SIM),
+        simulator("regressions", "tests/seeds/replay.sh", SIM),
+        simulator("seeds", SIM, "--seeds", "1-300"),
+        *tree_checks(release, web),
+        *units,
+        *(sanitized(test, "asan", asan) for test in units),
+        *(sanitized(test, "tsan", tsan) for test in units
+          if test.name.removeprefix("unit.") in THREADED),
+        *(on_date(test, date) for date in DATES for test in units
+          if CALENDAR_UNITS.fullmatch(test.name)),
+        *chaos_tests(program),
+        *(Task(f"lint.{name}", ["tools/lint.sh", name]) for name in LINTERS),
+    ]

@@ -1,0 +1,95 @@
+#!/usr/bin/python3
+"""Runs clang-tidy on C sources and headers, and remembers the files that passed.
+
+Usage: tools/tidy.py FILE...   (paths are relative to the top of the tree)
+
+A file is checked again if its content, a header that it includes, its compiler options, the list
+of checks or the version of clang-tidy has changed. The cache is $XDG_CACHE_HOME/chronos/tidy
+(by default in ~/.cache). It is shared by all clones, and can be deleted at any time.
+"""
+import concurrent.futures
+import functools
+import hashlib
+import json
+import os
+import pathlib
+import shlex
+import subprocess
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache",
+                     "chronos/tidy")
+CHECKS = (
+    "-*", "bugprone-*", "clang-analyzer-*",
+    # These do not understand _cleanup_ or va_start.
+    "-clang-analyzer-unix.Malloc", "-clang-analyzer-deadcode.DeadStores",
+    "-clang-analyzer-valist.Uninitialized",
+    # These report ordinary C: byte arithmetic, constant products, arrays of pointers, memcpy.
+    "-bugprone-easily-swappable-parameters", "-bugprone-reserved-identifier",
+    "-bugprone-assignment-in-if-condition", "-bugprone-narrowing-conversions",
+    "-bugprone-implicit-widening-of-multiplication-result",
+    "-bugprone-not-null-terminated-result", "-bugprone-sizeof-expression",
+    "-clang-analyzer-security.insecureAPI.DeprecatedOrUnsafeBufferHandling",
+)
+# The analyzer does not know that a failed cmocka assertion ends the test.
+TEST_CHECKS = (*CHECKS, "-clang-analyzer-*")
+
+
+def run(*command: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+def compiler_options() -> dict[str, list[str]]:
+    """Returns the options of each source of the release build, without its input and output."""
+    database = (ROOT / "build/release/compile_commands.json").read_text(encoding="utf-8")
+    options = {}
+    for entry in json.loads(database):
+        words = shlex.split(entry["command"])
+        options[os.path.relpath(entry["file"], ROOT)] = words[1:words.index("-o")]
+    return options
+
+
+@functools.cache
+def digest(path: str) -> str:
+    return hashlib.sha256((ROOT / path).read_bytes()).hexdigest()
+
+
+def check(path: str, options: list[str], version: str) -> tuple[bool, str]:
+    """Returns whether the result came from the cache, and the findings (empty if none)."""
+    checks = ",".join(TEST_CHECKS if path.startswith("tests/") else CHECKS)
+    command = ["clang-tidy", "--quiet", "--warnings-as-errors=*", f"--checks={checks}", path, "--",
+               *options]
+    included = run("gcc", "-M", *options, "-w", path)
+    if included.returncode != 0:
+        return False, included.stderr
+    inputs = shlex.split(included.stdout.replace("\\\n", " "))[1:]
+    key = json.dumps([version, command, [(name, digest(name)) for name in inputs]])
+    entry = CACHE / hashlib.sha256(key.replace(str(ROOT), "").encode()).hexdigest()
+    if entry.exists():
+        return True, ""
+    done = run(*command)
+    if done.returncode != 0:
+        return False, done.stdout or done.stderr or f"{path}: error: clang-tidy crashed\n"
+    entry.touch()
+    return False, ""
+
+
+def main(paths: list[str]) -> int:
+    CACHE.mkdir(parents=True, exist_ok=True)
+    options = compiler_options()
+    # Headers and sources that CMake does not compile get the include paths of a test.
+    default = [word for word in options["tests/fuzz/fuzz_api.c"] if not word.startswith("-W")]
+    version = run("clang-tidy", "--version").stdout.partition("Host CPU")[0]
+    cached = failed = 0
+    with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        for hit, findings in pool.map(lambda p: check(p, options.get(p, default), version), paths):
+            print(findings, end="", flush=True)
+            cached += hit
+            failed += bool(findings)
+    print(f"clang-tidy: {len(paths)} files, {cached} from the cache, {failed} with findings")
+    return int(failed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
