@@ -55,8 +55,14 @@ MUTANTS = [
      "        for (size_t i = 0; i < p->items_count; i++)\n            fsm_lines_give_back(", "        for (size_t i = 0; i < p->items_count && i < 2; i++)\n            fsm_lines_give_back(",
      {"says": "waiting beside a free worker"}),
     # Who is first in line is a plan of the leader, which no entry of the log records.
+    ("sched-freed-slot-wakes-no-parked-job", "src/core/scheduler/sched.c",
+     "        c->seat->free_until = 0;\n", "",
+     {"says": "test_busy_host|test_matches|test_fair|test_behind", "by": ["test_placement"]}),
+    ("sched-new-worker-wakes-no-unmatched-job", "src/core/fsm/queues/requirements.c",
+     "all->unmatched.first->at < (int64_t) all->generation", "all->unmatched.first->at < 0",
+     {"says": "test_unplaceable_backlog", "by": ["test_placement"]}),
     ("sched-newest-first", "src/core/fsm/queues/lines.c",
-     "            return JOB_OF(LANE_OF(q->lanes.first)->ready.first);", "            return JOB_OF(LANE_OF(q->lanes.first)->ready.last);",
+     "            return JOB_OF(lane_next(LANE_OF(q->lanes.first)));", "            return JOB_OF(GROUP_OF(LANE_OF(q->lanes.first)->groups.first)->ready.last);",
      {"says": "test_least_loaded_order", "by": ["test_sched"]}),
     # The worker's half of the lease (J13): when it must have ended what it runs.
     ("worker-lease-to-its-end", "src/lib/domain/lease.c",

@@ -1,8 +1,7 @@
-/* The alarm for jobs that wait for a worker that is not there: nobody who is connected has the
- * labels that they ask for.
+/* Raises an alarm for jobs that require labels which no connected worker has.
  *
- * The leader looks through the jobs that no worker can have now, so many a second, again and again.
- * When each of its rounds has found one for a minute, the oldest is named. Thread: the loop. */
+ * The leader walks through the unmatched requirements in rounds, a bounded number each second. If
+ * every round for a minute has found one, the alarm names the oldest job. Thread: the loop. */
 #include "base/words.h"
 #include "core/controllers/duties.h"
 #include "lib/domain/job_id.h"
@@ -11,16 +10,16 @@
 #include <stdio.h>
 
 #define LOOK_EACH_MS 1000
-#define LOOK_JOBS 1000
+#define LOOK_REQUIREMENTS 1000
 #define ALARM_AFTER_MS 60000
 #define SHOWN_BYTES_MAX 100
 
 struct unmatched {
-    struct mono look_at;         /* the next time */
-    struct fsm_line_place place; /* how far this round is */
-    uint64_t first, count;       /* found in this round */
-    struct mono since;           /* each round has found one; MONO_NEVER: the last one has not */
-    char alarm[400];             /* "" = none */
+    struct mono look_at;                  /* the next time */
+    struct fsm_requirement_cursor cursor; /* of this round */
+    uint64_t first, count;                /* found in this round */
+    struct mono since; /* each round has found one; MONO_NEVER: the last one has not */
+    char alarm[400];   /* "" = none */
 };
 
 static struct unmatched *unmatched_of(const struct replica *r) {
@@ -28,7 +27,7 @@ static struct unmatched *unmatched_of(const struct replica *r) {
 }
 
 static void begin_round(struct unmatched *u) {
-    u->place = (struct fsm_line_place){.at = INT64_MIN};
+    u->cursor = (struct fsm_requirement_cursor){0};
     u->first = u->count = 0;
 }
 
@@ -84,21 +83,20 @@ static void turn(struct replica *r) {
     if (!replica_leads(r) || !mono_reached(replica_turn_at(r), u->look_at))
         return;
     u->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
-    for (size_t i = 0; i < LOOK_JOBS && (j = fsm_aside_behind(f, &u->place)); i++) {
-        u->place = (struct fsm_line_place){.at = j->line.at, .seq = j->line.tie};
+    for (size_t i = 0; i < LOOK_REQUIREMENTS && (j = fsm_unmatched_next(f, &u->cursor)); i++) {
         if (!fsm_nobody_fits(f, j, near, sizeof(near)))
             continue;
-        u->first = u->count == 0 ? j->seq : u->first;
-        u->count++;
+        u->first = u->count == 0 ? j->seq : MIN(j->seq, u->first);
+        u->count += j->group->requirement->ready;
     }
     if (!j)
         end_round(u, r);
 }
 
 static struct mono deadline(const struct replica *r) {
-    static const struct fsm_line_place before_all = {.at = INT64_MIN};
+    struct fsm_requirement_cursor start = {0};
     const struct unmatched *u = unmatched_of(r);
-    bool idle = u->since.ns == MONO_NEVER.ns && !fsm_aside_behind(replica_fsm(r), &before_all);
+    bool idle = u->since.ns == MONO_NEVER.ns && !fsm_unmatched_next(replica_fsm(r), &start);
 
     return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
 }

@@ -19,6 +19,7 @@ struct fsm *fsm_free(struct fsm *f) {
     overlay_done(&f->overlay);
     idem_done(&f->keys);
     jobs_free_all(f);
+    requirements_free_all(f);
     queues_free_all(f);
     bytesmap_done(&f->tally.by_name);
     bytesmap_done(&f->unique);

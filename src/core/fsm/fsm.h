@@ -20,7 +20,7 @@
 #include "base/time.h"
 #include "core/fsm/access/audit.h"
 #include "core/fsm/notify/notices.h"
-#include "core/fsm/queues/queues.h"
+#include "core/fsm/queues/requirements.h"
 #include "core/fsm/jobs/retention.h"
 #include "core/fsm/schedules/schedule_health.h"
 #include "core/fsm/schedules/schedules.h"
@@ -61,14 +61,16 @@
  *   idempotency key + WORKER per registered worker + NODE per node that ever was a member +
  *   SCHEDULE per schedule + REFUSED per job that has not ended and that a worker could not start +
  *   DUE per job that something is to happen to by time alone + LANE per limit key and queue of such
- *   jobs, and per unique key.
- * A job that has ended costs nothing. OVERLAY holds what is not yet written back; the last command
- * before a write-back (4 MiB at most) comes on top of it, with what it changed. The base is tables
- * and scratch that grow with the largest command and the largest write-back so far. */
+ *   jobs, per requirement in such a lane, and per unique key + REQUIREMENT per distinct
+ * requirement. A job that has ended costs nothing. OVERLAY holds what is not yet written back; the
+ * last command before a write-back (4 MiB at most) comes on top of it, with what it changed. The
+ * base is tables and scratch that grow with the largest command and the largest write-back so far.
+ */
 #define FSM_MEMORY_BASE_BYTES (6UL * 1024 * 1024)
 #define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) ((overlay_bytes_max) + (overlay_bytes_max) / 2)
 #define FSM_MEMORY_JOB_BYTES 208UL
-#define FSM_MEMORY_LANE_BYTES 320UL /* with a key of the longest */
+#define FSM_MEMORY_LANE_BYTES 448UL        /* with the longest key */
+#define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text, and 8 for each suitable worker */
 #define FSM_MEMORY_DUE_BYTES 32UL
 #define FSM_MEMORY_KEY_BYTES 160UL /* at the longest keys */
 #define FSM_MEMORY_WORKER_BYTES 352UL
@@ -166,6 +168,7 @@ struct fsm_job {
     char *wants;                   /* owned; NULL: any host will do (wants.c) */
     char *unique;                  /* owned; NULL: others may do the same (unique.c) */
     struct fsm_lane *lane;         /* of its queue and key */
+    struct fsm_group *group;       /* in that lane */
     struct order_node line;        /* ready: in its line, or where `place` says */
     /* RUNNING: the worker's list. Ready: that of tally.h. */
     struct fsm_job *worker_prev, *worker_next;
@@ -339,6 +342,18 @@ const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX
 /* Whether there is a worker that can and has not failed to start @j, busy perhaps, or away when
  * none has failed yet. Then @j waits for one. Cost: as many as there are. */
 bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j);
+
+/* The test that decides which workers may be given a job. */
+enum fsm_suitability {
+    FSM_SUITS_ABLE,    /* has all that the job asks for, and has not failed to start it */
+    FSM_SUITS_LABELS,  /* no worker is able, so any with the labels may try and fail the job */
+    FSM_SUITS_UNTRIED, /* has not failed to start it */
+    FSM_SUITS_ANY,
+};
+/* Takes time linear in the number of workers. */
+enum fsm_suitability fsm_suitability_of(const struct fsm *f, const struct fsm_job *j);
+bool fsm_is_suitable(enum fsm_suitability rule, const struct fsm_worker *w,
+                     const struct fsm_job *j);
 
 /* How many of the jobs that @seq follows have not ended, and the first of them. 0: it waits for
  * none.

@@ -118,6 +118,8 @@ int apply_end(struct fsm *f, const struct apply *a, uint64_t term, int result,
             errtext_set(a->err, "entry %" PRIu64 ": %s", a->index, err_name(result));
         return result;
     }
+    if (f->output.workers_changed)
+        requirements_workers_changed(f);
     f->applied_index = a->index;
     f->applied_term = term;
     f->output.now_ms = f->last_now_ms;

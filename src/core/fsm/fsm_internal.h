@@ -137,6 +137,15 @@ struct notify {
     struct buf notice; /* a message that is being made */
 };
 
+/* The requirements of unfinished jobs (requirements.c). */
+struct requirements {
+    struct bytesmap by_key; /* to struct fsm_requirement, owned */
+    struct order_tree busy, unmatched;
+    uint64_t generation; /* increases when the workers change */
+    int64_t sweep;       /* increases when a worker gains a free slot */
+    uint64_t last_number;
+};
+
 struct fsm {
     struct kv *kv; /* borrowed */
     struct fsm_options options;
@@ -181,8 +190,9 @@ struct fsm {
     struct bytesmap queues;        /* name -> struct fsm_queue, owned */
     struct fsm_queue *queues_kept; /* with a record, by name; next: next */
     size_t queues_kept_count;
-    struct order_tree queues_open;         /* fsm_queue.node */
-    struct order_tree aside, earlier_jobs; /* fsm_job.line; see enum fsm_place */
+    struct order_tree queues_open;  /* fsm_queue.node */
+    struct order_tree earlier_jobs; /* fsm_job.line; see enum fsm_place */
+    struct requirements requirements;
     uint64_t turns;
     struct bytesmap unique; /* key -> struct fsm_job */
     struct tally tally;
@@ -400,8 +410,26 @@ void lines_remove(struct fsm *f, struct fsm_job *j);
 void lines_running(struct fsm *f, struct fsm_job *j, int by);
 /* Its limits are others, or the clock was set. */
 void lines_refresh_queue(struct fsm *f, struct fsm_queue *q);
+/* Moves @g, which has ready jobs, to its lane's groups or to a parked tree of its requirement. */
+void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to);
 /* Recount; assertion on difference. Returns how many jobs are ready. */
 uint64_t lines_check(const struct fsm *f);
+
+/* ---- requirements.c -------------------- */
+
+/* Puts @j into the group of @l for its wants and refusals. Returns 0 or -ENOMEM. */
+int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) _must_check_;
+/* Takes one job out of @g, and frees the group and its requirement if they become unused. */
+void requirements_leave(struct fsm *f, struct fsm_group *g);
+/* Moves the running job @j to another group, because its refusals have changed. */
+int requirements_change(struct fsm *f, struct fsm_job *j) _must_check_;
+/* Returns NULL if no job of @l has the requirement @q. */
+struct fsm_group *requirements_group(const struct fsm_requirement *q, const struct fsm_lane *l);
+/* Must be called when a group has left a parked tree of @q. */
+void requirements_group_unparked(struct fsm_requirement *q);
+/* Invalidates the matches of all requirements. */
+void requirements_workers_changed(struct fsm *f);
+void requirements_free_all(struct fsm *f);
 
 /* ---- unique.c -------------------- */
 
@@ -462,7 +490,7 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
 int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
                   Chronos__V1__AttemptEnd end, const struct item_update *report) _must_check_;
 /* The worker of @j could not start it. *ret_go_on: another one has not tried. */
-int attempts_refused(const struct fsm *f, struct fsm_job *j, bool *ret_go_on) _must_check_;
+int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) _must_check_;
 /* Who could not start @j, from its record. 0, ERR_CORRUPT, -ENOMEM. */
 int attempts_load(struct fsm_job *j, const struct record_job *rec) _must_check_;
 bool attempts_match(const struct fsm_job *j, const struct record_job *rec);

@@ -550,6 +550,7 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
         f->options.feature_level_max = FSM_FEATURE_LEVEL_MAX;
     f->next_seq = f->oldest_seq = 1;
     f->feature_level = 1;
+    f->requirements.generation = 1;
     f->shortest_stay_ms = INT64_MAX;
     overlay_init(&f->overlay);
     index_init(&f->index);

@@ -9,10 +9,14 @@
 /* "Recent" forgets by halves: every RECENT_WINDOW assignments all counters count half as much. */
 #define RECENT_WINDOW 1024
 #define SEATS_SLACK 16 /* seats of departed workers tolerated before a sweep */
-/* Jobs that one plan takes out because no worker can have them now. What is left over comes with
- * the next plan, so that none takes long. */
-#define PASSED_MAX 1000
-#define AGAIN_MAX (PASSED_MAX / 2) /* of them, those that an earlier plan took out */
+/* A plan stops after this much work, so that it never blocks the loop for long. The next plan
+ * continues. One unit is the examination of one worker for one requirement. */
+#define WORK_MAX 20000
+#define MOVE_WORK 10 /* units for parking or unparking one group, or for holding back one job */
+/* The groups of a requirement that return to their lanes when a suitable slot becomes free. Lanes
+ * are ordered exactly among these; beyond them, a fair queue falls back to round-robin. */
+#define UNPARK_GROUPS 64
+#define NOT_FREE UINT32_MAX
 
 /* What we remember about a worker between plans. */
 struct seat {
@@ -20,7 +24,8 @@ struct seat {
     uint32_t in_flight; /* proposed, not yet applied */
     uint64_t recent;    /* as of window recent_at */
     uint64_t recent_at;
-    uint64_t gathered; /* the last look at all workers in which it took work; 0 = none */
+    uint64_t gathered;   /* the last look at all workers in which it took work; 0 = none */
+    uint64_t free_until; /* equals sched.gathers if the last plan left the worker a free slot */
     struct seat *next;
 };
 
@@ -40,7 +45,8 @@ struct plan {
 struct candidate {
     const struct fsm_worker *worker;
     struct seat *seat;
-    uint32_t load; /* running + in flight */
+    uint32_t position; /* in the list of all workers */
+    uint32_t load;     /* running + in flight */
     uint64_t recent;
 };
 
@@ -57,7 +63,9 @@ struct sched {
     uint64_t assigned;      /* since reset */
     uint64_t gathers;       /* looks at all workers, ever */
     struct candidate *heap; /* owned scratch */
-    size_t heap_cap;
+    uint32_t *heap_index;   /* owned scratch: by a worker's position, or NOT_FREE */
+    size_t heap_cap;        /* of both */
+    size_t work;            /* done for the current plan */
 };
 
 int sched_new(struct sched **ret) {
@@ -116,6 +124,7 @@ struct sched *sched_free(struct sched *s) {
         free(p);
     }
     free(s->heap);
+    free(s->heap_index);
     free(s);
     return NULL;
 }
@@ -208,59 +217,34 @@ static bool before(const struct candidate *a, const struct candidate *b) {
     return strcmp(a->worker->id, b->worker->id) < 0;
 }
 
-static void sift_down(struct candidate *heap, size_t n, size_t i) {
-    for (;;) {
-        size_t child = 2 * i + 1;
-        struct candidate swap;
+static void heap_swap(struct sched *s, size_t i, size_t k) {
+    struct candidate was = s->heap[i];
 
-        if (child >= n)
-            return;
-        if (child + 1 < n && before(&heap[child + 1], &heap[child]))
+    s->heap[i] = s->heap[k];
+    s->heap[k] = was;
+    s->heap_index[s->heap[i].position] = (uint32_t) i;
+    s->heap_index[s->heap[k].position] = (uint32_t) k;
+}
+
+static void sift_down(struct sched *s, size_t n, size_t i) {
+    for (size_t child = 2 * i + 1; child < n; i = child, child = 2 * i + 1) {
+        if (child + 1 < n && before(&s->heap[child + 1], &s->heap[child]))
             child++;
-        if (!before(&heap[child], &heap[i]))
+        if (!before(&s->heap[child], &s->heap[i]))
             return;
-        swap = heap[i];
-        heap[i] = heap[child];
-        heap[child] = swap;
-        i = child;
+        heap_swap(s, i, child);
     }
 }
 
-static void sift_up(struct candidate *heap, size_t i) {
-    while (i > 0 && before(&heap[i], &heap[(i - 1) / 2])) {
-        struct candidate swap = heap[i];
-
-        heap[i] = heap[(i - 1) / 2];
-        heap[(i - 1) / 2] = swap;
-        i = (i - 1) / 2;
-    }
-}
-
-/* Where in the heap of @n the first candidate stands that has not failed to start @j; @n: all have.
- * In a heap who stands above comes first, so only below a candidate that is out of the question
- * there is more to look at, and there are few of them. */
-static size_t first_untried(const struct candidate *heap, size_t n, const struct fsm_job *j) {
-    size_t open[FSM_REFUSALS_MAX + 1] = {0}, count = 1, best = n;
-
-    while (count > 0) {
-        size_t i = open[--count];
-
-        if (i >= n)
-            continue;
-        if (fsm_refused_by(j, heap[i].worker)) {
-            ASSERT(count + 2 <= ARRAY_LEN(open));
-            open[count++] = 2 * i + 1;
-            open[count++] = 2 * i + 2;
-        } else if (best == n || before(&heap[i], &heap[best])) {
-            best = i;
-        }
-    }
-    return best;
+static void sift_up(struct sched *s, size_t i) {
+    for (; i > 0 && before(&s->heap[i], &s->heap[(i - 1) / 2]); i = (i - 1) / 2)
+        heap_swap(s, i, (i - 1) / 2);
 }
 
 static int heap_reserve(struct sched *s, size_t n) {
-    struct candidate *heap;
     size_t cap = MAX(n, s->heap_cap * 2);
+    struct candidate *heap;
+    uint32_t *index;
 
     if (n <= s->heap_cap)
         return 0;
@@ -268,6 +252,10 @@ static int heap_reserve(struct sched *s, size_t n) {
     if (!heap)
         return -ENOMEM;
     s->heap = heap;
+    index = realloc(s->heap_index, cap * sizeof(*index));
+    if (!index)
+        return -ENOMEM;
+    s->heap_index = index;
     s->heap_cap = cap;
     return 0;
 }
@@ -287,20 +275,23 @@ static void level_newcomers(struct sched *s, size_t n, uint64_t least) {
 }
 
 /* All live workers with a free slot that no operator drains. */
-static int gather(struct sched *s, const struct fsm *f, const struct sched_liveness *live,
+static int gather(struct sched *s, struct fsm *f, const struct sched_liveness *live,
                   size_t *ret_count) {
     uint64_t least = UINT64_MAX; /* recent, of those that were there before */
     size_t n = 0, workers = 0;
 
     s->gathers++;
     for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next) {
+        uint32_t position = (uint32_t) workers++;
         struct seat *t;
 
-        workers++;
+        if (heap_reserve(s, workers) < 0)
+            return -ENOMEM;
+        s->heap_index[position] = NOT_FREE;
         if (w->lost || w->apart || w->draining || (live->alive && !live->alive(live->ctx, w)))
             continue;
         t = seat_of(s, w->id);
-        if (!t || heap_reserve(s, n + 1) < 0)
+        if (!t)
             return -ENOMEM;
         if (t->gathered + 1 >= s->gathers)
             least = MIN(least, recent_now(s, t));
@@ -309,7 +300,12 @@ static int gather(struct sched *s, const struct fsm *f, const struct sched_liven
                 t->gathered = s->gathers; /* busy is not away */
             continue;
         }
+        if (t->free_until != s->gathers)
+            fsm_requirements_slot_freed(f);
+        t->free_until = s->gathers + 1;
+        s->heap_index[position] = (uint32_t) n;
         s->heap[n++] = (struct candidate){
+            .position = position,
             .worker = w,
             .seat = t,
             .load = w->running + t->in_flight,
@@ -319,7 +315,7 @@ static int gather(struct sched *s, const struct fsm *f, const struct sched_liven
     level_newcomers(s, n, least);
     sweep_seats(s, f, workers);
     for (size_t i = n / 2; i > 0; i--)
-        sift_down(s->heap, n, i - 1);
+        sift_down(s, n, i - 1);
     *ret_count = n;
     return 0;
 }
@@ -357,99 +353,125 @@ static void place(struct sched *s, struct plan *p, uint64_t seq, size_t at, size
         recent_add(s, c->seat);
     c->load++;
     c->recent++;
-    if (c->load >= c->worker->slots)
-        *c = s->heap[--*heap_count];
+    if (c->load >= c->worker->slots) {
+        c->seat->free_until = 0;
+        heap_swap(s, at, --*heap_count);
+        s->heap_index[s->heap[*heap_count].position] = NOT_FREE;
+    }
     if (at < *heap_count)
-        sift_up(s->heap, at);
-    sift_down(s->heap, *heap_count, at);
+        sift_up(s, at);
+    sift_down(s, *heap_count, at);
 }
 
-/* Where in the heap of @n the candidate stands that should have @j, of those that can do what it
- * wants, or with @any of those that have the labels it asks for; @n: none is free. */
-static size_t first_able(const struct candidate *heap, size_t n, const struct fsm_job *j,
-                         bool any) {
-    bool preferred = false; /* the best so far is */
-    size_t best = n;
+/* Sets *ret_at to the heap index of the best free worker for @j, or to NOT_FREE. A preferred worker
+ * beats a less loaded one. Returns 0 or -ENOMEM. */
+static int best_worker(struct sched *s, const struct fsm *f, const struct fsm_job *j,
+                       uint32_t *ret_at) {
+    const struct fsm_requirement *q = j->group->requirement;
+    bool preferred = false;
+    int r;
 
-    for (size_t i = 0; i < n && !(best == 0 && preferred); i++) {
-        const struct fsm_worker *w = heap[i].worker;
-        bool later = best < n && !before(&heap[i], &heap[best]), rather;
-
-        if ((later && preferred) ||
-            (any ? !fsm_fits(w, j) : !fsm_can(w, j) || fsm_refused_by(j, w)))
-            continue;
-        rather = fsm_is_preferred(w, j);
-        if (later ? !rather || preferred : preferred && !rather)
-            continue;
-        best = i;
-        preferred = rather;
-    }
-    return best;
-}
-
-/* Whose turn it is to have @j, as a place in the heap of @n; @n: it waits for one that is busy now.
- * When all have tried, any may say once more that it cannot: that ends the job. */
-static size_t place_of(const struct sched *s, const struct fsm *f, const struct fsm_job *j,
-                       size_t n) {
-    struct fsm_able able;
-
-    if (j->wants && fsm_somebody_can(f, j))
-        return first_able(s->heap, n, j, /* any= */ false);
-    if (fsm_is_picky(j))
-        return first_able(s->heap, n, j, /* any= */ true);
-    if (!j->refusals)
+    *ret_at = q ? NOT_FREE : 0;
+    if (!q)
         return 0;
-    fsm_able(f, &able);
-    return fsm_untried(&able, j) ? first_untried(s->heap, n, j) : 0;
+    r = fsm_requirement_match(f, j, &s->work);
+    if (r < 0)
+        return r;
+    s->work += 1 + q->matches_count / 16; /* a cached match is much cheaper than a new one */
+    for (const struct fsm_match *m = q->matches; m && m < q->matches + q->matches_count; m++) {
+        uint32_t at = s->heap_index[m->worker];
+
+        if (at == NOT_FREE || m->preferred < preferred)
+            continue;
+        if (*ret_at == NOT_FREE || m->preferred > preferred ||
+            before(&s->heap[at], &s->heap[*ret_at])) {
+            *ret_at = at;
+            preferred = m->preferred;
+        }
+    }
+    return 0;
 }
 
-/* The best job that may start, and its place in the heap; what nobody can have now goes out of the
- * way. NULL: there is none, or too many were passed over. */
-static struct fsm_job *next_job(struct sched *s, struct fsm *f, const struct sched_liveness *live,
-                                size_t heap_count, size_t *passed, size_t *ret_at) {
+/* Unparks the groups whose requirement now has a free worker. It may use half of a plan's work.
+ * *ret_left_parked is true if such a requirement has more groups than were unparked. */
+static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
+    const struct fsm_job *j;
+
+    *ret_left_parked = false;
+    while ((j = fsm_requirements_next_to_examine(f)) && s->work < WORK_MAX / 2) {
+        struct fsm_requirement *q = j->group->requirement;
+        uint32_t at;
+        int r = best_worker(s, f, j, &at);
+
+        if (r < 0)
+            return r;
+        fsm_requirement_examined(f, q);
+        if (at == NOT_FREE)
+            continue;
+        s->work += MOVE_WORK * MIN(q->groups.count, (size_t) UNPARK_GROUPS);
+        fsm_requirement_unpark(f, q, UNPARK_GROUPS);
+        *ret_left_parked = *ret_left_parked || q->tree;
+    }
+    s->more = s->more || j;
+    return 0;
+}
+
+/* Assigns jobs in order, and moves the ones that cannot start now out of the way. */
+static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *live, struct plan *p,
+                size_t *heap_count, Chronos__Internal__V1__AssignJobItem *items, size_t items_max) {
     struct fsm_job *j;
 
-    while ((j = fsm_lines_next(f, live->now_ms))) {
-        enum fsm_place to = FSM_PLACE_EARLIER;
+    while (p->items_count<items_max && * heap_count> 0 && (j = fsm_lines_next(f, live->now_ms))) {
+        uint32_t at;
+        int r;
 
-        if (j->seq > live->jobs_above) {
-            *ret_at = place_of(s, f, j, heap_count);
-            if (*ret_at < heap_count)
-                return j;
-            to = FSM_PLACE_ASIDE;
-        }
-        if (*passed == PASSED_MAX) {
+        if (s->work >= WORK_MAX) {
             s->more = true;
-            return NULL;
+            break;
         }
-        ++*passed;
-        fsm_lines_take(f, j, to);
-    }
-    return NULL;
-}
-
-static void fill(struct sched *s, struct fsm *f, const struct sched_liveness *live, struct plan *p,
-                 size_t heap_count, Chronos__Internal__V1__AssignJobItem *items, size_t items_max) {
-    size_t passed = 0, at;
-    struct fsm_job *j;
-
-    while (p->items_count < items_max && heap_count > 0 &&
-           (j = next_job(s, f, live, heap_count, &passed, &at))) {
-        place(s, p, j->seq, at, &heap_count, items);
+        if (j->seq <= live->jobs_above) {
+            s->work += MOVE_WORK;
+            fsm_lines_take(f, j, FSM_PLACE_EARLIER);
+            continue;
+        }
+        r = best_worker(s, f, j, &at);
+        if (r < 0)
+            return r;
+        if (at == NOT_FREE) {
+            s->work += MOVE_WORK;
+            fsm_requirement_park(f, j);
+            continue;
+        }
+        place(s, p, j->seq, at, heap_count, items);
         fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
+        if (j->group->requirement) /* its next parked group may be older than the next job */
+            fsm_requirement_unpark(f, j->group->requirement, 1);
     }
+    return 0;
 }
 
-/* Who was taken out by an earlier plan may have its worker now. */
-static void look_again(struct sched *s, struct fsm *f, const struct sched_liveness *live) {
+static int plan_fill(struct sched *s, struct fsm *f, const struct sched_liveness *live,
+                     struct plan *p, size_t heap_count, Chronos__Internal__V1__AssignJobItem *items,
+                     size_t items_max) {
+    bool left_parked;
+    int r;
+
     give_back(s, f);
     fsm_lines_begin(f, live->now_ms);
-    (void) fsm_lines_return(f, FSM_PLACE_ASIDE, AGAIN_MAX);
-    s->more = live->jobs_above == 0 && !fsm_lines_return(f, FSM_PLACE_EARLIER, PASSED_MAX);
+    s->more = live->jobs_above == 0 && !fsm_lines_return_earlier(f, WORK_MAX / MOVE_WORK);
+    s->work = 0;
+    r = unpark(s, f, &left_parked);
+    if (r == 0)
+        r = fill(s, f, live, p, &heap_count, items, items_max);
+    if (left_parked) { /* the unparked groups may all have been at a limit of their queue */
+        fsm_requirements_slot_freed(f);
+        s->more = s->more || heap_count > 0;
+    }
+    return r;
 }
 
 /* An empty plan for @most items, and the heap of free workers. *ret NULL: nothing can be placed. */
-static int plan_begin(struct sched *s, const struct fsm *f, const struct sched_liveness *live,
+static int plan_begin(struct sched *s, struct fsm *f, const struct sched_liveness *live,
                       size_t most, size_t *ret_heap_count, struct plan **ret) {
     struct fsm_work_pause pause;
     int r;
@@ -500,8 +522,11 @@ int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live
     r = plan_begin(s, f, live, most, &heap_count, &p);
     if (!p)
         return r;
-    look_again(s, f, live);
-    fill(s, f, live, p, heap_count, items, most);
+    r = plan_fill(s, f, live, p, heap_count, items, most);
+    if (r < 0) {
+        return_plan(s, p);
+        return r;
+    }
     s->wake_ms = fsm_lines_wake_ms(f);
     plan_end(s, p, ret_count, ret_plan);
     return 0;

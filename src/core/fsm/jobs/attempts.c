@@ -172,10 +172,12 @@ bool attempts_match(const struct fsm_job *j, const struct record_job *rec) {
     return refusals == (j->refusals ? j->refusals->count : 0);
 }
 
-int attempts_refused(const struct fsm *f, struct fsm_job *j, bool *ret_go_on) {
+int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) {
     struct fsm_able able;
     int r = refuse_by(j, j->worker->id_hash);
 
+    if (r == 0)
+        r = requirements_change(f, j);
     if (r < 0)
         return r;
     fsm_able(f, &able);

@@ -1,24 +1,30 @@
-/* The lines in which ready jobs stand. See queues.h.
+/* The tree of ready jobs. See queues.h.
  *
- * Invariants: a lane is open, in its queue's tree, when it has a ready job and may have another one
- * running; a queue is open when it has an open lane and nothing closes it. Both stand where their
- * next job, or in a fair queue their turn, puts them. Thread: the loop. */
+ * Invariants: a group with ready jobs is either in its lane or parked. A lane is open (in its
+ * queue's tree) if it has such a group and may start another job. A queue is open if it has an
+ * open lane and no limit closes it. Thread: the loop. */
 #include "core/fsm/fsm_internal.h"
 
 #define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)
 #define LANE_OF(n) CONTAINER_OF(n, struct fsm_lane, node)
+#define GROUP_OF(n) CONTAINER_OF(n, struct fsm_group, node)
 #define QUEUE_OF(n) CONTAINER_OF(n, struct fsm_queue, node)
+
+/* Returns the line node of the lane's next job, or NULL. */
+static struct order_node *lane_next(const struct fsm_lane *l) {
+    return l->groups.first ? GROUP_OF(l->groups.first)->ready.first : NULL;
+}
 
 static bool lane_may(const struct fsm_lane *l) {
     uint32_t most = l->key ? l->queue->limits.max_running_per_key : 0;
 
-    return l->ready.first && (most == 0 || l->running + l->proposed < most);
+    return l->groups.first && (most == 0 || l->running + l->proposed < most);
 }
 
-static bool queue_may(const struct fsm_queue *q) {
+static bool queue_has_capacity(const struct fsm_queue *q) {
     const struct fsm_queue_limits *l = &q->limits;
 
-    return q->lanes.first && q->closed_until_ms == 0 && !(l->paused && l->paused_until_ms == 0) &&
+    return q->closed_until_ms == 0 && !(l->paused && l->paused_until_ms == 0) &&
            (l->max_running == 0 || q->running + q->proposed < l->max_running);
 }
 
@@ -38,14 +44,14 @@ static void place(struct order_tree *t, struct order_node *n, bool *open, bool m
 }
 
 static void queue_refresh(struct fsm *f, struct fsm_queue *q) {
-    const struct order_node *next = q->lanes.first ? LANE_OF(q->lanes.first)->ready.first : NULL;
+    const struct order_node *next = q->lanes.first ? lane_next(LANE_OF(q->lanes.first)) : NULL;
 
-    place(&f->queues_open, &q->node, &q->open, queue_may(q), next ? next->at : 0,
-          next ? next->tie : 0);
+    place(&f->queues_open, &q->node, &q->open, q->lanes.first && queue_has_capacity(q),
+          next ? next->at : 0, next ? next->tie : 0);
 }
 
 static void lane_refresh(struct fsm *f, struct fsm_lane *l) {
-    const struct order_node *next = l->ready.first;
+    const struct order_node *next = lane_next(l);
     bool may = lane_may(l);
 
     if (l->queue->limits.fair)
@@ -54,6 +60,44 @@ static void lane_refresh(struct fsm *f, struct fsm_lane *l) {
     else
         place(&l->queue->lanes, &l->node, &l->open, may, next ? next->at : 0, next ? next->tie : 0);
     queue_refresh(f, l->queue);
+}
+
+/* @to is NULL if the group has no ready job. */
+void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to) {
+    struct order_tree *from = g->tree, *in_lane = &g->lane->groups;
+
+    if (from)
+        order_remove(from, &g->node);
+    g->tree = to;
+    if (to) {
+        bool by_turn = g->requirement && to == &g->requirement->parked_fair;
+
+        g->node.at = by_turn ? (int64_t) g->lane->turn : g->ready.first->at;
+        g->node.tie = g->ready.first->tie;
+        order_insert(to, &g->node);
+    }
+    if (from && from != in_lane)
+        requirements_group_unparked(g->requirement);
+    if (from == in_lane || to == in_lane)
+        lane_refresh(f, g->lane);
+}
+
+/* Sorts @g again after its first job has changed. A parked group stays parked. */
+static void group_refresh(struct fsm *f, struct fsm_group *g) {
+    struct order_tree *to = g->tree ? g->tree : &g->lane->groups;
+
+    lines_move_group(f, g, g->ready.first ? to : NULL);
+}
+
+static void group_remove(struct fsm *f, struct fsm_job *j) {
+    struct fsm_group *g = j->group;
+    bool was_first = g->ready.first == &j->line;
+
+    order_remove(&g->ready, &j->line);
+    if (g->requirement)
+        g->requirement->ready--;
+    if (was_first)
+        group_refresh(f, g);
 }
 
 void lines_refresh_queue(struct fsm *f, struct fsm_queue *q) {
@@ -74,9 +118,11 @@ void lines_add(struct fsm *f, struct fsm_job *j) {
     ASSERT(j->state == S_PENDING);
     ASSERT(j->place == FSM_PLACE_NONE);
     j->place = FSM_PLACE_LINE;
-    order_insert(&j->lane->ready, &j->line);
-    if (j->lane->ready.first == &j->line) /* else nothing changes at the front */
-        lane_refresh(f, j->lane);
+    order_insert(&j->group->ready, &j->line);
+    if (j->group->requirement)
+        j->group->requirement->ready++;
+    if (j->group->ready.first == &j->line)
+        group_refresh(f, j->group);
 }
 
 static void count_proposed(struct fsm_lane *l, int by) {
@@ -90,21 +136,18 @@ void lines_remove(struct fsm *f, struct fsm_job *j) {
     j->place = FSM_PLACE_NONE;
     switch (from) {
     case FSM_PLACE_NONE:
-        return;
+        break;
     case FSM_PLACE_LINE:
-        order_remove(&j->lane->ready, &j->line);
+        group_remove(f, j);
         break;
     case FSM_PLACE_PROPOSED:
         count_proposed(j->lane, -1);
+        lane_refresh(f, j->lane);
         break;
-    case FSM_PLACE_ASIDE:
-        order_remove(&f->aside, &j->line);
-        return;
     case FSM_PLACE_EARLIER:
         order_remove(&f->earlier_jobs, &j->line);
-        return;
+        break;
     }
-    lane_refresh(f, j->lane);
 }
 
 void lines_running(struct fsm *f, struct fsm_job *j, int by) {
@@ -143,7 +186,7 @@ struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms) {
         struct fsm_queue *q = QUEUE_OF(f->queues_open.first);
 
         if (queues_open_at(f, q, now_ms, q->proposed, &q->closed_until_ms) == FSM_QUEUE_OPEN)
-            return JOB_OF(LANE_OF(q->lanes.first)->ready.first);
+            return JOB_OF(lane_next(LANE_OF(q->lanes.first)));
         ASSERT(q->closed_until_ms > 0);
         queue_refresh(f, q);
         ASSERT(!q->open);
@@ -154,12 +197,13 @@ struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms) {
 void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to) {
     ASSERT(j->place == FSM_PLACE_LINE);
     ASSERT(to > FSM_PLACE_LINE);
-    order_remove(&j->lane->ready, &j->line);
+    group_remove(f, j);
     j->place = (uint8_t) to;
-    if (to == FSM_PLACE_PROPOSED)
-        count_proposed(j->lane, 1);
-    else
-        order_insert(to == FSM_PLACE_ASIDE ? &f->aside : &f->earlier_jobs, &j->line);
+    if (to == FSM_PLACE_EARLIER) {
+        order_insert(&f->earlier_jobs, &j->line);
+        return;
+    }
+    count_proposed(j->lane, 1);
     lane_refresh(f, j->lane);
 }
 
@@ -172,10 +216,9 @@ void fsm_lines_give_back(struct fsm *f, uint64_t seq) {
     lines_add(f, j);
 }
 
-bool fsm_lines_return(struct fsm *f, enum fsm_place from, size_t most) {
-    struct order_tree *t = from == FSM_PLACE_ASIDE ? &f->aside : &f->earlier_jobs;
+bool fsm_lines_return_earlier(struct fsm *f, size_t most) {
+    struct order_tree *t = &f->earlier_jobs;
 
-    ASSERT(from == FSM_PLACE_ASIDE || from == FSM_PLACE_EARLIER);
     for (; t->first && most > 0; most--) {
         struct fsm_job *j = JOB_OF(t->first);
 
@@ -194,7 +237,7 @@ uint64_t fsm_ready_count(const struct fsm *f) {
 const struct fsm_job *fsm_ready_first(const struct fsm *f) {
     struct order_node *q = f->queues_open.first;
 
-    return q ? JOB_OF(LANE_OF(QUEUE_OF(q)->lanes.first)->ready.first) : NULL;
+    return q ? JOB_OF(lane_next(LANE_OF(QUEUE_OF(q)->lanes.first))) : NULL;
 }
 
 const struct fsm_job *fsm_ready_after(const struct fsm_job *j) {
@@ -204,19 +247,20 @@ const struct fsm_job *fsm_ready_after(const struct fsm_job *j) {
     return next ? JOB_OF(next) : NULL;
 }
 
-const struct fsm_job *fsm_aside_behind(const struct fsm *f, const struct fsm_line_place *before) {
-    struct order_node *n = order_behind(&f->aside, before->at, before->seq);
+static size_t before_in_group(const struct fsm_group *g, const struct fsm_job *j, size_t max) {
+    size_t n = 0;
 
-    return n ? JOB_OF(n) : NULL;
+    for (const struct order_node *x = g ? g->ready.first : NULL;
+         x && n < max && order_before(x, &j->line); x = order_next(x))
+        n++;
+    return n;
 }
 
 static size_t before_in(const struct fsm_lane *l, const struct fsm_job *j, size_t max) {
-    size_t n = 0;
+    const struct fsm_requirement *own = j->group->requirement;
+    size_t n = before_in_group(&l->any, j, max);
 
-    for (const struct order_node *x = l->ready.first; x && n < max && order_before(x, &j->line);
-         x = order_next(x))
-        n++;
-    return n;
+    return own ? n + before_in_group(requirements_group(own, l), j, max - n) : n;
 }
 
 static size_t before_in_queue(const struct fsm_queue *q, const struct fsm_job *j, size_t max) {
@@ -238,7 +282,7 @@ size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max
     while (n < max && (x = bytesmap_next(&f->queues, &pos))) {
         const struct fsm_queue *q = x->value;
 
-        if (q != own && q->open)
+        if (q != own && queue_has_capacity(q))
             n += before_in_queue(q, j, max - n);
     }
     return n;

@@ -3,27 +3,57 @@
 
 #define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)
 
-static uint64_t check_lane(const struct fsm *f, const struct fsm_queue *q,
-                           const struct fsm_lane *l) {
+/* Returns the number of ready jobs in @g. */
+static uint64_t check_group(const struct fsm *f, const struct fsm_group *g) {
     const struct order_node *prev = NULL;
     uint64_t ready = 0;
 
-    ASSERT(l->queue == q);
-    ASSERT(l->jobs > 0 || !l->key);
-    for (struct order_node *n = l->ready.first; n; prev = n, n = order_next(n), ready++) {
+    for (struct order_node *n = g->ready.first; n; prev = n, n = order_next(n), ready++) {
         const struct fsm_job *j = JOB_OF(n);
 
-        ASSERT(j->lane == l && j->place == FSM_PLACE_LINE);
+        ASSERT(j->group == g && j->lane == g->lane && j->place == FSM_PLACE_LINE);
         ASSERT(j->state == S_PENDING && j->holds == 0);
+        ASSERT((j->wants || j->refusals) == (g->requirement != NULL));
         ASSERT(n->tie == j->seq);
         ASSERT(!prev || order_before(prev, n));
         ASSERT(seqmap_get(&f->jobs, j->seq) == j);
     }
-    ASSERT(l->ready.last == prev);
-    ASSERT(!l->open || ready > 0);
+    ASSERT(g->ready.last == prev);
+    ASSERT((ready > 0) == (g->tree != NULL));
+    ASSERT(ready == 0 || g->node.tie == g->ready.first->tie);
+    return ready;
+}
+
+/* Returns the number of ready jobs that have a requirement. */
+static uint64_t check_requirements(const struct fsm *f) {
+    struct bytesmap_slot *x;
+    struct u64map_slot *g;
+    uint64_t all = 0;
+    size_t pos = 0;
+
+    while ((x = bytesmap_next(&f->requirements.by_key, &pos))) {
+        const struct fsm_requirement *q = x->value;
+        uint64_t ready = 0;
+
+        ASSERT(q->groups.count > 0);
+        ASSERT((q->parked.first || q->parked_fair.first) == (q->tree != NULL));
+        for (size_t i = 0; (g = u64map_next(&q->groups, &i));)
+            ready += check_group(f, g->value);
+        ASSERT(ready == q->ready);
+        all += ready;
+    }
+    return all;
+}
+
+/* Returns the number of ready jobs in @l that have no requirement. */
+static uint64_t check_lane(const struct fsm *f, const struct fsm_queue *q,
+                           const struct fsm_lane *l) {
+    ASSERT(l->queue == q);
+    ASSERT(l->jobs > 0 || !l->key);
+    ASSERT(!l->open || l->groups.first);
     ASSERT(!l->open || !l->key || q->limits.max_running_per_key == 0 ||
            l->running + l->proposed < q->limits.max_running_per_key);
-    return ready;
+    return check_group(f, &l->any);
 }
 
 struct sums {
@@ -73,6 +103,6 @@ uint64_t lines_check(const struct fsm *f) {
     ASSERT(s.jobs == f->jobs.count);
     ASSERT(s.pending == f->counts[S_PENDING]);
     ASSERT(s.running == f->counts[S_RUNNING]);
-    return s.ready + s.proposed + count_in(&f->aside, FSM_PLACE_ASIDE) +
+    return s.ready + s.proposed + check_requirements(f) +
            count_in(&f->earlier_jobs, FSM_PLACE_EARLIER);
 }

@@ -38,6 +38,7 @@ struct fsm_queue *queues_of(struct fsm *f, struct slice name) {
     if (!q)
         return NULL;
     q->plain.queue = q;
+    q->plain.any.lane = &q->plain;
     q->name = queues_text(name);
     q->tally = q->name ? tally_enter(f, name) : NULL;
     if (q->tally && bytesmap_put(&f->queues, slice_of(q->name, name.len), q) == 0)
@@ -65,7 +66,7 @@ static struct fsm_lane *lane_of(struct fsm *f, struct fsm_queue *q, struct slice
     l = calloc(1, sizeof(*l));
     if (!l)
         return NULL;
-    *l = (struct fsm_lane){.queue = q, .key = queues_text(key), .turn = ++f->turns};
+    *l = (struct fsm_lane){.queue = q, .any.lane = l, .key = queues_text(key), .turn = ++f->turns};
     if (!l->key || bytesmap_put(&q->keys, slice_of(l->key, key.len), l) < 0) {
         free(l->key);
         free(l);
@@ -96,7 +97,7 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     j->line.tie = j->seq;
     j->lane->jobs++;
     q->jobs++;
-    return 0;
+    return requirements_enter(f, j, j->lane);
 }
 
 void queues_leave(struct fsm *f, struct fsm_job *j) {
@@ -107,7 +108,9 @@ void queues_leave(struct fsm *f, struct fsm_job *j) {
         return;
     ASSERT(j->place == FSM_PLACE_NONE);
     ASSERT(l->jobs > 0 && q->jobs > 0);
+    requirements_leave(f, j->group);
     j->lane = NULL;
+    j->group = NULL;
     q->jobs--;
     if (--l->jobs == 0 && l->key) {
         ASSERT(!l->open);

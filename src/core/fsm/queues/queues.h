@@ -1,18 +1,21 @@
 /* Queues: their limits, and the order in which their jobs start.
  *
- * A job that waits and is ready stands in a line: that of its queue and of the key it names
- * (JobSpec.limit_key), by the instant of its submit less its head start, then by number. A line
- * with a key that has all it may have running is closed, and so is a queue that may start nothing.
- * The best job is the first of the first line of the first queue: what is over a limit stands in
- * nobody's way, and however many jobs wait, finding, taking and adding one costs the logarithm of
- * their number at most.
- * Who starts first: the queue whose next job is the oldest. Within a queue the oldest job, or in a
- * fair one the key with the fewest running jobs, then the one that had its turn longest ago.
+ * Ready jobs form a tree of four levels: queue, lane, group, job. A lane holds the jobs of a queue
+ * that have the same limit key. A group holds the jobs of a lane that need the same of a worker
+ * (see requirements.h). Jobs are ordered by submit time minus head start, then by number.
  *
- * Limits are decided when an assignment is applied, from what the records say. The lines are memory
- * only, and only the leader's planner (sched/) reads them: it takes out what it has proposed, and
- * what it cannot place now. So they may differ between nodes, and nothing that is replicated
- * follows from them. Thread: the loop. */
+ * A queue or lane that has reached a limit is closed, and a group that no free worker can take is
+ * parked. Each of them then leaves the tree as a whole, so it delays no other job. The next job is
+ * the first of the first group of the first lane of the first queue. Finding, adding and removing
+ * a job take O(log n) time.
+ *
+ * The queue with the oldest next job comes first. Within a queue, the lane with the oldest job
+ * comes first. In a fair queue it is the lane with the fewest running jobs, and among those the
+ * one that was served longest ago.
+ *
+ * Limits are enforced from the records when an assignment is applied. The tree exists only in
+ * memory, and the leader's planner rearranges it. It can therefore differ between nodes, and no
+ * replicated decision may depend on it. Thread: the loop. */
 #pragma once
 
 #include "base/bytes.h"
@@ -31,6 +34,7 @@
 
 struct fsm;
 struct fsm_job;
+struct fsm_requirement;
 
 /* What an operator has set; 0 = no limit. */
 struct fsm_queue_limits {
@@ -62,10 +66,21 @@ struct fsm_queue_rate {
     uint32_t starts[FSM_QUEUE_RATE_SLOTS];
 };
 
-/* The jobs of a queue that name the same key. */
-struct fsm_lane {
-    struct order_node node;  /* in its queue's lanes while it is open */
+/* The unfinished jobs of a lane that have the same requirement. */
+struct fsm_group {
+    struct order_node node;  /* in `tree` */
+    struct order_tree *tree; /* its lane's groups, or a parked tree; NULL if no job is ready */
     struct order_tree ready; /* fsm_job.line */
+    struct fsm_lane *lane;
+    struct fsm_requirement *requirement; /* NULL if any worker can run the jobs */
+    uint64_t jobs;                       /* counted only if there is a requirement */
+};
+
+/* The unfinished jobs of a queue that have the same limit key. */
+struct fsm_lane {
+    struct order_node node;   /* in its queue's lanes while it is open */
+    struct order_tree groups; /* that have ready jobs and are not parked */
+    struct fsm_group any;     /* the jobs without a requirement */
     struct fsm_queue *queue;
     char *key;         /* owned; NULL: of jobs that name none, which no limit for keys is for */
     uint64_t jobs;     /* that have not ended */
@@ -96,16 +111,9 @@ struct fsm_queue {
 /* Where a job is that has not ended. */
 enum fsm_place {
     FSM_PLACE_NONE,     /* it runs, or something holds it */
-    FSM_PLACE_LINE,     /* ready, in its line */
-    FSM_PLACE_PROPOSED, /* taken out by the planner: its assignment is on its way, */
-    FSM_PLACE_ASIDE,    /* no worker can have it now, */
-    FSM_PLACE_EARLIER,  /* a worker of the cluster before a restore may run it still */
-};
-
-/* Where a job stands, or stood. */
-struct fsm_line_place {
-    int64_t at;
-    uint64_t seq;
+    FSM_PLACE_LINE,     /* ready, in its group */
+    FSM_PLACE_PROPOSED, /* the planner has proposed an assignment that is not applied yet */
+    FSM_PLACE_EARLIER,  /* a worker of the cluster before a restore may still be running it */
 };
 
 /* ---- for the leader's planner -------------------------------------------------------------- */
@@ -119,9 +127,8 @@ struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms);
 void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to);
 /* Job @seq, if it still is where PROPOSED put it, goes back into its line. */
 void fsm_lines_give_back(struct fsm *f, uint64_t seq);
-/* Up to @most of those that are ASIDE or EARLIER go back, the oldest first. False: some are left.
- */
-bool fsm_lines_return(struct fsm *f, enum fsm_place from, size_t most);
+/* Returns up to @most EARLIER jobs to their groups, oldest first. Returns false if any remain. */
+bool fsm_lines_return_earlier(struct fsm *f, size_t most);
 /* When the first queue opens by time alone; INT64_MAX: none does. After fsm_lines_next(). */
 int64_t fsm_lines_wake_ms(const struct fsm *f);
 
@@ -140,10 +147,8 @@ uint64_t fsm_ready_count(const struct fsm *f);
  */
 const struct fsm_job *fsm_ready_first(const struct fsm *f);
 const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
-/* Of the jobs that no worker could have when the planner last looked, the first behind @before in
- * their order, or behind where that was; NULL: there is none. */
-const struct fsm_job *fsm_aside_behind(const struct fsm *f, const struct fsm_line_place *before);
-/* How many ready jobs are to start before @j, as things are; counting ends at @max. */
+/* Counts the ready jobs that start before @j, up to @max. Jobs with another requirement are not
+ * counted, because they may be waiting for other workers. */
 size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max);
 
 bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms);

@@ -152,3 +152,29 @@ bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j) {
             return true;
     return false;
 }
+
+enum fsm_suitability fsm_suitability_of(const struct fsm *f, const struct fsm_job *j) {
+    struct fsm_able able;
+
+    if (j->wants && fsm_somebody_can(f, j))
+        return FSM_SUITS_ABLE;
+    if (fsm_is_picky(j))
+        return FSM_SUITS_LABELS;
+    fsm_able(f, &able);
+    return fsm_untried(&able, j) ? FSM_SUITS_UNTRIED : FSM_SUITS_ANY;
+}
+
+bool fsm_is_suitable(enum fsm_suitability rule, const struct fsm_worker *w,
+                     const struct fsm_job *j) {
+    switch (rule) {
+    case FSM_SUITS_ABLE:
+        return fsm_can(w, j) && !fsm_refused_by(j, w);
+    case FSM_SUITS_LABELS:
+        return fsm_fits(w, j);
+    case FSM_SUITS_UNTRIED:
+        return !fsm_refused_by(j, w);
+    case FSM_SUITS_ANY:
+        break;
+    }
+    return true;
+}

@@ -26,6 +26,7 @@ struct fsm_worker *workers_new(struct fsm *f, struct slice id) {
 
     ASSERT(id.len > 0);
     ASSERT(id.len <= FSM_WORKER_NAME_BYTES_MAX);
+    requirements_workers_changed(f); /* the positions of the other workers may shift */
     w = calloc(1, sizeof(*w));
     if (!w)
         return NULL;
@@ -111,6 +112,7 @@ void workers_remove(struct fsm *f, struct fsm_worker *w) {
     void *was;
 
     ASSERT(w->running == 0);
+    requirements_workers_changed(f);
     while (*at != w)
         at = &(*at)->next;
     *at = w->next;

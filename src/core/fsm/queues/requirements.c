@@ -1,0 +1,228 @@
+/* Requirements and their groups. See requirements.h. Thread: the loop. */
+#include "core/fsm/fsm_internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define REQUIREMENT_OF(n) CONTAINER_OF(n, struct fsm_requirement, node)
+#define GROUP_OF(n) CONTAINER_OF(n, struct fsm_group, node)
+
+/* ---- membership ------------------------------------------------------------------------------ */
+
+/* The key is the job's wants, a NUL, and the workers that could not start the job. */
+static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_job *j) {
+    size_t wants = j->wants ? strlen(j->wants) : 0;
+    size_t refusals = j->refusals ? j->refusals->count * sizeof(j->refusals->who[0]) : 0;
+    struct fsm_requirement *known, *q = calloc(1, sizeof(*q) + wants + 1 + refusals);
+
+    if (!q)
+        return NULL;
+    q->key_bytes = wants + 1 + refusals;
+    if (wants > 0)
+        memcpy(q->key, j->wants, wants);
+    if (refusals > 0)
+        memcpy(q->key + wants + 1, j->refusals->who, refusals);
+    known = bytesmap_get(&f->requirements.by_key, slice_of(q->key, q->key_bytes));
+    if (known || bytesmap_put(&f->requirements.by_key, slice_of(q->key, q->key_bytes), q) < 0) {
+        free(q);
+        return known;
+    }
+    q->node.tie = ++f->requirements.last_number;
+    return q;
+}
+
+static void requirement_free(struct fsm_requirement *q) {
+    u64map_done(&q->groups);
+    free(q->matches);
+    free(q);
+}
+
+static void drop_if_unused(struct fsm *f, struct fsm_requirement *q) {
+    if (q->groups.count > 0)
+        return;
+    ASSERT(!q->tree);
+    (void) bytesmap_del(&f->requirements.by_key, slice_of(q->key, q->key_bytes));
+    requirement_free(q);
+}
+
+struct fsm_group *requirements_group(const struct fsm_requirement *q, const struct fsm_lane *l) {
+    return u64map_get(&q->groups, (uintptr_t) l);
+}
+
+int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) {
+    struct fsm_requirement *q;
+    struct fsm_group *g;
+
+    ASSERT(j->place == FSM_PLACE_NONE);
+    if (!j->wants && !j->refusals) {
+        j->group = &l->any;
+        return 0;
+    }
+    q = requirement_of(f, j);
+    if (!q)
+        return -ENOMEM;
+    g = requirements_group(q, l);
+    if (!g) {
+        g = calloc(1, sizeof(*g));
+        if (!g || u64map_put(&q->groups, (uintptr_t) l, g) < 0) {
+            free(g);
+            drop_if_unused(f, q);
+            return -ENOMEM;
+        }
+        *g = (struct fsm_group){.lane = l, .requirement = q};
+    }
+    g->jobs++;
+    j->group = g;
+    return 0;
+}
+
+void requirements_leave(struct fsm *f, struct fsm_group *g) {
+    struct fsm_requirement *q = g->requirement;
+
+    if (!q || --g->jobs > 0)
+        return;
+    ASSERT(!g->tree);
+    (void) u64map_del(&q->groups, (uintptr_t) g->lane);
+    free(g);
+    drop_if_unused(f, q);
+}
+
+int requirements_change(struct fsm *f, struct fsm_job *j) {
+    struct fsm_group *old = j->group;
+    int r = requirements_enter(f, j, old->lane);
+
+    if (r == 0)
+        requirements_leave(f, old);
+    return r;
+}
+
+void requirements_free_all(struct fsm *f) {
+    struct bytesmap_slot *x;
+    struct u64map_slot *g;
+    size_t pos = 0;
+
+    while ((x = bytesmap_next(&f->requirements.by_key, &pos))) {
+        struct fsm_requirement *q = x->value;
+
+        for (size_t i = 0; (g = u64map_next(&q->groups, &i));)
+            free(g->value);
+        requirement_free(q);
+    }
+    bytesmap_done(&f->requirements.by_key);
+}
+
+/* ---- matching -------------------------------------------------------------------------------- */
+
+int fsm_requirement_match(const struct fsm *f, const struct fsm_job *j, size_t *work) {
+    struct fsm_requirement *q = j->group->requirement;
+    enum fsm_suitability rule;
+    struct fsm_match *matches;
+    uint32_t position = 0, count = 0;
+
+    if (q->generation == f->requirements.generation)
+        return 0;
+    matches = malloc((f->workers.count + 1) * sizeof(*matches));
+    if (!matches)
+        return -ENOMEM;
+    rule = fsm_suitability_of(f, j);
+    for (const struct fsm_worker *w = f->workers_first; w; w = w->next, position++)
+        if (!w->lost && !w->apart && w->registered_index >= f->begun_index &&
+            fsm_is_suitable(rule, w, j))
+            matches[count++] =
+                (struct fsm_match){.worker = position, .preferred = fsm_is_preferred(w, j)};
+    *work += position;
+    free(q->matches);
+    q->matches = count > 0 ? realloc(matches, count * sizeof(*matches)) : NULL;
+    if (!q->matches)
+        free(matches);
+    if (count > 0 && !q->matches) {
+        q->generation = q->matches_count = 0;
+        return -ENOMEM;
+    }
+    q->matches_count = count;
+    q->generation = f->requirements.generation;
+    return 0;
+}
+
+void requirements_workers_changed(struct fsm *f) {
+    f->requirements.generation++;
+    fsm_requirements_slot_freed(f);
+}
+
+/* ---- parking --------------------------------------------------------------------------------- */
+
+static void move(struct fsm_requirement *q, struct order_tree *to, int64_t at) {
+    if (q->tree)
+        order_remove(q->tree, &q->node);
+    q->tree = to;
+    q->node.at = at;
+    if (to)
+        order_insert(to, &q->node);
+}
+
+void requirements_group_unparked(struct fsm_requirement *q) {
+    if (!q->parked.first && !q->parked_fair.first)
+        move(q, NULL, 0);
+}
+
+void fsm_requirement_examined(struct fsm *f, struct fsm_requirement *q) {
+    struct requirements *all = &f->requirements;
+
+    ASSERT(q->generation == all->generation);
+    if (q->matches_count > 0)
+        move(q, &all->busy, all->sweep);
+    else
+        move(q, &all->unmatched, (int64_t) all->generation);
+}
+
+void fsm_requirement_park(struct fsm *f, const struct fsm_job *j) {
+    struct fsm_group *g = j->group;
+    struct fsm_requirement *q = g->requirement;
+
+    ASSERT(j->place == FSM_PLACE_LINE);
+    lines_move_group(f, g, g->lane->queue->limits.fair ? &q->parked_fair : &q->parked);
+    fsm_requirement_examined(f, q);
+}
+
+void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t most) {
+    struct order_tree *trees[] = {&q->parked, &q->parked_fair};
+
+    for (size_t i = 0; i < ARRAY_LEN(trees); i++) {
+        for (size_t n = 0; n < most && trees[i]->first; n++) {
+            struct fsm_group *g = GROUP_OF(trees[i]->first);
+
+            lines_move_group(f, g, &g->lane->groups);
+        }
+    }
+}
+
+void fsm_requirements_slot_freed(struct fsm *f) {
+    f->requirements.sweep++;
+}
+
+static const struct fsm_job *first_parked(const struct order_node *n) {
+    const struct fsm_requirement *q = REQUIREMENT_OF(n);
+    const struct fsm_group *g = GROUP_OF(q->parked.first ? q->parked.first : q->parked_fair.first);
+
+    return CONTAINER_OF(g->ready.first, struct fsm_job, line);
+}
+
+const struct fsm_job *fsm_requirements_next_to_examine(const struct fsm *f) {
+    const struct requirements *all = &f->requirements;
+
+    if (all->busy.first && all->busy.first->at < all->sweep)
+        return first_parked(all->busy.first);
+    if (all->unmatched.first && all->unmatched.first->at < (int64_t) all->generation)
+        return first_parked(all->unmatched.first);
+    return NULL;
+}
+
+const struct fsm_job *fsm_unmatched_next(const struct fsm *f,
+                                         struct fsm_requirement_cursor *cursor) {
+    const struct order_node *n = order_behind(&f->requirements.unmatched, cursor->at, cursor->tie);
+
+    if (!n)
+        return NULL;
+    *cursor = (struct fsm_requirement_cursor){.at = n->at, .tie = n->tie};
+    return first_parked(n);
+}
