@@ -61,7 +61,7 @@ static double run(struct slice request, int parts) {
         item.key = req->idempotency_key;
         if (parts == 3)
             continue;
-        if (submit_encode(&item, 1, "", &b) < 0)
+        if (submit_encode(&item, 1, "", false, &b) < 0)
             return -1;
         (void) bytes_unref(b);
     }

@@ -36,7 +36,7 @@ static void fuzz_submit(struct arena *arena, struct slice in) {
         return;
     item.spec = req->spec;
     item.key = req->idempotency_key;
-    ASSERT(submit_encode(&item, 1, "", &command) == 0);
+    ASSERT(submit_encode(&item, 1, "", false, &command) == 0);
     ASSERT(command_check(bytes_slice(command), &e) == 0);
     (void) bytes_unref(command);
     ASSERT(validate_job(req->spec, arena, &again, &e) == 0);

@@ -126,8 +126,9 @@ static const struct arg_option create_options[] = {
     {"ttl", 0, ARG_DURATION, "TIME", "how long it is good, as in 90d (default: until revoked)",
      NULL, NULL, AT(ttl_ms), 1, 3650ULL * 24 * 3600 * 1000},
     {"allow", 0, ARG_LIST, "RIGHT[,...]",
-     "shell (lines for the shell), user (run as another one), env (see values)", NULL, NULL,
-     AT(allow), 0, 0},
+     "user (run jobs as another user), env (see the values of variables), shell (use --shell; not "
+     "a security boundary)",
+     NULL, NULL, AT(allow), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 

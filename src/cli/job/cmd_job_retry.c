@@ -16,6 +16,8 @@ struct retry_values {
     struct job_filter filter;
     bool failed;
     bool dry_run;
+    bool ignore_overlap;
+    bool skip_dependents;
 };
 
 struct ids {
@@ -108,50 +110,76 @@ static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJob
         o->failed++;
         fprintf(stderr, "chronos: %s: %s\n", id, res->message);
     } else if (o->jobs) {
-        cli_json_add(o->jobs, json_pack("{s:s, s:s, s:b}", "retry_of", id, "job_id", res->job_id,
-                                        "existing", res->existing));
+        cli_json_add(o->jobs,
+                     json_pack("{s:s, s:s, s:b, s:b}", "retry_of", id, "job_id", res->job_id,
+                               "existing", res->existing, "unique_key_held", res->unique_key_held));
+    } else if (res->unique_key_held) {
+        printf("%s  was not retried: %s holds its unique key and has not finished\n", id,
+               res->job_id);
     } else {
         printf("%s  %s %s\n", id, res->existing ? "was run again before as" : "is run again as",
                res->job_id);
     }
 }
 
-/* One call; *ret_done: how many of them it came to. 0 or the exit code. */
-static int retry_some(struct client *c, char **ids, size_t count, struct outcome *o,
-                      size_t *ret_done) {
+/* Makes one call for the first of @ids. Jobs that did not fit into the call are moved to the end of
+ * its part of @ids, and *ret_done counts the others. Returns 0 or the exit code. */
+static int retry_some(struct client *c, const struct retry_values *v, char **ids, size_t count,
+                      struct outcome *o, size_t *ret_done) {
     Chronos__V1__RetryJobsRequest req = CHRONOS__V1__RETRY_JOBS_REQUEST__INIT;
     Chronos__V1__RetryJobsResponse *res;
     ProtobufCMessage *reply = NULL;
+    char *again[CALL_IDS_MAX];
     struct client_error e;
+    bool progress = false;
+    size_t left = 0;
 
     req.job_ids = ids;
     req.n_job_ids = MIN(count, (size_t) CALL_IDS_MAX);
+    req.ignore_overlap = v->ignore_overlap;
+    req.skip_dependents = v->skip_dependents;
     if (client_call(c, "/chronos.v1.JobService/RetryJobs", &req.base,
                     &chronos__v1__retry_jobs_response__descriptor, &reply, &e) != 0)
         return cli_fail("retry", &e);
     res = (Chronos__V1__RetryJobsResponse *) reply;
-    *ret_done = 0;
-    while (*ret_done < MIN(res->n_results, req.n_job_ids) &&
-           res->results[*ret_done]->code != RPC_RESOURCE_EXHAUSTED) {
-        tell(o, ids[*ret_done], res->results[*ret_done]);
-        (*ret_done)++;
+    if (res->n_results != req.n_job_ids) {
+        chronos__v1__retry_jobs_response__free_unpacked(res, NULL);
+        e = (struct client_error){.code = RPC_INTERNAL,
+                                  .message = "the response has the wrong number of results"};
+        return cli_fail("retry", &e);
     }
+    /* If no job made progress, the cause is a full queue and not the size of the call. */
+    for (size_t i = 0; i < res->n_results; i++)
+        progress = progress || res->results[i]->code != RPC_RESOURCE_EXHAUSTED;
+    for (size_t i = 0; i < res->n_results; i++) {
+        if (progress && res->results[i]->code == RPC_RESOURCE_EXHAUSTED)
+            again[left++] = ids[i];
+        else
+            tell(o, ids[i], res->results[i]);
+    }
+    *ret_done = req.n_job_ids - left;
+    memcpy(ids + *ret_done, again, left * sizeof(*ids));
     chronos__v1__retry_jobs_response__free_unpacked(res, NULL);
-    if (*ret_done > 0)
-        return 0;
-    e = (struct client_error){.code = RPC_INTERNAL,
-                              .message = "the node's answer says nothing of the jobs"};
-    return cli_fail("retry", &e);
+    return 0;
+}
+
+static int by_id(const void *a, const void *b) {
+    return strcmp(*(char *const *) a, *(char *const *) b);
 }
 
 static int retry_all(struct client *c, const struct retry_values *v, char **ids, size_t count) {
     struct outcome o = {.jobs =
                             v->filter.common.output == CLI_JSON ? must_have(json_array()) : NULL};
+    _cleanup_(freep) char **todo = must_have(calloc(count + 1, sizeof(*todo)));
     size_t done = 0, some = 0;
     int r = 0;
 
+    for (size_t i = 0; i < count; i++)
+        todo[i] = ids[i];
+    if (count > CALL_IDS_MAX) /* a node orders the jobs of one call; across calls, oldest first */
+        qsort(todo, count, sizeof(*todo), by_id);
     for (; r == 0 && !v->dry_run && done < count; done += some)
-        r = retry_some(c, ids + done, count - done, &o, &some);
+        r = retry_some(c, v, todo + done, count - done, &o, &some);
     for (size_t i = 0; v->dry_run && o.jobs && i < count; i++)
         cli_json_add(o.jobs, json_pack("{s:s}", "retry_of", ids[i]));
     if (o.jobs)
@@ -196,6 +224,11 @@ static const struct arg_option options[] = {
     {"failed", 'f', ARG_FLAG, NULL, "all failed jobs that the filters leave", NULL, NULL,
      AT(failed), 0, 0},
     {"dry-run", 0, ARG_FLAG, NULL, "only show which", NULL, NULL, AT(dry_run), 0, 0},
+    {"ignore-overlap", 0, ARG_FLAG, NULL, "do not wait for other open runs of the job's schedule",
+     NULL, NULL, AT(ignore_overlap), 0, 0},
+    {"skip-dependents", 0, ARG_FLAG, NULL,
+     "do not run the dependent schedules that were skipped because of the failure", NULL, NULL,
+     AT(skip_dependents), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
@@ -204,8 +237,10 @@ const struct arg_command cmd_job_retry = {
     .summary = "run failed or cancelled jobs again, as new jobs",
     .positional = "[ID...]",
     .details =
-        "Each job is run again once, however often this is called. The new job points to the "
-        "old one.",
+        "Each job is retried at most once, so the command is safe to repeat. The new job obeys "
+        "the same rules as a submitted one: unique key, dependencies and queue limits. If the job "
+        "was a run of a schedule, it waits for the schedule's other open runs. When it completes, "
+        "the dependent schedules that were skipped because of its failure run too.",
     .examples =
         "  chronos job retry j21a j21b\n"
         "  chronos job retry --failed --since 03:00 --label db=main --dry-run",

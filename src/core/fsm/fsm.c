@@ -23,6 +23,7 @@ struct fsm *fsm_free(struct fsm *f) {
     queues_free_all(f);
     bytesmap_done(&f->tally.by_name);
     bytesmap_done(&f->unique);
+    u64map_done(&f->retried);
     after_free(f);
     links_free(f);
     workers_free_all(f);

@@ -30,7 +30,8 @@
 #include "chronos/internal/v1/command.pb-c.h"
 
 #define FSM_COMMAND_VERSION 1
-#define FSM_FEATURE_LEVEL_MAX 3 /* newest level this program knows (SetFeatureLevel) */
+#define FSM_FEATURE_LEVEL_MAX 4 /* newest level this program knows (SetFeatureLevel) */
+#define FSM_ADMISSION_LEVEL 4   /* retries obey all rules, and keys can be scoped */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
@@ -72,7 +73,7 @@
 #define FSM_MEMORY_LANE_BYTES 448UL        /* with the longest key */
 #define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text, and 8 for each suitable worker */
 #define FSM_MEMORY_DUE_BYTES 32UL
-#define FSM_MEMORY_KEY_BYTES 160UL /* at the longest keys */
+#define FSM_MEMORY_KEY_BYTES 176UL /* at the longest keys */
 #define FSM_MEMORY_WORKER_BYTES 352UL
 #define FSM_MEMORY_NODE_BYTES 384UL
 #define FSM_MEMORY_SCHEDULE_BYTES 128UL
@@ -141,8 +142,9 @@ struct fsm_refusals {
 /* What a PENDING job waits for before any worker may have it. With one of these it is held: in no
  * line. */
 enum {
-    FSM_HOLD_TIME = 1,  /* an instant */
-    FSM_HOLD_AFTER = 2, /* other jobs */
+    FSM_HOLD_TIME = 1,    /* an instant */
+    FSM_HOLD_AFTER = 2,   /* other jobs */
+    FSM_HOLD_OVERLAP = 4, /* other open runs of its schedule */
 };
 
 /* A job that has not ended. Ended jobs exist only as records. */
@@ -166,7 +168,7 @@ struct fsm_job {
     };
     struct fsm_refusals *refusals; /* owned; NULL: there are none */
     char *wants;                   /* owned; NULL: any host will do (wants.c) */
-    char *unique;                  /* owned; NULL: others may do the same (unique.c) */
+    struct unique_claim *unique;   /* owned; NULL if it has no unique key (unique.c) */
     struct fsm_lane *lane;         /* of its queue and key */
     struct fsm_group *group;       /* in that lane */
     struct order_node line;        /* ready: in its line, or where `place` says */
@@ -219,6 +221,7 @@ struct fsm_result {
     uint64_t node_id;       /* UseJoinToken by a node: its id */
     bool changed;           /* PauseSchedule, SetScheduleAlarm, PauseWork: it was not so before;
                                LoseWorker: attempts were lost */
+    bool unique_held; /* with FSM_EXISTING: job_seq is another job that holds the unique key */
 };
 
 /* One transition. The same order on every node. */
@@ -339,6 +342,8 @@ bool fsm_is_picky(const struct fsm_job *j);
 bool fsm_nobody_fits(const struct fsm *f, const struct fsm_job *j, char *out, size_t out_bytes);
 /* Which ones, as require.h reads it; NULL: it asks for none. */
 const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX]);
+/* Returns the id of the only worker that @j may run on, or an empty slice if it names none. */
+struct slice fsm_job_host(const struct fsm_job *j);
 /* Whether there is a worker that can and has not failed to start @j, busy perhaps, or away when
  * none has failed yet. Then @j waits for one. Cost: as many as there are. */
 bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j);
@@ -359,6 +364,8 @@ bool fsm_is_suitable(enum fsm_suitability rule, const struct fsm_worker *w,
  * none.
  */
 size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first);
+/* Returns true if the job specification @spec has a unique key. */
+bool fsm_spec_is_unique(struct slice spec);
 /* Whether a job that waits has named @seq: then its record must stay. */
 bool fsm_after_needs(const struct fsm *f, uint64_t seq);
 

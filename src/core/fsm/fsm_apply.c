@@ -80,6 +80,7 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
         a->maker = a->who;
     f->output.kind = v.kind;
     after_command(f);
+    u64map_done(&f->retried);
     r = results_reserve(f, v.items_count);
     if (r == 0 && v.kind != BODY(STEP_CLOCK)) /* what is how old is known after it */
         r = keys_purge(f, a, 0, PURGE_PER_COMMAND);

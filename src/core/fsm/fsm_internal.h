@@ -67,6 +67,7 @@ struct schedule_work {
     struct fsm_schedule *view; /* NULL: none */
     struct overlay_entry *entry;
     struct record_schedule rec; /* slices into the entry, the command or the arena */
+    bool rerun;                 /* the tick that is being decided is a rerun (schedule_rerun.c) */
     struct slice once;          /* the job of the run that is being started; empty: rec.job */
     uint64_t *open;             /* owned, as all three: reused */
     size_t open_count, open_cap;
@@ -194,7 +195,7 @@ struct fsm {
     struct order_tree earlier_jobs; /* fsm_job.line; see enum fsm_place */
     struct requirements requirements;
     uint64_t turns;
-    struct bytesmap unique; /* key -> struct fsm_job */
+    struct bytesmap unique; /* key -> struct unique_key, owned */
     struct tally tally;
     uint64_t held; /* PENDING, but in no line */
     struct due_heap due;
@@ -224,11 +225,12 @@ struct fsm {
     int64_t shortest_stay_ms;
 
     /* Reused by each apply. */
-    struct arena arena; /* strings of events */
-    struct buf read;    /* a record read from the kv store */
-    struct buf weighed; /* its key and one, by store_weigh() */
-    struct buf encode;  /* a record being written */
-    struct buf earlier; /* a part of it: what attempts_keep() made */
+    struct arena arena;    /* strings of events */
+    struct u64map retried; /* seq -> struct fsm_result, if this command did not retry it */
+    struct buf read;       /* a record read from the kv store */
+    struct buf weighed;    /* its key and one, by store_weigh() */
+    struct buf encode;     /* a record being written */
+    struct buf earlier;    /* a part of it: what attempts_keep() made */
     struct fsm_result *results;
     size_t results_cap;
     struct fsm_event *events;
@@ -305,12 +307,17 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
                     struct overlay_entry *e, enum job_event event) _must_check_;
 /* What the specification of a job that is new in memory says of where and when it runs. */
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
-/* A new pending job of the next number. @rec: its specification and what is known of it; the rest
- * is filled in here. */
+/* Creates a pending job with the next number. @rec has its specification and origin; the rest is
+ * filled in here. Only admission.c may call this. */
 int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec,
                 uint64_t *ret_seq) _must_check_;
-/* A new job that runs @seq again, which has ended: once (retry_job.c). */
-int jobs_retry(struct fsm *f, struct apply *a, uint64_t seq, struct fsm_result *res) _must_check_;
+/* Applies the item @s, which retries a finished job (retry_job.c). */
+int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,
+               struct fsm_result *res) _must_check_;
+/* Follows the manual retries of *@seq to the newest one, and sets *@seq and *ret_state to it.
+ * Returns 0, STORE_NOT_FOUND if a job of the chain has been removed, or a negative error. */
+int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
+                      Chronos__V1__JobState *ret_state) _must_check_;
 /* Ask for its end: a pending one is cancelled at once. Asked before: nothing changes, unless it now
  * is to be killed at once. */
 int jobs_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) _must_check_;
@@ -433,11 +440,29 @@ void requirements_free_all(struct fsm *f);
 
 /* ---- unique.c -------------------- */
 
-/* The job that has the key of @spec and has not ended; NULL: none, or @spec names no key. */
-struct fsm_job *unique_find(const struct fsm *f, struct slice spec, bool *ret_refuse);
-/* @j has the key of @spec from now on. 0 or -ENOMEM. */
+/* Returns the unfinished job that holds the unique key of @rec, or NULL. *ret_refuse is true if
+ * @rec asks for an error in that case. */
+struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, bool *ret_refuse);
+/* Makes @j, which is in its queue, a holder of the key of @spec. Returns 0 or -ENOMEM. */
 int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) _must_check_;
 void unique_release(struct fsm *f, struct fsm_job *j);
+
+/* ---- admission.c -------------------- */
+
+/* A request to create one job, or one for each worker. */
+struct admission {
+    struct record_job job; /* the specification, queue and origin of the new jobs */
+    bool on_each;
+    /* The schedule in f->work if this is one of its runs; otherwise NULL. */
+    struct record_schedule *run_of;
+    /* The dependencies. If NULL, they are read from the specification. */
+    struct after_wants *after;
+};
+
+/* Creates the jobs if every rule allows it. @res gets FSM_OK with job_seq and more_jobs, or the
+ * reason why nothing was created. Returns 0 or a negative error. */
+int admission_create(struct fsm *f, struct apply *a, const struct admission *x,
+                     struct fsm_result *res) _must_check_;
 
 /* ---- due.c -------------------- */
 
@@ -665,15 +690,22 @@ int audit_purge(struct fsm *f, const struct apply *a) _must_check_;
 
 /* ---- keys.c: idempotency -------------------- */
 
-enum { KEYS_NOT_FOUND = 1 };
-/* 0 with the record of a key that is still remembered. */
-int keys_find(struct fsm *f, struct apply *a, struct slice key,
-              struct record_key *ret) _must_check_;
+/* A client's idempotency key, and the queue or schedule that the request is about. */
+struct key_name {
+    struct slice key; /* empty if the request has none */
+    struct slice scope;
+    bool is_schedule;
+};
+/* Returns the name under which the key is stored: with its scope if @scoped and the feature level
+ * allows it, otherwise as the client sent it. */
+struct slice keys_stored_name(const struct fsm *f, const struct key_name *k, bool scoped,
+                              uint8_t out[RECORD_NAME_BYTES_MAX]);
 /* @rec->created_at_ms is now; @rec->job_seq is greater than that of every key before. */
-int keys_remember(struct fsm *f, struct slice key, struct record_key *rec) _must_check_;
-/* What the key of a command that creates something says: *ret_code is FSM_OK (free, or no key, with
- * room made for one), FSM_EXISTING or FSM_KEY_CONFLICT, then with its record. */
-int keys_check(struct fsm *f, struct apply *a, struct slice key, struct slice request_hash,
+int keys_remember(struct fsm *f, const struct apply *a, const struct key_name *k,
+                  struct record_key *rec) _must_check_;
+/* Looks up the key of a command that creates something. *ret_code is FSM_OK if the key is unused
+ * or absent. Otherwise it is FSM_EXISTING or FSM_KEY_CONFLICT, and *ret is the key's record. */
+int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct slice request_hash,
                struct record_key *ret, enum fsm_code *ret_code) _must_check_;
 /* Forget up to @budget keys that have expired, or for which there would be no room if @wanted more
  * were remembered. */
@@ -685,7 +717,12 @@ int keys_purge(struct fsm *f, struct apply *a, uint64_t wanted, unsigned budget)
  * gone. */
 int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
-/* The same of @rec, which has run a schedule's run again (schedule_health.c). */
+/* Admits @x, the retry of a run of the schedule @s, under that schedule's overlap policy
+ * (schedule_retry.c). */
+int schedules_admit_retry(struct fsm *f, struct apply *a, struct fsm_schedule *s,
+                          struct admission *x, bool ignore_overlap,
+                          struct fsm_result *res) _must_check_;
+/* @rec, the retry of a schedule's run, has finished (schedule_retry.c). */
 int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                           uint64_t job_seq) _must_check_;
 /* An attempt of the run @rec has begun (promises.c). */
@@ -726,6 +763,11 @@ static inline struct slice text_cut(struct slice s, size_t max) {
     if (zero)
         s.len = (size_t) ((const uint8_t *) zero - s.data);
     return slice_of(s.data, utf8_cut(s, max));
+}
+
+/* Returns true if the caller's unique and idempotency keys apply only within one queue. */
+static inline bool keys_are_scoped(const struct fsm *f, const struct apply *a) {
+    return a->caller.scoped && f->feature_level >= FSM_ADMISSION_LEVEL;
 }
 
 /* Nothing changed, and why: static text. */

@@ -9,6 +9,7 @@
 /* Who asked for a command, or for the change that a configuration begins. */
 struct item_caller {
     struct slice name, address, method, object;
+    bool scoped;
 };
 
 struct item_submit {
@@ -19,6 +20,7 @@ struct item_submit {
     struct slice queue;
     uint64_t retry_of;
     bool on_each;
+    bool ignore_overlap, skip_dependents;
 };
 
 struct item_assign {

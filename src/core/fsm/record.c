@@ -71,6 +71,11 @@ static const struct wire_desc job_fields[] = {
     [60] = F(record_job, began_ms, I64),
     [61] = F(record_job, again_schedule, U64),
     [62] = F(record_job, again_job, U64),
+    [63] = F(record_job, scoped_keys, BOOL),
+    [64] = F(record_job, retry_origin, U64),
+    [65] = F(record_job, open_run, BOOL),
+    [66] = F(record_job, awaits_overlap, BOOL),
+    [67] = F(record_job, skip_dependents, BOOL),
 };
 SHAPE(job, record_job);
 
@@ -122,10 +127,11 @@ static const struct wire_desc key_fields[] = {
 SHAPE(key, record_key);
 
 static const struct wire_desc submit_fields[] = {
-    [1] = F(item_submit, spec, BYTES),         [2] = F(item_submit, idempotency_key, BYTES),
-    [3] = F(item_submit, request_hash, BYTES), [4] = F(item_submit, max_attempts, U32),
-    [5] = F(item_submit, queue, BYTES),        [6] = F(item_submit, retry_of, U64),
-    [7] = F(item_submit, on_each, BOOL),
+    [1] = F(item_submit, spec, BYTES),           [2] = F(item_submit, idempotency_key, BYTES),
+    [3] = F(item_submit, request_hash, BYTES),   [4] = F(item_submit, max_attempts, U32),
+    [5] = F(item_submit, queue, BYTES),          [6] = F(item_submit, retry_of, U64),
+    [7] = F(item_submit, on_each, BOOL),         [8] = F(item_submit, ignore_overlap, BOOL),
+    [9] = F(item_submit, skip_dependents, BOOL),
 };
 SHAPE(submit, item_submit);
 
@@ -354,10 +360,9 @@ static const struct wire_desc audit_fields[] = {
 SHAPE(audit, record_audit);
 
 static const struct wire_desc caller_fields[] = {
-    [1] = F(item_caller, name, BYTES),
-    [2] = F(item_caller, address, BYTES),
-    [3] = F(item_caller, method, BYTES),
-    [4] = F(item_caller, object, BYTES),
+    [1] = F(item_caller, name, BYTES),   [2] = F(item_caller, address, BYTES),
+    [3] = F(item_caller, method, BYTES), [4] = F(item_caller, object, BYTES),
+    [5] = F(item_caller, scoped, BOOL),
 };
 SHAPE(caller, item_caller);
 
@@ -381,6 +386,7 @@ static const struct wire_desc tick_fields[] = {
     [9] = F(record_tick, generation, U64),      [10] = F(record_tick, cause, I32),
     [11] = F(record_tick, clock_steps_ms, I64), [70] = F(record_tick, after, BYTES),
     [80] = F(record_tick, promises, U32),       [81] = F(record_tick, alone, BOOL),
+    [82] = F(record_tick, rerun, BOOL),
 };
 SHAPE(tick, record_tick);
 

@@ -19,7 +19,7 @@
 #define RECORD_TICK_KEY_BYTES 17
 #define RECORD_AUDIT_KEY_BYTES 9
 #define RECORD_DISK_BYTES 16
-#define RECORD_NAME_BYTES_MAX 128 /* the longest worker id, idempotency key, schedule's name */
+#define RECORD_NAME_BYTES_MAX 145 /* a scoped idempotency key, the longest name in a key */
 #define RECORD_KEY_BYTES_MAX (1 + RECORD_NAME_BYTES_MAX)
 
 struct record_job {
@@ -79,6 +79,10 @@ struct record_job {
     /* See schedule_health.c. */
     int64_t began_ms;
     uint64_t again_schedule, again_job;
+    bool scoped_keys;
+    /* See retry_job.c. */
+    uint64_t retry_origin;
+    bool open_run, awaits_overlap, skip_dependents;
     size_t plain_bytes; /* not stored: so much of `spec` is known to hold no option */
 };
 
@@ -91,6 +95,11 @@ static inline struct slice record_job_options(const struct record_job *rec) {
 
     ASSERT(skip <= rec->spec.len);
     return skip == 0 ? rec->spec : slice_of(rec->spec.data + skip, rec->spec.len - skip);
+}
+
+/* Returns the first job of the chain of manual retries that job @seq belongs to. */
+static inline uint64_t record_job_origin(uint64_t seq, const struct record_job *rec) {
+    return rec->retry_origin ? rec->retry_origin : rec->retry_of ? rec->retry_of : seq;
 }
 
 /* A chronos.v1.Retention, and the item of SetRetention. */
@@ -267,6 +276,7 @@ struct record_tick {
     struct slice after; /* name */
     uint32_t promises;  /* see promises.c */
     bool alone;         /* later ticks do not join this line */
+    bool rerun;         /* see schedule_rerun.c */
 };
 
 struct record_audit {

@@ -45,7 +45,8 @@ static void run_again(struct sim_node *n) {
 
     for (uint64_t i = rng_below(rng, 4); s && i > 0; i--)
         s = s->next;
-    if (!s || s->runs_count == 0)
+    /* The models do not describe the retries of feature level 4 yet. */
+    if (!s || s->runs_count == 0 || n->feature_max >= FSM_ADMISSION_LEVEL)
         return;
     item.retry_of = s->runs[rng_below(rng, MIN(s->runs_count, (size_t) 3))].first;
     body.items = items;

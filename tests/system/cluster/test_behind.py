@@ -86,7 +86,7 @@ def test_level(c, cluster):
     def raise_level():
         start(cluster.nodes[2])
         c.require("the level rises", checks.wait_for(
-            lambda: (s := leader.status()) and s.feature_level >= 3, 30))
+            lambda: (s := leader.status()) and s.feature_level >= 4, 30))
     for (_, path, _), (status, text) in zip(NEWER, ask(late, NEWER, raise_level)):
         c.check(f"now {path} is known", TOO_NEW not in text and status in (200, 201, 404), (status, text))
 

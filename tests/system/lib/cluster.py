@@ -252,7 +252,7 @@ class Cluster:
             self.print_logs()
             raise Abort("the cluster did not become ready")
         # What came with the newest level is refused until every member has told that it knows it.
-        wait_for(lambda: all(s and s.feature_level >= 3 for s in map(Node.status, self.nodes)), READY_S)
+        wait_for(lambda: all(s and s.feature_level >= 4 for s in map(Node.status, self.nodes)), READY_S)
 
     @property
     def addresses(self):

@@ -60,7 +60,7 @@ static int submit(struct slice in, struct arena *arena) {
     if (rc == 0)
         rc = require_next(&require, &term, NULL);
     if (rc == 0)
-        rc = submit_encode(&item, 1, "", &command);
+        rc = submit_encode(&item, 1, "", false, &command);
     if (rc == 0)
         assert_int_equal(command_check(bytes_slice(command), NULL), 0);
     (void) bytes_unref(command);

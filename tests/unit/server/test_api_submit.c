@@ -46,7 +46,7 @@ static struct submit_item random_item(struct arena *arena, struct rng *rng) {
 
 /* The same through command_encode. */
 static struct bytes *general(struct arena *arena, const struct submit_item *items, size_t n,
-                             const char *submitter) {
+                             const char *submitter, bool scoped) {
     Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
@@ -73,6 +73,7 @@ static struct bytes *general(struct arena *arena, const struct submit_item *item
     body.n_items = n;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
     cmd.submit_job = &body;
+    caller.scoped = scoped;
     caller.name = (char *) (uintptr_t) submitter;
     if (submitter[0])
         cmd.caller = &caller;
@@ -92,14 +93,15 @@ static void test_equals_general_encoder(void **state) {
         struct submit_item items[ITEMS_MAX];
         size_t n = 1 + rng_below(&rng, ITEMS_MAX);
         const char *submitter = round % 2 ? "ann@example" : "";
+        bool scoped = round % 4 == 1;
         struct bytes *fast = NULL, *slow;
         struct errtext e;
 
         arena_clear(&arena);
         for (size_t i = 0; i < n; i++)
             items[i] = random_item(&arena, &rng);
-        assert_int_equal(submit_encode(items, n, submitter, &fast), 0);
-        slow = general(&arena, items, n, submitter);
+        assert_int_equal(submit_encode(items, n, submitter, scoped, &fast), 0);
+        slow = general(&arena, items, n, submitter, scoped);
         assert_int_equal(fast->len, slow->len);
         /* Up to the time, whose placeholder is each encoder's own affair. */
         assert_memory_equal(fast->data, slow->data, fast->len - 8);
@@ -123,13 +125,13 @@ static void test_hash_tells_requests_apart(void **state) {
     x = random_item(&arena, &rng);
     x.key = "same";
     y = x;
-    assert_int_equal(submit_encode(&x, 1, "", &a), 0);
-    assert_int_equal(submit_encode(&y, 1, "", &b), 0);
+    assert_int_equal(submit_encode(&x, 1, "", false, &a), 0);
+    assert_int_equal(submit_encode(&y, 1, "", false, &b), 0);
     assert_int_equal(a->len, b->len);
     assert_memory_equal(a->data, b->data, a->len);
     (void) bytes_unref(b);
     ((char *) (uintptr_t) y.spec->shell)[0] = 'y';
-    assert_int_equal(submit_encode(&y, 1, "", &b), 0);
+    assert_int_equal(submit_encode(&y, 1, "", false, &b), 0);
     assert_int_equal(a->len, b->len);
     assert_memory_not_equal(a->data + a->len - 60, b->data + b->len - 60, 60);
     (void) bytes_unref(a);
@@ -149,7 +151,7 @@ static void test_out_of_memory(void **state) {
     arena_init(&arena, 1024 * 1024);
     item = random_item(&arena, &rng);
     nth_memory_begin(1);
-    r = submit_encode(&item, 1, "", &out);
+    r = submit_encode(&item, 1, "", false, &out);
     nth_memory_end();
     assert_int_equal(r, -ENOMEM);
     assert_null(out);

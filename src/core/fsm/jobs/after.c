@@ -221,6 +221,44 @@ static bool is_hopeless(const struct after_wants *w) {
     return w->when == (int32_t) RULE(ALL_SUCCESS) && w->decided > 0;
 }
 
+int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
+                struct after_wants *ret, struct fsm_result *res) {
+    struct wire_reader ids = wire_reader_of(old->after);
+    uint64_t seq;
+    int r = 0;
+
+    *ret = (struct after_wants){.when = old->after_when, .followers = 1};
+    while (res->code == FSM_OK && (r = next_leader(&ids, &seq)) == 0) {
+        const struct fsm_result *asked;
+        Chronos__V1__JobState state;
+
+        r = jobs_latest_retry(f, a, &seq, &state);
+        asked = u64map_get(&f->retried, seq);
+        if (r == STORE_NOT_FOUND && !old->after_met) {
+            refuse(res, "a job that it depends on has been removed; submit it as a new job");
+        } else if (r == STORE_NOT_FOUND && ret->when == (int32_t) RULE(ANY_FAILED)) {
+            ret->count = 0; /* the removed job may be the one whose failure met the rule */
+            return 0;
+        } else if (r == 0 && asked && asked->code == FSM_EXISTING) {
+            r = add(f, a, ret, asked->job_seq, res); /* it holds the unique key */
+        } else if (r == 0 && asked && (state == S_FAILED || state == S_CANCELLED)) {
+            refuse(res, "a job that it depends on could not be retried");
+        } else if (r == 0) {
+            r = add(f, a, ret, seq, res);
+        }
+        if (r < 0)
+            return r;
+    }
+    if (res->code != FSM_OK || r < 0)
+        return MIN(r, 0);
+    if (ret->count > 0 && is_hopeless(ret))
+        refuse(res, ret->when == (int32_t) RULE(ANY_FAILED)
+                        ? "it runs only after a failure, but all jobs that it depends on completed"
+                        : "a job that it depends on did not complete; retry that job first, or "
+                          "both in one command");
+    return 0;
+}
+
 int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *rec) {
     uint8_t *packed, *p;
     char id[JOB_ID_BYTES_MAX];

@@ -32,6 +32,11 @@ struct after_wants {
  * negative. */
 int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
                struct after_wants *ret, struct fsm_result *res) _must_check_;
+/* The same for the retry of @old, whose slices must outlive reads of the store. The retry depends
+ * on the newest retry of each job that @old depended on. It is refused if that rule cannot be met.
+ */
+int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
+                struct after_wants *ret, struct fsm_result *res) _must_check_;
 /* Into the record of the new job. */
 int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *rec) _must_check_;
 /* Remember who waits for whom; also for fsm_open. 0, ERR_CORRUPT, -ENOMEM. */

@@ -66,7 +66,7 @@ void jobs_free_all(struct fsm *f) {
 
     ASSERT(f);
     while ((j = seqmap_next(&f->jobs, &pos))) {
-        free(j->unique);
+        unique_release(f, j);
         free(j->refusals);
         free(j->wants);
     }
@@ -151,8 +151,9 @@ static void unlink_pending(struct fsm *f, struct fsm_job *j) {
 uint8_t jobs_holds(const struct record_job *rec) {
     unsigned time = rec->wait_until_ms != 0 || rec->run_at_ms != 0 ? FSM_HOLD_TIME : 0;
     unsigned after = rec->after.len > 0 && !rec->after_met ? FSM_HOLD_AFTER : 0;
+    unsigned overlap = rec->awaits_overlap ? FSM_HOLD_OVERLAP : 0;
 
-    return (uint8_t) (time | after);
+    return (uint8_t) (time | after | overlap);
 }
 
 /* The pending @j waits for what @rec says; for nothing: it is ready from now on. */

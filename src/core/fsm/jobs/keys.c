@@ -3,8 +3,14 @@
  * A key that has expired is treated as unknown from that instant on; its record is dropped a little
  * later, a few with each command, so that no command pays for a day's worth. Which records exist
  * depends on records and commands alone: a queue rebuilt by fsm_open drops the same ones.
- * Thread: the loop. */
+ *
+ * The keys of a scoped token apply only within the queue or schedule of the request, so that one
+ * team's key can neither suppress nor reveal another team's job. Thread: the loop. */
 #include "core/fsm/fsm_internal.h"
+
+#include <xxhash.h>
+
+enum { KEYS_NOT_FOUND = 1 };
 
 /* More than one for each new key, so that expired ones run out even under steady load. */
 #define PURGE_PER_KEY 2
@@ -26,13 +32,29 @@ static int load(const struct fsm *f, struct apply *a, struct slice bytes, struct
     return ERR_CORRUPT;
 }
 
-int keys_find(struct fsm *f, struct apply *a, struct slice key, struct record_key *ret) {
+struct slice keys_stored_name(const struct fsm *f, const struct key_name *k, bool scoped,
+                              uint8_t out[RECORD_NAME_BYTES_MAX]) {
+    XXH128_canonical_t hash;
+
+    STATIC_ASSERT(FSM_QUEUE_BYTES_MAX + 1 + sizeof(hash) <= RECORD_NAME_BYTES_MAX, "it fits");
+    STATIC_ASSERT(FSM_SCHEDULE_NAME_BYTES_MAX <= FSM_QUEUE_BYTES_MAX, "a schedule's name fits too");
+    if (!scoped || f->feature_level < FSM_ADMISSION_LEVEL)
+        return k->key;
+    ASSERT(k->scope.len <= FSM_QUEUE_BYTES_MAX);
+    XXH128_canonicalFromHash(&hash, XXH3_128bits_withSeed(k->key.data, k->key.len, k->is_schedule));
+    if (k->scope.len > 0)
+        memcpy(out, k->scope.data, k->scope.len);
+    out[k->scope.len] = '\0'; /* no client's key contains one */
+    memcpy(out + k->scope.len + 1, &hash, sizeof(hash));
+    return slice_of(out, k->scope.len + 1 + sizeof(hash));
+}
+
+static int keys_find(struct fsm *f, struct apply *a, struct slice key, struct record_key *ret) {
     uint8_t bytes[RECORD_KEY_BYTES_MAX];
     struct slice value;
     int r;
 
     ASSERT(key.len > 0);
-    ASSERT(key.len <= FSM_IDEMPOTENCY_KEY_BYTES_MAX);
     r = store_read(f, record_name_key('k', key, bytes), &value);
     if (r != 0)
         return r == STORE_NOT_FOUND ? KEYS_NOT_FOUND : r;
@@ -42,8 +64,10 @@ int keys_find(struct fsm *f, struct apply *a, struct slice key, struct record_ke
     return expired(f, a, ret->created_at_ms, ret->clock_steps_ms) ? KEYS_NOT_FOUND : 0;
 }
 
-int keys_remember(struct fsm *f, struct slice key, struct record_key *rec) {
-    uint8_t bytes[RECORD_KEY_BYTES_MAX];
+int keys_remember(struct fsm *f, const struct apply *a, const struct key_name *k,
+                  struct record_key *rec) {
+    uint8_t bytes[RECORD_KEY_BYTES_MAX], name[RECORD_NAME_BYTES_MAX];
+    struct slice key = keys_stored_name(f, k, a->caller.scoped, name);
     struct overlay_entry *e;
     int r;
 
@@ -67,15 +91,22 @@ static bool same(struct slice a, struct slice b) {
     return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
-int keys_check(struct fsm *f, struct apply *a, struct slice key, struct slice request_hash,
+int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct slice request_hash,
                struct record_key *ret, enum fsm_code *ret_code) {
+    uint8_t name[RECORD_NAME_BYTES_MAX];
     int r;
 
     *ret_code = FSM_OK;
     *ret = (struct record_key){0};
-    if (key.len == 0)
+    if (k->key.len == 0)
         return 0;
-    r = keys_find(f, a, key, ret);
+    r = keys_find(f, a, keys_stored_name(f, k, a->caller.scoped, name), ret);
+    if (r == KEYS_NOT_FOUND && keys_are_scoped(f, a)) {
+        /* The first try of this request may have been applied before keys were scoped. */
+        r = keys_find(f, a, k->key, ret);
+        if (r == 0 && !same(ret->request_hash, request_hash))
+            r = KEYS_NOT_FOUND;
+    }
     if (r < 0)
         return r;
     if (r == KEYS_NOT_FOUND) {

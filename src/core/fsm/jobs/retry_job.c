@@ -1,47 +1,99 @@
-/* SubmitJob with retry_of: a job that has ended badly is run again, as a new job.
+/* SubmitJob with retry_of: runs a failed or cancelled job again, as a new job.
  *
- * The old one keeps all that is known of it, and both point to each other. So a request that is
- * repeated, a day later too, finds the job that the first one made: for so long neither is
- * removed, as if a key named them. The specification is copied here and not sent through the log
- * again; so many bytes by one command, and what is left is asked for anew. Thread: the loop. */
+ * The old job keeps its record, and the two point to each other. A repeated request therefore finds
+ * the job that the first one created. Both records are kept as long as an idempotency key would be.
+ *
+ * The specification is copied here instead of being sent through the log again. One command copies
+ * a bounded number of bytes; the remaining items get FSM_PARTIAL and can be requested again.
+ *
+ * The items of a command must be in dependency order. The API sorts them by retry_origin, which
+ * gives that order because a job can only depend on older jobs. Thread: the loop. */
 #include "core/fsm/fsm_internal.h"
 
 #include <errno.h>
 
-/* What a new job takes over. In the arena, for the store may move what it lent. */
-static int copy_of(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *old,
-                   struct record_job *ret) {
-    uint8_t *bytes = arena_alloc(&f->arena, old->spec.len + old->queue.len + old->schedule.len + 1);
-    uint8_t *p = bytes;
+#define CHAIN_MAX 1000        /* retries of one job that are followed to find the newest */
+#define CHAIN_STEP_BYTES 1024 /* what each step counts against FSM_CREATED_BYTES_MAX */
 
-    if (!bytes)
-        return -ENOMEM;
-    a->created_bytes += old->spec.len;
-    *ret = (struct record_job){
-        .max_attempts = old->max_attempts,
-        .retry_of = seq,
-        .tick_s = old->tick_s, /* its command may ask for it; it is no open run of the schedule */
-        .tick_reason = old->tick_reason,
-    };
-    ret->spec = slice_of(p, old->spec.len);
-    if (old->spec.len > 0)
-        memcpy(p, old->spec.data, old->spec.len);
-    p += old->spec.len;
-    ret->queue = slice_of(p, old->queue.len);
-    if (old->queue.len > 0)
-        memcpy(p, old->queue.data, old->queue.len);
-    p += old->queue.len;
-    ret->schedule = slice_of(p, old->schedule.len);
-    if (old->schedule.len > 0)
-        memcpy(p, old->schedule.data, old->schedule.len);
-    if (f->feature_level >= 3) { /* its end may mend that of the run (schedule_health.c) */
-        ret->again_schedule = old->schedule_seq > 0 ? old->schedule_seq : old->again_schedule;
-        ret->again_job = old->schedule_seq > 0 ? seq : old->again_job;
+int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
+                      Chronos__V1__JobState *ret_state) {
+    for (unsigned steps = 0; steps <= CHAIN_MAX; steps++) {
+        const struct fsm_job *j = seqmap_get(&f->jobs, *seq);
+        struct record_job rec;
+        int r;
+
+        if (j) {
+            *ret_state = j->state;
+            return 0;
+        }
+        r = jobs_read_ended(f, a, *seq, &rec);
+        if (r != 0)
+            return r;
+        *ret_state = (Chronos__V1__JobState) rec.state;
+        if (rec.retried_as == 0)
+            return 0;
+        *seq = rec.retried_as;
+        a->created_bytes += CHAIN_STEP_BYTES;
+    }
+    return STORE_NOT_FOUND;
+}
+
+/* Copies the parts of @old that the retry needs into the arena, because the next read of the store
+ * overwrites them. Returns 0 or -ENOMEM. */
+static int detach(struct fsm *f, struct record_job *old) {
+    struct slice *parts[] = {&old->spec, &old->queue, &old->schedule, &old->after};
+
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
+        if (parts[i]->len == 0)
+            continue;
+        parts[i]->data = arena_memdup(&f->arena, parts[i]->data, parts[i]->len);
+        if (!parts[i]->data)
+            return -ENOMEM;
     }
     return 0;
 }
 
-/* The record of a job that has ended, which now names the new one. */
+static struct record_job retry_of(const struct fsm *f, const struct apply *a,
+                                  const struct item_submit *s, const struct record_job *old) {
+    struct record_job rec = {
+        .spec = old->spec,
+        .queue = old->queue,
+        .schedule = old->schedule,
+        .max_attempts = old->max_attempts,
+        .retry_of = s->retry_of,
+        .tick_s = old->tick_s,
+        .tick_reason = old->tick_reason,
+    };
+
+    retention_note_key(f, a, &rec);
+    if (f->feature_level >= 3) { /* its success completes the run (schedule_retry.c) */
+        rec.again_schedule = old->schedule_seq > 0 ? old->schedule_seq : old->again_schedule;
+        rec.again_job = old->schedule_seq > 0 ? s->retry_of : old->again_job;
+    }
+    if (f->feature_level >= FSM_ADMISSION_LEVEL) {
+        rec.scoped_keys = old->scoped_keys || keys_are_scoped(f, a);
+        rec.retry_origin = record_job_origin(s->retry_of, old);
+        rec.skip_dependents = s->skip_dependents && rec.again_schedule > 0;
+    }
+    return rec;
+}
+
+static int admit(struct fsm *f, struct apply *a, const struct item_submit *s,
+                 const struct record_job *old, struct fsm_result *res) {
+    struct after_wants after = {0};
+    struct admission x = {.job = retry_of(f, a, s, old), .after = &after};
+    struct fsm_schedule *schedule = u64map_get(&f->schedules, x.job.again_schedule);
+    int r;
+
+    if (f->feature_level < FSM_ADMISSION_LEVEL)
+        return admission_create(f, a, &x, res);
+    if (schedule)
+        return schedules_admit_retry(f, a, schedule, &x, s->ignore_overlap, res);
+    r = after_retry(f, a, old, &after, res);
+    return r < 0 || res->code != FSM_OK ? r : admission_create(f, a, &x, res);
+}
+
+/* Makes the record of the finished job @seq point to its retry. */
 static int point_to(struct fsm *f, struct apply *a, uint64_t seq, uint64_t retried_as) {
     struct overlay_entry *e;
     struct record_job rec;
@@ -52,46 +104,49 @@ static int point_to(struct fsm *f, struct apply *a, uint64_t seq, uint64_t retri
     return r < 0 ? r : jobs_put_ended(f, &rec, e);
 }
 
-int jobs_retry(struct fsm *f, struct apply *a, uint64_t seq, struct fsm_result *res) {
-    struct record_job old, rec;
-    uint64_t made = 0;
+/* Reads the job to retry. If it cannot be retried now, @res gets the reason. */
+static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret,
+                    struct fsm_result *res) {
     int r;
 
-    res->job_seq = seq;
     if (f->feature_level < 2) {
-        refuse(res, "not all members of the cluster know this yet");
+        refuse(res, "not all nodes support retries yet; finish the upgrade first");
         return 0;
     }
     if (seqmap_get(&f->jobs, seq)) {
         refuse(res, "it has not ended");
         return 0;
     }
-    r = jobs_read_ended(f, a, seq, &old);
+    r = jobs_read_ended(f, a, seq, ret);
     if (r != 0) {
         res->code = FSM_NOT_FOUND;
-        return r == STORE_NOT_FOUND ? 0 : r;
+        return MIN(r, 0);
     }
-    if (old.state == (int32_t) S_COMPLETED) {
+    if (ret->state == (int32_t) S_COMPLETED) {
         refuse(res, "it has completed; what failed or was cancelled can be run again");
-        return 0;
-    }
-    if (old.retried_as > 0) {
+    } else if (ret->retried_as > 0) {
         res->code = FSM_EXISTING;
-        res->job_seq = old.retried_as;
-        return 0;
-    }
-    if (a->created_bytes > 0 && a->created_bytes + old.spec.len > FSM_CREATED_BYTES_MAX) {
+        res->job_seq = ret->retried_as;
+    } else if (a->created_bytes > 0 && a->created_bytes + ret->spec.len > FSM_CREATED_BYTES_MAX) {
         res->code = FSM_PARTIAL;
-        return 0;
+        if (f->feature_level >= FSM_ADMISSION_LEVEL) /* no later item may overtake this one */
+            a->created_bytes = FSM_CREATED_BYTES_MAX + 1;
     }
-    r = copy_of(f, a, seq, &old, &rec);
-    if (r == 0)
-        retention_note_key(f, a, &rec);
-    if (r == 0)
-        r = jobs_create(f, a, &rec, &made);
-    if (r == 0)
-        r = point_to(f, a, seq, made);
-    res->code = FSM_OK;
-    res->job_seq = made;
-    return r;
+    return res->code == FSM_OK ? detach(f, ret) : 0;
+}
+
+int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,
+               struct fsm_result *res) {
+    struct record_job old;
+    int r;
+
+    res->job_seq = s->retry_of;
+    r = read_old(f, a, s->retry_of, &old, res);
+    if (r < 0 || res->code != FSM_OK)
+        return r;
+    r = admit(f, a, s, &old, res);
+    if (r < 0)
+        return r;
+    return res->code == FSM_OK ? point_to(f, a, s->retry_of, res->job_seq)
+                               : u64map_put(&f->retried, s->retry_of, res);
 }

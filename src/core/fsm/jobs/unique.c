@@ -1,14 +1,32 @@
-/* Unique jobs: while one with a key has not ended, there is no second with it.
+/* Unique keys: while a job with a key is unfinished, no other job with that key is admitted.
  *
- * Decided when the submit is applied, so it holds across a failover. Which keys are taken follows
- * from the jobs that have not ended. Thread: the loop. */
+ * Every unfinished job with a key is a holder of it, so the index follows from the records alone.
+ * A key can have several holders: scoped tokens may use it in different queues, and retries below
+ * feature level 4 ignored it. A conflict names the oldest holder. Thread: the loop. */
 #include "core/fsm/fsm_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* False: @spec names no key. */
+struct unique_key {
+    struct order_tree by_age;   /* unique_claim.by_age */
+    struct order_tree by_queue; /* unique_claim.by_queue */
+    /* Below feature level 4, only the job that found the key free counts as its holder. That rule
+     * depends on when the node was started, but log entries of those levels must replay as they
+     * were first applied. */
+    struct fsm_job *old_holder;
+    size_t len;
+    uint8_t text[];
+};
+
+struct unique_claim {
+    struct order_node by_age;   /* tie: the job's number */
+    struct order_node by_queue; /* at: the address of the job's queue; tie: the job's number */
+    struct unique_key *key;
+};
+
+/* Returns false if @spec has no unique key. */
 static bool unique_of(struct slice spec, struct record_unique *ret) {
     struct record_lining s;
     size_t at;
@@ -21,41 +39,91 @@ static bool unique_of(struct slice spec, struct record_unique *ret) {
     return ret->key.len > 0;
 }
 
-struct fsm_job *unique_find(const struct fsm *f, struct slice spec, bool *ret_refuse) {
+bool fsm_spec_is_unique(struct slice spec) {
     struct record_unique u;
 
-    if (f->unique.count == 0 || !unique_of(spec, &u))
+    return unique_of(spec, &u);
+}
+
+/* The address only keeps the claims of a queue together. No decision depends on its value. */
+static int64_t queue_rank(const struct fsm_queue *q) {
+    return (int64_t) (uintptr_t) q;
+}
+
+struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, bool *ret_refuse) {
+    const struct unique_key *key;
+    const struct order_node *n;
+    struct record_unique u;
+    int64_t queue;
+
+    if (f->unique.count == 0 || !unique_of(rec->spec, &u))
+        return NULL;
+    key = bytesmap_get(&f->unique, u.key);
+    if (!key)
         return NULL;
     *ret_refuse = u.on_conflict == (int32_t) CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
-    return bytesmap_get(&f->unique, u.key);
+    if (f->feature_level < FSM_ADMISSION_LEVEL)
+        return key->old_holder;
+    if (!rec->scoped_keys)
+        return seqmap_get(&f->jobs, key->by_age.first->tie);
+    queue = queue_rank(bytesmap_get(&f->queues, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX)));
+    n = order_behind(&key->by_queue, queue, 0);
+    return n && n->at == queue ? seqmap_get(&f->jobs, n->tie) : NULL;
+}
+
+static struct unique_key *key_of(struct fsm *f, struct slice text) {
+    struct unique_key *key = bytesmap_get(&f->unique, text);
+
+    if (key)
+        return key;
+    key = calloc(1, sizeof(*key) + text.len);
+    if (!key)
+        return NULL;
+    key->len = text.len;
+    memcpy(key->text, text.data, text.len);
+    if (bytesmap_put(&f->unique, slice_of(key->text, key->len), key) == 0)
+        return key;
+    free(key);
+    return NULL;
 }
 
 int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
+    struct unique_claim *claim;
+    struct unique_key *key;
     struct record_unique u;
-    int r;
 
     ASSERT(!j->unique);
-    /* Taken already: only by a run of a schedule, for which the key says nothing. */
-    if (!unique_of(spec, &u) || bytesmap_get(&f->unique, u.key))
+    if (!unique_of(spec, &u))
         return 0;
-    j->unique = queues_text(u.key);
-    if (!j->unique)
+    claim = malloc(sizeof(*claim));
+    key = claim ? key_of(f, u.key) : NULL;
+    if (!key) {
+        free(claim);
         return -ENOMEM;
-    r = bytesmap_put(&f->unique, slice_of(j->unique, u.key.len), j);
-    if (r < 0) {
-        free(j->unique);
-        j->unique = NULL;
     }
-    return r;
+    *claim = (struct unique_claim){.by_age = {.tie = j->seq},
+                                   .by_queue = {.at = queue_rank(j->lane->queue), .tie = j->seq},
+                                   .key = key};
+    order_insert(&key->by_age, &claim->by_age);
+    order_insert(&key->by_queue, &claim->by_queue);
+    if (!key->old_holder)
+        key->old_holder = j;
+    j->unique = claim;
+    return 0;
 }
 
 void unique_release(struct fsm *f, struct fsm_job *j) {
-    void *was;
+    struct unique_key *key = j->unique ? j->unique->key : NULL;
 
-    if (!j->unique)
+    if (!key)
         return;
-    was = bytesmap_del(&f->unique, slice_of(j->unique, strlen(j->unique)));
-    ASSERT(was == j);
-    free(j->unique);
-    j->unique = NULL;
+    order_remove(&key->by_age, &j->unique->by_age);
+    order_remove(&key->by_queue, &j->unique->by_queue);
+    free(TAKE_PTR(j->unique));
+    if (key->old_holder == j)
+        key->old_holder = NULL;
+    if (key->by_age.first)
+        return;
+    (void) bytesmap_del(&f->unique, slice_of(key->text, key->len));
+    free(key);
 }

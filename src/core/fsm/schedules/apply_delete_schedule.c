@@ -63,6 +63,8 @@ int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item, stru
         return r;
     }
     r = schedule_drop_waits(f, a, REASON(DELETED));
+    if (r == 0)
+        r = retries_cancel_waiting(f, a);
     if (r == 0 && s->cancel_open_runs)
         r = schedule_cancel_runs(f, a, false);
     if (r == 0)

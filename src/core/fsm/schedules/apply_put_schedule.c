@@ -184,11 +184,12 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
 
 static int create_keyed(struct fsm *f, struct apply *a, const struct item_put_schedule *s,
                         struct fsm_schedule *view, struct fsm_result *res) {
+    const struct key_name name = {.key = s->idempotency_key, .scope = s->name, .is_schedule = true};
     struct follow_wants after;
     struct record_key key;
     int r;
 
-    r = keys_check(f, a, s->idempotency_key, s->request_hash, &key, &res->code);
+    r = keys_check(f, a, &name, s->request_hash, &key, &res->code);
     if (r < 0)
         return r;
     if (res->code != FSM_OK) {
@@ -216,7 +217,7 @@ static int create_keyed(struct fsm *f, struct apply *a, const struct item_put_sc
                                   .job_seq = f->next_seq++,
                                   .created_at_ms = a->now_ms,
                                   .schedule_seq = res->schedule_seq};
-        r = keys_remember(f, s->idempotency_key, &key);
+        r = keys_remember(f, a, &name, &key);
     }
     return r;
 }

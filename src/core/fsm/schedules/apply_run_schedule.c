@@ -102,6 +102,10 @@ static bool refuse_once(const struct fsm *f, const struct item_run_schedule *s,
     return true;
 }
 
+static struct key_name key_of(const struct item_run_schedule *s) {
+    return (struct key_name){.key = s->idempotency_key, .scope = s->name, .is_schedule = true};
+}
+
 static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s, struct slice raw,
                struct fsm_schedule *view, struct fsm_result *res) {
     struct record_schedule *rec = &f->work.rec;
@@ -125,6 +129,7 @@ static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s
     if (r == 0)
         r = schedule_store(f, a, FSM_SCHEDULE_STATE);
     if (r == 0 && s->idempotency_key.len > 0) {
+        const struct key_name name = key_of(s);
         struct record_key key = {.request_hash = s->request_hash,
                                  .job_seq = f->next_seq++,
                                  .created_at_ms = a->now_ms,
@@ -132,7 +137,7 @@ static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s
                                  .first_ordinal = res->first_ordinal,
                                  .ordinals = res->ordinals};
 
-        r = keys_remember(f, s->idempotency_key, &key);
+        r = keys_remember(f, a, &name, &key);
     }
     return r;
 }
@@ -140,6 +145,7 @@ static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s
 int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                        struct fsm_result *res) {
     const struct item_run_schedule *s = item;
+    const struct key_name name = key_of(s);
     struct fsm_schedule *view = NULL;
     struct record_key key;
     struct instants t;
@@ -160,7 +166,7 @@ int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct 
         return 0;
     }
     res->schedule_seq = view->seq;
-    r = keys_check(f, a, s->idempotency_key, s->request_hash, &key, &res->code);
+    r = keys_check(f, a, &name, s->request_hash, &key, &res->code);
     if (r < 0)
         return r;
     if (res->code == FSM_OK)

@@ -43,12 +43,17 @@ void schedules_check_record(const struct fsm *f, struct schedules_recount *c, st
     }
 }
 
+/* Returns the schedule that lists the job among its open runs while it is unfinished, or 0. */
+static uint64_t open_run_of(const struct record_job *rec) {
+    return rec->open_run ? rec->again_schedule : rec->schedule_seq;
+}
+
 void schedules_check_job(const struct fsm *f, struct schedules_recount *c,
                          const struct record_job *rec) {
     /* What runs such a run again has its name, and is none. */
     ASSERT((rec->schedule_seq == 0) == (rec->schedule.len == 0) || rec->retry_of > 0);
-    if (rec->schedule_seq > 0 && !job_state_is_terminal((Chronos__V1__JobState) rec->state) &&
-        u64map_get(&f->schedules, rec->schedule_seq))
+    if (!job_state_is_terminal((Chronos__V1__JobState) rec->state) &&
+        u64map_get(&f->schedules, open_run_of(rec)))
         c->open_jobs++;
 }
 
@@ -79,7 +84,7 @@ static void check_run(struct fsm *f, const struct record_schedule *s, uint64_t j
     ASSERT(r == 0);
     r = record_decode(&record_shape_job, value, &rec, &at);
     ASSERT(r == 0);
-    ASSERT(rec.schedule_seq == s->seq);
+    ASSERT(open_run_of(&rec) == s->seq);
     ASSERT(rec.schedule_generation <= s->generation);
     ASSERT(!job_state_is_terminal((Chronos__V1__JobState) rec.state));
     ASSERT(first || rec.beside);

@@ -152,6 +152,16 @@ static void add_job(const struct fsm *f, struct each_ended *e, const struct reco
     e->began_ms = earlier(e->began_ms, began_of(f, rec));
 }
 
+bool each_is_open(const struct record_schedule *rec, uint64_t job_seq) {
+    struct wire_reader r = wire_reader_of(rec->each_open);
+    struct each_tick t;
+
+    while (next_tick(&r, &t) == 0)
+        if (job_seq - t.first < t.count)
+            return true;
+    return false;
+}
+
 int each_mended(struct fsm *f, uint64_t job_seq) {
     struct wire_reader r = wire_reader_of(f->work.rec.each_open);
     struct each_tick t;
@@ -179,8 +189,9 @@ static int take_end(struct fsm *f, struct each_tick *t, const struct record_job 
     t->left--;
     t->bad = t->bad == 0 && !ret->completed ? ret->last : t->bad;
     ret->whole = t->left == 0;
-    ret->completed = t->bad == 0;
-    ret->job_seq = t->bad > 0 ? t->bad : ret->last;
+    /* Only e.bad is corrected when a retry completes. */
+    ret->completed = f->feature_level >= FSM_ADMISSION_LEVEL ? e.bad == 0 : t->bad == 0;
+    ret->job_seq = ret->completed ? ret->last : t->bad;
     ret->first = t->first;
     ret->count = t->count;
     ret->bad = e.bad;

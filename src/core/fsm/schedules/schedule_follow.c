@@ -13,7 +13,9 @@
  * others. Open ticks are bounded: the oldest that has no room is recorded as not run.
  *
  * A tick that none of them ran is not run, whatever the rule: there is nothing to follow.
- * Thread: the loop. */
+ *
+ * If a manual retry completes a failed run, its tick is judged again by every dependent schedule
+ * that skipped it, and then by their dependents. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include <errno.h>
@@ -144,23 +146,57 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
                                          .begins = !again,
                                          .ends = !o->fired,
                                          .joined = joined,
+                                         .rerun = f->work.rerun && !again,
                                          .cause = o->cause,
                                          .tick_s = o->tick_s,
                                          .last_tick_s = o->last_tick_s,
                                          .count = o->count});
 }
 
-int follow_run_ended(struct fsm *f, const struct record_job *rec, const struct run_end *end) {
+int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
+                     const struct run_end *end) {
+    struct record_tick line = {0};
+    uint64_t ordinal;
+    int r = 0;
+
     if (!is_followed(f, rec->schedule_seq))
         return 0;
+    if (f->feature_level >= FSM_ADMISSION_LEVEL)
+        r = history_find(f, a, &f->work.rec, rec->tick_s, &line, &ordinal);
+    if (r < 0)
+        return r;
     return note(f, (struct follow_event){.seq = rec->schedule_seq,
                                          .ends = true,
                                          .completed = end->completed,
+                                         .rerun = line.rerun && line.job_seq == end->first,
                                          .cause = rec->tick_reason,
                                          .tick_s = rec->tick_s,
                                          .last_tick_s = rec->tick_s,
                                          .count = 1,
                                          .job_seq = end->job_seq});
+}
+
+int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t job_seq) {
+    struct record_tick line;
+    uint64_t ordinal;
+    int r;
+
+    if (!is_followed(f, f->work.rec.seq))
+        return 0;
+    r = history_find(f, a, &f->work.rec, tick_s, &line, &ordinal);
+    if (r == 0)
+        r = history_mark_rerun(f, a, ordinal);
+    if (r < 0)
+        return r;
+    return note(f, (struct follow_event){.seq = f->work.rec.seq,
+                                         .ends = true,
+                                         .completed = true,
+                                         .rerun = true,
+                                         .cause = REASON(FOLLOWED),
+                                         .tick_s = tick_s,
+                                         .last_tick_s = tick_s,
+                                         .count = 1,
+                                         .job_seq = job_seq});
 }
 
 int follow_withdraw(struct fsm *f, int64_t after_s) {
@@ -227,12 +263,51 @@ static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enu
     return not_run(f, a, o, l->before[x->by]);
 }
 
+/* An upstream run has ended for a tick that f->work no longer waits for. Runs the tick if it was
+ * skipped, a rerun has changed an upstream outcome, and the rule now holds. */
+static int reconsider(struct fsm *f, struct apply *a, const struct schedule_links *l,
+                      const struct follow_event *e, int32_t when) {
+    struct open_tick x = {.tick_s = e->tick_s};
+    struct record_tick line;
+    bool rerun = false;
+    uint64_t ordinal;
+    int r;
+
+    if (!e->ends || e->job_seq == 0 || f->feature_level < FSM_ADMISSION_LEVEL)
+        return 0;
+    r = history_find(f, a, &f->work.rec, e->tick_s, &line, &ordinal);
+    if (r != 0 || line.reason != (int32_t) REASON(NOT_FOLLOWED))
+        return MIN(r, 0);
+    for (size_t i = 0; i < l->before_count; i++) {
+        struct tick_outcome o = {
+            .over = true, .ran = true, .completed = e->completed, .rerun = e->rerun};
+
+        if (l->before[i] != e->seq)
+            r = rerun_outcome(f, a, l->before[i], e->tick_s, &o);
+        if (r != 0)
+            return MIN(r, 0);
+        x.had |= 1U << i;
+        x.over |= (uint32_t) o.over << i;
+        x.bad |= (uint32_t) (o.over && !o.completed) << i;
+        x.ran = x.ran || o.ran;
+        rerun = rerun || o.rerun;
+    }
+    if (!rerun || judge(&x, l->before_count, when) != RUN)
+        return 0;
+    f->work.rerun = true;
+    r = decide(f, a, &x, RUN, l, e);
+    f->work.rerun = false;
+    return r;
+}
+
 /* ---- after one schedule ---------------------------------------------------------------------- */
 
 static int after_one(struct fsm *f, struct apply *a, const struct schedule_links *l,
                      const struct follow_event *e, int32_t when) {
     struct open_tick x = {.tick_s = e->tick_s, .had = 1};
 
+    if (e->rerun)
+        return reconsider(f, a, l, e, when);
     if (e->count == 1) {
         take_end(&x, 0, e);
         return decide(f, a, &x, judge(&x, 1, when), l, e);
@@ -365,6 +440,13 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
         which++;
     if (!read_open(f->work.rec.open_ticks, &o))
         return ERR_CORRUPT;
+    i = place_of(&o, e->tick_s);
+    if (!has(&o, i, e->tick_s) && (e->rerun || !e->begins))
+        return reconsider(f, a, l, e, when);
+    if (e->rerun) { /* the earlier outcome of this upstream schedule no longer counts */
+        o.items[i].over &= ~(1U << which);
+        o.items[i].bad &= ~(1U << which);
+    }
     if (e->begins && by_clock(e->cause))
         pass(&o, 1U << which, e->tick_s);
     if (e->count > 1)

@@ -26,6 +26,7 @@ struct follow_event {
     bool withdrawn; /* what was not run after tick_s is decided again */
     bool joined;    /* it shares a line with the tick before */
     bool completed;
+    bool rerun; /* the tick runs, or has ended, a second time (schedule_rerun.c) */
     int32_t cause;
     int64_t tick_s, last_tick_s;
     uint64_t count;
@@ -83,8 +84,11 @@ struct run_end {
 /* Something has become of a tick of f->work, as its history tells. @again: of one that waited. */
 int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again) _must_check_;
 /* The run of a tick of a schedule has ended, with the job of @rec. */
-int follow_run_ended(struct fsm *f, const struct record_job *rec,
+int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
+/* The retry @job_seq has completed the run of f->work for @tick_s. */
+int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s,
+                       uint64_t job_seq) _must_check_;
 /* What f->work did not run after @after_s is decided again. */
 int follow_withdraw(struct fsm *f, int64_t after_s) _must_check_;
 /* The command ends: those that follow hear of it. */

@@ -353,28 +353,33 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
     return r < 0 ? r : schedule_health_set(f, a, &c);
 }
 
-int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
-                          uint64_t job_seq) {
-    struct fsm_schedule *s = u64map_get(&f->schedules, rec->again_schedule);
+int health_retry_completed(struct fsm *f, struct apply *a, const struct record_job *rec,
+                           uint64_t job_seq, bool *ret_run_completed) {
+    const struct record_schedule *s = &f->work.rec;
     struct runs runs;
     size_t at;
-    int r;
 
-    ASSERT(!f->work.view);
-    if (!s || rec->state != (int32_t) S_COMPLETED)
-        return 0; /* deleted; or the run is what it was */
-    r = schedule_load(f, a, s);
-    if (r < 0)
-        return r;
-    if (!read_runs(f->work.rec.runs, &runs))
+    *ret_run_completed = false;
+    if (!read_runs(s->runs, &runs))
         return ERR_CORRUPT;
+    if (each_is_open(s, rec->again_job))
+        return each_mended(f, rec->again_job);
     at = find_run(&runs, rec->again_job);
-    if (at == SIZE_MAX) {
-        r = each_mended(f, rec->again_job);
-    } else if (runs.items[at].bad > 0) {
-        r = --runs.items[at].bad == 0 ? mend(f, a, &runs, at, job_seq, rec) : pack_runs(f, &runs);
+    if (at == SIZE_MAX) { /* too old to affect the health; its other jobs, if any, are unknown */
+        *ret_run_completed = !s->on_each;
+        return 0;
     }
-    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
+    if (runs.items[at].bad == 0)
+        return 0;
+    *ret_run_completed = --runs.items[at].bad == 0;
+    return *ret_run_completed ? mend(f, a, &runs, at, job_seq, rec) : pack_runs(f, &runs);
+}
+
+Chronos__V1__JobState health_run_state(const struct record_schedule *rec, uint64_t job_seq) {
+    struct runs runs;
+    size_t at = read_runs(rec->runs, &runs) ? find_run(&runs, job_seq) : SIZE_MAX;
+
+    return at == SIZE_MAX ? S_NONE : runs.items[at].state;
 }
 
 /* ---- ticks that did not run ------------------------------------------------------------------ */

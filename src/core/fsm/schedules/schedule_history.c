@@ -84,6 +84,7 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .clock_steps_ms = f->clock_steps_ms,
         .after = o->after,
         .promises = promises_not_run(f, o),
+        .rerun = f->work.rerun && o->fired,
     };
 }
 
@@ -183,7 +184,7 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     struct overlay_entry *e;
     struct record_tick rec;
     unsigned promises;
-    bool joined;
+    bool joined, rerun;
     int r = follow_tell(f, o, /* joined= */ false, /* again= */ true);
 
     ASSERT(!o->waiting);
@@ -202,7 +203,9 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     if (!o->fired)
         s->skipped += o->count;
     promises = rec.promises;
+    rerun = rec.rerun;
     rec = line_of(f, a, o);
+    rec.rerun = rerun && o->fired;
     rec.promises = promises_joined(promises, rec.promises);
     rec.alone = f->feature_level >= 3 && !o->fired;
     r = put_line(f, &rec, e);
@@ -221,6 +224,45 @@ int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned prom
         return r;
     rec.promises = promises;
     return put_line(f, &rec, e);
+}
+
+int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) {
+    struct overlay_entry *e;
+    struct record_tick rec;
+    int r = open_line(f, a, ordinal, &rec, &e);
+
+    if (r < 0)
+        return r;
+    rec.rerun = true;
+    return put_line(f, &rec, e);
+}
+
+int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
+                 struct record_tick *ret, uint64_t *ret_ordinal) {
+    int found = STORE_NOT_FOUND;
+
+    for (uint64_t i = s->next_ordinal; i > s->first_ordinal; i--) {
+        uint8_t key[RECORD_TICK_KEY_BYTES];
+        struct record_tick line;
+        struct slice value;
+        size_t at;
+        int r = store_read(f, record_tick_key(s->seq, i - 1, key), &value);
+
+        if (r < 0)
+            return r;
+        if (r > 0 || record_decode(&record_shape_tick, value, &line, &at) < 0)
+            return corrupt(a, s->seq, i - 1, r > 0 ? "missing from the store" : "malformed");
+        if (tick_s < line.tick_s || tick_s > line.last_tick_s ||
+            line.reason == (int32_t) REASON(WITHDRAWN) || (found == 0 && !line.fired))
+            continue;
+        line.after = (struct slice){0};
+        *ret = line;
+        *ret_ordinal = i - 1;
+        found = 0;
+        if (line.fired)
+            break;
+    }
+    return found;
 }
 
 /* The line says that its ticks have another outcome, or will. */

@@ -3,9 +3,9 @@
  * One schedule is worked on at a time: loaded from its record into f->work, changed, stored. A run
  * of it that ends meanwhile (a pending one that is cancelled) is taken off f->work, so that nothing
  * decides on a record that is being rewritten.
- * Invariants, between commands: open_runs are exactly the jobs of the schedule that have not ended;
- * a tick waits only while a run is open; a run other than the first open one was allowed to start
- * beside others. Thread: the loop. */
+ * Invariants, between commands: open_runs are exactly the unfinished jobs of the schedule and their
+ * retries; a tick waits only while a run is open; a run other than the first open one was allowed
+ * to start beside others. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/fsm_internal.h"
@@ -99,6 +99,13 @@ int history_unfollow(struct fsm *f, struct apply *a, struct slice name,
                      int64_t after_s) _must_check_;
 /* What became of promises, in the line @ordinal, unless it is no longer kept. */
 int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned promises) _must_check_;
+/* Reads the line that decided @tick_s of the schedule @s: the newest one that ran it, or else the
+ * newest one that covers it. *ret has no `after`. Returns 0, STORE_NOT_FOUND or a negative error.
+ */
+int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
+                 struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
+/* Sets `rerun` in the line @ordinal of f->work. */
+int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
 int history_drop_all(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_each.c: ticks of f->work that make several jobs -------------------- */
@@ -108,7 +115,9 @@ int each_add(struct fsm *f, uint64_t first, uint64_t count) _must_check_;
 /* A job of f->work has ended. */
 int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
                    struct run_end *ret) _must_check_;
-/* @job_seq, which had not completed, was run again and has: its run is still open, or long over. */
+/* Returns true if @job_seq belongs to an unfinished run of @rec that has several jobs. */
+bool each_is_open(const struct record_schedule *rec, uint64_t job_seq);
+/* The retry of @job_seq has completed while other jobs of its run are still unfinished. */
 int each_mended(struct fsm *f, uint64_t job_seq) _must_check_;
 bool each_record_ok(const struct record_schedule *rec);
 bool each_ended_ok(const struct record_schedule *rec);
@@ -149,6 +158,13 @@ int notices_health(struct fsm *f, struct apply *a, const struct health_change *c
 /* The run of a tick of f->work has ended, with the job of @rec. */
 int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
+/* @rec, a retry of a job of f->work, has completed. *ret_run_completed is true if that completes a
+ * finished run. */
+int health_retry_completed(struct fsm *f, struct apply *a, const struct record_job *rec,
+                           uint64_t job_seq, bool *ret_run_completed) _must_check_;
+/* Returns the state of the run of @rec that has the job @job_seq, or S_NONE if that run is not
+ * among the newest finished ones. */
+Chronos__V1__JobState health_run_state(const struct record_schedule *rec, uint64_t job_seq);
 /* Ticks of f->work came to nothing. */
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) _must_check_;
 /* The outcome in @line is withdrawn. */
@@ -197,6 +213,28 @@ int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) _must_ch
 int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) _must_check_;
 /* Whether the state says that a tick at @at_ms does not run. */
 bool schedule_paused_at(const struct fsm *f, const struct record_schedule *rec, int64_t at_ms);
+
+int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_seq) _must_check_;
+
+/* ---- schedule_retry.c: manual retries of the runs of f->work -------------------- */
+
+/* Releases the retries that no longer overlap another open run. */
+int retries_release(struct fsm *f, struct apply *a) _must_check_;
+/* Cancels the retries that still wait, because the schedule is being deleted. */
+int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
+
+/* ---- schedule_rerun.c -------------------- */
+
+/* What became of one tick of an upstream schedule. */
+struct tick_outcome {
+    bool over; /* its run has finished, or it was not run */
+    bool ran;
+    bool completed;
+    bool rerun;
+};
+/* Returns 0, STORE_NOT_FOUND if the schedule @seq has no such tick in its history, or an error. */
+int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
+                  struct tick_outcome *ret) _must_check_;
 
 /* ---- fsm_check_schedules.c -------------------- */
 

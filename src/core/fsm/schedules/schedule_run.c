@@ -54,66 +54,35 @@ static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, i
     return history_add(f, a, &o, NULL);
 }
 
-/* A job of a tick. *ret_seq is its number. */
-static int create_job(struct fsm *f, struct apply *a, struct slice spec, int64_t tick_s,
-                      int32_t reason, bool beside, uint64_t *ret_seq) {
+/* Creates the jobs of a tick. *ret_seq is the first of them, or 0 if they would be too many. */
+static int create_run(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, bool beside,
+                      uint64_t *ret_seq) {
     struct schedule_work *w = &f->work;
-    struct record_job rec = {
-        .spec = spec,
-        .max_attempts = w->rec.max_attempts,
-        .queue = w->rec.queue,
-        .schedule = w->rec.name,
-        .schedule_seq = w->rec.seq,
-        .schedule_generation = w->rec.generation,
-        .tick_s = tick_s,
-        .tick_reason = reason,
-        .beside = beside,
-    };
+    struct admission x = {.job = {.spec = w->once.len > 0 ? w->once : w->rec.job,
+                                  .max_attempts = w->rec.max_attempts,
+                                  .queue = w->rec.queue,
+                                  .schedule = w->rec.name,
+                                  .schedule_seq = w->rec.seq,
+                                  .schedule_generation = w->rec.generation,
+                                  .tick_s = tick_s,
+                                  .tick_reason = reason,
+                                  .beside = beside},
+                          .on_each = w->rec.on_each,
+                          .run_of = &w->rec};
+    struct fsm_result res = {.code = FSM_OK};
     int r;
 
     ASSERT(w->open_count < FSM_SCHEDULE_OPEN_MAX);
     ASSERT(w->open_count == 0 || beside);
-    retention_note_run(f, &w->rec, &rec);
     if (schedules_by_hand(reason) || reason == (int32_t) REASON(BUFFERED)) /* a key may name it */
-        retention_note_key(f, a, &rec);
-    r = jobs_create(f, a, &rec, ret_seq);
-    if (r < 0)
+        retention_note_key(f, a, &x.job);
+    r = admission_create(f, a, &x, &res);
+    if (r < 0 || res.code != FSM_OK)
         return r;
-    a->created_bytes += rec.spec.len;
-    return schedule_add_open(w, *ret_seq);
-}
-
-/* One for each worker that fits; *ret_seq stays 0 when they are too many. */
-static int create_each(struct fsm *f, struct apply *a, struct each *e, int64_t tick_s,
-                       int32_t reason, bool beside, uint64_t *ret_seq) {
-    uint64_t seq;
-    int r;
-
-    if (e->count > FSM_EACH_MAX || e->count > FSM_SCHEDULE_OPEN_MAX - f->work.open_count ||
-        (e->count > 1 && e->count * e->spec.len > FSM_CREATED_BYTES_MAX))
-        return 0;
-    r = create_job(f, a, each_next(f, e), tick_s, reason, beside, ret_seq);
-    for (size_t i = 1; r == 0 && i < e->count; i++)
-        r = create_job(f, a, each_next(f, e), tick_s, reason, true, &seq);
-    return r == 0 && e->count > 1 ? each_add(f, *ret_seq, e->count) : r;
-}
-
-/* What a tick starts. *ret_seq: its first job; 0: it would be too many. */
-static int create_run(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, bool beside,
-                      uint64_t *ret_seq) {
-    struct schedule_work *w = &f->work;
-    struct slice spec = w->once.len > 0 ? w->once : w->rec.job;
-    struct each e;
-    int r;
-
-    if (!w->rec.on_each || f->feature_level < 2)
-        return create_job(f, a, spec, tick_s, reason, beside, ret_seq);
-    r = each_begin(f, spec, &e);
-    if (r < 0)
-        return r;
-    r = create_each(f, a, &e, tick_s, reason, beside, ret_seq);
-    each_end(&e);
-    return r;
+    *ret_seq = res.job_seq;
+    for (uint64_t i = 0; r == 0 && i <= res.more_jobs; i++)
+        r = schedule_add_open(w, res.job_seq + i);
+    return r == 0 && res.more_jobs > 0 ? each_add(f, res.job_seq, res.more_jobs + 1) : r;
 }
 
 static void count_start(struct schedule_work *w, int32_t cause) {
@@ -230,7 +199,7 @@ int schedule_settle(struct fsm *f, struct apply *a) {
     while (r == 0 && w->waits_count > 0 &&
            (w->open_count == 0 || (allow && w->open_count < FSM_SCHEDULE_OPEN_MAX)))
         r = start_wait(f, a, allow);
-    return r;
+    return r < 0 ? r : retries_release(f, a);
 }
 
 int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) {
@@ -313,7 +282,7 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t caus
     return -EINVAL; /* PutSchedule refuses what is no policy, fsm_open too */
 }
 
-static int remove_open(struct schedule_work *w, struct apply *a, uint64_t job_seq) {
+int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_seq) {
     size_t i = 0;
 
     while (i < w->open_count && w->open[i] != job_seq)
@@ -350,7 +319,7 @@ static int pause_failed(struct fsm *f, uint64_t job_seq) {
 static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec,
                     uint64_t job_seq) {
     struct run_end end;
-    int r = remove_open(&f->work, a, job_seq);
+    int r = schedule_remove_open(&f->work, a, job_seq);
 
     if (r < 0)
         return r;
@@ -360,7 +329,7 @@ static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec
     r = promises_run_ended(f, a, &end);
     if (r == 0)
         r = health_run_ended(f, a, rec, &end);
-    return r < 0 ? r : follow_run_ended(f, rec, &end);
+    return r < 0 ? r : follow_run_ended(f, a, rec, &end);
 }
 
 int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,

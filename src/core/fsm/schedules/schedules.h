@@ -110,8 +110,9 @@ int fsm_read_schedule(struct fsm *f, uint64_t seq, struct arena *arena,
 /* One line of a schedule's history; those kept are record.first_ordinal <= n < next_ordinal. */
 int fsm_read_tick(struct fsm *f, uint64_t seq, uint64_t ordinal, struct arena *arena,
                   Chronos__Internal__V1__TickRecord **ret) _must_check_;
-/* What an idempotency key stands for; one that has expired stands for nothing. */
-int fsm_read_key(struct fsm *f, struct slice key, struct arena *arena,
+/* Reads the record of an idempotency key that has not expired. @scope is the name of the schedule
+ * if the caller's token is scoped, and empty otherwise. */
+int fsm_read_key(struct fsm *f, struct slice key, struct slice scope, struct arena *arena,
                  Chronos__Internal__V1__IdempotencyRecord **ret) _must_check_;
 /* Visit schedules in the order of their names (bytes), from @from_name (inclusive; empty = the
  * first), until @each returns non-zero (then returned when negative, 0 when positive). The arena is

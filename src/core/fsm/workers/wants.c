@@ -103,6 +103,18 @@ const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX
     return copy_line(j, LINE_REQUIRE, out, FSM_REQUIRE_BYTES_MAX);
 }
 
+struct slice fsm_job_host(const struct fsm_job *j) {
+    static const char term[] = "worker=";
+    struct slice line = line_of(j, LINE_REQUIRE);
+    size_t at = line.len, n = sizeof(term) - 1;
+
+    while (at > 0 && line.data[at - 1] != ' ') /* wants_load() puts the host last */
+        at--;
+    if (line.len - at <= n || memcmp(line.data + at, term, n) != 0)
+        return (struct slice){0};
+    return slice_of(line.data + at + n, line.len - at - n);
+}
+
 static struct require_labels labels_of(const struct fsm_worker *w) {
     return (struct require_labels){.worker = w->id, .labels = w->labels};
 }

@@ -69,3 +69,8 @@ int access_hide_values(const struct fsm_token *t, struct slice *spec,
                        struct arena *arena) _must_check_;
 void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec);
 bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right);
+/* A caller may retry a job that it could have submitted or triggered itself. Returns 1 if so, 0
+ * with the reason, or -ENOMEM. */
+struct record_job;
+int access_may_retry(struct api_call *call, const struct record_job *rec, struct arena *arena,
+                     struct errtext *ret_why) _must_check_;

@@ -179,29 +179,62 @@ static enum access_verdict schedule_verdict(struct api_call *call, const char *n
 
 /* ---- what a job is made of ------------------------------------------------------------------- */
 
-/* The extra rights that @spec takes. @field: where it stands. */
-static enum access_verdict check_rights(struct api_call *call, const Chronos__V1__JobSpec *spec,
-                                        const char *field) {
-    const struct fsm_token *t = access_token(call);
-
+/* Returns false with the reason if @spec needs a right that @t lacks. @field is where it stands. */
+static bool may_define(const struct fsm_token *t, const Chronos__V1__JobSpec *spec,
+                       const char *field, struct errtext *ret_why) {
     if (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
         !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL)) {
-        api_fail(
-            call, RPC_PERMISSION_DENIED,
-            "%s.shell: a line for the shell takes the right \"shell\", which the token %s does "
-            "not have; a program with arguments does not",
-            field, t->name);
-        return ACCESS_NO;
+        errtext_set(ret_why,
+                    "%s.shell: the token %s lacks the right \"shell\"; submit a program with "
+                    "arguments, or use a token created with --allow shell",
+                    field, t->name);
+        return false;
     }
     if (spec->user[0] != '\0' && !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_USER)) {
-        api_fail(
-            call, RPC_PERMISSION_DENIED,
-            "%s.user: running as another user takes the right \"user\", which the token %s does "
-            "not have",
-            field, t->name);
-        return ACCESS_NO;
+        errtext_set(ret_why,
+                    "%s.user: the token %s lacks the right \"user\", which is needed to run a job "
+                    "as another user; use a token created with --allow user",
+                    field, t->name);
+        return false;
     }
-    return ACCESS_YES;
+    return true;
+}
+
+static enum access_verdict check_rights(struct api_call *call, const Chronos__V1__JobSpec *spec,
+                                        const char *field) {
+    struct errtext why;
+
+    if (may_define(access_token(call), spec, field, &why))
+        return ACCESS_YES;
+    api_fail(call, RPC_PERMISSION_DENIED, "%s", why.s);
+    return ACCESS_NO;
+}
+
+/* Returns true if @t could trigger the schedule of @rec and get the same job. The job for one
+ * worker has its host appended to the schedule's specification. */
+static bool could_trigger(struct fsm *f, const struct fsm_token *t, const struct record_job *rec,
+                          struct arena *arena) {
+    uint64_t seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
+    Chronos__Internal__V1__ScheduleRecord *s;
+
+    return seq > 0 && fsm_read_schedule(f, seq, arena, &s) == 0 &&
+           access_sees_schedule(t, s->name, s->queue) &&
+           (s->on_each ? rec->spec.len >= s->job.len : rec->spec.len == s->job.len) &&
+           memcmp(rec->spec.data, s->job.data, s->job.len) == 0;
+}
+
+int access_may_retry(struct api_call *call, const struct record_job *rec, struct arena *arena,
+                     struct errtext *ret_why) {
+    const struct fsm_token *t = access_token(call);
+    const Chronos__V1__JobSpec *spec;
+
+    if (!t || t->role == FSM_ROLE_ADMIN)
+        return 1;
+    spec = chronos__v1__job_spec__unpack(arena_pb(arena), rec->spec.len, rec->spec.data);
+    if (!spec)
+        return -ENOMEM;
+    return may_define(t, spec, "spec", ret_why) ||
+           could_trigger(replica_fsm(call->api->replica), t, rec, arena);
 }
 
 static enum access_verdict check_queue(struct api_call *call, const char *queue,

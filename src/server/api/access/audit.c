@@ -43,6 +43,7 @@ bool audit_caller(const struct api_call *call, struct audit_caller *ret) {
     chronos__internal__v1__caller__init(&ret->pb);
     ret->pb.name = ret->name;
     ret->pb.address = ret->address;
+    ret->pb.scoped = access_is_scoped(access_token(call));
     ret->pb.method = (char *) (uintptr_t) call->served->method->name; /* packing reads only */
     return true;
 }

@@ -82,6 +82,8 @@ static void put_held(struct explain_line *l, const struct fsm *f, const struct f
     uint64_t first;
     size_t open = fsm_after_open(f, j->seq, &first);
 
+    if (j->holds & FSM_HOLD_OVERLAP)
+        line_put(l, "is waiting for the other open runs of its schedule to finish");
     if (open > 0) {
         line_put(l, "is waiting for job ");
         line_put_job(l, first);

@@ -1,122 +1,261 @@
-/* RetryJobs: jobs that have ended badly are run again, as new ones.
+/* RetryJobs: runs failed or cancelled jobs again, as new jobs.
  *
- * The state machine makes each of them once, so the command may be proposed again when a leader is
- * lost in between, and a client may repeat the call.
- * Thread: the loop's. */
+ * The handler checks the caller's permission for each job and sorts the jobs into dependency order.
+ * The state machine decides everything else. It retries each job at most once, so both the node and
+ * the client may safely repeat the request. Thread: the loop. */
 #include "server/api/api_impl.h"
 
-#include "server/api/jobs/convert.h"
 #include "lib/domain/job_id.h"
+#include "server/api/access/access.h"
+#include "server/api/jobs/convert.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
-static Chronos__V1__SubmitJobResult *refused(struct arena *arena, enum rpc_code code,
-                                             const char *text) {
-    Chronos__V1__SubmitJobResult *out = arena_alloc(arena, sizeof(*out));
+#define RECORD_BYTES_MAX (32UL * 1024 * 1024) /* a job and its schedule, unpacked */
+#define TEXTS_BYTES_MAX (1024UL * 1024)
+#define TOO_MUCH "the jobs are too large for one call; retry this job with another call"
+
+struct wanted {
+    uint64_t seq;
+    uint64_t origin;    /* see record_job_origin() */
+    size_t position;    /* in the request */
+    enum rpc_code code; /* not OK if this node rejected it */
+    const char *message;
+};
+
+/* What a call keeps until its command is applied. */
+struct retries {
+    struct arena texts;
+    size_t count;
+    struct wanted items[]; /* the accepted ones are in the order of the command */
+};
+
+static void retries_free(void *data) {
+    struct retries *x = data;
+
+    arena_done(&x->texts);
+    free(x);
+}
+
+/* ---- the response ---------------------------------------------------------------------------- */
+
+static void describe_missing(const struct fsm *f, uint64_t seq, struct errtext *ret) {
+    if (!convert_removed(f, seq, ret))
+        errtext_set(ret, "there is no such job");
+}
+
+static enum rpc_code code_of(const struct fsm *f, const struct fsm_result *res,
+                             struct errtext *ret_text) {
+    char id[JOB_ID_BYTES_MAX];
+
+    if (res->code == FSM_OK || res->code == FSM_EXISTING)
+        return RPC_OK;
+    if (res->code == FSM_NOT_FOUND) {
+        describe_missing(f, res->job_seq, ret_text);
+        return RPC_NOT_FOUND;
+    }
+    if (res->code == FSM_UNIQUE_TAKEN) {
+        job_id_format(res->job_seq, id);
+        errtext_set(ret_text, "job %s holds its unique key; retry when that job has finished", id);
+        return RPC_ALREADY_EXISTS;
+    }
+    if (res->code == FSM_QUEUE_FULL || res->code == FSM_PARTIAL) {
+        errtext_set(ret_text, "%s",
+                    res->code == FSM_PARTIAL
+                        ? TOO_MUCH
+                        : "its queue is full (max_pending); retry when fewer jobs are waiting");
+        return RPC_RESOURCE_EXHAUSTED;
+    }
+    errtext_set(ret_text, "%s", res->code == FSM_REFUSED ? res->reason : "unexpected result");
+    return res->code == FSM_REFUSED ? RPC_FAILED_PRECONDITION : RPC_INTERNAL;
+}
+
+/* @res is NULL if this node rejected the job. Returns NULL if memory is exhausted. */
+static Chronos__V1__SubmitJobResult *result_of(struct api *a, const struct wanted *w,
+                                               const struct fsm_result *res) {
+    Chronos__V1__SubmitJobResult *out = arena_alloc(&a->scratch, sizeof(*out));
+    struct errtext text;
 
     if (!out)
         return NULL;
     chronos__v1__submit_job_result__init(out);
-    out->code = (int32_t) code;
-    out->message = (char *) (uintptr_t) text; /* packing reads only */
-    return out;
-}
-
-static Chronos__V1__SubmitJobResult *taken(struct arena *arena, const struct fsm_result *res) {
-    Chronos__V1__SubmitJobResult *out = refused(arena, RPC_OK, "");
-    char *id = arena_alloc(arena, JOB_ID_BYTES_MAX);
-
-    if (!out || !id)
+    out->code = (int32_t) (res ? code_of(replica_fsm(a->replica), res, &text) : w->code);
+    if (!res || out->code != RPC_OK) {
+        out->message = arena_strdup(&a->scratch, res ? text.s : w->message);
+        return out->message ? out : NULL;
+    }
+    out->job_id = arena_alloc(&a->scratch, JOB_ID_BYTES_MAX);
+    if (!out->job_id)
         return NULL;
-    job_id_format(res->job_seq, id);
-    out->job_id = id;
+    job_id_format(res->job_seq, out->job_id);
     out->existing = res->code == FSM_EXISTING;
+    out->unique_key_held = res->unique_held;
     return out;
 }
 
-static Chronos__V1__SubmitJobResult *missing(struct api *a, uint64_t seq) {
-    struct errtext why;
-    char *text;
+static void respond(struct api_call *call, const struct fsm_result *results, uint64_t index) {
+    Chronos__V1__RetryJobsResponse resp = CHRONOS__V1__RETRY_JOBS_RESPONSE__INIT;
+    const struct retries *x = call->data;
 
-    if (!convert_removed(replica_fsm(a->replica), seq, &why))
-        return refused(&a->scratch, RPC_NOT_FOUND, "there is no such job");
-    text = arena_memdup(&a->scratch, why.s, strlen(why.s) + 1);
-    return text ? refused(&a->scratch, RPC_NOT_FOUND, text) : NULL;
-}
+    resp.results = arena_alloc(&call->api->scratch, x->count * sizeof(*resp.results));
+    for (; resp.results && resp.n_results < x->count; resp.n_results++) {
+        const struct wanted *w = &x->items[resp.n_results];
 
-static Chronos__V1__SubmitJobResult *result_of(struct api *a, const struct fsm_result *res) {
-    struct arena *arena = &a->scratch;
-
-    if (res->code == FSM_OK || res->code == FSM_EXISTING)
-        return taken(arena, res);
-    if (res->code == FSM_NOT_FOUND)
-        return missing(a, res->job_seq);
-    if (res->code == FSM_REFUSED)
-        return refused(arena, RPC_FAILED_PRECONDITION, res->reason);
-    if (res->code == FSM_PARTIAL)
-        return refused(arena, RPC_RESOURCE_EXHAUSTED,
-                       "more than one call can do: repeat it, nothing is done twice");
-    return refused(arena, RPC_INTERNAL, "an unexpected result");
+        resp.results[w->position] = result_of(call->api, w, w->code == RPC_OK ? results++ : NULL);
+        if (!resp.results[w->position])
+            break;
+    }
+    resp.index = index;
+    if (resp.n_results < x->count)
+        api_fail_memory(call);
+    else
+        api_answer(call, &resp.base);
 }
 
 static void on_done(struct api_call *call, const struct replica_proposed *res) {
-    Chronos__V1__RetryJobsResponse resp = CHRONOS__V1__RETRY_JOBS_RESPONSE__INIT;
-    struct arena *arena = &call->api->scratch;
-    size_t n = res->output->results_count;
+    respond(call, res->output->results, res->index);
+}
 
-    resp.results = arena_alloc(arena, n * sizeof(*resp.results));
-    for (size_t i = 0; resp.results && i < n; i++) {
-        resp.results[i] = result_of(call->api, &res->output->results[i]);
-        if (!resp.results[i]) {
-            resp.results = NULL;
-            break;
-        }
+/* ---- the request ----------------------------------------------------------------------------- */
+
+static int by_origin(const void *a, const void *b) {
+    const struct wanted *x = a, *y = b;
+
+    if (x->origin != y->origin)
+        return x->origin < y->origin ? -1 : 1;
+    return x->position < y->position ? -1 : 1;
+}
+
+static int reject(struct retries *x, struct wanted *w, enum rpc_code code, const char *message) {
+    w->code = code;
+    w->message = arena_strdup(&x->texts, message);
+    return w->message ? 0 : -ENOMEM;
+}
+
+/* Reads the job and rejects it if the caller may not retry it. Adds its size to *@bytes. */
+static int check(struct api_call *call, struct retries *x, struct wanted *w, struct arena *arena,
+                 size_t *bytes) {
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct record_job rec;
+    struct errtext why;
+    int r = fsm_read_job_flat(f, w->seq, arena, &rec);
+
+    if (r == FSM_READ_NOT_FOUND) {
+        describe_missing(f, w->seq, &why);
+        return reject(x, w, RPC_NOT_FOUND, why.s);
     }
-    if (!resp.results) {
-        api_fail_memory(call);
-        return;
+    if (r < 0)
+        return r;
+    *bytes += rec.spec.len;
+    w->origin = record_job_origin(w->seq, &rec);
+    r = access_may_retry(call, &rec, arena, &why);
+    if (r <= 0)
+        return r < 0 ? r : reject(x, w, RPC_PERMISSION_DENIED, why.s);
+    /* Older nodes would admit a duplicate, and could then disagree about who holds the key. */
+    if (fsm_feature_level(f) < FSM_ADMISSION_LEVEL && rec.retried_as == 0 &&
+        fsm_spec_is_unique(rec.spec))
+        return reject(x, w, RPC_FAILED_PRECONDITION,
+                      "a job with a unique key cannot be retried until all nodes are upgraded; "
+                      "submit it as a new job");
+    return 0;
+}
+
+/* Checks the oldest jobs, as many as one command can copy, and sorts all into dependency order.
+ * *ret_may_be_stale is true if a rejection could be due to this node lagging behind. */
+static int check_all(struct api_call *call, struct retries *x, bool *ret_may_be_stale) {
+    struct arena arena; /* the scratch arena holds the request */
+    size_t bytes = 0;
+    int r = 0;
+
+    *ret_may_be_stale = false;
+    qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
+    arena_init(&arena, RECORD_BYTES_MAX);
+    for (struct wanted *w = x->items; r == 0 && w < x->items + x->count; w++) {
+        arena_clear(&arena);
+        r = bytes > FSM_CREATED_BYTES_MAX ? reject(x, w, RPC_RESOURCE_EXHAUSTED, TOO_MUCH)
+                                          : check(call, x, w, &arena, &bytes);
+        *ret_may_be_stale |= w->code != RPC_OK && w->code != RPC_RESOURCE_EXHAUSTED;
     }
-    resp.n_results = n;
-    resp.index = res->index;
-    api_answer(call, &resp.base);
+    arena_done(&arena);
+    qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
+    return r;
 }
 
 static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
-    size_t n = req->n_job_ids;
-    Chronos__Internal__V1__SubmitJobItem *items =
-        arena_alloc(&call->api->scratch, n * sizeof(*items));
+    const struct retries *x = call->data;
+    Chronos__Internal__V1__SubmitJobItem *item =
+        arena_alloc(&call->api->scratch, x->count * sizeof(*item));
 
-    body.items = arena_alloc(&call->api->scratch, n * sizeof(*body.items));
-    if (!items || !body.items) {
+    body.items = arena_alloc(&call->api->scratch, x->count * sizeof(*body.items));
+    if (!item || !body.items) {
         api_fail_memory(call);
         return;
     }
-    for (size_t i = 0; i < n; i++) {
-        chronos__internal__v1__submit_job_item__init(&items[i]);
-        if (job_id_parse(req->job_ids[i], &items[i].retry_of) != 0) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "job_ids[%zu]: is no job id, as a submit returned it", i);
-            return;
-        }
-        body.items[i] = &items[i];
+    for (size_t i = 0; i < x->count; i++) {
+        if (x->items[i].code != RPC_OK)
+            continue;
+        chronos__internal__v1__submit_job_item__init(item);
+        item->retry_of = x->items[i].seq;
+        item->ignore_overlap = req->ignore_overlap;
+        item->skip_dependents = req->skip_dependents;
+        body.items[body.n_items++] = item++;
     }
-    body.n_items = n;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
     cmd.submit_job = &body;
-    api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_done);
+    if (body.n_items > 0)
+        api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_done);
+    else
+        respond(call, NULL, replica_applied(call->api->replica));
+}
+
+/* Returns false if the call has failed. */
+static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
+    struct retries *x = calloc(1, sizeof(*x) + req->n_job_ids * sizeof(x->items[0]));
+
+    if (!x) {
+        api_fail_memory(call);
+        return false;
+    }
+    arena_init(&x->texts, TEXTS_BYTES_MAX);
+    call->data = x;
+    call->data_free = retries_free;
+    for (; x->count < req->n_job_ids; x->count++) {
+        struct wanted *w = &x->items[x->count];
+
+        if (job_id_parse(req->job_ids[x->count], &w->seq) != 0) {
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "job_ids[%zu]: is no job id, as a submit returned it", x->count);
+            return false;
+        }
+        w->origin = w->seq;
+        w->position = x->count;
+    }
+    return true;
 }
 
 void retry_on_call(struct api_call *call, void *request) {
     const Chronos__V1__RetryJobsRequest *req = request;
+    bool may_be_stale;
+    int r;
 
-    if (req->n_job_ids == 0 || req->n_job_ids > call->api->o.jobs_per_call_max)
+    if (req->n_job_ids == 0 || req->n_job_ids > call->api->o.jobs_per_call_max) {
         api_fail(call, RPC_INVALID_ARGUMENT, "job_ids: must have 1 to %zu elements, has %zu",
                  call->api->o.jobs_per_call_max, req->n_job_ids);
-    else if (fsm_feature_level(replica_fsm(call->api->replica)) < 2)
+        return;
+    }
+    if (fsm_feature_level(replica_fsm(call->api->replica)) < 2) {
         api_fail_error(call, ERR_VERSION);
-    else
+        return;
+    }
+    if (!parse(call, req))
+        return;
+    r = check_all(call, call->data, &may_be_stale);
+    if (r < 0)
+        api_fail_read(call, "a job", r);
+    else if (!may_be_stale || !api_look_again(call))
         propose(call, req);
 }

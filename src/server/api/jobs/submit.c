@@ -6,6 +6,7 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "server/api/access/access.h"
 #include "server/api/access/audit.h"
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/validate/validate_job.h"
@@ -149,7 +150,8 @@ static void propose(struct api_call *call, const struct submit_item *items, size
         if (items[i].key[0] == '\0')
             flags = 0;
     }
-    r = submit_encode(items, count, audit_submitter(call, submitter), &command);
+    r = submit_encode(items, count, audit_submitter(call, submitter),
+                      access_is_scoped(access_token(call)), &command);
     if (r == 0)
         api_propose_encoded(call, command, flags, done);
     else

@@ -20,6 +20,7 @@ enum {
     ITEM_QUEUE = 5,
     ITEM_ON_EACH = 7,
     CALLER_NAME = 1,
+    CALLER_SCOPED = 5,
 };
 
 /* All these numbers are below 16: their tags are one byte. */
@@ -100,25 +101,33 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
     return put_text(p, ITEM_QUEUE, it->spec->queue);
 }
 
-/* A Caller that has but a name. */
-static size_t caller_bytes(const char *name) {
-    size_t n = field_bytes(strlen(name));
+/* The size of a Caller with only these two fields. */
+static size_t caller_body_bytes(const char *name, bool scoped) {
+    return field_bytes(strlen(name)) + (scoped ? 2 : 0);
+}
+
+static size_t caller_bytes(const char *name, bool scoped) {
+    size_t n = caller_body_bytes(name, scoped);
 
     return n == 0 ? 0 : CALLER_TAG_BYTES + wire_varint_bytes(n) + n;
 }
 
-static uint8_t *put_caller(uint8_t *p, const char *name) {
-    size_t n = field_bytes(strlen(name));
+static uint8_t *put_caller(uint8_t *p, const char *name, bool scoped) {
+    size_t n = caller_body_bytes(name, scoped);
 
     if (n == 0)
         return p;
     *p++ = CALLER_TAG_LOW;
     *p++ = CALLER_TAG_HIGH;
-    p = wire_put_varint(p, n);
-    return put_text(p, CALLER_NAME, name);
+    p = put_text(wire_put_varint(p, n), CALLER_NAME, name);
+    if (scoped) {
+        *p++ = TAG(CALLER_SCOPED, WIRE_VARINT);
+        *p++ = 1;
+    }
+    return p;
 }
 
-int submit_encode(const struct submit_item *items, size_t count, const char *submitter,
+int submit_encode(const struct submit_item *items, size_t count, const char *submitter, bool scoped,
                   struct bytes **ret) {
     struct bytes *b;
     size_t body = 0, total;
@@ -131,7 +140,8 @@ int submit_encode(const struct submit_item *items, size_t count, const char *sub
 
         body += 1 + wire_varint_bytes(n) + n;
     }
-    total = 2 + 1 + wire_varint_bytes(body) + body + caller_bytes(submitter) + COMMAND_STAMP_BYTES;
+    total = 2 + 1 + wire_varint_bytes(body) + body + caller_bytes(submitter, scoped) +
+            COMMAND_STAMP_BYTES;
     if (total > UINT32_MAX)
         return ERR_LIMIT;
     b = bytes_new(total);
@@ -143,7 +153,7 @@ int submit_encode(const struct submit_item *items, size_t count, const char *sub
     p = put_head(p, COMMAND_SUBMIT_JOB, body);
     for (size_t i = 0; i < count; i++)
         p = put_item(p, &items[i]);
-    p = put_caller(p, submitter);
+    p = put_caller(p, submitter, scoped);
     *p++ = STAMP_TAG_LOW;
     *p++ = STAMP_TAG_HIGH;
     put_le64(p, 0);

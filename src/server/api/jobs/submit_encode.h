@@ -19,7 +19,8 @@ struct submit_item {
     const char *key;                  /* "" = none; then no hash is stored */
 };
 
-/* @submitter: name of the token or certificate; "" in an open cluster, and below feature level 3.
- * 0 with one reference for the caller; ERR_LIMIT past 4 GiB; -ENOMEM. */
-int submit_encode(const struct submit_item *items, size_t count, const char *submitter,
+/* @submitter is the name of the token or certificate. It is "" if authentication is off, and below
+ * feature level 3. @scoped is true if the token is limited to some queues or schedules.
+ * Returns 0 with one reference for the caller, ERR_LIMIT past 4 GiB, or -ENOMEM. */
+int submit_encode(const struct submit_item *items, size_t count, const char *submitter, bool scoped,
                   struct bytes **ret) _must_check_;

@@ -2,6 +2,7 @@
  * Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "server/api/access/access.h"
 #include "base/codec.h"
 
 #include <errno.h>
@@ -401,9 +402,10 @@ static bool backfill_known(struct api_call *call, const Chronos__V1__BackfillSch
     struct api *a = call->api;
     Chronos__Internal__V1__IdempotencyRecord *rec;
     struct slice key = slice_of(req->idempotency_key, strlen(req->idempotency_key));
+    struct slice scope = slice_of_text(access_is_scoped(access_token(call)) ? req->name : "");
     uint8_t hash[SCHEDULES_HASH_BYTES];
     int r = key.len > 0 && !req->dry_run
-                ? fsm_read_key(replica_fsm(a->replica), key, &a->scratch, &rec)
+                ? fsm_read_key(replica_fsm(a->replica), key, scope, &a->scratch, &rec)
                 : FSM_READ_NOT_FOUND;
 
     if (r == FSM_READ_NOT_FOUND)

@@ -38,7 +38,7 @@ struct bytes *cmd_put_schedule(const struct put_args *p, int64_t now_ms) {
 
     m.name = pb_text(p->name);
     m.spec = definition(p, spec, sizeof(spec));
-    m.job = pb_binary("a job");
+    m.job = pb_binary(p->job ? p->job : "a job");
     if (p->job_bytes > 0) {
         m.job.len = p->job_bytes;
         m.job.data = calloc(1, p->job_bytes);

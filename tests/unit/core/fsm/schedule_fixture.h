@@ -14,6 +14,7 @@ struct put_args {
     uint32_t max_attempts; /* 0 = 1 */
     int overlap;
     bool replace, new_generation, paused, pause_on_failure;
+    const char *job;  /* an encoded JobSpec; NULL = bytes that cannot be decoded */
     size_t job_bytes; /* 0 = a few */
     int64_t remove_after_ms;
     uint64_t keep_runs, keep_runs_max, keep_bytes_max;

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #define S(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
-#define LEVELS 4 /* what the program under test is told to know */
+#define LEVELS (FSM_FEATURE_LEVEL_MAX + 1) /* what the program under test is told to know */
 
 static const uint64_t three[] = {1, 2, 3};
 static const uint64_t without_two[] = {1, 3};
@@ -378,7 +378,9 @@ static void test_feature_level_unknown(void **state) {
     for (size_t i = 0; i < ARRAY_LEN(three); i++)
         assert_int_equal(set_node(&x, three[i], (uint8_t) (1 + i), "", "", LEVELS + 1), FSM_OK);
     assert_int_equal(fixture_apply(&x, b), ERR_VERSION);
-    assert_non_null(strstr(x.err.s, "feature level to 5: this program knows levels up to 4"));
+    (void) snprintf(want, sizeof(want), "feature level to %d: this program knows levels up to %d",
+                    LEVELS + 1, LEVELS);
+    assert_non_null(strstr(x.err.s, want));
     (void) bytes_unref(b);
     fixture_done(&x);
 

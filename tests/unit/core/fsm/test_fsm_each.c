@@ -102,7 +102,7 @@ static void test_limits(void **state) {
     (void) state;
     begin(&x, FSM_EACH_MAX + 1);
     assert_int_equal(submit(&x, &s), FSM_REFUSED);
-    assert_string_equal(x.out->results[0].reason, "spec.run_on: more than 1,000 workers fit");
+    assert_string_equal(x.out->results[0].reason, "spec.run_on: more than 1,000 workers match");
     assert_int_equal(x.out->events_count, 0);
     s.require = pb_text("worker != w0007");
     assert_int_equal(submit(&x, &s), FSM_OK);

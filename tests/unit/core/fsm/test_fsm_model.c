@@ -388,7 +388,7 @@ static void compare_records(const struct model *m, struct fixture *x) {
 
 static void compare(const struct model *m, struct fixture *x) {
     uint64_t counts[6] = {0};
-    const struct fsm_job *ready = fsm_ready_first(x->f);
+    const struct fsm_job *previous = NULL; /* pending */
 
     compare_cluster(m, x);
     compare_schedules(m, x);
@@ -408,11 +408,13 @@ static void compare(const struct model *m, struct fixture *x) {
         if (mj->state == S(RUNNING))
             assert_string_equal(j->worker->id, worker_name(mj->worker));
         if (mj->state == S(PENDING)) { /* the queue's order is the order of submission */
-            assert_ptr_equal(ready, j);
-            ready = fsm_ready_after(j);
+            assert_int_equal(j->place, FSM_PLACE_LINE);
+            assert_true(previous ? order_before(&previous->line, &j->line)
+                                 : fsm_ready_first(x->f) == j);
+            previous = j;
         }
     }
-    assert_null(ready);
+    assert_int_equal(fsm_ready_count(x->f), counts[S(PENDING)]);
     for (unsigned s = S(PENDING); s <= S(CANCELLED); s++)
         assert_int_equal(fsm_jobs_count(x->f, (Chronos__V1__JobState) s), counts[s]);
 }

@@ -160,7 +160,7 @@ static int reads_scenario(void *arg) {
     if (rc == 0)
         rc = fsm_read_queue(r->x.f, "ceph", &arena, &queue);
     if (rc == 0)
-        rc = fsm_read_key(r->x.f, slice_of("key", 3), &arena, &key);
+        rc = fsm_read_key(r->x.f, slice_of("key", 3), (struct slice){0}, &arena, &key);
     if (rc == 0)
         rc = fsm_scan_jobs(r->x.f, 1, true, &arena, count_job, &seen);
     if (rc == 0)

@@ -1,0 +1,50 @@
+/* Finds out afterwards what became of a tick of an upstream schedule.
+ *
+ * A dependent schedule forgets a tick once it has skipped it. If a manual retry then completes the
+ * failed run, the tick is judged again from the records of all upstream schedules. That is a rerun.
+ * It reaches as far back as their histories do. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include <errno.h>
+
+/* Reads the record of the schedule @seq. Of its slices, only the ones about runs stay valid. */
+static int read_upstream(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
+    struct slice value, *kept[] = {&ret->runs, &ret->each_open};
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    size_t at;
+    int r = store_read(f, record_schedule_key(seq, key), &value);
+
+    if (r != 0 || record_decode(&record_shape_schedule, value, ret, &at) < 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    for (size_t i = 0; i < ARRAY_LEN(kept); i++)
+        if (kept[i]->len > 0 &&
+            !(kept[i]->data = arena_memdup(&f->arena, kept[i]->data, kept[i]->len)))
+            return -ENOMEM;
+    return 0;
+}
+
+int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
+                  struct tick_outcome *ret) {
+    Chronos__V1__JobState state;
+    struct record_schedule s;
+    struct record_tick line;
+    uint64_t ordinal;
+    int r = read_upstream(f, seq, &s);
+
+    if (r == 0)
+        r = history_find(f, a, &s, tick_s, &line, &ordinal);
+    if (r != 0)
+        return r;
+    *ret = (struct tick_outcome){.over = !line.fired, .rerun = line.rerun};
+    if (!line.fired || line.waiting || seqmap_get(&f->jobs, line.job_seq) ||
+        each_is_open(&s, line.job_seq))
+        return 0;
+    state = health_run_state(&s, line.job_seq);
+    if (state == S_NONE && !s.on_each)
+        r = jobs_latest_retry(f, a, &line.job_seq, &state);
+    if (r != 0 || state == S_NONE)
+        return r < 0 ? r : STORE_NOT_FOUND;
+    ret->over = ret->ran = true;
+    ret->completed = state == S_COMPLETED;
+    return 0;
+}

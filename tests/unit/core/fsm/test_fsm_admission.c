@@ -1,0 +1,530 @@
+/* The rules that every new job must pass: unique keys, dependencies, queue limits and overlap.
+ * Method: commands are applied one by one. The state machine is reopened from its store at the
+ * points where a restarted node must decide like the others. */
+#include "lib/domain/job_id.h"
+#include "unit/core/fsm/schedule_steps.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+#define ITEMS_MAX 4
+
+typedef Chronos__Internal__V1__SubmitJobItem Item;
+
+static struct fixture x;
+
+static void set_level(uint32_t level) {
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(level, x.now_ms)), FSM_OK);
+}
+
+static int at_level_3(void **state) {
+    (void) state;
+    steps_begin(&x);
+    set_level(3);
+    return 0;
+}
+
+static int at_level_4(void **state) {
+    (void) at_level_3(state);
+    set_level(4);
+    return 0;
+}
+
+static void reopen(void) {
+    fsm_check_invariants(x.f);
+    assert_int_equal(fsm_write_back(x.f), 0);
+    fixture_reopen(&x);
+    fsm_check_invariants(x.f);
+}
+
+static int tear_down(void **state) {
+    (void) state;
+    reopen();
+    fixture_done(&x);
+    return 0;
+}
+
+static const struct fsm_result *apply(Chronos__Internal__V1__LogCommand *c, bool scoped) {
+    Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
+    struct bytes *b;
+
+    caller.name = pb_text("team");
+    caller.scoped = scoped;
+    c->caller = &caller;
+    b = fixture_encode(c, x.now_ms);
+    c->caller = NULL;
+    assert_int_equal(fixture_apply(&x, b), 0);
+    (void) bytes_unref(b);
+    return x.out->results;
+}
+
+static const struct fsm_result *apply_items(Item *items, size_t count, bool scoped) {
+    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Item *pointers[ITEMS_MAX];
+
+    for (size_t i = 0; i < count; i++)
+        pointers[i] = &items[i];
+    body.items = pointers;
+    body.n_items = count;
+    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
+    c.submit_job = &body;
+    return apply(&c, scoped);
+}
+
+struct job {
+    const char *queue, *unique, *key;
+    bool refuse, scoped;
+    uint64_t after;
+    int when;
+};
+
+static const struct fsm_result *submit_result(struct job j) {
+    Item item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    char id[JOB_ID_BYTES_MAX], *after[] = {id};
+    uint8_t packed[256];
+
+    unique.key = pb_text(j.unique ? j.unique : "");
+    unique.on_conflict = (Chronos__V1__UniqueConflict) j.refuse;
+    spec.unique = j.unique ? &unique : NULL;
+    spec.queue = item.queue = pb_text(j.queue ? j.queue : "q");
+    if (j.after > 0) {
+        job_id_format(j.after, id);
+        spec.after = after;
+        spec.n_after = 1;
+        spec.when = (Chronos__V1__DependencyRule) j.when;
+    }
+    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
+    item.idempotency_key = pb_text(j.key ? j.key : "");
+    item.request_hash = item.spec;
+    return apply_items(&item, 1, j.scoped);
+}
+
+static uint64_t submit(struct job j) {
+    assert_int_equal(submit_result(j)->code, FSM_OK);
+    return x.out->results[0].job_seq;
+}
+
+static Item retry_item(uint64_t seq) {
+    Item item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+
+    item.retry_of = seq;
+    return item;
+}
+
+static const struct fsm_result *retry_both(uint64_t first, uint64_t second) {
+    Item items[] = {retry_item(first), retry_item(second)};
+
+    return apply_items(items, 2, false);
+}
+
+static enum fsm_code retry_code(uint64_t seq) {
+    return fixture_do(&x, cmd_retry(seq, x.now_ms));
+}
+
+static uint64_t retry(uint64_t seq) {
+    assert_int_equal(retry_code(seq), FSM_OK);
+    return x.out->results[0].job_seq;
+}
+
+static uint64_t run(uint64_t job, enum ending how) {
+    (void) steps_run_job(&x, job);
+    steps_end_job(&x, job, how);
+    return job;
+}
+
+static bool is_held(uint64_t seq) {
+    return fsm_job_find(x.f, seq)->holds != 0;
+}
+
+static void assert_names(const struct fsm_result *res, enum fsm_code code, uint64_t seq) {
+    assert_int_equal(res->code, code);
+    assert_int_equal(res->job_seq, seq);
+}
+
+static void set_max_pending(uint64_t most) {
+    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SetQueue m = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    m.name = pb_text("q");
+    m.fields = 1U << 6;
+    m.max_pending = most;
+    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
+    c.set_queue = &m;
+    assert_int_equal(apply(&c, false)->code, FSM_OK);
+}
+
+/* ---- unique and idempotency keys ------------------------------------------------------------- */
+
+static void test_retry_obeys_unique_key(void **state) {
+    uint64_t lenient = run(submit((struct job){.unique = "K"}), FAILURE);
+    uint64_t strict = run(submit((struct job){.unique = "K", .refuse = true}), FAILURE);
+    uint64_t holder = submit((struct job){.unique = "K"});
+
+    (void) state;
+    assert_names(retry_both(lenient, strict), FSM_EXISTING, holder);
+    assert_true(x.out->results[0].unique_held);
+    assert_names(&x.out->results[1], FSM_UNIQUE_TAKEN, holder);
+    (void) run(holder, SUCCESS);
+    assert_names(retry_both(lenient, strict), FSM_OK, holder + 1);
+    assert_names(&x.out->results[1], FSM_UNIQUE_TAKEN, holder + 1);
+    assert_names(submit_result((struct job){.unique = "K"}), FSM_EXISTING, holder + 1);
+}
+
+/* Goal: duplicates that level 3 admitted all hold the key after the upgrade, whether or not the
+ * node was restarted in between. */
+static void test_duplicates_upgrade_alike(void **state) {
+    uint8_t digests[2][16];
+
+    for (int restart = 0; restart < 2; restart++) {
+        uint64_t failed = run(submit((struct job){.unique = "K"}), FAILURE);
+        uint64_t holder = submit((struct job){.unique = "K"});
+        uint64_t duplicate = retry(failed);
+
+        (void) run(holder, SUCCESS);
+        if (restart)
+            reopen();
+        set_level(4);
+        assert_names(submit_result((struct job){.unique = "K"}), FSM_EXISTING, duplicate);
+        (void) run(duplicate, SUCCESS);
+        (void) submit((struct job){.unique = "K"});
+        fsm_digest(x.f, digests[restart]);
+        (void) tear_down(state);
+        (void) at_level_3(state);
+    }
+    assert_memory_equal(digests[0], digests[1], sizeof(digests[0]));
+}
+
+static void test_scoped_unique_keys(void **state) {
+    uint64_t b = submit((struct job){.queue = "b", .unique = "K", .scoped = true});
+    uint64_t a = submit((struct job){.queue = "a", .unique = "K", .scoped = true});
+
+    (void) state;
+    reopen();
+    assert_names(submit_result((struct job){.queue = "a", .unique = "K", .scoped = true}),
+                 FSM_EXISTING, a);
+    assert_names(submit_result((struct job){.queue = "c", .unique = "K"}), FSM_EXISTING, b);
+    /* The key keeps its scope when an unscoped caller retries the job. */
+    (void) retry(run(a, FAILURE));
+}
+
+static void test_scoped_idempotency_keys(void **state) {
+    struct job a = {.queue = "a", .key = "order", .scoped = true}, b = a, early = a;
+    uint64_t first, of_a, of_b;
+
+    (void) state;
+    b.queue = "b";
+    early.key = "early";
+    first = submit(early);
+    set_level(4);
+    assert_names(submit_result(early), FSM_EXISTING, first); /* repeated across the upgrade */
+    early.queue = "b";
+    (void) submit(early);
+    of_a = submit(a);
+    of_b = submit(b);
+    reopen();
+    assert_names(submit_result(a), FSM_EXISTING, of_a);
+    assert_names(submit_result(b), FSM_EXISTING, of_b);
+    a.unique = "another request";
+    assert_names(submit_result(a), FSM_KEY_CONFLICT, of_a);
+    first = submit((struct job){.queue = "a", .key = "global"});
+    assert_names(submit_result((struct job){.queue = "b", .key = "global"}), FSM_KEY_CONFLICT,
+                 first);
+}
+
+static enum fsm_code trigger_with_key(const char *name, bool scoped) {
+    struct bytes *b = cmd_run_schedule(name, R_(TRIGGER), NULL, 0, true, "deploy", name, x.now_ms);
+    Chronos__Internal__V1__LogCommand *c =
+        chronos__internal__v1__log_command__unpack(NULL, b->len, b->data);
+    enum fsm_code code = apply(c, scoped)->code;
+
+    chronos__internal__v1__log_command__free_unpacked(c, NULL);
+    (void) bytes_unref(b);
+    return code;
+}
+
+static void test_scoped_keys_of_triggers(void **state) {
+    (void) state;
+    (void) steps_put(&x, &(struct put_args){.name = "a"});
+    (void) steps_put(&x, &(struct put_args){.name = "b"});
+    assert_int_equal(trigger_with_key("a", true), FSM_OK);
+    assert_int_equal(trigger_with_key("b", true), FSM_OK);
+    assert_int_equal(trigger_with_key("b", true), FSM_EXISTING);
+    assert_int_equal(trigger_with_key("a", false), FSM_OK);
+    assert_int_equal(trigger_with_key("b", false), FSM_KEY_CONFLICT);
+}
+
+/* ---- dependencies and limits ----------------------------------------------------------------- */
+
+static void test_retry_keeps_dependencies(void **state) {
+    uint64_t a = submit((struct job){0}), b = submit((struct job){.after = a});
+
+    (void) state;
+    (void) run(a, FAILURE);
+    assert_int_equal(retry_code(b), FSM_REFUSED);
+    for (int round = 0; round < 3; round++) {
+        a = retry_both(a, b)->job_seq;
+        b = x.out->results[1].job_seq;
+        reopen();
+        assert_true(is_held(b));
+        (void) run(a, FAILURE);
+        assert_null(fsm_job_find(x.f, b));
+    }
+    (void) run(retry(run(retry(a), FAILURE)), SUCCESS);
+    assert_false(is_held(retry(b)));
+}
+
+static void test_retry_obeys_max_pending(void **state) {
+    uint64_t a = submit((struct job){0});
+    uint64_t cleanup = submit((struct job){.queue = "other", .after = a, .when = RULE(ALL_DONE)});
+    uint64_t waiting = submit((struct job){0});
+
+    (void) state;
+    (void) run(a, FAILURE);
+    (void) run(cleanup, FAILURE);
+    set_max_pending(1);
+    assert_int_equal(retry_both(a, cleanup)->code, FSM_QUEUE_FULL);
+    assert_int_equal(x.out->results[1].code, FSM_REFUSED); /* it would overtake its upstream job */
+    (void) run(waiting, SUCCESS);
+    assert_int_equal(retry_both(a, cleanup)->code, FSM_OK);
+    assert_true(is_held(x.out->results[1].job_seq));
+}
+
+/* ---- overlap --------------------------------------------------------------------------------- */
+
+static uint64_t tick(uint64_t schedule, int64_t tick_s) {
+    return steps_tick(&x, schedule, tick_s)->job_seq;
+}
+
+/* Goal: under every policy but ALLOW, retries wait for the open run and then run one at a time. */
+static void test_retries_wait_for_open_runs(void **state) {
+    (void) state;
+    for (int policy = P_(SKIP); policy <= P_(ALLOW); policy++) {
+        const char name[] = {(char) ('a' + policy), '\0'};
+        uint64_t s = steps_put(&x, &(struct put_args){.name = name, .overlap = policy});
+        int64_t t = x.now_ms / 1000;
+        uint64_t first = run(tick(s, t + 1), FAILURE), second = run(tick(s, t + 2), FAILURE);
+        uint64_t open = tick(s, t + 3);
+
+        first = retry_both(first, second)->job_seq;
+        second = x.out->results[1].job_seq;
+        reopen();
+        assert_int_equal(is_held(first), policy != P_(ALLOW));
+        (void) run(open, SUCCESS);
+        assert_false(is_held(first));
+        assert_int_equal(is_held(second), policy != P_(ALLOW));
+        (void) run(first, FAILURE);
+        (void) run(second, SUCCESS);
+        assert_int_equal(fsm_schedule_by_seq(x.f, s)->open_runs, 0);
+    }
+}
+
+static void test_ticks_see_a_retry_as_open(void **state) {
+    uint64_t skip = steps_put(&x, &(struct put_args){.name = "skip"});
+    uint64_t buffer = steps_put(&x, &(struct put_args){.name = "b", .overlap = P_(BUFFER_ONE)});
+    uint64_t cancel = steps_put(&x, &(struct put_args){.name = "c", .overlap = P_(CANCEL_OTHER)});
+    uint64_t job = retry(run(tick(skip, 1001), FAILURE));
+
+    (void) state;
+    steps_assert_tick(steps_tick(&x, skip, 1002), 1002, R_(OVERLAP), job);
+    job = retry(run(tick(buffer, 1003), FAILURE));
+    steps_assert_waits(steps_tick(&x, buffer, 1004), 1004, job);
+    (void) run(job, FAILURE);
+    steps_assert_tick(&x.out->ticks[0], 1004, R_(BUFFERED), job + 1);
+    job = retry(run(tick(cancel, 1005), FAILURE));
+    (void) tick(cancel, 1006);
+    assert_null(fsm_job_find(x.f, job));
+    assert_non_null(fsm_job_find(x.f, job + 1));
+}
+
+static void test_ignore_overlap_and_deletion(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    Item items[] = {retry_item(run(tick(s, 1001), FAILURE)),
+                    retry_item(run(tick(s, 1002), FAILURE))};
+    uint64_t open = tick(s, 1003);
+
+    (void) state;
+    items[0].ignore_overlap = true;
+    (void) apply_items(items, 2, false);
+    assert_false(is_held(open + 1));
+    assert_true(is_held(open + 2));
+    assert_int_equal(fixture_do(&x, cmd_delete_schedule("s", 0, false, x.now_ms)), FSM_OK);
+    assert_null(fsm_job_find(x.f, open + 2));
+    (void) run(open + 1, SUCCESS);
+}
+
+/* ---- dependent schedules --------------------------------------------------------------------- */
+
+static uint32_t open_runs(uint64_t schedule) {
+    return fsm_schedule_by_seq(x.f, schedule)->open_runs;
+}
+
+static uint64_t newest_job(void) {
+    return fsm_next_seq(x.f) - 1;
+}
+
+/* Goal: a -> b -> d and c -> d. After the retry of a, b runs and then d, both for the same tick. A
+ * schedule that already ran for that tick does not run again. */
+static void test_retry_runs_skipped_dependents(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t c = steps_put(&x, &(struct put_args){.name = "c"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"b", "c"}});
+    uint64_t done = steps_put(
+        &x, &(struct put_args){.name = "done", .after = {"b", "c"}, .when = RULE(ALL_DONE)});
+    uint64_t failed = run(tick(a, 1001), FAILURE);
+
+    (void) state;
+    (void) run(tick(c, 1001), SUCCESS);
+    assert_int_equal(open_runs(done), 1);
+    (void) run(newest_job(), SUCCESS);
+    for (int64_t t = 1002; t < 1002 + FSM_SCHEDULE_RUNS_MAX + 5; t++)
+        (void) run(tick(c, t), SUCCESS); /* its run for the tick is no longer among the newest */
+    reopen();
+    failed = run(retry(failed), FAILURE);
+    assert_int_equal(open_runs(b), 0);
+    (void) run(retry(failed), SUCCESS);
+    steps_assert_tick(&x.out->ticks[0], 1001, R_(FOLLOWED), newest_job());
+    assert_int_equal(open_runs(b), 1);
+    assert_int_equal(open_runs(d), 0);
+    reopen();
+    (void) run(newest_job(), SUCCESS);
+    steps_assert_tick(&x.out->ticks[0], 1001, R_(FOLLOWED), newest_job());
+    assert_int_equal(open_runs(d), 1);
+    assert_int_equal(open_runs(done), 0);
+}
+
+/* Goal: after two upstream schedules, the dependent one runs once, when the last of them completes,
+ * whether that one is a retry or was still running. */
+static void test_fan_in_after_retries(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b"});
+    uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"a", "b"}});
+    uint64_t of_a = tick(a, 1001), of_b = tick(b, 1001);
+
+    (void) state;
+    (void) run(retry(run(of_a, FAILURE)), SUCCESS);
+    assert_int_equal(open_runs(d), 0);
+    (void) run(of_b, SUCCESS);
+    assert_int_equal(open_runs(d), 1);
+    (void) run(newest_job(), SUCCESS);
+
+    of_a = run(tick(a, 1002), FAILURE);
+    of_b = run(tick(b, 1002), FAILURE);
+    (void) run(retry(of_a), SUCCESS);
+    assert_int_equal(open_runs(d), 0);
+    (void) run(retry(of_b), SUCCESS);
+    assert_int_equal(open_runs(d), 1);
+    (void) run(newest_job(), SUCCESS);
+
+    (void) run(retry(run(tick(a, 1003), FAILURE)), SUCCESS); /* before b has the tick */
+    (void) run(tick(b, 1003), SUCCESS);
+    assert_int_equal(open_runs(d), 1);
+}
+
+static void test_dependents_that_do_not_run(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    Item item = retry_item(run(tick(a, 1001), FAILURE));
+    const int64_t backfilled = 1002;
+    uint64_t failed;
+
+    (void) state;
+    item.skip_dependents = true;
+    (void) run(apply_items(&item, 1, false)->job_seq, SUCCESS);
+    assert_int_equal(open_runs(b), 0);
+
+    failed = run(tick(a, backfilled), FAILURE);
+    assert_int_equal(fixture_do(&x, cmd_run_schedule("a", R_(BACKFILL), &backfilled, 1, false, "",
+                                                     "", x.now_ms)),
+                     FSM_OK);
+    (void) run(newest_job(), SUCCESS);
+    (void) run(newest_job(), SUCCESS); /* b has run for this tick now */
+    (void) run(retry(failed), SUCCESS);
+    assert_int_equal(open_runs(b), 0);
+}
+
+static void end_on(const char *worker, uint64_t job, Chronos__V1__AttemptOutcome outcome) {
+    assert_int_equal(fixture_assign(&x, job, worker, 1), FSM_OK);
+    assert_int_equal(fixture_update(&x, job, fsm_applied_index(x.f), outcome), FSM_OK);
+}
+
+/* Goal: with a job on each worker, a retry waits only for its own host, and the dependent schedule
+ * runs when every host has completed. */
+static void test_each_worker(void **state) {
+    uint64_t a =
+        steps_put(&x, &(struct put_args){.name = "a", .on_each = true, .job = "\x12\x04true"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t first, again;
+
+    (void) state;
+    assert_int_equal(fixture_register(&x, "w2", 1, 10), FSM_OK);
+    first = tick(a, 1001);
+    again = retry(run(first, FAILURE));
+    assert_false(is_held(again));
+    (void) run(again, SUCCESS);
+    assert_int_equal(open_runs(b), 0);
+    end_on("w2", first + 1, O(COMPLETED));
+    assert_int_equal(open_runs(b), 1);
+    (void) run(newest_job(), SUCCESS);
+
+    first = run(tick(a, 1002), FAILURE);
+    assert_int_equal(fixture_do(&x, cmd_cancel(first + 1, x.now_ms)), FSM_OK);
+    (void) tick(a, 1003);
+    again = retry_both(first, first + 1)->job_seq;
+    (void) run(first + 2, FAILURE);
+    assert_false(is_held(again));
+    assert_true(is_held(again + 1));
+    (void) run(again, SUCCESS);
+    end_on("w2", first + 3, O(COMPLETED));
+    assert_int_equal(open_runs(b), 0);
+    end_on("w2", again + 1, O(COMPLETED));
+    assert_int_equal(open_runs(b), 1);
+}
+
+/* Goal: level 3 decides as release 0.3.0 does, because old nodes apply the same entries. */
+static void test_level_3_is_unchanged(void **state) {
+    uint64_t a = submit((struct job){0}), b = submit((struct job){.after = a});
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    uint64_t dependent = steps_put(&x, &(struct put_args){.name = "d", .after = {"s"}});
+    uint64_t failed = run(tick(s, 1001), FAILURE), theirs;
+
+    (void) state;
+    (void) run(a, FAILURE);
+    theirs = submit((struct job){.queue = "b", .unique = "K", .scoped = true});
+    assert_names(submit_result((struct job){.unique = "K", .scoped = true}), FSM_EXISTING, theirs);
+    set_max_pending(1);
+    assert_false(is_held(retry(b)));
+    (void) retry(a);
+    (void) tick(s, 1002);
+    (void) run(retry(failed), SUCCESS);
+    assert_int_equal(open_runs(dependent), 0);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_retry_obeys_unique_key, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_duplicates_upgrade_alike, at_level_3, tear_down),
+        cmocka_unit_test_setup_teardown(test_scoped_unique_keys, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_scoped_idempotency_keys, at_level_3, tear_down),
+        cmocka_unit_test_setup_teardown(test_scoped_keys_of_triggers, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_retry_keeps_dependencies, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_retry_obeys_max_pending, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_retries_wait_for_open_runs, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_ticks_see_a_retry_as_open, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_ignore_overlap_and_deletion, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_retry_runs_skipped_dependents, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_fan_in_after_retries, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_dependents_that_do_not_run, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_each_worker, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_level_3_is_unchanged, at_level_3, tear_down),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
