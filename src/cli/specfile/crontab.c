@@ -258,6 +258,49 @@ static struct made *made_of(struct reader *r, char *name) {
     return m;
 }
 
+/* Returns the name in a line `# chronos: NAME`, or NULL if @line is not such a line. The name is
+ * not validated, and it may be empty. */
+static char *name_in_comment(struct reader *r, const char *line) {
+    static const char mark[] = "# chronos:";
+    const char *p = skip_space(line);
+
+    if (strncmp(p, mark, strlen(mark)) != 0)
+        return NULL;
+    p += strlen(mark);
+    if (*p && !strchr(" \t\r", *p))
+        return NULL;
+    p = skip_space(p);
+    return must_have(arena_printf(r->arena, "%.*s", (int) strcspn(p, " \t\r"), p));
+}
+
+/* Reserves the names in comments, so that make_name() never generates one of them. */
+static void reserve_given_names(struct reader *r, const char *text, size_t len) {
+    char *rest = must_have(arena_printf(r->arena, "%.*s", (int) len, text));
+
+    while (rest) {
+        char *name = name_in_comment(r, strsep(&rest, "\n"));
+
+        if (name)
+            made_of(r, name)->count = 1;
+    }
+}
+
+static bool is_name_character(char c) {
+    return isalnum((unsigned char) c) || c == '.' || c == '_' || c == '-';
+}
+
+static int check_given_name(const struct reader *r) {
+    const char *p = r->given_name;
+
+    while (is_name_character(*p))
+        p++;
+    if (p > r->given_name && *p == '\0')
+        return 0;
+    return refuse(r, "",
+                  "the `# chronos:` comment above this entry needs a name that consists of "
+                  "letters, digits, '.', '_' and '-'");
+}
+
 /* "backup.sh-1f2e3d4c": the command's first word, and a hash of whose it is and all of it. Equal
  * ones are numbered. */
 static char *make_name(struct reader *r, const char *user, const char *command) {
@@ -272,7 +315,7 @@ static char *make_name(struct reader *r, const char *user, const char *command) 
             word = p + 1;
     }
     for (const char *p = word; p < command + len && used < SLUG_BYTES_MAX; p++)
-        slug[used++] = isalnum((unsigned char) *p) || strchr("._-", *p) ? *p : '_';
+        slug[used++] = is_name_character(*p) ? *p : '_';
     slug[used] = '\0';
     name = must_have(arena_printf(r->arena, "%s%s-%08" PRIx32, r->o->prefix,
                                   used > 0 ? slug : "entry", identity(r, user, command)));
@@ -457,7 +500,9 @@ static int read_entry(struct reader *r, const char *line) {
                    "; jobs run as the worker's user"
                  : "jobs run as their users on workers that allow these (worker.users)");
     }
-    rc = build(r, user, p, &spec);
+    rc = r->given_name ? check_given_name(r) : 0;
+    if (rc == 0)
+        rc = build(r, user, p, &spec);
     if (rc == 0)
         rc = find_merged(r, spec, &merged);
     if (rc != 0)
@@ -489,15 +534,6 @@ static bool is_utf8(const char *text) {
     return true;
 }
 
-static void read_comment(struct reader *r, const char *line) {
-    static const char mark[] = "# chronos: ";
-    const char *p = line + sizeof(mark) - 1;
-
-    r->given_name = NULL;
-    if (strncmp(line, mark, sizeof(mark) - 1) == 0)
-        r->given_name = take_word(r, &p);
-}
-
 static int read_line(struct reader *r, const char *text) {
     const char *line = skip_space(text), *name, *value;
 
@@ -506,7 +542,7 @@ static int read_line(struct reader *r, const char *text) {
         return 0;
     }
     if (*line == '#') {
-        read_comment(r, line);
+        r->given_name = name_in_comment(r, line);
         return 0;
     }
     for (const char *p = line; *p; p++) {
@@ -579,6 +615,7 @@ int crontab_read(const char *text, size_t len, const struct crontab_options *o, 
         return 1;
     }
     bytesmap_init(&r.names);
+    reserve_given_names(&r, text + at, len - at);
     rc = read_lines(&r, text + at, len - at);
     bytesmap_done(&r.names);
     if (rc == 0)

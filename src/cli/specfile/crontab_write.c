@@ -8,7 +8,7 @@
 #include <string.h>
 
 #define VARIABLES_MAX 256
-#define PREFIX_BYTES_MAX ((size_t) 64 * 1024)
+#define SCRATCH_BYTES_MAX (16 * CRONTAB_BYTES_MAX)
 #define COMMAND_BYTES_MAX 998 /* of Debian's cron: MAX_COMMAND with its end */
 
 /* What the assignments written so far say. */
@@ -200,13 +200,27 @@ static void say(struct writer *w, const char *name, const char **said, const cha
     *said = value;
 }
 
-static void say_variable(struct writer *w, const char *name, const char *value) {
+/* Returns the index of a variable, or variables_count if it has not been assigned yet. */
+static size_t find_variable(const struct writer *w, const char *name) {
     size_t i = 0;
 
     while (i < w->variables_count && strcmp(w->names[i], name) != 0)
         i++;
-    if (i == VARIABLES_MAX)
-        must_do(ERR_LIMIT);
+    return i;
+}
+
+static bool variables_fit(const struct writer *w, const Chronos__V1__JobSpec *j) {
+    size_t count = w->variables_count;
+
+    for (size_t i = 0; i < j->n_env; i++)
+        count += find_variable(w, j->env[i]->key) == w->variables_count;
+    return count <= VARIABLES_MAX;
+}
+
+static void say_variable(struct writer *w, const char *name, const char *value) {
+    size_t i = find_variable(w, name);
+
+    ASSERT(i < VARIABLES_MAX);
     if (i == w->variables_count) {
         w->names[i] = name;
         w->values[i] = NULL;
@@ -282,7 +296,7 @@ static void write_entry(struct writer *w, const Chronos__V1__ScheduleSpec *s,
     must_print(w->out, "\n");
     say_all(w, s, c);
     must_print(w->out, "# chronos: %s\n", s->name);
-    buf_init(&prefix, PREFIX_BYTES_MAX);
+    buf_init(&prefix, CRONTAB_BYTES_MAX);
     append_prefix(w, s->job, &prefix);
     must_do(buf_append(&prefix, "", 1));
     for (size_t i = 0; i < s->n_cron; i++) {
@@ -313,6 +327,47 @@ static bool has_line_break(const Chronos__V1__JobSpec *j) {
     return strpbrk(j->working_dir, "\n\r");
 }
 
+static bool same_input(const struct command *a, const struct command *b) {
+    size_t len;
+
+    if (!a->input || !b->input)
+        return a->input == b->input;
+    /* The reader treats a final newline of the input as the end of its last line. */
+    len = strlen(b->input);
+    return strncmp(a->input, b->input, len) == 0 &&
+           (a->input[len] == '\0' || strcmp(a->input + len, "\n") == 0);
+}
+
+/* Returns true if the reader accepts the entry for @s and finds the same variables and input in it.
+ * A crontab has no general way to quote: for example, a command cannot start with "-", and an
+ * assignment to SHELL or MAILTO is a setting for all entries below it. */
+static bool reads_back(const Chronos__V1__ScheduleSpec *s, const struct command *c,
+                       bool user_column) {
+    const struct crontab_options o = {
+        .name = "", .time_zone = "UTC", .prefix = "", .user_column = user_column};
+    struct schedule_list read = {0};
+    struct buf text, notes;
+    struct arena arena;
+    struct writer alone = {.out = &text, .arena = &arena, .user_column = user_column};
+    bool same;
+
+    arena_init(&arena, SCRATCH_BYTES_MAX);
+    buf_init(&text, SCRATCH_BYTES_MAX);
+    buf_init(&notes, SCRATCH_BYTES_MAX);
+    write_entry(&alone, s, c, /* paused= */ false);
+    same = crontab_read((const char *) text.data, text.len, &o, &arena, &read, &notes, NULL) == 0 &&
+           read.count == 1;
+    if (same) {
+        struct command again = command_of(&arena, read.items[0]->job);
+
+        same = read.items[0]->job->n_env == s->job->n_env && same_input(c, &again);
+    }
+    buf_done(&notes);
+    buf_done(&text);
+    arena_done(&arena);
+    return same;
+}
+
 /* False: it is left out. */
 static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s, bool paused) {
     char fields[CRON_TEXT_BYTES_MAX];
@@ -331,6 +386,10 @@ static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s, bool
             why = "a variable has quotes that cron cannot read";
         else if (strlen(c.text) + (c.input ? strlen(c.input) : 0) > COMMAND_BYTES_MAX)
             why = "its command is longer than cron takes";
+        else if (!variables_fit(w, s->job))
+            why = "the crontab would have more than 256 variables";
+        else if (!reads_back(s, &c, w->user_column))
+            why = "its command or a variable would have a different meaning in a crontab";
     }
     if (why)
         must_print(w->out, "\n# left out: %s: %s\n", s->name, why);

@@ -511,6 +511,119 @@ static void test_quotes(void **state) {
     done(&r);
 }
 
+/* Goal: any white space may precede the name in a comment, and the name survives an export. */
+static void test_name_after_blanks(void **state) {
+    struct result a, b;
+    struct buf out;
+    size_t left_out = 0;
+
+    (void) state;
+    read_well("# chronos: \t nightly\r\n0 2 * * 7 x\n0 3 * * 6 x\n", false, &a);
+    assert_int_equal(a.l.count, 1);
+    assert_string_equal(a.l.items[0]->name, "nightly");
+    write_tab(&a, false, &out, &left_out);
+    read_well((const char *) out.data, false, &b);
+    expect_same(&a, &b, (const char *) out.data);
+    buf_done(&out);
+    done(&a);
+    done(&b);
+}
+
+/* Goal: an empty or malformed name is rejected, but only if an entry would get that name. */
+static void test_invalid_given_names(void **state) {
+    static const char *const names[] = {"", " ", " \t", " a\\ b", " a\x01", " \xff", " a/b"};
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        struct result r;
+        char text[64];
+
+        (void) snprintf(text, sizeof(text), "# chronos:%s\n@daily x\n", names[i]);
+        assert_int_equal(read_tab(text, false, &r), 1);
+        assert_non_null(strstr(r.why.s, "tab:2: the `# chronos:` comment"));
+        done(&r);
+        (void) snprintf(text, sizeof(text), "# chronos:%s\n\n@daily x\n", names[i]);
+        read_well(text, false, &r);
+        done(&r);
+    }
+}
+
+/* Goal: a generated name never equals a name in a comment, whichever entry comes first. */
+static void test_name_collision(void **state) {
+    struct result plain, r;
+    char text[2][128];
+
+    (void) state;
+    read_well("@daily x\n", false, &plain);
+    (void) snprintf(text[0], sizeof(text[0]), "# chronos: %s\n@hourly x\n\n@daily x\n",
+                    plain.l.items[0]->name);
+    (void) snprintf(text[1], sizeof(text[1]), "@daily x\n# chronos: %s\n@hourly x\n",
+                    plain.l.items[0]->name);
+    for (size_t i = 0; i < ARRAY_LEN(text); i++) {
+        read_well(text[i], false, &r);
+        assert_int_equal(r.l.count, 2);
+        assert_string_equal(r.l.items[i]->name, plain.l.items[0]->name);
+        assert_string_not_equal(r.l.items[1 - i]->name, plain.l.items[0]->name);
+        done(&r);
+    }
+    done(&plain);
+}
+
+/* Exports the schedules of @yaml, and checks that exactly one is left out and that the reader
+ * accepts the others. */
+static void expect_one_left_out(const char *yaml) {
+    struct result a, b;
+    struct buf out;
+    size_t left_out = 0;
+
+    assert_int_equal(read_tab("", false, &a), 0);
+    if (schedule_yaml_read("y", yaml, strlen(yaml), &a.arena, &a.l, &a.why) != 0)
+        fail_msg("%s", a.why.s);
+    write_tab(&a, false, &out, &left_out);
+    if (left_out != 1)
+        fail_msg("%zu schedules were left out of:\n%s", left_out, (const char *) out.data);
+    read_well((const char *) out.data, false, &b);
+    assert_int_equal(b.l.count, a.l.count - 1);
+    buf_done(&out);
+    done(&a);
+    done(&b);
+}
+
+/* Goal: the writer leaves out entries that the reader would reject or misread. */
+static void test_unreadable_entries(void **state) {
+    static const char *const jobs[] = {
+        "{shell: '-x'}",
+        "{shell: '* x'}",
+        "{shell: ' '}",
+        "{command: ['7', x]}",
+        "{shell: \"a\\x01\"}",
+        "{shell: a, env: {A: \"\\e[0m\"}}",
+        "{shell: a, env: {SHELL: /bin/false}}",
+        "{shell: a, env: {CRON_TZ: Asia/Tokyo}}",
+        "{shell: a, env: {MAILTO: a@b}}",
+        "{shell: \"exec <<'CRON_INPUT'\\na\\\\\\nb\\nCRON_INPUT\\ncat\"}",
+    };
+    struct buf b;
+
+    (void) state;
+    buf_init(&b, ARENA_BYTES);
+    for (size_t i = 0; i < ARRAY_LEN(jobs); i++) {
+        char yaml[256];
+
+        (void) snprintf(yaml, sizeof(yaml), "schedules: [{name: s, cron: '@daily', job: %s}]",
+                        jobs[i]);
+        expect_one_left_out(yaml);
+    }
+    assert_int_equal(buf_append_str(&b, "schedules:\n"), 0);
+    for (int i = 0; i < 257; i++)
+        assert_int_equal(
+            buf_printf(&b, "- {name: s%d, cron: '@daily', job: {shell: a, env: {V%d: x}}}\n", i, i),
+            0);
+    assert_int_equal(buf_append(&b, "", 1), 0);
+    expect_one_left_out((const char *) b.data);
+    buf_done(&b);
+}
+
 /* Goal: memory grows with the lines, not with their square nor with lines times variables.
  * Method: either would overflow the arena. */
 static void test_large(void **state) {
@@ -538,13 +651,24 @@ static void test_large(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_assignments),   cmocka_unit_test(test_user_column),
-        cmocka_unit_test(test_without_users), cmocka_unit_test(test_percent),
-        cmocka_unit_test(test_names),         cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_round_trip),    cmocka_unit_test(test_left_out),
-        cmocka_unit_test(test_hosts),         cmocka_unit_test(test_dialects),
-        cmocka_unit_test(test_all_faults),    cmocka_unit_test(test_plain_cron),
-        cmocka_unit_test(test_quotes),        cmocka_unit_test(test_large),
+        cmocka_unit_test(test_assignments),
+        cmocka_unit_test(test_user_column),
+        cmocka_unit_test(test_without_users),
+        cmocka_unit_test(test_percent),
+        cmocka_unit_test(test_names),
+        cmocka_unit_test(test_refusals),
+        cmocka_unit_test(test_round_trip),
+        cmocka_unit_test(test_left_out),
+        cmocka_unit_test(test_hosts),
+        cmocka_unit_test(test_dialects),
+        cmocka_unit_test(test_all_faults),
+        cmocka_unit_test(test_plain_cron),
+        cmocka_unit_test(test_quotes),
+        cmocka_unit_test(test_large),
+        cmocka_unit_test(test_name_after_blanks),
+        cmocka_unit_test(test_invalid_given_names),
+        cmocka_unit_test(test_name_collision),
+        cmocka_unit_test(test_unreadable_entries),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
