@@ -3,6 +3,7 @@
 
 #include "cli/specfile/crontab.h"
 #include "cli/must.h"
+#include "lib/domain/masked.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -106,6 +107,7 @@ struct export {
     struct arena arena;
     struct schedule_list list;
     bool pauses_hidden;
+    bool values_masked;
 };
 
 static int export_one(void *arg, const Chronos__V1__Schedule *s) {
@@ -118,6 +120,8 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
         fprintf(stderr, "chronos: %s: its pause has an end, which the file does not say\n",
                 spec->name);
+    if (masked_any(spec->job))
+        x->values_masked = true;
     schedule_spec_strip(spec);
     schedule_list_add(&x->list, spec, "", pause, &x->arena);
     return 0;
@@ -137,6 +141,11 @@ static void write_out(const struct export_values *v, struct export *x) {
         fprintf(stderr,
                 "chronos: the whole cluster is paused, so the file cannot say which schedules have "
                 "a pause of their own\n");
+    if (x->values_masked)
+        fprintf(stderr,
+                "chronos: values of environment variables are exported as " MASKED_VALUE
+                ". The file can update these schedules, which keep their real values, but it "
+                "cannot recreate them. For a complete export, use a token that may see values\n");
     if (v->common.output == CLI_JSON) {
         cli_print_json(schedule_yaml_as_json(&x->list));
         return;

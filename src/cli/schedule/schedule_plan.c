@@ -3,6 +3,7 @@
 #include "cli/schedule/cli_schedule.h"
 #include "cli/job/job_level.h"
 #include "cli/must.h"
+#include "lib/domain/masked.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -120,6 +121,20 @@ static void compare(struct plan *p, struct step *s, const Chronos__V1__Schedule 
     s->run_after_ms = s->action == ACTION_UPDATE ? 0 : stored->next_run_ms;
 }
 
+/* Replaces the masked values of the step with the values of @stored, which is NULL for a new
+ * schedule. The plan then shows no change for them, and nodes of older releases never get them. */
+static int unmask(struct plan *p, struct step *s, const Chronos__V1__ScheduleSpec *stored) {
+    struct errtext why;
+
+    if (!masked_any(s->spec->job))
+        return 0;
+    s->spec = schedule_spec_copy(s->spec, p->arena); /* crontab entries share their variables */
+    if (masked_restore(s->spec->job, stored ? schedule_spec_copy(stored, p->arena)->job : NULL,
+                       &why) != 0)
+        return cli_usage("%s: job.%s", s->label, why.s);
+    return 0;
+}
+
 static int plan_one(struct plan *p, size_t i) {
     Chronos__V1__ScheduleSpec *spec = p->wanted->items[i];
     bool stays_paused = false;
@@ -134,17 +149,20 @@ static int plan_one(struct plan *p, size_t i) {
     r = schedule_try_get(p->client, spec->name, &res, &e);
     if (r == RPC_NOT_FOUND) {
         s->action = ACTION_CREATE;
+        r = unmask(p, s, NULL);
         if (p->o->paused)
             s->pause = SCHEDULE_PAUSE_ON;
     } else if (r != 0) {
         return cli_fail(s->label, &e);
     } else {
+        r = unmask(p, s, res->schedule->spec);
         compare(p, s, res->schedule);
         stays_paused =
             res->schedule->paused && s->run_before_ms == 0 && s->pause != SCHEDULE_PAUSE_OFF;
         chronos__v1__schedule_response__free_unpacked(res, NULL);
     }
-    r = s->action == ACTION_NONE ? 0 : preview(p, s);
+    if (r == 0 && s->action != ACTION_NONE)
+        r = preview(p, s);
     if (stays_paused || s->pause == SCHEDULE_PAUSE_ON)
         s->run_after_ms = 0;
     return r;

@@ -8,6 +8,7 @@
 #include "server/api/api_impl.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_job.h"
+#include "lib/domain/masked.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
@@ -15,7 +16,6 @@
 #include <string.h>
 
 #define LOOK_BYTES_MAX (16UL * 1024 * 1024) /* one record */
-#define HIDDEN "(hidden)"
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
@@ -89,7 +89,7 @@ void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec) {
     if (!spec || access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
         return;
     for (size_t i = 0; i < spec->n_env; i++)
-        spec->env[i]->value = (char *) (uintptr_t) HIDDEN; /* packing only reads it */
+        spec->env[i]->value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
 }
 
 int access_hide_values(const struct fsm_token *t, struct slice *spec, struct arena *arena) {

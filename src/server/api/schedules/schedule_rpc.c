@@ -9,6 +9,7 @@
 
 #include "server/api/notify/notify_rule.h"
 #include "core/scheduler/handover.h"
+#include "lib/domain/masked.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -151,6 +152,11 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     struct errtext e = {0};
     int r = validate_schedule(spec, &o, &a->scratch, ret, &e);
 
+    if (r == 0 && is_new && (strcmp(spec->name, ".") == 0 || strcmp(spec->name, "..") == 0)) {
+        /* HTTP clients send /v1/schedules/./pause as /v1/schedules/pause, the global pause. */
+        errtext_set(&e, "spec.name: \".\" and \"..\" cannot be used in a URL; choose another name");
+        r = VALIDATE_BAD;
+    }
     if (r == 0) {
         uint32_t level = fsm_feature_level(replica_fsm(a->replica));
         struct errtext why = {0};
@@ -170,6 +176,27 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     else if (r < 0)
         api_fail_memory(call);
     return r != 0 || notify_rule_take(call, spec->notify, "spec.notify", &rule) != 0;
+}
+
+int schedule_rpc_unmask(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
+                        const Chronos__Internal__V1__ScheduleRecord *rec) {
+    Chronos__V1__JobSpec *stored = NULL;
+    struct errtext e;
+
+    if (!masked_any(spec->job))
+        return 0;
+    if (rec) {
+        stored = chronos__v1__job_spec__unpack(arena_pb(&call->api->scratch), rec->job.len,
+                                               rec->job.data);
+        if (!stored) {
+            api_fail_memory(call);
+            return 1;
+        }
+    }
+    if (masked_restore(spec->job, stored, &e) == 0)
+        return 0;
+    api_fail(call, RPC_INVALID_ARGUMENT, "spec.job.%s", e.s);
+    return 1;
 }
 
 static ProtobufCBinaryData binary(struct slice s) {
@@ -241,7 +268,8 @@ void schedule_rpc_on_create(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
         return;
     }
-    if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0)
+    if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0 ||
+        schedule_rpc_unmask(call, req->spec, NULL) != 0)
         return;
     fill_put(&put, req->spec, &packed);
     put.create = true;
@@ -363,8 +391,9 @@ static void update(struct api_call *call, void *request) {
     const struct fsm_schedule *s;
     struct schedule_packed packed;
 
-    if (schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
-        schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
+    if (schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
+        schedule_rpc_unmask(call, req->spec, rec) != 0 ||
+        schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
         !may_update(call, req, rec, &packed))
         return;
     fill_put(&put, req->spec, &packed);

@@ -116,6 +116,11 @@ int schedule_rpc_needs_level_2(struct api_call *call, const char *field) _must_c
 int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
                            struct timetable **ret, struct schedule_packed *ret_packed) _must_check_;
 
+/* Replaces the masked values in @spec with the values stored in @rec, which is NULL for a new
+ * schedule. Returns 0, or 1 if the call was failed. */
+int schedule_rpc_unmask(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
+                        const Chronos__Internal__V1__ScheduleRecord *rec) _must_check_;
+
 /* What an idempotency key is bound to: a hash of @parts, at most SCHEDULES_HASH_PARTS_MAX. */
 void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHEDULES_HASH_BYTES]);
 /* The one result of a command about schedules. NULL: the state machine said no, and @call was
