@@ -4,6 +4,15 @@
  * acked -> no new attempt starts": from here on no event leads a flagged job back to PENDING. */
 #include "core/fsm/fsm_internal.h"
 
+/* A command that only repeats earlier cancels leaves no audit record. From level 4 on, that must be
+ * true of every item; below level 4, the last item decides. */
+static void note_repeated(const struct fsm *f, struct apply *a, const struct fsm_result *res,
+                          bool repeated) {
+    bool is_first = res == f->results;
+
+    a->asked_before = repeated && (is_first || a->asked_before || f->feature_level < 4);
+}
+
 int apply_cancel_job(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                      struct fsm_result *res) {
     const struct item_cancel *s = item;
@@ -16,10 +25,10 @@ int apply_cancel_job(struct fsm *f, struct apply *a, const void *item, struct sl
         int r = jobs_read_ended(f, a, s->job_seq, &rec);
 
         res->code = r == STORE_NOT_FOUND ? FSM_NOT_FOUND : FSM_TERMINAL;
-        a->asked_before = r == 0 && rec.cancel_requested;
+        note_repeated(f, a, res, r == 0 && rec.cancel_requested);
         return MIN(r, 0);
     }
     ASSERT(res->code == FSM_OK);
-    a->asked_before = j->cancel_requested;
+    note_repeated(f, a, res, j->cancel_requested);
     return jobs_cancel(f, a, j, false);
 }

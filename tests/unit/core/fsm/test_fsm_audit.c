@@ -21,7 +21,7 @@ struct trail {
 };
 
 static void begin_with(struct trail *t, uint32_t level, size_t audit_max) {
-    const struct fsm_options o = {.audit_max = audit_max};
+    const struct fsm_options o = {.audit_max = audit_max, .feature_level_max = 4};
 
     *t = (struct trail){0};
     arena_init(&t->arena, 1 << 20);
@@ -144,6 +144,44 @@ static void test_jobs(void **state) {
     assert_string_equal(schedule->created_by, "ann");
     assert_string_equal(schedule->updated_by, "bob");
     done(&t);
+}
+
+static void cancel_both(struct trail *t) {
+    Chronos__Internal__V1__LogCommand c = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__CancelJobItem items[2], *pointers[] = {&items[0], &items[1]};
+    struct bytes *command;
+
+    for (size_t i = 0; i < ARRAY_LEN(items); i++) {
+        chronos__internal__v1__cancel_job_item__init(&items[i]);
+        items[i].job_seq = 2 - i;
+    }
+    body.items = pointers;
+    body.n_items = ARRAY_LEN(items);
+    c.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
+    c.cancel_job = &body;
+    command = cmd_asked(fixture_encode(&c, 1), "bob", "", "CancelJobs", t->x.now_ms);
+    assert_int_equal(fixture_apply(&t->x, command), 0);
+    bytes_unref(command);
+}
+
+/* From level 4 on, a cancel of several jobs is recorded even if its last job was already cancelled.
+ * A repetition of the whole command is never recorded. */
+static void test_cancel_of_several(void **state) {
+    (void) state;
+    for (uint32_t level = 3; level <= 4; level++) {
+        struct trail t;
+
+        begin_with(&t, level, 0);
+        for (int i = 0; i < 2; i++)
+            assert_int_equal(ask(&t, cmd_submit("x", "", "", 3, 0), "ann", "", ""), FSM_OK);
+        assert_int_equal(fixture_do(&t.x, cmd_cancel(1, t.x.now_ms)), FSM_OK);
+        for (int i = 0; i < 2; i++) {
+            cancel_both(&t);
+            assert_int_equal(count(&t), level == 4 ? 1 : 0);
+        }
+        done(&t);
+    }
 }
 
 /* Before all members know callers an entry that has one leaves what it always left. */
@@ -335,10 +373,15 @@ static void test_malformed(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_records),       cmocka_unit_test(test_jobs),
-        cmocka_unit_test(test_level_below),   cmocka_unit_test(test_bounded),
-        cmocka_unit_test(test_found_in_copy), cmocka_unit_test(test_members),
-        cmocka_unit_test(test_tokens),        cmocka_unit_test(test_malformed),
+        cmocka_unit_test(test_records),
+        cmocka_unit_test(test_jobs),
+        cmocka_unit_test(test_level_below),
+        cmocka_unit_test(test_bounded),
+        cmocka_unit_test(test_found_in_copy),
+        cmocka_unit_test(test_members),
+        cmocka_unit_test(test_tokens),
+        cmocka_unit_test(test_malformed),
+        cmocka_unit_test(test_cancel_of_several),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
