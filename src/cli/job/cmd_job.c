@@ -1,4 +1,4 @@
-/* `chronos job`: the group, and the small commands get and cancel. */
+/* `chronos job`: the group, and the command get. */
 #include "cli/job/cli_job.h"
 
 #include "cli/commands.h"
@@ -34,63 +34,6 @@ const struct arg_command cmd_job_get = {
     .rest_min = 1,
     .rest_max = 1,
     .run = run_get,
-};
-
-/* ---- cancel -------------------------------------------------------------------------------- */
-
-#define CANCEL_IDS_MAX 10000
-
-static int print_cancelled(const Chronos__V1__Job *j, uint32_t output) {
-    if (output == CLI_JSON)
-        return cli_job_print(j, output);
-    printf("%s  %s%s\n", j->id, cli_job_state_name(j->state),
-           cli_job_state_is_terminal(j->state) ? "" : " (being cancelled)");
-    return EXIT_CODE_OK;
-}
-
-static int cancel_one(struct client *c, const char *id, uint32_t output) {
-    Chronos__V1__CancelJobRequest req = CHRONOS__V1__CANCEL_JOB_REQUEST__INIT;
-    Chronos__V1__CancelJobResponse *res;
-    ProtobufCMessage *reply = NULL;
-    struct client_error e;
-    int r;
-
-    req.job_id = (char *) (uintptr_t) id;
-    r = client_call(c, "/chronos.v1.JobService/CancelJob", &req.base,
-                    &chronos__v1__cancel_job_response__descriptor, &reply, &e);
-    if (r != 0)
-        return cli_job_fail(id, &e);
-    res = (Chronos__V1__CancelJobResponse *) reply;
-    r = res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;
-    chronos__v1__cancel_job_response__free_unpacked(res, NULL);
-    return r;
-}
-
-static int run_cancel(void *values, char **rest, size_t rest_count) {
-    const struct cli_common *common = values;
-    _cleanup_(client_freep) struct client *c = NULL;
-    int worst = cli_connect(common, &c);
-
-    for (size_t i = 0; c && i < rest_count; i++) {
-        int r = cancel_one(c, rest[i], common->output);
-
-        worst = worst == EXIT_CODE_OK ? r : worst;
-    }
-    return worst;
-}
-
-const struct arg_command cmd_job_cancel = {
-    .name = "cancel",
-    .summary = "cancel jobs",
-    .positional = "ID...",
-    .details = "A pending job ends at once; a running one when its processes are gone.",
-    .examples = "  chronos job cancel j21a j21b",
-    .options = get_options,
-    .options_count = ARRAY_LEN(get_options),
-    .values_bytes = sizeof(struct cli_common),
-    .rest_min = 1,
-    .rest_max = CANCEL_IDS_MAX,
-    .run = run_cancel,
 };
 
 /* ---- the group ----------------------------------------------------------------------------- */

@@ -6,14 +6,11 @@
 #include <stdlib.h>
 
 #define PAGE_SIZE_MAX 1000
-#define LIST_STATES_MAX 5
 #define COMMAND_TEXT_BYTES 512
 #define TEXTS_BYTES_MAX (1UL << 20)
 
 struct list_values {
     struct job_filter filter;
-    struct arg_list states;
-    const char *worker;
     uint64_t limit;
     bool all;
     bool oldest_first;
@@ -23,8 +20,7 @@ struct list_values {
 struct listing {
     const struct list_values *v;
     Chronos__V1__ListJobsRequest req;
-    Chronos__V1__JobState states[LIST_STATES_MAX];
-    struct arena texts; /* of the labels */
+    struct arena texts; /* of the filters */
     struct table table;
     json_t *jobs; /* owned array; JSON only */
     uint64_t count;
@@ -114,18 +110,6 @@ static void print_listing(struct listing *l) {
 static int fill(struct listing *l) {
     const struct list_values *v = l->v;
 
-    if (v->states.count > LIST_STATES_MAX)
-        return cli_usage("--state: at most %d", LIST_STATES_MAX);
-    for (size_t i = 0; i < v->states.count; i++) {
-        if (!cli_job_state_from_name(v->states.items[i], &l->states[i]))
-            return cli_usage(
-                "--state %.32s: must be pending, running, completed, failed or "
-                "cancelled",
-                v->states.items[i]);
-    }
-    l->req.states = l->states;
-    l->req.n_states = v->states.count;
-    l->req.worker_id = (char *) (uintptr_t) (v->worker ? v->worker : "");
     l->req.oldest_first = v->oldest_first;
     l->req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                   : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
@@ -166,13 +150,9 @@ static int run(void *values, char **rest, size_t rest_count) {
 
 #define AT(field) offsetof(struct list_values, field)
 
-static const struct arg_group *const groups[] = {&job_filter_options, NULL};
+static const struct arg_group *const groups[] = {&job_filter_all_options, NULL};
 
 static const struct arg_option options[] = {
-    {"state", 's', ARG_LIST, "STATE", "pending, running, completed, failed or cancelled", NULL,
-     NULL, AT(states), 0, 0},
-    {"worker", 0, ARG_STRING, "ID", "only jobs whose current or last attempt is on this worker",
-     NULL, NULL, AT(worker), 0, 0},
     {"limit", 'n', ARG_UINT, "N", "show at most this many", "50", NULL, AT(limit), 1, 1000000},
     {"all", 0, ARG_FLAG, NULL, "show all, without a limit", NULL, NULL, AT(all), 0, 0},
     {"oldest-first", 0, ARG_FLAG, NULL, "list the oldest first", NULL, NULL, AT(oldest_first), 0,

@@ -1,10 +1,19 @@
 #include "cli/job/job_filter.h"
 
 #include "cli/field_options.h"
+#include "cli/job/cli_job.h"
+#include "cli/must.h"
+
+#define STATES_MAX 5
+#define OPTIONS_NOT_FOR_RETRY 2 /* the first ones in the table */
 
 #define AT(field) offsetof(struct job_filter, field)
 
 static const struct arg_option options[] = {
+    {"state", 's', ARG_LIST, "STATE", "pending, running, completed, failed or cancelled", NULL,
+     NULL, AT(states), 0, 0},
+    {"worker", 0, ARG_STRING, "ID", "only jobs whose current or last attempt is on this worker",
+     NULL, NULL, AT(worker), 0, 0},
     {"label", 'l', ARG_LIST, "KEY=VALUE", "only jobs with this label", NULL, NULL, AT(labels), 0,
      0},
     {"queue", 'q', ARG_STRING, "NAME", "only jobs of this queue", NULL, NULL, AT(queue), 0, 0},
@@ -24,7 +33,17 @@ static bool option_at(size_t i, struct arg_option *ret) {
     return true;
 }
 
-const struct arg_group job_filter_options = {"Which jobs", option_at};
+static bool retry_option_at(size_t i, struct arg_option *ret) {
+    return option_at(i + OPTIONS_NOT_FOR_RETRY, ret);
+}
+
+const struct arg_group job_filter_all_options = {"Which jobs", option_at};
+const struct arg_group job_filter_options = {"Which jobs", retry_option_at};
+
+bool job_filter_is_given(const struct job_filter *f) {
+    return f->states.count > 0 || f->worker || f->labels.count > 0 || f->queue || f->schedule ||
+           f->contains || f->since || f->until;
+}
 
 static const struct schedule_field labels = {
     .key = "labels",
@@ -38,8 +57,25 @@ static char *text(const char *s) {
     return (char *) (uintptr_t) (s ? s : ""); /* packing reads only */
 }
 
+static int fill_states(const struct arg_list *names, Chronos__V1__ListJobsRequest *req,
+                       struct arena *arena) {
+    if (names->count > STATES_MAX)
+        return cli_usage("--state: at most %d", STATES_MAX);
+    req->states = must_have(arena_alloc(arena, names->count * sizeof(*req->states)));
+    req->n_states = names->count;
+    for (size_t i = 0; i < names->count; i++)
+        if (!cli_job_state_from_name(names->items[i], &req->states[i]))
+            return cli_usage(
+                "--state %.32s: must be pending, running, completed, failed or cancelled",
+                names->items[i]);
+    return 0;
+}
+
 int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *req,
                     struct arena *arena) {
+    if (f->states.count > 0 && fill_states(&f->states, req, arena) != 0)
+        return EXIT_CODE_USAGE;
+    req->worker_id = text(f->worker);
     req->queue = text(f->queue);
     req->command_contains = text(f->contains);
     req->schedule = text(f->schedule);
@@ -48,7 +84,13 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
             return EXIT_CODE_USAGE;
     if (f->since && cli_time("since", f->since, /* ahead= */ false, &req->created_after_ms) != 0)
         return EXIT_CODE_USAGE;
-    return f->until ? cli_time("until", f->until, /* ahead= */ false, &req->created_before_ms) : 0;
+    if (!f->until)
+        return 0;
+    if (cli_time("until", f->until, /* ahead= */ false, &req->created_before_ms) != 0)
+        return EXIT_CODE_USAGE;
+    if (req->created_before_ms == 0) /* in the request, 0 means that there is no bound */
+        req->created_before_ms = 1;
+    return 0;
 }
 
 /* A node of an older release would leave the labels out, and find all jobs. */

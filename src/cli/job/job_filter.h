@@ -1,4 +1,4 @@
-/* The filters that job list and job retry share: options, and what they ask of a node. */
+/* The filters that job list, cancel and retry share: options, and what they ask of a node. */
 #pragma once
 
 #include "base/arena.h"
@@ -15,8 +15,14 @@ struct job_filter {
     const char *contains;
     const char *since;
     const char *until;
+    struct arg_list states;
+    const char *worker;
 };
-extern const struct arg_group job_filter_options;
+extern const struct arg_group job_filter_all_options;
+extern const struct arg_group job_filter_options; /* without --state and --worker */
+
+/* Returns true if at least one filter was given. */
+bool job_filter_is_given(const struct job_filter *f);
 
 /* Into the request, which borrows from @f and @arena. 0 or the exit code after printing why. */
 int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *req,

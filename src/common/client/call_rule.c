@@ -28,6 +28,7 @@ static const struct call_rule rules[] = {
     {JOB "GetJob", CALL_READS, NULL},
     {JOB "ListJobs", CALL_READS, NULL},
     {JOB "CancelJob", CALL_SETS, look_job},
+    {JOB "CancelJobs", CALL_SETS, look_jobs},
     {JOB "RetryJobs", CALL_SETS, look_jobs},
     {JOB "WatchJobs", CALL_READS, NULL},
     {JOB "GetJobLogs", CALL_READS, NULL},
@@ -172,6 +173,7 @@ enum call_next call_rule_next(const struct call_answer *a, bool repeatable) {
         return a->has_hint ? CALL_NEXT_NODE : CALL_GIVE_UP;
     case RPC_INTERNAL:
     case RPC_DATA_LOSS:
+    case RPC_UNIMPLEMENTED: /* during an upgrade, another node may have the method */
         return CALL_ONCE_AROUND;
     case RPC_OK:
     case RPC_INVALID_ARGUMENT:
@@ -181,7 +183,6 @@ enum call_next call_rule_next(const struct call_answer *a, bool repeatable) {
     case RPC_FAILED_PRECONDITION:
     case RPC_ABORTED:
     case RPC_OUT_OF_RANGE:
-    case RPC_UNIMPLEMENTED:
     case RPC_UNAUTHENTICATED:
         break;
     }

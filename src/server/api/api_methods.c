@@ -39,6 +39,7 @@ const struct api_method api_methods[] = {
     {JOBS, "GetJob", STATUS_READ, API_VIEWER, scope_job, UNARY(read_on_get)},
     {JOBS, "ListJobs", STATUS_READ, API_VIEWER, scope_list, LISTING(list_on_call)},
     {JOBS, "CancelJob", STATUS_WRITE, API_SUBMITTER, scope_job, UNARY(cancel_on_call)},
+    {JOBS, "CancelJobs", STATUS_WRITE, API_SUBMITTER, scope_list, LISTING(cancel_jobs_on_call)},
     {JOBS, "RetryJobs", STATUS_WRITE, API_SUBMITTER, scope_jobs, UNARY(retry_on_call)},
     {JOBS, "WatchJobs", STATUS_READ, API_VIEWER, scope_list, STREAM(watch)},
     {JOBS, "GetJobLogs", STATUS_READ, API_VIEWER, scope_job, STREAM(logs)},

@@ -84,6 +84,7 @@ api_handler submit_on_job;
 api_handler submit_on_jobs;
 api_handler retry_on_call;
 api_handler cancel_on_call;
+api_handler cancel_jobs_on_call;
 api_handler read_on_get;
 api_handler list_on_call;
 api_handler watch_on_call;

@@ -92,6 +92,10 @@ static void slice(struct api_scan *scan) {
         scan_queue(l->api, &l->scan);
         return;
     }
+    if (l->kind->finish) {
+        l->kind->finish(l);
+        return;
+    }
     answer(l);
     listing_free(l);
 }

@@ -34,6 +34,9 @@ struct listing_kind {
     void (*fail)(struct listing *l, int r);
     /* The token to go on with; called when the outcome is not LISTING_END. "" = none after all. */
     void (*token)(const struct listing *l, char ret[LISTING_TOKEN_TEXT_BYTES]);
+    /* If set, this runs when the page is complete and answers the call itself, now or later. The
+     * listing is then freed by listing_on_gone(). */
+    void (*finish)(struct listing *l);
     void (*free)(struct listing *l); /* what the kind owns, and @l */
     unsigned clock_every;            /* records between looks at the clock */
 };

@@ -224,6 +224,9 @@ ROWS = [
         lambda w, x: ["--name", x, "--", "true"], lambda w, x: w.jobs(x), "--call-timeout"),
     Row("job cancel", "CancelJob", lambda w: w.client.submit(rpc.noop()).job_id,
         lambda w, x: [x], lambda w, x: int(w.client.get(x).state == rpc.CANCELLED)),
+    Row("job cancel", "CancelJobs", lambda w: w.client.get(
+        w.client.submit(rpc.noop(queue=w.name("q"))).job_id), lambda w, x: ["--queue", x.spec.queue],
+        lambda w, x: int(w.client.get(x.id).state == rpc.CANCELLED)),
     Row("job retry", "RetryJobs", lambda w: w.client.cancel(
         w.client.submit(rpc.noop()).job_id).id, lambda w, x: [x],
         lambda w, x: len([j for j in w.client.list() if j.retry_of == x])),

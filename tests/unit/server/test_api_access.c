@@ -37,6 +37,7 @@ static const struct {
     {"GetJob", FSM_ROLE_VIEWER, true},
     {"ListJobs", FSM_ROLE_VIEWER, true},
     {"CancelJob", FSM_ROLE_SUBMITTER, true},
+    {"CancelJobs", FSM_ROLE_SUBMITTER, true},
     {"RetryJobs", FSM_ROLE_SUBMITTER, true},
     {"WatchJobs", FSM_ROLE_VIEWER, true},
     {"GetJobLogs", FSM_ROLE_VIEWER, true},

@@ -31,6 +31,7 @@ const struct route routes[] = {
     {ROW("GET", "/v1/jobs", JOBS, "ListJobs")},
     {ROW("POST", "/v1/jobs", JOBS, "SubmitJob")},
     {ROW("POST", "/v1/jobs/batch", JOBS, "SubmitJobs")},
+    {ROW("POST", "/v1/jobs/cancel", JOBS, "CancelJobs")},
     {ROW("POST", "/v1/jobs/retry", JOBS, "RetryJobs")},
     {ROW("GET", "/v1/jobs/events", JOBS, "WatchJobs"), .resume = "after_index"},
     {ROW("GET", "/v1/jobs/{job_id}", JOBS, "GetJob")},

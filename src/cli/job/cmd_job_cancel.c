@@ -1,0 +1,253 @@
+/* `chronos job cancel`: cancels jobs by id, or page by page by filter. */
+#include "cli/job/cli_job.h"
+#include "cli/job/job_filter.h"
+#include "cli/must.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#define CANCEL_IDS_MAX 10000
+#define LABELS_BYTES_MAX (1UL << 20)
+#define PROGRESS_JOBS 10000 /* between progress lines, if standard error is not a terminal */
+
+struct cancel_values {
+    struct job_filter filter;
+    bool dry_run;
+};
+
+/* ---- by id ----------------------------------------------------------------------------------- */
+
+static int print_cancelled(const Chronos__V1__Job *j, uint32_t output) {
+    if (output == CLI_JSON)
+        return cli_job_print(j, output);
+    printf("%s  %s%s\n", j->id, cli_job_state_name(j->state),
+           cli_job_state_is_terminal(j->state) ? "" : " (being cancelled)");
+    return EXIT_CODE_OK;
+}
+
+static int cancel_one(struct client *c, const char *id, uint32_t output) {
+    Chronos__V1__CancelJobRequest req = CHRONOS__V1__CANCEL_JOB_REQUEST__INIT;
+    Chronos__V1__CancelJobResponse *res;
+    ProtobufCMessage *reply = NULL;
+    struct client_error e;
+    int r;
+
+    req.job_id = (char *) (uintptr_t) id;
+    r = client_call(c, "/chronos.v1.JobService/CancelJob", &req.base,
+                    &chronos__v1__cancel_job_response__descriptor, &reply, &e);
+    if (r != 0)
+        return cli_job_fail(id, &e);
+    res = (Chronos__V1__CancelJobResponse *) reply;
+    r = res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;
+    chronos__v1__cancel_job_response__free_unpacked(res, NULL);
+    return r;
+}
+
+static int cancel_by_id(const struct cli_common *common, char **ids, size_t count) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    int worst = cli_connect(common, &c);
+
+    for (size_t i = 0; c && i < count; i++) {
+        int r = cancel_one(c, ids[i], common->output);
+
+        worst = worst == EXIT_CODE_OK ? r : worst;
+    }
+    return worst;
+}
+
+/* ---- by filter ------------------------------------------------------------------------------- */
+
+struct tally {
+    bool dry_run;
+    uint64_t pending, running;
+    bool is_lower_bound; /* a response was lost, so its jobs may not have been counted */
+    bool line_open;      /* the progress line on the terminal has no newline yet */
+    json_t *job_ids;     /* owned; NULL unless the output is JSON */
+};
+
+/* Converts the filters of a listing. The result borrows from @list. */
+static Chronos__V1__CancelJobsRequest request_of(const Chronos__V1__ListJobsRequest *list) {
+    Chronos__V1__CancelJobsRequest req = CHRONOS__V1__CANCEL_JOBS_REQUEST__INIT;
+
+    req.states = list->states;
+    req.n_states = list->n_states;
+    /* protobuf-c gives the entries of all string maps the same layout and encoding. */
+    req.labels = (Chronos__V1__CancelJobsRequest__LabelsEntry **) (void *) list->labels;
+    req.n_labels = list->n_labels;
+    req.created_after_ms = list->created_after_ms;
+    req.created_before_ms = list->created_before_ms;
+    req.worker_id = list->worker_id;
+    req.queue = list->queue;
+    req.schedule = list->schedule;
+    req.command_contains = list->command_contains;
+    if (list->created_before_ms != 0)
+        req.created_before_filter_case =
+            CHRONOS__V1__CANCEL_JOBS_REQUEST__CREATED_BEFORE_FILTER_CREATED_BEFORE_MS;
+    if (list->worker_id[0])
+        req.worker_filter_case = CHRONOS__V1__CANCEL_JOBS_REQUEST__WORKER_FILTER_WORKER_ID;
+    if (list->queue[0])
+        req.queue_filter_case = CHRONOS__V1__CANCEL_JOBS_REQUEST__QUEUE_FILTER_QUEUE;
+    if (list->schedule[0])
+        req.schedule_filter_case = CHRONOS__V1__CANCEL_JOBS_REQUEST__SCHEDULE_FILTER_SCHEDULE;
+    if (list->command_contains[0])
+        req.command_filter_case = CHRONOS__V1__CANCEL_JOBS_REQUEST__COMMAND_FILTER_COMMAND_CONTAINS;
+    return req;
+}
+
+static void report_ids(struct tally *t, char *const *ids, size_t count, const char *state) {
+    for (size_t i = 0; i < count; i++) {
+        if (t->job_ids)
+            cli_json_add(t->job_ids, json_string(ids[i]));
+        else if (t->dry_run)
+            printf("%s  %s\n", ids[i], state);
+    }
+}
+
+static void add_page(struct tally *t, const Chronos__V1__CancelJobsResponse *page) {
+    uint64_t before = t->pending + t->running, after;
+
+    report_ids(t, page->pending_job_ids, page->n_pending_job_ids, "Pending");
+    report_ids(t, page->running_job_ids, page->n_running_job_ids, "Running");
+    t->pending += page->n_pending_job_ids;
+    t->running += page->n_running_job_ids;
+    after = t->pending + t->running;
+    if (t->dry_run || !page->next_page_token[0])
+        return;
+    t->line_open = isatty(STDERR_FILENO);
+    if (t->line_open)
+        fprintf(stderr, "\r%" PRIu64 " jobs cancelled so far", after);
+    else if (before / PROGRESS_JOBS != after / PROGRESS_JOBS)
+        fprintf(stderr, "%" PRIu64 " jobs cancelled so far\n", after);
+}
+
+/* Returns 0, or the gRPC code with *reterr filled. */
+static int cancel_pages(struct client *c, Chronos__V1__CancelJobsRequest req, struct tally *t,
+                        struct client_error *reterr) {
+    _cleanup_(freep) char *token = NULL;
+
+    do {
+        Chronos__V1__CancelJobsResponse *page;
+        ProtobufCMessage *reply = NULL;
+        int r = client_call(c, "/chronos.v1.JobService/CancelJobs", &req.base,
+                            &chronos__v1__cancel_jobs_response__descriptor, &reply, reterr);
+
+        if (!t->dry_run && (r == 0 ? client_maybe_done(c) : reterr->is_unclear))
+            t->is_lower_bound = true;
+        if (r != 0)
+            return r;
+        page = (Chronos__V1__CancelJobsResponse *) reply;
+        add_page(t, page);
+        free(token);
+        req.page_token = token = cli_page_token(page->next_page_token);
+        chronos__v1__cancel_jobs_response__free_unpacked(page, NULL);
+    } while (token);
+    return 0;
+}
+
+static void print_tally(const struct tally *t, bool complete) {
+    uint64_t total = t->pending + t->running;
+
+    if (t->line_open)
+        fputs("\r\x1b[K", stderr);
+    if (t->job_ids)
+        cli_print_json(json_pack("{s:I, s:I, s:b, s:b, s:b, s:O}", "pending",
+                                 (json_int_t) t->pending, "running", (json_int_t) t->running,
+                                 "dry_run", (int) t->dry_run, "complete", (int) complete, "exact",
+                                 (int) !t->is_lower_bound, "job_ids", t->job_ids));
+    else if (complete || total > 0)
+        printf("%s%" PRIu64 " job%s %s: %" PRIu64 " pending, %" PRIu64 " running\n",
+               t->is_lower_bound ? "at least " : "", total, total == 1 ? "" : "s",
+               t->dry_run ? "would be cancelled" : "cancelled", t->pending, t->running);
+    (void) fflush(stdout);
+}
+
+static int cancel_matching(struct client *c, const struct cancel_values *v,
+                           const Chronos__V1__ListJobsRequest *list) {
+    Chronos__V1__CancelJobsRequest req = request_of(list);
+    struct tally t = {.dry_run = v->dry_run};
+    struct client_error e;
+    int r;
+
+    req.dry_run = v->dry_run;
+    if (v->filter.common.output == CLI_JSON)
+        t.job_ids = must_have(json_array());
+    r = cancel_pages(c, req, &t, &e);
+    print_tally(&t, r == 0);
+    json_decref(t.job_ids);
+    if (r == 0)
+        return EXIT_CODE_OK;
+    r = cli_fail("cancel", &e);
+    if (e.code == RPC_UNIMPLEMENTED)
+        fputs("This node is too old to cancel by filter. Name an upgraded node with --address.\n",
+              stderr);
+    else if (!t.dry_run && t.pending + t.running > 0)
+        fputs("Run the command again to cancel the remaining jobs.\n", stderr);
+    return r;
+}
+
+static int cancel_by_filter(const struct cancel_values *v) {
+    Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct arena arena;
+    int r;
+
+    arena_init(&arena, LABELS_BYTES_MAX);
+    r = job_filter_fill(&v->filter, &list, &arena);
+    for (size_t i = 0; r == 0 && i < list.n_states; i++)
+        if (cli_job_state_is_terminal(list.states[i]))
+            r = cli_usage("--state %s: only pending and running jobs can be cancelled",
+                          v->filter.states.items[i]);
+    if (r == 0)
+        r = cli_connect(&v->filter.common, &c);
+    if (r == 0)
+        r = cancel_matching(c, v, &list);
+    arena_done(&arena);
+    return r;
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static int run(void *values, char **rest, size_t rest_count) {
+    const struct cancel_values *v = values;
+    bool has_filter = job_filter_is_given(&v->filter);
+
+    if (rest_count > 0 && (has_filter || v->dry_run))
+        return cli_usage("job ids cannot be combined with filters or --dry-run");
+    if (rest_count > 0)
+        return cancel_by_id(&v->filter.common, rest, rest_count);
+    if (!has_filter)
+        return cli_usage(
+            "give job ids or at least one filter; to cancel every job, give --state pending "
+            "--state running");
+    return cancel_by_filter(v);
+}
+
+static const struct arg_group *const groups[] = {&job_filter_all_options, NULL};
+
+static const struct arg_option options[] = {
+    {"dry-run", 0, ARG_FLAG, NULL, "list the matching jobs without cancelling them", NULL, NULL,
+     offsetof(struct cancel_values, dry_run), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_job_cancel = {
+    .name = "cancel",
+    .summary = "cancel jobs by id or by filter",
+    .positional = "[ID...]",
+    .details =
+        "A pending job is cancelled immediately, and a running job when its processes have "
+        "exited.\n"
+        "Without ids, the command cancels the pending and running jobs that match all filters.\n"
+        "--timeout then applies to each batch of jobs, not to the whole command.",
+    .examples =
+        "  chronos job cancel j21a j21b\n"
+        "  chronos job cancel --queue mail --state pending --dry-run\n"
+        "  chronos job cancel --label batch=42",
+    .options = options,
+    .options_count = ARRAY_LEN(options),
+    .groups = groups,
+    .values_bytes = sizeof(struct cancel_values),
+    .rest_max = CANCEL_IDS_MAX,
+    .run = run,
+};

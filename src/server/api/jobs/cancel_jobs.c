@@ -1,0 +1,208 @@
+/* CancelJobs: cancels one page of the jobs that match a filter.
+ *
+ * The page is found by a sliced scan and cancelled by one CancelJob command, which every release
+ * can apply. The node keeps nothing between pages, so the client can continue on any node. The scan
+ * runs from the newest job to the oldest. A job is newer than the jobs it depends on, so it is
+ * cancelled before their cancellation could release it. Thread: the loop's. */
+#include "lib/domain/job_id.h"
+#include "server/api/jobs/job_listing.h"
+
+#include <stdlib.h>
+
+/* Apply rewrites the record of each job, so these two bound the time that one command takes. */
+#define PAGE_JOBS_MAX 500
+#define PAGE_SPEC_BYTES_MAX (2UL * 1024 * 1024)
+
+#define PENDING CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING
+#define RUNNING CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING
+
+STATIC_ASSERT(PAGE_JOBS_MAX <= FSM_ITEMS_MAX, "a page fits into one command");
+
+struct cancel_page {
+    struct job_listing jobs; /* first */
+    bool dry_run;
+    size_t spec_bytes;
+    size_t count;
+    uint64_t seqs[PAGE_JOBS_MAX];
+};
+
+static const struct fsm_job *find_job(const struct cancel_page *p, uint64_t seq) {
+    return fsm_job_find(replica_fsm(p->jobs.base.api->replica), seq);
+}
+
+/* ---- the response ---------------------------------------------------------------------------- */
+
+static void respond(struct cancel_page *p) {
+    Chronos__V1__CancelJobsResponse resp = CHRONOS__V1__CANCEL_JOBS_RESPONSE__INIT;
+    struct listing *l = &p->jobs.base;
+    char token[LISTING_TOKEN_TEXT_BYTES] = "";
+    char ids[PAGE_JOBS_MAX][JOB_ID_BYTES_MAX];
+    char *pending[PAGE_JOBS_MAX], *running[PAGE_JOBS_MAX];
+
+    for (size_t i = 0; i < p->count; i++) {
+        const struct fsm_job *j = find_job(p, p->seqs[i]);
+
+        job_id_format(p->seqs[i], ids[i]);
+        if (j && j->state == RUNNING)
+            running[resp.n_running_job_ids++] = ids[i];
+        else
+            pending[resp.n_pending_job_ids++] = ids[i];
+    }
+    if (l->outcome != LISTING_END)
+        job_listing_token(l, token);
+    resp.pending_job_ids = pending;
+    resp.running_job_ids = running;
+    resp.next_page_token = token;
+    resp.index = replica_applied(l->api->replica);
+    api_answer(l->call, &resp.base);
+}
+
+static void on_cancelled(struct api_call *call, const struct replica_proposed *res) {
+    struct cancel_page *p = call->data;
+
+    ASSERT(res->output->results_count == p->count);
+    p->count = 0;
+    for (size_t i = 0; i < res->output->results_count; i++)
+        if (res->output->results[i].code == FSM_OK) /* otherwise the job had just finished */
+            p->seqs[p->count++] = res->output->results[i].job_seq;
+    respond(p);
+}
+
+/* ---- the page -------------------------------------------------------------------------------- */
+
+static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_job *rec) {
+    struct cancel_page *p = CONTAINER_OF(jobs, struct cancel_page, jobs);
+
+    if (rec->cancel_requested)
+        return 0;
+    if (p->count == PAGE_JOBS_MAX || p->spec_bytes >= PAGE_SPEC_BYTES_MAX) {
+        jobs->base.outcome = LISTING_PAGE_FULL;
+        return 1;
+    }
+    p->seqs[p->count++] = seq;
+    p->spec_bytes += rec->spec.len;
+    return 0;
+}
+
+/* The scan may take many event-loop iterations. Drops the jobs that have left the requested states
+ * or have been cancelled since they were found. */
+static void drop_changed(struct cancel_page *p) {
+    size_t found = p->count;
+
+    p->count = 0;
+    for (size_t i = 0; i < found; i++) {
+        const struct fsm_job *j = find_job(p, p->seqs[i]);
+
+        if (j && !j->cancel_requested && (p->jobs.filter.states >> j->state & 1U))
+            p->seqs[p->count++] = p->seqs[i];
+    }
+}
+
+static void propose(struct cancel_page *p) {
+    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    Chronos__Internal__V1__CancelJobItem items[PAGE_JOBS_MAX], *pointers[PAGE_JOBS_MAX];
+
+    for (size_t i = 0; i < p->count; i++) {
+        chronos__internal__v1__cancel_job_item__init(&items[i]);
+        items[i].job_seq = p->seqs[i];
+        pointers[i] = &items[i];
+    }
+    body.n_items = p->count;
+    body.items = pointers;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_CANCEL_JOB;
+    cmd.cancel_job = &body;
+    api_propose(p->jobs.base.call, &cmd, REPLICA_RETRY_SAFE, on_cancelled);
+}
+
+static void finish_page(struct listing *l) {
+    struct cancel_page *p = CONTAINER_OF(l, struct cancel_page, jobs.base);
+
+    drop_changed(p);
+    if (p->dry_run || p->count == 0)
+        respond(p);
+    else
+        propose(p);
+}
+
+static const struct listing_kind cancel_kind = {.begin = job_listing_begin,
+                                                .scan = job_listing_scan,
+                                                .fail = job_listing_fail,
+                                                .finish = finish_page,
+                                                .free = job_listing_free,
+                                                .clock_every = JOB_LISTING_CLOCK_EVERY};
+
+/* ---- the request ----------------------------------------------------------------------------- */
+
+/* Copies the filters of @req to @list. Returns NULL, or a message if a filter is invalid. */
+static const char *copy_filters(const Chronos__V1__CancelJobsRequest *req,
+                                Chronos__V1__ListJobsRequest *list) {
+    const struct {
+        bool given;
+        char *value, **copy;
+        const char *if_empty;
+    } texts[] = {
+        {req->worker_filter_case != 0, req->worker_id, &list->worker_id, "worker_id: is empty"},
+        {req->queue_filter_case != 0, req->queue, &list->queue, "queue: is empty"},
+        {req->schedule_filter_case != 0, req->schedule, &list->schedule, "schedule: is empty"},
+        {req->command_filter_case != 0, req->command_contains, &list->command_contains,
+         "command_contains: is empty"},
+    };
+    bool any = req->n_states > 0 || req->n_labels > 0 || req->created_after_ms != 0;
+
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        if (!texts[i].given)
+            continue;
+        if (texts[i].value[0] == '\0')
+            return texts[i].if_empty;
+        *texts[i].copy = texts[i].value;
+        any = true;
+    }
+    if (req->created_before_filter_case != 0) {
+        if (req->created_before_ms == 0)
+            return "created_before_ms: is 0";
+        list->created_before_ms = req->created_before_ms;
+        any = true;
+    }
+    for (size_t i = 0; i < req->n_states; i++)
+        if (req->states[i] != PENDING && req->states[i] != RUNNING)
+            return "states: only JOB_STATE_PENDING and JOB_STATE_RUNNING can be cancelled";
+    list->states = req->states;
+    list->n_states = req->n_states;
+    /* protobuf-c gives the entries of all string maps the same layout. */
+    list->labels = (Chronos__V1__ListJobsRequest__LabelsEntry **) (void *) req->labels;
+    list->n_labels = req->n_labels;
+    list->created_after_ms = req->created_after_ms;
+    return any ? NULL : "states: the request has no filter";
+}
+
+void cancel_jobs_on_call(struct api_call *call, void *request) {
+    const Chronos__V1__CancelJobsRequest *req = request;
+    Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
+    Chronos__V1__JobState unfinished[] = {PENDING, RUNNING};
+    const char *invalid = copy_filters(req, &list);
+    struct cancel_page *p;
+
+    if (invalid) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "%s; give at least one filter, and omit the filters that should not apply",
+                 invalid);
+        return;
+    }
+    if (!listing_allowed(call))
+        return;
+    p = calloc(1, sizeof(*p));
+    if (!p) {
+        api_fail_memory(call);
+        return;
+    }
+    if (list.n_states == 0) {
+        list.states = unfinished;
+        list.n_states = ARRAY_LEN(unfinished);
+    }
+    list.page_token = req->page_token;
+    listing_init(&p->jobs.base, &cancel_kind, call);
+    p->jobs.add = add_job;
+    p->dry_run = req->dry_run;
+    job_listing_start(&p->jobs, &list);
+}

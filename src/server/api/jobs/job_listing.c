@@ -1,0 +1,138 @@
+#include "server/api/jobs/job_listing.h"
+
+#include "core/fsm/index/find.h"
+#include "server/api/access/access.h"
+#include "server/api/page_token.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+STATIC_ASSERT(PAGE_TOKEN_TEXT_BYTES <= LISTING_TOKEN_TEXT_BYTES, "a token fits into the answer");
+
+void job_listing_free(struct listing *base) {
+    struct job_listing *l = CONTAINER_OF(base, struct job_listing, base);
+
+    job_filter_done(&l->filter);
+    free(l);
+}
+
+void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_BYTES]) {
+    const struct job_listing *l = CONTAINER_OF(base, const struct job_listing, base);
+
+    if (l->next_seq > 0)
+        page_token_format(&(struct page_token){.ascending = l->filter.ascending,
+                                               .next_seq = l->next_seq,
+                                               .filter_hash = job_filter_hash(&l->filter),
+                                               .first_index = base->index},
+                          ret);
+}
+
+static int on_record(void *arg, uint64_t seq, const struct record_job *rec) {
+    struct job_listing *l = arg;
+    int r;
+
+    switch (job_filter_apply(&l->filter, rec)) {
+    case JOB_FILTER_STOP:
+        return 1;
+    case JOB_FILTER_TAKE:
+        if (!access_sees_job(l->token, rec))
+            break;
+        r = l->add(l, seq, rec);
+        if (r > 0)
+            l->next_seq =
+                seq; /* the first of the next page; only now it is known that there is one */
+        if (r != 0)
+            return r;
+        break;
+    case JOB_FILTER_SKIP:
+        break;
+    }
+    l->next_seq = l->filter.ascending ? seq + 1 : seq - 1;
+    return listing_pause(&l->base);
+}
+
+void job_listing_begin(struct listing *base) {
+    struct job_listing *l = CONTAINER_OF(base, struct job_listing, base);
+    struct api *a = base->api;
+    struct fsm *f = replica_fsm(a->replica);
+    uint64_t at;
+
+    if (base->index != 0)
+        return;
+    base->index = replica_applied(a->replica);
+    l->next_seq = l->filter.ascending ? 1 : fsm_next_seq(f);
+    /* What cannot be read here is read again, and told, by the scan. */
+    if (l->filter.ascending && l->filter.created_after_ms > 0 &&
+        fsm_first_created(f, l->filter.created_after_ms, &at) == 0)
+        l->next_seq = at;
+    if (!l->filter.ascending && l->filter.created_before_ms < INT64_MAX &&
+        fsm_first_created(f, l->filter.created_before_ms, &at) == 0)
+        l->next_seq = at;
+}
+
+int job_listing_scan(struct listing *base) {
+    struct job_listing *l = CONTAINER_OF(base, struct job_listing, base);
+    struct api *a = base->api;
+    uint64_t at = l->next_seq;
+    struct fsm_query q;
+    int r;
+
+    if (at == 0)
+        return 0;
+    l->token = access_token(base->call);
+    job_filter_query(&l->filter, &q);
+    r = fsm_find_jobs(replica_fsm(a->replica), &q, &at, l->filter.ascending, &a->scratch, on_record,
+                      l);
+    if (r == FSM_FIND_MORE) {
+        l->next_seq = at;
+        base->outcome = LISTING_MORE;
+    }
+    return MIN(r, 0);
+}
+
+void job_listing_fail(struct listing *base, int r) {
+    if (r == -ENOSPC || r == -EDQUOT) /* what is not in the store yet is not in order */
+        api_fail_because(base->call, RPC_UNAVAILABLE, RPC_REASON_DISK_FULL,
+                         "this node cannot list jobs while its disk is full; ask another node");
+    else
+        api_fail_read(base->call, "a job", r);
+}
+
+/* Returns 0, 1 with a message for INVALID_ARGUMENT, or -ENOMEM. */
+static int take_request(struct job_listing *l, const Chronos__V1__ListJobsRequest *req,
+                        struct errtext *reterr) {
+    struct page_token token;
+    int r = job_filter_init(&l->filter, req, reterr);
+
+    if (r != 0)
+        return r;
+    if (req->page_token[0] == '\0')
+        return 0;
+    if (page_token_parse(req->page_token, &token) != 0) {
+        errtext_set(reterr, "page_token: is not the next_page_token of an earlier answer");
+        return 1;
+    }
+    if (token.filter_hash != job_filter_hash(&l->filter) ||
+        token.ascending != l->filter.ascending) {
+        errtext_set(reterr, "page_token: belongs to a request with other filters or order");
+        return 1;
+    }
+    l->next_seq = token.next_seq;
+    l->base.index = MAX(token.first_index, 1UL);
+    return 0;
+}
+
+void job_listing_start(struct job_listing *l, const Chronos__V1__ListJobsRequest *req) {
+    struct errtext e;
+    int r = take_request(l, req, &e);
+
+    if (r == 0) {
+        listing_start(&l->base, req->consistency);
+        return;
+    }
+    if (r > 0)
+        api_fail(l->base.call, RPC_INVALID_ARGUMENT, "%s", e.s);
+    else
+        api_fail_memory(l->base.call);
+    listing_free(&l->base);
+}
