@@ -23,7 +23,7 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     if ((common->local || common->utc) &&
         setenv(TEXT_TIMES_VARIABLE, common->local ? "local" : "utc", 1) < 0)
         return cli_fail_errno(-errno);
-    if (!address || !address[0]) {
+    if (!address) {
         address = getenv("CHRONOS_ADDRESS");
         from = "CHRONOS_ADDRESS";
     }

@@ -18,7 +18,9 @@ static const char *flag_name(const struct schedule_field *f, bool in_schedule) {
 static enum arg_kind kind_of(const struct schedule_field *f) {
     if (f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS || f->kind == SCHEDULE_MAP)
         return ARG_LIST;
-    return f->kind == SCHEDULE_BOOL ? ARG_SWITCH : ARG_STRING;
+    if (f->kind == SCHEDULE_BOOL)
+        return ARG_SWITCH;
+    return f->flag.value_name && strcmp(f->flag.value_name, "TEXT") == 0 ? ARG_TEXT : ARG_STRING;
 }
 
 /* Option @i of those that the table's fields have; @offset of the table's values. */

@@ -64,7 +64,7 @@ static const struct arg_command *server_command(struct arg_command *out) {
 static bool describe(const struct arg_command *root, int argc, char **argv, int *ret_code) {
     const char *const *words = (const char *const *) (uintptr_t) argv + 4;
 
-    if (strcmp(argv[1], "manual") == 0 && argc == 3 && argv[2][0] != '-') {
+    if (strcmp(argv[1], "manual") == 0 && argc == 3 && argv[2][0] && argv[2][0] != '-') {
         *ret_code = manual_write(root, argv[2]);
         return true;
     }

@@ -98,6 +98,45 @@ static int count_start(struct worker *w) {
     return 0;
 }
 
+static bool has_entries(int parent_fd, const char *name) {
+    int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *d = fd < 0 ? NULL : fdopendir(fd);
+    const struct dirent *e;
+    bool found = false;
+
+    if (!d) {
+        if (fd >= 0)
+            (void) close(fd);
+        return false;
+    }
+    while (!found && (e = readdir(d)) != NULL)
+        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
+                strcmp(e->d_name, "lost+found") != 0;
+    (void) closedir(d);
+    return found;
+}
+
+/* The worker deletes files in these subdirectories. If no worker has used the data directory yet,
+ * as with "--data-dir ." in a home directory, such files belong to the user.
+ * Returns 0 or ERR_CONFIG. */
+static int check_no_foreign_files(const struct worker *w, struct errtext *reterr) {
+    static const char *const cleaned[] = {"work", "output", "trash", "keepers"};
+
+    if (faccessat(w->data_fd, "lock", F_OK, 0) == 0 ||
+        faccessat(w->data_fd, "journal", F_OK, 0) == 0)
+        return 0;
+    for (size_t i = 0; i < ARRAY_LEN(cleaned); i++) {
+        if (has_entries(w->data_fd, cleaned[i])) {
+            errtext_set(reterr,
+                        "data directory %s: %s/ contains files that no worker created, and the "
+                        "worker would delete them; choose an empty directory",
+                        w->o.data_dir, cleaned[i]);
+            return ERR_CONFIG;
+        }
+    }
+    return 0;
+}
+
 int worker_open_directory(struct worker *w, struct errtext *reterr) {
     char path[PATH_MAX];
     struct stat st = {0};
@@ -117,6 +156,9 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
         errtext_set(reterr, "data directory %s: %s", w->o.data_dir, err_name(r));
         return r;
     }
+    r = check_no_foreign_files(w, reterr);
+    if (r < 0)
+        return r;
     (void) stpcpy(w->work_path + strlen(w->work_path), "/work");
     (void) snprintf(w->instance, sizeof(w->instance), "%" PRIx64 "-%" PRIx64, (uint64_t) st.st_dev,
                     (uint64_t) st.st_ino);

@@ -72,6 +72,7 @@ static void check_values(const struct arg_command *c, const char *values) {
             break;
         case ARG_SWITCH:
         case ARG_STRING:
+        case ARG_TEXT:
         case ARG_LIST:
             break;
         }

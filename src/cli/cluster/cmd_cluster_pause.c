@@ -50,7 +50,7 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option pause_options[] = {
-    {"reason", 0, ARG_STRING, "TEXT", "shown by \"cluster status\" and \"why\"", "", NULL,
+    {"reason", 0, ARG_TEXT, "TEXT", "shown by \"cluster status\" and \"why\"", "", NULL,
      offsetof(struct pause_values, reason), 0, 0},
     CLI_COMMON_OPTIONS,
 };

@@ -117,7 +117,7 @@ static int run_login(void *values, char **rest, size_t rest_count) {
 
     if (rest_count > 0)
         v->common.address = rest[0];
-    if (!v->common.address || !v->common.address[0])
+    if (!v->common.address)
         v->common.address = getenv("CHRONOS_ADDRESS");
     if (!v->common.address || !v->common.address[0])
         v->common.address = login_local(&here);

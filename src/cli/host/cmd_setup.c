@@ -278,7 +278,7 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct setup_values, field)
 /* clang-format off */
 #define COMMON_OPTIONS                                                                             \
-    {"users", 0, ARG_STRING, "NAME[,NAME...]",                                                     \
+    {"users", 0, ARG_TEXT, "NAME[,NAME...]",                                                     \
      "users that jobs may ask to run as (\"*\": all but root; default: none)", "", NULL,           \
      AT(users), 0, 0},                                                                             \
     {"replace", 0, ARG_FLAG, NULL, "write the files anew, and keep the old as FILE.old", NULL,     \

@@ -178,5 +178,6 @@ const struct arg_command cmd_job_submit = {
     .values_bytes = sizeof(struct submit_values),
     .rest_max = SIZE_MAX,
     .rest_after_first = true,
+    .rest_has_command = true,
     .run = run,
 };

@@ -358,7 +358,7 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 static const struct arg_option pause_options[] = {
     {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
      NULL, offsetof(struct pause_values, until), 0, 0},
-    {"reason", 0, ARG_STRING, "TEXT", "shown to others", "", NULL,
+    {"reason", 0, ARG_TEXT, "TEXT", "shown to others", "", NULL,
      offsetof(struct pause_values, reason), 0, 0},
     CLI_COMMON_OPTIONS,
 };

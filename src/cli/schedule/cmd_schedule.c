@@ -206,7 +206,7 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 static const struct arg_option pause_options[] = {
     {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
      NULL, PAUSE_AT(until), 0, 0},
-    {"reason", 0, ARG_STRING, "TEXT", "shown to others", NULL, NULL, PAUSE_AT(reason), 0, 0},
+    {"reason", 0, ARG_TEXT, "TEXT", "shown to others", NULL, NULL, PAUSE_AT(reason), 0, 0},
     {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
      PAUSE_AT(labels), 0, 0},
     {"all", 0, ARG_FLAG, NULL, "all schedules of the cluster (the global pause)", NULL, NULL,
@@ -359,6 +359,7 @@ const struct arg_command cmd_schedule_trigger = {
     .rest_min = 1,
     .rest_max = 1,
     .rest_dashed_max = TRIGGER_ARGS_MAX,
+    .rest_has_command = true,
     .run = run_trigger,
 };
 

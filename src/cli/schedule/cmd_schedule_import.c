@@ -28,13 +28,14 @@
 struct import_values {
     struct cli_common common;
     const char *time_zone, *prefix, *host, *worker, *user_column;
-    bool without_users, dry_run, yaml, paused, anywhere;
+    bool without_users, dry_run, yaml, paused, anywhere, allow_empty;
 };
 
 struct import {
     const struct import_values *v;
     const char *host;
     struct crontab_files files;
+    struct crontab_files empty; /* the blank files and the directories without a crontab */
     struct arena arena;
     struct schedule_list list,
         earlier;        /* the same entries, the latter with earlier releases' names */
@@ -108,6 +109,7 @@ static int read_all(struct import *m) {
     struct errtext why = {""};
     int r = 0, worst = 0;
 
+    m->empty = crontab_files_empty_directories(&m->files, &m->arena);
     for (size_t i = 0; i < m->files.count; i++) {
         _cleanup_(freep) char *text = NULL;
         size_t len = 0;
@@ -115,6 +117,8 @@ static int read_all(struct import *m) {
         r = schedule_read_file(m->files.items[i].path, CRONTAB_BYTES_MAX, &text, &len);
         if (r == 0)
             r = read_text(m, &m->files.items[i], text, len);
+        if (r == 0 && strspn(text, " \t\r\n") == len)
+            m->empty.items[m->empty.count++] = m->files.items[i];
         worst = worst == 0 ? r : worst;
     }
     if (worst == 0 && schedule_list_check_names(&m->list, &m->arena, &why) != 0)
@@ -270,10 +274,36 @@ static int check_entries(struct import *m) {
     return schedule_carry_out(&o, &bare, &m->arena);
 }
 
+static int reject_if_emptied(void *arg, const Chronos__V1__Schedule *stored) {
+    const struct import *m = arg;
+    const char *file = label_of(stored->spec, CRONTAB_FILE_LABEL);
+    _cleanup_(freep) char *shown = NULL;
+
+    if (!crontab_files_have(&m->empty, file))
+        return 0;
+    shown = text_line(file);
+    return cli_usage(
+        "import: the input for \"%s\" is empty, which would delete %s and every other schedule "
+        "imported from there. Nothing was changed. If that is intended, add --allow-empty",
+        shown, stored->spec->name);
+}
+
+/* Rejects empty input that would delete schedules. Such input is usually the result of a failed
+ * command, as in `ssh host crontab -l | chronos schedule import -`. */
+static int check_empty_input(struct import *m, const struct arg_list *host_label) {
+    const struct schedule_filter f = {.labels = host_label};
+
+    if (m->v->allow_empty || m->empty.count + m->empty.directories_count == 0)
+        return 0;
+    return schedule_each(m->client, &f, reject_if_emptied, m);
+}
+
 /* What the definitions need from the cluster: names, a worker, and who is told. */
-static int complete(struct import *m) {
+static int complete(struct import *m, const struct arg_list *host_label) {
     int r = cli_connect(&m->v->common, &m->client);
 
+    if (r == 0)
+        r = check_empty_input(m, host_label);
     bytesmap_init(&m->taken);
     for (size_t i = 0; r == 0 && i < m->list.count; i++)
         r = claim(m, i);
@@ -353,7 +383,7 @@ static int carry_out(struct import *m) {
                                             .labels = &labels,
                                             .may_prune = may_prune,
                                             .arg = m};
-    int r = complete(m);
+    int r = complete(m, &labels);
 
     if (r != 0)
         return r;
@@ -370,11 +400,9 @@ static int run_import(void *values, char **rest, size_t rest_count) {
     char own[HOST_BYTES] = "";
     int r;
 
-    if (m.v->host && !m.v->host[0])
-        return cli_usage("--host: the name of the machine whose crontabs these are");
     if (!m.v->host && (gethostname(own, sizeof(own) - 1) < 0 || !own[0]))
         return cli_usage("this machine has no name; say --host NAME");
-    if (m.v->worker && (m.v->anywhere || !m.v->worker[0]))
+    if (m.v->worker && m.v->anywhere)
         return cli_usage("give either --worker with a worker's id, or --anywhere");
     m.worker = m.v->worker;
     m.host = m.v->host ? m.v->host : own;
@@ -409,6 +437,8 @@ static const struct arg_option import_options[] = {
     {"without-users", 0, ARG_FLAG, NULL, "run all as the workers do; the user is only a label",
      NULL, NULL, AT(without_users), 0, 0},
     {"prefix", 0, ARG_STRING, "TEXT", "begin the names with this", NULL, NULL, AT(prefix), 0, 0},
+    {"allow-empty", 0, ARG_FLAG, NULL, "let an empty file or directory delete its schedules", NULL,
+     NULL, AT(allow_empty), 0, 0},
     {"dry-run", 0, ARG_FLAG, NULL, "show the plan and change nothing", NULL, NULL, AT(dry_run), 0,
      0},
     {"yaml", 0, ARG_FLAG, NULL, "print YAML for apply instead; needs no cluster", NULL, NULL,

@@ -173,7 +173,7 @@ static const struct arg_option list_options[] = {
     {"label", 'l', ARG_LIST, "KEY=VALUE", "with this label", NULL, NULL, AT(labels), 0, 0},
     {"state", 's', ARG_CHOICE, NULL, "only schedules in this state", "any", state_names, AT(state),
      0, 0},
-    {"prefix", 0, ARG_STRING, "TEXT", "only schedules whose name begins with this", NULL, NULL,
+    {"prefix", 0, ARG_TEXT, "TEXT", "only schedules whose name begins with this", NULL, NULL,
      AT(prefix), 0, 0},
     {"next-before", 0, ARG_STRING, "TIME",
      "only schedules that run before: 2h (from now), 2026-07-01T12:00:00Z", NULL, NULL,

@@ -5,6 +5,7 @@
 #include "cli/schedule/cli_schedule.h"
 #include "cli/field_options.h"
 #include "cli/must.h"
+#include "lib/domain/masked.h"
 
 struct put_values {
     struct field_options fields;
@@ -141,6 +142,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     const Chronos__V1__ScheduleSpec *before;
+    struct errtext why;
     uint64_t version = 0;
     int r = cli_connect(&p->v->fields.common, &c);
 
@@ -152,6 +154,8 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     r = change(p, rest + 1, rest_count - 1);
     if (r != 0)
         return r;
+    if (masked_restore(p->spec->job, before->job, &why) != 0) /* older nodes do not check */
+        return cli_usage("%s: job.%s", rest[0], why.s);
     if (p->v->version > 0)
         version = p->v->version;
     if (schedule_try_update(c, p->spec, version, &res, &e) != 0)
@@ -214,6 +218,7 @@ const struct arg_command cmd_schedule_create = {
     .values_bytes = sizeof(struct put_values),
     .rest_min = 1,
     .rest_max = SIZE_MAX,
+    .rest_has_command = true,
     .run = run_create,
 };
 
@@ -234,5 +239,6 @@ const struct arg_command cmd_schedule_update = {
     .values_bytes = sizeof(struct put_values),
     .rest_min = 1,
     .rest_max = SIZE_MAX,
+    .rest_has_command = true,
     .run = run_update,
 };

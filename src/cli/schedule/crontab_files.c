@@ -92,13 +92,17 @@ static const char *own_crontab(struct arena *arena) {
     return pw ? must_have(arena_printf(arena, "crontab of %s", pw->pw_name)) : "standard input";
 }
 
+static struct crontab_files files_new(size_t directories_max, struct arena *arena) {
+    return (struct crontab_files){
+        .items = must_have(arena_zalloc(arena, FILES_MAX * sizeof(struct crontab_file))),
+        .directories = must_have(arena_zalloc(arena, (directories_max + 1) * sizeof(char *)))};
+}
+
 int crontab_files_find(char *const *paths, size_t count, struct arena *arena,
                        struct crontab_files *ret) {
     int rc = 0;
 
-    *ret = (struct crontab_files){
-        .items = must_have(arena_zalloc(arena, FILES_MAX * sizeof(*ret->items))),
-        .directories = must_have(arena_zalloc(arena, (count + 1) * sizeof(*ret->directories)))};
+    *ret = files_new(count, arena);
     for (size_t i = 0; rc == 0 && i < count; i++) {
         char full[PATH_MAX];
         struct stat st;
@@ -115,17 +119,35 @@ int crontab_files_find(char *const *paths, size_t count, struct arena *arena,
     return rc;
 }
 
+static bool is_in_directory(const char *identity, const char *directory) {
+    size_t len = strlen(directory);
+
+    return strncmp(identity, directory, len) == 0 && !strchr(identity + len, '/');
+}
+
 bool crontab_files_have(const struct crontab_files *files, const char *identity) {
     for (size_t i = 0; i < files->count; i++)
         if (strcmp(files->items[i].identity, identity) == 0)
             return true;
-    for (size_t i = 0; i < files->directories_count; i++) {
-        size_t len = strlen(files->directories[i]);
-
-        if (strncmp(identity, files->directories[i], len) == 0 && !strchr(identity + len, '/'))
+    for (size_t i = 0; i < files->directories_count; i++)
+        if (is_in_directory(identity, files->directories[i]))
             return true;
-    }
     return false;
+}
+
+struct crontab_files crontab_files_empty_directories(const struct crontab_files *files,
+                                                     struct arena *arena) {
+    struct crontab_files empty = files_new(files->directories_count, arena);
+
+    for (size_t i = 0; i < files->directories_count; i++) {
+        bool has_file = false;
+
+        for (size_t k = 0; k < files->count && !has_file; k++)
+            has_file = is_in_directory(files->items[k].identity, files->directories[i]);
+        if (!has_file)
+            empty.directories[empty.directories_count++] = files->directories[i];
+    }
+    return empty;
 }
 
 /* ---- the user column ------------------------------------------------------------------------- */

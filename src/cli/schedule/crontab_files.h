@@ -33,3 +33,8 @@ int crontab_files_column(const struct crontab_file *f, const char *text, const c
 
 /* Whether @identity is one of these files, or was one in their directories. */
 bool crontab_files_have(const struct crontab_files *files, const char *identity);
+
+/* Returns the directories of @files that contain no crontab. The result has no files, but it has
+ * the capacity for all files of @files. */
+struct crontab_files crontab_files_empty_directories(const struct crontab_files *files,
+                                                     struct arena *arena);

@@ -259,6 +259,7 @@ const struct arg_command config_server_command = {
     .options = config_options,
     .options_count = ARRAY_LEN(config_options),
     .values_bytes = sizeof(struct config),
+    .empty_resets = true, /* --notify.heartbeat= turns off a setting of the file */
 };
 
 void config_init(struct config *c) {
@@ -474,6 +475,7 @@ static void print_value(const struct config *c, const struct arg_option *o, FILE
         fputs(*(const bool *) field ? "true" : "false", out);
         break;
     case ARG_STRING:
+    case ARG_TEXT:
         memcpy(&s, field, sizeof(s));
         print_quoted(s ? s : "", out);
         break;

@@ -124,6 +124,7 @@ int args_set(const struct arg_option *opt, const char *text, void *values, struc
     case ARG_SWITCH:
         return set_flag(opt, text, values, reterr);
     case ARG_STRING:
+    case ARG_TEXT:
         memcpy(field_of(opt, values), &text, sizeof(text));
         return 0;
     case ARG_UINT:
@@ -270,8 +271,14 @@ bool args_is_path(const struct arg_option *opt) {
 
 static int parse_value(struct parse *p, const struct arg_option *opt, const char *text) {
     struct errtext why;
-    int r = args_set(opt, text, p->values, &why);
+    int r;
 
+    if (text[0] == '\0' && opt->kind != ARG_TEXT && !p->cmd->empty_resets) {
+        errtext_set(p->reterr, "--%s: the value is empty; give a value or omit the option",
+                    opt->name);
+        return PARSE_REFUSED;
+    }
+    r = args_set(opt, text, p->values, &why);
     if (r == 0 && text[0] == '~' && args_is_path(opt)) { /* a shell leaves --dir=~/x as it is */
         errtext_set(&why, "~ means no home here; write the whole path");
         r = 1;
@@ -363,6 +370,12 @@ static int check_rest(const struct parse *p) {
         (p->cmd->rest_dashed_max > 0 && p->plain_count > p->cmd->rest_max)) {
         errtext_set(p->reterr, "unexpected argument \"%.64s\"", p->rest[p->cmd->rest_max]);
         return PARSE_REFUSED;
+    }
+    for (size_t i = 0; i < p->rest_count; i++) {
+        if (p->rest[i][0] == '\0' && (i == 0 || !p->cmd->rest_has_command)) {
+            errtext_set(p->reterr, "argument %zu is empty; expected %s", i + 1, positional);
+            return PARSE_REFUSED;
+        }
     }
     return PARSE_OK;
 }

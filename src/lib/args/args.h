@@ -6,7 +6,8 @@
  * from a flag.
  * What it is not: it knows no command of Chronos.
  * Invariants: strings that land in values structures are borrowed from argv (or from whoever called
- * args_set) and must outlive them.
+ * args_set) and must outlive them. An empty option value or argument usually comes from an unset
+ * shell variable, so args_parse rejects it unless the table allows it.
  * Thread: any; no state. */
 #pragma once
 
@@ -19,6 +20,7 @@ enum arg_kind {
     ARG_FLAG,     /* bool; given alone or as =true / =false */
     ARG_SWITCH,   /* the same as const char *: "true", "false", or NULL when it was not given */
     ARG_STRING,   /* const char * */
+    ARG_TEXT,     /* const char *; the only kind whose value may be empty */
     ARG_UINT,     /* uint64_t, within [min, max] */
     ARG_DURATION, /* uint64_t milliseconds, within [min, max] */
     ARG_SIZE,     /* uint64_t bytes, within [min, max] */
@@ -67,6 +69,8 @@ struct arg_command {
     size_t rest_max;
     size_t rest_dashed_max; /* more positionals, only behind "--" */
     bool rest_after_first;  /* the first positional ends the options, as in `job submit echo -n` */
+    bool rest_has_command;  /* positionals after the first may be empty: a job's arguments */
+    bool empty_resets;      /* every option accepts an empty value; the command validates it */
     int usage_code;         /* what a wrong command line ends with; 0 = EXIT_CODE_USAGE */
     /* The beginning of a long option will do when no other begins so: it was released like that. */
     bool abbreviates;

@@ -111,7 +111,7 @@ def test_preview_forms(c):
 def test_bad_input(c):
     cases = [
         ("61 * * * *", "UTC", "column 1"), ("0 0 31 2 *", "UTC", "no date"),
-        ("* * * *", "UTC", "column"), ("* * * * xyz", "UTC", "column 9"), ("", "UTC", "column"),
+        ("* * * *", "UTC", "column"), ("* * * * xyz", "UTC", "column 9"), (" ", "UTC", "column"),
         ("@sometimes", "UTC", "@"), ("* * * * *", "Mars/Base", "Mars/Base"),
         ("* * * * *", "../../etc/passwd", "time zone"), ("* * * * *", "/etc/passwd", "time zone"),
         ("@every 0s", "UTC", "at least 1s"), ("*/0 * * * *", "UTC", "column"),
@@ -489,7 +489,7 @@ def test_crontab(c, world):
     c.check("import: bad lines refuse the file, all at once", code == 2 and "crontab:2:" in err and
             "crontab:3:" in err and not out, (code, err))
     tab.write_text("", encoding="utf-8")
-    code, out, err = world.cli("schedule", "import", str(tab))
+    code, out, err = world.cli("schedule", "import", str(tab), "--allow-empty")
     c.check("import: an empty file has no schedules any more", code == 0 and "4 to delete" in out,
             (out, err))
 
@@ -541,7 +541,7 @@ def test_crontabs_of_hosts(c, world):
     c.check("a user or a program: somebody has to say it", code == 2 and "tab:1: " in err and
             "--user-column=false" in err, err)
     for host in "ab":
-        imported("", host)
+        imported("", host, "--allow-empty")
 
 
 def test_move_in(c, world):
@@ -572,7 +572,7 @@ def test_move_in(c, world):
     imported(tab, "--host", "node2", "--worker", "node3")
     c.check("a chosen worker stays", "2 unchanged" in imported(tab, "--host", "node2")[1] and
             get(world, "where")["spec"]["job"]["host"] == "node3")
-    imported(b"", "--host", "node2")
+    imported(b"", "--host", "node2", "--allow-empty")
 
 
 KEPT = """schedules:

@@ -144,7 +144,6 @@ static void test_refusals(void **state) {
         {"x", "--shell=ls", "ls"},
         {"x", "--env", "A"},
         {"x", "--memory=much"},
-        {"x", "--user="},
     };
 
     (void) state;

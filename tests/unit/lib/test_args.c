@@ -124,6 +124,44 @@ static void test_kinds(void **state) {
     release(&p);
 }
 
+/* Goal: an empty value or argument is rejected in every spelling, unless the table allows it. */
+static void test_empty(void **state) {
+    static const struct arg_option text = {"name", 0,    ARG_TEXT, "TEXT", "name",
+                                           NULL,   NULL, AT(name), 0,      0};
+    struct arg_command with_text = leaf, with_command = leaf, resetting = leaf;
+    const struct {
+        const struct arg_command *cmd;
+        const char *words[2];
+        const char *error; /* NULL: the line is accepted */
+    } cases[] = {
+        {&leaf, {"--name", ""}, "--name: the value is empty"},
+        {&leaf, {"--name=", "x"}, "--name: the value is empty"},
+        {&leaf, {"-n=", "x"}, "--name: the value is empty"},
+        {&leaf, {"-e", ""}, "--env: the value is empty"},
+        {&leaf, {"x", ""}, "argument 2 is empty"},
+        {&leaf, {"--", ""}, "argument 1 is empty"},
+        {&with_command, {"", "x"}, "argument 1 is empty"},
+        {&with_command, {"x", ""}, NULL},
+        {&with_text, {"--name", ""}, NULL},
+        {&resetting, {"--name", ""}, NULL},
+    };
+
+    (void) state;
+    with_text.options = &text;
+    with_text.options_count = 1;
+    with_command.rest_has_command = true;
+    resetting.empty_resets = true;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const char *const *words = cases[i].words;
+        struct parsed p;
+
+        parse(cases[i].cmd, LINE((char *) (uintptr_t) words[0], (char *) (uintptr_t) words[1]), &p);
+        assert_int_equal(p.r, cases[i].error ? 2 : 0);
+        assert_true(!cases[i].error || strstr(p.why.s, cases[i].error));
+        release(&p);
+    }
+}
+
 /* Goal: refusals name the option and what would be right. Method: a table of line and text. */
 static void test_refusals(void **state) {
     static const struct {
@@ -336,11 +374,11 @@ static void test_complete(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_kinds),      cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_beginnings), cmocka_unit_test(test_positionals),
-        cmocka_unit_test(test_dispatch),   cmocka_unit_test(test_suggest),
-        cmocka_unit_test(test_help),       cmocka_unit_test(test_man),
-        cmocka_unit_test(test_complete),
+        cmocka_unit_test(test_kinds),       cmocka_unit_test(test_refusals),
+        cmocka_unit_test(test_empty),       cmocka_unit_test(test_beginnings),
+        cmocka_unit_test(test_positionals), cmocka_unit_test(test_dispatch),
+        cmocka_unit_test(test_suggest),     cmocka_unit_test(test_help),
+        cmocka_unit_test(test_man),         cmocka_unit_test(test_complete),
     };
 
     return cmocka_run_group_tests_name("args", tests, NULL, NULL);

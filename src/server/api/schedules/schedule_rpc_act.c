@@ -2,9 +2,12 @@
  * Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/codec/wire.h"
+
 #include <string.h>
 
 #define REASON_BYTES_MAX 255
+#define FIELD_NAME 1 /* of PauseScheduleRequest and ResumeScheduleRequest */
 
 /* ---- delete ---------------------------------------------------------------------------------- */
 
@@ -55,11 +58,30 @@ static void propose_pause(struct api_call *call, Chronos__Internal__V1__PauseSch
     api_propose(call, &cmd, 0, on_paused);
 }
 
+/* Checks the name of a pause or resume. A request without a name applies to all schedules. JSON
+ * and URLs distinguish an empty name from a missing one, so over HTTP an empty name is an error.
+ * Protobuf does not make that distinction. Returns 0, or 1 if the call was failed. */
+static int check_target(struct api_call *call, const char *name) {
+    struct wire_reader fields = wire_reader_of(call->request);
+    struct wire_field field;
+
+    if (name[0] != '\0')
+        return schedule_rpc_name(call, name);
+    while (call->web && wire_next(&fields, &field) == 0) {
+        if (field.number == FIELD_NAME) {
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "name: is empty; name a schedule, or omit the field to select all schedules");
+            return 1;
+        }
+    }
+    return 0;
+}
+
 void schedule_rpc_on_pause(struct api_call *call, void *request) {
     const Chronos__V1__PauseScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
 
-    if (req->name[0] != '\0' && schedule_rpc_name(call, req->name) != 0)
+    if (check_target(call, req->name) != 0)
         return;
     if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
         api_fail(call, RPC_INVALID_ARGUMENT,
@@ -82,7 +104,7 @@ void schedule_rpc_on_resume(struct api_call *call, void *request) {
     const Chronos__V1__ResumeScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
 
-    if (req->name[0] != '\0' && schedule_rpc_name(call, req->name) != 0)
+    if (check_target(call, req->name) != 0)
         return;
     body.name = req->name;
     propose_pause(call, &body);
