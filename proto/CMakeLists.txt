@@ -37,6 +37,22 @@ add_custom_command(OUTPUT ${comments}.c ${comments}.h
   DEPENDS ${comments}.pb ${CMAKE_SOURCE_DIR}/cmake/embed.cmake)
 list(APPEND sources ${comments}.c ${comments}.h)
 
+# C tables that are derived from the schemas (tools/generate). The generators need the system's Python,
+# for which the protobuf module is installed.
+find_program(SYSTEM_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)
+find_program(SYSTEM_PYTHON python3 REQUIRED)
+file(GLOB generators CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/generate/*.py)
+set(schema ${CMAKE_CURRENT_BINARY_DIR}/schema.pb)
+add_custom_command(OUTPUT ${schema}
+  COMMAND ${PROTOC} --include_imports --include_source_info --descriptor_set_out=${schema} -I ${CMAKE_CURRENT_SOURCE_DIR} ${protos}
+  DEPENDS ${protos} WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+set(generated ${CMAKE_CURRENT_BINARY_DIR}/chronos/generated)
+set(records ${generated}/field_numbers.h ${generated}/records.h ${generated}/record_shapes.h)
+add_custom_command(OUTPUT ${records}
+  COMMAND ${SYSTEM_PYTHON} -B ${CMAKE_SOURCE_DIR}/tools/generate/records.py ${schema} ${generated}
+  DEPENDS ${schema} ${generators})
+list(APPEND sources ${records})
+
 add_library(chronos_proto STATIC ${sources})
 target_include_directories(chronos_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(chronos_proto PUBLIC PkgConfig::PROTOBUF_C PRIVATE chronos_options)

@@ -31,7 +31,7 @@ import mutants
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 COPIED = ("src", "proto", "cmake", "docs", "tests", "CMakeLists.txt", "CMakePresets.json")
-LINKED = ("web",)  # the build needs it, no mutant changes it, and its packages are large
+LINKED = ("web", "tools")  # the build needs them, and no mutant changes them
 SLICES = (200, 800, 1000, 2000)  # seeds of one process; the last again and again
 SLICE_S = 100  # of an unchanged tree a few; after that it is asked whether it still lives
 OTHERS_MAX = 20  # failures by other rules than the bug's own, until its own is given up

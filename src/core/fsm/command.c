@@ -9,15 +9,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#define FIELD_VERSION 1
-#define FIELD_CALLER 90
-#define FIELD_NOW_MS 100
 #define FIELD_ITEMS 1
 #define STAMP_PLACEHOLDER UINT64_MAX /* proto3 would leave out a zero */
 
 /* Field 100, wire type fixed64, as a varint. */
 static const uint8_t stamp_tag[] = {0xa1, 0x06};
-STATIC_ASSERT(((FIELD_NOW_MS << 3) | 1) == (0x21 | (0x06 << 7)), "the tag's two bytes");
+STATIC_ASSERT(((FIELD_LOG_COMMAND_NOW_MS << 3) | 1) == (0x21 | (0x06 << 7)), "the tag's two bytes");
 STATIC_ASSERT(sizeof(stamp_tag) + 8 == COMMAND_STAMP_BYTES, "tag and value");
 
 int command_encode(const Chronos__Internal__V1__LogCommand *cmd, struct bytes **ret) {
@@ -85,14 +82,14 @@ int command_items_next(struct command_items *it, struct slice *ret) {
 
 /* Numbers that are kept for later commands are none. */
 static bool is_body(uint32_t number) {
-    return number > FIELD_VERSION && number <= COMMAND_BODY_MAX &&
+    return number > FIELD_LOG_COMMAND_VERSION && number <= COMMAND_BODY_MAX &&
            command_level_of((Chronos__Internal__V1__LogCommand__BodyCase) number) != UINT32_MAX;
 }
 
 /* One field of the outer message. */
 static int take_field(struct command_view *v, const struct wire_field *f, uint64_t *version,
                       size_t at, struct errtext *reterr) {
-    if (f->number == FIELD_VERSION && f->type == WIRE_VARINT) {
+    if (f->number == FIELD_LOG_COMMAND_VERSION && f->type == WIRE_VARINT) {
         *version = f->value;
         if (f->value == FSM_COMMAND_VERSION)
             return 0;
@@ -100,12 +97,12 @@ static int take_field(struct command_view *v, const struct wire_field *f, uint64
                     f->value, at, FSM_COMMAND_VERSION);
         return ERR_VERSION;
     }
-    if (f->number == FIELD_NOW_MS && f->type == WIRE_FIXED64) {
+    if (f->number == FIELD_LOG_COMMAND_NOW_MS && f->type == WIRE_FIXED64) {
         /* The largest value is the placeholder of a command that the leader has not stamped. */
         v->now_ms = f->value <= INT64_MAX ? (int64_t) f->value : -1;
         return 0;
     }
-    if (f->number == FIELD_CALLER && f->type == WIRE_LEN) {
+    if (f->number == FIELD_LOG_COMMAND_CALLER && f->type == WIRE_LEN) {
         v->caller = f->bytes;
         return 0;
     }
@@ -118,8 +115,8 @@ static int take_field(struct command_view *v, const struct wire_field *f, uint64
         v->body = f->bytes;
         return 0;
     }
-    if (f->number == FIELD_VERSION || is_body(f->number) || f->number == FIELD_CALLER ||
-        f->number == FIELD_NOW_MS) {
+    if (f->number == FIELD_LOG_COMMAND_VERSION || is_body(f->number) ||
+        f->number == FIELD_LOG_COMMAND_CALLER || f->number == FIELD_LOG_COMMAND_NOW_MS) {
         errtext_set(reterr, "command field %" PRIu32 " at byte %zu has the wrong wire type",
                     f->number, at);
         return ERR_PROTO;
@@ -176,7 +173,7 @@ int command_parse(struct slice command, struct command_view *ret, struct errtext
     v.stamp_is_last = command.len >= COMMAND_STAMP_BYTES &&
                       memcmp(command.data + command.len - COMMAND_STAMP_BYTES, stamp_tag,
                              sizeof(stamp_tag)) == 0 &&
-                      f.number == FIELD_NOW_MS;
+                      f.number == FIELD_LOG_COMMAND_NOW_MS;
     r = count_items(&v, reterr);
     if (r < 0)
         return r;

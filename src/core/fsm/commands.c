@@ -194,7 +194,8 @@ static int check_held(const union record_item *o, struct slice item, struct comm
     (void) o;
     while ((res = wire_next(&r, &f)) == 0) {
         c->offset = wire_offset(&r);
-        if ((f.number == ITEM_REGISTER_HELD || f.number == ITEM_REGISTER_GONE) &&
+        if ((f.number == FIELD_REGISTER_WORKER_ITEM_HELD ||
+             f.number == FIELD_REGISTER_WORKER_ITEM_GONE) &&
             record_decode(&record_shape_held, f.bytes, &held, &c->offset) < 0)
             return ERR_PROTO;
     }
@@ -218,7 +219,7 @@ static int check_ticks(const union record_item *o, struct slice item, struct com
     (void) o;
     while ((res = wire_next(&r, &f)) == 0) {
         c->offset = wire_offset(&r);
-        if (f.number != ITEM_TICKS_TICK)
+        if (f.number != FIELD_SCHEDULE_TICKS_TICKS)
             continue;
         if (f.type != WIRE_LEN)
             return ERR_PROTO;
@@ -245,7 +246,7 @@ static int check_instants(const union record_item *o, struct slice item, struct 
         struct wire_reader numbers;
 
         c->offset = wire_offset(&r);
-        if (f.number != ITEM_RUN_TICK || f.type == WIRE_VARINT)
+        if (f.number != FIELD_RUN_SCHEDULE_TICK_S || f.type == WIRE_VARINT)
             continue;
         if (f.type != WIRE_LEN)
             return ERR_PROTO;

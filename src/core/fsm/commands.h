@@ -2,7 +2,7 @@
 #pragma once
 
 #include "core/fsm/command.h"
-#include "core/fsm/item.h"
+#include "core/fsm/record.h"
 
 struct apply;
 struct fsm;

@@ -10,7 +10,7 @@
 #include "core/fsm/index/job_index_internal.h"
 #include "core/fsm/jobs/job_state.h"
 #include "core/fsm/overlay.h"
-#include "core/fsm/item.h"
+#include "core/fsm/record.h"
 #include "core/fsm/schedules/schedule_follow_internal.h"
 
 #include "base/map.h"
@@ -598,8 +598,9 @@ void retention_note_run(const struct fsm *f, struct record_schedule *s, struct r
 /* ... and what it counts for from its end on. @j is still in its queue. */
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
                        struct record_job *rec) _must_check_;
-/* A schedule has the rules @k. False: they are none. */
-bool retention_learn(struct fsm *f, const struct record_keep *k) _must_check_;
+/* Takes note of a schedule's retention rules. Returns false if they are invalid. */
+bool retention_learn(struct fsm *f, int64_t remove_after_ms, uint64_t runs_max,
+                     uint64_t bytes_max) _must_check_;
 void retention_learn_queue(struct fsm *f, const struct fsm_queue_limits *l);
 bool retention_rules_ok(const struct record_retention *r);
 /* Somebody needs the ended job @seq: it stays. Whatever keeps numbers of jobs says so here. */

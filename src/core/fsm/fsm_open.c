@@ -343,7 +343,8 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
     if (!schedules_name_ok(rec.name) || rec.generation == 0 || rec.version == 0 ||
         rec.overlap < (int32_t) OVERLAP(SKIP) || rec.overlap > (int32_t) OVERLAP(ALLOW) ||
         rec.first_ordinal == 0 || rec.first_ordinal > rec.next_ordinal ||
-        !retention_learn(l->f, &rec.keep) || !schedule_read_lists(w, rec.open_runs, value, &r))
+        !retention_learn(l->f, rec.remove_after_ms, rec.keep_runs_max, rec.keep_bytes_max) ||
+        !schedule_read_lists(w, rec.open_runs, value, &r))
         return corrupt(l, "impossible facts in the record of schedule", rec.seq);
     if (r < 0)
         return r;

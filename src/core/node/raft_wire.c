@@ -3,22 +3,30 @@
 #include "lib/codec/wire.h"
 #include "core/storage/wal.h"
 
+#include "chronos/generated/field_numbers.h"
+
 #include <string.h>
 
-#define FIELD_ENTRIES 14
-#define HEAD_BYTES_MAX (FIELD_ENTRIES * 11) /* a tag and a number each */
+#define HEAD_BYTES_MAX (FIELD_RAFT_MESSAGE_ENTRIES * 11) /* a tag and a number each */
 #define F(s, m, k) WIRE_FIELD(s, m, WIRE_KIND_##k)
 
 STATIC_ASSERT(sizeof(enum raft_message_type) == sizeof(uint32_t), "it is read and written as one");
 
 static const struct wire_desc message_fields[] = {
-    [1] = F(raft_message, type, U32),       [2] = F(raft_message, from, U64),
-    [3] = F(raft_message, to, U64),         [4] = F(raft_message, term, U64),
-    [5] = F(raft_message, log_index, U64),  [6] = F(raft_message, log_term, U64),
-    [7] = F(raft_message, commit, U64),     [8] = F(raft_message, reject, BOOL),
-    [9] = F(raft_message, match, U64),      [10] = F(raft_message, hint_index, U64),
-    [11] = F(raft_message, hint_term, U64), [12] = F(raft_message, context, U64),
-    [13] = F(raft_message, session, U64),   [FIELD_ENTRIES] = {.kind = WIRE_KIND_NESTED},
+    [FIELD_RAFT_MESSAGE_TYPE] = F(raft_message, type, U32),
+    [FIELD_RAFT_MESSAGE_FROM] = F(raft_message, from, U64),
+    [FIELD_RAFT_MESSAGE_TO] = F(raft_message, to, U64),
+    [FIELD_RAFT_MESSAGE_TERM] = F(raft_message, term, U64),
+    [FIELD_RAFT_MESSAGE_LOG_INDEX] = F(raft_message, log_index, U64),
+    [FIELD_RAFT_MESSAGE_LOG_TERM] = F(raft_message, log_term, U64),
+    [FIELD_RAFT_MESSAGE_COMMIT] = F(raft_message, commit, U64),
+    [FIELD_RAFT_MESSAGE_REJECT] = F(raft_message, reject, BOOL),
+    [FIELD_RAFT_MESSAGE_MATCH] = F(raft_message, match, U64),
+    [FIELD_RAFT_MESSAGE_HINT_INDEX] = F(raft_message, hint_index, U64),
+    [FIELD_RAFT_MESSAGE_HINT_TERM] = F(raft_message, hint_term, U64),
+    [FIELD_RAFT_MESSAGE_CONTEXT] = F(raft_message, context, U64),
+    [FIELD_RAFT_MESSAGE_SESSION] = F(raft_message, session, U64),
+    [FIELD_RAFT_MESSAGE_ENTRIES] = {.kind = WIRE_KIND_NESTED},
 };
 
 struct log_entry {
@@ -28,10 +36,10 @@ struct log_entry {
 };
 
 static const struct wire_desc entry_fields[] = {
-    [1] = F(log_entry, index, U64),
-    [2] = F(log_entry, term, U64),
-    [3] = F(log_entry, type, U32),
-    [4] = F(log_entry, data, BYTES),
+    [FIELD_LOG_ENTRY_INDEX] = F(log_entry, index, U64),
+    [FIELD_LOG_ENTRY_TERM] = F(log_entry, term, U64),
+    [FIELD_LOG_ENTRY_TYPE] = F(log_entry, type, U32),
+    [FIELD_LOG_ENTRY_DATA] = F(log_entry, data, BYTES),
 };
 
 /* Of a field with a tag of one byte; a zero is left out. */
@@ -64,7 +72,7 @@ void raft_wire_put(const struct raft_message *m, uint8_t *out) {
         const struct raft_entry *e = &m->entries[i];
         const struct log_entry flat = {e->index, e->term, e->type, bytes_slice(e->data)};
 
-        *out++ = FIELD_ENTRIES << 3 | WIRE_LEN;
+        *out++ = FIELD_RAFT_MESSAGE_ENTRIES << 3 | WIRE_LEN;
         out = wire_put_varint(out, entry_bytes(e));
         out = wire_encode(entry_fields, ARRAY_LEN(entry_fields), &flat, out);
     }
@@ -102,14 +110,14 @@ bool raft_wire_get(struct slice bytes, struct arena *arena, struct raft_message 
         ret->type == 0 || (uint32_t) ret->type >= RAFT_MSG_TYPE_MAX || ret->term == 0)
         return false;
     while (wire_next(&r, &f) == 0)
-        count += f.number == FIELD_ENTRIES;
+        count += f.number == FIELD_RAFT_MESSAGE_ENTRIES;
     if (count == 0)
         return true;
     ret->entries = arena_alloc(arena, count * sizeof(*ret->entries));
     if (!ret->entries)
         return false;
     for (r = wire_reader_of(bytes); wire_next(&r, &f) == 0;)
-        if (f.number == FIELD_ENTRIES && !add_entry(ret, f.bytes))
+        if (f.number == FIELD_RAFT_MESSAGE_ENTRIES && !add_entry(ret, f.bytes))
             return false;
     return true;
 }

@@ -7,7 +7,7 @@
 #include <xxhash.h>
 
 /* Field numbers of v1/job.proto: JobSpec, and an entry of a map. */
-enum { SPEC_LABELS = 7, MAP_KEY = 1, MAP_VALUE = 2 };
+enum { MAP_KEY = 1, MAP_VALUE = 2 };
 
 uint64_t index_term(enum index_kind kind, const void *text, size_t len) {
     return XXH3_64bits_withSeed(text, len, (uint64_t) kind);
@@ -38,7 +38,7 @@ static void add_labels(struct index_terms *t, struct slice spec) {
         struct slice key = {0}, value = {0};
         struct wire_reader entry;
 
-        if (f.number != SPEC_LABELS || f.type != WIRE_LEN)
+        if (f.number != FIELD_JOB_SPEC_LABELS || f.type != WIRE_LEN)
             continue;
         if (count++ == INDEX_LABELS_MAX) {
             add(t, index_term(INDEX_MANY_LABELS, "", 0));

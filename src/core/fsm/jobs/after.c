@@ -20,8 +20,6 @@
 
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 
-enum { SPEC_AFTER = 32, SPEC_WHEN = 33 }; /* fields of JobSpec */
-
 struct after_follower {
     size_t open; /* leaders that it has not heard of */
     int32_t when;
@@ -182,7 +180,7 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
 
 int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
                struct after_wants *ret, struct fsm_result *res) {
-    struct record_after head;
+    struct record_job_spec head;
     struct wire_reader fields = wire_reader_of(spec);
     struct wire_field field;
     size_t at;
@@ -190,14 +188,14 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
 
     ret->count = 0;
     /* Specifications come from checked requests; one that cannot be read follows nobody. */
-    if (f->feature_level < 2 || record_decode(&record_shape_after, spec, &head, &at) < 0 ||
-        head.last.len == 0)
+    if (f->feature_level < 2 || record_decode(&record_shape_job_spec, spec, &head, &at) < 0 ||
+        head.after.len == 0)
         return 0;
     *ret = (struct after_wants){.when = head.when, .followers = followers};
     while ((r = wire_next(&fields, &field)) == 0 && res->code == FSM_OK) {
         uint64_t more, seq;
 
-        if (field.number != SPEC_AFTER)
+        if (field.number != FIELD_JOB_SPEC_AFTER)
             continue;
         seq = leader_of(f, field.bytes, res, &more);
         for (uint64_t i = 0; i <= more && r == 0 && res->code == FSM_OK; i++)

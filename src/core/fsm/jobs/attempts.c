@@ -12,7 +12,6 @@
 #include <stdlib.h>
 
 #define REFUSED ((int32_t) CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED)
-#define FIELD_ITEMS 1
 #define FIELD_OVERHEAD_MAX 15
 STATIC_ASSERT(FSM_REFUSALS_MAX < FSM_EARLIER_MAX, "one that is no refusal can always make room");
 
@@ -34,7 +33,7 @@ static int read_list(struct slice earlier, struct kept *ret) {
     while ((res = wire_next(&r, &f)) == 0) {
         struct record_attempt *x = &ret->items[ret->count].rec;
 
-        if (f.number != FIELD_ITEMS)
+        if (f.number != FIELD_EARLIER_ATTEMPTS_ITEMS)
             continue;
         if (f.type != WIRE_LEN || ret->count == FSM_EARLIER_MAX ||
             record_decode(&record_shape_attempt, f.bytes, x, &at) < 0)
@@ -82,8 +81,8 @@ static int write_list(struct fsm *f, const struct kept *k, const struct record_a
         return r;
     p = f->earlier.data;
     for (size_t i = 0; i < k->count; i++)
-        p = wire_put_bytes(p, FIELD_ITEMS, k->items[i].bytes);
-    p = wire_put_bytes(p, FIELD_ITEMS, slice_of(f->encode.data, f->encode.len));
+        p = wire_put_bytes(p, FIELD_EARLIER_ATTEMPTS_ITEMS, k->items[i].bytes);
+    p = wire_put_bytes(p, FIELD_EARLIER_ATTEMPTS_ITEMS, slice_of(f->encode.data, f->encode.len));
     f->earlier.len = (size_t) (p - f->earlier.data);
     ASSERT(f->earlier.len <= room);
     return 0;
@@ -98,7 +97,7 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
         .started_at_ms = rec->started_at_ms,
         .finished_at_ms = a->now_ms,
         .end = (int32_t) end,
-        .reason = rec->failure_reason,
+        .failure_reason = rec->failure_reason,
     };
     struct kept k;
     int r;

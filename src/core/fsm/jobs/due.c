@@ -137,7 +137,7 @@ int64_t due_in(const struct fsm *f, const struct apply *a, int64_t ms) {
 }
 
 /* What is run again by hand is run now. */
-static void begin(const struct fsm *f, const struct apply *a, const struct record_times *t,
+static void begin(const struct fsm *f, const struct apply *a, const struct record_job_spec *t,
                   struct record_job *rec) {
     if (t->run_at_ms > a->now_ms)
         rec->run_at_ms = t->run_at_ms;
@@ -147,7 +147,7 @@ static void begin(const struct fsm *f, const struct apply *a, const struct recor
 
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,
                Chronos__V1__JobState from) {
-    struct record_times t;
+    struct record_job_spec t;
     size_t at;
 
     if (rec->state != (int32_t) S_PENDING) {
@@ -158,7 +158,7 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
     }
     /* Specifications come from checked requests; one that cannot be read has no times. */
     if (f->feature_level < 2 ||
-        record_decode(&record_shape_times, record_job_options(rec), &t, &at) < 0)
+        record_decode(&record_shape_job_spec, record_job_options(rec), &t, &at) < 0)
         return;
     if (from == S_NONE)
         begin(f, a, &t, rec);

@@ -10,7 +10,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-enum { SPEC_HOST = 30, SPEC_RUN_ON = 34 }; /* fields of JobSpec */
 #define ADDED_BYTES_MAX (FSM_WORKER_NAME_BYTES_MAX + 8)
 
 static const struct fsm_worker *from(const struct fsm *f, const struct fsm_worker *w,
@@ -47,8 +46,10 @@ struct slice each_next(const struct fsm *f, struct each *e) {
 
     if (!w) /* nobody fits */
         return e->spec;
-    end = wire_put_bytes(e->room + e->spec.len, SPEC_HOST, slice_of(w->id, strlen(w->id)));
-    end = wire_put_varint(end, SPEC_RUN_ON << 3 | WIRE_VARINT); /* of two the last one counts */
+    end =
+        wire_put_bytes(e->room + e->spec.len, FIELD_JOB_SPEC_HOST, slice_of(w->id, strlen(w->id)));
+    end = wire_put_varint(end, FIELD_JOB_SPEC_RUN_ON << 3 |
+                                   WIRE_VARINT); /* of two the last one counts */
     *end++ = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
     ASSERT(end <= e->room + e->spec.len + ADDED_BYTES_MAX);
     e->next = from(f, w->next, &e->asks);

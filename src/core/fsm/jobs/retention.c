@@ -116,10 +116,11 @@ static void learn(struct fsm *f, int64_t ms, bool bounded) {
         f->shortest_stay_ms = 0;
 }
 
-bool retention_learn(struct fsm *f, const struct record_keep *k) {
-    if (k->ms < -1)
+bool retention_learn(struct fsm *f, int64_t remove_after_ms, uint64_t runs_max,
+                     uint64_t bytes_max) {
+    if (remove_after_ms < -1)
         return false;
-    learn(f, k->ms, k->runs_max > 0 || k->bytes_max > 0);
+    learn(f, remove_after_ms, runs_max > 0 || bytes_max > 0);
     return true;
 }
 
@@ -202,12 +203,12 @@ static struct standing among_runs(const struct fsm *f, const struct record_sched
                                   const struct record_job *rec) {
     const struct record_retention *all = &f->retention.rules;
     struct standing x = {.newer_bytes = s->run_bytes - MIN(s->run_bytes, rec->run_bytes),
-                         .age_ms = s->keep.ms != 0 ? s->keep.ms : all->runs_ms,
-                         .last = s->keep.runs > 0 ? s->keep.runs
+                         .age_ms = s->remove_after_ms != 0 ? s->remove_after_ms : all->runs_ms,
+                         .last = s->keep_runs > 0 ? s->keep_runs
                                                   : (uint64_t) MAX(all->last_runs, (int64_t) 0),
-                         .own_last = s->keep.runs,
-                         .max = s->keep.runs_max,
-                         .bytes_max = s->keep.bytes_max};
+                         .own_last = s->keep_runs,
+                         .max = s->keep_runs_max,
+                         .bytes_max = s->keep_bytes_max};
 
     if (rec->run > 0)
         x.newer = s->fired > rec->run ? s->fired - rec->run : 0;

@@ -19,10 +19,10 @@
 
 /* False: it asks for none. */
 static bool policy_of(struct slice spec, struct record_retry *ret) {
-    struct record_times t;
+    struct record_job_spec t;
     size_t at;
 
-    if (record_decode(&record_shape_times, spec, &t, &at) < 0 || !t.retry.data ||
+    if (record_decode(&record_shape_job_spec, spec, &t, &at) < 0 || !t.retry.data ||
         record_decode(&record_shape_retry, t.retry, ret, &at) < 0)
         return false;
     ret->times = ret->times ? ret->times : TIMES_DEFAULT;

@@ -28,11 +28,11 @@ struct unique_claim {
 
 /* Returns false if @spec has no unique key. */
 static bool unique_of(struct slice spec, struct record_unique *ret) {
-    struct record_lining s;
+    struct record_job_spec s;
     size_t at;
 
     /* Specifications come from checked requests; one that cannot be read is not unique. */
-    if (record_decode(&record_shape_lining, spec, &s, &at) < 0 || s.unique.len == 0 ||
+    if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0 || s.unique.len == 0 ||
         record_decode(&record_shape_unique, s.unique, ret, &at) < 0)
         return false;
     ret->key = text_cut(ret->key, FSM_UNIQUE_KEY_BYTES_MAX);

@@ -185,7 +185,7 @@ static int had_failed(struct fsm *f, struct apply *a, const struct record_job *r
 
 int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
     unsigned events = BIT(FINISHED);
-    struct record_named named;
+    struct record_job_spec named;
     struct record_notice x;
     bool was_broken;
     size_t at;
@@ -200,8 +200,9 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
         events |= BIT(BROKEN);
     if (rec->state == (int32_t) S_COMPLETED && was_broken)
         events |= BIT(FIXED);
-    if (record_decode(&record_shape_named, rec->spec, &named, &at) < 0)
-        named = (struct record_named){0}; /* a specification may be anything; it has no name then */
+    if (record_decode(&record_shape_job_spec, rec->spec, &named, &at) < 0)
+        named =
+            (struct record_job_spec){0}; /* a specification may be anything; it has no name then */
     x = (struct record_notice){.queue = rec->queue,
                                .job_seq = seq,
                                .job_name = named.name,

@@ -37,15 +37,15 @@ static int copy(struct fsm *f, struct slice *s) {
 
 /* How its job ended; copies, for the store lends them for a moment. It may have been removed. */
 static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
-    struct record_named named = {0};
+    struct record_job_spec named = {0};
     struct record_job rec;
     size_t at;
     int r = jobs_read_ended(f, a, x->job_seq, &rec);
 
     if (r != 0)
         return r == STORE_NOT_FOUND ? 0 : r;
-    if (record_decode(&record_shape_named, rec.spec, &named, &at) < 0)
-        named = (struct record_named){0};
+    if (record_decode(&record_shape_job_spec, rec.spec, &named, &at) < 0)
+        named = (struct record_job_spec){0};
     x->attempt = rec.attempt;
     x->message = rec.failure_message;
     x->output = notices_last_lines(rec.output_tail);
@@ -62,7 +62,7 @@ static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) {
     const struct record_schedule *s = &f->work.rec;
     unsigned events = events_of(c->kind);
-    struct record_told told;
+    struct record_schedule_spec told;
     struct record_notice x = {.schedule = s->name, .queue = s->queue};
     size_t at;
     int r = 0;
@@ -70,9 +70,9 @@ int notices_health(struct fsm *f, struct apply *a, const struct health_change *c
     if (!f->notify.first || events == 0)
         return 0;
     /* A definition may be anything: it is checked by who takes it from a client. */
-    if (record_decode(&record_shape_told, s->spec, &told, &at) < 0 ||
+    if (record_decode(&record_shape_schedule_spec, s->spec, &told, &at) < 0 ||
         !fsm_notify_rule_ok(told.notify))
-        told = (struct record_told){0};
+        told = (struct record_schedule_spec){0};
     x.failures = c->kind == HEALTH_FIXED ? s->consecutive_failures : c->failures;
     x.broken_since_ms = c->kind == HEALTH_FIXED ? s->broken_since_ms : c->broken_since_ms;
     if (c->tick) {

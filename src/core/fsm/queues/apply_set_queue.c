@@ -7,16 +7,16 @@
 #include <errno.h>
 
 enum {
-    SET_MAX_RUNNING = 1 << 3,
-    SET_PER_KEY = 1 << 4,
-    SET_FAIR = 1 << 5,
-    SET_MAX_PENDING = 1 << 6,
-    SET_RATE = 1 << 7,
-    SET_PAUSE = 1 << 9,
-    SET_REMOVE_AFTER = 1 << 14,
-    SET_KEEP_JOBS = 1 << 15,
-    SET_KEEP_BYTES = 1 << 16,
-    SET_NOTIFY = 1 << 30,
+    SET_MAX_RUNNING = 1 << FIELD_SET_QUEUE_MAX_RUNNING,
+    SET_PER_KEY = 1 << FIELD_SET_QUEUE_MAX_RUNNING_PER_KEY,
+    SET_FAIR = 1 << FIELD_SET_QUEUE_FAIR,
+    SET_MAX_PENDING = 1 << FIELD_SET_QUEUE_MAX_PENDING,
+    SET_RATE = 1 << FIELD_SET_QUEUE_RATE_STARTS,
+    SET_PAUSE = 1 << FIELD_SET_QUEUE_PAUSED,
+    SET_REMOVE_AFTER = 1 << FIELD_SET_QUEUE_REMOVE_AFTER_MS,
+    SET_KEEP_JOBS = 1 << FIELD_SET_QUEUE_KEEP_JOBS_MAX,
+    SET_KEEP_BYTES = 1 << FIELD_SET_QUEUE_KEEP_BYTES_MAX,
+    SET_NOTIFY = 1 << FIELD_SET_QUEUE_NOTIFY,
 };
 
 static void take(const struct item_set_queue *s, struct record_queue *r) {

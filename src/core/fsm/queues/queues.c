@@ -76,7 +76,7 @@ static struct fsm_lane *lane_of(struct fsm *f, struct fsm_queue *q, struct slice
 }
 
 int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
-    struct record_lining s = {0};
+    struct record_job_spec s = {0};
     struct fsm_queue *q = queues_of(f, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX));
     size_t at;
 
@@ -84,8 +84,8 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     if (!q)
         return -ENOMEM;
     /* Specifications come from checked requests; one that cannot be read names no key. */
-    if (record_decode(&record_shape_lining, record_job_options(rec), &s, &at) < 0)
-        s = (struct record_lining){0};
+    if (record_decode(&record_shape_job_spec, record_job_options(rec), &s, &at) < 0)
+        s = (struct record_job_spec){0};
     s.limit_key = text_cut(s.limit_key, FSM_LIMIT_KEY_BYTES_MAX);
     j->lane = lane_of(f, q, s.limit_key);
     if (!j->lane) {

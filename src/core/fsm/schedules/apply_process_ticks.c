@@ -13,7 +13,7 @@ static int next_tick(struct wire_reader *r, struct item_tick *ret) {
     int res;
 
     while ((res = wire_next(r, &field)) == 0) {
-        if (field.number != ITEM_TICKS_TICK || field.type != WIRE_LEN)
+        if (field.number != FIELD_SCHEDULE_TICKS_TICKS || field.type != WIRE_LEN)
             continue;
         res = record_decode(&record_shape_item_tick, field.bytes, ret, &at);
         if (res < 0)

@@ -46,7 +46,10 @@ static void define(struct record_schedule *rec, const struct item_put_schedule *
     rec->pause_on_failure = s->pause_on_failure;
     rec->max_runs = s->max_runs;
     rec->on_each = s->on_each;
-    rec->keep = s->keep;
+    rec->remove_after_ms = s->remove_after_ms;
+    rec->keep_runs = s->keep_runs;
+    rec->keep_runs_max = s->keep_runs_max;
+    rec->keep_bytes_max = s->keep_bytes_max;
     rec->updated_at_ms = a->now_ms;
     rec->updated_by = a->who;
     /* Above all that it had in a cluster of which this one knows an older state. */
@@ -230,13 +233,14 @@ int apply_put_schedule(struct fsm *f, struct apply *a, const void *item, struct 
     int r;
 
     (void) raw;
-    if (!why && !retention_learn(f, &s->keep))
+    if (!why && !retention_learn(f, s->remove_after_ms, s->keep_runs_max, s->keep_bytes_max))
         why = "remove_after_ms: at least -1";
     if (why) {
         refuse(res, why);
         return 0;
     }
-    f->output.retention_changed = s->keep.ms > 0 || s->keep.runs_max > 0 || s->keep.bytes_max > 0;
+    f->output.retention_changed =
+        s->remove_after_ms > 0 || s->keep_runs_max > 0 || s->keep_bytes_max > 0;
     r = schedules_find(f, s->name, &view, a->err);
     if (r < 0)
         return r;

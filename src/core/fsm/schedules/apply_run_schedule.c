@@ -28,7 +28,7 @@ static int walk(struct fsm *f, struct apply *a, const struct item_run_schedule *
         struct wire_reader numbers;
         uint64_t v;
 
-        if (field.number != ITEM_RUN_TICK)
+        if (field.number != FIELD_RUN_SCHEDULE_TICK_S)
             continue;
         if (field.type != WIRE_LEN && field.type != WIRE_VARINT)
             return ERR_PROTO;

@@ -119,11 +119,11 @@ size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struc
     return n;
 }
 
-static struct record_promises wants_of(const struct record_schedule *rec) {
-    struct record_promises x, none = {0};
+static struct record_schedule_spec wants_of(const struct record_schedule *rec) {
+    struct record_schedule_spec x, none = {0};
     size_t at;
 
-    return record_decode(&record_shape_promises, rec->spec, &x, &at) < 0 ? none : x;
+    return record_decode(&record_shape_schedule_spec, rec->spec, &x, &at) < 0 ? none : x;
 }
 
 /* ---- when the next one is due ---------------------------------------------------------------- */
@@ -330,7 +330,7 @@ static int stay(struct change *c, struct promised *x) {
 /* ---- a tick is decided ----------------------------------------------------------------------- */
 
 unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
-    struct record_promises w;
+    struct record_schedule_spec w;
 
     if (f->feature_level < LEVEL || schedules_by_hand(o->cause) ||
         (o->reason != (int32_t) REASON(WINDOW) && o->reason != (int32_t) REASON(MISSED) &&
@@ -342,7 +342,7 @@ unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
 }
 
 /* What takes longer is long; 0: nothing is, or nobody knows yet. */
-static int64_t long_of(const struct fsm *f, const struct record_promises *w) {
+static int64_t long_of(const struct fsm *f, const struct record_schedule_spec *w) {
     int64_t usual_ms;
 
     if (w->longer_than_ms >= 0)
@@ -376,7 +376,7 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
                   uint64_t waited_in) {
     struct change c = {
         .f = f, .a = a, .ordinal = waited_in, .with = {.tick_s = o->tick_s, .ordinal = ordinal}};
-    struct record_promises w;
+    struct record_schedule_spec w;
     int64_t from_ms;
     int r = 0;
 

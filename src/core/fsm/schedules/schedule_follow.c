@@ -100,15 +100,15 @@ bool follow_record_ok(const struct record_schedule *rec) {
            (o.count == 0 || count > 1) && rec->gap_first_s <= rec->gap_last_s;
 }
 
-static struct record_following rule_of(struct slice spec) {
-    struct record_following x, none = {0};
+static struct record_schedule_spec rule_of(struct slice spec) {
+    struct record_schedule_spec x, none = {0};
     size_t at;
 
-    return record_decode(&record_shape_following, spec, &x, &at) < 0 ? none : x;
+    return record_decode(&record_shape_schedule_spec, spec, &x, &at) < 0 ? none : x;
 }
 
 bool follow_same_rule(struct slice spec, struct slice other) {
-    struct record_following x = rule_of(spec), y = rule_of(other);
+    struct record_schedule_spec x = rule_of(spec), y = rule_of(other);
 
     return x.when == y.when && x.start_ms == y.start_ms && x.end_ms == y.end_ms;
 }
@@ -485,7 +485,7 @@ int follow_drop_open(struct fsm *f, struct apply *a) {
 
 static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
                 const struct follow_event *e) {
-    struct record_following rule = rule_of(f->work.rec.spec);
+    struct record_schedule_spec rule = rule_of(f->work.rec.spec);
     struct slice name;
     int r;
 

@@ -62,7 +62,7 @@ int schedule_add_wait(struct schedule_work *w, struct schedule_wait wait) _must_
 
 /* From the packed pairs of a record. False: malformed. */
 bool ran_read(struct schedule_work *w, struct slice packed) _must_check_;
-/* Into w->rec.ran. */
+/* Into w->rec.ran_s. */
 void ran_pack(struct schedule_work *w);
 bool ran_has(const struct schedule_work *w, int64_t tick_s);
 /* @before_s: the tick before it, when that one is known. */

@@ -288,7 +288,7 @@ int follow_read(struct fsm *f, struct apply *a, uint64_t seq, struct slice name,
     /* Specifications come from checked requests; what cannot be read names nobody. */
     while (f->feature_level >= 2 && r == 0 && res->code == FSM_OK &&
            wire_next(&fields, &field) == 0)
-        if (field.number == RECORD_FOLLOWING_AFTER && field.type == WIRE_LEN)
+        if (field.number == FIELD_SCHEDULE_SPEC_AFTER && field.type == WIRE_LEN)
             r = add_wanted(f, a, name, field.bytes, ret, res);
     if (r < 0 || res->code != FSM_OK || ret->count == 0)
         return r;

@@ -31,7 +31,7 @@ void ran_pack(struct schedule_work *w) {
         p = wire_put_varint(p, (uint64_t) w->ran[i].first_s);
         p = wire_put_varint(p, (uint64_t) w->ran[i].last_s);
     }
-    w->rec.ran = slice_of(w->ran_packed, (size_t) (p - w->ran_packed));
+    w->rec.ran_s = slice_of(w->ran_packed, (size_t) (p - w->ran_packed));
 }
 
 /* How many begin at @tick_s or before. */

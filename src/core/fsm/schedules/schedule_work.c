@@ -69,7 +69,7 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
     if (r < 0)
         return false;
     while ((r = wire_next(&fields, &field)) == 0 && *ret_r == 0) {
-        if (field.number != RECORD_SCHEDULE_BUFFERED || field.type != WIRE_LEN)
+        if (field.number != FIELD_SCHEDULE_RECORD_BUFFERED || field.type != WIRE_LEN)
             continue;
         if (w->waits_count == FSM_SCHEDULE_BUFFERED_MAX ||
             record_decode(&record_shape_buffered, field.bytes, &b, &at) < 0)
@@ -127,7 +127,7 @@ int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
     if (!w->entry->exists)
         return corrupt(a, s->seq, "missing from the store");
     if (record_decode(&record_shape_schedule, overlay_value(w->entry), &w->rec, &at) < 0 ||
-        !ran_read(w, w->rec.ran) ||
+        !ran_read(w, w->rec.ran_s) ||
         !schedule_read_lists(w, w->rec.open_runs, overlay_value(w->entry), &r))
         return corrupt(a, s->seq, "malformed");
     if (r < 0)
@@ -189,7 +189,7 @@ static int put_waits(struct fsm *f, const struct schedule_work *w) {
         uint8_t one[BUFFERED_BYTES_MAX];
         uint8_t *end = wire_encode(record_shape_buffered.table, record_shape_buffered.len, &b, one);
 
-        p = wire_put_bytes(p, RECORD_SCHEDULE_BUFFERED, slice_of(one, (size_t) (end - one)));
+        p = wire_put_bytes(p, FIELD_SCHEDULE_RECORD_BUFFERED, slice_of(one, (size_t) (end - one)));
     }
     f->encode.len = (size_t) (p - f->encode.data);
     ASSERT(f->encode.len <= f->encode.cap);

@@ -60,12 +60,13 @@ static int read_named(struct fsm *f, struct apply *a, struct slice raw, struct n
     int r = 0;
 
     while (r == 0 && wire_next(&reader, &field) == 0) {
-        if (field.number == 5 || field.number == RECORD_WORKER_LABELS ||
-            field.number == ITEM_REGISTER_ABILITIES)
+        if (field.number == FIELD_REGISTER_WORKER_ITEM_VERSION ||
+            field.number == FIELD_WORKER_RECORD_LABELS ||
+            field.number == FIELD_REGISTER_WORKER_ITEM_ABILITIES)
             n->facts_bytes += field.bytes.len + 16;
-        if (field.number == ITEM_REGISTER_HELD)
+        if (field.number == FIELD_REGISTER_WORKER_ITEM_HELD)
             r = name_attempt(f, a, field.bytes, &n->held);
-        else if (field.number == ITEM_REGISTER_GONE)
+        else if (field.number == FIELD_REGISTER_WORKER_ITEM_GONE)
             r = name_attempt(f, a, field.bytes, &n->gone);
     }
     return r;

@@ -19,12 +19,12 @@
 #define LONGEST_MS (1LL << 50) /* no sum of a few of them overflows */
 
 /* Specifications come from checked requests; one that cannot be read has the defaults. */
-static struct record_limits limits_of(struct slice spec) {
-    struct record_limits l;
+static struct record_job_spec limits_of(struct slice spec) {
+    struct record_job_spec l;
     size_t at;
 
-    if (record_decode(&record_shape_limits, spec, &l, &at) < 0)
-        l = (struct record_limits){0};
+    if (record_decode(&record_shape_job_spec, spec, &l, &at) < 0)
+        l = (struct record_job_spec){0};
     if (l.run_timeout_ms == 0)
         l.run_timeout_ms = RUN_TIMEOUT_MS_DEFAULT;
     if (l.kill_grace_ms <= 0)
@@ -37,12 +37,12 @@ static struct record_limits limits_of(struct slice spec) {
 
 /* From its assignment until nothing of it can run any more. The margin is for what comes between:
  * the way to the worker, the end of its processes, clocks that differ. 0: it has no time limit. */
-static int64_t longest_life_ms(const struct record_limits *l) {
+static int64_t longest_life_ms(const struct record_job_spec *l) {
     return l->run_timeout_ms < 0 ? 0 : l->run_timeout_ms + l->kill_grace_ms + FSM_LIMIT_MARGIN_MS;
 }
 
 static int64_t not_before(const struct fsm *f, const struct apply *a,
-                          const struct record_limits *l) {
+                          const struct record_job_spec *l) {
     int64_t life_ms = longest_life_ms(l);
 
     return life_ms == 0 ? -1 : MAX(a->now_ms - f->clock_steps_ms + life_ms, 1);
@@ -50,7 +50,7 @@ static int64_t not_before(const struct fsm *f, const struct apply *a,
 
 void patience_fix(const struct fsm *f, const struct apply *a, const struct item_assign *s,
                   const struct fsm_worker *w, struct record_job *rec) {
-    struct record_limits l;
+    struct record_job_spec l;
 
     ASSERT((Chronos__V1__JobState) rec->state == S_PENDING);
     rec->lost_after_ms = rec->lost_not_before_ms = 0;
@@ -68,7 +68,7 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
 }
 
 void patience_renew(const struct fsm *f, const struct apply *a, struct record_job *rec) {
-    struct record_limits l = limits_of(rec->spec);
+    struct record_job_spec l = limits_of(rec->spec);
 
     if (rec->lost_not_before_ms > 0)
         rec->lost_not_before_ms = not_before(f, a, &l);

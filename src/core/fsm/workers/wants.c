@@ -25,7 +25,7 @@
 enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER };
 
 /* "user:backup memory": the words, with a space behind each. */
-static size_t put_words(const struct record_wants *w, char *out, size_t room) {
+static size_t put_words(const struct record_job_spec *w, char *out, size_t room) {
     size_t n = 0;
 
     out[0] = '\0';
@@ -41,13 +41,13 @@ static size_t put_words(const struct record_wants *w, char *out, size_t room) {
 }
 
 int wants_load(struct fsm_job *j, struct slice spec) {
-    struct record_wants w;
+    struct record_job_spec w;
     size_t at, n, room;
     char *out;
 
     ASSERT(!j->wants);
     /* Specifications come from checked requests; one that cannot be read wants nothing. */
-    if (record_decode(&record_shape_wants, spec, &w, &at) < 0)
+    if (record_decode(&record_shape_job_spec, spec, &w, &at) < 0)
         return 0;
     if (w.user.len + w.require.len + w.prefer.len + w.host.len == 0 && w.memory_bytes == 0 &&
         w.cpu_milli == 0 && w.tasks == 0)

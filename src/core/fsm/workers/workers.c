@@ -93,7 +93,7 @@ int workers_set_labels(struct fsm_worker *w, struct slice source) {
     free(w->labels);
     w->labels = NULL;
     while (wire_next(&r, &field) == 0)
-        if (field.number == RECORD_WORKER_LABELS && field.type == WIRE_LEN)
+        if (field.number == FIELD_WORKER_RECORD_LABELS && field.type == WIRE_LEN)
             bytes += field.bytes.len + 2;
     if (bytes == 1)
         return 0;
@@ -102,7 +102,7 @@ int workers_set_labels(struct fsm_worker *w, struct slice source) {
         return -ENOMEM;
     r = wire_reader_of(source);
     while (wire_next(&r, &field) == 0)
-        if (field.number == RECORD_WORKER_LABELS && field.type == WIRE_LEN)
+        if (field.number == FIELD_WORKER_RECORD_LABELS && field.type == WIRE_LEN)
             p = put_label(p, field.bytes);
     return 0;
 }
@@ -157,7 +157,8 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     ASSERT(a);
     /* Only what a registration and a record have in common. The registration was decoded before,
      * the record comes from the store. */
-    if (wire_decode(source, record_shape_worker.table, RECORD_WORKER_LABELS + 1, &rec, &at) < 0) {
+    if (wire_decode(source, record_shape_worker.table, FIELD_WORKER_RECORD_LABELS + 1, &rec, &at) <
+        0) {
         errtext_set(a->err, "record of worker %s: malformed at byte %zu", w->id, at);
         return ERR_CORRUPT;
     }
@@ -185,8 +186,8 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
         return r;
     p = f->encode.data + f->encode.len;
     while (wire_next(&reader, &field) == 0)
-        if (field.number == RECORD_WORKER_LABELS && field.type == WIRE_LEN)
-            p = wire_put_bytes(p, RECORD_WORKER_LABELS, field.bytes);
+        if (field.number == FIELD_WORKER_RECORD_LABELS && field.type == WIRE_LEN)
+            p = wire_put_bytes(p, FIELD_WORKER_RECORD_LABELS, field.bytes);
     ASSERT((size_t) (p - f->encode.data) <= f->encode.cap);
     f->encode.len = (size_t) (p - f->encode.data);
     r = workers_open_record(f, rec.worker_id, &e);

@@ -5,6 +5,8 @@
 #include "base/units.h"
 #include "lib/codec/wire_field.h"
 
+#include "chronos/generated/field_numbers.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,38 +28,36 @@ struct flat_job {
 
 #define J(member, kind) WIRE_FIELD(flat_job, member, WIRE_KIND_##kind)
 static const struct wire_desc job_fields[] = {
-    [1] = J(id, BYTES),
-    [2] = J(rec.spec, BYTES),
-    [3] = J(rec.state, I32),
-    [4] = J(rec.attempt, U32),
-    [5] = J(rec.worker_id, BYTES),
-    [6] = J(rec.fencing_token, U64),
-    [7] = J(rec.cancel_requested, BOOL),
-    [8] = J(rec.created_at_ms, I64),
-    [9] = J(rec.started_at_ms, I64),
-    [10] = J(rec.finished_at_ms, I64),
-    [11] = J(rec.exit_code, I32),
-    [12] = J(rec.term_signal, I32),
-    [13] = J(rec.failure_reason, I32),
-    [14] = J(rec.failure_message, BYTES),
-    [15] = J(rec.output_tail, BYTES),
-    [16] = J(rec.output_bytes, U64),
-    [17] = J(rec.output_truncated, BOOL),
-    [18] = J(rec.created_index, U64),
-    [19] = J(rec.updated_index, U64),
-    [20] = J(rec.schedule, BYTES),
-    [21] = J(tick_ms, I64),
-    [22] = J(unreachable_since_ms, I64),
-    [24] = J(starts_at_ms, I64),
-    [25] = J(rec.failures, U32),
-    [26] = J(retry_of, BYTES),
-    [27] = J(retried_as, BYTES),
-    [28] = J(ends_by_ms, I64),
-    [29] = J(rec.submitted_by, BYTES),
-    [30] = J(rec.cancelled_by, BYTES),
+    [FIELD_JOB_ID] = J(id, BYTES),
+    [FIELD_JOB_SPEC] = J(rec.spec, BYTES),
+    [FIELD_JOB_STATE] = J(rec.state, I32),
+    [FIELD_JOB_ATTEMPT] = J(rec.attempt, U32),
+    [FIELD_JOB_WORKER_ID] = J(rec.worker_id, BYTES),
+    [FIELD_JOB_FENCING_TOKEN] = J(rec.fencing_token, U64),
+    [FIELD_JOB_CANCEL_REQUESTED] = J(rec.cancel_requested, BOOL),
+    [FIELD_JOB_CREATED_AT_MS] = J(rec.created_at_ms, I64),
+    [FIELD_JOB_STARTED_AT_MS] = J(rec.started_at_ms, I64),
+    [FIELD_JOB_FINISHED_AT_MS] = J(rec.finished_at_ms, I64),
+    [FIELD_JOB_EXIT_CODE] = J(rec.exit_code, I32),
+    [FIELD_JOB_TERM_SIGNAL] = J(rec.term_signal, I32),
+    [FIELD_JOB_FAILURE_REASON] = J(rec.failure_reason, I32),
+    [FIELD_JOB_FAILURE_MESSAGE] = J(rec.failure_message, BYTES),
+    [FIELD_JOB_OUTPUT_TAIL] = J(rec.output_tail, BYTES),
+    [FIELD_JOB_OUTPUT_BYTES] = J(rec.output_bytes, U64),
+    [FIELD_JOB_OUTPUT_TRUNCATED] = J(rec.output_truncated, BOOL),
+    [FIELD_JOB_CREATED_INDEX] = J(rec.created_index, U64),
+    [FIELD_JOB_UPDATED_INDEX] = J(rec.updated_index, U64),
+    [FIELD_JOB_SCHEDULE] = J(rec.schedule, BYTES),
+    [FIELD_JOB_TICK_MS] = J(tick_ms, I64),
+    [FIELD_JOB_UNREACHABLE_SINCE_MS] = J(unreachable_since_ms, I64),
+    [FIELD_JOB_STARTS_AT_MS] = J(starts_at_ms, I64),
+    [FIELD_JOB_FAILURES] = J(rec.failures, U32),
+    [FIELD_JOB_RETRY_OF] = J(retry_of, BYTES),
+    [FIELD_JOB_RETRIED_AS] = J(retried_as, BYTES),
+    [FIELD_JOB_ENDS_BY_MS] = J(ends_by_ms, I64),
+    [FIELD_JOB_SUBMITTED_BY] = J(rec.submitted_by, BYTES),
+    [FIELD_JOB_CANCELLED_BY] = J(rec.cancelled_by, BYTES),
 };
-#define JOB_EARLIER_ATTEMPTS 23
-#define JOB_AFTER 35
 
 static struct slice id_of(uint64_t seq, char out[JOB_ID_BYTES_MAX]) {
     if (seq == 0)
@@ -96,8 +96,8 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
 #pragma GCC unroll 64
     for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
         p = wire_field_put(job_fields[i], (uint32_t) i, job, p);
-    p = put_list(p, JOB_EARLIER_ATTEMPTS, job->rec.earlier);
-    p = p ? put_list(p, JOB_AFTER, job->rec.after) : NULL;
+    p = put_list(p, FIELD_JOB_EARLIER_ATTEMPTS, job->rec.earlier);
+    p = p ? put_list(p, FIELD_JOB_AFTER, job->rec.after) : NULL;
     if (!p)
         return ERR_CORRUPT;
     ASSERT((size_t) (p - begin) <= room);
@@ -160,18 +160,18 @@ struct flat_event {
 
 #define F(member, kind) WIRE_FIELD(flat_event, member, WIRE_KIND_##kind)
 static const struct wire_desc event_fields[] = {
-    [1] = F(index, U64),
-    [2] = F(job_id, BYTES),
-    [3] = F(e.from, I32),
-    [4] = F(e.to, I32),
-    [5] = F(e.attempt, U32),
-    [6] = F(worker_id, BYTES),
-    [7] = F(e.fencing_token, U64),
-    [8] = F(at_ms, I64),
-    [9] = F(e.failure_reason, I32),
-    [10] = F(e.exit_code, I32),
-    [11] = F(e.term_signal, I32),
-    [12] = F(e.cancel_requested, BOOL),
+    [FIELD_JOB_EVENT_INDEX] = F(index, U64),
+    [FIELD_JOB_EVENT_JOB_ID] = F(job_id, BYTES),
+    [FIELD_JOB_EVENT_FROM] = F(e.from, I32),
+    [FIELD_JOB_EVENT_TO] = F(e.to, I32),
+    [FIELD_JOB_EVENT_ATTEMPT] = F(e.attempt, U32),
+    [FIELD_JOB_EVENT_WORKER_ID] = F(worker_id, BYTES),
+    [FIELD_JOB_EVENT_FENCING_TOKEN] = F(e.fencing_token, U64),
+    [FIELD_JOB_EVENT_AT_MS] = F(at_ms, I64),
+    [FIELD_JOB_EVENT_FAILURE_REASON] = F(e.failure_reason, I32),
+    [FIELD_JOB_EVENT_EXIT_CODE] = F(e.exit_code, I32),
+    [FIELD_JOB_EVENT_TERM_SIGNAL] = F(e.term_signal, I32),
+    [FIELD_JOB_EVENT_CANCEL_REQUESTED] = F(e.cancel_requested, BOOL),
 };
 
 struct slice convert_event(uint64_t index, int64_t at_ms, const struct fsm_event *event,

@@ -13,13 +13,14 @@
 #include "lib/domain/job_id.h"
 #include "lib/codec/wire.h"
 
+#include "chronos/generated/field_numbers.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define REPLY_BYTES_MAX 64
-#define REPLY_JOB_IDS 4 /* field of SubmitJobResponse */
 
 /* ---- what the state machine said ------------------------------------------------------------- */
 
@@ -95,7 +96,7 @@ static struct bytes *with_ids(const uint8_t *head, size_t head_bytes,
         char id[JOB_ID_BYTES_MAX];
 
         job_id_format(res->job_seq + i, id);
-        p = wire_put_bytes(p, REPLY_JOB_IDS, slice_of(id, strlen(id)));
+        p = wire_put_bytes(p, FIELD_SUBMIT_JOB_RESPONSE_JOB_IDS, slice_of(id, strlen(id)));
     }
     ASSERT(p <= b->data + b->len);
     b->len = (uint32_t) (p - b->data);

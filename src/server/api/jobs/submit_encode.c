@@ -4,26 +4,13 @@
 #include "core/fsm/command.h"
 #include "lib/codec/wire.h"
 
+#include "chronos/generated/field_numbers.h"
+
 #include <errno.h>
 #include <string.h>
 #include <xxhash.h>
 
-/* Field numbers of internal/v1/command.proto. */
-enum {
-    COMMAND_VERSION = 1,
-    COMMAND_SUBMIT_JOB = 2,
-    SUBMIT_ITEMS = 1,
-    ITEM_SPEC = 1,
-    ITEM_KEY = 2,
-    ITEM_HASH = 3,
-    ITEM_MAX_ATTEMPTS = 4,
-    ITEM_QUEUE = 5,
-    ITEM_ON_EACH = 7,
-    CALLER_NAME = 1,
-    CALLER_SCOPED = 5,
-};
-
-/* All these numbers are below 16: their tags are one byte. */
+/* All field numbers used with this are below 16, so their tags are one byte. */
 #define TAG(number, type) ((uint8_t) ((unsigned) (number) << 3 | (unsigned) (type)))
 #define STAMP_TAG_LOW 0xa1 /* field 100, fixed64: 801 as a varint */
 #define STAMP_TAG_HIGH 0x06
@@ -31,9 +18,12 @@ enum {
 #define CALLER_TAG_LOW 0xd2 /* field 90, a message: 722 as a varint */
 #define CALLER_TAG_HIGH 0x05
 #define CALLER_TAG_BYTES 2
-STATIC_ASSERT((CALLER_TAG_LOW & 0x7f) + (CALLER_TAG_HIGH << 7) == (90 << 3 | 2), "its tag");
+STATIC_ASSERT((CALLER_TAG_LOW & 0x7f) + (CALLER_TAG_HIGH << 7) ==
+                  (FIELD_LOG_COMMAND_CALLER << 3 | 2),
+              "its tag");
 STATIC_ASSERT(COMMAND_STAMP_BYTES == 10, "two bytes of tag and eight of time");
-STATIC_ASSERT((STAMP_TAG_LOW & 0x7f) + (STAMP_TAG_HIGH << 7) == (100 << 3 | 1), "the stamp's tag");
+STATIC_ASSERT((STAMP_TAG_LOW & 0x7f) + (STAMP_TAG_HIGH << 7) == (FIELD_LOG_COMMAND_NOW_MS << 3 | 1),
+              "the stamp's tag");
 
 static size_t field_bytes(size_t len) {
     return len == 0 ? 0 : 1 + wire_varint_bytes(len) + len;
@@ -73,9 +63,9 @@ static uint8_t *put_text(uint8_t *p, uint8_t number, const char *s) {
 static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
     const uint8_t *spec = NULL;
 
-    p = put_head(p, SUBMIT_ITEMS, item_bytes(it));
+    p = put_head(p, FIELD_SUBMIT_JOB_ITEMS, item_bytes(it));
     if (it->spec_bytes > 0) {
-        p = put_head(p, ITEM_SPEC, it->spec_bytes);
+        p = put_head(p, FIELD_SUBMIT_JOB_ITEM_SPEC, it->spec_bytes);
         spec = p;
         p += chronos__v1__job_spec__pack(it->spec, p);
         ASSERT((size_t) (p - spec) == it->spec_bytes);
@@ -85,20 +75,20 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
 
         XXH128_canonicalFromHash(&hash, XXH3_128bits(spec, it->spec_bytes));
         STATIC_ASSERT(sizeof(hash.digest) == SUBMIT_HASH_BYTES, "XXH3-128");
-        p = put_text(p, ITEM_KEY, it->key);
-        p = put_head(p, ITEM_HASH, SUBMIT_HASH_BYTES);
+        p = put_text(p, FIELD_SUBMIT_JOB_ITEM_IDEMPOTENCY_KEY, it->key);
+        p = put_head(p, FIELD_SUBMIT_JOB_ITEM_REQUEST_HASH, SUBMIT_HASH_BYTES);
         memcpy(p, hash.digest, SUBMIT_HASH_BYTES);
         p += SUBMIT_HASH_BYTES;
     }
     if (it->spec->max_attempts != 0) {
-        *p++ = TAG(ITEM_MAX_ATTEMPTS, WIRE_VARINT);
+        *p++ = TAG(FIELD_SUBMIT_JOB_ITEM_MAX_ATTEMPTS, WIRE_VARINT);
         p = wire_put_varint(p, it->spec->max_attempts);
     }
     if (is_for_each(it)) {
-        *p++ = TAG(ITEM_ON_EACH, WIRE_VARINT);
+        *p++ = TAG(FIELD_SUBMIT_JOB_ITEM_ON_EACH, WIRE_VARINT);
         *p++ = 1;
     }
-    return put_text(p, ITEM_QUEUE, it->spec->queue);
+    return put_text(p, FIELD_SUBMIT_JOB_ITEM_QUEUE, it->spec->queue);
 }
 
 /* The size of a Caller with only these two fields. */
@@ -119,9 +109,9 @@ static uint8_t *put_caller(uint8_t *p, const char *name, bool scoped) {
         return p;
     *p++ = CALLER_TAG_LOW;
     *p++ = CALLER_TAG_HIGH;
-    p = put_text(wire_put_varint(p, n), CALLER_NAME, name);
+    p = put_text(wire_put_varint(p, n), FIELD_CALLER_NAME, name);
     if (scoped) {
-        *p++ = TAG(CALLER_SCOPED, WIRE_VARINT);
+        *p++ = TAG(FIELD_CALLER_SCOPED, WIRE_VARINT);
         *p++ = 1;
     }
     return p;
@@ -148,9 +138,9 @@ int submit_encode(const struct submit_item *items, size_t count, const char *sub
     if (!b)
         return -ENOMEM;
     p = b->data;
-    *p++ = TAG(COMMAND_VERSION, WIRE_VARINT);
+    *p++ = TAG(FIELD_LOG_COMMAND_VERSION, WIRE_VARINT);
     *p++ = COMMAND_VERSION_NOW;
-    p = put_head(p, COMMAND_SUBMIT_JOB, body);
+    p = put_head(p, FIELD_LOG_COMMAND_SUBMIT_JOB, body);
     for (size_t i = 0; i < count; i++)
         p = put_item(p, &items[i]);
     p = put_caller(p, submitter, scoped);

@@ -34,6 +34,12 @@ static int run(struct kv *kv, const struct fsm_script *s) {
         r = fsm_script_apply(f, s, i, &e);
         if (r == 0)
             r = sched_plan(sched, f, NULL, items, ARRAY_LEN(items), &n, &plan);
+        for (uint64_t seq = 1; r == 0 && seq < fsm_next_seq(f); seq++) {
+            const struct fsm_job *j = fsm_job_find(f, seq);
+            size_t work = 0;
+
+            r = j && j->group->requirement ? fsm_requirement_match(f, j, &work) : 0;
+        }
         if (r == 0 && n > 0 && i % 3 == 0)
             sched_plan_done(sched, plan);
         if (r == 0 && i % 5 == 0)

@@ -17,7 +17,7 @@
 #include "lib/domain/job_id.h"
 #include "core/fsm/cluster/numbers.h"
 #include "core/fsm/overlay.h"
-#include "core/fsm/item.h"
+#include "core/fsm/record.h"
 #include "unit/base/nth_memory.h"
 
 #define JOBS 30
