@@ -91,6 +91,9 @@ def include_problem(name, layer, bracket, header):
         return "only %s may include <%s>" % (wrapper, header) if wrapper and not inside(name, wrapper) else None
     if header in GENERATED or header.startswith(("chronos/", "grpc/")):
         return None
+    private = re.fullmatch(r"(core/fsm/\w+)/\w+_internal\.h", header)
+    if private and layer != "sim" and os.path.dirname(name) not in (private[1], "core/fsm"):
+        return "%s is private to %s; use that folder's shared header" % (header, private[1])
     if not any(inside(header, folder) for folder in ("base", layer) + USES[layer]):
         return "%s may not include %s" % (layer, header)
     return None

@@ -14,7 +14,7 @@ import pathlib
 import sys
 from typing import Optional
 
-from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto as Field
+from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto as Field  # type: ignore[import]
 
 from schema import NOTICE, Schema, snake_case, write_if_changed
 

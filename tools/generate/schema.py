@@ -3,7 +3,8 @@ import pathlib
 import re
 from typing import Iterator
 
-from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorSet
+# Debian 12 has no type stubs for this module.
+from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorSet  # type: ignore[import]
 
 NOTICE = "Generated from proto/ by tools/generate. Do not edit."
 

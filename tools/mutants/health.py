@@ -24,7 +24,7 @@ MUTANTS = [
      "    if (r == 0)\n        r = promises_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);\n", "",
      {"says": PROMISES + "|test_not_run", "else": ["test_fsm_promises"]}),
     ("promise-from-the-tick-without-its-delay", "src/core/fsm/schedules/promises.c",
-     "delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work.rec.name), o->tick_s);", "0;",
+     "delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work->rec.name), o->tick_s);", "0;",
      # The model does not know how long a start is delayed.
      {"says": "test_moments", "by": ["test_fsm_promises"]}),
     ("promise-moved-by-a-set-clock", "src/core/fsm/schedules/promises.c",

@@ -1,6 +1,14 @@
 /* The state machine's outside: accessors and reads. Applying is in fsm_apply.c, loading in
  * fsm_open.c. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/cluster/cluster_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/notify/notices_internal.h"
+#include "core/fsm/queues/queues_internal.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_internal.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -25,13 +33,11 @@ struct fsm *fsm_free(struct fsm *f) {
     bytesmap_done(&f->unique);
     u64map_done(&f->retried);
     after_free(f);
-    links_free(f);
     workers_free_all(f);
     nodes_free_all(f);
     tokens_free_all(f);
     notifiers_free_all(f);
     schedules_free_all(f);
-    schedule_work_done(&f->work);
     free(f->due.items);
     buf_done(&f->config);
     arena_done(&f->arena);

@@ -1,6 +1,11 @@
 /* One log entry: decode, move the logical clock, hand each item to its command's handler.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/workers/workers_internal.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -128,8 +133,8 @@ int apply_end(struct fsm *f, const struct apply *a, uint64_t term, int result,
     f->output.events = f->events;
     f->output.schedules = f->schedule_events;
     f->output.ticks = f->ticks;
-    ASSERT(!f->work.view);
-    ASSERT(f->follow.events_count == 0);
+    ASSERT(!f->work->view);
+    ASSERT(f->schedule_set->follow.events_count == 0);
     ASSERT(f->counts[S_PENDING] + f->counts[S_RUNNING] == f->jobs.count);
     ASSERT(f->held <= f->counts[S_PENDING]);
     *ret = &f->output;

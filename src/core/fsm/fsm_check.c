@@ -5,6 +5,15 @@
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/cluster/cluster_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/notify/notices_internal.h"
+#include "core/fsm/queues/queues_internal.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_shared.h"
+
 struct recount {
     fsm_u128 digest;
     uint64_t counts[JOB_STATE_COUNT];

@@ -5,6 +5,15 @@
  * difference is corruption and the node must not start on it. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/cluster/cluster_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/notify/notices_internal.h"
+#include "core/fsm/queues/queues_internal.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_internal.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -327,7 +336,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
 
 /* Its runs are known by now. */
 static int load_schedule(struct loader *l, struct slice key, struct slice value) {
-    struct schedule_work *w = &l->f->work;
+    struct schedule_work *w = l->f->work;
     uint64_t before[FSM_SCHEDULE_AFTER_MAX];
     struct record_schedule rec;
     struct fsm_schedule *s;
@@ -374,7 +383,7 @@ static int check_links(struct loader *l) {
     struct u64map_slot *x;
     size_t pos = 0;
 
-    while ((x = u64map_next(&l->f->follow.links, &pos)))
+    while ((x = u64map_next(&l->f->schedule_set->follow.links, &pos)))
         if (!u64map_get(&l->f->schedules, x->key))
             return corrupt(l, "others follow a schedule that is not there", x->key);
     return 0;
@@ -556,9 +565,6 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     overlay_init(&f->overlay);
     index_init(&f->index);
     u64map_init(&f->schedules);
-    u64map_init(&f->unwell);
-    u64map_init(&f->troubled);
-    u64map_init(&f->promises.by_seq);
     bytesmap_init(&f->workers);
     bytesmap_init(&f->queues);
     bytesmap_init(&f->unique);
@@ -576,7 +582,9 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     l.f = f;
     if (reterr)
         reterr->s[0] = '\0';
-    r = kv->ops->iter_open(kv, &l.it);
+    r = schedules_init(f);
+    if (r == 0)
+        r = kv->ops->iter_open(kv, &l.it);
     if (r < 0)
         return r;
     r = load_all(&l);

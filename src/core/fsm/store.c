@@ -4,7 +4,9 @@
  * one subtraction and one addition, and the order of changes does not matter, so a replica that was
  * rebuilt from a snapshot has the digest of one that lived through the log.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 #include <stdlib.h>

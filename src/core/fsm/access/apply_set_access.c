@@ -3,7 +3,8 @@
  * A cluster that asks for tokens always has one of an admin that does not expire: else nobody could
  * ever change anything again. Whoever proposes checks what a token may be called and may do; here
  * is decided what depends on the other tokens. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/store.h"
 
 /* An admin that stays, @but not counted. */
 static bool has_admin(const struct fsm *f, const struct fsm_token *but) {

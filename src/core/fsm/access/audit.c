@@ -4,7 +4,8 @@
  * to be remembered. Each command removes a few that are too old or too many. What changes nothing
  * because it was asked before leaves no record: a call may be proposed twice when a leader is lost,
  * and is still one. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
 
 #include <inttypes.h>

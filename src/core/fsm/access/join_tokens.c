@@ -5,7 +5,7 @@
  * A machine is known by its key: one whose answer was lost asks again and is not counted twice.
  * What is used up or expired stays until its place is needed, so that whoever comes late is told
  * the reason. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 

@@ -1,6 +1,7 @@
 /* The tokens of a cluster: memory, sorted by id, and their records.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/access/access_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 #include <stdlib.h>

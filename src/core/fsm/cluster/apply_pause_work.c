@@ -2,7 +2,7 @@
  *
  * Decided by apply, so that an assignment that was planned before the pause and comes after it is
  * void. What runs goes on: its end, its loss and its cancellation are recorded as ever. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/fsm_state.h"
 
 int apply_pause_work(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                      struct fsm_result *res) {

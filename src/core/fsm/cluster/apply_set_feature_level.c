@@ -3,7 +3,7 @@
  * From this entry on, commands of the level may be in the log. A member whose program does not know
  * it must not go on as if it did, so that one stops here, loudly, with nothing applied; and it is
  * decided again, on what all know, that no present member is such a one. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
 
 #include <inttypes.h>
 

@@ -3,7 +3,7 @@
  * "Node with lost log or meta must not vote with its old id": the first disk that is heard of under
  * an id has it for good, and what comes later under the same id from another disk is refused, on
  * every node alike. Addresses are facts that change. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/cluster/cluster_internal.h"
 
 /* NULL, or why the item says nothing that can be agreed on. */
 static const char *unacceptable(const struct item_set_node *s) {

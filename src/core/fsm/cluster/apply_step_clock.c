@@ -3,7 +3,10 @@
  * The time itself is moved where every entry's stamp is taken (fsm_apply.c). Here is what else must
  * not notice: ages are differences of stamps less the sum of all steps, and what runs until an
  * instant runs until another one. The watermarks of schedules follow by RewindSchedules. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/cluster/cluster_shared.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/workers/workers_shared.h"
 
 #include <stdlib.h>
 

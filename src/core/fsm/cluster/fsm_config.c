@@ -5,7 +5,9 @@
  * snapshots. Whether a configuration may follow another was decided before it was appended; here it
  * is recorded.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/access/access_shared.h"
+#include "core/fsm/cluster/cluster_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -3,7 +3,8 @@
  * Every id that ever was a member has a record, for ever: an id is used once. There are as many as
  * members were ever added, so a list is enough.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/cluster/cluster_internal.h"
+#include "core/fsm/store.h"
 
 #include <stdlib.h>
 

@@ -5,7 +5,7 @@
  * together: whoever is behind jumps to where the foremost is, so what is rare decides how much is
  * read. Where all have a piece, their bits are joined, and only jobs that are left are read. Jobs
  * that the index does not cover yet are scanned. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/store.h"
 
 #define CLAUSES_MAX (4 + FIND_LABELS_MAX)
 #define CURSORS_MAX (JOB_STATE_COUNT + 3 + 2 * FIND_LABELS_MAX)

@@ -1,5 +1,5 @@
 /* Whether the index of jobs says what the records say. For tests and the simulator. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/fsm_state.h"
 
 static uint64_t members(const struct index_set *s) {
     uint64_t n = 0;

@@ -2,7 +2,7 @@
  *
  * Stored as ascending places of 16 bits, little-endian, while that is shorter than a bit for each
  * job, and as those bits otherwise: 64-bit words, little-endian. The length tells which. Pure. */
-#include "core/fsm/index/job_index_internal.h"
+#include "core/fsm/index/index_shared.h"
 
 bool index_set_decode(struct slice bytes, struct index_set *s) {
     unsigned before = 0;

@@ -1,5 +1,5 @@
 /* What a job is found by: the hashes of its terms. Pure. */
-#include "core/fsm/index/job_index_internal.h"
+#include "core/fsm/index/index_shared.h"
 
 #include "core/fsm/record.h"
 

@@ -8,7 +8,7 @@
  * "lx" says of which applied index the index is. An older release that ran on this store in between
  * has moved that of the records alone: then nothing of the index is right, and it is made anew.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 #include <stdlib.h>

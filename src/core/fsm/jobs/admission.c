@@ -4,7 +4,8 @@
  * dependent runs) pass through admission_create(). It checks the unique key, the number of jobs,
  * the queue's max_pending and the dependencies, in that order. Jobs of a schedule first pass its
  * overlap policy (schedule_run.c, schedule_retry.c). Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 /* Below feature level 4, a retry was checked against none of the rules. */
 static bool is_unchecked(const struct fsm *f, const struct admission *x) {
@@ -42,7 +43,7 @@ static void check_count(const struct fsm *f, const struct apply *a, const struct
         refuse(res, "spec.run_on: more than 1,000 workers match");
     else if (count > 1 && bytes > FSM_CREATED_BYTES_MAX)
         refuse(res, "spec.run_on: the jobs for all matching workers exceed 8 MiB");
-    else if (x->run_of && count > FSM_SCHEDULE_OPEN_MAX - f->work.open_count)
+    else if (x->run_of && count > x->jobs_max)
         refuse(res, "the schedule has too many open runs");
     else if (is_queue_full(f, x, count))
         res->code = FSM_QUEUE_FULL;

@@ -11,7 +11,8 @@
  * command, also one that was started anew in between. Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>

@@ -1,22 +1,7 @@
 /* Jobs that follow others: who waits for whom. See after.c. */
 #pragma once
 
-#include "base/map.h"
-#include "core/fsm/fsm.h"
-#include "core/fsm/record.h"
-
-struct after {
-    struct u64map followers; /* seq -> struct after_follower: pending jobs that wait */
-    struct u64map leaders;   /* seq -> struct after_leader: what they wait for */
-    uint64_t *untold;        /* heap of leaders that ended; their followers come with DueJobs */
-    size_t untold_count, untold_cap;
-    uint64_t *ended; /* leaders that end with this command, in that order */
-    size_t ended_count, ended_cap;
-    size_t room; /* followers that this command may still decide about */
-};
-
-struct fsm;
-struct apply;
+#include "core/fsm/fsm_state.h"
 
 /* What a specification says of it, for a job that is being submitted as item @item. */
 struct after_wants {

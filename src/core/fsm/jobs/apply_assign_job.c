@@ -7,7 +7,10 @@
  * An offer names no job. It travels with the submits before it, so that their jobs run after one
  * commit instead of two. The leader has not seen these jobs, so order and wishes are checked here,
  * too. A void offer costs nothing else: the job is planned like any other. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/schedules/schedules_shared.h"
+#include "core/fsm/workers/workers_shared.h"
 
 /* @w could not start @j, and another one that can do what it wants has not tried (attempts.c). Who
  * cannot is none: nobody else would get @j, and the leader would plan it for @w for ever. */

@@ -2,7 +2,8 @@
  *
  * "A pending job becomes Cancelled at once; a running one when its processes are gone." "Cancel
  * acked -> no new attempt starts": from here on no event leads a flagged job back to PENDING. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/store.h"
 
 /* A command that only repeats earlier cancels leaves no audit record. From level 4 on, that must be
  * true of every item; below level 4, the last item decides. */

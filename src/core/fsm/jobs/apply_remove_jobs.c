@@ -3,7 +3,8 @@
  * The leader names those that it found old, and here is decided whether each may go, by the rules
  * as they stand at this entry and by its stamp: a rule that was changed in between counts, and no
  * leader can remove what is still to be kept. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
 
 #include <inttypes.h>
 

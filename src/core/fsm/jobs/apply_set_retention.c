@@ -1,6 +1,6 @@
 /* SetRetention: how long ended jobs stay, from this entry on. What is not named stays as it is, so
  * that two operators who set different rules at once both get theirs. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 static void take(int64_t *rule, int64_t value, struct fsm_result *res) {
     res->changed = res->changed || (value != 0 && value != *rule);

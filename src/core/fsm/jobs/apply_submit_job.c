@@ -4,7 +4,7 @@
  * "Same key and same request return the first job's id; same key with another request is
  * ALREADY_EXISTS; remembered 24 h, bounded; holds across failover": a client whose submit has an
  * unknown outcome repeats it with its key and gets at most one job. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 #define REQUEST_HASH_BYTES_MAX 64
 

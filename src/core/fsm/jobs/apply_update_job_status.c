@@ -4,7 +4,8 @@
  * "Completion with a stale token is refused and changes nothing". "Exactly one accepted result per
  * attempt; repeated identical completion -> same OK": a worker repeats its report until a committed
  * entry acknowledges it, so a report for a job that this very attempt ended is OK again. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 

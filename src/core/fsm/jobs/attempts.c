@@ -6,7 +6,9 @@
  * wait for a host that might come. Nothing of the job has run then, so this holds for jobs that may
  * be started only once, too. From feature level 2 on.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/workers/workers_shared.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -8,7 +8,10 @@
  * setting the clock makes no wait longer or shorter. An instant that a user named is one of the
  * calendar and stays what it is; setting the clock brings it nearer or further away. Equal instants
  * go by job number, so that all nodes do the same in the same order. Thread: the loop. */
-#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/schedules/schedules_shared.h"
+
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>

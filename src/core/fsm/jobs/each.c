@@ -4,7 +4,8 @@
  * asks for, by their ids. Each of the jobs has the same specification, but for one worker, which it
  * names as its host: so it goes nowhere else, also when it is tried again. When there is no such
  * worker it stays one job, which waits for the first that comes. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/workers/workers_shared.h"
 #include "lib/codec/wire.h"
 
 #include <errno.h>

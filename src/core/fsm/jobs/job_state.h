@@ -17,7 +17,7 @@
  *   +-----------------------------------------^
  *
  * COMPLETED, FAILED and CANCELLED are absorbing: no event leaves them.
- * What it is not: it moves no job; jobs_transition (fsm_internal.h) is the only setter.
+ * What it is not: it moves no job; jobs_transition (jobs_internal.h) is the only setter.
  * Pure. */
 #pragma once
 

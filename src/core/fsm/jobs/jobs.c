@@ -2,7 +2,13 @@
  *
  * Invariants: a PENDING job is in its line (queues.h) unless it is held, a RUNNING one in its
  * worker's list, by number; a job that ends leaves memory, its record stays. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/notify/notify_shared.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/schedules/schedules_shared.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_shared.h"
 
 #include <errno.h>
 #include <inttypes.h>

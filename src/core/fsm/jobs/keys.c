@@ -6,7 +6,8 @@
  *
  * The keys of a scoped token apply only within the queue or schedule of the request, so that one
  * team's key can neither suppress nor reveal another team's job. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
 
 #include <xxhash.h>
 

@@ -7,7 +7,10 @@
  * a step: a clock that was wrong must not cost what nobody wanted to lose.
  * Never removed: what has not ended, what a remembered idempotency key names, what somebody waits
  * for. Thread: the loop. */
-#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/schedules/schedules_shared.h"
+#include "core/fsm/store.h"
 
 #define NOW INT64_MIN
 #define NEVER INT64_MAX
@@ -61,26 +64,6 @@ static uint64_t weight_of(const struct record_job *rec) {
            rec->failure_message.len + rec->earlier.len;
 }
 
-/* The record of schedule @seq as it stands; its slices live until the next call. 0,
- * STORE_NOT_FOUND, negative. */
-static int read_schedule(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
-    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
-    struct slice value;
-    size_t at;
-    int r;
-
-    if (f->work.view && f->work.rec.seq == seq) {
-        *ret = f->work.rec;
-        return 0;
-    }
-    if (!u64map_get(&f->schedules, seq))
-        return STORE_NOT_FOUND;
-    r = store_read(f, record_schedule_key(seq, key), &value);
-    if (r == 0)
-        r = record_decode(&record_shape_schedule, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
-    return r;
-}
-
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
                        struct record_job *rec) {
     struct record_schedule s;
@@ -94,7 +77,7 @@ int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
     f->retention.bytes += rec->bytes;
     if (rec->schedule_seq == 0)
         return queues_ended(f, a, j->lane->queue, rec);
-    r = read_schedule(f, rec->schedule_seq, &s);
+    r = schedules_peek(f, rec->schedule_seq, &s);
     if (r == 0)
         rec->run_bytes = s.run_bytes + rec->bytes;
     return MIN(r, 0);
@@ -262,7 +245,7 @@ int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int
 
     ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
     if (rec->schedule_seq > 0)
-        r = read_schedule(f, rec->schedule_seq, &s);
+        r = schedules_peek(f, rec->schedule_seq, &s);
     if (r < 0)
         return r;
     if (r == 0)

@@ -3,7 +3,8 @@
  * Jobs are looked at in the order of their numbers, which is nearly that of their ends, a few each
  * time. From the first one on that is too young for any rule, all are, so that a look ends there.
  * Thread: the loop. */
-#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/store.h"
 
 #define LOOK_BYTES_MAX (1024UL * 1024) /* of records in one look, and one more */
 /* What has not ended, or is still to come, is looked at again not sooner. */

@@ -1,6 +1,6 @@
 /* The rules for ended jobs as they are kept: in StateMeta, in the digest, and told to others.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 #define FIELDS 11
 

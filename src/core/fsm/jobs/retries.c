@@ -6,7 +6,7 @@
  * job and the attempt, so that what failed together does not come back together, and every node
  * still finds the same instant.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 #include "base/rand.h"
 

@@ -8,7 +8,10 @@
  *
  * The items of a command must be in dependency order. The API sorts them by retry_origin, which
  * gives that order because a job can only depend on older jobs. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/schedules/schedules_shared.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 

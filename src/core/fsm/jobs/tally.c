@@ -1,5 +1,5 @@
 /* See tally.h. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 /* So few names come and go that whoever stores them is not hurt. */
 #define IDLE_MS (3600LL * 1000)

@@ -3,7 +3,7 @@
  * Every unfinished job with a key is a holder of it, so the index follows from the records alone.
  * A key can have several holders: scoped tokens may use it in different queues, and retries below
  * feature level 4 ignored it. A conflict names the oldest holder. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -5,6 +5,8 @@
  * that was late, and changes nothing. */
 #include "core/fsm/notify/notices_internal.h"
 
+#include "core/fsm/store.h"
+
 #define SECOND 1000LL
 #define MINUTE (60 * SECOND)
 #define HOUR (60 * MINUTE)

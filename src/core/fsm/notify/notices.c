@@ -4,6 +4,10 @@
  * entry, and which event of it. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/store.h"
+
 #include <errno.h>
 
 #define TRY_SOONER_MS (5LL * 60 * 1000)

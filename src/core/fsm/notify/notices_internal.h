@@ -1,7 +1,7 @@
 /* Rules, notifiers and their queues, as the files of fsm/ share them. Thread: the loop. */
 #pragma once
 
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/notify/notify_shared.h"
 
 #define NOTIFIERS_KEY 'o' /* of their records: first byte */
 #define NOTICES_KEY 'x'
@@ -50,11 +50,18 @@ struct fsm_notifier *notifiers_by_number(const struct fsm *f, uint64_t number);
 
 /* ---- notices.c -------------------- */
 
-/* As much of the end of @output as a message has. */
-struct slice notices_last_lines(struct slice output);
-
 /* The oldest of @rec goes. */
 int notices_drop(struct fsm *f, struct record_notifier *rec) _must_check_;
 /* @x waits for @n from now on. @x is completed; nothing happens when @n is off. */
 int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n,
                   struct record_notice *x) _must_check_;
+
+/* ---- for opening, checking and freeing the state -------------------- */
+
+void notifiers_free_all(struct fsm *f);
+/* Records whose keys begin with 'o', for fsm_open: 0, ERR_CORRUPT, -ENOMEM. */
+int notifiers_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
+/* Whether memory has what the record says; whether such a message is awaited; how many are. */
+bool notifiers_match(const struct fsm *f, struct slice key, struct slice value);
+bool notices_match(const struct fsm *f, struct slice key);
+uint64_t notices_count(const struct fsm *f);

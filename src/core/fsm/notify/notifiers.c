@@ -1,6 +1,8 @@
 /* Notifiers: memory, sorted by name, and their records. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <stdlib.h>
 

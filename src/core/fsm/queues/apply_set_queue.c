@@ -2,7 +2,9 @@
  *
  * What runs goes on whatever the new limits are: they say what may start. A queue whose settings
  * are all back to none has no record. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/queues/queues_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 

@@ -3,7 +3,7 @@
  * Invariants: a group with ready jobs is either in its lane or parked. A lane is open (in its
  * queue's tree) if it has such a group and may start another job. A queue is open if it has an
  * open lane and no limit closes it. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/queues/queues_internal.h"
 
 #define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)
 #define LANE_OF(n) CONTAINER_OF(n, struct fsm_lane, node)

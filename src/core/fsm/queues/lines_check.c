@@ -1,5 +1,5 @@
 /* Recounting the queues and their lines, for fsm_check_invariants(). Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/queues/queues_internal.h"
 
 #define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)
 

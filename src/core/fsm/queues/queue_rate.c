@@ -4,7 +4,7 @@
  * is counted, wherever in a part it began, and never do more start in any period than the rate
  * says. The price: a start is remembered up to a thirtieth longer. Time is that of the entries,
  * less the steps of the clock. Pure. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/queues/queues_internal.h"
 
 static int64_t width_ms(const struct fsm_queue_limits *l) {
     return MAX((l->rate_period_ms + FSM_QUEUE_RATE_SLOTS - 2) / (FSM_QUEUE_RATE_SLOTS - 1),

@@ -1,5 +1,7 @@
 /* The record of a queue with settings, and what of it is in memory. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/queues/queues_internal.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 

@@ -2,7 +2,8 @@
  *
  * A queue is in memory while it has a record or a job that has not ended, a key while it has such a
  * job. See queues.h. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/queues/queues_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>

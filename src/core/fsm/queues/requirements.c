@@ -1,5 +1,5 @@
 /* Requirements and their groups. See requirements.h. Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/queues/queues_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -2,6 +2,8 @@
  * to stop; they end as jobs of their own. A tick that waited is told to have come to nothing. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include <inttypes.h>
 
 static int drop(struct fsm *f, struct apply *a, struct slice key) {
@@ -12,7 +14,7 @@ static int drop(struct fsm *f, struct apply *a, struct slice key) {
         return r;
     if (!e->exists) {
         errtext_set(a->err, "record %c of schedule %" PRIu64 ": missing from the store",
-                    key.data[0], f->work.rec.seq);
+                    key.data[0], f->work->rec.seq);
         return ERR_CORRUPT;
     }
     store_delete(f, e);
@@ -21,7 +23,7 @@ static int drop(struct fsm *f, struct apply *a, struct slice key) {
 
 static int drop_records(struct fsm *f, struct apply *a) {
     uint8_t key[RECORD_KEY_BYTES_MAX], seq_key[RECORD_SCHEDULE_KEY_BYTES];
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     int r;
 
     r = history_drop_all(f, a);
@@ -35,7 +37,7 @@ static int drop_records(struct fsm *f, struct apply *a) {
 int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                           struct fsm_result *res) {
     const struct item_delete_schedule *s = item;
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     struct fsm_schedule *view = NULL;
     int r;
 

@@ -39,7 +39,7 @@ static int pause_all(struct fsm *f, struct apply *a, const struct item_pause_sch
 
 static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_schedule *s,
                      struct slice reason, struct fsm_schedule *view, struct fsm_result *res) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     int r = schedule_load(f, a, view);
 
     if (r < 0)
@@ -49,7 +49,7 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
                                !same(rec->pause_reason, reason)
                          : rec->paused;
     if (!res->changed) {
-        f->work.view = NULL;
+        f->work->view = NULL;
         return 0;
     }
     if (!s->on) {

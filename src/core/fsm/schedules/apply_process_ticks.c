@@ -85,13 +85,13 @@ static int check(const struct apply *a, const struct item_ticks *s, struct slice
 
 static bool too_much(const struct fsm *f, const struct apply *a, const struct item_tick *t) {
     return t->reason < (int32_t) REASON_NOT_RUN_FIRST && a->created_bytes > 0 &&
-           a->created_bytes + f->work.rec.job.len > FSM_CREATED_BYTES_MAX;
+           a->created_bytes + f->work->rec.job.len > FSM_CREATED_BYTES_MAX;
 }
 
 static int process(struct fsm *f, struct apply *a, const struct item_ticks *s, struct slice raw,
                    struct fsm_result *res) {
     struct wire_reader reader = wire_reader_of(raw);
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     struct item_tick t;
     int r;
 
@@ -102,7 +102,7 @@ static int process(struct fsm *f, struct apply *a, const struct item_ticks *s, s
             res->code = FSM_PARTIAL;
             return 0;
         }
-        if (ran_has(&f->work, t.tick_s) && t.count == 1) { /* while the clock was ahead */
+        if (ran_has(f->work, t.tick_s) && t.count == 1) { /* while the clock was ahead */
             const struct outcome o = {.tick_s = t.tick_s,
                                       .last_tick_s = t.tick_s,
                                       .count = 1,

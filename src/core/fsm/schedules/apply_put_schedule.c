@@ -8,6 +8,9 @@
  * before those that are still to come ("drops no pending next run"). */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/store.h"
+
 #include <errno.h>
 
 #define REQUEST_HASH_BYTES_MAX 64
@@ -74,7 +77,7 @@ static int create(struct fsm *f, struct apply *a, const struct item_put_schedule
                   const struct follow_wants *after, struct fsm_result *res) {
     uint64_t seq = f->last_schedule_seq + 1;
     struct fsm_schedule *view;
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     int r;
 
     view = schedules_new(f, seq);
@@ -123,7 +126,7 @@ static int hand_over(struct fsm *f, struct apply *a, const struct item_handover 
 
 /* @h NULL: whoever proposed knows of no tick that has no outcome. */
 static int begin_generation(struct fsm *f, struct apply *a, const struct item_handover *h) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     int r = 0;
 
     if (!h || !h->keep_waiting)
@@ -133,7 +136,7 @@ static int begin_generation(struct fsm *f, struct apply *a, const struct item_ha
     if (r == 0 && h)
         r = hand_over(f, a, h);
     if (!h || !h->keep_waiting)
-        f->work.ran_count = 0; /* between two ticks that ran there may be others now */
+        f->work->ran_count = 0; /* between two ticks that ran there may be others now */
     rec->generation++;
     rec->watermark_s = h ? h->watermark_s : MAX(rec->watermark_s, a->now_ms / 1000);
     return r;
@@ -150,7 +153,7 @@ static bool follows_anew(const struct record_schedule *rec, const struct item_pu
 
 static int replace(struct fsm *f, struct apply *a, const struct item_put_schedule *s,
                    struct fsm_schedule *view, struct fsm_result *res) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     struct item_handover h = {0};
     struct follow_wants after;
     size_t at = 0;
@@ -165,13 +168,13 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     res->version = rec->version;
     if ((s->version != 0 && s->version != rec->version) ||
         (s->handover.len > 0 && !fits(&h, rec, a->now_ms))) {
-        f->work.view = NULL;
+        f->work->view = NULL;
         res->code = FSM_VERSION_MISMATCH;
         return 0;
     }
     r = follow_read(f, a, rec->seq, s->name, s->spec, &after, res);
     if (r < 0 || res->code != FSM_OK) {
-        f->work.view = NULL;
+        f->work->view = NULL;
         return r;
     }
     if (s->new_generation || follows_anew(rec, s, &after))

@@ -27,7 +27,7 @@ int apply_rewind_schedules(struct fsm *f, struct apply *a, const void *item, str
         r = history_rewind(f, a, now_s, &to_s);
     if (r < 0)
         return r;
-    ASSERT(to_s < f->work.rec.watermark_s);
-    f->work.rec.watermark_s = to_s;
+    ASSERT(to_s < f->work->rec.watermark_s);
+    f->work->rec.watermark_s = to_s;
     return schedule_store(f, a, FSM_SCHEDULE_STATE);
 }

@@ -4,6 +4,8 @@
  * for, and the watermark stays where it is. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+
 #define REQUEST_HASH_BYTES_MAX 64
 
 struct instants {
@@ -84,7 +86,7 @@ static int decide(struct fsm *f, struct apply *a, const struct item_run_schedule
  * now, or when it would have to wait: what waits is only an instant. */
 static bool refuse_once(const struct fsm *f, const struct item_run_schedule *s,
                         struct fsm_result *res) {
-    const struct schedule_work *w = &f->work;
+    const struct schedule_work *w = f->work;
 
     if (s->version != w->rec.version) {
         res->code = FSM_VERSION_MISMATCH;
@@ -108,7 +110,7 @@ static struct key_name key_of(const struct item_run_schedule *s) {
 
 static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s, struct slice raw,
                struct fsm_schedule *view, struct fsm_result *res) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     struct instants t;
     int r;
 
@@ -116,15 +118,15 @@ static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s
     if (r < 0)
         return r;
     if (s->job.len > 0 && refuse_once(f, s, res)) {
-        f->work.view = NULL;
+        f->work->view = NULL;
         return 0;
     }
-    f->work.once = s->job;
+    f->work->once = s->job;
     res->first_ordinal = rec->next_ordinal;
     r = walk(f, a, s, raw, decide, &t);
     if (r == 0 && t.count == 0)
         r = decide(f, a, s, a->now_ms / 1000);
-    f->work.once = (struct slice){0};
+    f->work->once = (struct slice){0};
     res->ordinals = rec->next_ordinal - res->first_ordinal;
     if (r == 0)
         r = schedule_store(f, a, FSM_SCHEDULE_STATE);

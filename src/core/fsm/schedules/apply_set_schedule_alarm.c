@@ -7,7 +7,7 @@ int apply_set_schedule_alarm(struct fsm *f, struct apply *a, const void *item, s
     const struct item_schedule_alarm *s = item;
     struct slice text = slice_of(s->text.data, utf8_cut(s->text, FSM_SCHEDULE_REASON_BYTES_MAX));
     struct fsm_schedule *view = u64map_get(&f->schedules, s->schedule_seq);
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     int r;
 
     (void) raw;
@@ -22,7 +22,7 @@ int apply_set_schedule_alarm(struct fsm *f, struct apply *a, const void *item, s
     res->changed = rec->alarm.len != text.len ||
                    (text.len > 0 && memcmp(rec->alarm.data, text.data, text.len) != 0);
     if (!res->changed) {
-        f->work.view = NULL;
+        f->work->view = NULL;
         return 0;
     }
     rec->alarm = text;

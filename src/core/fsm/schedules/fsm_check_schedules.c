@@ -3,6 +3,8 @@
  * loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 static void check_line(const struct fsm *f, struct slice key, struct slice value) {
     struct record_tick rec;
     size_t at;
@@ -165,10 +167,10 @@ void schedules_check_all(struct fsm *f, const struct schedules_recount *c) {
     struct schedule_work w = {0};
     struct arena arena;
 
-    ASSERT(!f->work.view);
+    ASSERT(!f->work->view);
     arena_init(&arena, SIZE_MAX / 2);
-    for (const struct fsm_schedule *s = f->schedules_first; s; s = s->next, n++) {
-        ASSERT(s->next ? s->next->prev == s && s->next->seq > s->seq : f->schedules_last == s);
+    for (const struct fsm_schedule *s = f->schedule_set->first; s; s = s->next, n++) {
+        ASSERT(s->next ? s->next->prev == s && s->next->seq > s->seq : f->schedule_set->last == s);
         arena_clear(&arena);
         paused += s->paused;
         check_schedule(f, s, &w, &arena, &open, &lines);

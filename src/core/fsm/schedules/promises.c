@@ -11,6 +11,8 @@
  * open. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include "lib/domain/delay.h"
 
 #include <errno.h>
@@ -133,12 +135,13 @@ struct promise_due {
 };
 
 void promises_forget(struct fsm *f, uint64_t seq) {
-    struct promise_due *d =
-        f->promises.by_seq.count > 0 ? u64map_del(&f->promises.by_seq, seq) : NULL;
+    struct promise_due *d = f->schedule_set->promises.by_seq.count > 0
+                                ? u64map_del(&f->schedule_set->promises.by_seq, seq)
+                                : NULL;
 
     if (!d)
         return;
-    order_remove(&f->promises.due, &d->node);
+    order_remove(&f->schedule_set->promises.due, &d->node);
     free(d);
 }
 
@@ -150,32 +153,32 @@ int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) {
         promises_forget(f, seq);
         return 0;
     }
-    d = u64map_get(&f->promises.by_seq, seq);
+    d = u64map_get(&f->schedule_set->promises.by_seq, seq);
     if (d && d->node.at == at_ms)
         return 0;
     if (d) {
-        order_remove(&f->promises.due, &d->node);
+        order_remove(&f->schedule_set->promises.due, &d->node);
     } else {
         d = calloc(1, sizeof(*d));
-        if (!d || u64map_put(&f->promises.by_seq, seq, d) < 0) {
+        if (!d || u64map_put(&f->schedule_set->promises.by_seq, seq, d) < 0) {
             free(d);
             return -ENOMEM;
         }
     }
     d->node = (struct order_node){.at = at_ms, .tie = seq};
-    order_insert(&f->promises.due, &d->node);
+    order_insert(&f->schedule_set->promises.due, &d->node);
     return 0;
 }
 
 bool promises_match(const struct fsm *f, uint64_t seq, struct slice packed) {
-    const struct promise_due *d = u64map_get(&f->promises.by_seq, seq);
+    const struct promise_due *d = u64map_get(&f->schedule_set->promises.by_seq, seq);
     int64_t at_ms;
 
     return next_of_all(packed, &at_ms) && at_ms == (d ? d->node.at : INT64_MAX);
 }
 
 int64_t promises_due_ms(const struct fsm *f) {
-    const struct order_node *first = f->promises.due.first;
+    const struct order_node *first = f->schedule_set->promises.due.first;
 
     return first ? first->at + f->clock_steps_ms : INT64_MAX;
 }
@@ -184,10 +187,10 @@ void promises_free(struct fsm *f) {
     struct u64map_slot *x;
     size_t pos = 0;
 
-    while ((x = u64map_next(&f->promises.by_seq, &pos)))
+    while ((x = u64map_next(&f->schedule_set->promises.by_seq, &pos)))
         free(x->value);
-    u64map_done(&f->promises.by_seq);
-    f->promises.due = (struct order_tree){0};
+    u64map_done(&f->schedule_set->promises.by_seq);
+    f->schedule_set->promises.due = (struct order_tree){0};
 }
 
 /* ---- judging --------------------------------------------------------------------------------- */
@@ -244,7 +247,7 @@ static void judge_length(struct promised *x, const struct standing *s) {
 
 static int tell(struct fsm *f, struct apply *a, const struct promised *x, const struct standing *s,
                 enum health_kind kind, unsigned broken) {
-    const struct record_schedule *rec = &f->work.rec;
+    const struct record_schedule *rec = &f->work->rec;
     const struct fsm_run run = {
         .first_job = x->first,
         .jobs = (uint32_t) x->jobs,
@@ -301,7 +304,7 @@ struct change {
 /* Each through @each: 1 it stays, 0 it goes, negative. Then @more, unless it is NULL. */
 static int change_all(struct change *c, int (*each)(struct change *c, struct promised *x),
                       const struct promised *more) {
-    struct slice old = c->f->work.rec.promised;
+    struct slice old = c->f->work->rec.promised;
     struct wire_reader r = wire_reader_of(old);
     size_t most = old.len / NUMBERS + 1; /* each number of each may become ten bytes long */
     uint8_t *packed = arena_alloc(&c->f->arena, most * NUMBERS * VARINT_BYTES_MAX), *p = packed;
@@ -317,7 +320,7 @@ static int change_all(struct change *c, int (*each)(struct change *c, struct pro
     }
     if (more)
         p = put_promised(p, more);
-    c->f->work.rec.promised = slice_of(packed, (size_t) (p - packed));
+    c->f->work->rec.promised = slice_of(packed, (size_t) (p - packed));
     return stays < 0 ? stays : rc < 0 ? ERR_CORRUPT : 0;
 }
 
@@ -336,7 +339,7 @@ unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
         (o->reason != (int32_t) REASON(WINDOW) && o->reason != (int32_t) REASON(MISSED) &&
          o->reason != (int32_t) REASON(CAP) && o->reason != (int32_t) REASON(OVERLAP)))
         return 0;
-    w = wants_of(&f->work.rec);
+    w = wants_of(&f->work->rec);
     return (w.start_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_START : 0U) |
            (w.finish_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_FINISH : 0U);
 }
@@ -347,7 +350,7 @@ static int64_t long_of(const struct fsm *f, const struct record_schedule_spec *w
 
     if (w->longer_than_ms >= 0)
         return w->longer_than_ms;
-    usual_ms = health_usual_ms(&f->work.rec);
+    usual_ms = health_usual_ms(&f->work->rec);
     return usual_ms > 0 ? MAX(usual_ms * -w->longer_than_ms / 1000, (int64_t) 1) : 0;
 }
 
@@ -382,10 +385,10 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
 
     if (f->feature_level < LEVEL)
         return 0;
-    w = wants_of(&f->work.rec);
+    w = wants_of(&f->work->rec);
     if (!o->waiting) {
         c.with.first = o->job_seq;
-        c.with.jobs = count_jobs(&f->work, o->job_seq);
+        c.with.jobs = count_jobs(f->work, o->job_seq);
         c.with.long_ms = long_of(f, &w);
     }
     if (waited_in > 0) { /* with the deadlines that it had from the start */
@@ -394,7 +397,7 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
             r = history_note(f, a, ordinal, c.outcomes);
     } else if (!schedules_by_hand(o->cause)) {
         from_ms = o->tick_s * 1000 - f->clock_steps_ms +
-                  delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work.rec.name), o->tick_s);
+                  delay_ms(w.spread_ms, w.jitter_ms, delay_name_hash(f->work->rec.name), o->tick_s);
         c.with.start_by_ms =
             w.start_within_ms > 0 ? MAX(from_ms + w.start_within_ms + 1, (int64_t) 1) : 0;
         c.with.finish_by_ms =
@@ -412,7 +415,7 @@ static int drop_waiting(struct change *c, struct promised *x) {
 int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) {
     struct change c = {.f = f, .a = a, .ordinal = ordinal};
 
-    return f->work.rec.promised.len > 0 ? change_all(&c, drop_waiting, NULL) : 0;
+    return f->work->rec.promised.len > 0 ? change_all(&c, drop_waiting, NULL) : 0;
 }
 
 /* ---- its run --------------------------------------------------------------------------------- */
@@ -438,7 +441,7 @@ int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job 
         r = change_all(&c, begin_length, NULL);
     if (r == 0 && c.found)
         return schedule_store(f, a, FSM_SCHEDULE_STATE);
-    f->work.view = NULL;
+    f->work->view = NULL;
     return r;
 }
 
@@ -461,7 +464,7 @@ int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
                                     .ended = end->bad == 0     ? (int32_t) S_COMPLETED
                                              : end->failed > 0 ? (int32_t) S_FAILED
                                                                : (int32_t) S_CANCELLED}};
-    int r = f->work.rec.promised.len > 0 ? change_all(&c, end_run, NULL) : 0;
+    int r = f->work->rec.promised.len > 0 ? change_all(&c, end_run, NULL) : 0;
 
     end->promises = c.outcomes;
     return r;
@@ -504,7 +507,7 @@ static int judge_due(struct change *c, struct promised *x) {
 }
 
 int promises_judge_first(struct fsm *f, struct apply *a) {
-    struct fsm_schedule *s = u64map_get(&f->schedules, f->promises.due.first->tie);
+    struct fsm_schedule *s = u64map_get(&f->schedules, f->schedule_set->promises.due.first->tie);
     struct change c = {.f = f, .a = a, .standing = {.now_ms = a->now_ms - f->clock_steps_ms}};
     int r;
 

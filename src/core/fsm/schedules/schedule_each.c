@@ -52,7 +52,7 @@ bool each_record_ok(const struct record_schedule *rec) {
 }
 
 int each_add(struct fsm *f, uint64_t first, uint64_t count) {
-    struct slice old = f->work.rec.each_open;
+    struct slice old = f->work->rec.each_open;
     uint8_t *packed = arena_alloc(&f->arena, old.len + (size_t) NUMBERS * VARINT_BYTES_MAX);
     struct each_tick t = {.first = first, .count = count, .left = count};
 
@@ -60,7 +60,7 @@ int each_add(struct fsm *f, uint64_t first, uint64_t count) {
         return -ENOMEM;
     if (old.len > 0)
         memcpy(packed, old.data, old.len);
-    f->work.rec.each_open = slice_of(packed, (size_t) (put_tick(packed + old.len, &t) - packed));
+    f->work->rec.each_open = slice_of(packed, (size_t) (put_tick(packed + old.len, &t) - packed));
     return 0;
 }
 
@@ -87,7 +87,7 @@ bool each_ended_ok(const struct record_schedule *rec) {
 }
 
 int64_t each_began_ms(const struct fsm *f, uint64_t first) {
-    struct wire_reader r = wire_reader_of(f->work.rec.each_ended);
+    struct wire_reader r = wire_reader_of(f->work->rec.each_ended);
     struct each_ended e;
 
     while (next_ended(&r, &e) == 0)
@@ -98,7 +98,7 @@ int64_t each_began_ms(const struct fsm *f, uint64_t first) {
 
 /* Nothing is noted before the first has ended, nor of those that did so at feature level 2. */
 static struct each_ended find_ended(const struct fsm *f, const struct each_tick *t) {
-    struct wire_reader r = wire_reader_of(f->work.rec.each_ended);
+    struct wire_reader r = wire_reader_of(f->work->rec.each_ended);
     struct each_ended e;
 
     while (next_ended(&r, &e) == 0)
@@ -109,7 +109,7 @@ static struct each_ended find_ended(const struct fsm *f, const struct each_tick 
 
 /* @e is what is known from now on; with @drop nothing. */
 static int keep_ended(struct fsm *f, const struct each_ended *e, bool drop) {
-    struct slice old = f->work.rec.each_ended;
+    struct slice old = f->work->rec.each_ended;
     struct wire_reader r = wire_reader_of(old);
     uint8_t *packed = arena_alloc(&f->arena, old.len + ENDED_NUMBERS * VARINT_BYTES_MAX);
     uint8_t *p = packed;
@@ -129,7 +129,7 @@ static int keep_ended(struct fsm *f, const struct each_ended *e, bool drop) {
         p = wire_put_varint(p, x.failed);
         p = wire_put_varint(p, (uint64_t) x.began_ms);
     }
-    f->work.rec.each_ended = slice_of(packed, (size_t) (p - packed));
+    f->work->rec.each_ended = slice_of(packed, (size_t) (p - packed));
     return rc < 0 ? ERR_CORRUPT : 0;
 }
 
@@ -163,7 +163,7 @@ bool each_is_open(const struct record_schedule *rec, uint64_t job_seq) {
 }
 
 int each_mended(struct fsm *f, uint64_t job_seq) {
-    struct wire_reader r = wire_reader_of(f->work.rec.each_open);
+    struct wire_reader r = wire_reader_of(f->work->rec.each_open);
     struct each_tick t;
     int rc;
 
@@ -202,7 +202,7 @@ static int take_end(struct fsm *f, struct each_tick *t, const struct record_job 
 
 int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
                    struct run_end *ret) {
-    struct slice old = f->work.rec.each_open;
+    struct slice old = f->work->rec.each_open;
     struct wire_reader r = wire_reader_of(old);
     struct each_ended one = {0};
     struct each_tick t;
@@ -230,6 +230,6 @@ int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq
         if (t.left > 0)
             p = put_tick(p, &t);
     }
-    f->work.rec.each_open = slice_of(packed, (size_t) (p - packed));
+    f->work->rec.each_open = slice_of(packed, (size_t) (p - packed));
     return rc < 0 ? ERR_CORRUPT : told;
 }

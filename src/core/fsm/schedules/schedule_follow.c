@@ -87,7 +87,7 @@ static int pack_open(struct fsm *f, const struct open_ticks *o) {
         p = wire_put_varint(p, x->bad);
         p = wire_put_varint(p, x->job_seq);
     }
-    f->work.rec.open_ticks = slice_of(packed, (size_t) (p - packed));
+    f->work->rec.open_ticks = slice_of(packed, (size_t) (p - packed));
     return 0;
 }
 
@@ -116,7 +116,7 @@ bool follow_same_rule(struct slice spec, struct slice other) {
 /* ---- what is noted --------------------------------------------------------------------------- */
 
 static int note(struct fsm *f, struct follow_event e) {
-    struct follow *x = &f->follow;
+    struct follow *x = &f->schedule_set->follow;
 
     if (x->events_count == x->events_cap) {
         size_t cap = x->events_cap ? x->events_cap * 2 : 16;
@@ -138,7 +138,7 @@ static bool is_followed(const struct fsm *f, uint64_t seq) {
 }
 
 int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again) {
-    uint64_t seq = f->work.rec.seq;
+    uint64_t seq = f->work->rec.seq;
 
     if ((again && o->fired) || o->reason == (int32_t) REASON(RAN_BEFORE) || !is_followed(f, seq))
         return 0;
@@ -146,7 +146,7 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
                                          .begins = !again,
                                          .ends = !o->fired,
                                          .joined = joined,
-                                         .rerun = f->work.rerun && !again,
+                                         .rerun = f->work->rerun && !again,
                                          .cause = o->cause,
                                          .tick_s = o->tick_s,
                                          .last_tick_s = o->last_tick_s,
@@ -162,7 +162,7 @@ int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     if (!is_followed(f, rec->schedule_seq))
         return 0;
     if (f->feature_level >= FSM_ADMISSION_LEVEL)
-        r = history_find(f, a, &f->work.rec, rec->tick_s, &line, &ordinal);
+        r = history_find(f, a, &f->work->rec, rec->tick_s, &line, &ordinal);
     if (r < 0)
         return r;
     return note(f, (struct follow_event){.seq = rec->schedule_seq,
@@ -181,14 +181,14 @@ int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t 
     uint64_t ordinal;
     int r;
 
-    if (!is_followed(f, f->work.rec.seq))
+    if (!is_followed(f, f->work->rec.seq))
         return 0;
-    r = history_find(f, a, &f->work.rec, tick_s, &line, &ordinal);
+    r = history_find(f, a, &f->work->rec, tick_s, &line, &ordinal);
     if (r == 0)
         r = history_mark_rerun(f, a, ordinal);
     if (r < 0)
         return r;
-    return note(f, (struct follow_event){.seq = f->work.rec.seq,
+    return note(f, (struct follow_event){.seq = f->work->rec.seq,
                                          .ends = true,
                                          .completed = true,
                                          .rerun = true,
@@ -200,10 +200,10 @@ int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t 
 }
 
 int follow_withdraw(struct fsm *f, int64_t after_s) {
-    if (!is_followed(f, f->work.rec.seq))
+    if (!is_followed(f, f->work->rec.seq))
         return 0;
     return note(
-        f, (struct follow_event){.seq = f->work.rec.seq, .withdrawn = true, .tick_s = after_s});
+        f, (struct follow_event){.seq = f->work->rec.seq, .withdrawn = true, .tick_s = after_s});
 }
 
 /* ---- one tick of f->work --------------------------------------------------------------------- */
@@ -256,7 +256,7 @@ static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enu
 
     if (v == NEVER)
         return not_run(f, a, o, l->before[x->by]);
-    if (a->created_bytes == 0 || a->created_bytes + f->work.rec.job.len <= FSM_CREATED_BYTES_MAX)
+    if (a->created_bytes == 0 || a->created_bytes + f->work->rec.job.len <= FSM_CREATED_BYTES_MAX)
         return schedule_decide(f, a, x->tick_s, REASON(FOLLOWED), false);
     o.reason = REASON(CAP);
     o.job_seq = 0;
@@ -275,7 +275,7 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
 
     if (!e->ends || e->job_seq == 0 || f->feature_level < FSM_ADMISSION_LEVEL)
         return 0;
-    r = history_find(f, a, &f->work.rec, e->tick_s, &line, &ordinal);
+    r = history_find(f, a, &f->work->rec, e->tick_s, &line, &ordinal);
     if (r != 0 || line.reason != (int32_t) REASON(NOT_FOLLOWED))
         return MIN(r, 0);
     for (size_t i = 0; i < l->before_count; i++) {
@@ -294,9 +294,9 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
     }
     if (!rerun || judge(&x, l->before_count, when) != RUN)
         return 0;
-    f->work.rerun = true;
+    f->work->rerun = true;
     r = decide(f, a, &x, RUN, l, e);
-    f->work.rerun = false;
+    f->work->rerun = false;
     return r;
 }
 
@@ -370,7 +370,7 @@ static int skip_one(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reas
 /* One line for a span that several of them did not run. */
 static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint32_t bit,
                       const struct follow_event *e) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     bool known = e->tick_s <= rec->gap_last_s && e->last_tick_s >= rec->gap_first_s;
     int r = 0;
 
@@ -414,7 +414,7 @@ static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_lin
 /* Open the tick of @e, unless it is. */
 static int begin(struct fsm *f, struct apply *a, const struct schedule_links *l,
                  struct open_ticks *o, const struct follow_event *e) {
-    const struct record_schedule *rec = &f->work.rec;
+    const struct record_schedule *rec = &f->work->rec;
     size_t i = place_of(o, e->tick_s);
 
     if (has(o, i, e->tick_s))
@@ -438,7 +438,7 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
 
     while (l->before[which] != e->seq)
         which++;
-    if (!read_open(f->work.rec.open_ticks, &o))
+    if (!read_open(f->work->rec.open_ticks, &o))
         return ERR_CORRUPT;
     i = place_of(&o, e->tick_s);
     if (!has(&o, i, e->tick_s) && (e->rerun || !e->begins))
@@ -468,16 +468,16 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
 }
 
 int follow_drop_open(struct fsm *f, struct apply *a) {
-    const struct schedule_links *l = links_of(f, f->work.rec.seq);
+    const struct schedule_links *l = links_of(f, f->work->rec.seq);
     struct open_ticks o;
     int r = 0;
 
-    if (!read_open(f->work.rec.open_ticks, &o))
+    if (!read_open(f->work->rec.open_ticks, &o))
         return ERR_CORRUPT;
     for (size_t i = 0; r == 0 && i < o.count; i++)
         r = skip_one(f, a, o.items[i].tick_s, REASON(DELETED), l->before[o.items[i].by]);
-    f->work.rec.open_ticks = (struct slice){0};
-    f->work.rec.gap_first_s = f->work.rec.gap_last_s = 0;
+    f->work->rec.open_ticks = (struct slice){0};
+    f->work->rec.gap_first_s = f->work->rec.gap_last_s = 0;
     return r;
 }
 
@@ -485,7 +485,7 @@ int follow_drop_open(struct fsm *f, struct apply *a) {
 
 static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
                 const struct follow_event *e) {
-    struct record_schedule_spec rule = rule_of(f->work.rec.spec);
+    struct record_schedule_spec rule = rule_of(f->work->rec.spec);
     struct slice name;
     int r;
 
@@ -516,13 +516,13 @@ static int tell(struct fsm *f, struct apply *a, uint64_t seq, const struct follo
 int follow_settle(struct fsm *f, struct apply *a) {
     int r = 0;
 
-    for (size_t i = 0; r == 0 && i < f->follow.events_count; i++) {
-        const struct follow_event e = f->follow.events[i]; /* the array may grow */
+    for (size_t i = 0; r == 0 && i < f->schedule_set->follow.events_count; i++) {
+        const struct follow_event e = f->schedule_set->follow.events[i]; /* the array may grow */
         const struct schedule_links *l = links_of(f, e.seq);
 
         for (size_t k = 0; r == 0 && l && k < l->after_count; k++)
             r = tell(f, a, l->after[k], &e);
     }
-    f->follow.events_count = 0;
+    f->schedule_set->follow.events_count = 0;
     return r;
 }

@@ -7,6 +7,9 @@
  * runs that ended before are not known. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -79,7 +82,7 @@ static int pack_runs(struct fsm *f, const struct runs *runs) {
         for (size_t k = 0; k < NUMBERS; k++)
             p = wire_put_varint(p, n[k]);
     }
-    f->work.rec.runs = slice_of(packed, (size_t) (p - packed));
+    f->work->rec.runs = slice_of(packed, (size_t) (p - packed));
     return 0;
 }
 
@@ -126,17 +129,17 @@ int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count) {
 }
 
 uint64_t fsm_schedules_unwell(const struct fsm *f) {
-    return f->unwell.count;
+    return f->schedule_set->unwell.count;
 }
 
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos) {
-    const struct u64map_slot *x = u64map_next(&f->unwell, pos);
+    const struct u64map_slot *x = u64map_next(&f->schedule_set->unwell, pos);
 
     return x ? x->value : NULL;
 }
 
 int fsm_schedule_next_trouble(struct fsm *f, size_t *pos, struct fsm_trouble *ret) {
-    const struct u64map_slot *x = u64map_next(&f->troubled, pos);
+    const struct u64map_slot *x = u64map_next(&f->schedule_set->troubled, pos);
     const struct fsm_schedule *s = x ? x->value : NULL;
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct record_schedule rec;
@@ -165,15 +168,15 @@ static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
 }
 
 int health_list(struct fsm *f, struct fsm_schedule *s) {
-    int r = keep_in(&f->unwell, s, s->unwell);
+    int r = keep_in(&f->schedule_set->unwell, s, s->unwell);
 
-    return r < 0 ? r : keep_in(&f->troubled, s, s->broken || s->late);
+    return r < 0 ? r : keep_in(&f->schedule_set->troubled, s, s->broken || s->late);
 }
 
 int64_t health_failed_before(const struct fsm *f) {
     struct runs runs;
 
-    if (!read_runs(f->work.rec.runs, &runs))
+    if (!read_runs(f->work->rec.runs, &runs))
         return 0;
     for (size_t i = runs.count; i >= 2; i--)
         if (runs.items[i - 2].state == S_FAILED)
@@ -184,10 +187,10 @@ int64_t health_failed_before(const struct fsm *f) {
 /* ---- the one setter -------------------------------------------------------------------------- */
 
 int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     int r;
 
-    ASSERT(f->work.view);
+    ASSERT(f->work->view);
     ASSERT(f->feature_level >= LEVEL);
     ASSERT((c->failures > 0) == (c->broken_since_ms != 0));
     ASSERT((c->tick == NULL) != (c->run == NULL));
@@ -220,7 +223,7 @@ static int keep_line(struct fsm *f, struct slice output) {
 
     if (line.len > 0 && !copy)
         return -ENOMEM;
-    f->work.rec.last_line = slice_of(copy, line.len);
+    f->work->rec.last_line = slice_of(copy, line.len);
     return 0;
 }
 
@@ -244,7 +247,7 @@ static int read_failed(struct fsm *f, struct apply *a, struct fsm_run *run) {
 static int add_run(struct fsm *f, const struct fsm_run *run) {
     struct runs runs;
 
-    if (!read_runs(f->work.rec.runs, &runs))
+    if (!read_runs(f->work->rec.runs, &runs))
         return ERR_CORRUPT;
     runs.items[runs.count++] = *run;
     if (runs.count > FSM_SCHEDULE_RUNS_MAX)
@@ -300,7 +303,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     }
     if (r == 0)
         r = add_run(f, &run);
-    c = change_by(&f->work.rec, &run);
+    c = change_by(&f->work->rec, &run);
     return r < 0 ? r : schedule_health_set(f, a, &c);
 }
 
@@ -332,7 +335,7 @@ static void count_failures(const struct runs *runs, size_t from, struct health_c
 /* @run has completed after all, by the job @seq. */
 static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, uint64_t seq,
                 const struct record_job *rec) {
-    struct record_schedule *s = &f->work.rec;
+    struct record_schedule *s = &f->work->rec;
     struct fsm_run *run = &runs->items[at];
     bool newest = at + 1 == runs->count;
     struct health_change c = {.kind = HEALTH_ENDED, .run = run, .missed = newest ? 0 : s->missed};
@@ -355,7 +358,7 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
 
 int health_retry_completed(struct fsm *f, struct apply *a, const struct record_job *rec,
                            uint64_t job_seq, bool *ret_run_completed) {
-    const struct record_schedule *s = &f->work.rec;
+    const struct record_schedule *s = &f->work->rec;
     struct runs runs;
     size_t at;
 
@@ -393,8 +396,8 @@ static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
                       const struct outcome *o, uint64_t missed) {
     const struct health_change c = {.kind = kind,
                                     .tick = o,
-                                    .failures = f->work.rec.consecutive_failures,
-                                    .broken_since_ms = f->work.rec.broken_since_ms,
+                                    .failures = f->work->rec.consecutive_failures,
+                                    .broken_since_ms = f->work->rec.broken_since_ms,
                                     .missed = missed};
 
     return schedule_health_set(f, a, &c);
@@ -404,12 +407,12 @@ static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
     if (f->feature_level < LEVEL || (!is_missed(o->reason) && promises_not_run(f, o) == 0))
         return 0;
-    return set_missed(f, a, HEALTH_MISSED, o, f->work.rec.missed + o->count);
+    return set_missed(f, a, HEALTH_MISSED, o, f->work->rec.missed + o->count);
 }
 
 int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *line,
                     const struct outcome *o) {
-    uint64_t missed = f->work.rec.missed;
+    uint64_t missed = f->work->rec.missed;
 
     if (missed == 0 || (!is_missed(line->reason) && line->promises == 0))
         return 0;

@@ -5,12 +5,14 @@
  * push out what ran before it. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
 static int emit(struct fsm *f, const struct outcome *o, uint64_t ordinal) {
-    const struct schedule_work *w = &f->work;
+    const struct schedule_work *w = f->work;
 
     if (f->output.ticks_count == f->ticks_cap) {
         size_t cap = f->ticks_cap ? f->ticks_cap * 2 : 64;
@@ -46,7 +48,7 @@ static int corrupt(struct apply *a, uint64_t seq, uint64_t ordinal, const char *
 static int open_line(struct fsm *f, struct apply *a, uint64_t ordinal, struct record_tick *ret,
                      struct overlay_entry **ret_entry) {
     uint8_t key[RECORD_TICK_KEY_BYTES];
-    uint64_t seq = f->work.rec.seq;
+    uint64_t seq = f->work->rec.seq;
     size_t at = 0;
     int r;
 
@@ -79,12 +81,12 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .reason = o->reason,
         .job_seq = o->job_seq,
         .decided_at_ms = a->now_ms,
-        .generation = f->work.rec.generation,
+        .generation = f->work->rec.generation,
         .cause = o->cause,
         .clock_steps_ms = f->clock_steps_ms,
         .after = o->after,
         .promises = promises_not_run(f, o),
-        .rerun = f->work.rerun && o->fired,
+        .rerun = f->work->rerun && o->fired,
     };
 }
 
@@ -102,7 +104,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
     if (r < 0)
         return r;
     if (rec.fired || rec.reason != o->reason || rec.cause != o->cause ||
-        rec.job_seq != o->job_seq || rec.generation != f->work.rec.generation ||
+        rec.job_seq != o->job_seq || rec.generation != f->work->rec.generation ||
         rec.last_tick_s >= o->tick_s || o->apart || !same(rec.after, o->after) ||
         rec.promises != promises_not_run(f, o) || rec.alone)
         return 1;
@@ -115,7 +117,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
 
 /* Keep the newest 100, and of those none older than 30 days but the newest. */
 static int trim(struct fsm *f, struct apply *a) {
-    struct record_schedule *s = &f->work.rec;
+    struct record_schedule *s = &f->work->rec;
     struct overlay_entry *e;
     struct record_tick rec;
     int r;
@@ -135,13 +137,13 @@ static int trim(struct fsm *f, struct apply *a) {
 
 static int add_line(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t *ret_ordinal,
                     bool *ret_joined) {
-    struct record_schedule *s = &f->work.rec;
+    struct record_schedule *s = &f->work->rec;
     uint8_t key[RECORD_TICK_KEY_BYTES];
     struct record_tick rec = line_of(f, a, o);
     struct overlay_entry *e;
     int r = 1;
 
-    ASSERT(f->work.view);
+    ASSERT(f->work->view);
     if (!o->fired)
         s->skipped += o->count;
     if (!o->fired && !schedules_by_hand(o->cause) && s->next_ordinal > s->first_ordinal)
@@ -180,7 +182,7 @@ static unsigned promises_joined(unsigned before, unsigned now) {
 }
 
 int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const struct outcome *o) {
-    struct record_schedule *s = &f->work.rec;
+    struct record_schedule *s = &f->work->rec;
     struct overlay_entry *e;
     struct record_tick rec;
     unsigned promises;
@@ -217,7 +219,7 @@ int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned prom
     struct record_tick rec;
     int r;
 
-    if (ordinal < f->work.rec.first_ordinal)
+    if (ordinal < f->work->rec.first_ordinal)
         return 0;
     r = open_line(f, a, ordinal, &rec, &e);
     if (r < 0)
@@ -275,8 +277,8 @@ static int withdraw(struct fsm *f, struct apply *a, struct record_tick *rec, uin
                               .reason = REASON(WITHDRAWN)};
     int r;
 
-    ASSERT(f->work.rec.skipped >= rec->count);
-    f->work.rec.skipped -= rec->count;
+    ASSERT(f->work->rec.skipped >= rec->count);
+    f->work->rec.skipped -= rec->count;
     r = health_withdraw(f, a, rec, &o);
     if (r < 0)
         return r;
@@ -288,7 +290,7 @@ static int withdraw(struct fsm *f, struct apply *a, struct record_tick *rec, uin
 /* Lines are in the order of their ticks, but for runs by hand and for what an earlier rewind left:
  * what it withdrew stays withdrawn, what ran is noted. */
 int history_rewind(struct fsm *f, struct apply *a, int64_t now_s, int64_t *ret_s) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     struct overlay_entry *e;
     struct record_tick rec;
     bool withdrawn = false;
@@ -316,7 +318,7 @@ int history_rewind(struct fsm *f, struct apply *a, int64_t now_s, int64_t *ret_s
 }
 
 int history_unfollow(struct fsm *f, struct apply *a, struct slice name, int64_t after_s) {
-    const struct record_schedule *s = &f->work.rec;
+    const struct record_schedule *s = &f->work->rec;
     struct overlay_entry *e;
     struct record_tick rec;
     int r = 0;
@@ -332,7 +334,7 @@ int history_unfollow(struct fsm *f, struct apply *a, struct slice name, int64_t 
 }
 
 int history_drop_all(struct fsm *f, struct apply *a) {
-    struct record_schedule *s = &f->work.rec;
+    struct record_schedule *s = &f->work->rec;
     uint8_t key[RECORD_TICK_KEY_BYTES];
     struct overlay_entry *e;
     int r;

@@ -8,12 +8,59 @@
  * to start beside others. Thread: the loop. */
 #pragma once
 
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/fsm_state.h"
+#include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/schedules/schedule_follow_internal.h"
 
 #define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define OVERLAP(x) CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_##x
 #define REASON_NOT_RUN_FIRST REASON(WINDOW) /* from here on reasons say why a tick did not run */
+
+struct schedule_wait {
+    int64_t tick_s;
+    uint64_t ordinal;
+    int32_t cause; /* Chronos__V1__TickReason, as it was proposed */
+};
+
+/* Ticks that made a job, or will, without one between them that did not. */
+struct schedule_ran {
+    int64_t first_s, last_s;
+};
+#define SCHEDULE_RAN_MAX 8
+
+/* The schedule that is being worked on. */
+struct schedule_work {
+    struct fsm_schedule *view; /* NULL: none */
+    struct overlay_entry *entry;
+    struct record_schedule rec; /* slices into the entry, the command or the arena */
+    bool rerun;                 /* the tick that is being decided is a rerun (schedule_rerun.c) */
+    struct slice once;          /* the job of the run that is being started; empty: rec.job */
+    uint64_t *open;             /* owned, as all three: reused */
+    size_t open_count, open_cap;
+    struct schedule_wait *waits;
+    size_t waits_count, waits_cap;
+    struct schedule_ran ran[SCHEDULE_RAN_MAX]; /* ascending */
+    size_t ran_count;
+    struct buf packed;
+    uint8_t ran_packed[2 * SCHEDULE_RAN_MAX * 10];
+};
+
+/* When schedules have a promise to be judged (promises.c). */
+struct promises {
+    struct u64map by_seq; /* of schedules -> struct promise_due, owned */
+    struct order_tree due;
+};
+
+/* The schedules in memory, besides the map by number in struct fsm. */
+struct schedule_set {
+    struct fsm_schedule *first, *last;
+    struct schedule_slab *slabs; /* owned */
+    struct fsm_schedule *unused; /* linked by next */
+    struct follow follow;        /* the dependencies between schedules */
+    struct promises promises;    /* the deadlines that are still to be judged */
+    struct u64map unwell;        /* seq -> struct fsm_schedule; see schedule_health.c */
+    struct u64map troubled;      /* of those, the failing and the late ones */
+};
 
 /* The next @count numbers of a packed field. 0, WIRE_END, ERR_PROTO. */
 static inline int numbers_next(struct wire_reader *r, uint64_t *ret, size_t count) {
@@ -28,6 +75,14 @@ static inline int numbers_next(struct wire_reader *r, uint64_t *ret, size_t coun
 
 /* ---- schedules.c: memory -------------------- */
 
+/* Allocates f->schedule_set and f->work. Returns 0 or -ENOMEM. */
+int schedules_init(struct fsm *f) _must_check_;
+void schedules_free_all(struct fsm *f);
+void schedule_work_done(struct schedule_work *w);
+void promises_free(struct fsm *f);
+/* Returns true if a schedule or a global pause has ever existed. Until then neither is part of the
+ * digest, so a state without schedules keeps the digest that it had in the first release. */
+bool schedules_ever(const struct fsm *f);
 /* A schedule without record, at the end of the list: @seq is the greatest so far. NULL: -ENOMEM. */
 struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) _must_check_;
 void schedules_remove(struct fsm *f, struct fsm_schedule *s);
@@ -142,7 +197,7 @@ struct health_change {
         *run; /* whose end it is, or which is late; NULL with MISSED and WITHDRAWN, ... */
     const struct outcome *tick; /* ... which has this */
     unsigned broken;            /* with LATE and LONG: which promises were broken just now */
-    /* How it is from now on. f->work.rec still says how it was. */
+    /* How it is from now on. f->work->rec still says how it was. */
     uint64_t failures; /* in a row */
     int64_t broken_since_ms;
     uint64_t missed;
@@ -153,7 +208,7 @@ struct health_change {
 int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
 /* When the newest of the runs before the last one ended that failed; 0: none is known. */
 int64_t health_failed_before(const struct fsm *f);
-/* Tell whoever is to hear of it (notices_schedule.c); f->work.rec says how it was. */
+/* Tell whoever is to hear of it (notices_schedule.c); f->work->rec says how it was. */
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
 /* The run of a tick of f->work has ended, with the job of @rec. */
 int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
@@ -195,10 +250,6 @@ bool promises_are_late(struct slice packed);
 int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) _must_check_;
 bool promises_match(const struct fsm *f, uint64_t seq, struct slice packed);
 void promises_forget(struct fsm *f, uint64_t seq);
-/* When the next one must be judged, by the present clock; INT64_MAX: never. */
-int64_t promises_due_ms(const struct fsm *f);
-/* It is due: judge all that is with its schedule. */
-int promises_judge_first(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_run.c: what becomes of a tick of f->work -------------------- */
 

@@ -5,22 +5,24 @@
  * more than that. There is no cycle. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
 #define NAMED_MAX 3 /* of those that follow one */
 
 const struct schedule_links *links_of(const struct fsm *f, uint64_t seq) {
-    return u64map_get(&f->follow.links, seq);
+    return u64map_get(&f->schedule_set->follow.links, seq);
 }
 
 static struct schedule_links *links_need(struct fsm *f, uint64_t seq) {
-    struct schedule_links *l = u64map_get(&f->follow.links, seq);
+    struct schedule_links *l = u64map_get(&f->schedule_set->follow.links, seq);
 
     if (l)
         return l;
     l = calloc(1, sizeof(*l));
-    if (l && u64map_put(&f->follow.links, seq, l) < 0) {
+    if (l && u64map_put(&f->schedule_set->follow.links, seq, l) < 0) {
         free(l);
         return NULL;
     }
@@ -28,11 +30,11 @@ static struct schedule_links *links_need(struct fsm *f, uint64_t seq) {
 }
 
 static void drop_idle(struct fsm *f, uint64_t seq) {
-    struct schedule_links *l = u64map_get(&f->follow.links, seq);
+    struct schedule_links *l = u64map_get(&f->schedule_set->follow.links, seq);
 
     if (!l || l->before_count > 0 || l->after_count > 0)
         return;
-    (void) u64map_del(&f->follow.links, seq);
+    (void) u64map_del(&f->schedule_set->follow.links, seq);
     free(l->after);
     free(l);
 }
@@ -62,7 +64,7 @@ static void sort_after(struct schedule_links *l) {
 }
 
 static void remove_after(struct fsm *f, uint64_t leader, uint64_t seq) {
-    struct schedule_links *l = u64map_get(&f->follow.links, leader);
+    struct schedule_links *l = u64map_get(&f->schedule_set->follow.links, leader);
     size_t i = 0;
 
     ASSERT(l);
@@ -74,7 +76,7 @@ static void remove_after(struct fsm *f, uint64_t leader, uint64_t seq) {
 }
 
 int links_set(struct fsm *f, uint64_t seq, const uint64_t *before, size_t count) {
-    struct schedule_links *l = u64map_get(&f->follow.links, seq);
+    struct schedule_links *l = u64map_get(&f->schedule_set->follow.links, seq);
 
     ASSERT(count <= FSM_SCHEDULE_AFTER_MAX);
     if (!l && count == 0)
@@ -101,14 +103,14 @@ void links_free(struct fsm *f) {
     struct u64map_slot *s;
     size_t pos = 0;
 
-    while ((s = u64map_next(&f->follow.links, &pos))) {
+    while ((s = u64map_next(&f->schedule_set->follow.links, &pos))) {
         struct schedule_links *l = s->value;
 
         free(l->after);
         free(l);
     }
-    u64map_done(&f->follow.links);
-    free(f->follow.events);
+    u64map_done(&f->schedule_set->follow.links);
+    free(f->schedule_set->follow.events);
 }
 
 bool links_read(struct slice packed, uint64_t ret[FSM_SCHEDULE_AFTER_MAX], size_t *ret_count) {

@@ -2,6 +2,9 @@
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -25,7 +28,7 @@ const struct fsm_schedule *fsm_schedule_by_seq(const struct fsm *f, uint64_t seq
 
 const struct fsm_schedule *fsm_schedule_first(const struct fsm *f) {
     ASSERT(f);
-    return f->schedules_first;
+    return f->schedule_set->first;
 }
 
 int fsm_schedule_find(struct fsm *f, struct slice name, const struct fsm_schedule **ret) {
@@ -232,9 +235,9 @@ int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena, 
     int r;
 
     ASSERT(f && each);
-    if (f->unwell.count > FEW_MAX)
+    if (f->schedule_set->unwell.count > FEW_MAX)
         return fsm_scan_schedules(f, from_name, arena, pick_unwell, &p);
-    few = calloc(f->unwell.count + 1, sizeof(*few));
+    few = calloc(f->schedule_set->unwell.count + 1, sizeof(*few));
     if (!few)
         return -ENOMEM;
     r = name_them(f, from_name, few, &count);

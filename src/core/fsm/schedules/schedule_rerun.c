@@ -5,6 +5,9 @@
  * It reaches as far back as their histories do. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/store.h"
+
 #include <errno.h>
 
 /* Reads the record of the schedule @seq. Of its slices, only the ones about runs stay valid. */

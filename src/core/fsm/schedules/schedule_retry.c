@@ -10,6 +10,8 @@
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+
 static bool is_waiting(const struct fsm_job *j) {
     return j->holds & FSM_HOLD_OVERLAP;
 }
@@ -45,7 +47,7 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
 }
 
 int retries_release(struct fsm *f, struct apply *a) {
-    const struct schedule_work *w = &f->work;
+    const struct schedule_work *w = f->work;
     bool allow = w->rec.overlap == (int32_t) OVERLAP(ALLOW);
     struct occupied o = {0};
     size_t first = 0;
@@ -78,8 +80,8 @@ int retries_release(struct fsm *f, struct apply *a) {
 int retries_cancel_waiting(struct fsm *f, struct apply *a) {
     int r = 0;
 
-    for (size_t i = f->work.open_count; r == 0 && i > 0; i--) {
-        struct fsm_job *j = seqmap_get(&f->jobs, f->work.open[i - 1]);
+    for (size_t i = f->work->open_count; r == 0 && i > 0; i--) {
+        struct fsm_job *j = seqmap_get(&f->jobs, f->work->open[i - 1]);
 
         if (is_waiting(j))
             r = jobs_cancel_because(f, a, j, "its schedule was deleted before it could start");
@@ -89,7 +91,7 @@ int retries_cancel_waiting(struct fsm *f, struct apply *a) {
 
 int schedules_admit_retry(struct fsm *f, struct apply *a, struct fsm_schedule *s,
                           struct admission *x, bool ignore_overlap, struct fsm_result *res) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     int r;
 
     if (s->open_runs >= FSM_SCHEDULE_OPEN_MAX) {
@@ -118,15 +120,15 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
     bool completed = rec->state == (int32_t) S_COMPLETED, run_completed = false;
     int r;
 
-    if (f->work.view) { /* cancelled by the command that is working on the schedule */
-        ASSERT(f->work.view == s && rec->open_run && !completed);
-        return schedule_remove_open(&f->work, a, job_seq);
+    if (f->work->view) { /* cancelled by the command that is working on the schedule */
+        ASSERT(f->work->view == s && rec->open_run && !completed);
+        return schedule_remove_open(f->work, a, job_seq);
     }
     if (!s || (!completed && !rec->open_run))
         return 0;
     r = schedule_load(f, a, s);
     if (r == 0 && rec->open_run)
-        r = schedule_remove_open(&f->work, a, job_seq);
+        r = schedule_remove_open(f->work, a, job_seq);
     if (r == 0 && completed)
         r = health_retry_completed(f, a, rec, job_seq, &run_completed);
     if (r == 0 && run_completed && !rec->skip_dependents && f->feature_level >= FSM_ADMISSION_LEVEL)

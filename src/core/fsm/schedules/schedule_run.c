@@ -5,6 +5,8 @@
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/jobs/jobs_shared.h"
+
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
@@ -48,8 +50,8 @@ static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, i
 
     ASSERT(!o.fired);
     if (reason == (int32_t) REASON(OVERLAP)) {
-        ASSERT(f->work.open_count > 0);
-        o.job_seq = f->work.open[0];
+        ASSERT(f->work->open_count > 0);
+        o.job_seq = f->work->open[0];
     }
     return history_add(f, a, &o, NULL);
 }
@@ -57,7 +59,7 @@ static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, i
 /* Creates the jobs of a tick. *ret_seq is the first of them, or 0 if they would be too many. */
 static int create_run(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, bool beside,
                       uint64_t *ret_seq) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     struct admission x = {.job = {.spec = w->once.len > 0 ? w->once : w->rec.job,
                                   .max_attempts = w->rec.max_attempts,
                                   .queue = w->rec.queue,
@@ -68,7 +70,8 @@ static int create_run(struct fsm *f, struct apply *a, int64_t tick_s, int32_t re
                                   .tick_reason = reason,
                                   .beside = beside},
                           .on_each = w->rec.on_each,
-                          .run_of = &w->rec};
+                          .run_of = &w->rec,
+                          .jobs_max = FSM_SCHEDULE_OPEN_MAX - w->open_count};
     struct fsm_result res = {.code = FSM_OK};
     int r;
 
@@ -93,7 +96,7 @@ static void count_start(struct schedule_work *w, int32_t cause) {
 /* A tick of its own makes a job, or will. The watermark is at the tick before it. */
 static void note_ran(struct fsm *f, int64_t tick_s, int32_t cause) {
     if (f->feature_level >= 2 && !schedules_by_hand(cause) && cause != (int32_t) REASON(FOLLOWED))
-        ran_add(&f->work, f->work.rec.watermark_s, tick_s);
+        ran_add(f->work, f->work->rec.watermark_s, tick_s);
 }
 
 static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, bool may_beside) {
@@ -101,14 +104,14 @@ static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, 
     uint64_t ordinal;
     int r;
 
-    if (f->work.open_count >= FSM_SCHEDULE_OPEN_MAX)
+    if (f->work->open_count >= FSM_SCHEDULE_OPEN_MAX)
         return skip(f, a, tick_s, cause, REASON(CAP));
-    r = create_run(f, a, tick_s, cause, may_beside && f->work.open_count > 0, &o.job_seq);
+    r = create_run(f, a, tick_s, cause, may_beside && f->work->open_count > 0, &o.job_seq);
     if (r < 0)
         return r;
     if (o.job_seq == 0)
         return skip(f, a, tick_s, cause, REASON(CAP));
-    count_start(&f->work, cause);
+    count_start(f->work, cause);
     note_ran(f, tick_s, cause);
     r = history_add(f, a, &o, &ordinal);
     return r < 0 ? r : promises_open(f, a, &o, ordinal, /* waited_in= */ 0);
@@ -119,14 +122,14 @@ static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     struct schedule_wait wait = {.tick_s = tick_s, .cause = cause};
     int r;
 
-    ASSERT(f->work.open_count > 0);
+    ASSERT(f->work->open_count > 0);
     o.waiting = true;
-    o.job_seq = f->work.open[0];
+    o.job_seq = f->work->open[0];
     note_ran(f, tick_s, cause);
     r = history_add(f, a, &o, &wait.ordinal);
     if (r == 0)
         r = promises_open(f, a, &o, wait.ordinal, /* waited_in= */ 0);
-    return r < 0 ? r : schedule_add_wait(&f->work, wait);
+    return r < 0 ? r : schedule_add_wait(f->work, wait);
 }
 
 static struct schedule_wait take_wait(struct schedule_work *w) {
@@ -145,17 +148,17 @@ static int drop_wait(struct fsm *f, struct apply *a, const struct schedule_wait 
 
     ASSERT(!o.fired);
     if (reason == (int32_t) REASON(OVERLAP))
-        o.job_seq = f->work.open[0];
+        o.job_seq = f->work->open[0];
     if (!schedules_by_hand(wait->cause))
-        ran_remove(&f->work, wait->tick_s);
+        ran_remove(f->work, wait->tick_s);
     return r < 0 ? r : history_complete(f, a, wait->ordinal, &o);
 }
 
 int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) {
     int r = 0;
 
-    while (r == 0 && f->work.waits_count > 0) {
-        struct schedule_wait wait = take_wait(&f->work);
+    while (r == 0 && f->work->waits_count > 0) {
+        struct schedule_wait wait = take_wait(f->work);
 
         r = drop_wait(f, a, &wait, reason);
     }
@@ -164,34 +167,34 @@ int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) {
 
 /* One that waited: its time has come, unless a pause or an edit came first. */
 static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
-    struct schedule_wait wait = take_wait(&f->work);
+    struct schedule_wait wait = take_wait(f->work);
     struct outcome o = outcome_of(wait.tick_s, wait.cause, REASON(BUFFERED));
     uint64_t ordinal;
     int r;
 
     if (!schedules_by_hand(wait.cause)) {
-        const struct record_schedule *rec = &f->work.rec;
+        const struct record_schedule *rec = &f->work->rec;
 
         if (rec->max_runs > 0 && rec->runs_counted >= rec->max_runs)
             return drop_wait(f, a, &wait, REASON(EXPIRED));
         if (schedule_paused_at(f, rec, a->now_ms))
             return drop_wait(f, a, &wait, REASON(PAUSED));
     }
-    r = create_run(f, a, wait.tick_s, REASON(BUFFERED), may_beside && f->work.open_count > 0,
+    r = create_run(f, a, wait.tick_s, REASON(BUFFERED), may_beside && f->work->open_count > 0,
                    &o.job_seq);
     if (r < 0)
         return r;
     if (o.job_seq == 0)
         return drop_wait(f, a, &wait, REASON(CAP));
-    count_start(&f->work, wait.cause);
+    count_start(f->work, wait.cause);
     /* It gets a new line when it has waited for longer than its first one was kept. */
-    ordinal = wait.ordinal < f->work.rec.first_ordinal ? f->work.rec.next_ordinal : wait.ordinal;
+    ordinal = wait.ordinal < f->work->rec.first_ordinal ? f->work->rec.next_ordinal : wait.ordinal;
     r = history_complete(f, a, wait.ordinal, &o);
     return r < 0 ? r : promises_open(f, a, &o, ordinal, wait.ordinal);
 }
 
 int schedule_settle(struct fsm *f, struct apply *a) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     bool allow = w->rec.overlap == (int32_t) OVERLAP(ALLOW);
     int r = 0;
 
@@ -203,7 +206,7 @@ int schedule_settle(struct fsm *f, struct apply *a) {
 }
 
 int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
 
     ASSERT(w->view);
     for (size_t i = 0; i < w->open_count;) {
@@ -242,13 +245,13 @@ static int terminate_other(struct fsm *f, struct apply *a, int64_t tick_s, int32
 
 static int hold_up_to(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, size_t most,
                       int32_t reason) {
-    return f->work.waits_count < most ? hold(f, a, tick_s, cause)
-                                      : skip(f, a, tick_s, cause, reason);
+    return f->work->waits_count < most ? hold(f, a, tick_s, cause)
+                                       : skip(f, a, tick_s, cause, reason);
 }
 
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
                     bool ignore_overlap) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     /* What follows others runs when they have ended, whenever that is. */
     int64_t at_ms = cause == (int32_t) REASON(FOLLOWED) ? a->now_ms : tick_s * 1000;
 
@@ -299,7 +302,7 @@ int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_
 
 /* The text lives until the record is stored. */
 static int pause_failed(struct fsm *f, uint64_t job_seq) {
-    struct record_schedule *rec = &f->work.rec;
+    struct record_schedule *rec = &f->work->rec;
     char id[JOB_ID_BYTES_MAX];
     const char *text;
 
@@ -319,7 +322,7 @@ static int pause_failed(struct fsm *f, uint64_t job_seq) {
 static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec,
                     uint64_t job_seq) {
     struct run_end end;
-    int r = schedule_remove_open(&f->work, a, job_seq);
+    int r = schedule_remove_open(f->work, a, job_seq);
 
     if (r < 0)
         return r;
@@ -340,10 +343,10 @@ int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job 
     int r;
 
     ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
-    if (f->work.view) { /* cancelled by what works on the schedule: it goes on with what is left */
-        ASSERT(f->work.rec.seq == rec->schedule_seq);
+    if (f->work->view) { /* cancelled by what works on the schedule: it goes on with what is left */
+        ASSERT(f->work->rec.seq == rec->schedule_seq);
         ASSERT(rec->state == (int32_t) S_CANCELLED);
-        f->work.rec.run_bytes += bytes;
+        f->work->rec.run_bytes += bytes;
         return take_end(f, a, rec, job_seq);
     }
     if (!s)
@@ -353,7 +356,7 @@ int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job 
         r = take_end(f, a, rec, job_seq);
     if (r < 0)
         return r;
-    f->work.rec.run_bytes += bytes;
+    f->work->rec.run_bytes += bytes;
     if (failed)
         r = pause_failed(f, job_seq);
     if (r == 0)

@@ -2,6 +2,8 @@
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -115,7 +117,7 @@ static void end_pause(const struct fsm *f, struct record_schedule *rec, int64_t 
 
 int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     size_t at = 0;
     int r;
 
@@ -142,7 +144,7 @@ int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
 
 int schedule_load_new(struct fsm *f, struct fsm_schedule *s) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     int r;
 
     ASSERT(!w->view);
@@ -197,7 +199,7 @@ static int put_waits(struct fsm *f, const struct schedule_work *w) {
 }
 
 int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change change) {
-    struct schedule_work *w = &f->work;
+    struct schedule_work *w = f->work;
     uint64_t seq = w->rec.seq;
     int r;
 
@@ -224,4 +226,22 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
     w->view = NULL; /* its slices point into what is overwritten now */
     r = store_put(f, w->entry, slice_of(f->encode.data, f->encode.len));
     return r < 0 ? r : schedules_emit(f, seq, change);
+}
+
+int schedules_peek(struct fsm *f, uint64_t seq, struct record_schedule *ret) {
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    struct slice value;
+    size_t at;
+    int r;
+
+    if (f->work->view && f->work->rec.seq == seq) {
+        *ret = f->work->rec;
+        return 0;
+    }
+    if (!u64map_get(&f->schedules, seq))
+        return STORE_NOT_FOUND;
+    r = store_read(f, record_schedule_key(seq, key), &value);
+    if (r == 0)
+        r = record_decode(&record_shape_schedule, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
+    return r;
 }

@@ -4,6 +4,8 @@
  * here. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include "base/chain.h"
 
 #include <errno.h>
@@ -22,11 +24,11 @@ static int slab_add(struct fsm *f) {
 
     if (!s)
         return -ENOMEM;
-    s->next = f->schedule_slabs;
-    f->schedule_slabs = s;
+    s->next = f->schedule_set->slabs;
+    f->schedule_set->slabs = s;
     for (size_t i = SLAB_SCHEDULES; i > 0; i--) {
-        s->schedules[i - 1].next = f->free_schedules;
-        f->free_schedules = &s->schedules[i - 1];
+        s->schedules[i - 1].next = f->schedule_set->unused;
+        f->schedule_set->unused = &s->schedules[i - 1];
     }
     return 0;
 }
@@ -35,15 +37,15 @@ struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) {
     struct fsm_schedule *s;
 
     ASSERT(seq > 0);
-    ASSERT(!f->schedules_last || f->schedules_last->seq < seq);
-    if (!f->free_schedules && slab_add(f) < 0)
+    ASSERT(!f->schedule_set->last || f->schedule_set->last->seq < seq);
+    if (!f->schedule_set->unused && slab_add(f) < 0)
         return NULL;
-    s = f->free_schedules;
+    s = f->schedule_set->unused;
     if (u64map_put(&f->schedules, seq, s) < 0)
         return NULL;
-    f->free_schedules = s->next;
+    f->schedule_set->unused = s->next;
     *s = (struct fsm_schedule){.seq = seq};
-    CHAIN_APPEND(f->schedules_first, f->schedules_last, s);
+    CHAIN_APPEND(f->schedule_set->first, f->schedule_set->last, s);
     return s;
 }
 
@@ -51,29 +53,40 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     void *was = u64map_del(&f->schedules, s->seq);
 
     ASSERT(was == s);
-    ASSERT(s->prev || f->schedules_first == s);
-    CHAIN_REMOVE_OF(f->schedules_first, f->schedules_last, s);
+    ASSERT(s->prev || f->schedule_set->first == s);
+    CHAIN_REMOVE_OF(f->schedule_set->first, f->schedule_set->last, s);
     f->schedules_paused -= s->paused;
-    (void) u64map_del(&f->unwell, s->seq);
-    (void) u64map_del(&f->troubled, s->seq);
+    (void) u64map_del(&f->schedule_set->unwell, s->seq);
+    (void) u64map_del(&f->schedule_set->troubled, s->seq);
     promises_forget(f, s->seq);
-    *s = (struct fsm_schedule){.next = f->free_schedules};
-    f->free_schedules = s;
+    *s = (struct fsm_schedule){.next = f->schedule_set->unused};
+    f->schedule_set->unused = s;
+}
+
+int schedules_init(struct fsm *f) {
+    f->schedule_set = calloc(1, sizeof(*f->schedule_set));
+    f->work = calloc(1, sizeof(*f->work));
+    return f->schedule_set && f->work ? 0 : -ENOMEM;
 }
 
 void schedules_free_all(struct fsm *f) {
-    ASSERT(f);
-    while (f->schedule_slabs) {
-        struct schedule_slab *s = f->schedule_slabs;
+    if (f->work)
+        schedule_work_done(f->work);
+    free(f->work);
+    if (!f->schedule_set)
+        return;
+    links_free(f);
+    while (f->schedule_set->slabs) {
+        struct schedule_slab *s = f->schedule_set->slabs;
 
-        f->schedule_slabs = s->next;
+        f->schedule_set->slabs = s->next;
         free(s);
     }
-    f->free_schedules = f->schedules_first = f->schedules_last = NULL;
     u64map_done(&f->schedules);
-    u64map_done(&f->unwell);
-    u64map_done(&f->troubled);
+    u64map_done(&f->schedule_set->unwell);
+    u64map_done(&f->schedule_set->troubled);
     promises_free(f);
+    free(f->schedule_set);
 }
 
 bool schedules_name_ok(struct slice name) {

@@ -3,7 +3,8 @@
  * "No new leases; running attempts finish within drain_timeout, then are released without burning
  * an attempt". Here is only what all must agree on: who gets no new work, and until when what runs
  * there may run. A worker drains by itself or through its node; each is lifted by itself. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/cluster/cluster_shared.h"
+#include "core/fsm/workers/workers_shared.h"
 
 static int drain_node(struct fsm *f, const struct item_drain *s, int64_t until_ms,
                       struct fsm_result *res) {

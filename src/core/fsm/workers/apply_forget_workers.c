@@ -1,6 +1,7 @@
 /* ForgetWorkers: lost workers that will not come back are no longer remembered. One that does
  * registers anew, as any other. Those that have jobs stay: what becomes of these hangs on them. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_internal.h"
 
 int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                          struct fsm_result *res) {

@@ -6,7 +6,8 @@
  * (patience.c), and the entry comes again when the next one is due; or an operator says that
  * nothing runs there any more. The incarnation keeps a late entry from hitting the worker's
  * successor. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/workers/workers_shared.h"
 
 static const char declared_message[] = "an operator declared its worker lost";
 static const char limit_message[] =

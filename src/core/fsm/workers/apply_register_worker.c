@@ -11,7 +11,9 @@
  * the process that held the attempts must be dead: a later start in its data directory says so,
  * for a directory has one process at a time. Whoever comes from another directory waits until the
  * worker is lost: it may run on another host, under an id that was given twice. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_internal.h"
 
 #include <errno.h>
 

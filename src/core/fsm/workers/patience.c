@@ -11,7 +11,7 @@
  *
  * What holds for an attempt is fixed in the log when the job is assigned. An instant that is kept
  * has the sum of all steps of the clock taken off: setting the clock ends no patience. Pure. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/workers/workers_shared.h"
 
 /* Without their own; as the worker has them. */
 #define RUN_TIMEOUT_MS_DEFAULT (5 * 60 * 1000LL)

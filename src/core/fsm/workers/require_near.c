@@ -1,6 +1,6 @@
 /* Why no worker has the labels that a job asks for, in a few words: what is missing most often
  * where all else is there. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/fsm_state.h"
 #include "lib/domain/require.h"
 
 #include <stdio.h>

@@ -10,7 +10,7 @@
  * A job may also ask something of the labels of its worker (require.h). Where no worker has them it
  * waits, for whoever starts one. Thread: the loop. */
 #include "base/words.h"
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/workers/workers_shared.h"
 #include "lib/domain/require.h"
 
 #include <errno.h>

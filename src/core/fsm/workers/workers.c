@@ -1,6 +1,9 @@
 /* Registered workers: memory, sorted by id, and their records.
  * Thread: the loop. */
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/cluster/cluster_shared.h"
+#include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workers/workers_internal.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/fsm_state.h"
 #include "core/node/replica_internal.h"
 #include "core/storage/kv_mem.h"
 

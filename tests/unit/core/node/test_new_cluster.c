@@ -5,7 +5,7 @@
  * for. Method: a state machine over the store in memory, rewritten as restore and recover do it. */
 #include "unit/core/fsm/schedule_fixture.h"
 
-#include "core/fsm/fsm_internal.h"
+#include "core/fsm/fsm_state.h"
 #include "core/node/new_cluster.h"
 
 #include <setjmp.h>

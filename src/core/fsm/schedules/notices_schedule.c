@@ -1,6 +1,9 @@
 /* What becomes of a schedule's runs, as messages. Thread: the loop. */
-#include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
+
+#include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/notify/notify_shared.h"
+#include "core/fsm/store.h"
 
 #include <errno.h>
 
@@ -60,7 +63,7 @@ static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
 }
 
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) {
-    const struct record_schedule *s = &f->work.rec;
+    const struct record_schedule *s = &f->work->rec;
     unsigned events = events_of(c->kind);
     struct record_schedule_spec told;
     struct record_notice x = {.schedule = s->name, .queue = s->queue};

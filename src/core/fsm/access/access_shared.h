@@ -1,0 +1,9 @@
+/* The functions of access/ that other subjects of the state machine may call. Thread: the loop. */
+#pragma once
+
+#include "core/fsm/fsm_state.h"
+
+/* ---- audit.c -------------------- */
+
+/* The same of a configuration that begins a change of members. */
+int audit_config(struct fsm *f, const struct apply *a) _must_check_;

@@ -1,0 +1,10 @@
+/* The functions of cluster/ that other subjects of the state machine may call. Thread: the loop. */
+#pragma once
+
+#include "core/fsm/fsm_state.h"
+
+/* ---- nodes.c -------------------- */
+
+struct fsm_node *nodes_find(const struct fsm *f, uint64_t id);
+/* Write its record and say so in the output. */
+int nodes_put(struct fsm *f, const struct fsm_node *n) _must_check_;

@@ -1,0 +1,60 @@
+/* Declarations that are private to queues/. See fsm_state.h. Thread: the loop. */
+#pragma once
+
+#include "core/fsm/queues/queues_shared.h"
+
+/* ---- queues.c -------------------- */
+
+/* A copy with a zero behind it. NULL: -ENOMEM. */
+char *queues_text(struct slice s) _must_check_;
+/* The queue of this name, made if need be. NULL: -ENOMEM. */
+struct fsm_queue *queues_of(struct fsm *f, struct slice name) _must_check_;
+/* It may have nothing left that it is in memory for. */
+void queues_drop_idle(struct fsm *f, struct fsm_queue *q);
+void queues_free_all(struct fsm *f);
+/* What keeps @q closed at @now_ms, if @more had started than are applied; see fsm_queue_waits(). */
+enum fsm_queue_wait queues_open_at(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms,
+                                   uint32_t more, int64_t *ret_until_ms);
+
+/* ---- queue_rate.c: @at_ms is less the sum of clock steps -------------------- */
+
+/* How many may start. 0: *ret_again_ms is when the next one may. */
+uint64_t queue_rate_left(const struct fsm_queue *q, int64_t at_ms, int64_t *ret_again_ms);
+void queue_rate_add(struct fsm_queue *q, int64_t at_ms);
+/* The limits are about to become @to: what has started counts for them as well. */
+void queue_rate_change(struct fsm_queue *q, const struct fsm_queue_limits *to, int64_t at_ms);
+
+/* ---- queue_record.c -------------------- */
+
+struct fsm_queue_limits queue_limits_of(const struct record_queue *r);
+bool queue_limits_ok(const struct fsm_queue_limits *l);
+bool queue_limits_any(const struct fsm_queue_limits *l);
+int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,
+                     struct overlay_entry *e) _must_check_;
+/* It has a record now; it has none any more. */
+void queue_keep(struct fsm *f, struct fsm_queue *q);
+void queue_unkeep(struct fsm *f, struct fsm_queue *q);
+/* For fsm_open: 0, ERR_CORRUPT, -ENOMEM. */
+int queues_load(struct fsm *f, struct slice name, const struct record_queue *rec) _must_check_;
+bool queues_match(const struct fsm *f, struct slice name, const struct record_queue *rec);
+
+/* ---- lines.c -------------------- */
+
+/* @by 1: an attempt of @j began; -1: it is over. */
+void lines_running(struct fsm *f, struct fsm_job *j, int by);
+/* Moves @g, which has ready jobs, to its lane's groups or to a parked tree of its requirement. */
+void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to);
+/* Recount; assertion on difference. Returns how many jobs are ready. */
+uint64_t lines_check(const struct fsm *f);
+
+/* ---- requirements.c -------------------- */
+
+/* Puts @j into the group of @l for its wants and refusals. Returns 0 or -ENOMEM. */
+int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) _must_check_;
+/* Takes one job out of @g, and frees the group and its requirement if they become unused. */
+void requirements_leave(struct fsm *f, struct fsm_group *g);
+/* Returns NULL if no job of @l has the requirement @q. */
+struct fsm_group *requirements_group(const struct fsm_requirement *q, const struct fsm_lane *l);
+/* Must be called when a group has left a parked tree of @q. */
+void requirements_group_unparked(struct fsm_requirement *q);
+void requirements_free_all(struct fsm *f);

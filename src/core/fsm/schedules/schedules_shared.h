@@ -1,0 +1,38 @@
+/* The functions of schedules/ that other subjects of the state machine may call. Thread: the loop.
+ */
+#pragma once
+
+#include "core/fsm/fsm_state.h"
+
+struct admission;
+
+/* ---- schedule_run.c -------------------- */
+
+/* The run @rec of a schedule has ended: what waited for it may start. Nothing when the schedule is
+ * gone. */
+int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
+                        uint64_t job_seq) _must_check_;
+/* Admits @x, the retry of a run of the schedule @s, under that schedule's overlap policy
+ * (schedule_retry.c). */
+int schedules_admit_retry(struct fsm *f, struct apply *a, struct fsm_schedule *s,
+                          struct admission *x, bool ignore_overlap,
+                          struct fsm_result *res) _must_check_;
+/* @rec, the retry of a schedule's run, has finished (schedule_retry.c). */
+int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
+                          uint64_t job_seq) _must_check_;
+/* An attempt of the run @rec has begun (promises.c). */
+int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
+                        uint64_t job_seq) _must_check_;
+
+/* ---- promises.c -------------------- */
+
+/* Returns when the next deadline of a run must be judged, or INT64_MAX if there is none. */
+int64_t promises_due_ms(const struct fsm *f);
+/* Judges the due deadlines of the schedule that has the earliest one. */
+int promises_judge_first(struct fsm *f, struct apply *a) _must_check_;
+
+/* ---- schedule_work.c -------------------- */
+
+/* Reads the current record of the schedule @seq, even while it is being changed. Its slices are
+ * valid until the next read of the store. Returns 0, STORE_NOT_FOUND or a negative error. */
+int schedules_peek(struct fsm *f, uint64_t seq, struct record_schedule *ret) _must_check_;
