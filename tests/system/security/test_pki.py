@@ -51,14 +51,14 @@ class World:
     def log(self, host):
         return pathlib.Path(f"{self.hosts.directory}/log{host}").read_text(encoding="utf-8")
 
-    def _on(self, host, words):
+    def on(self, host, words):
         program = [BIN if words[0] == "chronos" else words[0], *words[1:]]
         return dict(argv=self.hosts.on(host, "sh", "-c", 'cd /var/lib/chronos && exec "$@"', "sh",
                                        *program),
                     env={**os.environ, **self.clock.environment, "HOME": "/var/lib/chronos"})
 
     def run(self, host, *words):
-        return processes.run(seconds=30, **self._on(host, words))
+        return processes.run(seconds=30, **self.on(host, words))
 
     def start(self, host, *words):
         # Elections are counted: a busy machine must cause none.
@@ -66,7 +66,7 @@ class World:
             if words[1] == "server" else []
         with open(f"{self.hosts.directory}/log{host}", "ab") as log:
             self.running[host] = processes.start(stdout=log, stderr=log,
-                                                 **self._on(host, [*words, *small]))
+                                                 **self.on(host, [*words, *small]))
 
     def ends(self, host, seconds=20):
         process = self.running.pop(host)
@@ -280,12 +280,18 @@ def test_long_away(c, w):
 
 def test_removed(c, w):
     """The certificate of a node that was taken out is no good from then on."""
+    pki = "chronos-data/pki/"
+    as_node = ["env", f"CHRONOS_TLS_CA={pki}ca.crt", f"CHRONOS_TLS_CERT={pki}machine.crt",
+               f"CHRONOS_TLS_KEY={pki}machine.key", "CHRONOS_ADDRESS=10.0.0.1:7400", BIN]
+
     def look():
-        pki = "chronos-data/pki/"
-        return w.run(3, "env", f"CHRONOS_TLS_CA={pki}ca.crt", f"CHRONOS_TLS_CERT={pki}machine.crt",
-                     f"CHRONOS_TLS_KEY={pki}machine.key", BIN, "cluster", "status", "--address",
-                     "10.0.0.1:7400", "--timeout", "2s")
+        return w.run(3, *as_node, "cluster", "status", "--timeout", "2s")
     c.equal("a node's certificate is one of an admin", look()[0], 0)
+    watched = pathlib.Path(w.hosts.directory, "watched")
+    with watched.open("wb") as out:
+        watch = processes.start(stdout=out, stderr=out, **w.on(3, [*as_node, "job", "watch"]))
+    c.require("it opens a stream", checks.wait_for(
+        lambda: w.run(1, "chronos", "job", "submit", "--", "true")[0] == 0 and watched.read_bytes(), 10, 0.2))
     # Hosts 2 and 3 came at the same time: who is which node was chance.
     number = next(n["id"] for n in w.status()["nodes"] if n["peer_address"] == "10.0.0.3:7402")
     code, _, err = w.run(1, "chronos", "cluster", "remove", str(number))
@@ -293,6 +299,8 @@ def test_removed(c, w):
     c.equal("it ends", w.ends(3), REFUSED)
     code, _, err = look()
     c.check("and its certificate opens nothing", code != 0 and "asks for a token" in err, err)
+    c.check("its open stream ends", checks.wait_for(lambda: watch.poll() is not None, 5),
+            watched.read_text("utf-8")[-300:])
 
 
 if __name__ == "__main__":

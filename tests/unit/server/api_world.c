@@ -12,6 +12,36 @@ static void drop_peer_message(void *ctx, uint64_t node, struct bytes *payload) {
     (void) bytes_unref(payload);
 }
 
+static struct mono shifted_mono(void *ctx) {
+    const struct world *w = ctx;
+
+    return (struct mono){clock_mono().ns + (uint64_t) w->clock_offset_ms * NS_PER_MS};
+}
+
+static struct wall shifted_wall(void *ctx) {
+    const struct world *w = ctx;
+
+    return (struct wall){clock_wall().ms + w->clock_offset_ms};
+}
+
+static void submit_bulk(void *ctx, struct disk_job *job) {
+    struct world *w = ctx;
+
+    if (!w->hold_bulk) {
+        w->env.disk_queue.submit(w->env.disk_queue.ctx, job);
+        return;
+    }
+    assert_true(w->held_count < ARRAY_LEN(w->held));
+    w->held[w->held_count++] = job;
+}
+
+void world_release_bulk(struct world *w) {
+    w->hold_bulk = false;
+    for (size_t i = 0; i < w->held_count; i++)
+        submit_bulk(w, w->held[i]);
+    w->held_count = 0;
+}
+
 static void on_timer(uv_timer_t *t) {
     (void) t; /* wakes the loop; on_prepare does the work */
 }
@@ -22,16 +52,23 @@ static void on_prepare(uv_prepare_t *p) {
 
     if (w->halted)
         return;
-    if (replica_wants_turn(w->replica) || mono_reached(clock_mono(), replica_deadline(w->replica)))
+    if (replica_wants_turn(w->replica) ||
+        mono_reached(shifted_mono(w), replica_deadline(w->replica)))
         replica_turn(w->replica);
     assert_int_equal(replica_failed(w->replica, NULL), 0);
-    ms = mono_diff_ns(replica_deadline(w->replica), clock_mono()) / NS_PER_MS + 1;
+    ms = mono_diff_ns(replica_deadline(w->replica), shifted_mono(w)) / NS_PER_MS + 1;
     uv_update_time(&w->loop);
     (void) uv_timer_start(&w->timer, on_timer, MIN(ms, 1000UL), 0);
 }
 
 struct world *world_new(size_t members, size_t watch_events, size_t proposals) {
+    return world_open(&(struct world_options){
+        .members = members, .watch_events = watch_events, .proposals = proposals});
+}
+
+struct world *world_open(const struct world_options *o) {
     struct world *w = calloc(1, sizeof(*w));
+    size_t members = MAX(o->members, 1UL);
     struct replica_options ro;
     struct api_options ao;
     struct errtext e = {0};
@@ -44,10 +81,13 @@ struct world *world_new(size_t members, size_t watch_events, size_t proposals) {
     assert_int_equal(disk_posix_open(w->dir, &w->disk, &w->env.disk, &e), 0);
     assert_int_equal(disk_queue_new(&w->loop, &w->queue), 0);
     assert_int_equal(kv_mem_new(0, &w->kv), 0);
-    w->env.clock = clock_env();
+    w->clock_offset_ms = o->clock_offset_ms;
+    while ((int64_t) (clock_mono().ns / NS_PER_MS) + o->clock_offset_ms <= 0)
+        (void) sleep(1); /* the machine has just booted */
+    w->env.clock = (struct env_clock){.mono = shifted_mono, .wall = shifted_wall, .ctx = w};
     w->env.random = (struct env_random){.next = next_random, .ctx = &w->rng};
     w->env.disk_queue = disk_queue_env(w->queue);
-    w->env.bulk_queue = disk_queue_env(w->queue);
+    w->env.bulk_queue = (struct env_disk_queue){.submit = submit_bulk, .ctx = w};
     w->env.peers = (struct env_peers){.send = drop_peer_message};
     for (size_t i = 0; i < members; i++)
         w->members.members[i] =
@@ -58,19 +98,22 @@ struct world *world_new(size_t members, size_t watch_events, size_t proposals) {
     ro.bootstrap = &w->members;
     ro.version = "test";
     ro.client_address = "127.0.0.1:1";
-    ro.watch_events_max = watch_events;
-    ro.pending_proposals_max = proposals;
+    ro.watch_events_max = o->watch_events ? o->watch_events : ro.watch_events_max;
+    ro.pending_proposals_max = o->proposals ? o->proposals : ro.pending_proposals_max;
+    ro.fsm.feature_level_max = o->feature_level_max;
     ro.commit_timeout_ns = members > 1 ? 500 * NS_PER_MS : 5 * NS_PER_S;
     ro.wal.segment_bytes = 1024 * 1024;
-    assert_int_equal(replica_open(&ro, &w->env, w->kv, &w->replica, &e), 0);
     api_options_default(&ao);
-    ao.replica = w->replica;
     ao.node_id = 1;
     ao.address = "127.0.0.1:0";
     ao.commit_timeout_ms = ro.commit_timeout_ns / NS_PER_MS;
     ao.watches_max = 4;
     ao.sign_of_life_ms = 100;
     ao.stream_queue_bytes_max = 64 * 1024;
+    if (o->adjust)
+        o->adjust(&ro, &ao);
+    assert_int_equal(replica_open(&ro, &w->env, w->kv, &w->replica, &e), 0);
+    ao.replica = w->replica;
     assert_int_equal(api_new(&w->loop, &ao, &w->api, &e), 0);
     assert_int_equal(rpc_client_new(&w->loop, &w->client, &e), 0);
     (void) snprintf(address, sizeof(address), "127.0.0.1:%d", api_port(w->api));
@@ -96,7 +139,16 @@ static bool is_idle(void *arg) {
     return replica_idle(((struct world *) arg)->replica);
 }
 
+void world_skip(struct world *w, int64_t ms) {
+    for (; ms > 0; ms -= 1000) {
+        w->clock_offset_ms += MIN(ms, (int64_t) 1000);
+        (void) uv_run(&w->loop, UV_RUN_NOWAIT);
+        os_test_run_until(&w->loop, is_idle, w);
+    }
+}
+
 void world_free(struct world *w) {
+    world_release_bulk(w);
     if (!w->stopped) {
         api_stop(w->api, 100, on_stopped, w);
         os_test_run_until(&w->loop, is_stopped, w);

@@ -35,6 +35,21 @@ struct world {
     struct rng rng;
     bool stopped;
     bool halted; /* no more turns: what is in flight ends, nothing new begins */
+    /* Added to both clocks of the replica. The deadlines of calls use the real clock, so a test
+     * that skips time starts with a negative offset and raises it to zero. */
+    int64_t clock_offset_ms;
+    bool hold_bulk; /* jobs of the bulk thread wait in `held` until world_release_bulk() */
+    struct disk_job *held[8];
+    size_t held_count;
+};
+
+/* A field that is zero takes its default. */
+struct world_options {
+    size_t members, watch_events, proposals;
+    uint32_t feature_level_max;
+    int64_t clock_offset_ms;
+    /* Changes the options before the node starts. */
+    void (*adjust)(struct replica_options *replica, struct api_options *api);
 };
 
 struct answer {
@@ -47,7 +62,11 @@ struct answer {
 };
 
 struct world *world_new(size_t members, size_t watch_events, size_t proposals);
+struct world *world_open(const struct world_options *o);
 void world_free(struct world *w);
+/* Advances the replica's clocks by @ms, with at least one turn for each second. */
+void world_skip(struct world *w, int64_t ms);
+void world_release_bulk(struct world *w);
 bool is_done(void *arg);
 void start_call(struct world *w, const char *path, const ProtobufCMessage *m, uint64_t timeout_ms,
                 struct answer *a);

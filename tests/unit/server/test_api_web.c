@@ -4,16 +4,12 @@
  * wrong with them is said with its field; a client that reads events and comes again misses none
  * and gets none twice; who waits for a job is told of its end; pages of others are refused. Method:
  * the real api, a plain socket, all in one loop. */
-#include "unit/server/api_world.h"
+#include "unit/server/plain_client.h"
 
 #include "server/api/api_methods.h"
 #include "server/api/http/pages.h"
 #include "server/api/http/routes.h"
 
-#include <arpa/inet.h>
-#include <sys/socket.h>
-
-#define ANSWER_BYTES ((size_t) 256 * 1024)
 #define JSON "Content-Type: application/json\r\n"
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -93,69 +89,7 @@ static void test_decoding(void **state) {
     }
 }
 
-/* ---- a client -------------------------------------------------------------------------------- */
-
-struct client {
-    int fd;
-    char *text; /* what has come */
-    size_t len;
-    const char *until; /* it is complete with this; NULL: when the other side has closed */
-    size_t times;      /* that `until` has to come; 0 = once */
-    bool closed;
-};
-
-static size_t count(const char *text, const char *word) {
-    size_t n = 0;
-
-    for (; (text = strstr(text, word)); text++)
-        n++;
-    return n;
-}
-
-static void dial(struct world *w, struct client *c, const char *request) {
-    struct sockaddr_in a = {.sin_family = AF_INET, .sin_port = htons((uint16_t) api_port(w->api))};
-    size_t len = strlen(request);
-
-    a.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    *c = (struct client){.fd = socket(AF_INET, SOCK_STREAM, 0), .text = calloc(1, ANSWER_BYTES)};
-    assert_true(c->fd >= 0 && c->text);
-    assert_int_equal(connect(c->fd, (struct sockaddr *) &a, sizeof(a)), 0);
-    assert_int_equal(send(c->fd, request, len, MSG_NOSIGNAL), len);
-}
-
-static bool has_come(void *arg) {
-    struct client *c = arg;
-    ssize_t n = recv(c->fd, c->text + c->len, ANSWER_BYTES - c->len - 1, MSG_DONTWAIT);
-
-    c->closed = c->closed || n == 0;
-    c->len += n > 0 ? (size_t) n : 0;
-    return c->until ? count(c->text, c->until) >= MAX(c->times, (size_t) 1) : c->closed;
-}
-
-static void wait_until(struct world *w, struct client *c, const char *until) {
-    c->until = until;
-    os_test_run_until(&w->loop, has_come, c);
-}
-
-static void hang_up(struct client *c) {
-    (void) close(c->fd);
-    free(c->text);
-}
-
-/* One request on a connection of its own; the answer is the caller's. */
-static char *ask(struct world *w, const char *line, const char *headers, const char *body) {
-    struct client c;
-    char request[4096];
-
-    (void) snprintf(request, sizeof(request),
-                    "%s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n%sContent-Length: "
-                    "%zu\r\n\r\n%s",
-                    line, headers, strlen(body), body);
-    dial(w, &c, request);
-    wait_until(w, &c, NULL);
-    (void) close(c.fd);
-    return c.text;
-}
+/* ---- a node ---------------------------------------------------------------------------------- */
 
 static int setup(void **state) {
     struct world *w = world_new(1, 65536, 256);
@@ -219,7 +153,7 @@ static void test_requests(void **state) {
     struct world *w = *state;
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        char *got = ask(w, rows[i].line, rows[i].headers, rows[i].body);
+        char *got = plain_ask(w, rows[i].line, rows[i].headers, rows[i].body);
 
         if (strncmp(got + 9, rows[i].status, 3) != 0 || !strstr(got, rows[i].says))
             fail_msg("%s: %.900s", rows[i].line, got);
@@ -239,16 +173,16 @@ static void test_other_names(void **state) {
     struct world *w = *state;
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct client c;
+        struct plain_client c;
         char request[256];
 
         (void) snprintf(request, sizeof(request),
                         "GET /v1/jobs HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n",
                         rows[i].host);
-        dial(w, &c, request);
-        wait_until(w, &c, NULL);
+        plain_dial(w, &c, request);
+        plain_wait(w, &c, NULL);
         assert_memory_equal(c.text + 9, rows[i].status, 3);
-        hang_up(&c);
+        plain_close(&c);
     }
 }
 
@@ -260,17 +194,17 @@ static void test_one_connection(void **state) {
         "Transfer-Encoding: chunked\r\n\r\n9\r\n{\"spec\": \r\nd\r\n{\"noop\": {}}}\r\n0\r\n\r\n"
         "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     struct world *w = *state;
-    struct client c;
+    struct plain_client c;
     char *second, *third;
 
-    dial(w, &c, text);
-    wait_until(w, &c, NULL);
+    plain_dial(w, &c, text);
+    plain_wait(w, &c, NULL);
     second = strstr(c.text, "\"job_id\"");
     third = strstr(c.text, "\r\n\r\nok\n");
     assert_non_null(strstr(c.text, "\"leader_id\""));
     assert_true(second > strstr(c.text, "\"leader_id\""));
     assert_true(third > second);
-    hang_up(&c);
+    plain_close(&c);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
@@ -284,54 +218,54 @@ static void last_id(const char *text, char id[32]) {
 static void test_events(void **state) {
     struct world *w = *state;
     struct answer a;
-    struct client c;
+    struct plain_client c;
     char id[32] = "", request[256];
 
-    dial(w, &c, "GET /v1/jobs/events HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    wait_until(w, &c, "\nid: "); /* it is open */
+    plain_dial(w, &c, "GET /v1/jobs/events HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    plain_wait(w, &c, "\nid: "); /* it is open */
     for (int i = 0; i < 3; i++) {
         submit(w, 5000, &a);
         free(a.data);
     }
     c.times = 3;
-    wait_until(w, &c, "\"job_id\"");
+    plain_wait(w, &c, "\"job_id\"");
     last_id(c.text, id);
     assert_non_null(strstr(c.text, "content-type: text/event-stream"));
-    hang_up(&c);
+    plain_close(&c);
     submit(w, 5000, &a); /* while nobody listens */
     free(a.data);
     (void) snprintf(request, sizeof(request),
                     "GET /v1/jobs/events HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: %s\r\n\r\n",
                     id);
-    dial(w, &c, request);
-    wait_until(w, &c, "\"job_id\"");
-    assert_int_equal(count(c.text, "\"job_id\""), 1);
-    hang_up(&c);
+    plain_dial(w, &c, request);
+    plain_wait(w, &c, "\"job_id\"");
+    assert_int_equal(plain_count(c.text, "\"job_id\""), 1);
+    plain_close(&c);
 }
 
 /* Goal: who waits for a job is answered as soon as it has ended. */
 static void test_waiting(void **state) {
     struct world *w = *state;
     char line[128], *cancelled;
-    struct client c, events;
+    struct plain_client c, events;
     const char *at;
 
-    dial(w, &events, "GET /v1/jobs/events HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    wait_until(w, &events, "\nid: ");
-    dial(w, &c,
-         "POST /v1/jobs?wait=1h HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" JSON
-         "Content-Length: 22\r\n\r\n{\"spec\": {\"noop\": {}}}");
-    wait_until(w, &events, "\"job_id\":\"");
+    plain_dial(w, &events, "GET /v1/jobs/events HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    plain_wait(w, &events, "\nid: ");
+    plain_dial(w, &c,
+               "POST /v1/jobs?wait=1h HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" JSON
+               "Content-Length: 22\r\n\r\n{\"spec\": {\"noop\": {}}}");
+    plain_wait(w, &events, "\"job_id\":\"");
     at = strstr(events.text, "\"job_id\":\"") + 10;
     (void) snprintf(line, sizeof(line), "POST /v1/jobs/%.*s/cancel", (int) strcspn(at, "\""), at);
-    cancelled = ask(w, line, "", "");
+    cancelled = plain_ask(w, line, "", "");
     assert_memory_equal(cancelled + 9, "200", 3);
-    wait_until(w, &c, NULL);
+    plain_wait(w, &c, NULL);
     assert_memory_equal(c.text + 9, "200", 3);
     assert_non_null(strstr(c.text, "JOB_STATE_CANCELLED"));
     free(cancelled);
-    hang_up(&c);
-    hang_up(&events);
+    plain_close(&c);
+    plain_close(&events);
 }
 
 int main(void) {

@@ -27,6 +27,7 @@ struct access {
     struct mono confirmed; /* the state here was as new as the leader's then */
     struct mono asked;     /* since when the next answer about it is waited for, for streams */
     bool asking;
+    size_t removed_nodes; /* when the streams were last checked */
 };
 
 struct access *access_new(void) {
@@ -360,12 +361,23 @@ static void ask(struct api *a, struct mono now) {
     x->asking = replica_read(a->replica, mono_add_ms(now, ASK_MS), on_confirmed, a) == 0;
 }
 
+/* Returns true if a node has been removed since the last call. */
+static bool note_removed_nodes(struct api *a) {
+    size_t before = a->access->removed_nodes;
+
+    a->access->removed_nodes = 0;
+    for (const struct fsm_node *n = fsm_node_first(replica_fsm(a->replica)); n; n = n->next)
+        a->access->removed_nodes += n->removed;
+    return a->access->removed_nodes != before;
+}
+
 void access_tick(struct api *a, struct mono now) {
     struct mono confirmed = a->access->confirmed;
-    bool wanted = false;
+    bool wanted = false, node_removed;
 
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS)
         return;
+    node_removed = note_removed_nodes(a);
     for (struct api_call *c = a->streams; c; c = c->next) {
         enum api_right right = c->served->method->right;
         const struct fsm_token *t = access_token(c);
@@ -373,8 +385,10 @@ void access_tick(struct api *a, struct mono now) {
 
         if (c->ended || !c->begun || right == API_ANYBODY)
             continue;
-        /* When it began the cluster was open, and asked nobody. */
-        c->is_machine = c->is_machine || (c->token_id[0] == '\0' && is_machine(c, right));
+        /* The certificate was not checked if authentication was off when the stream began, and
+         * it is no longer valid if its node has been removed. */
+        if (!c->is_machine || node_removed)
+            c->is_machine = c->token_id[0] == '\0' && is_machine(c, right);
         if (c->is_machine)
             continue;
         /* A worker can do nothing with a node that has no contact, and keeps its jobs. */
