@@ -81,8 +81,27 @@ groups:
             Make room on the file system of its data directory, but delete nothing in there. "chronos cluster status"
             says how much is free.
 
+      - alert: ChronosStateDiverged
+        expr: chronos_alarm{name=~"diverged|diverged_no_majority"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The state of {{ $labels.instance }} differs from that of other nodes ({{ $labels.name }})"
+          description: >-
+            A node with the alarm "diverged" repairs itself. If the alarm is "diverged_no_majority", follow the
+            procedure in "Diverged nodes" in docs/operations.md.
+
+      # A repair often finishes between two scrapes, so ChronosStateDiverged alone would miss it.
+      - alert: ChronosStateRepaired
+        expr: time() - (chronos_state_repair_timestamp_seconds > 0) < 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The state of {{ $labels.instance }} diverged and was repaired"
+          description: >-
+            Clients of this node may have received wrong responses. Keep the file diverged.backup from its data
+            directory and report the incident; see "Diverged nodes" in docs/operations.md.
+
       - alert: ChronosAlarm
-        expr: chronos_alarm{name!="disk_full"} == 1
+        expr: chronos_alarm{name!~"disk_full|diverged|diverged_no_majority|state_repaired"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:

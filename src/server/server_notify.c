@@ -19,7 +19,10 @@ static void describe(const struct server *s, char out[NOTIFY_STATUS_BYTES]) {
     uint64_t leader = replica_leader(s->replica), own = s->config.node.id;
     uint64_t term = raft_term(replica_raft(s->replica));
 
-    if (leader == own)
+    if (replica_is_quarantined(s->replica))
+        (void) snprintf(out, NOTIFY_STATUS_BYTES,
+                        "node %" PRIu64 ": state diverged, quarantined, term %" PRIu64, own, term);
+    else if (leader == own)
         (void) snprintf(out, NOTIFY_STATUS_BYTES, "node %" PRIu64 ": leader, term %" PRIu64, own,
                         term);
     else if (leader > 0)

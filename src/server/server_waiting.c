@@ -17,6 +17,8 @@ static const char *waits_for(const struct server *s) {
                "node.advertise_peer";
     if (replica_leader(s->replica) == 0)
         return "for a leader: most of the voters must reach each other";
+    if (replica_is_quarantined(s->replica))
+        return "for the repair of its diverged state";
     if (replica_is_receiving(s->replica))
         return "for the state that the leader is sending";
     return NULL;

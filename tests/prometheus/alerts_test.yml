@@ -29,6 +29,8 @@ tests:
       - {series: 'chronos_workers{job="c", state="lost"}', values: '4x120'}
       - {series: 'chronos_alarm{job="c", instance="a", name="disk_full"}', values: '0x120'}
       - {series: 'chronos_alarm{job="c", instance="a", name="clock_suspect"}', values: '0x45 1x8 0x65'}
+      - {series: 'chronos_alarm{job="c", instance="a", name="diverged"}', values: '0x120'}
+      - {series: 'chronos_state_repair_timestamp_seconds{job="c", instance="a"}', values: '0x120'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="0.01"}', values: '0+100x120'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="5"}', values: '0+100x120'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="+Inf"}', values: '0+100x120'}
@@ -74,12 +76,18 @@ tests:
       - {series: 'chronos_workers{job="c", state="unreachable"}', values: '0x60 1x60'}
       - {series: 'chronos_alarm{job="c", instance="a", name="disk_full"}', values: '0x60 1x60'}
       - {series: 'chronos_alarm{job="c", instance="a", name="backup_overdue"}', values: '0x60 1x60'}
+      - {series: 'chronos_alarm{job="c", instance="a", name="diverged"}', values: '0x60 1x60'}
+      - {series: 'chronos_alarm{job="c", instance="b", name="diverged_no_majority"}', values: '0x60 1x30 0x30'}
+      - {series: 'chronos_state_repair_timestamp_seconds{job="c", instance="a"}', values: '0x60 3600x60'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="0.01"}', values: '0+90x120'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="5"}', values: '0+100x120'}
       - {series: 'chronos_raft_commit_duration_seconds_bucket{job="c", le="+Inf"}', values: '0+100x120'}
       - {series: 'chronos_paused{job="c", what="work"}', values: '1x120'}
       - {series: 'chronos_certificate_expiry_timestamp_seconds{job="c", name="node"}', values: '600000x120'}
     promql_expr_test:
+      - expr: count(ALERTS{alertname="ChronosStateDiverged", alertstate="firing", severity="critical"})
+        eval_time: 62m
+        exp_samples: [{labels: '{}', value: 2}]
       - expr: sum by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 120m
         exp_samples:
@@ -90,6 +98,8 @@ tests:
           - {labels: '{alertname="ChronosQueueWaits"}', value: 1}
           - {labels: '{alertname="ChronosWorkerAway"}', value: 1}
           - {labels: '{alertname="ChronosDiskLow"}', value: 1}
+          - {labels: '{alertname="ChronosStateDiverged"}', value: 1}
+          - {labels: '{alertname="ChronosStateRepaired"}', value: 1}
           - {labels: '{alertname="ChronosAlarm"}', value: 1}
           - {labels: '{alertname="ChronosCommitsSlow"}', value: 1}
           - {labels: '{alertname="ChronosPaused"}', value: 1}

@@ -5,6 +5,7 @@
 
 #include "base/timer_heap.h"
 #include "sim/faults/atlas.h"
+#include "sim/checkers/checker_divergence.h"
 #include "sim/checkers/conformance.h"
 #include "sim/fakes/sim_client.h"
 #include "sim/fakes/sim_kv.h"
@@ -183,6 +184,7 @@ struct sim_node {
     size_t chain_cap;
     uint64_t chain_last;
     struct atlas_node atlas;
+    struct divergence_watch divergence;
     uint64_t seen_durable, durable_at; /* of its clock: when that last changed, or was all */
     uint64_t durable_paused_ns;
 };

@@ -120,6 +120,13 @@ static const char *const names[] = {
     [SIM_STAT_PLAYED_OUTAGE] = "scenarios outage",
     [SIM_STAT_PLAYED_CLOCKS] = "scenarios wrong-clocks",
     [SIM_STAT_PLAYED_QUICK_RESTART] = "scenarios quick-restart",
+    [SIM_STAT_PLAYED_DIVERGENCE] = "scenarios divergence",
+    [SIM_STAT_DIVERGENCES] = "divergences planted",
+    [SIM_STAT_DIVERGENCES_UNDECIDED] = "divergences without a majority",
+    [SIM_STAT_QUARANTINED_LEADERS] = "leaders quarantined",
+    [SIM_STAT_QUARANTINED_OTHERS] = "followers and learners quarantined",
+    [SIM_STAT_REPAIRS_KEEPING_LOG] = "repairs that kept the log",
+    [SIM_STAT_REPAIRS_OTHER] = "repairs that reset the log or ended in a crash",
     [SIM_STAT_OUTAGES] = "outages of all nodes",
     [SIM_STAT_OUTAGES_LONG] = "outages of a day or more",
     [SIM_STAT_KEYS_AGED] = "keys used again after a day",
@@ -276,6 +283,14 @@ static const struct {
     {SIM_STAT_MODELS_LOST, SIM_STAT_INFORMATIVE},     /* what could not be compared: the fewer the
                                                          better */
     {SIM_STAT_JOB_MODELS_LOST, SIM_STAT_INFORMATIVE}, /* likewise */
+    /* Only --scenario divergence reaches these. */
+    {SIM_STAT_PLAYED_DIVERGENCE, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_DIVERGENCES, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_DIVERGENCES_UNDECIDED, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_QUARANTINED_LEADERS, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_QUARANTINED_OTHERS, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_REPAIRS_KEEPING_LOG, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_REPAIRS_OTHER, SIM_STAT_INFORMATIVE},
 };
 
 enum sim_stat_kind sim_stat_kind(enum sim_stat stat) {

@@ -112,7 +112,7 @@ MUTANTS = [
      "        proposals_term_applied(r, e->term, e->index);\n", "        proposals_term_applied(r, e->term + 1, e->index + 1);\n",
      {"says": "was answered job"}),
     ("node-answers-before-it-applied", "src/core/node/apply.c",
-     "    if (applied >= r->apply_target || snapshots_installing(&r->snapshots))",
+     "    if (applied >= r->apply_target || is_suspended(r))",
      "    if (applied >= r->apply_target)",
      {"says": "assertion e in apply_committed"}),
     ("node-hard-state-after-the-log", "src/core/node/effects.c",

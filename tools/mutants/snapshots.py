@@ -79,8 +79,8 @@ MUTANTS = [
      "    if (raft_log_term(&r->log, index, &term) && term == ev->install.index_term && r->failed) {",
      {"by": ["test_raft_snapshot"]}),
     ("snap-blocks-of-a-deposed-leader", "src/core/node/snapshot_receive.c",
-     "    if (m->term != raft_term(r->raft) || from != raft_leader(r->raft) ||\n        snapshots_installing(&r->snapshots))",
-     "    if (snapshots_installing(&r->snapshots))",
+     "    if (m->term != raft_term(r->raft) || from != raft_leader(r->raft) ||\n        snapshots_installing(&r->snapshots) ||",
+     "    if (snapshots_installing(&r->snapshots) ||",
      {"by": ["test_node_transfers"]}),
     # The next transfer to the same node clears it away.
     ("snap-stage-left-behind", "src/core/node/snapshot_receive.c",

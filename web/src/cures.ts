@@ -6,6 +6,9 @@ export interface Cure {
 }
 
 const rules: [RegExp, string, string[]][] = [
+  [/diverged_no_majority/, 'Choose the state to keep and demote the nodes that differ: see "Diverged nodes" in the operations manual.', ['chronos cluster status']],
+  [/diverged:/, 'The node repairs itself as soon as a node of the majority leads.', ['chronos cluster status']],
+  [/state_repaired/, 'Keep the saved state and report the incident.', ['chronos inspect state DATA_DIR --diverged']],
   [/disk_full/, 'Make room on that host or enlarge the file system. Delete nothing in the data directory.', ['df -h']],
   [/clock_suspect/, 'Look after the time service of that host.', ['timedatectl status']],
   [/scrub/, 'Nothing is lost. Look after the disk of that host.', ['smartctl --health DISK']],

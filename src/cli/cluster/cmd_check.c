@@ -7,6 +7,7 @@
 #include "cli/schedule/cli_schedule.h"
 #include "cli/commands.h"
 #include "cli/must.h"
+#include "core/node/alarm_names.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -186,6 +187,18 @@ static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatus
         add(c, CRITICAL, "cluster", "no worker takes jobs");
 }
 
+/* Returns the severity of an alarm of the form "node ID: NAME: details". */
+static enum status alarm_status(const char *alarm) {
+    static const char *const critical[] = {": " ALARM_DISK_FULL ":", ": " ALARM_DIVERGED ":",
+                                           ": " ALARM_NO_MAJORITY ":"};
+    const char *name = alarm + strcspn(alarm, ":");
+
+    for (size_t i = 0; i < ARRAY_LEN(critical); i++)
+        if (strncmp(name, critical[i], strlen(critical[i])) == 0)
+            return CRITICAL;
+    return WARNING;
+}
+
 static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
     c->whole = true;
     c->schedules = s->schedules;
@@ -199,8 +212,7 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
         return; /* what a node alone says of the others is old */
     }
     for (size_t i = 0; i < s->n_alarms; i++)
-        add(c, strstr(s->alarms[i], "disk_full") ? CRITICAL : WARNING, "cluster", "%s",
-            s->alarms[i]);
+        add(c, alarm_status(s->alarms[i]), "cluster", "%s", s->alarms[i]);
     if (s->work_paused)
         add(c, WARNING, "cluster", "all work is paused%s%s", s->work_pause_reason[0] ? ": " : "",
             s->work_pause_reason);

@@ -41,8 +41,12 @@ static void node_row(struct table *t, const Chronos__V1__NodeStatus *n, bool lea
 
     table_add(t, NULL, "%" PRIu64, n->id);
     table_add(t, leader ? "1" : NULL, "%s", or_dash(n->role));
-    table_add(t, n->draining ? "33" : NULL, "%s%s", or_dash(n->membership),
-              n->draining ? ",draining" : "");
+    table_add(t,
+              n->quarantined ? "31"
+              : n->draining  ? "33"
+                             : NULL,
+              "%s%s%s", or_dash(n->membership), n->draining ? ",draining" : "",
+              n->quarantined ? ",quarantined" : "");
     table_add(t, n->is_alive ? "32" : "31", "%s", n->is_alive ? "yes" : "no");
     table_add(t, NULL, "%s", leader ? "-" : ago(n->last_contact_ms, contact));
     table_add(t, NULL, "%" PRIu64, n->match_index);
@@ -142,6 +146,23 @@ static void print_backup(const Chronos__V1__BackupStatus *b) {
     print_line("Backup  ", text);
 }
 
+static void print_repairs(const Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < s->n_nodes; i++) {
+        const Chronos__V1__StateRepair *r = s->nodes[i]->last_repair;
+        char when[32], text[512];
+
+        if (!r)
+            continue;
+        (void) snprintf(text, sizeof(text),
+                        "node %" PRIu64 " diverged at index %" PRIu64
+                        " and was repaired from node %" PRIu64 " on %s (repair %" PRIu64
+                        "); old state: %.100s",
+                        s->nodes[i]->id, r->index, r->source_id, text_time(r->at_ms, when),
+                        r->count, r->saved_file[0] ? r->saved_file : "not saved");
+        print_line("Repair  ", text);
+    }
+}
+
 /* What an operator must see first: bold words, one line each. Empty when all is well. */
 static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s) {
     print_pause(s);
@@ -179,6 +200,7 @@ static int print_status(const ProtobufCMessage *m) {
            s->jobs_pending, s->jobs_running, s->jobs_completed, s->jobs_failed, s->jobs_cancelled);
     print_schedules(s);
     print_backup(s->last_backup);
+    print_repairs(s);
     print_alarms(s);
     print_nodes(s);
     print_workers(s);

@@ -4,6 +4,7 @@
 #include "cli/must.h"
 
 #include "platform/rocks/kv_rocks.h"
+#include "core/node/local_record.h"
 #include "core/raft/raft.h"
 
 #include <errno.h>
@@ -13,7 +14,13 @@
 
 #define HEAD_BYTES_MAX (1024U * 1024)
 
+struct state_values {
+    struct inspect_values inspect; /* first: INSPECT_OUTPUT_OPTION holds an offset into it */
+    bool diverged;
+};
+
 struct state_view {
+    struct local_record local;
     struct backup_counts counts;
     Chronos__Internal__V1__StateMeta *head; /* owned; NULL in an empty store */
     struct raft_config config;
@@ -47,13 +54,10 @@ static int read_head(struct kv *kv, struct state_view *s, struct errtext *why) {
         }
     }
     buf_done(&b);
-    if (rc == 0 && s->head->config.len > 0)
-        rc = raft_config_decode(slice_of(s->head->config.data, s->head->config.len), &s->config,
-                                why);
     return rc == KV_NOT_FOUND ? 0 : rc;
 }
 
-static int look(const char *path, struct state_view *s, struct errtext *why) {
+static int read_store(const char *path, struct state_view *s, struct errtext *why) {
     struct kv *kv = NULL;
     struct stat st;
     int rc;
@@ -67,8 +71,37 @@ static int look(const char *path, struct state_view *s, struct errtext *why) {
         rc = read_head(kv, s, why);
     if (rc == 0)
         rc = count_records(kv, &s->counts);
+    if (rc == 0)
+        rc = local_record_read(kv, &s->local);
     if (kv)
         kv->ops->close(kv);
+    return rc;
+}
+
+static int read_diverged_copy(const char *path, struct state_view *s, struct errtext *why) {
+    struct backup_reader reader = {0};
+    struct errtext reason = {""};
+    int rc = backup_reader_begin(&reader);
+
+    if (rc == 0)
+        rc = backup_read_file(&reader, path, &reason);
+    if (rc < 0)
+        errtext_set(why, DIVERGED_COPY_NAME ": %.200s", reason.s[0] ? reason.s : err_name(rc));
+    s->counts = reader.counts;
+    s->head = TAKE_PTR(reader.state);
+    backup_reader_end(&reader);
+    return rc;
+}
+
+static int look(const char *dir, bool diverged, struct state_view *s, struct errtext *why) {
+    char path[PATH_MAX];
+    int rc;
+
+    (void) snprintf(path, sizeof(path), "%.4000s/%s", dir, diverged ? DIVERGED_COPY_NAME : "state");
+    rc = diverged ? read_diverged_copy(path, s, why) : read_store(path, s, why);
+    if (rc == 0 && s->head && s->head->config.len > 0)
+        rc = raft_config_decode(slice_of(s->head->config.data, s->head->config.len), &s->config,
+                                why);
     s->whole = s->head ? s->counts.state.low == s->head->digest_low &&
                              s->counts.state.high == s->head->digest_high
                        : s->counts.records == 0;
@@ -93,13 +126,14 @@ static void print_json(const struct state_view *s) {
     char data[33];
 
     cli_print_json(json_pack(
-        "{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:i, s:o, s:s, s:b}", "applied_index",
+        "{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:i, s:o, s:s, s:b, s:b, s:I}", "applied_index",
         (json_int_t) h->applied_index, "applied_term", (json_int_t) h->applied_term, "records",
         (json_int_t) s->counts.records, "jobs", (json_int_t) s->counts.jobs, "workers",
         (json_int_t) s->counts.workers, "idempotency_keys", (json_int_t) s->counts.keys, "nodes",
         (json_int_t) s->counts.nodes, "next_job_seq", (json_int_t) h->next_job_seq, "feature_level",
         (int) h->feature_level, "members", members_json(&s->config), "data_digest",
-        record_digest_text(s->counts.data, data), "whole", (int) s->whole));
+        record_digest_text(s->counts.data, data), "whole", (int) s->whole, "quarantined",
+        (int) (s->local.quarantine.index != 0), "repairs", (json_int_t) s->local.repair.count));
 }
 
 static void print_text(const struct state_view *s) {
@@ -123,21 +157,26 @@ static void print_text(const struct state_view *s) {
            record_digest_text(s->counts.data, data));
     printf("Whole     %s\n", s->whole ? "yes: the records' digest is the one the state carries"
                                       : "NO: the records' digest is not the one the state carries");
+    if (s->local.quarantine.index != 0)
+        printf("Diverged  from the majority at entry %" PRIu64 "; the node awaits its repair\n",
+               s->local.quarantine.index);
+    if (s->local.repair.count != 0)
+        printf("Repairs   %" PRIu64 "; the last was on %s, from node %" PRIu64 "\n",
+               s->local.repair.count, text_time(s->local.repair.at_ms, when),
+               s->local.repair.source_id);
 }
 
 static int run_state(void *values, char **rest, size_t rest_count) {
-    const struct inspect_values *v = values;
+    const struct state_values *v = values;
     struct state_view s = {0};
     struct errtext why = {""};
-    char path[PATH_MAX];
     int rc, code = EXIT_CODE_OK;
 
     ASSERT(rest_count == 1);
-    (void) snprintf(path, sizeof(path), "%.4000s/state", rest[0]);
-    rc = look(path, &s, &why);
+    rc = look(rest[0], v->diverged, &s, &why);
     if (rc < 0)
         code = inspect_fail(rest[0], rc, &why);
-    else if (v->output == CLI_JSON)
+    else if (v->inspect.output == CLI_JSON)
         print_json(&s);
     else
         print_text(&s);
@@ -148,7 +187,11 @@ static int run_state(void *values, char **rest, size_t rest_count) {
     return code;
 }
 
-static const struct arg_option state_options[] = {INSPECT_OUTPUT_OPTION};
+static const struct arg_option state_options[] = {
+    {"diverged", 0, ARG_FLAG, NULL, "show the diverged state that was saved before a repair", NULL,
+     NULL, offsetof(struct state_values, diverged), 0, 0},
+    INSPECT_OUTPUT_OPTION,
+};
 
 const struct arg_command cmd_inspect_state = {
     .name = "state",
@@ -160,7 +203,7 @@ const struct arg_command cmd_inspect_state = {
     .examples = "  chronos inspect state /var/lib/chronos -o json",
     .options = state_options,
     .options_count = ARRAY_LEN(state_options),
-    .values_bytes = sizeof(struct inspect_values),
+    .values_bytes = sizeof(struct state_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_state,

@@ -226,6 +226,9 @@ static void sessions_jumped(struct replica *r) {
 
 static void sessions_turn(struct replica *r) {
     for (struct worker_session *s = sessions_of(r)->first; s; s = s->next) {
+        if (replica_is_quarantined(r))
+            worker_session_end(s, CODE_UNAVAILABLE,
+                               "this node's state has diverged; connect to another node");
         worker_session_flush(s);
         session_reports_flush(s);
         session_directory_flush(s);

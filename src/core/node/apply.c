@@ -57,6 +57,7 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
                      (unsigned long long) e->index, why.s[0] ? why.s : err_name(rc));
         return rc;
     }
+    divergence_sample(r);
     if (e->term != r->applied_term) {
         r->applied_term = e->term;
         proposals_term_applied(r, e->term, e->index);
@@ -78,11 +79,16 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
     return 0;
 }
 
+/* Returns true if the state is about to be replaced. */
+static bool is_suspended(const struct replica *r) {
+    return snapshots_installing(&r->snapshots) || replica_is_quarantined(r);
+}
+
 bool apply_is_long(const struct replica *r) {
     uint64_t index = fsm_applied_index(r->fsm);
     size_t bytes = 0;
 
-    if (r->failed || snapshots_installing(&r->snapshots))
+    if (r->failed || is_suspended(r))
         return false;
     while (index < r->apply_target && bytes < LONG_BYTES) {
         const struct raft_entry *e = raft_entry_at(r->raft, ++index);
@@ -98,8 +104,8 @@ void apply_committed(struct replica *r) {
     struct raft_event ev = {.type = RAFT_EV_APPLIED};
     size_t budget = APPLY_ENTRIES_PER_TURN;
 
-    if (applied >= r->apply_target || snapshots_installing(&r->snapshots))
-        return; /* the state is about to be replaced by one further on */
+    if (applied >= r->apply_target || is_suspended(r))
+        return;
     if (r->apply_weight >= WEIGHT_PER_TURN) {
         r->wants_turn = true;
         return;

@@ -361,7 +361,8 @@ static bool transfer_target_ok(struct change_op *op) {
 
     for (size_t i = 0; i < c->count; i++)
         others += c->members[i].id != r->o.id && c->members[i].flags & RAFT_MEMBER_VOTER &&
-                  membership_is_live(r, c->members[i].id);
+                  membership_is_live(r, c->members[i].id) &&
+                  !divergence_is_quarantined(r, c->members[i].id);
     if (op->to == 0 && others == 0)
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
                   "no other voter is alive that could lead instead of node %llu", ull(r->o.id));
@@ -371,6 +372,11 @@ static bool transfer_target_ok(struct change_op *op) {
     else if (op->to != 0 && !(m->flags & RAFT_MEMBER_VOTER))
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
                   "node %llu is no voter; only a voter can lead", ull(op->to));
+    else if (op->to != 0 && divergence_is_quarantined(r, op->to))
+        op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
+                  "node %llu is quarantined because its state has diverged; it can lead again "
+                  "after its repair",
+                  ull(op->to));
     else if (op->to != 0 && !membership_is_live(r, op->to))
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
                   "node %llu has not been heard from for a while; it could not take over",
@@ -382,7 +388,7 @@ static bool transfer_target_ok(struct change_op *op) {
 
 static void transfer_begin(struct change_op *op) {
     struct replica *r = op->replica;
-    struct raft_event ev = {.type = RAFT_EV_TRANSFER, .transfer_to = op->to};
+    struct raft_event ev = {.type = RAFT_EV_TRANSFER};
 
     if (op->to == r->o.id) {
         op_answer(op, 0, 0, false, "%s", "");
@@ -396,6 +402,7 @@ static void transfer_begin(struct change_op *op) {
     op->deadline = mono_min(
         op->deadline, mono_add_ns(r->now, TRANSFER_ELECTIONS * r->o.raft.election_timeout_max_ns));
     op_set_state(op, CHANGE_HANDING);
+    ev.transfer_to = membership_transfer_target(r, op->to);
     (void) replica_step(r, &ev, NULL);
 }
 

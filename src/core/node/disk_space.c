@@ -23,11 +23,13 @@
 #define HYSTERESIS_PART 10U /* of the reserve: must be free beyond it before submits go on */
 #define MIB (1024ULL * 1024)
 
-static const char alarm_name[] = "disk_full";
+static const char alarm_name[] = ALARM_DISK_FULL;
 
 size_t alarms_own(const struct replica *r, const char *ret[ALARMS_MAX]) {
     size_t n = 0;
 
+    if (r->divergence.alarm[0])
+        ret[n++] = r->divergence.alarm;
     if (r->disk_space.alarm[0])
         ret[n++] = r->disk_space.alarm;
     if (r->scrub.alarm[0])
@@ -70,8 +72,8 @@ static uint64_t voter_with_room(const struct replica *r) {
         struct raft_peer_status st = {0};
 
         if (!(m->flags & RAFT_MEMBER_VOTER) || m->id == r->o.id || peer_is_low(r, m->id) ||
-            raft_peer_status(r->raft, m->id, &st) != 0 || !st.contacted ||
-            mono_diff_ns(r->now, st.last_contact) >= r->o.peer_liveness_ns)
+            divergence_is_quarantined(r, m->id) || raft_peer_status(r->raft, m->id, &st) != 0 ||
+            !st.contacted || mono_diff_ns(r->now, st.last_contact) >= r->o.peer_liveness_ns)
             continue;
         if (best == 0 || st.match > best_match) {
             best = m->id;

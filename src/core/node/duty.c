@@ -160,7 +160,7 @@ bool replica_is_leader(const struct replica *r) {
 
 bool replica_leads(const struct replica *r) {
     return raft_role(r->raft) == RAFT_LEADER && raft_leader_ready(r->raft) &&
-           r->applied_term == raft_term(r->raft);
+           r->applied_term == raft_term(r->raft) && !replica_is_quarantined(r);
 }
 
 struct mono replica_turn_at(const struct replica *r) {

@@ -507,19 +507,23 @@ static int load_start(struct replica *r, const struct raft_load *load) {
 
 /* ---- all of it ------------------------------------------------------------------------------- */
 
-static void note_role(struct replica *r) {
-    bool leads = raft_role(r->raft) == RAFT_LEADER;
+void replica_note_leadership(struct replica *r) {
+    bool leads = raft_role(r->raft) == RAFT_LEADER && !replica_is_quarantined(r);
 
+    if (leads == r->was_leader)
+        return;
+    r->was_leader = leads;
+    if (leads)
+        cluster_clock_led(r);
+    duties_led(r);
+}
+
+static void note_role(struct replica *r) {
     figures_role(r);
     log_info(r->env.log, "role in the cluster", "node=%llu role=%s term=%llu leader=%llu",
              (unsigned long long) r->o.id, raft_role_to_string(raft_role(r->raft)),
              (unsigned long long) raft_term(r->raft), (unsigned long long) raft_leader(r->raft));
-    if (leads != r->was_leader) {
-        r->was_leader = leads;
-        if (leads)
-            cluster_clock_led(r);
-        duties_led(r);
-    }
+    replica_note_leadership(r);
     proposals_leader_changed(r);
 }
 

@@ -63,6 +63,9 @@ void replica_figures(const struct replica *r, struct replica_figures *ret) {
         .disk_total_bytes = r->disk_space.total_bytes,
         .log_bytes = r->persist.log.bytes,
         .state_bytes = r->kv->ops->disk_bytes(r->kv),
+        .verified_index = r->divergence.verified_index,
+        .repairs = r->divergence.record.repair.count,
+        .repaired_ms = r->divergence.record.repair.at_ms,
     };
     count_nodes(r, ret);
 }

@@ -160,7 +160,7 @@ static bool judge_closed(struct replica *r, struct change_verdict *v) {
 static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v) {
     const struct raft_config *c = &v->config;
     uint64_t lately_ns = MIN(r->o.raft.election_timeout_max_ns, r->o.peer_liveness_ns);
-    size_t voters = 0, live = 0, in_doubt = 0;
+    size_t voters = 0, live = 0, in_doubt = 0, eligible = 0;
 
     for (size_t i = 0; i < c->count; i++) {
         const struct raft_member *m = &c->members[i];
@@ -168,6 +168,7 @@ static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v)
         if (!(m->flags & RAFT_MEMBER_VOTER) || m->id == id)
             continue;
         voters++;
+        eligible += !divergence_is_quarantined(r, m->id);
         if (answered_within(r, m->id, lately_ns))
             live++;
         else
@@ -176,6 +177,13 @@ static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v)
     if (voters == 0) {
         membership_refuse(v, CODE_FAILED_PRECONDITION,
                           "node %llu is the last voter; add another one first", ull(id));
+        return false;
+    }
+    if (eligible == 0) {
+        membership_refuse(v, CODE_FAILED_PRECONDITION,
+                          "without node %llu all voters would be quarantined and none could lead; "
+                          "wait until they are repaired",
+                          ull(id));
         return false;
     }
     if (2 * live <= voters) {
@@ -352,7 +360,8 @@ uint64_t membership_successor(struct replica *r, bool right_clock) {
         int64_t off_ms;
 
         if (m->id == r->o.id || !(m->flags & RAFT_MEMBER_VOTER) || node_drains(r, m->id) ||
-            !membership_is_live(r, m->id) || raft_peer_status(r->raft, m->id, &st) != 0 ||
+            divergence_is_quarantined(r, m->id) || !membership_is_live(r, m->id) ||
+            raft_peer_status(r->raft, m->id, &st) != 0 ||
             (right_clock && cluster_clock_is_off(r, m->id, &off_ms)))
             continue;
         if (best == 0 || st.match > best_match) {
@@ -361,6 +370,13 @@ uint64_t membership_successor(struct replica *r, bool right_clock) {
         }
     }
     return best;
+}
+
+uint64_t membership_transfer_target(struct replica *r, uint64_t to) {
+    for (size_t i = 0; to == 0 && i < r->peers_count; i++)
+        if (r->peers[i].divergence.quarantined)
+            return membership_successor(r, false);
+    return to;
 }
 
 /* ---- going on ----------------------------------------------------------------------------------
@@ -428,7 +444,8 @@ static bool caught_up(struct replica *r, uint64_t id) {
     struct membership *m = &r->membership;
     struct raft_peer_status st;
 
-    if (raft_peer_status(r->raft, id, &st) != 0 || !membership_is_live(r, id))
+    if (raft_peer_status(r->raft, id, &st) != 0 || !membership_is_live(r, id) ||
+        divergence_is_quarantined(r, id))
         return false;
     if (m->round_of != id) {
         m->round_of = id;

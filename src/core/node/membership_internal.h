@@ -122,6 +122,9 @@ bool membership_is_unheard(struct replica *r, uint64_t id);
 /* The live voter that does not drain and lacks least; 0 = none is near. @right_clock: and whose
  * clock is not off. */
 uint64_t membership_successor(struct replica *r, bool right_clock);
+/* Returns the target for RAFT_EV_TRANSFER. If @to is 0, Raft chooses by itself, unless it could
+ * choose a quarantined node. Leader only. */
+uint64_t membership_transfer_target(struct replica *r, uint64_t to);
 
 /* newcomer.c */
 /* The request's fields have sense by themselves; else *v says which has none. */

@@ -100,6 +100,7 @@ void peers_queue_field(struct replica *r, uint64_t to, uint32_t field,
 static void send_facts_to(struct replica *r, struct peer *p) {
     Chronos__Internal__V1__NodeFacts f = CHRONOS__INTERNAL__V1__NODE_FACTS__INIT;
     const char *alarms[ALARMS_MAX];
+    struct divergence_report divergence;
     uint8_t digest[16];
 
     fsm_digest(r->fsm, digest);
@@ -119,6 +120,7 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.disk_free_bytes = r->disk_space.free_bytes;
     f.feature_max = features_max(r);
     f.wall_ms = cluster_clock_own(r);
+    f.divergence = divergence_report(r, &divergence);
     duties_tell(r, &f);
     peers_queue_field(r, p->id, 9, &f.base);
     p->send_facts = false;
@@ -130,8 +132,10 @@ void peers_send_facts(struct replica *r) {
     for (size_t i = 0; i < r->peers_count; i++)
         if (due || r->peers[i].send_facts)
             send_facts_to(r, &r->peers[i]);
-    if (due)
+    if (due) {
         r->facts_at = mono_add_ms(r->now, FACTS_INTERVAL_MS);
+        r->divergence.compare_due = true;
+    }
 }
 
 /* Every message tells the sender's clock; without memory it goes without. */
@@ -247,6 +251,7 @@ static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal_
     p->feature_max = f->feature_max;
     p->disk_free_bytes = f->disk_free_bytes;
     take_alarms(p, f);
+    divergence_heard(r, p, f->divergence);
     duties_heard(r, f);
     r->membership.facts_changed = true;
 }

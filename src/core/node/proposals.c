@@ -156,8 +156,8 @@ int replica_propose(struct replica *r, struct bytes *command, unsigned flags, st
         bytes_unref(command);
         return ERR_LIMIT;
     }
-    rc = features_check(r, bytes_slice(command));
-    if (rc < 0) {
+    rc = replica_is_quarantined(r) ? REPLICA_DIVERGED : features_check(r, bytes_slice(command));
+    if (rc != 0) {
         bytes_unref(command);
         return rc;
     }
@@ -448,14 +448,25 @@ void proposals_on_forward_result(struct replica *r,
     }
 }
 
+/* Fails the proposal of @t with @status, or with REPLICA_UNKNOWN if a leader may have taken it. */
+static void give_up(struct replica *r, struct timer_entry *t, enum replica_status status) {
+    struct proposal *p = CONTAINER_OF(t, struct proposal, timer);
+    bool never_taken = p->state == PROPOSAL_QUEUED && !p->maybe_taken;
+    struct replica_proposed res = {.status = never_taken ? status : REPLICA_UNKNOWN};
+
+    proposal_answer(r, p, &res);
+}
+
 void proposals_expire(struct replica *r) {
     struct timer_entry *t;
 
-    while ((t = timer_heap_first(&r->proposals.deadlines)) && mono_reached(r->now, t->at)) {
-        struct proposal *p = CONTAINER_OF(t, struct proposal, timer);
-        bool never_taken = p->state == PROPOSAL_QUEUED && !p->maybe_taken;
-        struct replica_proposed res = {.status = never_taken ? REPLICA_NO_LEADER : REPLICA_UNKNOWN};
+    while ((t = timer_heap_first(&r->proposals.deadlines)) && mono_reached(r->now, t->at))
+        give_up(r, t, REPLICA_NO_LEADER);
+}
 
-        proposal_answer(r, p, &res);
-    }
+void proposals_reject_all(struct replica *r) {
+    struct timer_entry *t;
+
+    while ((t = timer_heap_first(&r->proposals.deadlines)))
+        give_up(r, t, REPLICA_DIVERGED);
 }

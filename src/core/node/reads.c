@@ -36,6 +36,8 @@ int replica_read(struct replica *r, struct mono deadline, replica_read_fn done, 
     int rc;
 
     ASSERT(done);
+    if (replica_is_quarantined(r))
+        return REPLICA_DIVERGED;
     if (rs->count >= r->o.pending_reads_max)
         return REPLICA_FULL;
     p = calloc(1, sizeof(*p));
@@ -113,6 +115,11 @@ void reads_expire(struct replica *r) {
 
     while ((t = timer_heap_first(&r->reads.deadlines)) && mono_reached(r->now, t->at))
         read_answer(r, CONTAINER_OF(t, struct pending_read, timer), REPLICA_NO_LEADER);
+}
+
+void reads_reject_all(struct replica *r) {
+    while (r->reads.head)
+        read_answer(r, r->reads.head, REPLICA_DIVERGED);
 }
 
 void reads_free(struct replica *r) {

@@ -346,6 +346,7 @@ static int start_raft(struct replica *r, const struct meta_state *st, const stru
         .compacted_term = wal_base_term(r->wal),
         .tail = p->tail ? p->tail + p->dropped : NULL,
         .tail_count = p->count - p->dropped,
+        .ineligible = replica_is_quarantined(r),
     };
     int rc;
 
@@ -373,6 +374,11 @@ static int recover(struct replica *r, struct errtext *reterr) {
     rc = identity_check_self(r, reterr);
     if (rc < 0)
         return rc;
+    rc = divergence_load(r);
+    if (rc < 0) {
+        errtext_set(reterr, "state store: cannot read the local record: %s", err_name(rc));
+        return rc;
+    }
     rc = replay_begin(&p);
     if (rc >= 0)
         rc = open_meta(r, &st, reterr);
@@ -439,6 +445,7 @@ struct replica *replica_free(struct replica *r) {
     forwards_free(r);
     duties_free(r);
     events_free(r);
+    diverged_copy_free(r);
     transfers_free(r);
     receive_free(r);
     persist_free(r);
@@ -493,6 +500,7 @@ void replica_turn(struct replica *r) {
     r->apply_weight = 0;
     fire_timeouts(r);
     snapshots_turn(r);
+    divergence_turn(r);
     receive_turn(r);
     /* Each round may give the next one work: an apply frees a slot, a duty proposes, raft
      * appends. A few rounds settle it; what is left waits for the next turn. */
@@ -575,11 +583,12 @@ const struct raft *replica_raft(const struct replica *r) {
 }
 
 void replica_transfer_leadership(struct replica *r, uint64_t to) {
-    struct raft_event ev = {.type = RAFT_EV_TRANSFER, .transfer_to = to};
+    struct raft_event ev = {.type = RAFT_EV_TRANSFER};
 
     if (raft_role(r->raft) != RAFT_LEADER)
         return;
     r->now = r->env.clock.mono(r->env.clock.ctx);
     r->wants_turn = true;
+    ev.transfer_to = membership_transfer_target(r, to);
     (void) replica_step(r, &ev, NULL);
 }

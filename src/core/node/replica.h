@@ -112,6 +112,7 @@ enum replica_status {
     REPLICA_STOPPING,  /* the node is stopping; outcome unknown if a leader had taken it */
     REPLICA_REFUSED,   /* read only: the answer could not be had (no such worker, peer gone ...) */
     REPLICA_NO_SPACE,  /* the disk is nearly full: nothing was submitted; RESOURCE_EXHAUSTED */
+    REPLICA_DIVERGED,  /* the node is quarantined: nothing was submitted; UNAVAILABLE */
 };
 
 struct replica_proposed {
@@ -142,8 +143,8 @@ enum replica_propose_flags {
  * reference of
  * @command, whose last bytes get stamped: it must not be shared. @deadline: answer by then at the
  * latest; the commit timeout applies as well.
- * 0: @done will be called once, later. REPLICA_FULL, REPLICA_NO_SPACE (positive): nothing queued,
- * @done never called. -ENOMEM. */
+ * 0: @done will be called once, later. REPLICA_FULL, REPLICA_NO_SPACE, REPLICA_DIVERGED (positive):
+ * nothing queued, @done never called. -ENOMEM. */
 int replica_propose(struct replica *r, struct bytes *command, unsigned flags, struct mono deadline,
                     replica_propose_fn done, void *arg) _must_check_;
 
@@ -153,7 +154,7 @@ typedef void (*replica_read_fn)(void *arg, enum replica_status status, uint64_t 
 
 /* Linearizable read barrier (ReadIndex), on any node: when @done says REPLICA_OK, the state reached
  * by replica_fsm() inside that callback contains every write acknowledged before this call.
- * REPLICA_NO_LEADER at the deadline. Returns 0; REPLICA_FULL; -ENOMEM. */
+ * REPLICA_NO_LEADER at the deadline. Returns 0; REPLICA_FULL; REPLICA_DIVERGED; -ENOMEM. */
 int replica_read(struct replica *r, struct mono deadline, replica_read_fn done,
                  void *arg) _must_check_;
 
@@ -161,6 +162,9 @@ int replica_read(struct replica *r, struct mono deadline, replica_read_fn done,
 struct fsm *replica_fsm(const struct replica *r);
 uint64_t replica_applied(const struct replica *r);
 uint64_t replica_leader(const struct replica *r); /* node id; 0 unknown */
+/* Returns true if the local state differs from the majority's and awaits repair. Nothing that is
+ * read from it may then be sent to a client or a worker. Listeners are called when this starts. */
+bool replica_is_quarantined(const struct replica *r);
 /* A whole state is on its way here: what this node has is older than the leader's log. */
 bool replica_is_receiving(const struct replica *r);
 /* Client address of a node as last heard; NULL when unknown. Borrowed until the next turn. */
@@ -227,7 +231,8 @@ int replica_request_transfer(struct replica *r, uint64_t to, struct mono deadlin
 
 struct replica_view; /* the state as it was when the view was opened */
 
-/* 0; -EBUSY (too many views open); -ENOMEM; kv errors. Costs a write-back, not a copy. */
+/* 0; -EBUSY (too many views are open, or the node is quarantined); -ENOMEM; kv errors. Costs a
+ * write-back, not a copy. */
 int replica_view_open(struct replica *r, struct replica_view **ret) _must_check_;
 /* Read the next blocks (core/storage/snapshot_format.h; the header first) on the bulk thread, about
  * @bytes of them. @done on the loop: @rc 0 with @blocks (borrowed for the call), @last with the end

@@ -4,7 +4,9 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "base/timer_heap.h"
+#include "core/node/alarm_names.h"
 #include "core/node/cluster_clock.h"
+#include "core/node/divergence_internal.h"
 #include "core/node/duty.h"
 #include "core/node/figures.h"
 #include "core/node/membership_internal.h"
@@ -179,6 +181,7 @@ struct peer {
     struct mono clock_at; /* as it told then; 0 = never */
     char alarms[1024];    /* as it last told, one a line */
     uint64_t disk_free_bytes;
+    struct peer_divergence divergence;
     bool send_facts;
     /* Where it is looked for (peer_set.c). */
     char address[RAFT_ADDRESS_BYTES_MAX], other_address[RAFT_ADDRESS_BYTES_MAX];
@@ -269,6 +272,7 @@ struct replica {
     struct receive receive;
     struct disk_space disk_space;
     struct scrub scrub;
+    struct divergence divergence;
     struct proposals proposals;
     struct forwards forwards;
     struct reads reads;
@@ -299,6 +303,8 @@ struct replica {
 
 /* effects.c */
 int replica_step(struct replica *r, const struct raft_event *ev, const struct raft_effects **ret);
+/* Notifies the duties if this node has started or stopped acting as the leader. */
+void replica_note_leadership(struct replica *r);
 void persist_start(struct replica *r);
 struct mono persist_deadline(const struct replica *r);
 /* The last writes of an orderly stop: nothing of the log can be taken for a torn tail. */
@@ -338,6 +344,8 @@ void proposals_free(struct replica *r);
 struct bytes *proposals_wrap(struct bytes *command, uint64_t origin);
 void proposals_drain(struct replica *r);
 void proposals_expire(struct replica *r);
+/* Fails every pending proposal, because the node was quarantined. */
+void proposals_reject_all(struct replica *r);
 /* Offer @n entries, at most PROPOSE_BATCH, to raft, which takes all or none and refers to their
  * data. True when they were appended, at *ret_index and behind it, in *ret_term; else *ret_result
  * says why not. */
@@ -370,6 +378,8 @@ void reads_drain(struct replica *r);
 void reads_expire(struct replica *r);
 void reads_on_result(struct replica *r, const struct raft_read *res);
 void reads_answer(struct replica *r);
+/* Fails every pending read, because the node was quarantined. */
+void reads_reject_all(struct replica *r);
 void reads_free(struct replica *r);
 
 /* events.c */

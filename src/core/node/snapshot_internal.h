@@ -3,14 +3,16 @@
 #pragma once
 
 #include "base/buf.h"
+#include "core/node/local_record.h"
 #include "core/node/replica.h"
 #include "core/storage/snapshot_format.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 
 #define VIEWS_MAX 4
+#define VIEW_BYTES_MAX (2UL * SNAPSHOT_PAYLOAD_BYTES_MAX + SNAPSHOT_HEADER_BYTES_MAX)
 #define ALARM_BYTES 256
-#define ALARMS_MAX 5 /* kept of one node */
+#define ALARMS_MAX 6 /* kept of one node */
 
 /* ---- the log, as the disk thread last saw it (effects.c) ------------------------------------ */
 
@@ -26,13 +28,20 @@ struct log_facts log_facts_of(const struct wal *wal);
 /* A snapshot that raft has accepted: the state is not touched until it is in place.
  *
  *   IDLE --effects.install_index--> WRITING --durable--> DURABLE --no reader left--> IDLE (adopted)
+ *     |                                ^
+ *     +--a repair--> STAGED -----------+ the log is committed and durable up to the snapshot
  */
-enum install_state { INSTALL_IDLE, INSTALL_WRITING, INSTALL_DURABLE };
+enum install_state { INSTALL_IDLE, INSTALL_STAGED, INSTALL_WRITING, INSTALL_DURABLE };
 
 struct install {
     enum install_state state;
     uint64_t index, term;
     uint8_t digest[16]; /* of the state, as the leader computed it */
+    /* A repair that replaces only the state, and the job that switches the store for it. */
+    bool keeps_log;
+    struct repair repair;
+    struct disk_job job;
+    int result;
 };
 
 struct snapshots {
@@ -63,6 +72,9 @@ void snapshots_make_room(struct replica *r);
 void snapshots_released(struct replica *r);
 /* Effects of a step asked to install what the receiver has staged. */
 void snapshots_install_begin(struct replica *r, uint64_t index, uint64_t term);
+/* Installs the staged snapshot of a committed entry without touching the log. */
+void snapshots_repair_begin(struct replica *r, uint64_t index, uint64_t term,
+                            const struct repair *repair);
 /* The persist job that switched to it is done. */
 void snapshots_install_durable(struct replica *r);
 /* Nothing may be applied: the state is being replaced. */
@@ -71,6 +83,8 @@ static inline bool snapshots_installing(const struct snapshots *s) {
 }
 
 /* snapshot_view.c */
+/* Like replica_view_open(), but also on a quarantined node. */
+int view_open(struct replica *r, struct replica_view **ret) _must_check_;
 bool views_reading(const struct replica *r);
 /* How much of it was read, 0 to 99. */
 unsigned view_percent(const struct replica_view *v);
@@ -106,6 +120,7 @@ struct transfer {
     struct replica_view *view;    /* owned; NULL before and after SENDING */
     bool reading, read_all;
     bool failed;
+    bool repair;                        /* requested by a quarantined follower, not by raft */
     struct transfer_block *head, *tail; /* not yet acknowledged, in order */
     struct transfer_block *unsent;      /* the first not yet sent; NULL = all are */
     size_t bytes;                       /* of these blocks */
@@ -131,6 +146,8 @@ struct transfers {
 };
 
 int transfers_wanted(struct replica *r, const struct raft_snapshot_wanted *w) _must_check_;
+/* Starts a transfer of a state that contains at least @min_index, unless one is in progress. */
+void transfers_repair_wanted(struct replica *r, uint64_t peer, uint64_t min_index);
 void transfers_turn(struct replica *r);
 struct mono transfers_deadline(const struct replica *r);
 void transfers_on_ack(struct replica *r, uint64_t from,
@@ -173,10 +190,13 @@ struct receive {
     struct raft_config config;
     uint64_t config_index;
     uint8_t digest[16];
+    struct repair repair; /* for the local record of the staged store */
 };
 
 void receive_on_blocks(struct replica *r, uint64_t from,
                        const Chronos__Internal__V1__SnapshotBlocks *m);
+/* Abandons the transfer in progress, if there is one. */
+void receive_cancel(struct replica *r);
 void receive_turn(struct replica *r);
 void receive_free(struct replica *r);
 

@@ -70,17 +70,11 @@ static int take_header(struct receive *x, const struct snapshot_block *b) {
 
 /* This store's own fact, so that a start after a crash can tell an install from a lost log. */
 static int write_installed(struct receive *x) {
-    Chronos__Internal__V1__LocalRecord rec = CHRONOS__INTERNAL__V1__LOCAL_RECORD__INIT;
-    static const uint8_t key[] = {FSM_LOCAL_KEY};
-    uint8_t packed[64];
+    const struct local_record rec = {
+        .installed_index = x->index, .installed_term = x->index_term, .repair = x->repair};
     struct kv *kv = x->replica->kv;
-    struct kv_op op = {.key = {.data = key, .len = sizeof(key)}};
 
-    rec.installed_index = x->index;
-    rec.installed_term = x->index_term;
-    ASSERT(chronos__internal__v1__local_record__get_packed_size(&rec) <= sizeof(packed));
-    op.value = slice_of(packed, chronos__internal__v1__local_record__pack(&rec, packed));
-    return kv->ops->stage_write(kv, &op, 1);
+    return local_record_write(kv, kv->ops->stage_write, &rec);
 }
 
 static int take_chunk(struct receive *x, const struct snapshot_block *b) {
@@ -220,6 +214,12 @@ static void hand_over(struct receive *x) {
     ev.install.config_index = x->config_index;
     memcpy(r->snapshots.install.digest, x->digest, sizeof(x->digest));
     accepted = replica_step(r, &ev, &eff) == 0 && eff->install_index != 0;
+    /* Raft does not need a state whose entries are in the log, but a quarantined node does. */
+    if (!accepted && !r->failed && replica_is_quarantined(r) &&
+        x->index >= fsm_applied_index(r->fsm) && x->index <= raft_commit(r->raft)) {
+        snapshots_repair_begin(r, x->index, x->index_term, &x->repair);
+        accepted = true;
+    }
     log_info(r->env.log, "snapshot received", "from=%llu index=%llu accepted=%d",
              (unsigned long long) x->from, (unsigned long long) x->index, accepted);
     receive_end(x, accepted);
@@ -321,6 +321,7 @@ static bool begin(struct replica *r, uint64_t from,
     x->transfer = m->transfer;
     x->queued_next = x->written_next = 0;
     x->index = 0; /* until its header is read */
+    x->repair = divergence_repair_from(r, from);
     log_info(r->env.log, "receiving a snapshot", "from=%llu transfer=%llu",
              (unsigned long long) from, (unsigned long long) m->transfer);
     return true;
@@ -357,7 +358,7 @@ void receive_on_blocks(struct replica *r, uint64_t from,
     struct receive *x = &r->receive;
 
     if (m->term != raft_term(r->raft) || from != raft_leader(r->raft) ||
-        snapshots_installing(&r->snapshots))
+        snapshots_installing(&r->snapshots) || !divergence_accepts_from(r, from))
         return;
     if (count_blocks(slice_of(m->data.data, m->data.len)) == 0) {
         r->bad_messages++;
@@ -375,6 +376,15 @@ void receive_on_blocks(struct replica *r, uint64_t from,
         write_next(x);
 }
 
+void receive_cancel(struct replica *r) {
+    struct receive *x = &r->receive;
+
+    if (x->active && x->busy)
+        x->abandoned = true;
+    else if (x->active)
+        receive_end(x, false);
+}
+
 /* What a deposed leader began nobody will finish. Nor what the log has overtaken: the beginning of
  * a transfer may come once more when that is over, and its stage would take up the disk for ever.
  */
@@ -383,14 +393,11 @@ void receive_turn(struct replica *r) {
 
     if (!x->active)
         return;
-    if (x->term != raft_term(r->raft)) {
-        if (x->busy)
-            x->abandoned = true;
-        else
-            receive_end(x, false);
-    } else if (!x->busy && x->index != 0 && x->index <= raft_commit(r->raft)) {
+    if (x->term != raft_term(r->raft) || !divergence_accepts_from(r, x->from))
+        receive_cancel(r);
+    else if (!x->busy && x->index != 0 && x->index <= raft_commit(r->raft) &&
+             !replica_is_quarantined(r))
         hand_over(x); /* raft tells the leader how far this node is */
-    }
 }
 
 void receive_free(struct replica *r) {

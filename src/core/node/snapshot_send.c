@@ -96,6 +96,21 @@ int transfers_wanted(struct replica *r, const struct raft_snapshot_wanted *w) {
     return 0;
 }
 
+void transfers_repair_wanted(struct replica *r, uint64_t peer, uint64_t min_index) {
+    struct transfer *t = transfer_find(r, peer);
+    struct raft_snapshot_wanted w = {.peer = peer, .term = raft_term(r->raft)};
+    struct raft_peer_status st;
+
+    if ((t && t->state != TRANSFER_FOLLOWING) || raft_peer_status(r->raft, peer, &st) != 0)
+        return;
+    w.session = st.session;
+    if (transfers_wanted(r, &w) < 0)
+        return; /* the follower repeats its request every second */
+    t = transfer_find(r, peer);
+    t->repair = true;
+    t->min_index = MAX(t->min_index, min_index);
+}
+
 /* ---- reading --------------------------------------------------------------------------------- */
 
 static int take_block(struct transfer *t, struct slice block) {
@@ -276,8 +291,39 @@ static void transfer_fail(struct replica *r, struct transfer *t) {
 /* Does raft still want it? @ret: the follower's progress. */
 static bool still_wanted(const struct replica *r, const struct transfer *t,
                          struct raft_peer_status *ret) {
-    return raft_role(r->raft) == RAFT_LEADER && raft_term(r->raft) == t->term &&
-           raft_peer_status(r->raft, t->peer, ret) == 0 && ret->session == t->session;
+    return replica_is_leader(r) && raft_term(r->raft) == t->term &&
+           raft_peer_status(r->raft, t->peer, ret) == 0 &&
+           (t->repair || ret->session == t->session);
+}
+
+/* Returns true if the follower still needs the state. */
+static bool is_needed(const struct transfer *t, const struct raft_peer_status *st) {
+    const struct peer *p = peer_find(t->replica, t->peer);
+
+    if (t->repair)
+        return p && p->divergence.repair_source == t->replica->o.id;
+    return st->state == RAFT_SNAPSHOT;
+}
+
+/* Returns true if entries can be committed without the followers that wait for a snapshot. */
+static bool has_quorum_without_snapshots(struct replica *r) {
+    const struct raft_config *c = raft_config_latest(r->raft);
+    uint64_t usable[RAFT_NODES_MAX];
+
+    for (size_t i = 0; i < c->count; i++) {
+        struct raft_peer_status st;
+        uint64_t id = c->members[i].id;
+
+        usable[i] = membership_is_live(r, id) &&
+                    (raft_peer_status(r->raft, id, &st) != 0 || st.state != RAFT_SNAPSHOT);
+    }
+    return raft_config_quorum_value(c, usable) == 1;
+}
+
+/* Returns true if the state must not be sent because a voter disputes it: the copy would count as
+ * a second vote for a state that may be wrong. A snapshot that commits depend on is still sent. */
+static bool is_withheld(struct replica *r, const struct transfer *t) {
+    return r->divergence.disputed_index != 0 && (t->repair || has_quorum_without_snapshots(r));
 }
 
 static size_t count_state(const struct replica *r, enum transfer_state state) {
@@ -292,7 +338,7 @@ static void transfer_start(struct replica *r, struct transfer *t) {
     int rc;
 
     if (count_state(r, TRANSFER_SENDING) >= TRANSFERS_MAX || !mono_reached(r->now, t->start_at) ||
-        fsm_applied_index(r->fsm) < t->min_index)
+        fsm_applied_index(r->fsm) < t->min_index || is_withheld(r, t))
         return;
     rc = replica_view_open(r, &t->view);
     if (rc == -EBUSY || rc == -ENOMEM || rc == -ENOSPC || rc == -EDQUOT) {
@@ -312,7 +358,7 @@ static void transfer_start(struct replica *r, struct transfer *t) {
 
 static void transfer_send(struct replica *r, struct transfer *t,
                           const struct raft_peer_status *st) {
-    if (st->state != RAFT_SNAPSHOT) { /* it has the snapshot; now it needs the log behind it */
+    if (!is_needed(t, st)) { /* it has the snapshot; now it needs the log behind it */
         log_info(r->env.log, "a follower took its snapshot", "peer=%llu index=%llu",
                  (unsigned long long) t->peer, (unsigned long long) t->index);
         t->state = TRANSFER_FOLLOWING;
@@ -344,12 +390,13 @@ static bool transfer_followed(const struct replica *r, struct transfer *t,
 static void transfer_turn(struct replica *r, struct transfer *t) {
     struct raft_peer_status st = {0};
 
-    if (!still_wanted(r, t, &st) || (t->state == TRANSFER_WAITING && st.state != RAFT_SNAPSHOT)) {
+    if (!still_wanted(r, t, &st) || (t->state == TRANSFER_WAITING && !is_needed(t, &st))) {
         transfer_remove(r, t);
         return;
     }
     if (t->failed || (t->state == TRANSFER_SENDING &&
-                      mono_reached(r->now, mono_add_ms(t->progress_at, NO_PROGRESS_MS)))) {
+                      (is_withheld(r, t) ||
+                       mono_reached(r->now, mono_add_ms(t->progress_at, NO_PROGRESS_MS))))) {
         transfer_fail(r, t);
         return;
     }

@@ -12,8 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define VIEW_BYTES_MAX (2UL * SNAPSHOT_PAYLOAD_BYTES_MAX + SNAPSHOT_HEADER_BYTES_MAX)
-
 struct replica_view {
     struct replica_view *prev, *next;
     struct replica *replica;
@@ -82,7 +80,7 @@ static int header_write(struct replica *r, struct replica_view *v) {
     return rc;
 }
 
-int replica_view_open(struct replica *r, struct replica_view **ret) {
+int view_open(struct replica *r, struct replica_view **ret) {
     struct replica_view *v;
     int rc;
 
@@ -111,6 +109,10 @@ int replica_view_open(struct replica *r, struct replica_view **ret) {
     r->snapshots.views_count++;
     *ret = v;
     return 0;
+}
+
+int replica_view_open(struct replica *r, struct replica_view **ret) {
+    return replica_is_quarantined(r) ? -EBUSY : view_open(r, ret);
 }
 
 /* Bulk thread. */
@@ -160,6 +162,8 @@ void replica_view_next(struct replica_view *v, size_t bytes, replica_view_fn don
     ASSERT(!v->closed);
     if (r->snapshots.install.state == INSTALL_DURABLE)
         iter_end(v); /* the install waits for the last reader */
+    if (replica_is_quarantined(r) && v != r->divergence.copy.view)
+        iter_end(v); /* a backup of a diverged state must not complete */
     v->bytes_wanted = bytes;
     v->done = done;
     v->arg = arg;

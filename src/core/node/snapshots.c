@@ -27,7 +27,12 @@
  * says less than 900: so the start knows that the log was about to go and repeats steps 3 and 4
  * (finish_install in replica.c). Without that record the same files would mean that log files were
  * lost, and the node would refuse to start. The order 3 before 2 would be wrong: a crash between
- * them would leave a log after 900 beside a state of 50, and entries 51 to 900 nowhere. */
+ * them would leave a log after 900 beside a state of 50, and entries 51 to 900 nowhere.
+ *
+ * The repair of a diverged node (divergence.c) usually receives the state of an entry that is in
+ * its log. That log may hold acknowledged entries after the snapshot and must be kept, so the
+ * repair consists of steps 2 and 5 only, and the new store does not carry the "installed" record.
+ */
 #include "core/node/replica_internal.h"
 
 #include <errno.h>
@@ -191,6 +196,7 @@ void snapshots_install_begin(struct replica *r, uint64_t index, uint64_t term) {
     in->state = INSTALL_WRITING;
     in->index = index;
     in->term = term;
+    in->keeps_log = false;
     r->persist.release_wanted = false; /* of a log that is about to go */
 }
 
@@ -198,6 +204,60 @@ void snapshots_install_durable(struct replica *r) {
     ASSERT(r->snapshots.install.state == INSTALL_WRITING);
     r->snapshots.install.state = INSTALL_DURABLE;
     r->snapshots.compacted = r->snapshots.install.index; /* raft knows since it accepted it */
+}
+
+void snapshots_repair_begin(struct replica *r, uint64_t index, uint64_t term,
+                            const struct repair *repair) {
+    struct install *in = &r->snapshots.install;
+
+    ASSERT(in->state == INSTALL_IDLE);
+    ASSERT(index >= fsm_applied_index(r->fsm) && index <= raft_commit(r->raft));
+    in->state = INSTALL_STAGED;
+    in->index = index;
+    in->term = term;
+    in->keeps_log = true;
+    in->repair = *repair;
+}
+
+/* Bulk thread. Without installed_index, a restart cannot mistake the repair for an interrupted
+ * install and discard the log. */
+static void switch_run(struct disk_job *job) {
+    struct snapshots *s = CONTAINER_OF(job, struct snapshots, install.job);
+    const struct local_record rec = {.repair = s->install.repair};
+    struct kv *kv = s->replica->kv;
+    int rc = local_record_write(kv, kv->ops->stage_write, &rec);
+
+    s->install.result = rc < 0 ? rc : kv->ops->stage_commit(kv);
+}
+
+static void switch_done(struct disk_job *job) {
+    struct snapshots *s = CONTAINER_OF(job, struct snapshots, install.job);
+    struct replica *r = s->replica;
+
+    r->disk_jobs--;
+    r->wants_turn = true;
+    if (s->install.result < 0)
+        replica_fail(r, s->install.result, "state store: switching to the received state: %s",
+                     err_name(s->install.result));
+    else
+        s->install.state = INSTALL_DURABLE;
+}
+
+static void switch_start(struct replica *r) {
+    struct install *in = &r->snapshots.install;
+
+    in->state = INSTALL_WRITING;
+    in->job = (struct disk_job){.run = switch_run, .done = switch_done};
+    r->disk_jobs++;
+    r->env.bulk_queue.submit(r->env.bulk_queue.ctx, &in->job);
+}
+
+/* Tells raft what it missed during a repair that kept the log. */
+static void resume_log(struct replica *r) {
+    struct raft_event ev = {.type = RAFT_EV_APPLIED, .applied_index = r->snapshots.install.index};
+
+    (void) replica_step(r, &ev, NULL);
+    snapshots_released(r);
 }
 
 /* What arrived must be what was sent: the digest covers every record. */
@@ -250,6 +310,9 @@ static void adopt(struct replica *r) {
     r->apply_target = MAX(r->apply_target, s->install.index);
     log_info(r->env.log, "snapshot installed", "index=%llu term=%llu",
              (unsigned long long) s->install.index, (unsigned long long) s->install.term);
+    if (s->install.keeps_log)
+        resume_log(r);
+    divergence_installed(r);
     events_reset(r);
     cluster_clock_forget(r);
     duties_jumped(r);
@@ -261,6 +324,9 @@ static void adopt(struct replica *r) {
 void snapshots_turn(struct replica *r) {
     struct snapshots *s = &r->snapshots;
 
+    /* The durable state must never be ahead of the durable log. */
+    if (s->install.state == INSTALL_STAGED && r->apply_target >= s->install.index)
+        switch_start(r);
     if (s->install.state == INSTALL_DURABLE && !s->flushing && !r->scrub.verifying &&
         !views_reading(r))
         adopt(r);

@@ -153,6 +153,29 @@ static bool fill_all_alarms(struct arena *a, Chronos__V1__GetClusterStatusRespon
     return s->alarms && fill_worker_alarms(a, s);
 }
 
+/* Returns false if memory is exhausted. */
+static bool fill_divergence(struct replica *r, struct arena *a, Chronos__V1__NodeStatus *n) {
+    const struct peer *p = peer_find(r, n->id);
+    const struct repair *repair = p ? &p->divergence.repair : &r->divergence.record.repair;
+
+    if (!p && n->id != r->o.id)
+        return true;
+    n->quarantined = divergence_is_quarantined(r, n->id);
+    n->verified_index = p ? p->divergence.verified_index : r->divergence.verified_index;
+    if (repair->count == 0)
+        return true;
+    n->last_repair = arena_alloc(a, sizeof(*n->last_repair));
+    if (!n->last_repair)
+        return false;
+    chronos__v1__state_repair__init(n->last_repair);
+    n->last_repair->count = repair->count;
+    n->last_repair->index = repair->index;
+    n->last_repair->source_id = repair->source_id;
+    n->last_repair->at_ms = repair->at_ms;
+    n->last_repair->saved_file = unconst(repair->copy_saved ? DIVERGED_COPY_NAME : "");
+    return true;
+}
+
 static void fill_node(struct replica *r, struct arena *a, const struct raft_member *m,
                       Chronos__V1__NodeStatus *n) {
     struct peer *p = peer_find(r, m->id);
@@ -216,6 +239,8 @@ static bool fill_nodes(struct replica *r, struct arena *a,
             return false;
         chronos__v1__node_status__init(n);
         fill_node(r, a, &config->members[i], n);
+        if (!fill_divergence(r, a, n))
+            return false;
         s->nodes[s->n_nodes++] = n;
     }
     return s->nodes;

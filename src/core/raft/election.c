@@ -138,6 +138,7 @@ static void request_votes(struct raft *r, struct raft_message m) {
 static void start_round(struct raft *r, enum raft_role role) {
     ASSERT(r->role != RAFT_LEADER);
     ASSERT(raft_config_may_campaign(r));
+    ASSERT(!r->ineligible);
 
     raft_read_index_fail_all(r);
     r->role = role;
@@ -186,7 +187,7 @@ void raft_election_timeout(struct raft *r) {
     }
     if (raft_config_may_campaign(r)) {
         /* A leader whose disk hangs would only have to hand over again. */
-        if (raft_disk_stalled(r))
+        if (raft_disk_stalled(r) || r->ineligible)
             raft_become_follower(r, r->term, 0);
         else
             raft_election_pre_campaign(r);

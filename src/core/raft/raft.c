@@ -22,6 +22,7 @@ void raft_options_default(struct raft_options *o, uint64_t id, uint64_t seed) {
         .uncommitted_bytes_max = 32U << 20,
         .applied_entries_kept = 1000,
         .applied_bytes_kept = 32U << 20,
+        .unapplied_bytes_max = 64U << 20,
         .disk_stall_ns = RAFT_DISK_STALL_AUTO,
         .lease_drift_ppm = 10000,
     };
@@ -122,6 +123,7 @@ static int start_load(struct raft *r, const struct raft_start *s, struct errtext
     r->vote = s->hard_state.vote;
     r->commit = s->applied_index;
     r->applied = s->applied_index;
+    r->ineligible = s->ineligible;
     r->apply_index = s->applied_index;
     r->compacted_index = s->compacted_index;
     r->compacted_term = s->compacted_term;

@@ -73,6 +73,12 @@ struct bytes *raft_config_encode(const struct raft_config *c) _must_check_;
 int raft_config_decode(struct slice data, struct raft_config *ret,
                        struct errtext *reterr) _must_check_;
 const struct raft_member *raft_config_find(const struct raft_config *c, uint64_t id);
+static inline bool raft_member_votes(const struct raft_member *m) {
+    return (m->flags & (RAFT_MEMBER_VOTER | RAFT_MEMBER_VOTER_OLD)) != 0;
+}
+/* The largest value that a quorum has reached; both majorities when joint. @values is parallel to
+ * the members; learners' are ignored. UINT64_MAX for a configuration without voters. */
+uint64_t raft_config_quorum_value(const struct raft_config *c, const uint64_t *values);
 
 /* ---- changing a configuration (dissertation 4, section 6) -------------------------------------
  *
@@ -175,8 +181,9 @@ enum raft_event_type {
     RAFT_EV_SPREAD_COMMIT, /* leader with lazy_commit: followers must learn the commit index now */
     RAFT_EV_COMPACTED,     /* entries up to index are gone from the disk: a snapshot covers them */
     RAFT_EV_SNAPSHOT_FAILED, /* leader: the transfer to a peer ended without success; probe again */
-    RAFT_EV_INSTALL,  /* follower: a whole, durable snapshot is staged; see effects.install_index */
-    RAFT_EV_REACHABLE /* the link to a peer is up: what it lacks may go at once */
+    RAFT_EV_INSTALL, /* follower: a whole, durable snapshot is staged; see effects.install_index */
+    RAFT_EV_REACHABLE, /* the link to a peer is up: what it lacks may go at once */
+    RAFT_EV_INELIGIBLE /* the node must not lead, or may lead again */
 };
 
 struct raft_event {
@@ -209,6 +216,12 @@ struct raft_event {
             uint64_t term;  /* its term */
         } compacted;
         uint64_t snapshot_failed; /* peer */
+        /* An ineligible node votes and stores entries, but never campaigns. A leader transfers
+         * leadership to @successor, and steps down if that is 0 or the transfer fails. */
+        struct {
+            bool on;
+            uint64_t successor;
+        } ineligible;
         /* Refused: another term's leader, or not newer than the commit index; also not needed when
          * the log here has the entry (index, index_term): then all before it is as the leader has
          * it, what follows may have been acknowledged and stays, and the commit index moves there.
@@ -319,6 +332,9 @@ struct raft_options {
     size_t uncommitted_bytes_max;
     size_t applied_entries_kept; /* in memory for slow followers (snapshot_threshold) ... */
     size_t applied_bytes_kept;   /* ... and never more than this; others are read from the disk */
+    /* An ineligible follower accepts no more entries while its committed but unapplied entries
+     * exceed this size. */
+    size_t unapplied_bytes_max;
     /* A commit that nobody waits for elsewhere travels with the next append or heartbeat instead of
      * a message of its own (and its answer): see RAFT_EV_SPREAD_COMMIT. */
     bool lazy_commit;
@@ -355,6 +371,7 @@ struct raft_start {
     uint64_t compacted_term;
     const struct raft_entry *tail; /* must reach back at least to applied_index + 1 */
     size_t tail_count;
+    bool ineligible; /* as after RAFT_EV_INELIGIBLE */
 };
 
 struct raft;

@@ -121,6 +121,7 @@ struct raft {
     /* lease_reads: no vote before this (a message of a leader, or the start of this life, which
      * may have forgotten one, is too near). */
     struct mono no_vote_before;
+    bool ineligible; /* see ineligible.c */
 
     /* The last entry that is gone from the disk. */
     uint64_t compacted_index;
@@ -198,18 +199,12 @@ static inline void raft_fail(struct raft *r, int rc) {
 /* ---- config.c ------------------------------------------------------------------------------- */
 
 const struct raft_config *raft_config_current(const struct raft *r);
-static inline bool raft_member_votes(const struct raft_member *m) {
-    return (m->flags & (RAFT_MEMBER_VOTER | RAFT_MEMBER_VOTER_OLD)) != 0;
-}
 /* A voter of either half of the configuration in force. */
 bool raft_config_is_voter(const struct raft_config *c, uint64_t id);
 /* Dissertation 4.2.2: "a server that is not part of its own latest configuration should still start
  * new elections, as it might still be needed until the Cnew entry is committed": its log may be the
  * only one that has it, and then nobody else can win. */
 bool raft_config_may_campaign(const struct raft *r);
-/* The largest value that a quorum has reached; both majorities when joint. @values is parallel to
- * the members; learners' are ignored. UINT64_MAX for a configuration without voters. */
-uint64_t raft_config_quorum_value(const struct raft_config *c, const uint64_t *values);
 /* Well-formed in itself; the reason in @reterr when not. */
 bool raft_config_valid(const struct raft_config *c, struct errtext *reterr);
 /* Put the configuration of entry @index in force / forget those from @from on / forget the ones
@@ -310,6 +305,14 @@ bool raft_disk_stalled(const struct raft *r);
 void raft_disk_stall_timeout(struct raft *r);
 /* Leader: when raft_disk_stall_timeout() has something to do. */
 struct mono raft_disk_stall_deadline(const struct raft *r);
+
+/* ---- ineligible.c --------------------------------------------------------------------------- */
+
+void raft_ineligible_set(struct raft *r, bool ineligible, uint64_t successor);
+/* Makes an ineligible leader step down once its leadership transfer has failed. */
+void raft_ineligible_timeout(struct raft *r);
+/* Returns true if an ineligible follower must not accept more entries. */
+bool raft_ineligible_is_full(const struct raft *r);
 
 /* ---- lease.c -------------------------------------------------------------------------------- */
 

@@ -8,7 +8,7 @@ void raft_recv_timeout_now(struct raft *r, const struct raft_message *m) {
     ASSERT(m->term == r->term);
 
     if (r->role != RAFT_FOLLOWER || m->from != r->leader || !raft_config_may_campaign(r) ||
-        raft_disk_stalled(r))
+        raft_disk_stalled(r) || r->ineligible)
         return;
     raft_election_campaign(r, true);
 }

@@ -214,6 +214,9 @@ void raft_replication_timeout(struct raft *r) {
     if (r->role != RAFT_LEADER)
         return;
     raft_transfer_timeout(r);
+    raft_ineligible_timeout(r);
+    if (r->role != RAFT_LEADER)
+        return;
     raft_disk_stall_timeout(r);
     if (r->role != RAFT_LEADER)
         return;

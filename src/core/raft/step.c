@@ -41,7 +41,8 @@ static void on_applied(struct raft *r, uint64_t index) {
 
 static void on_campaign(struct raft *r) {
     ASSERT(r->failed == 0);
-    if (r->role != RAFT_LEADER && raft_config_may_campaign(r) && !raft_election_vote_blocked(r))
+    if (r->role != RAFT_LEADER && raft_config_may_campaign(r) && !raft_election_vote_blocked(r) &&
+        !r->ineligible)
         raft_election_campaign(r, false);
 }
 
@@ -67,7 +68,8 @@ static void dispatch(struct raft *r, const struct raft_event *ev) {
         raft_read_index_start(r, ev->read_context);
         break;
     case RAFT_EV_TRANSFER:
-        raft_transfer_start(r, ev->transfer_to);
+        if (!r->ineligible) /* a new target would postpone stepping down */
+            raft_transfer_start(r, ev->transfer_to);
         break;
     case RAFT_EV_LOADED:
         raft_replication_loaded(r, ev);
@@ -92,6 +94,9 @@ static void dispatch(struct raft *r, const struct raft_event *ev) {
         break;
     case RAFT_EV_INSTALL:
         raft_snapshot_install(r, ev);
+        break;
+    case RAFT_EV_INELIGIBLE:
+        raft_ineligible_set(r, ev->ineligible.on, ev->ineligible.successor);
         break;
     }
 }

@@ -20,7 +20,7 @@ enum rpc_reason {
     RPC_REASON_NO_LEADER,   /* nobody has taken it */
     RPC_REASON_UNCONFIRMED, /* somebody has taken it, and nobody has said how it ended */
     RPC_REASON_STOPPING,    /* the node takes nothing more */
-    RPC_REASON_FAILED,      /* the node has failed and ends */
+    RPC_REASON_FAILED,      /* the node has failed and ends, or is quarantined */
     RPC_REASON_DAMAGED,     /* what was asked for is damaged on this node, which ends */
     RPC_REASON_UNREACHABLE, /* who has the answer cannot be asked */
     RPC_REASON_QUEUE_FULL,  /* the job's queue takes no more */

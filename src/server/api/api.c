@@ -17,9 +17,20 @@
 
 /* ---- events and time ------------------------------------------------------------------------- */
 
+/* Ends the streams that serve the replicated state to clients. */
+static void stop_streams(struct api *a, enum replica_status why) {
+    watch_stop(a, why);
+    logs_stop(a, why);
+    backup_stop(a, why);
+}
+
 static void on_events(void *arg) {
     struct api *a = arg;
 
+    if (replica_is_quarantined(a->replica)) {
+        stop_streams(a, REPLICA_DIVERGED);
+        return;
+    }
     watch_on_events(a);
     logs_on_events(a);
 }
@@ -184,9 +195,7 @@ void api_stop(struct api *a, uint64_t grace_ms, void (*on_stopped)(void *arg), v
     a->stopping = true;
     a->on_stopped = on_stopped;
     a->on_stopped_arg = arg;
-    watch_stop(a);
-    logs_stop(a);
-    backup_stop(a);
+    stop_streams(a, REPLICA_STOPPING);
     health_stop(a);
     worker_stream_stop(a);
     log_info(a->o.log, "api stopping", "pending=%zu", a->calls_waiting);

@@ -150,6 +150,8 @@ static void start(struct api_call *call) {
         api_fail_status(call, STATUS_READ, REPLICA_STOPPING);
         return;
     }
+    if (api_reject_if_quarantined(call))
+        return;
     verdict = access_check(call);
     if (verdict == ACCESS_YES && m->request_bytes_max > 0 &&
         call->request.len > m->request_bytes_max) {
@@ -339,6 +341,16 @@ void api_fail_error(struct api_call *call, int r) {
     else
         api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_FAILED, "this node has failed: %s",
                          err_name(r));
+}
+
+bool api_reject_if_quarantined(struct api_call *call) {
+    const struct api_method *m = call->served->method;
+
+    /* The methods that a stopping node still serves are those that diagnose the node. */
+    if (m->while_stopping || !replica_is_quarantined(call->api->replica))
+        return false;
+    api_fail_status(call, m->access, REPLICA_DIVERGED);
+    return true;
 }
 
 void api_fail_unsent(struct api_call *call, enum status_kind kind, int r) {

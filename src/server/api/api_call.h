@@ -106,6 +106,8 @@ void api_fail_for(struct api_call *call, enum rpc_code code, enum rpc_reason rea
 void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
                       const char *fmt, ...) _printf_(4, 5);
 void api_fail_memory(struct api_call *call);
+/* Fails @call and returns true if it needs the replicated state and the node is quarantined. */
+bool api_reject_if_quarantined(struct api_call *call);
 /* What a read of the state returned, neither 0 nor FSM_READ_NOT_FOUND. @what: "j3". UNAVAILABLE
  * when this node's store is damaged, which stops it: the others have what was asked for. DATA_LOSS
  * when a record is not what the state machine writes: it is the same on all nodes. */

@@ -99,10 +99,10 @@ void scan_remove(struct api *a, struct api_scan *s); /* it is queued */
 
 void watch_on_events(struct api *a);
 void watch_tick(struct api *a, struct mono now);
-void watch_stop(struct api *a);
+void watch_stop(struct api *a, enum replica_status why);
 void logs_on_events(struct api *a);
-void logs_stop(struct api *a);
-void backup_stop(struct api *a);
+void logs_stop(struct api *a, enum replica_status why);
+void backup_stop(struct api *a, enum replica_status why);
 void worker_stream_stop(struct api *a);
 void health_tick(struct api *a);
 void health_stop(struct api *a);

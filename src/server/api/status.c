@@ -16,8 +16,9 @@ struct status_row {
 
 /* The wording is part of the contract: programs that do not look at the reason tell "outcome
  * unknown" from "not submitted" by it, and only the first needs an idempotency key to be retried.
- */
-static const struct status_row status_rows[2][REPLICA_NO_SPACE + 1] =
+ * REPLICA_DIVERGED has no reason of its own because released clients repeat a write at another
+ * node only for the reasons that they know. */
+static const struct status_row status_rows[2][REPLICA_DIVERGED + 1] =
     {
         [STATUS_WRITE] =
             {
@@ -39,6 +40,9 @@ static const struct status_row status_rows[2][REPLICA_NO_SPACE + 1] =
                     {RPC_RESOURCE_EXHAUSTED, RPC_REASON_DISK_FULL, STATUS_RETRY_AFTER,
                      "not submitted: the disk is nearly full and what is free is "
                      "reserved for running work; safe to retry once there is room"},
+                [REPLICA_DIVERGED] = {RPC_UNAVAILABLE, RPC_REASON_FAILED, STATUS_LEADER_ADDRESS,
+                                      "not submitted: this node's state has diverged and is being "
+                                      "repaired; safe to retry at another node"},
             },
         [STATUS_READ] =
             {
@@ -58,6 +62,9 @@ static const struct status_row status_rows[2][REPLICA_NO_SPACE + 1] =
                      "the node that has the answer cannot be reached; safe to retry"},
                 [REPLICA_NO_SPACE] = {RPC_INTERNAL, RPC_REASON_NONE, STATUS_NONE,
                                       "reads need no space"},
+                [REPLICA_DIVERGED] = {RPC_UNAVAILABLE, RPC_REASON_FAILED, STATUS_LEADER_ADDRESS,
+                                      "this node's state has diverged and is being repaired; "
+                                      "retry at another node"},
             },
 };
 

@@ -2,6 +2,7 @@
  * event. They remember across crashes; the nodes they watch do not. What nodes say is judged in
  * checker_wire.c, jobs in checker_jobs.c. Thread: one. */
 #include "sim/checkers/checker_model.h"
+#include "sim/faults/divergence.h"
 #include "sim/models/schedule_model.h"
 
 #include <errno.h>
@@ -403,6 +404,8 @@ static void check_digest(struct world *w, struct sim_node *n) {
     uint8_t digest[16];
     uint64_t halves[2];
 
+    if (divergence_is_planted(replica_fsm(n->replica)))
+        return;
     fsm_digest(replica_fsm(n->replica), digest);
     memcpy(halves, digest, sizeof(halves));
     if (!checker_remember(w, &w->checker.digests, replica_applied(n->replica),

@@ -518,6 +518,11 @@ static const struct entry entries[] = {
      quick_restart,
      quick_restart_draw,
      SIM_STAT_PLAYED_QUICK_RESTART},
+    {{"divergence", "2 to 7 nodes; the state of some differs, and their repair is disturbed"},
+     {3, 3},
+     topology_divergence,
+     topology_divergence_draw,
+     SIM_STAT_PLAYED_DIVERGENCE},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is

@@ -25,6 +25,10 @@ struct sim_node *topology_other(struct world *w, const struct sim_node *than);
 void topology_cut(struct world *w, unsigned a, unsigned b, bool closed);
 void topology_cut_one_way(struct world *w, unsigned from, unsigned to);
 
+/* topology_divergence.c */
+void topology_divergence(struct world *w);
+void topology_divergence_draw(struct world *w);
+
 /* topology_load.c */
 void topology_crowd(struct world *w);
 void topology_crowd_draw(struct world *w);

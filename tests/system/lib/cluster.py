@@ -75,6 +75,12 @@ def _reserve(ports):
     return True
 
 
+def reserve_ports(base, nodes):
+    """Reserves fixed ports for the nodes, waiting while another script has them."""
+    if not wait_for(lambda: _reserve(range(base, base + 10 * nodes, 10)), 300, 0.2):
+        raise Abort(f"the ports from {base} on stay in use")
+
+
 def free_base_port(nodes=3):
     """Below the kernel's own range, so that no outgoing connection takes one of them meanwhile."""
     rng = random.SystemRandom()
@@ -158,11 +164,11 @@ class Node:
                     out += ["--member", f"{n.id}={n.peer_address},{n.address}"]
         return out + self.cluster.flags + self.flags
 
-    def move(self, port):
+    def move(self, port, host="127.0.0.1"):
         """Listen elsewhere from the next start on."""
         self.forget_client()
         self.port, self.peer_port = port, port + 2
-        self.address, self.peer_address = f"127.0.0.1:{port}", f"127.0.0.1:{port + 2}"
+        self.address, self.peer_address = f"{host}:{port}", f"{host}:{port + 2}"
 
     def start(self):
         self.forget_client()

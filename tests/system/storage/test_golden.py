@@ -14,13 +14,13 @@ import os
 import pathlib
 import signal
 import sys
-import tarfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
 import checks  # noqa: E402
 import clocks  # noqa: E402
+import golden  # noqa: E402
 import rpc  # noqa: E402
 from cluster import Cluster, cli, temporary_directory  # noqa: E402
 
@@ -73,16 +73,10 @@ def facts(directory):
 
 # ---- reading -----------------------------------------------------------------------------------
 
-def unpack(directory, name, target):
-    with tarfile.open(directory / name) as t:
-        t.extractall(target, **{"filter": "data"}) if hasattr(tarfile, "data_filter") else \
-            t.extractall(target)
-
-
 def start_copy(directory, name):
     w = Cluster(1, flags=FLAGS, name=NAME, start=False, workers=False)
     os.makedirs(w.nodes[0].data_dir, mode=0o700)
-    unpack(directory, name, w.nodes[0].data_dir)
+    golden.unpack(directory / name, w.nodes[0].data_dir)
     return w
 
 
@@ -168,15 +162,6 @@ def await_log_cut(node):
     return checks.wait_for(cut, 10)
 
 
-def pack(directory, target):
-    skip = {"LOCK", "LOG", "server.pid", "worker.pid"}
-    with tarfile.open(target, "x:xz") as t:
-        for p in sorted(pathlib.Path(directory).rglob("*")):
-            inside = p.relative_to(directory)
-            if p.is_file() and p.name not in skip and inside.parts[0] != "worker":
-                t.add(p, arcname=str(inside), recursive=False)
-
-
 def node_entry(w, name, keys, jobs, end):
     """End the node, keep its directory, and what must be found in it."""
     node = w.nodes[0]
@@ -201,7 +186,7 @@ def make_node(target, name, end):
     if end == signal.SIGKILL and \
             entry["facts"]["state"]["applied_index"] >= entry["facts"]["wal"]["last_index"]:
         raise checks.Abort("the state is not behind the log: run it again")
-    pack(node.data_dir, target / entry["file"])
+    golden.pack(node.data_dir, target / entry["file"])
     return w, entry
 
 

@@ -208,11 +208,11 @@ void backup_on_gone(struct api_call *call) {
     backup_free(b);
 }
 
-void backup_stop(struct api *a) {
+void backup_stop(struct api *a, enum replica_status why) {
     for (struct api_backup *b = a->backups; b; b = b->next) {
         if (b->state == BACKUP_ENDED)
             continue;
         backup_set_state(b, BACKUP_ENDED);
-        api_fail_status(b->call, STATUS_READ, REPLICA_STOPPING);
+        api_fail_status(b->call, STATUS_READ, why);
     }
 }

@@ -1,5 +1,5 @@
 /* grpc.health.v1: is a call to this node worth sending?
- * SERVING when the node knows a leader (itself included) and is not stopping.
+ * SERVING when the node knows a leader (itself included) and is neither stopping nor quarantined.
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
@@ -30,7 +30,7 @@ static Grpc__Health__V1__HealthCheckResponse__ServingStatus status_now(const str
                                                                        bool known) {
     if (!known)
         return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN;
-    if (a->leaving || replica_leader(a->replica) == 0)
+    if (a->leaving || replica_is_quarantined(a->replica) || replica_leader(a->replica) == 0)
         return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING;
     return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
 }
@@ -57,6 +57,8 @@ void health_on_live(const struct page_call *p, struct http_answer *ret) {
 void health_on_ready(const struct page_call *p, struct http_answer *ret) {
     if (p->api->leaving)
         http_answer_text(ret, 503, "this node is stopping\n");
+    else if (replica_is_quarantined(p->api->replica))
+        http_answer_text(ret, 503, "this node's state has diverged and is being repaired\n");
     else if (replica_leader(p->api->replica) == 0)
         http_answer_text(ret, 503, "this node knows no leader\n");
     else

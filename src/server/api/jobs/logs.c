@@ -502,11 +502,11 @@ void logs_on_gone(struct api_call *call) {
     logs_free(l);
 }
 
-void logs_stop(struct api *a) {
+void logs_stop(struct api *a, enum replica_status why) {
     for (struct api_logs *l = a->logs; l; l = l->next) {
         if (l->state == LOGS_ENDED)
             continue;
         logs_set_state(l, LOGS_ENDED);
-        api_fail_status(l->call, STATUS_READ, REPLICA_STOPPING);
+        api_fail_status(l->call, STATUS_READ, why);
     }
 }

@@ -322,11 +322,11 @@ void watch_on_gone(struct api_call *call) {
     watch_free(w);
 }
 
-void watch_stop(struct api *a) {
+void watch_stop(struct api *a, enum replica_status why) {
     for (struct api_watch *w = a->watches; w; w = w->next) {
         if (w->state == WATCH_ENDED)
             continue;
         watch_set_state(w, WATCH_ENDED);
-        api_fail_status(w->call, STATUS_READ, REPLICA_STOPPING);
+        api_fail_status(w->call, STATUS_READ, why);
     }
 }

@@ -4,6 +4,7 @@
 #include "server/api/api_impl.h"
 #include "server/api/http/pages.h"
 #include "core/node/duty.h"
+#include "core/node/alarm_names.h"
 #include "core/node/figures.h"
 #include "net/rpc/rpc_code.h"
 
@@ -48,6 +49,18 @@ static void put_consensus(const struct api *a, struct metrics_text *t,
     metrics_buckets(t, NULL, &f->sync, &buckets_short);
 }
 
+static void put_divergence(struct metrics_text *t, const struct replica_figures *f) {
+    metrics_gauge(t, "chronos_state_verified_index",
+                  "Newest log index at which this node's state matched a majority of the voters.");
+    metrics_value(t, NULL, f->verified_index);
+    metrics_counter(t, "chronos_state_repairs_total",
+                    "Times this node's state diverged and was reinstalled; survives restarts.");
+    metrics_value(t, NULL, f->repairs);
+    metrics_gauge(t, "chronos_state_repair_timestamp_seconds",
+                  "When this node's state was last repaired; 0 if it never was.");
+    metrics_ms(t, NULL, f->repaired_ms);
+}
+
 static void put_storage(struct metrics_text *t, const struct replica_figures *f) {
     metrics_gauge(t, "chronos_storage_free_bytes",
                   "Free space of the file system that the data directory is on.");
@@ -79,8 +92,9 @@ static bool is_raised(const char *const *alarms, size_t count, const char *name)
 
 static void put_alarms(const struct api *a, struct metrics_text *t) {
     /* Those have a value also while nothing is wrong. */
-    static const char *const known[] = {"disk_full", "clock_suspect",  "scrub",
-                                        "no_worker", "backup_overdue", "backup_failed"};
+    static const char *const known[] = {ALARM_DISK_FULL, "clock_suspect",   "scrub",
+                                        "no_worker",     "backup_overdue",  "backup_failed",
+                                        ALARM_DIVERGED,  ALARM_NO_MAJORITY, ALARM_REPAIRED};
     const char *alarms[REPLICA_ALARMS_MAX];
     size_t count = replica_alarms(a->replica, alarms);
 
@@ -170,6 +184,7 @@ int metrics_write(struct api *a, struct buf *out) {
     metrics_gauge(&t, "chronos_build_info", "1; the version of this node's program.");
     metrics_value(&t, METRICS_LABELS("version", version ? version : ""), 1);
     put_consensus(a, &t, &f);
+    put_divergence(&t, &f);
     put_storage(&t, &f);
     put_alarms(a, &t);
     put_certificates(a, &t);

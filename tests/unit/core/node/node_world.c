@@ -15,6 +15,8 @@
 #include "unit/core/fsm/log_commands.h"
 #include "core/storage/kv_mem.h"
 
+#include "chronos/internal/v1/peer.pb-c.h"
+
 #define ROUNDS_MAX 100000
 
 static struct node_world *space_world; /* of the test that runs */
@@ -77,6 +79,21 @@ static bool fake_send_bulk(void *ctx, uint64_t to, struct bytes *payload) {
     return true;
 }
 
+/* Consumes @payload and returns the same message without its DivergenceFacts. */
+static struct bytes *without_divergence_facts(struct bytes *payload) {
+    Chronos__Internal__V1__PeerMessage *m =
+        chronos__internal__v1__peer_message__unpack(NULL, payload->len, payload->data);
+
+    assert_non_null(m);
+    if (m->facts) {
+        chronos__internal__v1__divergence_facts__free_unpacked(TAKE_PTR(m->facts->divergence),
+                                                               NULL);
+        payload->len = (uint32_t) chronos__internal__v1__peer_message__pack(m, payload->data);
+    }
+    chronos__internal__v1__peer_message__free_unpacked(m, NULL);
+    return payload;
+}
+
 static void fake_send(void *ctx, uint64_t to, struct bytes *payload) {
     struct node_world_node *n = ctx;
     struct node_world *w = n->world;
@@ -85,6 +102,8 @@ static void fake_send(void *ctx, uint64_t to, struct bytes *payload) {
         (void) bytes_unref(payload);
         return;
     }
+    if (n->older_version || w->nodes[to - 1].older_version)
+        payload = without_divergence_facts(payload);
     queue_message(w, (struct node_world_message){n->id, to, false, payload});
 }
 

@@ -1,0 +1,8 @@
+/* Names of the alarms that code outside their own module has to recognize. The text of an alarm
+ * starts with its name and a colon. Monitoring depends on the names, so they never change. */
+#pragma once
+
+#define ALARM_DISK_FULL "disk_full"
+#define ALARM_DIVERGED "diverged"
+#define ALARM_NO_MAJORITY "diverged_no_majority"
+#define ALARM_REPAIRED "state_repaired"
