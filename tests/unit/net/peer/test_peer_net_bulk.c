@@ -209,15 +209,19 @@ static uint64_t fill(struct side *a, uint64_t to, uint64_t next, uint64_t last) 
 static void test_beside(void **state) {
     const uint64_t pieces = ((uint64_t) 64 << 20) / PIECE;
     struct side a = {0}, b = {.echo_to = 1};
-    uint64_t sent = 0, ping = 0, at = 0, worst = 0, t0, end;
+    uint64_t sent = 0, ping = 0, at = 0, worst = 0, received = 0, t0, progress;
     uv_loop_t loop;
 
     (void) state;
     start_pair(&loop, &a, &b);
-    t0 = uv_hrtime();
-    end = t0 + OS_TEST_DEADLINE_MS * 1000000ULL;
+    t0 = progress = uv_hrtime();
     while (b.received_bulk < pieces) {
-        assert_true(uv_hrtime() < end);
+        /* The deadline applies to each piece: under a sanitizer the whole transfer is slow. */
+        if (b.received_bulk > received) {
+            received = b.received_bulk;
+            progress = uv_hrtime();
+        }
+        assert_true(uv_hrtime() - progress < OS_TEST_DEADLINE_MS * 1000000ULL);
         sent = fill(&a, 2, sent + 1, pieces);
         if (a.last == ping) {
             if (ping > 0)
