@@ -51,6 +51,7 @@ static uint32_t last_workday(uint32_t first, uint32_t length) {
 uint32_t cron_place_days(const struct cron_times *t, uint32_t first, uint32_t length) {
     uint32_t days = 0;
 
+    ASSERT(length >= 28 && length <= 31);
     for (uint32_t n = 0; t->from_last >> n > 0 && n < length; n++)
         if (t->from_last >> n & 1)
             days |= 1U << (length - n);

@@ -242,7 +242,7 @@ static bool commit_agrees(struct taking *t, enum conformance_step step, uint64_t
     const struct model_node *m = t->m;
 
     for (uint64_t i = from; i <= to; i++)
-        if (m->log[i].term != 0 && i < t->c->done_cap && t->c->done[i] != 0 &&
+        if (i < t->c->done_cap && m->log[i].term != 0 && t->c->done[i] != 0 &&
             t->c->done[i] != m->log[i].term)
             return refuse(t, step, "entry %llu of term %llu, committed there is one of %llu",
                           ULL(i), ULL(m->log[i].term), ULL(t->c->done[i]));

@@ -275,6 +275,7 @@ static struct mark *take_back(struct search *s) {
             put_back(c->call->answer);
             s->left++;
         }
+        /* cppcheck-suppress nullPointerRedundantCheck */
         put_back(c->call);
     }
     return c && !c->no_choice ? c->call : NULL;

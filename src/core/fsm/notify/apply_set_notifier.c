@@ -48,7 +48,7 @@ static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifie
 
     if (r == 0)
         r = notifiers_open(f, a, n, &rec, &e);
-    if (r < 0)
+    if (r != 0)
         return r;
     a->asked_before = rec.format == wanted.format && same(rec.address, wanted.address) &&
                       same(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
@@ -66,7 +66,7 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
 
     if (r == 0)
         r = notifiers_open(f, a, n, &rec, &e);
-    if (r < 0)
+    if (r != 0)
         return r;
     if (rec.secret.len == 0) {
         refuse(res, "its messages are not signed: those of webhooks are");

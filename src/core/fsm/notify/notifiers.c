@@ -139,7 +139,7 @@ int notifiers_create(struct fsm *f, struct record_notifier *rec) {
 
     if (r == 0)
         r = store_create(f, notifier_key(rec->number, key), &e);
-    return r < 0 ? r : notifiers_put(f, notifiers_by_number(f, rec->number), rec, e);
+    return r != 0 ? r : notifiers_put(f, notifiers_by_number(f, rec->number), rec, e);
 }
 
 int notifiers_delete(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
