@@ -204,8 +204,8 @@ static uint64_t fill(struct side *a, uint64_t to, uint64_t next, uint64_t last) 
 }
 
 /* Goal: 64 MiB of bulk do not delay messages: they go back and forth meanwhile, everything in order
- * and whole. Method: a new ping at each pong; the slowest is bounded far below what 4 MiB in front
- * of it would take a stalled loop, and many must fit beside the bulk. */
+ * and whole. Method: send a new ping at each pong, and count the pieces that arrive during each
+ * round trip. A ping that waited in the bulk queue would follow about 16 pieces. */
 static void test_beside(void **state) {
     const uint64_t pieces = ((uint64_t) 64 << 20) / PIECE;
     struct side a = {0}, b = {.echo_to = 1};
@@ -225,19 +225,19 @@ static void test_beside(void **state) {
         sent = fill(&a, 2, sent + 1, pieces);
         if (a.last == ping) {
             if (ping > 0)
-                worst = MAX(worst, uv_hrtime() - at);
-            at = uv_hrtime();
+                worst = MAX(worst, b.received_bulk - at);
+            at = b.received_bulk;
             peer_net_send(a.net, 2, number_message(++ping, 8));
         }
         (void) uv_run(&loop, UV_RUN_ONCE);
     }
-    print_message("64 MiB in %llu ms, %llu round trips, the slowest %llu us\n",
+    print_message("64 MiB in %llu ms, %llu round trips, at most %llu pieces during one\n",
                   (unsigned long long) ((uv_hrtime() - t0) / 1000000), (unsigned long long) ping,
-                  (unsigned long long) (worst / 1000));
+                  (unsigned long long) worst);
     assert_int_equal(b.last_bulk, BULK_BIT | pieces);
     assert_int_equal(b.bulk_bytes, (uint64_t) 64 << 20);
     assert_true(ping >= 30);
-    assert_true(worst < 500 * 1000000ULL);
+    assert_true(worst < 8);
     assert_true(a.ready >= 2);
     assert_int_equal(b.hellos_bulk, 1);
     assert_int_equal(a.downs + b.downs, 0);
