@@ -13,9 +13,11 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include <uv.h>
 
 #define ROUNDS_MAX 200
 #define ROUND_MS 10
+#define SPARE_WAIT_MS 2000
 #define ENVIRON_BYTES_MAX (2U << 20)
 
 /* --- what a process says of itself --- */
@@ -106,16 +108,18 @@ static int look_for_keeper(void *arg, const struct procstat_ids *ids) {
 
 int orphans_find_keepers(const char *instance, struct orphan_keeper **ret) {
     const struct timespec wait = {.tv_nsec = ROUND_MS * 1000000L};
+    const uint64_t deadline_ns = uv_hrtime() + SPARE_WAIT_MS * 1000000ULL;
     struct keeper_search s = {.found = NULL};
     int r;
 
     (void) snprintf(s.prefix, sizeof(s.prefix), "%s=%s/", KEEPER_ENV, instance);
     r = each_process(look_for_keeper, &s);
-    for (int i = 1; i <= ROUNDS_MAX && r == 0 && s.met_spare; i++) {
+    /* The limit is a time, not a number of rounds: a round reads every process of the host. */
+    while (r == 0 && s.met_spare && !s.kills_spares) {
         (void) nanosleep(&wait, NULL);
         s.count = 0;
         s.met_spare = false;
-        s.kills_spares = i == ROUNDS_MAX;
+        s.kills_spares = uv_hrtime() >= deadline_ns;
         r = each_process(look_for_keeper, &s);
     }
     if (r < 0) {
