@@ -33,12 +33,14 @@ static int read_list(struct slice earlier, struct kept *ret) {
 
     ret->count = 0;
     while ((res = wire_next(&r, &f)) == 0) {
-        struct record_attempt *x = &ret->items[ret->count].rec;
+        struct record_attempt *x;
 
         if (f.number != FIELD_EARLIER_ATTEMPTS_ITEMS)
             continue;
-        if (f.type != WIRE_LEN || ret->count == FSM_EARLIER_MAX ||
-            record_decode(&record_shape_attempt, f.bytes, x, &at) < 0)
+        if (f.type != WIRE_LEN || ret->count == FSM_EARLIER_MAX)
+            return ERR_CORRUPT;
+        x = &ret->items[ret->count].rec;
+        if (record_decode(&record_shape_attempt, f.bytes, x, &at) < 0)
             return ERR_CORRUPT;
         refusals += x->end == REFUSED;
         ret->items[ret->count++].bytes = f.bytes;
