@@ -54,9 +54,12 @@ def read_list(path: pathlib.Path) -> list[str]:
 
 
 def matching(tests: list[Task], pattern: str) -> list[Task]:
-    """Returns the tests whose name matches a glob, or has it as its first or last components."""
-    globs = (pattern, f"{pattern}.*", f"*.{pattern}")
-    return [t for t in tests if any(fnmatch.fnmatchcase(t.name, glob) for glob in globs)]
+    """Returns the tests whose whole name matches a glob. If there are none, returns the tests whose
+    first or last name components match it."""
+    def named(*globs: str) -> list[Task]:
+        return [t for t in tests if any(fnmatch.fnmatchcase(t.name, glob) for glob in globs)]
+
+    return named(pattern) or named(f"{pattern}.*", f"*.{pattern}")
 
 
 def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:

@@ -113,6 +113,8 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(names("all", "wal"), ["unit.wal", "fuzz.wal"])
         self.assertEqual(names("all", "fuzz", "wal_*", "tidy"), ["unit.wal_damage", "fuzz.wal", "lint.tidy"])
         self.assertRaises(SystemExit, names, "all", "wa")
+        tests.append(self.task("asan.unit.wal", "true"))
+        self.assertEqual(names("all", "unit.wal"), ["unit.wal"])
 
     def test_only_a_listed_skip_with_a_reason_is_allowed(self):
         results = [Result("a", PASSED, skips=["one", "two"]), Result("b", SKIPPED, skips=["three"])]
