@@ -12,6 +12,8 @@ import traceback
 
 PATIENCE_MAX = 10
 EXIT_SKIPPED = 77
+# The user who started the test. In a user namespace, os.geteuid() returns 0 for any user.
+HOST_UID = int(os.environ.setdefault("CHRONOS_TEST_UID", str(os.geteuid())))
 
 
 class Abort(Exception):
@@ -30,7 +32,7 @@ def skip_script(reason):
 
 def need_root(purpose):
     """Skips the current part unless the test runs as root."""
-    if os.geteuid() != 0:
+    if HOST_UID != 0:
         raise Skip(f"only root can {purpose}")
 
 

@@ -31,13 +31,13 @@ def resize(path, mebibytes):
 
 
 def loop(image, path, options="loop"):
-    checks.need_root("mount a loop device")
     os.makedirs(path, mode=0o700, exist_ok=True)
     subprocess.run(["mount", "-o", options, image, path], check=True)
 
 
 def formatted(image, mebibytes, *mkfs):
     """A new sparse file with a file system in it, made by such a command."""
+    checks.need_root("mount a loop device")
     with open(image, "wb") as f:
         f.truncate(mebibytes << 20)
     subprocess.run([*mkfs, "-q", image], check=True, stdout=subprocess.DEVNULL)

@@ -187,6 +187,7 @@ def owner_of_memory(directory, base, *options):
 
 
 def test_memory(c, _):
+    checks.need_root("start a server as another user")
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
         for source in (path("client.pem"), path("client.key"), BIN):
             shutil.copy(source, directory)

@@ -366,6 +366,7 @@ def test_disk_stays_full(c):
 def lying_disk(directory, path):
     """An ext4 that shows free space while the tmpfs below it is about to be full: the kernel takes
     writes, fails the sync with EIO - and lets a second try succeed (reliability A1)."""
+    checks.need_root("mount a loop device")
     below = directory + "/below"
     mounts.tmpfs(below, 40)
     image = below + "/image"

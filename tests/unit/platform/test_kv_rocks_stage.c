@@ -468,19 +468,26 @@ static void test_read_only(void **state) {
 
 enum { CHILD_OK = 42, CHILD_NO_MOUNT = 43 };
 
-/* In a namespace of its own; without root rights it needs one for users as well, with a map. */
+static bool write_proc(const char *path, const char *text) {
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+
+    return fd >= 0 && write(fd, text, strlen(text)) == (ssize_t) strlen(text) && close(fd) == 0;
+}
+
+/* Mounts a tmpfs in a new mount namespace. Without root, this also needs a user namespace, in which
+ * files can be created only if both the user and the group are mapped. */
 static bool mount_small(const char *dir) {
     unsigned uid = getuid();
-    char map[32];
-    int len = snprintf(map, sizeof(map), "0 %u 1", uid), fd = -1;
+    char uid_map[32], gid_map[32];
 
+    (void) snprintf(uid_map, sizeof(uid_map), "0 %u 1", uid);
+    (void) snprintf(gid_map, sizeof(gid_map), "0 %u 1", (unsigned) getgid());
     if (unshare(CLONE_NEWNS | (uid == 0 ? 0 : CLONE_NEWUSER)) < 0)
         return false;
-    if (uid != 0) {
-        fd = open("/proc/self/uid_map", O_WRONLY | O_CLOEXEC);
-        if (fd < 0 || write(fd, map, (size_t) len) != len || close(fd) < 0)
-            return false;
-    }
+    if (uid != 0 &&
+        !(write_proc("/proc/self/uid_map", uid_map) && write_proc("/proc/self/setgroups", "deny") &&
+          write_proc("/proc/self/gid_map", gid_map)))
+        return false;
     return mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) == 0 &&
            mount("chronos", dir, "tmpfs", 0, "size=64m") == 0;
 }
@@ -540,7 +547,7 @@ static void test_disk_full(void **state) {
     os_test_rmdir(dir);
     assert_true(WIFEXITED(status));
     if (WEXITSTATUS(status) == CHILD_NO_MOUNT) {
-        print_message("this system allows no mount namespace: not tried\n");
+        print_message("SKIPPED: this system does not allow a mount namespace\n");
         skip();
     }
     assert_int_equal(WEXITSTATUS(status), CHILD_OK);

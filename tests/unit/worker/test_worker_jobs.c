@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <stdio.h>
 #include <fcntl.h>
+#include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -134,7 +135,7 @@ static void test_environment(void **state) {
                     "COLOUR=blue\nHOME=%s\nLANG=C.UTF-8\n"
                     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n"
                     "0 1 2 3 \n/dev/null\n0077\n0\n%s/work/j1-3\nsession\n",
-                    mark, getuid() == 0 ? "/root" : getenv("HOME"), p.dir);
+                    mark, getpwuid(getuid())->pw_dir, p.dir);
     free(mark);
     assert_string_equal(r->tail, golden); /* descriptor 3 is ls's own directory */
     node_finish(&n, &p);
