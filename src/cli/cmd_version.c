@@ -19,8 +19,6 @@ const struct arg_command cmd_version = {
     .name = "version",
     .summary = "print the version",
     .examples = "  chronos version\n  chronos version -o json",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct cli_common),
+    ARG_OPTIONS(options, struct cli_common),
     .run = run,
 };

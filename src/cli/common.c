@@ -3,6 +3,14 @@
 #include "common/client/login.h"
 #include "cli/must.h"
 
+#include "chronos/v1/access_service.pb-c.h"
+#include "chronos/v1/cluster_service.pb-c.h"
+#include "chronos/v1/job_service.pb-c.h"
+#include "chronos/v1/join_service.pb-c.h"
+#include "chronos/v1/notify_service.pb-c.h"
+#include "chronos/v1/queue_service.pb-c.h"
+#include "chronos/v1/schedule_service.pb-c.h"
+
 #include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -10,7 +18,10 @@
 #include <sys/random.h>
 #include <time.h>
 
+#define PATH_BYTES 128
+
 const char *const cli_output_names[] = {"table", "json", NULL};
+const struct arg_option cli_common_options[] = {CLI_COMMON_OPTIONS};
 
 int cli_connect(const struct cli_common *common, struct client **ret) {
     const char *address = common->address, *from = "--address";
@@ -32,10 +43,8 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     explicit_bzero(&kept, sizeof(kept));
     if (r > 0)
         return cli_usage("%s: %s", from, why.s);
-    if (r < 0) {
-        fprintf(stderr, "chronos: %s\n", why.s[0] ? why.s : err_name(r));
-        return EXIT_CODE_FAILED;
-    }
+    if (r < 0)
+        return cli_error("%s", why.s[0] ? why.s : err_name(r));
     return EXIT_CODE_OK;
 }
 
@@ -62,20 +71,34 @@ int cli_fail_keyed(const char *what, const struct client_error *e, const char *k
     return r;
 }
 
+static void print_error(const char *fmt, va_list ap) _printf_(1, 0);
+
+static void print_error(const char *fmt, va_list ap) {
+    fputs("chronos: ", stderr);
+    (void) vfprintf(stderr, fmt, ap);
+    fputc('\n', stderr);
+}
+
 int cli_usage(const char *fmt, ...) {
     va_list ap;
 
-    fputs("chronos: ", stderr);
     va_start(ap, fmt);
-    (void) vfprintf(stderr, fmt, ap);
+    print_error(fmt, ap);
     va_end(ap);
-    fputc('\n', stderr);
     return EXIT_CODE_USAGE;
 }
 
-int cli_fail_errno(int err) {
-    fprintf(stderr, "chronos: %s%s\n", err == -EIO ? "standard output: " : "", err_name(err));
+int cli_error(const char *fmt, ...) {
+    va_list ap;
+
+    va_start(ap, fmt);
+    print_error(fmt, ap);
+    va_end(ap);
     return EXIT_CODE_FAILED;
+}
+
+int cli_fail_errno(int err) {
+    return cli_error("%s%s", err == -EIO ? "standard output: " : "", err_name(err));
 }
 
 int cli_print_json(json_t *j) {
@@ -93,24 +116,81 @@ int cli_print_message(const ProtobufCMessage *m) {
     return cli_print_json(json_from_message(m));
 }
 
-int cli_query(const struct cli_common *common, const char *what, const char *path,
-              const ProtobufCMessage *req, const ProtobufCMessageDescriptor *reply,
-              int (*print)(const ProtobufCMessage *m)) {
-    _cleanup_(client_freep) struct client *c = NULL;
-    ProtobufCMessage *res = NULL;
+void cli_print_buf(struct buf *b) {
+    must_do(fwrite(b->data, 1, b->len, stdout) == b->len && fflush(stdout) == 0 ? 0 : -EIO);
+    buf_done(b);
+}
+
+void cli_reply_freep(void *p) {
+    ProtobufCMessage *reply;
+
+    memcpy(&reply, p, sizeof(void *));
+    protobuf_c_message_free_unpacked(reply, NULL);
+}
+
+/* Returns the method that takes @request, and writes its gRPC path to @path. */
+static const ProtobufCMethodDescriptor *method_of(const ProtobufCMessage *request,
+                                                  char path[PATH_BYTES]) {
+    static const ProtobufCServiceDescriptor *const services[] = {
+        &chronos__v1__access_service__descriptor,  &chronos__v1__cluster_service__descriptor,
+        &chronos__v1__job_service__descriptor,     &chronos__v1__join_service__descriptor,
+        &chronos__v1__notify_service__descriptor,  &chronos__v1__queue_service__descriptor,
+        &chronos__v1__schedule_service__descriptor};
+    const ProtobufCMethodDescriptor *method = NULL;
+
+    for (size_t i = 0; i < ARRAY_LEN(services); i++) {
+        for (unsigned k = 0; k < services[i]->n_methods; k++) {
+            if (services[i]->methods[k].input != request->descriptor)
+                continue;
+            ASSERT(!method);
+            method = &services[i]->methods[k];
+            (void) snprintf(path, PATH_BYTES, "/%s/%s", services[i]->name, method->name);
+        }
+    }
+    ASSERT(method);
+    return method;
+}
+
+int cli_try(struct client *c, const ProtobufCMessage *request, void *ret_reply,
+            struct client_error *reterr) {
+    char path[PATH_BYTES];
+    const ProtobufCMethodDescriptor *method = method_of(request, path);
+    ProtobufCMessage *reply = NULL;
+    int r = client_call(c, path, request, method->output, &reply, reterr);
+
+    if (r == 0)
+        memcpy(ret_reply, &reply, sizeof(void *));
+    return r;
+}
+
+int cli_call(struct client *c, const char *what, const ProtobufCMessage *request, void *ret_reply) {
     struct client_error e;
+
+    return cli_try(c, request, ret_reply, &e) == 0 ? EXIT_CODE_OK : cli_fail(what, &e);
+}
+
+int cli_request(const struct cli_common *common, const char *what, const ProtobufCMessage *request,
+                void *ret_reply) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    ProtobufCMessage *reply = NULL;
     int r = cli_connect(common, &c);
 
+    if (r == 0)
+        r = cli_call(c, what, request, &reply);
     if (r != 0)
         return r;
-    if (client_call(c, path, req, reply, &res, &e) != 0)
-        return cli_fail(what, &e);
-    if (common->output == CLI_JSON)
-        cli_print_message(res);
-    else
-        must_do(print(res));
-    protobuf_c_message_free_unpacked(res, NULL);
-    return EXIT_CODE_OK;
+    memcpy(ret_reply, &reply, sizeof(void *));
+    return common->output == CLI_JSON ? cli_print_message(reply) : EXIT_CODE_OK;
+}
+
+int cli_query(const struct cli_common *common, const char *what, const ProtobufCMessage *request,
+              void (*print)(const void *reply)) {
+    _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
+    int r = cli_request(common, what, request, &reply);
+
+    if (r == 0 && common->output == CLI_TABLE)
+        print(reply);
+    return r;
 }
 
 const char *cli_key(const char *given, char out[CLI_KEY_BYTES]) {

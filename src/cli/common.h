@@ -22,9 +22,9 @@ struct cli_common {
 extern const char *const cli_output_names[];
 
 /* clang-format off */
-#define CLI_OUTPUT_OPTION                                                                          \
-    {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", cli_output_names,             \
-     offsetof(struct cli_common, output), 0, 0}
+#define CLI_OUTPUT_OPTION_AT(offset)                                                               \
+    {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", cli_output_names, offset, 0, 0}
+#define CLI_OUTPUT_OPTION CLI_OUTPUT_OPTION_AT(offsetof(struct cli_common, output))
 
 #define CLI_UTC_OPTION                                                                             \
     {"utc", 0, ARG_FLAG, NULL, "show times in UTC, and name the zone in pipes too", NULL, NULL,    \
@@ -35,16 +35,21 @@ extern const char *const cli_output_names[];
 
 /* The options of struct cli_common, at offset 0 of the values structure. `job submit` calls the
  * time limit otherwise: there --timeout is the job's. */
-#define CLI_CALL_OPTIONS(name)                                                                     \
+#define CLI_CALL_OPTIONS(name, timeout)                                                                     \
     {"address", 'a', ARG_STRING, "HOST:PORT[,...]",                                                \
      "any nodes of the cluster (default: CHRONOS_ADDRESS or 127.0.0.1:7400)", NULL, NULL,          \
      offsetof(struct cli_common, address), 0, 0},                                                  \
-    {name, 0, ARG_DURATION, "TIME", "give up after this long, repetitions included", "10s", NULL,  \
+    {name, 0, ARG_DURATION, "TIME", "give up after this long, repetitions included", timeout, NULL,  \
      offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},                             \
     CLI_OUTPUT_OPTION
-#define CLI_COMMON_OPTIONS_TIMEOUT(name) CLI_CALL_OPTIONS(name), CLI_LOCAL_OPTION, CLI_UTC_OPTION
+#define CLI_COMMON_OPTIONS_TIMEOUT(name)                                                           \
+    CLI_CALL_OPTIONS(name, "10s"), CLI_LOCAL_OPTION, CLI_UTC_OPTION
 #define CLI_COMMON_OPTIONS CLI_COMMON_OPTIONS_TIMEOUT("timeout")
 /* clang-format on */
+
+/* Initializes the options of a command that has only the common ones. */
+#define CLI_ONLY_COMMON_OPTIONS ARG_OPTIONS(cli_common_options, struct cli_common)
+extern const struct arg_option cli_common_options[5];
 
 /* Connect, and choose the zone of times, as the options say. Returns 0, or the exit code after
  * printing why. */
@@ -57,6 +62,8 @@ int cli_fail(const char *what, const struct client_error *e) _must_check_;
 int cli_fail_keyed(const char *what, const struct client_error *e, const char *key) _must_check_;
 /* Print a usage error; returns EXIT_CODE_USAGE. */
 int cli_usage(const char *fmt, ...) _must_check_ _printf_(1, 2);
+/* Prints an error; returns EXIT_CODE_FAILED. */
+int cli_error(const char *fmt, ...) _printf_(1, 2);
 /* Out of memory or a full disk behind standard output; returns EXIT_CODE_FAILED. */
 int cli_fail_errno(int err) _must_check_;
 
@@ -72,11 +79,26 @@ void cli_json_add(json_t *array, json_t *item);
 /* Print @m as one JSON document and free nothing. Returns 0. */
 int cli_print_message(const ProtobufCMessage *m);
 
-/* A command that asks one thing: connect, call @path (an unary method without effects), print the
- * reply as JSON or by @print, which returns 0 or a negative errno. Returns the exit code. */
-int cli_query(const struct cli_common *common, const char *what, const char *path,
-              const ProtobufCMessage *req, const ProtobufCMessageDescriptor *reply,
-              int (*print)(const ProtobufCMessage *m)) _must_check_;
+/* Writes @b to standard output and releases it. */
+void cli_print_buf(struct buf *b);
+
+/* Frees a response and accepts NULL; for use with _cleanup_. */
+void cli_reply_freep(void *p);
+
+/* Calls the unary method that takes @request; each request type belongs to one method. @ret_reply
+ * is the address of a pointer to that method's response type, and the caller owns the response.
+ * Returns 0, or the gRPC code with *reterr filled. */
+int cli_try(struct client *c, const ProtobufCMessage *request, void *ret_reply,
+            struct client_error *reterr) _must_check_;
+/* Like cli_try, but prints a failure as being about @what and returns the exit code. */
+int cli_call(struct client *c, const char *what, const ProtobufCMessage *request,
+             void *ret_reply) _must_check_;
+/* Connects and makes one cli_call. With --output json, it also prints the response. */
+int cli_request(const struct cli_common *common, const char *what, const ProtobufCMessage *request,
+                void *ret_reply) _must_check_;
+/* Like cli_request, but passes the response to @print unless the output is JSON. */
+int cli_query(const struct cli_common *common, const char *what, const ProtobufCMessage *request,
+              void (*print)(const void *reply)) _must_check_;
 
 #define CLI_KEY_BYTES 33
 /* The idempotency key of a call: @given, or when it is NULL 128 random bits, written to @out. */

@@ -110,14 +110,12 @@ struct naming {
 
 static void name_jobs(struct naming *n) {
     Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
-    Chronos__V1__ListJobsResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
     struct client_error e;
 
     req.page_size = JOBS_MAX;
     req.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
-    if (client_call(n->client, "/chronos.v1.JobService/ListJobs", &req.base,
-                    &chronos__v1__list_jobs_response__descriptor, (ProtobufCMessage **) &res,
-                    &e) != 0)
+    if (cli_try(n->client, &req.base, &res, &e) != 0)
         return;
     for (size_t i = 0; i < res->n_jobs; i++) {
         const Chronos__V1__Job *j = res->jobs[i];
@@ -127,7 +125,6 @@ static void name_jobs(struct naming *n) {
         (void) snprintf(help, sizeof(help), "%s: %s", cli_job_state_name(j->state), command);
         args_complete_word(n->c, j->id, help, n->out);
     }
-    chronos__v1__list_jobs_response__free_unpacked(res, NULL);
 }
 
 /* Positive: enough. */
@@ -144,30 +141,24 @@ static int on_schedule(void *arg, const Chronos__V1__Schedule *s) {
 
 static void name_queues(struct naming *n) {
     Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
-    Chronos__V1__ListQueuesResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListQueuesResponse *res = NULL;
     struct client_error e;
 
-    if (client_call(n->client, "/chronos.v1.QueueService/ListQueues", &req.base,
-                    &chronos__v1__list_queues_response__descriptor, (ProtobufCMessage **) &res,
-                    &e) != 0)
+    if (cli_try(n->client, &req.base, &res, &e) != 0)
         return;
     for (size_t i = 0; i < res->n_queues; i++)
         args_complete_word(n->c, res->queues[i]->name, "queue", n->out);
-    chronos__v1__list_queues_response__free_unpacked(res, NULL);
 }
 
 static void name_workers(struct naming *n) {
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    Chronos__V1__GetClusterStatusResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
     struct client_error e;
 
-    if (client_call(n->client, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
-                    &chronos__v1__get_cluster_status_response__descriptor,
-                    (ProtobufCMessage **) &res, &e) != 0)
+    if (cli_try(n->client, &req.base, &res, &e) != 0)
         return;
     for (size_t i = 0; i < res->n_workers; i++)
         args_complete_word(n->c, res->workers[i]->id, "worker", n->out);
-    chronos__v1__get_cluster_status_response__free_unpacked(res, NULL);
 }
 
 static enum known known_of(const struct arg_completion *c) {

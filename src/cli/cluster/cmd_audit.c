@@ -85,17 +85,14 @@ static int show_all(struct client *c, const struct audit_values *v,
     int r = 0;
 
     do {
-        Chronos__V1__ListAuditResponse *res;
-        ProtobufCMessage *reply = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__ListAuditResponse *res = NULL;
         struct client_error e;
 
         req->page_token = token ? token : (char *) (uintptr_t) "";
-        r = client_call(c, "/chronos.v1.ClusterService/ListAudit", &req->base,
-                        &chronos__v1__list_audit_response__descriptor, &reply, &e);
+        r = cli_try(c, &req->base, &res, &e);
         free(token);
         if (r != 0)
             return cli_fail("audit", &e);
-        res = (Chronos__V1__ListAuditResponse *) reply;
         for (size_t i = 0; i < res->n_entries; i++) {
             if (v->common.output == CLI_JSON)
                 audit_print_json(json_from_message(&res->entries[i]->base));
@@ -107,7 +104,6 @@ static int show_all(struct client *c, const struct audit_values *v,
         token = cli_page_token(res->next_page_token);
         if (!token)
             req->after_index = MAX(req->after_index, res->index);
-        protobuf_c_message_free_unpacked(reply, NULL);
     } while (token);
     return 0;
 }
@@ -182,8 +178,6 @@ const struct arg_command cmd_audit = {
         "  chronos audit --since 1d\n"
         "  chronos audit --object report\n"
         "  chronos audit --follow -o json",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct audit_values),
+    ARG_OPTIONS(options, struct audit_values),
     .run = run,
 };

@@ -60,8 +60,7 @@ static int ask(struct refused *all, const char *address) {
     struct cli_common common = *all->common;
     Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__ListAuditResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListAuditResponse *res = NULL;
     struct client_error e;
     int r;
 
@@ -70,13 +69,10 @@ static int ask(struct refused *all, const char *address) {
     if (r != 0)
         return r;
     req.refused = true;
-    if (client_call(c, "/chronos.v1.ClusterService/ListAudit", &req.base,
-                    &chronos__v1__list_audit_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &req.base, &res, &e) != 0)
         return cli_fail(address, &e);
-    res = (Chronos__V1__ListAuditResponse *) reply;
     for (size_t i = 0; i < res->n_refused_calls; i++)
         add(all, res->refused_calls[i], res->node_id);
-    protobuf_c_message_free_unpacked(reply, NULL);
     return 0;
 }
 
@@ -122,16 +118,12 @@ static void print(struct refused *all) {
 
 int audit_show_refused(struct client *c, const struct cli_common *common) {
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    const Chronos__V1__GetClusterStatusResponse *s;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
     struct refused all = {.common = common};
-    ProtobufCMessage *reply = NULL;
-    struct client_error e;
-    int r = 0;
+    int r = cli_call(c, "audit", &req.base, &s);
 
-    if (client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
-                    &chronos__v1__get_cluster_status_response__descriptor, &reply, &e) != 0)
-        return cli_fail("audit", &e);
-    s = (const Chronos__V1__GetClusterStatusResponse *) reply;
+    if (r != 0)
+        return r;
     for (size_t i = 0; i < s->n_nodes; i++) {
         int one = s->nodes[i]->client_address[0] ? ask(&all, s->nodes[i]->client_address) : 0;
 
@@ -141,6 +133,5 @@ int audit_show_refused(struct client *c, const struct cli_common *common) {
     for (size_t i = 0; i < all.count; i++)
         json_decref(all.calls[i].fields);
     free(all.calls);
-    protobuf_c_message_free_unpacked(reply, NULL);
     return r;
 }

@@ -22,10 +22,6 @@ static const char *const status_names[STATUSES] = {"OK", "WARNING", "CRITICAL", 
 /* The worst is told: what is certainly wrong goes before what nobody knows. */
 static const int weights[STATUSES] = {0, 1, 3, 2};
 
-struct check_values {
-    struct cli_common common;
-};
-
 struct problem {
     enum status status;
     char *about; /* "schedule backup", "cluster"; owned, as is the text */
@@ -132,7 +128,7 @@ static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
 }
 
 static void look_at_name(struct check *c, const char *name) {
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     int r = schedule_try_get(c->client, name, &res, &e);
 
@@ -143,30 +139,25 @@ static void look_at_name(struct check *c, const char *name) {
     } else {
         c->schedules++;
         (void) look_at_schedule(c, res->schedule);
-        chronos__v1__schedule_response__free_unpacked(res, NULL);
     }
 }
 
 /* Only those that are not well come over the wire, however many there are. */
 static void look_at_all(struct check *c) {
     Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
-    Chronos__V1__ListSchedulesResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
     struct client_error e;
 
     req.only_unwell = true;
     req.page_size = 1000;
-    if (schedule_try(c->client, "ListSchedules", &req.base,
-                     &chronos__v1__list_schedules_response__descriptor, &reply, &e) != 0) {
+    if (cli_try(c->client, &req.base, &res, &e) != 0) {
         add_failure(c, "schedules", &e);
         return;
     }
-    res = (Chronos__V1__ListSchedulesResponse *) reply;
     for (size_t i = 0; i < res->n_schedules; i++)
         (void) look_at_schedule(c, res->schedules[i]);
     if (res->next_page_token[0])
         add(c, CRITICAL, "schedules", "there are more that are not well: chronos schedule list");
-    chronos__v1__list_schedules_response__free_unpacked(res, NULL);
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -222,21 +213,15 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
 /* False: it makes no sense to ask further. */
 static bool ask_cluster(struct check *c) {
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    Chronos__V1__GetClusterStatusResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
     struct client_error e;
-    bool led;
 
-    if (client_call(c->client, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
-                    &chronos__v1__get_cluster_status_response__descriptor, &reply, &e) != 0) {
+    if (cli_try(c->client, &req.base, &res, &e) != 0) {
         add_failure(c, "cluster", &e);
         return false;
     }
-    res = (Chronos__V1__GetClusterStatusResponse *) reply;
     look_at_cluster(c, res);
-    led = res->leader_id != 0;
-    chronos__v1__get_cluster_status_response__free_unpacked(res, NULL);
-    return led;
+    return res->leader_id != 0;
 }
 
 /* ---- the answer ------------------------------------------------------------------------------ */
@@ -289,12 +274,12 @@ static void print_json(const struct check *c, enum status status) {
 }
 
 static int run(void *values, char **rest, size_t rest_count) {
-    const struct check_values *v = values;
+    const struct cli_common *common = values;
     const struct problem *first;
     struct check c = {0};
     enum status status;
 
-    if (cli_connect(&v->common, &c.client) != 0)
+    if (cli_connect(common, &c.client) != 0)
         return UNKNOWN; /* it was said why */
     if (rest_count == 0 && ask_cluster(&c))
         look_at_all(&c);
@@ -302,7 +287,7 @@ static int run(void *values, char **rest, size_t rest_count) {
         look_at_name(&c, rest[i]);
     first = worst(&c);
     status = first ? first->status : FINE;
-    if (v->common.output == CLI_JSON)
+    if (common->output == CLI_JSON)
         print_json(&c, status);
     else
         print_text(&c, first);
@@ -311,12 +296,7 @@ static int run(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option options[] = {
-    {"address", 'a', ARG_STRING, "HOST:PORT[,...]",
-     "any nodes of the cluster (default: CHRONOS_ADDRESS or 127.0.0.1:7400)", NULL, NULL,
-     offsetof(struct cli_common, address), 0, 0},
-    {"timeout", 0, ARG_DURATION, "TIME", "give up after this long, repetitions included", "5s",
-     NULL, offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},
-    CLI_OUTPUT_OPTION,
+    CLI_CALL_OPTIONS("timeout", "5s"),
     CLI_LOCAL_OPTION,
     CLI_UTC_OPTION,
 };
@@ -334,9 +314,7 @@ const struct arg_command cmd_check = {
         "  chronos check\n"
         "  chronos check backup report\n"
         "  chronos check -a 10.0.0.1:7400,10.0.0.2:7400 --timeout 3s",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct check_values),
+    ARG_OPTIONS(options, struct cli_common),
     .rest_max = 1000,
     .usage_code = UNKNOWN,
     .run = run,

@@ -178,9 +178,8 @@ static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s) {
     }
 }
 
-static int print_status(const ProtobufCMessage *m) {
-    const Chronos__V1__GetClusterStatusResponse *s =
-        (const Chronos__V1__GetClusterStatusResponse *) m;
+static void print_status(const void *m) {
+    const Chronos__V1__GetClusterStatusResponse *s = m;
     _cleanup_(freep) char *id = text_line(s->cluster_id);
 
     printf("Cluster %s, term %" PRIu64 ", ", id, s->term);
@@ -204,7 +203,6 @@ static int print_status(const ProtobufCMessage *m) {
     print_alarms(s);
     print_nodes(s);
     print_workers(s);
-    return 0;
 }
 
 static int run_status(void *values, char **rest, size_t rest_count) {
@@ -214,15 +212,13 @@ static int run_status(void *values, char **rest, size_t rest_count) {
     (void) rest;
     ASSERT(rest_count == 0);
     req.local_only = v->local;
-    return cli_query(&v->common, "cluster status", "/chronos.v1.ClusterService/GetClusterStatus",
-                     &req.base, &chronos__v1__get_cluster_status_response__descriptor,
-                     print_status);
+    return cli_query(&v->common, "cluster status", &req.base, print_status);
 }
 
 static const struct arg_option status_options[] = {
     {"local", 0, ARG_FLAG, NULL, "show what the asked node knows by itself", NULL, NULL,
      offsetof(struct status_values, local), 0, 0},
-    CLI_CALL_OPTIONS("timeout"),
+    CLI_CALL_OPTIONS("timeout", "10s"),
     CLI_UTC_OPTION,
 };
 
@@ -233,9 +229,7 @@ static const struct arg_command cmd_status = {
         "  chronos cluster status\n"
         "  chronos cluster status -o json | jq .leader_id\n"
         "  chronos cluster status --local -a 127.0.0.1:7410",
-    .options = status_options,
-    .options_count = ARRAY_LEN(status_options),
-    .values_bytes = sizeof(struct status_values),
+    ARG_OPTIONS(status_options, struct status_values),
     .run = run_status,
 };
 
@@ -258,9 +252,8 @@ static void entry_row(struct table *t, const Chronos__V1__LogEntryInfo *e) {
     table_add(t, NULL, "%s", e->summary);
 }
 
-static int print_entries(const ProtobufCMessage *m) {
-    const Chronos__V1__ListLogEntriesResponse *res =
-        (const Chronos__V1__ListLogEntriesResponse *) m;
+static void print_entries(const void *m) {
+    const Chronos__V1__ListLogEntriesResponse *res = m;
     static const struct table_column columns[] = {
         {"INDEX", TABLE_RIGHT, false}, {"TERM", TABLE_RIGHT, false},  {"AT", TABLE_LEFT, false},
         {"TYPE", TABLE_LEFT, false},   {"BYTES", TABLE_RIGHT, false}, {"SUMMARY", TABLE_LEFT, true},
@@ -273,7 +266,6 @@ static int print_entries(const ProtobufCMessage *m) {
         entry_row(&t, res->entries[i]);
     table_print(&t, stdout);
     table_done(&t);
-    return 0;
 }
 
 static int run_log(void *values, char **rest, size_t rest_count) {
@@ -284,8 +276,7 @@ static int run_log(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 0);
     req.first_index = v->first;
     req.limit = (uint32_t) v->limit;
-    return cli_query(&v->common, "cluster log", "/chronos.v1.ClusterService/ListLogEntries",
-                     &req.base, &chronos__v1__list_log_entries_response__descriptor, print_entries);
+    return cli_query(&v->common, "cluster log", &req.base, print_entries);
 }
 
 static const struct arg_option log_options[] = {
@@ -303,9 +294,7 @@ static const struct arg_command cmd_log = {
     .examples =
         "  chronos cluster log\n"
         "  chronos cluster log --first 100 --limit 20",
-    .options = log_options,
-    .options_count = ARRAY_LEN(log_options),
-    .values_bytes = sizeof(struct log_values),
+    ARG_OPTIONS(log_options, struct log_values),
     .run = run_log,
 };
 

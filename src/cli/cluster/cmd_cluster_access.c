@@ -7,33 +7,18 @@
 
 #include "chronos/v1/access_service.pb-c.h"
 
-static int call(const struct cli_common *common, const char *what, const char *path,
-                const ProtobufCMessage *req, const ProtobufCMessageDescriptor *reply,
-                ProtobufCMessage **ret) {
-    _cleanup_(client_freep) struct client *c = NULL;
-    struct client_error e;
-    int r = cli_connect(common, &c);
-
-    if (r == 0 && client_call(c, path, req, reply, ret, &e) != 0)
-        r = cli_fail(what, &e);
-    return r;
-}
-
 static int run_close(void *values, char **rest, size_t rest_count) {
     const Chronos__V1__CloseClusterRequest req = CHRONOS__V1__CLOSE_CLUSTER_REQUEST__INIT;
     const struct cli_common *common = values;
-    Chronos__V1__CloseClusterResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__CloseClusterResponse *res = NULL;
     int r;
 
     (void) rest;
     ASSERT(rest_count == 0);
-    r = call(common, "cluster close", "/chronos.v1.AccessService/CloseCluster", &req.base,
-             &chronos__v1__close_cluster_response__descriptor, (ProtobufCMessage **) &res);
+    r = cli_request(common, "cluster close", &req.base, &res);
     if (r != 0)
         return r;
-    if (common->output == CLI_JSON) {
-        r = cli_print_message(&res->base);
-    } else {
+    if (common->output == CLI_TABLE) {
         fputs(res->changed ? "The cluster asks everybody for a token now.\n"
                            : "The cluster was closed already.\n",
               stderr);
@@ -44,32 +29,23 @@ static int run_close(void *values, char **rest, size_t rest_count) {
               stderr);
     }
     explicit_bzero(res->token, strlen(res->token));
-    chronos__v1__close_cluster_response__free_unpacked(res, NULL);
     return r;
 }
 
 static int run_open(void *values, char **rest, size_t rest_count) {
     const Chronos__V1__OpenClusterRequest req = CHRONOS__V1__OPEN_CLUSTER_REQUEST__INIT;
     const struct cli_common *common = values;
-    Chronos__V1__OpenClusterResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__OpenClusterResponse *res = NULL;
     int r;
 
     (void) rest;
     ASSERT(rest_count == 0);
-    r = call(common, "cluster open", "/chronos.v1.AccessService/OpenCluster", &req.base,
-             &chronos__v1__open_cluster_response__descriptor, (ProtobufCMessage **) &res);
-    if (r != 0)
-        return r;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    r = cli_request(common, "cluster open", &req.base, &res);
+    if (r == 0 && common->output == CLI_TABLE)
         puts(res->changed ? "Whoever can connect may do everything now."
                           : "The cluster was open already.");
-    chronos__v1__open_cluster_response__free_unpacked(res, NULL);
     return r;
 }
-
-static const struct arg_option options[] = {CLI_COMMON_OPTIONS};
 
 const struct arg_command cmd_cluster_close = {
     .name = "close",
@@ -79,9 +55,7 @@ const struct arg_command cmd_cluster_close = {
         "node's data directory. Workers beside nodes get theirs by themselves; those on other\n"
         "hosts need one before: chronos token create NAME --role worker.",
     .examples = "  chronos cluster close > admin-token",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .run = run_close,
 };
 
@@ -90,8 +64,6 @@ const struct arg_command cmd_cluster_open = {
     .summary = "let anybody who can connect do everything",
     .details = "Tokens stay, for when the cluster is closed again.",
     .examples = "  chronos cluster open",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .run = run_open,
 };

@@ -41,39 +41,16 @@ static int check_address(const char *what, const char *text) {
     return EXIT_CODE_OK;
 }
 
-int cluster_call(const struct cli_common *common, const char *what, const char *method,
-                 const ProtobufCMessage *request, const ProtobufCMessageDescriptor *reply,
-                 ProtobufCMessage **ret) {
-    _cleanup_(client_freep) struct client *c = NULL;
-    struct client_error e;
-    char path[96];
-    int r = cli_connect(common, &c);
-
-    if (r != 0)
-        return r;
-    (void) snprintf(path, sizeof(path), "/chronos.v1.ClusterService/%s", method);
-    if (client_call(c, path, request, reply, ret, &e) != 0)
-        return cli_fail(what, &e);
-    return EXIT_CODE_OK;
-}
-
 /* @done and @already say what the answer means, each with the node's id. */
-static int change(const struct cli_common *common, const char *what, const char *method,
+static int change(const struct cli_common *common, const char *what,
                   const ProtobufCMessage *request, uint64_t id, const char *done,
                   const char *already) {
-    Chronos__V1__ChangeMembershipResponse *res = NULL;
-    int r = cluster_call(common, what, method, request,
-                         &chronos__v1__change_membership_response__descriptor,
-                         (ProtobufCMessage **) &res);
+    _cleanup_(cli_reply_freep) Chronos__V1__ChangeMembershipResponse *res = NULL;
+    int r = cli_request(common, what, request, &res);
 
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    if (r == 0 && common->output == CLI_TABLE)
         printf("Node %" PRIu64 " %s (entry %" PRIu64 ").\n", id, res->changed ? done : already,
                res->index);
-    protobuf_c_message_free_unpacked(&res->base, NULL);
     return r;
 }
 
@@ -95,7 +72,7 @@ static int run_add(void *values, char **rest, size_t rest_count) {
     if (v->client)
         req.client_address = (char *) (uintptr_t) v->client;
     req.stay_learner = v->learner;
-    return change(&v->common, "cluster add", "AddNode", &req.base, req.id,
+    return change(&v->common, "cluster add", &req.base, req.id,
                   v->learner ? "is a learner now; start it with --join"
                              : "is a learner now and becomes a voter once it has caught up; start "
                                "it with --join",
@@ -122,17 +99,13 @@ const struct arg_command cmd_cluster_add = {
     .examples =
         "  chronos cluster add 4 10.0.0.4:7402\n"
         "  chronos cluster add 5 10.0.0.5:7402 --client 10.0.0.5:7400 --learner",
-    .options = add_options,
-    .options_count = ARRAY_LEN(add_options),
-    .values_bytes = sizeof(struct change_values),
+    ARG_OPTIONS(add_options, struct change_values),
     .rest_min = 2,
     .rest_max = 2,
     .run = run_add,
 };
 
 /* ---- remove, promote, demote --------------------------------------------------------------- */
-
-static const struct arg_option plain_options[] = {CLI_COMMON_OPTIONS};
 
 static int run_remove(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
@@ -141,7 +114,7 @@ static int run_remove(void *values, char **rest, size_t rest_count) {
 
     ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK ? r
-                             : change(common, "cluster remove", "RemoveNode", &req.base, req.id,
+                             : change(common, "cluster remove", &req.base, req.id,
                                       "is removed; it stops by itself", "was removed before");
 }
 
@@ -154,9 +127,7 @@ const struct arg_command cmd_cluster_remove = {
         "be\n"
         "used in this cluster again.",
     .examples = "  chronos cluster remove 3",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_remove,
@@ -170,7 +141,7 @@ static int run_promote(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK
                ? r
-               : change(common, "cluster promote", "PromoteNode", &req.base, req.id,
+               : change(common, "cluster promote", &req.base, req.id,
                         "becomes a voter once it has caught up", "is a voter already");
 }
 
@@ -179,9 +150,7 @@ const struct arg_command cmd_cluster_promote = {
     .summary = "make a learner a voter once it has caught up",
     .positional = "ID",
     .examples = "  chronos cluster promote 4",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_promote,
@@ -194,7 +163,7 @@ static int run_demote(void *values, char **rest, size_t rest_count) {
 
     ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK ? r
-                             : change(common, "cluster demote", "DemoteNode", &req.base, req.id,
+                             : change(common, "cluster demote", &req.base, req.id,
                                       "is a learner now", "is a learner already");
 }
 
@@ -203,9 +172,7 @@ const struct arg_command cmd_cluster_demote = {
     .summary = "make a voter a learner: it keeps the state and loses its vote",
     .positional = "ID",
     .examples = "  chronos cluster demote 3",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_demote,
@@ -233,7 +200,7 @@ static int run_replace(void *values, char **rest, size_t rest_count) {
     req.peer_address = rest[2];
     if (v->client)
         req.client_address = (char *) (uintptr_t) v->client;
-    return change(&v->common, "cluster replace", "ReplaceNode", &req.base, req.new_id,
+    return change(&v->common, "cluster replace", &req.base, req.new_id,
                   "is a learner now and takes the old one's place once it has caught up; start it "
                   "with --join",
                   "is taking that place already");
@@ -256,9 +223,7 @@ const struct arg_command cmd_cluster_replace = {
     .examples =
         "  chronos cluster replace 2 4 10.0.0.2:7402\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",
-    .options = replace_options,
-    .options_count = ARRAY_LEN(replace_options),
-    .values_bytes = sizeof(struct change_values),
+    ARG_OPTIONS(replace_options, struct change_values),
     .rest_min = 3,
     .rest_max = 3,
     .run = run_replace,
@@ -269,22 +234,15 @@ const struct arg_command cmd_cluster_replace = {
 static int run_transfer(void *values, char **rest, size_t rest_count) {
     const struct transfer_values *v = values;
     Chronos__V1__TransferLeaderRequest req = CHRONOS__V1__TRANSFER_LEADER_REQUEST__INIT;
-    Chronos__V1__TransferLeaderResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__TransferLeaderResponse *res = NULL;
     int r;
 
     (void) rest;
     ASSERT(rest_count == 0);
     req.to = v->to;
-    r = cluster_call(&v->common, "cluster transfer-leader", "TransferLeader", &req.base,
-                     &chronos__v1__transfer_leader_response__descriptor,
-                     (ProtobufCMessage **) &res);
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (v->common.output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    r = cli_request(&v->common, "cluster transfer-leader", &req.base, &res);
+    if (r == 0 && v->common.output == CLI_TABLE)
         printf("Node %" PRIu64 " leads in term %" PRIu64 ".\n", res->leader_id, res->term);
-    protobuf_c_message_free_unpacked(&res->base, NULL);
     return r;
 }
 
@@ -298,8 +256,6 @@ const struct arg_command cmd_cluster_transfer = {
     .name = "transfer-leader",
     .summary = "hand leadership to another voter",
     .examples = "  chronos cluster transfer-leader\n  chronos cluster transfer-leader --to 2",
-    .options = transfer_options,
-    .options_count = ARRAY_LEN(transfer_options),
-    .values_bytes = sizeof(struct transfer_values),
+    ARG_OPTIONS(transfer_options, struct transfer_values),
     .run = run_transfer,
 };

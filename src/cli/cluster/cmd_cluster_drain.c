@@ -37,17 +37,24 @@ static int target(const struct drain_values *v, char **rest, size_t rest_count,
     return cluster_parse_node(rest[0], &req->node_id);
 }
 
-static int set_drain(const struct drain_values *v, const char *what,
-                     const Chronos__V1__SetDrainRequest *req, Chronos__V1__SetDrainResponse **ret) {
-    return cluster_call(&v->common, what, "SetDrain", &req->base,
-                        &chronos__v1__set_drain_response__descriptor, (ProtobufCMessage **) ret);
-}
-
 static void print_target(const Chronos__V1__SetDrainRequest *req) {
     if (req->node_id > 0)
         printf("Node %" PRIu64, req->node_id);
     else
         printf("Worker %s", req->worker_id);
+}
+
+/* Starts or ends a drain without waiting for it. */
+static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
+    _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
+    int r =
+        cli_request(&v->common, req->on ? "cluster drain" : "cluster undrain", &req->base, &res);
+
+    if (r == 0 && v->common.output == CLI_TABLE) {
+        print_target(req);
+        puts(req->on ? " gets no new work." : " gets work again.");
+    }
+    return r;
 }
 
 /* ---- waiting ------------------------------------------------------------------------------- */
@@ -100,23 +107,19 @@ static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest
     return r;
 }
 
-static int wait_drained(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
-                        struct drain_jobs *jobs) {
+static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jobs *jobs) {
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
 
     while (true) {
         Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-        Chronos__V1__GetClusterStatusResponse *s = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
         const char *lasts;
-        int r = cluster_call(&v->common, "cluster drain", "GetClusterStatus", &ask.base,
-                             &chronos__v1__get_cluster_status_response__descriptor,
-                             (ProtobufCMessage **) &s);
+        int r = cli_call(jobs->client, "cluster drain", &ask.base, &s);
 
         if (r != EXIT_CODE_OK)
             return r;
         lasts = what_lasts(req, s);
-        protobuf_c_message_free_unpacked(&s->base, NULL);
         if (!lasts)
             return EXIT_CODE_OK;
         r = last_word(jobs, req, &warned);
@@ -152,7 +155,7 @@ static void print_drained(const struct drain_values *v, const Chronos__V1__SetDr
  * after it a short drain may be over. */
 static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__SetDrainResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
     struct drain_jobs jobs = {0};
     bool alone = true;
     int r = cli_connect(&v->common, &c);
@@ -161,20 +164,18 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
-        r = set_drain(v, "cluster drain", req, &res);
+        r = cli_call(c, "cluster drain", &req->base, &res);
     jobs.until_ms = cli_now_ms() + req->timeout_ms;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
         drain_jobs_warn(&jobs, /* last= */ false);
     if (r == EXIT_CODE_OK)
-        r = wait_drained(v, req, &jobs);
+        r = wait_drained(req, &jobs);
     if (r == EXIT_CODE_OK)
         r = drain_jobs_settle(&jobs, &alone);
     if (r == EXIT_CODE_OK)
         print_drained(v, req, res, &jobs, alone);
-    if (res)
-        protobuf_c_message_free_unpacked(&res->base, NULL);
     drain_jobs_done(&jobs);
     return r == EXIT_CODE_OK && !alone ? EXIT_CODE_FAILED : r;
 }
@@ -184,45 +185,21 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
 static int run_drain(void *values, char **rest, size_t rest_count) {
     const struct drain_values *v = values;
     Chronos__V1__SetDrainRequest req = CHRONOS__V1__SET_DRAIN_REQUEST__INIT;
-    Chronos__V1__SetDrainResponse *res = NULL;
     int r = target(v, rest, rest_count, &req);
 
     if (r != EXIT_CODE_OK)
         return r;
     req.on = true;
     req.timeout_ms = (int64_t) v->drain_ms;
-    if (v->wait)
-        return drain_and_wait(v, &req);
-    r = set_drain(v, "cluster drain", &req, &res);
-    if (r == EXIT_CODE_OK && v->common.output == CLI_JSON) {
-        r = cli_print_message(&res->base);
-    } else if (r == EXIT_CODE_OK) {
-        print_target(&req);
-        printf(" gets no new work.\n");
-    }
-    if (res)
-        protobuf_c_message_free_unpacked(&res->base, NULL);
-    return r;
+    return v->wait ? drain_and_wait(v, &req) : set_drain(v, &req);
 }
 
 static int run_undrain(void *values, char **rest, size_t rest_count) {
     const struct drain_values *v = values;
     Chronos__V1__SetDrainRequest req = CHRONOS__V1__SET_DRAIN_REQUEST__INIT;
-    Chronos__V1__SetDrainResponse *res = NULL;
     int r = target(v, rest, rest_count, &req);
 
-    if (r == EXIT_CODE_OK)
-        r = set_drain(v, "cluster undrain", &req, &res);
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (v->common.output == CLI_JSON) {
-        r = cli_print_message(&res->base);
-    } else {
-        print_target(&req);
-        printf(" gets work again.\n");
-    }
-    protobuf_c_message_free_unpacked(&res->base, NULL);
-    return r;
+    return r == EXIT_CODE_OK ? set_drain(v, &req) : r;
 }
 
 #define WORKER_OPTION                                                                              \
@@ -258,9 +235,7 @@ const struct arg_command cmd_cluster_drain = {
     .examples =
         "  chronos cluster drain 2 --wait\n"
         "  chronos cluster drain --worker gpu-7 --timeout 5m",
-    .options = drain_options,
-    .options_count = ARRAY_LEN(drain_options),
-    .values_bytes = sizeof(struct drain_values),
+    ARG_OPTIONS(drain_options, struct drain_values),
     .rest_max = 1,
     .run = run_drain,
 };
@@ -272,9 +247,7 @@ const struct arg_command cmd_cluster_undrain = {
     .summary = "give a drained node's workers, or one worker, work again",
     .positional = "[NODE]",
     .examples = "  chronos cluster undrain 2\n  chronos cluster undrain --worker gpu-7",
-    .options = undrain_options,
-    .options_count = ARRAY_LEN(undrain_options),
-    .values_bytes = sizeof(struct drain_values),
+    ARG_OPTIONS(undrain_options, struct drain_values),
     .rest_max = 1,
     .run = run_undrain,
 };

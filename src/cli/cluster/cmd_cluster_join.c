@@ -64,7 +64,7 @@ static int print_token(const struct join_values *v, const Chronos__V1__CreateJoi
 static int run_join_token(void *values, char **rest, size_t rest_count) {
     const struct join_values *v = values;
     Chronos__V1__CreateJoinTokenRequest req = CHRONOS__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
-    Chronos__V1__CreateJoinTokenResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__CreateJoinTokenResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
     struct client_error e;
     struct join_token t = {0};
@@ -86,13 +86,9 @@ static int run_join_token(void *values, char **rest, size_t rest_count) {
                             : CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER;
     req.ttl_ms = (int64_t) v->ttl_ms;
     req.uses = (uint32_t) v->uses;
-    if (client_call(c, "/chronos.v1.JoinService/CreateJoinToken", &req.base,
-                    &chronos__v1__create_join_token_response__descriptor,
-                    (ProtobufCMessage **) &res, &e) != 0)
+    if (cli_try(c, &req.base, &res, &e) != 0)
         return cli_fail("cluster join-token", &e);
-    r = print_token(v, res, &t);
-    chronos__v1__create_join_token_response__free_unpacked(res, NULL);
-    return r;
+    return print_token(v, res, &t);
 }
 
 static const struct arg_option join_options[] = {
@@ -117,8 +113,6 @@ const struct arg_command cmd_cluster_join_token = {
     .examples =
         "  chronos cluster join-token --uses 2\n"
         "  chronos cluster join-token --for worker --ttl 1h",
-    .options = join_options,
-    .options_count = ARRAY_LEN(join_options),
-    .values_bytes = sizeof(struct join_values),
+    ARG_OPTIONS(join_options, struct join_values),
     .run = run_join_token,
 };

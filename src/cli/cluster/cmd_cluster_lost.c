@@ -10,26 +10,17 @@
 static int run_lost(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__DeclareWorkerLostRequest req = CHRONOS__V1__DECLARE_WORKER_LOST_REQUEST__INIT;
-    Chronos__V1__DeclareWorkerLostResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__DeclareWorkerLostResponse *res = NULL;
     int r;
 
     ASSERT(rest_count == 1);
     req.worker_id = rest[0];
-    r = cluster_call(common, "cluster declare-lost", "DeclareWorkerLost", &req.base,
-                     &chronos__v1__declare_worker_lost_response__descriptor,
-                     (ProtobufCMessage **) &res);
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    r = cli_request(common, "cluster declare-lost", &req.base, &res);
+    if (r == 0 && common->output == CLI_TABLE)
         printf("Worker %s is lost, and %" PRIu64 " job%s with it.\n", req.worker_id, res->jobs,
                res->jobs == 1 ? "" : "s");
-    protobuf_c_message_free_unpacked(&res->base, NULL);
     return r;
 }
-
-static const struct arg_option options[] = {CLI_COMMON_OPTIONS};
 
 const struct arg_command cmd_cluster_declare_lost = {
     .name = "declare-lost",
@@ -40,9 +31,7 @@ const struct arg_command cmd_cluster_declare_lost = {
         "you know that nothing runs there any more: what does would run twice. Without it such\n"
         "jobs are waited for until their time limit is over, and for ever when they have none.",
     .examples = "  chronos cluster declare-lost web1",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_lost,

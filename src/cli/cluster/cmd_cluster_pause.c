@@ -12,18 +12,11 @@ struct pause_values {
 
 static int set(const struct cli_common *common, const char *what,
                const Chronos__V1__SetWorkPauseRequest *req, const char *done, const char *already) {
-    Chronos__V1__SetWorkPauseResponse *res = NULL;
-    int r =
-        cluster_call(common, what, "SetWorkPause", &req->base,
-                     &chronos__v1__set_work_pause_response__descriptor, (ProtobufCMessage **) &res);
+    _cleanup_(cli_reply_freep) Chronos__V1__SetWorkPauseResponse *res = NULL;
+    int r = cli_request(common, what, &req->base, &res);
 
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    if (r == 0 && common->output == CLI_TABLE)
         printf("%s\n", res->changed ? done : already);
-    protobuf_c_message_free_unpacked(&res->base, NULL);
     return r;
 }
 
@@ -62,21 +55,15 @@ const struct arg_command cmd_cluster_pause = {
         "Jobs are still taken and wait. What runs goes on. Ticks that are due meanwhile are\n"
         "recorded as paused and not run later.",
     .examples = "  chronos cluster pause --reason 'database upgrade'",
-    .options = pause_options,
-    .options_count = ARRAY_LEN(pause_options),
-    .values_bytes = sizeof(struct pause_values),
+    ARG_OPTIONS(pause_options, struct pause_values),
     .run = run_pause,
 };
-
-static const struct arg_option resume_options[] = {CLI_COMMON_OPTIONS};
 
 const struct arg_command cmd_cluster_resume = {
     .name = "resume",
     .summary = "let the work of a paused cluster go on",
     .details = "Also after \"chronos restore --paused\".",
     .examples = "  chronos cluster resume",
-    .options = resume_options,
-    .options_count = ARRAY_LEN(resume_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .run = run_resume,
 };

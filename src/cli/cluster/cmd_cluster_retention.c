@@ -64,34 +64,30 @@ static void print_rules(const Chronos__V1__Retention *t) {
            t->max_bytes > 0 ? units_print_size((uint64_t) t->max_bytes, text) : "none");
 }
 
-static int print_status(const ProtobufCMessage *m) {
-    const Chronos__V1__GetClusterStatusResponse *s =
-        (const Chronos__V1__GetClusterStatusResponse *) m;
+static void print_status(const void *m) {
+    const Chronos__V1__GetClusterStatusResponse *s = m;
 
     if (!s->retention) {
         printf("The asked node is of a release that keeps all jobs.\n");
-        return 0;
+        return;
     }
     print_rules(s->retention);
     printf("Now there are %" PRIu64 " ended jobs of %" PRIu64 " KiB; %" PRIu64 " were removed.\n",
            s->jobs_completed + s->jobs_failed + s->jobs_cancelled, (s->ended_bytes + 1023) >> 10,
            s->jobs_removed);
-    return 0;
 }
 
 static int show(const struct cli_common *common) {
     const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
 
-    return cli_query(common, "cluster retention", "/chronos.v1.ClusterService/GetClusterStatus",
-                     &req.base, &chronos__v1__get_cluster_status_response__descriptor,
-                     print_status);
+    return cli_query(common, "cluster retention", &req.base, print_status);
 }
 
 static int run_retention(void *values, char **rest, size_t rest_count) {
     const struct retention_values *v = values;
     Chronos__V1__SetRetentionRequest req = CHRONOS__V1__SET_RETENTION_REQUEST__INIT;
     Chronos__V1__Retention t = CHRONOS__V1__RETENTION__INIT;
-    Chronos__V1__SetRetentionResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__SetRetentionResponse *res = NULL;
     const struct rule rules[] = {
         {"ended", v->ended, units_parse_duration, &t.ended_ms},
         {"failed", v->failed, units_parse_duration, &t.failed_ms},
@@ -114,15 +110,9 @@ static int run_retention(void *values, char **rest, size_t rest_count) {
     if (!any)
         return show(&v->common);
     req.retention = &t;
-    r = cluster_call(&v->common, "cluster retention", "SetRetention", &req.base,
-                     &chronos__v1__set_retention_response__descriptor, (ProtobufCMessage **) &res);
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (v->common.output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else if (res->retention)
+    r = cli_request(&v->common, "cluster retention", &req.base, &res);
+    if (r == 0 && v->common.output == CLI_TABLE && res->retention)
         print_rules(res->retention);
-    protobuf_c_message_free_unpacked(&res->base, NULL);
     return r;
 }
 
@@ -153,47 +143,37 @@ const struct arg_command cmd_cluster_retention = {
         "  chronos cluster retention --ended 2d --failed 90d\n"
         "  chronos cluster retention --max-size 10GiB\n"
         "  chronos cluster retention --ended none",
-    .options = retention_options,
-    .options_count = ARRAY_LEN(retention_options),
-    .values_bytes = sizeof(struct retention_values),
+    ARG_OPTIONS(retention_options, struct retention_values),
     .run = run_retention,
 };
 
 /* ---- workers ----------------------------------------------------------------------------------
  */
 
-struct forget_values {
-    struct cli_common common;
-};
-
 static int run_forget(void *values, char **rest, size_t rest_count) {
-    const struct forget_values *v = values;
+    const struct cli_common *common = values;
     Chronos__V1__ForgetWorkerRequest req = CHRONOS__V1__FORGET_WORKER_REQUEST__INIT;
     Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    ProtobufCMessage *res = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
     struct client_error e;
-    int r = cli_connect(&v->common, &c);
+    int r = cli_connect(common, &c);
 
     ASSERT(rest_count == 1);
     if (r != 0)
         return r;
     req.worker_id = rest[0];
-    r = client_call(c, "/chronos.v1.ClusterService/ForgetWorker", &req.base,
-                    &chronos__v1__forget_worker_response__descriptor, &res, &e);
+    r = cli_try(c, &req.base, &res, &e);
     /* A try that was not answered has forgotten it: this one finds nobody. */
     if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail("cluster forget-worker", &e);
     r = EXIT_CODE_OK;
-    if (v->common.output == CLI_JSON)
+    if (common->output == CLI_JSON)
         r = cli_print_message(res ? res : &done.base);
     else
         printf("Worker %s is forgotten.\n", req.worker_id);
-    protobuf_c_message_free_unpacked(res, NULL);
     return r;
 }
-
-static const struct arg_option forget_options[] = {CLI_COMMON_OPTIONS};
 
 const struct arg_command cmd_cluster_forget_worker = {
     .name = "forget-worker",
@@ -202,9 +182,7 @@ const struct arg_command cmd_cluster_forget_worker = {
     .details =
         "Refused while the worker is in touch or has jobs. One that comes back registers as new.",
     .examples = "  chronos cluster forget-worker web1",
-    .options = forget_options,
-    .options_count = ARRAY_LEN(forget_options),
-    .values_bytes = sizeof(struct forget_values),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_forget,

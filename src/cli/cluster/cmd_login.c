@@ -61,10 +61,8 @@ static int take_token(const struct login_values *v, char out[TOKEN_TEXT_BYTES]) 
     r = token_file_read(v->token_file, out);
     if (r == ERR_PROTO)
         return cli_usage("--token-file %s: its first line is no token", v->token_file);
-    if (r < 0) {
-        fprintf(stderr, "chronos: --token-file %s: %s\n", v->token_file, strerror(-r));
-        return EXIT_CODE_FAILED;
-    }
+    if (r < 0)
+        return cli_error("--token-file %s: %s", v->token_file, strerror(-r));
     return 0;
 }
 
@@ -75,29 +73,24 @@ static int keep(const struct cli_common *common, struct login *l) {
     int r;
 
     (void) snprintf(l->address, sizeof(l->address), "%s", common->address);
-    if (ca && ca[0] != '\0' && !realpath(ca, l->ca)) {
-        fprintf(stderr, "chronos: CHRONOS_TLS_CA=%s: %s\n", ca, strerror(errno));
-        return EXIT_CODE_FAILED;
-    }
+    if (ca && ca[0] != '\0' && !realpath(ca, l->ca))
+        return cli_error("CHRONOS_TLS_CA=%s: %s", ca, strerror(errno));
     r = login_write(l);
     if (r == 0)
         return 0;
-    fprintf(stderr, "chronos: the token cannot be kept: %s\n", strerror(-r));
-    return EXIT_CODE_FAILED;
+    return cli_error("the token cannot be kept: %s", strerror(-r));
 }
 
 static int greet(const struct cli_common *common) {
     const Chronos__V1__GetCallerRequest req = CHRONOS__V1__GET_CALLER_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__GetCallerResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetCallerResponse *res = NULL;
     struct client_error e;
     int r = cli_connect(common, &c);
 
     if (r != 0)
         return r;
-    if (client_call(c, "/chronos.v1.AccessService/GetCaller", &req.base,
-                    &chronos__v1__get_caller_response__descriptor, (ProtobufCMessage **) &res,
-                    &e) != 0)
+    if (cli_try(c, &req.base, &res, &e) != 0)
         return cli_fail("login", &e);
     if (common->output == CLI_JSON)
         cli_print_json(json_pack("{s:s, s:s?}", "address", common->address, "name",
@@ -106,7 +99,6 @@ static int greet(const struct cli_common *common) {
         printf("Logged in at %s as %s.\n", common->address, res->token->name);
     else
         printf("Logged in at %s, which asks nobody for a token.\n", common->address);
-    chronos__v1__get_caller_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -155,9 +147,7 @@ const struct arg_command cmd_login = {
     .examples =
         "  chronos login 10.0.0.1:7400\n"
         "  chronos login --token-file /var/lib/chronos/admin-token",
-    .options = login_options,
-    .options_count = ARRAY_LEN(login_options),
-    .values_bytes = sizeof(struct login_values),
+    ARG_OPTIONS(login_options, struct login_values),
     .rest_max = 1,
     .run = run_login,
 };
@@ -173,10 +163,8 @@ static int run_logout(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 0);
     if (r == 0 && unlink(path) < 0)
         r = -errno;
-    if (r < 0 && r != -ENOENT) {
-        fprintf(stderr, "chronos: %s: %s\n", path, strerror(-r));
-        return EXIT_CODE_FAILED;
-    }
+    if (r < 0 && r != -ENOENT)
+        return cli_error("%s: %s", path, strerror(-r));
     if (common->output == CLI_JSON)
         return cli_print_json(json_pack("{s:b}", "logged_out", r == 0));
     puts(r == 0 ? "Logged out. The token is still good: chronos token revoke."
@@ -190,8 +178,6 @@ const struct arg_command cmd_logout = {
     .name = "logout",
     .summary = "forget what login has kept",
     .examples = "  chronos logout",
-    .options = logout_options,
-    .options_count = ARRAY_LEN(logout_options),
-    .values_bytes = sizeof(struct cli_common),
+    ARG_OPTIONS(logout_options, struct cli_common),
     .run = run_logout,
 };

@@ -12,20 +12,12 @@
 
 #include "chronos/v1/notify_service.pb-c.h"
 
-#define SERVICE "/chronos.v1.NotifyService/"
 #define COLUMNS 16
 #define LINE_BYTES_MAX 4096
 #define TEST_MS 30000
 #define LOOK_MS 50
 #define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
-
-static int call(struct client *c, const char *what, const char *path, const ProtobufCMessage *req,
-                const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret) {
-    struct client_error e;
-
-    return client_call(c, path, req, reply, ret, &e) == 0 ? EXIT_CODE_OK : cli_fail(what, &e);
-}
 
 /* The first line of a file, or of standard input for "-". 0 or an exit code. */
 static int read_line(const char *option, const char *path, char out[LINE_BYTES_MAX]) {
@@ -84,7 +76,7 @@ static int take_secret(const char *file, char line[LINE_BYTES_MAX]) {
     return sender_sign_make(line) < 0 ? cli_fail_errno(-EIO) : 0;
 }
 
-static int print_created(const char *name, const char *secret, bool only_named) {
+static void print_created(const char *name, const char *secret, bool only_named) {
     if (only_named)
         printf(
             "%s is told of what rules, queues and schedules name it for. Try it: chronos notify "
@@ -101,36 +93,30 @@ static int print_created(const char *name, const char *secret, bool only_named) 
             "\nMessages are signed (standardwebhooks.com) with this secret, which is shown only "
             "now:\n%s\n",
             secret);
-    return 0;
 }
 
 static int run_create(void *values, char **rest, size_t rest_count) {
     const struct create_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
-    Chronos__V1__CreateNotifierResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__CreateNotifierResponse *res = NULL;
     char address[LINE_BYTES_MAX], secret[LINE_BYTES_MAX] = "";
     int r = take_address(v, &req, address);
 
     ASSERT(rest_count == 1);
     if (r == 0 && (req.format == FORMAT(WEBHOOK) || v->secret_file))
         r = take_secret(v->secret_file, secret);
-    if (r == 0)
-        r = cli_connect(&v->common, &c);
     req.name = rest[0];
     req.secret = secret;
     req.only_named = v->only_named;
     if (r == 0)
-        r = call(c, rest[0], SERVICE "CreateNotifier", &req.base,
-                 &chronos__v1__create_notifier_response__descriptor, (ProtobufCMessage **) &res);
+        r = cli_request(&v->common, rest[0], &req.base, &res);
     explicit_bzero(secret, sizeof(secret));
     if (r != 0)
         return r;
-    r = v->common.output == CLI_JSON ? cli_print_message(&res->base)
-                                     : print_created(rest[0], res->secret, v->only_named);
+    if (v->common.output == CLI_TABLE)
+        print_created(rest[0], res->secret, v->only_named);
     explicit_bzero(res->secret, strlen(res->secret));
-    chronos__v1__create_notifier_response__free_unpacked(res, NULL);
-    return r < 0 ? cli_fail_errno(r) : r;
+    return r;
 }
 
 #define AT(field) offsetof(struct create_values, field)
@@ -162,9 +148,7 @@ static const struct arg_command cmd_notify_create = {
         "  chronos notify create ops --webhook https://example.com/hooks/chronos\n"
         "  chronos notify create team --slack - < slack-address\n"
         "  chronos notify create night --email oncall@example.com",
-    .options = create_options,
-    .options_count = ARRAY_LEN(create_options),
-    .values_bytes = sizeof(struct create_values),
+    ARG_OPTIONS(create_options, struct create_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_create,
@@ -183,20 +167,16 @@ static const char *state_text(const Chronos__V1__Notifier *n) {
     return n->switched_off ? "off" : n->error[0] ? "failing" : "ok";
 }
 
-static int print_notifier(const ProtobufCMessage *m) {
+static void print_notifier(const void *m) {
     const Chronos__V1__Notifier *n = ((const Chronos__V1__GetNotifierResponse *) m)->notifier;
     char at[32];
-    int r;
 
     if (!n)
-        return 0;
-    r = text_field(COLUMNS, "notifier", n->name);
-    if (r == 0)
-        r = text_field(COLUMNS, "to", n->address);
-    if (r < 0)
-        return r;
+        return;
+    text_field(COLUMNS, "notifier", n->name);
+    text_field(COLUMNS, "to", n->address);
     printf("%-*s%s\n%-*s%s\n", COLUMNS, "format", format_text(n), COLUMNS, "state", state_text(n));
-    r = text_field(COLUMNS, "error", n->error);
+    text_field(COLUMNS, "error", n->error);
     printf("%-*s%" PRIu64 "\n%-*s%" PRIu64 "\n%-*s%" PRIu64 "\n", COLUMNS, "delivered",
            n->delivered, COLUMNS, "waiting", n->waiting, COLUMNS, "lost", n->lost);
     if (n->next_try_at_ms > 0)
@@ -206,7 +186,7 @@ static int print_notifier(const ProtobufCMessage *m) {
     if (n->only_named)
         printf("%-*s%s\n", COLUMNS, "told", "only where it is named");
     printf("%-*s%s\n", COLUMNS, "created", text_time(n->created_at_ms, at));
-    return r == 0 ? text_field(COLUMNS, "created by", n->created_by) : r;
+    text_field(COLUMNS, "created by", n->created_by);
 }
 
 static int run_get(void *values, char **rest, size_t rest_count) {
@@ -214,20 +194,15 @@ static int run_get(void *values, char **rest, size_t rest_count) {
 
     ASSERT(rest_count == 1);
     req.name = rest[0];
-    return cli_query(values, rest[0], SERVICE "GetNotifier", &req.base,
-                     &chronos__v1__get_notifier_response__descriptor, print_notifier);
+    return cli_query(values, rest[0], &req.base, print_notifier);
 }
-
-static const struct arg_option plain_options[] = {CLI_COMMON_OPTIONS};
 
 static const struct arg_command cmd_notify_get = {
     .name = "get",
     .summary = "show one, and what became of its messages",
     .positional = "NAME",
     .examples = "  chronos notify get ops",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_get,
@@ -242,8 +217,8 @@ static const struct table_column columns[] = {
     {"LOST", TABLE_RIGHT, false},      {"ERROR", TABLE_LEFT, true},
 };
 
-static int print_list(const ProtobufCMessage *m) {
-    const Chronos__V1__ListNotifiersResponse *res = (const void *) m;
+static void print_list(const void *m) {
+    const Chronos__V1__ListNotifiersResponse *res = m;
     struct table t;
 
     table_init(&t, columns, ARRAY_LEN(columns));
@@ -262,7 +237,6 @@ static int print_list(const ProtobufCMessage *m) {
     }
     table_print(&t, stdout);
     table_done(&t);
-    return 0;
 }
 
 static int run_list(void *values, char **rest, size_t rest_count) {
@@ -270,17 +244,14 @@ static int run_list(void *values, char **rest, size_t rest_count) {
 
     (void) rest;
     ASSERT(rest_count == 0);
-    return cli_query(values, "notify list", SERVICE "ListNotifiers", &req.base,
-                     &chronos__v1__list_notifiers_response__descriptor, print_list);
+    return cli_query(values, "notify list", &req.base, print_list);
 }
 
 static const struct arg_command cmd_notify_list = {
     .name = "list",
     .summary = "list who gets messages",
     .examples = "  chronos notify list",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .run = run_list,
 };
 
@@ -289,23 +260,17 @@ static const struct arg_command cmd_notify_list = {
 static int delete_one(struct client *c, char *name, uint32_t output) {
     const Chronos__V1__DeleteNotifierResponse done = CHRONOS__V1__DELETE_NOTIFIER_RESPONSE__INIT;
     Chronos__V1__DeleteNotifierRequest req = CHRONOS__V1__DELETE_NOTIFIER_REQUEST__INIT;
-    ProtobufCMessage *res = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
     struct client_error e;
-    int r = 0;
 
     req.name = name;
     /* A second try does not find it when the first had worked. */
-    if (client_call(c, SERVICE "DeleteNotifier", &req.base,
-                    &chronos__v1__delete_notifier_response__descriptor, &res, &e) != 0 &&
-        !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
+    if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail(name, &e);
     if (output == CLI_JSON)
-        r = cli_print_message(res ? res : &done.base);
-    else
-        printf("%s is deleted\n", name);
-    if (res)
-        protobuf_c_message_free_unpacked(res, NULL);
-    return r < 0 ? cli_fail_errno(r) : r;
+        return cli_print_message(res ? res : &done.base);
+    printf("%s is deleted\n", name);
+    return EXIT_CODE_OK;
 }
 
 static int run_delete(void *values, char **rest, size_t rest_count) {
@@ -329,9 +294,7 @@ static const struct arg_command cmd_notify_delete = {
         "What waits for it goes, too. When none is left of those that a rule names, all others\n"
         "are told instead.",
     .examples = "  chronos notify delete ops",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 100,
     .run = run_delete,
@@ -339,21 +302,12 @@ static const struct arg_command cmd_notify_delete = {
 
 /* ---- test ------------------------------------------------------------------------------------ */
 
-static void pause_a_little(void) {
-    const struct timespec t = {.tv_nsec = LOOK_MS * 1000000L};
-
-    (void) nanosleep(&t, NULL);
-}
-
 /* What became of message @number. An exit code; -1: nothing is known yet. */
-static int look(struct client *c, const char *name, uint64_t number, uint64_t lost) {
-    Chronos__V1__GetNotifierRequest req = CHRONOS__V1__GET_NOTIFIER_REQUEST__INIT;
-    Chronos__V1__GetNotifierResponse *res = NULL;
-    int r;
+static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, uint64_t number,
+                uint64_t lost) {
+    _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *res = NULL;
+    int r = cli_call(c, req->name, &req->base, &res);
 
-    req.name = (char *) (uintptr_t) name; /* packing reads only */
-    r = call(c, name, SERVICE "GetNotifier", &req.base,
-             &chronos__v1__get_notifier_response__descriptor, (ProtobufCMessage **) &res);
     if (r != 0)
         return r;
     r = -1;
@@ -361,54 +315,37 @@ static int look(struct client *c, const char *name, uint64_t number, uint64_t lo
         r = EXIT_CODE_OK;
     } else if (res->notifier && res->notifier->error[0] && res->notifier->tries > 0) {
         fprintf(stderr, "chronos notify test: %s; it is tried again: chronos notify get %s\n",
-                res->notifier->error, name);
+                res->notifier->error, req->name);
         r = EXIT_CODE_FAILED;
     } else if (res->notifier && res->notifier->settled >= number) {
         fprintf(stderr, "chronos notify test: %s\n", res->notifier->error);
         r = EXIT_CODE_FAILED;
     }
-    chronos__v1__get_notifier_response__free_unpacked(res, NULL);
     return r;
-}
-
-static int lost_so_far(struct client *c, const char *name, uint64_t *ret) {
-    Chronos__V1__GetNotifierRequest req = CHRONOS__V1__GET_NOTIFIER_REQUEST__INIT;
-    Chronos__V1__GetNotifierResponse *res = NULL;
-    int r;
-
-    req.name = (char *) (uintptr_t) name;
-    r = call(c, name, SERVICE "GetNotifier", &req.base,
-             &chronos__v1__get_notifier_response__descriptor, (ProtobufCMessage **) &res);
-    if (r != 0)
-        return r;
-    *ret = res->notifier ? res->notifier->lost : 0;
-    chronos__v1__get_notifier_response__free_unpacked(res, NULL);
-    return 0;
 }
 
 static int run_test(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__TestNotifierRequest req = CHRONOS__V1__TEST_NOTIFIER_REQUEST__INIT;
-    Chronos__V1__TestNotifierResponse *res = NULL;
-    uint64_t number, lost = 0;
+    _cleanup_(cli_reply_freep) Chronos__V1__TestNotifierResponse *res = NULL;
+    Chronos__V1__GetNotifierRequest get = CHRONOS__V1__GET_NOTIFIER_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *before = NULL;
+    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
     int r = cli_connect(common, &c);
 
     ASSERT(rest_count == 1);
-    req.name = rest[0];
+    req.name = get.name = rest[0];
     if (r == 0)
-        r = lost_so_far(c, rest[0], &lost);
+        r = cli_call(c, rest[0], &get.base, &before);
     if (r == 0)
-        r = call(c, rest[0], SERVICE "TestNotifier", &req.base,
-                 &chronos__v1__test_notifier_response__descriptor, (ProtobufCMessage **) &res);
+        r = cli_call(c, rest[0], &req.base, &res);
     if (r != 0)
         return r;
-    number = res->number;
-    chronos__v1__test_notifier_response__free_unpacked(res, NULL);
     r = -1;
     for (unsigned i = 0; r < 0 && i < TEST_MS / LOOK_MS; i++) {
-        pause_a_little();
-        r = look(c, rest[0], number, lost);
+        (void) nanosleep(&pause, NULL);
+        r = look(c, &get, res->number, before->notifier ? before->notifier->lost : 0);
     }
     if (common->output == CLI_JSON)
         cli_print_json(json_pack("{s:s, s:b}", "name", rest[0], "delivered", r == EXIT_CODE_OK));
@@ -428,9 +365,7 @@ static const struct arg_command cmd_notify_test = {
     .details =
         "It goes behind those that wait. A receiver that had switched itself off is on again.",
     .examples = "  chronos notify test ops",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_test,
@@ -445,32 +380,24 @@ struct secret_values {
 
 static int run_secret(void *values, char **rest, size_t rest_count) {
     const struct secret_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__ChangeNotifierSecretRequest req =
         CHRONOS__V1__CHANGE_NOTIFIER_SECRET_REQUEST__INIT;
-    Chronos__V1__ChangeNotifierSecretResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ChangeNotifierSecretResponse *res = NULL;
     char secret[LINE_BYTES_MAX];
     int r = take_secret(v->secret_file, secret);
 
     ASSERT(rest_count == 1);
-    if (r == 0)
-        r = cli_connect(&v->common, &c);
     req.name = rest[0];
     req.secret = secret;
     if (r == 0)
-        r = call(c, rest[0], SERVICE "ChangeNotifierSecret", &req.base,
-                 &chronos__v1__change_notifier_secret_response__descriptor,
-                 (ProtobufCMessage **) &res);
+        r = cli_request(&v->common, rest[0], &req.base, &res);
     explicit_bzero(secret, sizeof(secret));
     if (r != 0)
         return r;
-    if (v->common.output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    if (v->common.output == CLI_TABLE)
         printf("%s\n", res->secret);
     explicit_bzero(res->secret, strlen(res->secret));
-    chronos__v1__change_notifier_secret_response__free_unpacked(res, NULL);
-    return r < 0 ? cli_fail_errno(r) : r;
+    return r;
 }
 
 static const struct arg_option secret_options[] = {
@@ -486,9 +413,7 @@ static const struct arg_command cmd_notify_secret = {
     .details =
         "For a day they are signed with the old one, too, so that the receiver can change over.",
     .examples = "  chronos notify secret ops",
-    .options = secret_options,
-    .options_count = ARRAY_LEN(secret_options),
-    .values_bytes = sizeof(struct secret_values),
+    ARG_OPTIONS(secret_options, struct secret_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_secret,
@@ -501,7 +426,7 @@ struct rule_values {
     struct notify_options rule;
 };
 
-static int print_rule(const ProtobufCMessage *m) {
+static void print_rule(const void *m) {
     const Chronos__V1__NotifyRule *rule = ((const Chronos__V1__ListNotifiersResponse *) m)->rule;
 
     if (rule->n_to == 0)
@@ -509,24 +434,25 @@ static int print_rule(const ProtobufCMessage *m) {
     if (rule->n_when == 0)
         printf("%-*sbroken, fixed\n", COLUMNS, "of");
     notify_options_print(COLUMNS, rule);
-    return 0;
 }
 
-static int set_rule(struct client *c, const struct rule_values *v,
-                    const Chronos__V1__ListNotifiersResponse *now) {
+static int set_rule(const struct rule_values *v, const ProtobufCMessage *list) {
     Chronos__V1__SetNotifyRuleRequest req = CHRONOS__V1__SET_NOTIFY_RULE_REQUEST__INIT;
-    Chronos__V1__SetNotifyRuleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListNotifiersResponse *now = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
     struct arena a;
-    int r;
+    int r = cli_connect(&v->common, &c);
 
+    if (r == 0)
+        r = cli_call(c, "notify rule", list, &now);
+    if (r != 0)
+        return r;
     arena_init(&a, ARENA_BYTES_MAX);
     req.rule = now->rule;
     r = notify_options_take(&v->rule, "", &a, &req.rule);
     if (r == 0)
-        r = call(c, "notify rule", SERVICE "SetNotifyRule", &req.base,
-                 &chronos__v1__set_notify_rule_response__descriptor, (ProtobufCMessage **) &res);
-    if (res)
-        chronos__v1__set_notify_rule_response__free_unpacked(res, NULL);
+        r = cli_call(c, "notify rule", &req.base, &res);
     arena_done(&a);
     return r;
 }
@@ -534,26 +460,11 @@ static int set_rule(struct client *c, const struct rule_values *v,
 static int run_rule(void *values, char **rest, size_t rest_count) {
     const struct rule_values *v = values;
     const Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
-    _cleanup_(client_freep) struct client *c = NULL;
-    ProtobufCMessage *now = NULL;
-    int r;
+    int r = notify_options_given(&v->rule) ? set_rule(v, &req.base) : 0;
 
     (void) rest;
     ASSERT(rest_count == 0);
-    if (!notify_options_given(&v->rule))
-        return cli_query(&v->common, "notify rule", SERVICE "ListNotifiers", &req.base,
-                         &chronos__v1__list_notifiers_response__descriptor, print_rule);
-    r = cli_connect(&v->common, &c);
-    if (r == 0)
-        r = call(c, "notify rule", SERVICE "ListNotifiers", &req.base,
-                 &chronos__v1__list_notifiers_response__descriptor, &now);
-    if (r != 0)
-        return r;
-    r = set_rule(c, v, (const Chronos__V1__ListNotifiersResponse *) (const void *) now);
-    protobuf_c_message_free_unpacked(now, NULL);
-    return r == 0 ? cli_query(&v->common, "notify rule", SERVICE "ListNotifiers", &req.base,
-                              &chronos__v1__list_notifiers_response__descriptor, print_rule)
-                  : r;
+    return r == 0 ? cli_query(&v->common, "notify rule", &req.base, print_rule) : r;
 }
 
 static const struct arg_option rule_options[] = {
@@ -571,9 +482,7 @@ static const struct arg_command cmd_notify_rule = {
         "  chronos notify rule --to ops --when broken --when fixed --when missed\n"
         "  chronos queue set billing --notify-to billing-team\n"
         "  chronos schedule update nightly --notify-after 3 --notify-remind 1d",
-    .options = rule_options,
-    .options_count = ARRAY_LEN(rule_options),
-    .values_bytes = sizeof(struct rule_values),
+    ARG_OPTIONS(rule_options, struct rule_values),
     .run = run_rule,
 };
 

@@ -7,7 +7,6 @@
 
 #include "chronos/v1/access_service.pb-c.h"
 
-#define SERVICE "/chronos.v1.AccessService/"
 #define LIST_BYTES 256
 
 /* In the order of chronos.v1.Role and ExtraRight, from 1 on. */
@@ -19,20 +18,6 @@ static const char *name_in(const char *const *names, int i) {
         if (k == i)
             return *names;
     return "?";
-}
-
-static int call(const struct cli_common *common, const char *what, const char *method,
-                const ProtobufCMessage *req, const ProtobufCMessageDescriptor *reply,
-                ProtobufCMessage **ret) {
-    _cleanup_(client_freep) struct client *c = NULL;
-    struct client_error e;
-    char path[64];
-    int r = cli_connect(common, &c);
-
-    (void) snprintf(path, sizeof(path), SERVICE "%s", method);
-    if (r == 0 && client_call(c, path, req, reply, ret, &e) != 0)
-        r = cli_fail(what, &e);
-    return r;
 }
 
 /* ---- create ---------------------------------------------------------------------------------- */
@@ -77,7 +62,7 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateTokenRequest req = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
     Chronos__V1__ExtraRight extra[ARRAY_LEN(rights)];
-    Chronos__V1__CreateTokenResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
     int r;
 
     ASSERT(rest_count == 1);
@@ -99,16 +84,12 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     req.schedules = (char **) (uintptr_t) v->schedules.items;
     req.n_schedules = v->schedules.count;
     req.ttl_ms = (int64_t) v->ttl_ms;
-    r = call(&v->common, "token create", "CreateToken", &req.base,
-             &chronos__v1__create_token_response__descriptor, (ProtobufCMessage **) &res);
+    r = cli_request(&v->common, "token create", &req.base, &res);
     if (r != 0)
         return r;
-    if (v->common.output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    if (v->common.output == CLI_TABLE)
         printf("%s\n", res->token);
     explicit_bzero(res->token, strlen(res->token));
-    chronos__v1__create_token_response__free_unpacked(res, NULL);
     return r;
 }
 
@@ -144,9 +125,7 @@ static const struct arg_command cmd_token_create = {
         "  chronos token create ci --role submitter --queue builds --ttl 90d\n"
         "  chronos token create billing --role operator --queue billing --schedules 'billing-*'\n"
         "  chronos token create host7 --role worker > worker-token",
-    .options = create_options,
-    .options_count = ARRAY_LEN(create_options),
-    .values_bytes = sizeof(struct create_values),
+    ARG_OPTIONS(create_options, struct create_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_create,
@@ -199,8 +178,8 @@ static const char *good_text(const Chronos__V1__Token *t, char out[64]) {
     return out;
 }
 
-static int print_tokens(const ProtobufCMessage *m) {
-    const Chronos__V1__ListTokensResponse *res = (const void *) m;
+static void print_tokens(const void *m) {
+    const Chronos__V1__ListTokensResponse *res = m;
     char text[LIST_BYTES], when[64];
     struct table t;
 
@@ -222,7 +201,6 @@ static int print_tokens(const ProtobufCMessage *m) {
     table_done(&t);
     if (!res->closed)
         fputs("The cluster is open: nobody is asked for a token.\n", stderr);
-    return 0;
 }
 
 static int run_list(void *values, char **rest, size_t rest_count) {
@@ -230,19 +208,14 @@ static int run_list(void *values, char **rest, size_t rest_count) {
 
     (void) rest;
     ASSERT(rest_count == 0);
-    return cli_query(values, "token list", SERVICE "ListTokens", &req.base,
-                     &chronos__v1__list_tokens_response__descriptor, print_tokens);
+    return cli_query(values, "token list", &req.base, print_tokens);
 }
-
-static const struct arg_option plain_options[] = {CLI_COMMON_OPTIONS};
 
 static const struct arg_command cmd_token_list = {
     .name = "list",
     .summary = "list the tokens, without their secrets",
     .examples = "  chronos token list",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .run = run_list,
 };
 
@@ -251,20 +224,14 @@ static const struct arg_command cmd_token_list = {
 static int run_revoke(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__RevokeTokenRequest req = CHRONOS__V1__REVOKE_TOKEN_REQUEST__INIT;
-    Chronos__V1__RevokeTokenResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__RevokeTokenResponse *res = NULL;
     int r;
 
     ASSERT(rest_count == 1);
     req.token = rest[0];
-    r = call(common, "token revoke", "RevokeToken", &req.base,
-             &chronos__v1__revoke_token_response__descriptor, (ProtobufCMessage **) &res);
-    if (r != 0)
-        return r;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
+    r = cli_request(common, "token revoke", &req.base, &res);
+    if (r == 0 && common->output == CLI_TABLE)
         printf("%s %s\n", rest[0], res->changed ? "is revoked" : "was revoked already");
-    chronos__v1__revoke_token_response__free_unpacked(res, NULL);
     return r;
 }
 
@@ -273,9 +240,7 @@ static const struct arg_command cmd_token_revoke = {
     .summary = "take a token no more, on any node, within a second",
     .positional = "NAME|ID",
     .examples = "  chronos token revoke ci",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_revoke,

@@ -74,14 +74,12 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
     req.worker_id = (char *) (uintptr_t) worker;
     req.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
     do {
-        Chronos__V1__ListJobsResponse *res = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
         struct client_error e;
 
         if (token)
             req.page_token = token;
-        if (client_call(d->client, "/chronos.v1.JobService/ListJobs", &req.base,
-                        &chronos__v1__list_jobs_response__descriptor, (ProtobufCMessage **) &res,
-                        &e) != 0) {
+        if (cli_try(d->client, &req.base, &res, &e) != 0) {
             r = cli_fail("cluster drain", &e);
             break;
         }
@@ -89,7 +87,6 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
             note(d, res->jobs[i]);
         free(token);
         token = cli_page_token(res->next_page_token);
-        chronos__v1__list_jobs_response__free_unpacked(res, NULL);
     } while (token);
     free(token);
     return r;
@@ -97,7 +94,7 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
 
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) {
     Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    Chronos__V1__GetClusterStatusResponse *s = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
     struct client_error e;
     int r = 0;
 
@@ -105,15 +102,12 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
         j->running = false;
     if (req->node_id == 0)
         return look_at_worker(d, req->worker_id);
-    if (client_call(d->client, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
-                    &chronos__v1__get_cluster_status_response__descriptor, (ProtobufCMessage **) &s,
-                    &e) != 0)
+    if (cli_try(d->client, &ask.base, &s, &e) != 0)
         return cli_fail("cluster drain", &e);
     for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
         if (s->workers[i]->node_id == req->node_id && s->workers[i]->running > 0)
             r = look_at_worker(d, s->workers[i]->id);
     }
-    protobuf_c_message_free_unpacked(&s->base, NULL);
     return r;
 }
 
@@ -176,14 +170,13 @@ int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) {
     bool alone = true;
 
     for (struct drain_job *j = d->first; j; j = j->next) {
-        Chronos__V1__GetJobResponse *res = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *res = NULL;
         int r = cli_job_fetch(d->client, j->id, &res);
 
         if (r != 0)
             return r;
         judge(j, res->job);
         alone = alone && j->alone;
-        protobuf_c_message_free_unpacked(&res->base, NULL);
     }
     *ret_alone = alone;
     return 0;

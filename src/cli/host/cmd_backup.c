@@ -117,11 +117,8 @@ static int receive(const struct cli_common *common, struct creation *c, const ch
     }
     if (c->rc == 0)
         c->rc = backup_reader_finish(&c->reader, &c->why);
-    if (c->rc < 0) {
-        fprintf(stderr, "chronos: backup create: %s: %s\n", path,
-                c->why.s[0] ? c->why.s : err_name(c->rc));
-        return EXIT_CODE_FAILED;
-    }
+    if (c->rc < 0)
+        return cli_error("backup create: %s: %s", path, c->why.s[0] ? c->why.s : err_name(c->rc));
     return EXIT_CODE_OK;
 }
 
@@ -149,18 +146,14 @@ static int create_into(const struct create_values *v, const char *partial, const
     struct creation c = {.fd = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600)};
     int r, rc;
 
-    if (c.fd < 0) {
-        fprintf(stderr, "chronos: backup create: %s: %s\n", partial, strerror(errno));
-        return EXIT_CODE_FAILED;
-    }
+    if (c.fd < 0)
+        return cli_error("backup create: %s: %s", partial, strerror(errno));
     rc = fchmod(c.fd, 0600) < 0 ? -errno : backup_reader_begin(&c.reader);
     r = rc < 0 ? cli_fail_errno(rc) : receive(&v->common, &c, path);
     if (r == EXIT_CODE_OK) {
         rc = publish(c.fd, partial, path);
-        if (rc < 0) {
-            fprintf(stderr, "chronos: backup create: %s: %s\n", path, strerror(-rc));
-            r = EXIT_CODE_FAILED;
-        }
+        if (rc < 0)
+            r = cli_error("backup create: %s: %s", path, strerror(-rc));
     }
     (void) close(c.fd);
     if (r == EXIT_CODE_OK)
@@ -199,19 +192,13 @@ static const struct arg_command cmd_create = {
         "FILE appears only when it is whole and durable. It holds specifications and outputs of\n"
         "jobs: its mode is 0600. Outputs in the workers' own files are not part of it.",
     .examples = "  chronos backup create /backups/chronos-$(date +%F).backup",
-    .options = create_options,
-    .options_count = ARRAY_LEN(create_options),
-    .values_bytes = sizeof(struct create_values),
+    ARG_OPTIONS(create_options, struct create_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_create,
 };
 
 /* ---- verify, inspect ----------------------------------------------------------------------- */
-
-struct file_values {
-    uint32_t output;
-};
 
 int cmd_backup_check(const char *what, const char *path, struct backup_reader *r) {
     struct errtext why = {""};
@@ -225,39 +212,30 @@ int cmd_backup_check(const char *what, const char *path, struct backup_reader *r
     return rc == -ENOENT ? EXIT_CODE_NOT_FOUND : EXIT_CODE_FAILED;
 }
 
-static int run_verify(void *values, char **rest, size_t rest_count) {
-    const struct file_values *v = values;
+static int show_file(const struct cli_common *common, const char *path, bool details) {
     struct backup_reader r = {0};
-    int code;
+    int code = cmd_backup_check(details ? "backup inspect" : "backup verify", path, &r);
 
-    ASSERT(rest_count == 1);
-    code = cmd_backup_check("backup verify", rest[0], &r);
-    if (code == EXIT_CODE_OK && v->output == CLI_JSON)
-        print_backup(&r, /* json= */ true);
+    if (code == EXIT_CODE_OK && (details || common->output == CLI_JSON))
+        print_backup(&r, common->output == CLI_JSON);
     else if (code == EXIT_CODE_OK)
-        printf("%s is whole: %" PRIu64 " records, %" PRIu64 " bytes.\n", rest[0], r.counts.records,
+        printf("%s is whole: %" PRIu64 " records, %" PRIu64 " bytes.\n", path, r.counts.records,
                r.offset);
     backup_reader_end(&r);
     return code;
 }
 
-static int run_inspect(void *values, char **rest, size_t rest_count) {
-    const struct file_values *v = values;
-    struct backup_reader r = {0};
-    int code;
-
+static int run_verify(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
-    code = cmd_backup_check("backup inspect", rest[0], &r);
-    if (code == EXIT_CODE_OK)
-        print_backup(&r, v->output == CLI_JSON);
-    backup_reader_end(&r);
-    return code;
+    return show_file(values, rest[0], /* details= */ false);
 }
 
-static const struct arg_option file_options[] = {
-    {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", cli_output_names,
-     offsetof(struct file_values, output), 0, 0},
-};
+static int run_inspect(void *values, char **rest, size_t rest_count) {
+    ASSERT(rest_count == 1);
+    return show_file(values, rest[0], /* details= */ true);
+}
+
+static const struct arg_option file_options[] = {CLI_OUTPUT_OPTION};
 
 static const struct arg_command cmd_verify = {
     .name = "verify",
@@ -265,9 +243,7 @@ static const struct arg_command cmd_verify = {
     .positional = "FILE",
     .details = "Exit code 0 when the file is whole, 1 with the offset of what is not.",
     .examples = "  chronos backup verify /backups/chronos.backup",
-    .options = file_options,
-    .options_count = ARRAY_LEN(file_options),
-    .values_bytes = sizeof(struct file_values),
+    ARG_OPTIONS(file_options, struct cli_common),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_verify,
@@ -278,9 +254,7 @@ static const struct arg_command cmd_inspect_backup = {
     .summary = "show where a backup is from and what it holds",
     .positional = "FILE",
     .examples = "  chronos backup inspect /backups/chronos.backup -o json",
-    .options = file_options,
-    .options_count = ARRAY_LEN(file_options),
-    .values_bytes = sizeof(struct file_values),
+    ARG_OPTIONS(file_options, struct cli_common),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_inspect,

@@ -94,8 +94,6 @@ const struct arg_command cmd_dev = {
         "  chronos dev\n"
         "  chronos dev --nodes 5 --data ./dev-data\n"
         "  chronos dev -o json --base-port 9400",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct dev_values),
+    ARG_OPTIONS(options, struct dev_values),
     .run = run,
 };

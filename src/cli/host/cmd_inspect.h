@@ -13,11 +13,7 @@ struct inspect_values {
     uint64_t first;
 };
 
-/* clang-format off */
-#define INSPECT_OUTPUT_OPTION                                                                      \
-    {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", cli_output_names,             \
-     offsetof(struct inspect_values, output), 0, 0}
-/* clang-format on */
+#define INSPECT_OUTPUT_OPTION CLI_OUTPUT_OPTION_AT(offsetof(struct inspect_values, output))
 
 extern const struct arg_command cmd_inspect_wal;
 extern const struct arg_command cmd_inspect_state;

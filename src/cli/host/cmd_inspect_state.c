@@ -1,5 +1,6 @@
 /* `chronos inspect state`: what the state store of a stopped node holds. */
 #include "common/backup/backup_file.h"
+#include "cli/host/cmd_backup.h"
 #include "cli/host/cmd_inspect.h"
 #include "cli/must.h"
 
@@ -27,14 +28,15 @@ struct state_view {
     bool whole; /* the digest over the records is the one in the head */
 };
 
-static int count_records(struct kv *kv, struct backup_counts *c) {
+int cmd_backup_count(struct kv *kv, struct backup_counts *ret) {
     struct kv_iter *it = NULL;
     int rc = kv->ops->iter_open(kv, &it);
 
+    *ret = (struct backup_counts){0};
     if (rc < 0)
         return rc;
     for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it))
-        backup_count(c, it->ops->key(it), it->ops->value(it), +1);
+        backup_count(ret, it->ops->key(it), it->ops->value(it), +1);
     rc = it->ops->status(it);
     it->ops->close(it);
     return rc;
@@ -70,7 +72,7 @@ static int read_store(const char *path, struct state_view *s, struct errtext *wh
     if (rc == 0)
         rc = read_head(kv, s, why);
     if (rc == 0)
-        rc = count_records(kv, &s->counts);
+        rc = cmd_backup_count(kv, &s->counts);
     if (rc == 0)
         rc = local_record_read(kv, &s->local);
     if (kv)
@@ -201,9 +203,7 @@ const struct arg_command cmd_inspect_state = {
         "What is durable in it: the entries after it are in the log (\"chronos inspect wal\").\n"
         "Exit code 1 when the records are not what the state says.",
     .examples = "  chronos inspect state /var/lib/chronos -o json",
-    .options = state_options,
-    .options_count = ARRAY_LEN(state_options),
-    .values_bytes = sizeof(struct state_values),
+    ARG_OPTIONS(state_options, struct state_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_state,

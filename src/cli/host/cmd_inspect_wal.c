@@ -243,9 +243,7 @@ const struct arg_command cmd_inspect_wal = {
     .examples =
         "  chronos inspect wal /var/lib/chronos\n"
         "  chronos inspect wal /var/lib/chronos --first 1000 --limit 20 -o json",
-    .options = wal_options,
-    .options_count = ARRAY_LEN(wal_options),
-    .values_bytes = sizeof(struct inspect_values),
+    ARG_OPTIONS(wal_options, struct inspect_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_wal,

@@ -428,8 +428,6 @@ const struct arg_command cmd_recover = {
         "Only when a majority of the voters is lost for good. Says what may be lost and asks\n"
         "first. A node whose disk is lost while a majority lives is \"cluster replace\"d instead.",
     .examples = "  chronos recover --force-new-cluster --data-dir /var/lib/chronos",
-    .options = recover_options,
-    .options_count = ARRAY_LEN(recover_options),
-    .values_bytes = sizeof(struct recover_values),
+    ARG_OPTIONS(recover_options, struct recover_values),
     .run = run_recover,
 };

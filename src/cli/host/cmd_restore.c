@@ -29,8 +29,7 @@ struct restore_values {
 };
 
 static int fail(const char *what, int rc, const struct errtext *why) {
-    fprintf(stderr, "chronos: restore: %s: %s\n", what, why->s[0] ? why->s : err_name(rc));
-    return EXIT_CODE_FAILED;
+    return cli_error("restore: %s: %s", what, why->s[0] ? why->s : err_name(rc));
 }
 
 /* ---- refusals, before anything is written ------------------------------------------------------
@@ -65,10 +64,8 @@ static int check_empty(const char *dir) {
 
     if (!d && errno == ENOENT)
         return EXIT_CODE_OK;
-    if (!d) {
-        fprintf(stderr, "chronos: restore: %s: %s\n", dir, strerror(errno));
-        return EXIT_CODE_FAILED;
-    }
+    if (!d)
+        return cli_error("restore: %s: %s", dir, strerror(errno));
     while (code == EXIT_CODE_OK && (e = readdir(d))) {
         if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
             strcmp(e->d_name, "lost+found") == 0)
@@ -91,8 +88,7 @@ static int check_clock(const struct new_cluster *n, const struct backup_reader *
     known.stamp_ms = MAX(known.stamp_ms, backup->header->created_at_ms);
     if (fresh_clock_check(n, &known, "the backup", &why) == 0)
         return EXIT_CODE_OK;
-    fprintf(stderr, "chronos: restore: nothing was written: %s\n", why.s);
-    return EXIT_CODE_FAILED;
+    return cli_error("restore: nothing was written: %s", why.s);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -101,21 +97,6 @@ static int put_records(void *arg, const struct kv_op *ops, size_t count) {
     struct kv *kv = arg;
 
     return kv->ops->write(kv, ops, count);
-}
-
-/* What is in the store now, read back. */
-static int count_store(struct kv *kv, struct backup_counts *ret) {
-    struct kv_iter *it = NULL;
-    int rc = kv->ops->iter_open(kv, &it);
-
-    *ret = (struct backup_counts){0};
-    if (rc < 0)
-        return rc;
-    for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it))
-        backup_count(ret, it->ops->key(it), it->ops->value(it), +1);
-    rc = it->ops->status(it);
-    it->ops->close(it);
-    return rc;
 }
 
 static int fill_state(struct kv *kv, const char *path, struct new_cluster *n,
@@ -128,7 +109,7 @@ static int fill_state(struct kv *kv, const char *path, struct new_cluster *n,
     if (rc == 0)
         rc = new_cluster_state(kv, n, why);
     if (rc == 0)
-        rc = count_store(kv, ret);
+        rc = cmd_backup_count(kv, ret);
     if (rc == 0 && (ret->data.low != r.counts.data.low || ret->data.high != r.counts.data.high)) {
         errtext_set(why, "what was written reads back differently; look at the disk");
         rc = ERR_CORRUPT;
@@ -265,8 +246,7 @@ static const struct arg_option restore_options[] = {
     {"clock-is-right", 0, ARG_FLAG, NULL,
      "this machine's clock is right, although the backup has seen a later time", NULL, NULL,
      offsetof(struct restore_values, clock_is_right), 0, 0},
-    {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", cli_output_names,
-     offsetof(struct restore_values, output), 0, 0},
+    CLI_OUTPUT_OPTION_AT(offsetof(struct restore_values, output)),
 };
 
 const struct arg_command cmd_restore = {
@@ -283,9 +263,7 @@ const struct arg_command cmd_restore = {
     .examples =
         "  chronos restore chronos.backup --data-dir /var/lib/chronos --node-id 1 \\\n"
         "      --peer-address 10.0.0.1:7402",
-    .options = restore_options,
-    .options_count = ARRAY_LEN(restore_options),
-    .values_bytes = sizeof(struct restore_values),
+    ARG_OPTIONS(restore_options, struct restore_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_restore,

@@ -300,9 +300,7 @@ static const struct arg_command first = {
     .summary = "the first node of a new cluster",
     .examples =
         "  chronos setup first\n  chronos setup first --address 10.0.0.1 --users backup,deploy",
-    .options = first_options,
-    .options_count = ARRAY_LEN(first_options),
-    .values_bytes = sizeof(struct setup_values),
+    ARG_OPTIONS(first_options, struct setup_values),
     .run = run_first,
 };
 static const struct arg_command node = {
@@ -311,9 +309,7 @@ static const struct arg_command node = {
     .positional = "TOKEN",
     .details = "TOKEN is what \"chronos cluster join-token\" prints on any node.",
     .examples = "  chronos setup node TOKEN",
-    .options = other_options,
-    .options_count = ARRAY_LEN(other_options),
-    .values_bytes = sizeof(struct setup_values),
+    ARG_OPTIONS(other_options, struct setup_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_node,
@@ -324,9 +320,7 @@ static const struct arg_command worker = {
     .positional = "TOKEN",
     .details = "TOKEN is what \"chronos cluster join-token --for worker\" prints on any node.",
     .examples = "  chronos setup worker TOKEN --users '*'",
-    .options = other_options,
-    .options_count = ARRAY_LEN(other_options),
-    .values_bytes = sizeof(struct setup_values),
+    ARG_OPTIONS(other_options, struct setup_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_worker,

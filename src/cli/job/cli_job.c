@@ -143,14 +143,11 @@ int cli_job_fail(const char *id, const struct client_error *e) {
 
 int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
     Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
     struct client_error e;
 
     req.job_id = (char *) (uintptr_t) id;
-    if (client_call(c, "/chronos.v1.JobService/GetJob", &req.base,
-                    &chronos__v1__get_job_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &req.base, ret, &e) != 0)
         return cli_job_fail(id, &e);
-    *ret = (Chronos__V1__GetJobResponse *) reply;
     if ((*ret)->job)
         return EXIT_CODE_OK;
     chronos__v1__get_job_response__free_unpacked(*ret, NULL);

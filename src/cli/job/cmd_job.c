@@ -3,12 +3,10 @@
 
 #include "cli/commands.h"
 
-static const struct arg_option get_options[] = {CLI_COMMON_OPTIONS};
-
 static int run_get(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__GetJobResponse *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
     int r = cli_connect(common, &c);
 
     ASSERT(rest_count == 1);
@@ -16,9 +14,7 @@ static int run_get(void *values, char **rest, size_t rest_count) {
         r = cli_job_fetch(c, rest[0], &reply);
     if (r != 0)
         return r;
-    r = cli_job_print(reply->job, common->output);
-    chronos__v1__get_job_response__free_unpacked(reply, NULL);
-    return r;
+    return cli_job_print(reply->job, common->output);
 }
 
 const struct arg_command cmd_job_get = {
@@ -28,9 +24,7 @@ const struct arg_command cmd_job_get = {
     .examples =
         "  chronos job get j21a\n"
         "  chronos job get -o json j21a | jq .state",
-    .options = get_options,
-    .options_count = ARRAY_LEN(get_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_get,

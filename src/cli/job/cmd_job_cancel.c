@@ -28,20 +28,15 @@ static int print_cancelled(const Chronos__V1__Job *j, uint32_t output) {
 
 static int cancel_one(struct client *c, const char *id, uint32_t output) {
     Chronos__V1__CancelJobRequest req = CHRONOS__V1__CANCEL_JOB_REQUEST__INIT;
-    Chronos__V1__CancelJobResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__CancelJobResponse *res = NULL;
     struct client_error e;
     int r;
 
     req.job_id = (char *) (uintptr_t) id;
-    r = client_call(c, "/chronos.v1.JobService/CancelJob", &req.base,
-                    &chronos__v1__cancel_job_response__descriptor, &reply, &e);
+    r = cli_try(c, &req.base, &res, &e);
     if (r != 0)
         return cli_job_fail(id, &e);
-    res = (Chronos__V1__CancelJobResponse *) reply;
-    r = res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;
-    chronos__v1__cancel_job_response__free_unpacked(res, NULL);
-    return r;
+    return res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;
 }
 
 static int cancel_by_id(const struct cli_common *common, char **ids, size_t count) {
@@ -127,20 +122,16 @@ static int cancel_pages(struct client *c, Chronos__V1__CancelJobsRequest req, st
     _cleanup_(freep) char *token = NULL;
 
     do {
-        Chronos__V1__CancelJobsResponse *page;
-        ProtobufCMessage *reply = NULL;
-        int r = client_call(c, "/chronos.v1.JobService/CancelJobs", &req.base,
-                            &chronos__v1__cancel_jobs_response__descriptor, &reply, reterr);
+        _cleanup_(cli_reply_freep) Chronos__V1__CancelJobsResponse *page = NULL;
+        int r = cli_try(c, &req.base, &page, reterr);
 
         if (!t->dry_run && (r == 0 ? client_maybe_done(c) : reterr->is_unclear))
             t->is_lower_bound = true;
         if (r != 0)
             return r;
-        page = (Chronos__V1__CancelJobsResponse *) reply;
         add_page(t, page);
         free(token);
         req.page_token = token = cli_page_token(page->next_page_token);
-        chronos__v1__cancel_jobs_response__free_unpacked(page, NULL);
     } while (token);
     return 0;
 }
@@ -244,10 +235,8 @@ const struct arg_command cmd_job_cancel = {
         "  chronos job cancel j21a j21b\n"
         "  chronos job cancel --queue mail --state pending --dry-run\n"
         "  chronos job cancel --label batch=42",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
+    ARG_OPTIONS(options, struct cancel_values),
     .groups = groups,
-    .values_bytes = sizeof(struct cancel_values),
     .rest_max = CANCEL_IDS_MAX,
     .run = run,
 };

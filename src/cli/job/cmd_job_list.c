@@ -75,22 +75,18 @@ static void add_job(struct listing *l, const Chronos__V1__Job *j) {
 /* 0, or the exit code after printing why. */
 static int fetch_page(struct client *c, struct listing *l) {
     uint64_t left = l->v->all ? PAGE_SIZE_MAX : l->v->limit - l->count;
-    Chronos__V1__ListJobsResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
     struct client_error e;
 
     l->req.page_size = (uint32_t) MIN(left, (uint64_t) PAGE_SIZE_MAX);
     l->req.page_token = l->token ? l->token : (char *) (uintptr_t) "";
-    if (client_call(c, "/chronos.v1.JobService/ListJobs", &l->req.base,
-                    &chronos__v1__list_jobs_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &l->req.base, &res, &e) != 0)
         return cli_fail("list", &e);
-    res = (Chronos__V1__ListJobsResponse *) reply;
     l->index = res->index;
     for (size_t i = 0; i < res->n_jobs; i++)
         add_job(l, res->jobs[i]);
     free(l->token);
     l->token = cli_page_token(res->next_page_token);
-    chronos__v1__list_jobs_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -170,9 +166,7 @@ const struct arg_command cmd_job_list = {
         "  chronos job list -s running -s pending\n"
         "  chronos job list -s failed -q ceph -l db=main\n"
         "  chronos job list --contains backup --since 24h -o json",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
+    ARG_OPTIONS(options, struct list_values),
     .groups = groups,
-    .values_bytes = sizeof(struct list_values),
     .run = run,
 };

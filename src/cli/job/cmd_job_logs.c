@@ -138,7 +138,7 @@ struct logs_values {
 
 /* Whoever followed an attempt that was given back or lost has not seen the job's end. */
 static int tell_rest(struct client *c, const char *id) {
-    Chronos__V1__GetJobResponse *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
     int r = cli_job_fetch(c, id, &reply);
 
     if (r != 0)
@@ -147,14 +147,13 @@ static int tell_rest(struct client *c, const char *id) {
         fprintf(stderr,
                 "chronos: this attempt has ended, the job goes on: \"chronos job logs -f %s\"\n",
                 reply->job->id);
-    chronos__v1__get_job_response__free_unpacked(reply, NULL);
     return EXIT_CODE_OK;
 }
 
 /* What cannot be a job's id is a schedule's name: its newest run, one that goes on before others.
  */
 static int find_run(struct client *c, const char *name, char id[JOB_ID_BYTES_MAX]) {
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     const Chronos__V1__Schedule *s;
     struct client_error e;
     const char *run = "";
@@ -174,9 +173,7 @@ static int find_run(struct client *c, const char *name, char id[JOB_ID_BYTES_MAX
         fprintf(stderr, "chronos: %s: this schedule has not run yet\n", name);
     else
         fprintf(stderr, "chronos: run %s of %s\n", id, name);
-    r = run[0] == '\0' ? EXIT_CODE_NOT_FOUND : 0;
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
-    return r;
+    return run[0] == '\0' ? EXIT_CODE_NOT_FOUND : 0;
 }
 
 static int run(void *values, char **rest, size_t rest_count) {
@@ -216,9 +213,7 @@ const struct arg_command cmd_job_logs = {
         "  chronos job logs -f j21a\n"
         "  chronos job logs backup\n"
         "  chronos job logs --attempt 1 j21a > first-attempt.txt",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct logs_values),
+    ARG_OPTIONS(options, struct logs_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run,

@@ -50,15 +50,12 @@ static void tell_plan(const Chronos__V1__Job *j) {
 
 static int fetch_page(struct client *c, const struct retry_values *v,
                       Chronos__V1__ListJobsRequest *req, struct ids *ids, char **token) {
-    Chronos__V1__ListJobsResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
     struct client_error e;
 
     req->page_token = *token ? *token : (char *) (uintptr_t) "";
-    if (client_call(c, "/chronos.v1.JobService/ListJobs", &req->base,
-                    &chronos__v1__list_jobs_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &req->base, &res, &e) != 0)
         return cli_fail("retry", &e);
-    res = (Chronos__V1__ListJobsResponse *) reply;
     for (size_t i = 0; i < res->n_jobs; i++) {
         if (res->jobs[i]->retried_as[0])
             continue; /* it has its new job */
@@ -68,7 +65,6 @@ static int fetch_page(struct client *c, const struct retry_values *v,
     }
     free(*token);
     *token = cli_page_token(res->next_page_token);
-    chronos__v1__list_jobs_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -127,8 +123,7 @@ static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJob
 static int retry_some(struct client *c, const struct retry_values *v, char **ids, size_t count,
                       struct outcome *o, size_t *ret_done) {
     Chronos__V1__RetryJobsRequest req = CHRONOS__V1__RETRY_JOBS_REQUEST__INIT;
-    Chronos__V1__RetryJobsResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__RetryJobsResponse *res = NULL;
     char *again[CALL_IDS_MAX];
     struct client_error e;
     bool progress = false;
@@ -138,12 +133,9 @@ static int retry_some(struct client *c, const struct retry_values *v, char **ids
     req.n_job_ids = MIN(count, (size_t) CALL_IDS_MAX);
     req.ignore_overlap = v->ignore_overlap;
     req.skip_dependents = v->skip_dependents;
-    if (client_call(c, "/chronos.v1.JobService/RetryJobs", &req.base,
-                    &chronos__v1__retry_jobs_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &req.base, &res, &e) != 0)
         return cli_fail("retry", &e);
-    res = (Chronos__V1__RetryJobsResponse *) reply;
     if (res->n_results != req.n_job_ids) {
-        chronos__v1__retry_jobs_response__free_unpacked(res, NULL);
         e = (struct client_error){.code = RPC_INTERNAL,
                                   .message = "the response has the wrong number of results"};
         return cli_fail("retry", &e);
@@ -159,7 +151,6 @@ static int retry_some(struct client *c, const struct retry_values *v, char **ids
     }
     *ret_done = req.n_job_ids - left;
     memcpy(ids + *ret_done, again, left * sizeof(*ids));
-    chronos__v1__retry_jobs_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -244,10 +235,8 @@ const struct arg_command cmd_job_retry = {
     .examples =
         "  chronos job retry j21a j21b\n"
         "  chronos job retry --failed --since 03:00 --label db=main --dry-run",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
+    ARG_OPTIONS(options, struct retry_values),
     .groups = groups,
-    .values_bytes = sizeof(struct retry_values),
     .rest_max = IDS_MAX,
     .run = run,
 };

@@ -34,7 +34,7 @@ static int follow(struct client *c, const char *id) {
     uint32_t seen = 0;
 
     while (true) {
-        Chronos__V1__GetJobResponse *reply = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
         int r = cli_job_wait(c, id, seen, /* progress= */ true, &reply);
         bool ended;
         uint32_t attempt;
@@ -46,7 +46,6 @@ static int follow(struct client *c, const char *id) {
         r = exit_of(reply->job);
         if (ended && attempt <= seen)
             tell_end(reply->job);
-        chronos__v1__get_job_response__free_unpacked(reply, NULL);
         if (ended && attempt <= seen)
             return r;
         seen = attempt;
@@ -56,7 +55,7 @@ static int follow(struct client *c, const char *id) {
 }
 
 static int wait_end(struct client *c, const char *id, uint32_t output) {
-    Chronos__V1__GetJobResponse *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
     int r = cli_job_wait(c, id, UINT32_MAX, /* progress= */ true, &reply);
     int printed;
 
@@ -64,7 +63,6 @@ static int wait_end(struct client *c, const char *id, uint32_t output) {
         return r;
     printed = cli_job_print(reply->job, output);
     r = exit_of(reply->job);
-    chronos__v1__get_job_response__free_unpacked(reply, NULL);
     return printed != 0 ? printed : r;
 }
 
@@ -103,7 +101,7 @@ static int after_submit(struct client *c, const struct submit_values *v,
 
 static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobRequest *req) {
     _cleanup_(client_freep) struct client *c = NULL;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__SubmitJobResponse *reply = NULL;
     struct client_error e;
     int r = cli_connect(&v->fields.common, &c);
 
@@ -111,13 +109,10 @@ static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobReq
         return r;
     r = job_level_check(c, req->spec, &e);
     if (r == 0)
-        r = client_call(c, "/chronos.v1.JobService/SubmitJob", &req->base,
-                        &chronos__v1__submit_job_response__descriptor, &reply, &e);
+        r = cli_try(c, &req->base, &reply, &e);
     if (r != 0)
         return cli_fail_keyed("submit", &e, req->idempotency_key);
-    r = after_submit(c, v, (const Chronos__V1__SubmitJobResponse *) reply);
-    protobuf_c_message_free_unpacked(reply, NULL);
-    return r;
+    return after_submit(c, v, reply);
 }
 
 static int run(void *values, char **rest, size_t rest_count) {
@@ -172,10 +167,8 @@ const struct arg_command cmd_job_submit = {
         "  chronos job submit --unique reindex --head-start 10m -- reindex\n"
         "  chronos job submit --on each --require zone=a --user root -- apt-get -y upgrade\n"
         "  chronos job submit -n backup -q nightly -e LEVEL=9 -t 1h -- /opt/backup.sh",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
+    ARG_OPTIONS(options, struct submit_values),
     .groups = groups,
-    .values_bytes = sizeof(struct submit_values),
     .rest_max = SIZE_MAX,
     .rest_after_first = true,
     .rest_has_command = true,

@@ -48,7 +48,7 @@ static void note_end(struct watcher *w, const Chronos__V1__JobEvent *ev) {
 static int look_first(struct client *c, struct watcher *w, const struct watch_values *v) {
     w->watched = must_have(calloc(w->ids_count + 1, sizeof(*w->watched)));
     for (size_t i = 0; i < w->ids_count; i++) {
-        Chronos__V1__GetJobResponse *reply = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
         int r = cli_job_fetch(c, w->ids[i], &reply);
 
         if (r != 0)
@@ -58,7 +58,6 @@ static int look_first(struct client *c, struct watcher *w, const struct watch_va
         w->until = MAX(w->until, reply->index);
         if (i == 0 && v->after == 0 && !v->from_start)
             w->index = reply->index;
-        chronos__v1__get_job_response__free_unpacked(reply, NULL);
     }
     return 0;
 }
@@ -184,9 +183,7 @@ const struct arg_command cmd_job_watch = {
         "  chronos job watch\n"
         "  chronos job watch j21a\n"
         "  chronos job watch --after 1207 -o json",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct watch_values),
+    ARG_OPTIONS(options, struct watch_values),
     .rest_max = WATCH_IDS_MAX,
     .run = run,
 };

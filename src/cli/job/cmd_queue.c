@@ -11,7 +11,6 @@
 
 #include "chronos/v1/queue_service.pb-c.h"
 
-#define SERVICE "/chronos.v1.QueueService/"
 #define COLUMNS 16
 #define NAMES_MAX 1000
 #define PAGE_SIZE 1000
@@ -55,17 +54,15 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
     return out;
 }
 
-static int print_queue(const Chronos__V1__Queue *q) {
-    const Chronos__V1__QueueSettings *s = q->settings;
+static void print_queue(const Chronos__V1__Queue *q) {
+    const Chronos__V1__QueueSettings *s = q ? q->settings : NULL;
     char a[64], b[32];
-    int r = text_field(COLUMNS, "queue", q->name);
 
-    if (r == 0)
-        r = text_field(COLUMNS, "state", state_text(q, a));
-    if (r == 0)
-        r = text_field(COLUMNS, "reason", q->pause_reason);
-    if (r < 0)
-        return r;
+    if (!s)
+        return;
+    text_field(COLUMNS, "queue", q->name);
+    text_field(COLUMNS, "state", state_text(q, a));
+    text_field(COLUMNS, "reason", q->pause_reason);
     printf("%-*s%" PRIu64 " of %s\n", COLUMNS, "running", q->running,
            s->max_running ? limit_text(s->max_running, b) : "any number");
     printf("%-*s%" PRIu64 " of %s\n", COLUMNS, "waiting", q->pending,
@@ -79,33 +76,22 @@ static int print_queue(const Chronos__V1__Queue *q) {
     if (s->keep_bytes_max > 0)
         printf("%-*s%s\n", COLUMNS, "in at most", size_text(s->keep_bytes_max, a));
     notify_options_print(COLUMNS, s->notify);
-    return 0;
 }
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
-static int call(struct client *c, const char *what, const char *path, const ProtobufCMessage *req,
-                const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret) {
-    struct client_error e;
-
-    return client_call(c, path, req, reply, ret, &e) == 0 ? EXIT_CODE_OK : cli_fail(what, &e);
-}
-
 /* A change of one queue; its new state is the answer. */
-static int change(struct client *c, const char *name, const char *path, const ProtobufCMessage *req,
+static int change(struct client *c, const char *name, const ProtobufCMessage *req,
                   uint32_t output) {
-    Chronos__V1__SetQueueResponse *res = NULL;
-    int r = call(c, name, path, req, &chronos__v1__set_queue_response__descriptor,
-                 (ProtobufCMessage **) &res);
+    _cleanup_(cli_reply_freep) Chronos__V1__SetQueueResponse *res = NULL;
+    int r = cli_call(c, name, req, &res);
 
     if (r != EXIT_CODE_OK)
         return r;
     if (output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else if (res->queue && res->queue->settings)
-        r = print_queue(res->queue);
-    chronos__v1__set_queue_response__free_unpacked(res, NULL);
-    return r < 0 ? cli_fail_errno(r) : r;
+        return cli_print_message(&res->base);
+    print_queue(res->queue);
+    return EXIT_CODE_OK;
 }
 
 /* ---- set ------------------------------------------------------------------------------------- */
@@ -190,20 +176,17 @@ static int fill_settings(const struct set_values *v, Chronos__V1__QueueSettings 
 static int take_notify(struct client *c, const struct set_values *v, char *name,
                        struct arena *arena, Chronos__V1__QueueSettings *s) {
     Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
-    Chronos__V1__GetQueueResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetQueueResponse *res = NULL;
     int r;
 
     if (!notify_options_given(&v->notify))
         return 0;
     req.name = name;
-    r = call(c, name, SERVICE "GetQueue", &req.base, &chronos__v1__get_queue_response__descriptor,
-             (ProtobufCMessage **) &res);
+    r = cli_call(c, name, &req.base, &res);
     if (r != EXIT_CODE_OK)
         return r;
     s->notify = res->queue && res->queue->settings ? res->queue->settings->notify : NULL;
-    r = notify_options_take(&v->notify, "notify-", arena, &s->notify);
-    chronos__v1__get_queue_response__free_unpacked(res, NULL);
-    return r;
+    return notify_options_take(&v->notify, "notify-", arena, &s->notify);
 }
 
 static int run_set(void *values, char **rest, size_t rest_count) {
@@ -247,7 +230,7 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     arena_init(&arena, ARENA_BYTES_MAX);
     r = take_notify(c, v, rest[0], &arena, &settings);
     if (r == 0)
-        r = change(c, rest[0], SERVICE "SetQueue", &req.base, v->common.output);
+        r = change(c, rest[0], &req.base, v->common.output);
     arena_done(&arena);
     return r;
 }
@@ -291,9 +274,7 @@ static const struct arg_command cmd_queue_set = {
         "  chronos queue set mail --per-key 2 --fair --max-pending 100000\n"
         "  chronos queue set ceph --rate none\n"
         "  chronos queue set scratch --remove-after 1h --keep-jobs-max 10000",
-    .options = set_options,
-    .options_count = ARRAY_LEN(set_options),
-    .values_bytes = sizeof(struct set_values),
+    ARG_OPTIONS(set_options, struct set_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_set,
@@ -333,7 +314,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
         int r;
 
         req.name = rest[i];
-        r = change(c, rest[i], SERVICE "PauseQueue", &req.base, v->common.output);
+        r = change(c, rest[i], &req.base, v->common.output);
         worst = worst == EXIT_CODE_OK ? r : worst;
     }
     return worst;
@@ -349,7 +330,7 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
         int r;
 
         req.name = rest[i];
-        r = change(c, rest[i], SERVICE "ResumeQueue", &req.base, common->output);
+        r = change(c, rest[i], &req.base, common->output);
         worst = worst == EXIT_CODE_OK ? r : worst;
     }
     return worst;
@@ -369,28 +350,18 @@ static const struct arg_command cmd_queue_pause = {
     .positional = "NAME...",
     .details = "Submits are taken and wait. What runs goes on.",
     .examples = "  chronos queue pause ceph --until 2h --reason 'disks are rebalanced'",
-    .options = pause_options,
-    .options_count = ARRAY_LEN(pause_options),
-    .values_bytes = sizeof(struct pause_values),
+    ARG_OPTIONS(pause_options, struct pause_values),
     .rest_min = 1,
     .rest_max = NAMES_MAX,
     .run = run_pause,
 };
-
-struct plain_values {
-    struct cli_common common;
-};
-
-static const struct arg_option plain_options[] = {CLI_COMMON_OPTIONS};
 
 static const struct arg_command cmd_queue_resume = {
     .name = "resume",
     .summary = "lift the pause of a queue",
     .positional = "NAME...",
     .examples = "  chronos queue resume ceph",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct plain_values),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = NAMES_MAX,
     .run = run_resume,
@@ -398,26 +369,16 @@ static const struct arg_command cmd_queue_resume = {
 
 /* ---- get ------------------------------------------------------------------------------------- */
 
+static void print_got(const void *m) {
+    print_queue(((const Chronos__V1__GetQueueResponse *) m)->queue);
+}
+
 static int run_get(void *values, char **rest, size_t rest_count) {
-    const struct cli_common *common = values;
-    _cleanup_(client_freep) struct client *c = NULL;
     Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
-    Chronos__V1__GetQueueResponse *res = NULL;
-    int r = cli_connect(common, &c);
 
     ASSERT(rest_count == 1);
     req.name = rest[0];
-    if (r == 0)
-        r = call(c, rest[0], SERVICE "GetQueue", &req.base,
-                 &chronos__v1__get_queue_response__descriptor, (ProtobufCMessage **) &res);
-    if (r != EXIT_CODE_OK)
-        return r;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else if (res->queue && res->queue->settings)
-        r = print_queue(res->queue);
-    chronos__v1__get_queue_response__free_unpacked(res, NULL);
-    return r < 0 ? cli_fail_errno(r) : r;
+    return cli_query(values, rest[0], &req.base, print_got);
 }
 
 static const struct arg_command cmd_queue_get = {
@@ -425,9 +386,7 @@ static const struct arg_command cmd_queue_get = {
     .summary = "show one queue",
     .positional = "NAME",
     .examples = "  chronos queue get ceph",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct plain_values),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_get,
@@ -443,28 +402,19 @@ static const struct table_column columns[] = {
     {"TURNS", TABLE_LEFT, false},
 };
 
-static int add_row(struct table *t, const Chronos__V1__Queue *q) {
+static void add_row(struct table *t, const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q->settings;
     char text[64];
-    int r = table_add(t, NULL, "%s", q->name);
 
-    if (r == 0)
-        r = table_add(t, q->paused ? "33" : NULL, "%s", state_text(q, text));
-    if (r == 0)
-        r = table_add(t, NULL, "%" PRIu64, q->running);
-    if (r == 0)
-        r = table_add(t, NULL, "%s", limit_text(s->max_running, text));
-    if (r == 0)
-        r = table_add(t, NULL, "%" PRIu64, q->pending);
-    if (r == 0)
-        r = table_add(t, NULL, "%s", limit_text(s->max_pending, text));
-    if (r == 0)
-        r = table_add(t, NULL, "%s", limit_text(s->max_running_per_key, text));
-    if (r == 0)
-        r = table_add(t, NULL, "%s", rate_text(s->rate, text));
-    if (r == 0)
-        r = table_add(t, NULL, "%s", s->fair ? "yes" : "-");
-    return r;
+    table_add(t, NULL, "%s", q->name);
+    table_add(t, q->paused ? "33" : NULL, "%s", state_text(q, text));
+    table_add(t, NULL, "%" PRIu64, q->running);
+    table_add(t, NULL, "%s", limit_text(s->max_running, text));
+    table_add(t, NULL, "%" PRIu64, q->pending);
+    table_add(t, NULL, "%s", limit_text(s->max_pending, text));
+    table_add(t, NULL, "%s", limit_text(s->max_running_per_key, text));
+    table_add(t, NULL, "%s", rate_text(s->rate, text));
+    table_add(t, NULL, "%s", s->fair ? "yes" : "-");
 }
 
 /* One page into @t, or printed as JSON. *token: of the next one, owned; NULL when it was the last.
@@ -472,25 +422,23 @@ static int add_row(struct table *t, const Chronos__V1__Queue *q) {
 static int list_page(struct client *c, const struct cli_common *common, struct table *t,
                      char **token) {
     Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
-    Chronos__V1__ListQueuesResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListQueuesResponse *res = NULL;
     int r;
 
     req.page_size = PAGE_SIZE;
     req.page_token = *token ? *token : req.page_token;
-    r = call(c, "queue list", SERVICE "ListQueues", &req.base,
-             &chronos__v1__list_queues_response__descriptor, (ProtobufCMessage **) &res);
+    r = cli_call(c, "queue list", &req.base, &res);
     free(*token);
     *token = NULL;
     if (r != EXIT_CODE_OK)
         return r;
     if (common->output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    for (size_t i = 0; common->output != CLI_JSON && r == 0 && i < res->n_queues; i++)
-        r = res->queues[i]->settings ? add_row(t, res->queues[i]) : 0;
-    if (r == 0 && res->next_page_token[0] != '\0')
-        *token = strdup(res->next_page_token);
-    chronos__v1__list_queues_response__free_unpacked(res, NULL);
-    return r;
+        cli_print_message(&res->base);
+    for (size_t i = 0; common->output != CLI_JSON && i < res->n_queues; i++)
+        if (res->queues[i]->settings)
+            add_row(t, res->queues[i]);
+    *token = cli_page_token(res->next_page_token);
+    return 0;
 }
 
 static int run_list(void *values, char **rest, size_t rest_count) {
@@ -512,16 +460,14 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (r == 0 && common->output != CLI_JSON)
         table_print(&t, stdout);
     table_done(&t);
-    return r < 0 ? cli_fail_errno(r) : r;
+    return r;
 }
 
 static const struct arg_command cmd_queue_list = {
     .name = "list",
     .summary = "list the queues that have limits or jobs",
     .examples = "  chronos queue list",
-    .options = plain_options,
-    .options_count = ARRAY_LEN(plain_options),
-    .values_bytes = sizeof(struct plain_values),
+    CLI_ONLY_COMMON_OPTIONS,
     .run = run_list,
 };
 

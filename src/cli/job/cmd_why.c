@@ -13,18 +13,12 @@ struct why_values {
 static int ask(struct client *c, char *job, char *schedule, Chronos__V1__ExplainResponse **ret,
                struct client_error *reterr) {
     Chronos__V1__ExplainRequest req = CHRONOS__V1__EXPLAIN_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
-    int r;
 
     if (job)
         req.job_id = job;
     if (schedule)
         req.schedule = schedule;
-    r = schedule_try(c, "Explain", &req.base, &chronos__v1__explain_response__descriptor, &reply,
-                     reterr);
-    if (r == 0)
-        *ret = (Chronos__V1__ExplainResponse *) reply;
-    return r;
+    return cli_try(c, &req.base, ret, reterr);
 }
 
 static void print(const Chronos__V1__ExplainResponse *res, uint32_t output) {
@@ -88,9 +82,7 @@ const struct arg_command cmd_why = {
     .examples =
         "  chronos why j21a\n"
         "  chronos why report",
-    .options = options,
-    .options_count = ARRAY_LEN(options),
-    .values_bytes = sizeof(struct why_values),
+    ARG_OPTIONS(options, struct why_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run,

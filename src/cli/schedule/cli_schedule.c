@@ -12,25 +12,6 @@
 #define PAGE_SIZE 500
 #define DELETE_TRIES_MAX 16
 
-int schedule_try(struct client *c, const char *method, const ProtobufCMessage *request,
-                 const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret,
-                 struct client_error *reterr) {
-    char path[128];
-
-    (void) snprintf(path, sizeof(path), "/chronos.v1.ScheduleService/%s", method);
-    return client_call(c, path, request, reply, ret, reterr);
-}
-
-int schedule_call(struct client *c, const char *what, const char *method,
-                  const ProtobufCMessage *request, const ProtobufCMessageDescriptor *reply,
-                  ProtobufCMessage **ret) {
-    struct client_error e;
-
-    if (schedule_try(c, method, request, reply, ret, &e) != 0)
-        return cli_fail(what, &e);
-    return EXIT_CODE_OK;
-}
-
 int schedule_needs_level_2(struct client *c, const char *name, const char *feature) {
     struct client_error e;
     uint32_t level = 0;
@@ -59,23 +40,17 @@ static int check_response(Chronos__V1__ScheduleResponse **io, struct client_erro
 int schedule_try_get(struct client *c, const char *name, Chronos__V1__ScheduleResponse **ret,
                      struct client_error *reterr) {
     Chronos__V1__GetScheduleRequest req = CHRONOS__V1__GET_SCHEDULE_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
     int r;
 
     req.name = (char *) (uintptr_t) name;
-    r = schedule_try(c, "GetSchedule", &req.base, &chronos__v1__schedule_response__descriptor,
-                     &reply, reterr);
-    if (r != 0)
-        return r;
-    *ret = (Chronos__V1__ScheduleResponse *) reply;
-    return check_response(ret, reterr);
+    r = cli_try(c, &req.base, ret, reterr);
+    return r != 0 ? r : check_response(ret, reterr);
 }
 
 int schedule_try_create(struct client *c, Chronos__V1__ScheduleSpec *spec, bool paused,
                         const char *key, Chronos__V1__ScheduleResponse **ret,
                         struct client_error *reterr) {
     Chronos__V1__CreateScheduleRequest req = CHRONOS__V1__CREATE_SCHEDULE_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
     int r;
 
     req.spec = spec;
@@ -83,12 +58,8 @@ int schedule_try_create(struct client *c, Chronos__V1__ScheduleSpec *spec, bool 
     req.idempotency_key = (char *) (uintptr_t) key;
     r = job_level_check_schedule(c, spec, reterr);
     if (r == 0)
-        r = schedule_try(c, "CreateSchedule", &req.base,
-                         &chronos__v1__schedule_response__descriptor, &reply, reterr);
-    if (r != 0)
-        return r;
-    *ret = (Chronos__V1__ScheduleResponse *) reply;
-    return check_response(ret, reterr);
+        r = cli_try(c, &req.base, ret, reterr);
+    return r != 0 ? r : check_response(ret, reterr);
 }
 
 /* Whether the stored definition is what an update with a lost answer wanted. */
@@ -117,37 +88,29 @@ static bool is_updated(struct client *c, const Chronos__V1__ScheduleSpec *spec, 
 int schedule_try_update(struct client *c, Chronos__V1__ScheduleSpec *spec, uint64_t version,
                         Chronos__V1__ScheduleResponse **ret, struct client_error *reterr) {
     Chronos__V1__UpdateScheduleRequest req = CHRONOS__V1__UPDATE_SCHEDULE_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
     int r;
 
     req.spec = spec;
     req.version = version;
     r = job_level_check_schedule(c, spec, reterr);
     if (r == 0)
-        r = schedule_try(c, "UpdateSchedule", &req.base,
-                         &chronos__v1__schedule_response__descriptor, &reply, reterr);
+        r = cli_try(c, &req.base, ret, reterr);
     if (r == RPC_ABORTED && client_maybe_done(c) && version > 0 &&
         is_updated(c, spec, version, ret))
         return 0;
-    if (r != 0)
-        return r;
-    *ret = (Chronos__V1__ScheduleResponse *) reply;
-    return check_response(ret, reterr);
+    return r != 0 ? r : check_response(ret, reterr);
 }
 
 static int delete_version(struct client *c, const char *name, uint64_t version,
                           bool cancel_open_runs, struct client_error *reterr) {
     Chronos__V1__DeleteScheduleRequest req = CHRONOS__V1__DELETE_SCHEDULE_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
     int r;
 
     req.name = (char *) (uintptr_t) name;
     req.version = version;
     req.cancel_open_runs = cancel_open_runs;
-    r = schedule_try(c, "DeleteSchedule", &req.base,
-                     &chronos__v1__delete_schedule_response__descriptor, &reply, reterr);
-    if (r == 0)
-        protobuf_c_message_free_unpacked(reply, NULL);
+    r = cli_try(c, &req.base, &reply, reterr);
     /* The second try did not find it because the first had worked. */
     return r == RPC_NOT_FOUND && client_maybe_done(c) ? 0 : r;
 }
@@ -158,14 +121,13 @@ int schedule_try_delete(struct client *c, const char *name, uint64_t version, bo
     if (version > 0)
         return delete_version(c, name, version, cancel_open_runs, reterr);
     for (int tries = 1;; tries++) {
-        Chronos__V1__ScheduleResponse *res = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
         uint64_t present;
         int r = schedule_try_get(c, name, &res, reterr);
 
         if (r != 0)
             return r;
         present = res->schedule->version;
-        chronos__v1__schedule_response__free_unpacked(res, NULL);
         r = delete_version(c, name, present, cancel_open_runs, reterr);
         /* Somebody changed it in between; whatever it is now is to go. */
         if (r != RPC_ABORTED || reterr->is_unclear || tries == DELETE_TRIES_MAX)
@@ -177,17 +139,11 @@ int schedule_try_pause(struct client *c, const char *name, bool paused,
                        struct client_error *reterr) {
     Chronos__V1__PauseScheduleRequest pause = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
     Chronos__V1__ResumeScheduleRequest resume = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
-    int r;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
 
     ASSERT(name[0]); /* no name would mean all schedules */
     pause.name = resume.name = (char *) (uintptr_t) name;
-    r = schedule_try(c, paused ? "PauseSchedule" : "ResumeSchedule",
-                     paused ? &pause.base : &resume.base,
-                     &chronos__v1__pause_schedule_response__descriptor, &reply, reterr);
-    if (r == 0)
-        protobuf_c_message_free_unpacked(reply, NULL);
-    return r;
+    return cli_try(c, paused ? &pause.base : &resume.base, &reply, reterr);
 }
 
 /* Only the reason tells whose pause it is: see schedule_rpc_pause_of. */
@@ -214,22 +170,18 @@ static const struct schedule_field filter_labels = {
 static int each_page(struct client *c, Chronos__V1__ListSchedulesRequest *req,
                      int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg,
                      char **ret_token) {
-    Chronos__V1__ListSchedulesResponse *res;
-    ProtobufCMessage *reply = NULL;
-    int r = schedule_call(c, "list", "ListSchedules", &req->base,
-                          &chronos__v1__list_schedules_response__descriptor, &reply);
+    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
+    int r = cli_call(c, "list", &req->base, &res);
 
     *ret_token = NULL;
     if (r != 0)
         return r;
-    res = (Chronos__V1__ListSchedulesResponse *) reply;
     for (size_t i = 0; r == 0 && i < res->n_schedules; i++) {
         if (res->schedules[i]->spec)
             r = each(arg, res->schedules[i]);
     }
     if (r == 0)
         *ret_token = cli_page_token(res->next_page_token);
-    chronos__v1__list_schedules_response__free_unpacked(res, NULL);
     return r;
 }
 

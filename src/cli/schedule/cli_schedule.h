@@ -26,22 +26,12 @@ extern const struct arg_command cmd_schedule_import;
 /* Memory of one command: the largest file with what becomes of it. */
 #define SCHEDULE_ARENA_BYTES ((size_t) 1024 * 1024 * 1024)
 
-/* A call of ScheduleService. Returns 0 with *ret owned by the caller, or the gRPC code (positive)
- * with *reterr filled. */
-int schedule_try(struct client *c, const char *method, const ProtobufCMessage *request,
-                 const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret,
-                 struct client_error *reterr) _must_check_;
-/* The same; a failure is printed as being about @what, and the exit code returned. */
-int schedule_call(struct client *c, const char *what, const char *method,
-                  const ProtobufCMessage *request, const ProtobufCMessageDescriptor *reply,
-                  ProtobufCMessage **ret) _must_check_;
-
 /* Whether all nodes know @feature, which came with level 2; else the exit code, and it was said
  * why. An older node would leave it out and do the rest. */
 int schedule_needs_level_2(struct client *c, const char *name, const char *feature) _must_check_;
 
 /* Calls whose repetition needs thought: one that took effect although its answer was lost is no
- * failure. As schedule_try; *ret_reply may be NULL on success when the answer was lost. */
+ * failure. As cli_try; *ret_reply may be NULL on success when the answer was lost. */
 int schedule_try_get(struct client *c, const char *name, Chronos__V1__ScheduleResponse **ret,
                      struct client_error *reterr) _must_check_;
 int schedule_try_create(struct client *c, Chronos__V1__ScheduleSpec *spec, bool paused,
@@ -53,7 +43,7 @@ int schedule_try_update(struct client *c, Chronos__V1__ScheduleSpec *spec, uint6
 int schedule_try_delete(struct client *c, const char *name, uint64_t version, bool cancel_open_runs,
                         struct client_error *reterr) _must_check_;
 
-/* Pause it until it is resumed, or resume it. As schedule_try. */
+/* Pause it until it is resumed, or resume it. As cli_try. */
 int schedule_try_pause(struct client *c, const char *name, bool paused,
                        struct client_error *reterr) _must_check_;
 /* Whether it has a pause of its own. UNSAID: the pause of the whole cluster hides that. */

@@ -10,12 +10,10 @@
 /* ---- get --------------------------------------------------------------------------------------
  */
 
-static const struct arg_option get_options[] = {CLI_COMMON_OPTIONS};
-
 static int run_get(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     int r = cli_connect(common, &c);
 
@@ -24,9 +22,7 @@ static int run_get(void *values, char **rest, size_t rest_count) {
         return r;
     if (schedule_try_get(c, rest[0], &res, &e) != 0)
         return cli_fail(rest[0], &e);
-    r = schedule_print(res->schedule, common->output);
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
-    return r;
+    return schedule_print(res->schedule, common->output);
 }
 
 const struct arg_command cmd_schedule_get = {
@@ -36,9 +32,7 @@ const struct arg_command cmd_schedule_get = {
     .examples =
         "  chronos schedule get report\n"
         "  chronos schedule get report -o json | jq .next_run_ms",
-    .options = get_options,
-    .options_count = ARRAY_LEN(get_options),
-    .values_bytes = sizeof(struct cli_common),
+    CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
     .rest_max = 1,
     .run = run_get,
@@ -89,9 +83,7 @@ const struct arg_command cmd_schedule_delete = {
     .positional = "NAME...",
     .details = "Open runs go on unless asked otherwise.",
     .examples = "  chronos schedule delete report --cancel-open-runs",
-    .options = delete_options,
-    .options_count = ARRAY_LEN(delete_options),
-    .values_bytes = sizeof(struct delete_values),
+    ARG_OPTIONS(delete_options, struct delete_values),
     .rest_min = 1,
     .rest_max = NAMES_MAX,
     .run = run_delete,
@@ -111,7 +103,7 @@ struct pause_values {
 /* One request that goes out for each schedule. */
 struct pausing {
     const struct pause_values *v;
-    const char *method, *done;
+    const char *done;
     const ProtobufCMessage *request;
     char **name; /* in the request */
     struct client *client;
@@ -120,22 +112,18 @@ struct pausing {
 };
 
 /* @request has its name set already; @name "" = all. */
-static int send_pause(struct client *c, const char *name, const char *method, const char *done,
+static int send_pause(struct client *c, const char *name, const char *done,
                       const ProtobufCMessage *request, uint32_t output) {
     const char *what = name[0] ? name : "all schedules";
-    Chronos__V1__PauseScheduleResponse *res;
-    ProtobufCMessage *reply = NULL;
-    int r = schedule_call(c, what, method, request,
-                          &chronos__v1__pause_schedule_response__descriptor, &reply);
+    _cleanup_(cli_reply_freep) Chronos__V1__PauseScheduleResponse *res = NULL;
+    int r = cli_call(c, what, request, &res);
 
     if (r != 0)
         return r;
-    res = (Chronos__V1__PauseScheduleResponse *) reply;
     if (output == CLI_JSON)
         r = cli_print_message(&res->base);
     else
         printf("%s %s%s\n", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
-    chronos__v1__pause_schedule_response__free_unpacked(res, NULL);
     return r;
 }
 
@@ -143,7 +131,7 @@ static void pause_named(struct pausing *p, const char *name) {
     int r;
 
     *p->name = (char *) (uintptr_t) name;
-    r = send_pause(p->client, name, p->method, p->done, p->request, p->v->common.output);
+    r = send_pause(p->client, name, p->done, p->request, p->v->common.output);
     p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
     p->count++;
 }
@@ -179,11 +167,7 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
 static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseScheduleRequest req = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
-    struct pausing p = {.v = v,
-                        .method = "PauseSchedule",
-                        .done = "paused",
-                        .request = &req.base,
-                        .name = &req.name};
+    struct pausing p = {.v = v, .done = "paused", .request = &req.base, .name = &req.name};
     int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
 
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
@@ -192,11 +176,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
     Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
-    struct pausing p = {.v = values,
-                        .method = "ResumeSchedule",
-                        .done = "resumed",
-                        .request = &req.base,
-                        .name = &req.name};
+    struct pausing p = {.v = values, .done = "resumed", .request = &req.base, .name = &req.name};
 
     return pause_each(&p, rest, rest_count);
 }
@@ -231,9 +211,7 @@ const struct arg_command cmd_schedule_pause = {
     .examples =
         "  chronos schedule pause report --until 2h --reason 'database upgrade'\n"
         "  chronos schedule pause --all",
-    .options = pause_options,
-    .options_count = ARRAY_LEN(pause_options),
-    .values_bytes = sizeof(struct pause_values),
+    ARG_OPTIONS(pause_options, struct pause_values),
     .rest_max = NAMES_MAX,
     .run = run_pause,
 };
@@ -245,9 +223,7 @@ const struct arg_command cmd_schedule_resume = {
     .examples =
         "  chronos schedule resume report\n"
         "  chronos schedule resume --all",
-    .options = resume_options,
-    .options_count = ARRAY_LEN(resume_options),
-    .values_bytes = sizeof(struct pause_values),
+    ARG_OPTIONS(resume_options, struct pause_values),
     .rest_max = NAMES_MAX,
     .run = run_resume,
 };
@@ -275,11 +251,9 @@ static int report_trigger(const char *name, const Chronos__V1__TriggerScheduleRe
         printf("%s waits for job %s to end\n", name, o->job_id);
     else if (o->fired)
         printf("%s\n", o->job_id);
-    if (o && !o->fired && !o->waiting) {
-        fprintf(stderr, "chronos: %s: not run: %s%s%s\n", name, schedule_reason_text(o->reason),
-                o->job_id[0] ? ": job " : "", o->job_id);
-        return EXIT_CODE_FAILED;
-    }
+    if (o && !o->fired && !o->waiting)
+        return cli_error("%s: not run: %s%s%s", name, schedule_reason_text(o->reason),
+                         o->job_id[0] ? ": job " : "", o->job_id);
     return r;
 }
 
@@ -295,7 +269,7 @@ static const struct schedule_field trigger_env = {
 static int send_trigger(const struct cli_common *common,
                         const Chronos__V1__TriggerScheduleRequest *req) {
     _cleanup_(client_freep) struct client *c = NULL;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__TriggerScheduleResponse *reply = NULL;
     struct client_error e;
     int r = cli_connect(common, &c);
 
@@ -303,12 +277,9 @@ static int send_trigger(const struct cli_common *common,
         r = schedule_needs_level_2(c, req->name, "variables and arguments of one run");
     if (r != 0)
         return r;
-    if (schedule_try(c, "TriggerSchedule", &req->base,
-                     &chronos__v1__trigger_schedule_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &req->base, &reply, &e) != 0)
         return cli_fail_keyed(req->name, &e, req->idempotency_key);
-    r = report_trigger(req->name, (Chronos__V1__TriggerScheduleResponse *) reply, common->output);
-    protobuf_c_message_free_unpacked(reply, NULL);
-    return r;
+    return report_trigger(req->name, reply, common->output);
 }
 
 static int run_trigger(void *values, char **rest, size_t rest_count) {
@@ -353,9 +324,7 @@ const struct arg_command cmd_schedule_trigger = {
     .examples =
         "  chronos schedule trigger report\n"
         "  chronos schedule trigger report -e MONTH=2026-11 -- --verbose",
-    .options = trigger_options,
-    .options_count = ARRAY_LEN(trigger_options),
-    .values_bytes = sizeof(struct trigger_values),
+    ARG_OPTIONS(trigger_options, struct trigger_values),
     .rest_min = 1,
     .rest_max = 1,
     .rest_dashed_max = TRIGGER_ARGS_MAX,

@@ -88,9 +88,7 @@ const struct arg_command cmd_schedule_apply = {
     .examples =
         "  chronos schedule apply -f schedules.yaml --dry-run\n"
         "  chronos schedule apply -f team.yaml --prune -l team=billing",
-    .options = apply_options,
-    .options_count = ARRAY_LEN(apply_options),
-    .values_bytes = sizeof(struct apply_values),
+    ARG_OPTIONS(apply_options, struct apply_values),
     .run = run_apply,
 };
 
@@ -127,12 +125,6 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     return 0;
 }
 
-/* Print and release. */
-static void print_text(struct buf *b) {
-    must_do(fwrite(b->data, 1, b->len, stdout) == b->len && fflush(stdout) == 0 ? 0 : -EIO);
-    buf_done(b);
-}
-
 static void write_out(const struct export_values *v, struct export *x) {
     struct buf b;
     size_t left_out = 0;
@@ -155,7 +147,7 @@ static void write_out(const struct export_values *v, struct export *x) {
         left_out = crontab_write(&x->list, v->user_column, &x->arena, &b);
     else
         schedule_yaml_write(&x->list, &b);
-    print_text(&b);
+    cli_print_buf(&b);
     if (v->crontab && left_out < x->list.count)
         fprintf(stderr, "chronos: " CRONTAB_ZONE_NOTE "\n");
     if (left_out > 0)
@@ -165,15 +157,12 @@ static void write_out(const struct export_values *v, struct export *x) {
 
 /* One by name. */
 static int export_named(struct client *c, const char *name, struct export *x) {
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
-    int r;
 
     if (schedule_try_get(c, name, &res, &e) != 0)
         return cli_fail(name, &e);
-    r = export_one(x, res->schedule);
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
-    return r;
+    return export_one(x, res->schedule);
 }
 
 static int run_export(void *values, char **rest, size_t rest_count) {
@@ -224,9 +213,7 @@ const struct arg_command cmd_schedule_export = {
     .examples =
         "  chronos schedule export > schedules.yaml\n"
         "  chronos schedule export --crontab -l team=billing",
-    .options = export_options,
-    .options_count = ARRAY_LEN(export_options),
-    .values_bytes = sizeof(struct export_values),
+    ARG_OPTIONS(export_options, struct export_values),
     .rest_max = FILES_MAX,
     .run = run_export,
 };

@@ -130,31 +130,24 @@ static int read_all(struct import *m) {
 
 /* ---- whose it is ----------------------------------------------------------------------------- */
 
-static const char *label_of(const Chronos__V1__ScheduleSpec *s, const char *key) {
-    for (size_t i = 0; i < s->n_labels; i++)
-        if (strcmp(s->labels[i]->key, key) == 0)
-            return s->labels[i]->value;
-    return "";
-}
-
 enum owner { OWNER_NONE, OWNER_US, OWNER_NOBODY, OWNER_OTHERS }; /* NONE: no such schedule */
 
 /* An entry keeps its worker and those who are told of it, unless the import finds others. */
 static void inherit(struct import *m, Chronos__V1__ScheduleSpec *spec,
                     const Chronos__V1__ScheduleSpec *stored) {
-    const char *mailto = label_of(spec, CRONTAB_MAILTO_LABEL);
+    const char *mailto = schedule_spec_label(spec, CRONTAB_MAILTO_LABEL);
 
     if (!m->worker && stored->job && stored->job->host[0])
         m->worker = must_have(arena_strdup(&m->arena, stored->job->host));
-    if (stored->notify && (mailto[0] || !label_of(stored, CRONTAB_MAILTO_LABEL)[0]))
+    if (stored->notify && (mailto[0] || !schedule_spec_label(stored, CRONTAB_MAILTO_LABEL)[0]))
         spec->notify = schedule_spec_copy(stored, &m->arena)->notify;
 }
 
 /* Whose the schedule @name is. @spec inherits from one that it may replace. */
 static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleSpec *spec,
                       enum owner *ret) {
-    const char *file = label_of(spec, CRONTAB_FILE_LABEL);
-    Chronos__V1__ScheduleResponse *res = NULL;
+    const char *file = schedule_spec_label(spec, CRONTAB_FILE_LABEL);
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     const Chronos__V1__ScheduleSpec *s;
     struct client_error e;
     int r = schedule_try_get(m->client, name, &res, &e);
@@ -165,16 +158,15 @@ static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleS
     if (r != 0)
         return cli_fail(name, &e);
     s = res->schedule->spec;
-    if (!label_of(s, CRONTAB_HOST_LABEL)[0])
+    if (!schedule_spec_label(s, CRONTAB_HOST_LABEL)[0])
         *ret = OWNER_NOBODY;
     else
-        *ret = strcmp(label_of(s, CRONTAB_HOST_LABEL), m->host) == 0 &&
-                       strcmp(label_of(s, CRONTAB_FILE_LABEL), file) == 0
+        *ret = strcmp(schedule_spec_label(s, CRONTAB_HOST_LABEL), m->host) == 0 &&
+                       strcmp(schedule_spec_label(s, CRONTAB_FILE_LABEL), file) == 0
                    ? OWNER_US
                    : OWNER_OTHERS;
     if (*ret != OWNER_OTHERS)
         inherit(m, spec, s);
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -220,20 +212,15 @@ static bool is_of_host(const Chronos__V1__WorkerStatus *w, const char *host) {
 /* An entry works on the files of its host, so it runs on that host's worker. */
 static int find_worker(struct import *m) {
     const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
     struct client_error e;
-    int r = client_call(m->client, "/chronos.v1.ClusterService/GetClusterStatus", &req.base,
-                        &chronos__v1__get_cluster_status_response__descriptor, &reply, &e);
-    const Chronos__V1__GetClusterStatusResponse *s =
-        (const Chronos__V1__GetClusterStatusResponse *) reply;
+    int r = cli_try(m->client, &req.base, &s, &e);
 
     if (r != 0 && r != RPC_PERMISSION_DENIED)
         return cli_fail("import", &e);
     for (size_t i = 0; r == 0 && i < s->n_workers; i++)
         if (is_of_host(s->workers[i], m->host) && (!m->worker || s->workers[i]->is_alive))
             m->worker = must_have(arena_strdup(&m->arena, s->workers[i]->id));
-    if (r == 0)
-        protobuf_c_message_free_unpacked(reply, NULL);
     if (m->worker || !m->v->host)
         return 0;
     return cli_usage(
@@ -256,7 +243,7 @@ static void set_worker(struct import *m) {
 
 static bool has_mail(const struct schedule_list *l) {
     for (size_t i = 0; i < l->count; i++)
-        if (strchr(label_of(l->items[i], CRONTAB_MAILTO_LABEL), '@'))
+        if (strchr(schedule_spec_label(l->items[i], CRONTAB_MAILTO_LABEL), '@'))
             return true;
     return false;
 }
@@ -276,7 +263,7 @@ static int check_entries(struct import *m) {
 
 static int reject_if_emptied(void *arg, const Chronos__V1__Schedule *stored) {
     const struct import *m = arg;
-    const char *file = label_of(stored->spec, CRONTAB_FILE_LABEL);
+    const char *file = schedule_spec_label(stored->spec, CRONTAB_FILE_LABEL);
     _cleanup_(freep) char *shown = NULL;
 
     if (!crontab_files_have(&m->empty, file))
@@ -335,7 +322,7 @@ static struct slice likeness_of(struct import *m, const Chronos__V1__ScheduleSpe
 /* Another file's schedule stays. A file that was copied or renamed would run twice unnoticed. */
 static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored) {
     struct import *m = arg;
-    const char *file = label_of(stored, CRONTAB_FILE_LABEL), *place;
+    const char *file = schedule_spec_label(stored, CRONTAB_FILE_LABEL), *place;
 
     if (crontab_files_have(&m->files, file))
         return true;
@@ -369,8 +356,7 @@ static void print_specs(struct import *m) {
     }
     buf_init(&b, OUT_BYTES_MAX);
     schedule_yaml_write(l, &b);
-    must_do(fwrite(b.data, 1, b.len, stdout) == b.len && fflush(stdout) == 0 ? 0 : -EIO);
-    buf_done(&b);
+    cli_print_buf(&b);
 }
 
 static int carry_out(struct import *m) {
@@ -461,9 +447,7 @@ const struct arg_command cmd_schedule_import = {
         "  chronos schedule import /etc/crontab /etc/cron.d --dry-run\n"
         "  chronos schedule import /etc/crontab /etc/cron.d --paused\n"
         "  crontab -l | chronos schedule import -",
-    .options = import_options,
-    .options_count = ARRAY_LEN(import_options),
-    .values_bytes = sizeof(struct import_values),
+    ARG_OPTIONS(import_options, struct import_values),
     .rest_min = 1,
     .rest_max = PATHS_MAX,
     .run = run_import,

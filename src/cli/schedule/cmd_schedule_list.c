@@ -191,8 +191,6 @@ const struct arg_command cmd_schedule_list = {
     .examples =
         "  chronos schedule list --state broken\n"
         "  chronos schedule list -l team=billing --next-before 1h -o json",
-    .options = list_options,
-    .options_count = ARRAY_LEN(list_options),
-    .values_bytes = sizeof(struct list_values),
+    ARG_OPTIONS(list_options, struct list_values),
     .run = run_list,
 };

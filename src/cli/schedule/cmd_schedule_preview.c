@@ -271,9 +271,8 @@ static int preview_expression(const struct preview_values *v, const char *name, 
 
 static int preview_stored(const struct preview_values *v, char *name, int64_t from_ms) {
     Chronos__V1__PreviewScheduleRequest req = CHRONOS__V1__PREVIEW_SCHEDULE_REQUEST__INIT;
-    Chronos__V1__PreviewScheduleResponse *res;
+    _cleanup_(cli_reply_freep) Chronos__V1__PreviewScheduleResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
-    ProtobufCMessage *reply = NULL;
     struct rows rows = {0};
     int r = cli_connect(&v->common, &c);
 
@@ -282,11 +281,9 @@ static int preview_stored(const struct preview_values *v, char *name, int64_t fr
     req.name = name;
     req.from_ms = v->from ? MAX(from_ms, (int64_t) 1) : 0;
     req.count = (uint32_t) v->count;
-    r = schedule_call(c, name, "PreviewSchedule", &req.base,
-                      &chronos__v1__preview_schedule_response__descriptor, &reply);
+    r = cli_call(c, name, &req.base, &res);
     if (r != 0)
         return r;
-    res = (Chronos__V1__PreviewScheduleResponse *) reply;
     rows_init(&rows, v->count);
     for (size_t i = 0; i < res->n_instants; i++) {
         const Chronos__V1__PreviewInstant *p = res->instants[i];
@@ -299,7 +296,6 @@ static int preview_stored(const struct preview_values *v, char *name, int64_t fr
     else
         print_rows(&rows, v->common.output);
     free(rows.items);
-    chronos__v1__preview_schedule_response__free_unpacked(res, NULL);
     return r;
 }
 
@@ -366,9 +362,7 @@ const struct arg_command cmd_schedule_preview = {
         "  chronos schedule preview backup --cron 'H H * * *'\n"
         "  chronos schedule preview --cron '30 2 * * *' --tz America/New_York -n 3 -o json\n"
         "  chronos schedule preview --cron @hourly --tz Europe/Dublin --from 2026-03-29T00:00:00Z",
-    .options = preview_options,
-    .options_count = ARRAY_LEN(preview_options),
-    .values_bytes = sizeof(struct preview_values),
+    ARG_OPTIONS(preview_options, struct preview_values),
     .rest_max = 1,
     .run = run_preview,
 };
@@ -434,9 +428,7 @@ const struct arg_command cmd_schedule_describe = {
     .positional = "EXPR...",
     .details = "Each expression is one argument: quote it.",
     .examples = "  chronos schedule describe '*/15 9-17 * * mon-fri'",
-    .options = describe_options,
-    .options_count = ARRAY_LEN(describe_options),
-    .values_bytes = sizeof(struct describe_values),
+    ARG_OPTIONS(describe_options, struct describe_values),
     .rest_min = 1,
     .rest_max = DESCRIBE_MAX,
     .run = run_describe,

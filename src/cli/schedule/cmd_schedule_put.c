@@ -75,7 +75,7 @@ static void tell_limit(const struct put *p, const Chronos__V1__JobSpec *job) {
 
 static int send_create(const struct put *p) {
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     char random_key[CLI_KEY_BYTES];
     const char *key = cli_key(p->v->key, random_key);
     struct client_error e;
@@ -86,7 +86,6 @@ static int send_create(const struct put *p) {
         return cli_fail_keyed(p->spec->name, &e, key);
     r = report(res->schedule, "created", p->v->fields.common.output);
     tell_limit(p, res->schedule->spec->job);
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
     return r;
 }
 
@@ -115,14 +114,13 @@ static int run_create(void *values, char **rest, size_t rest_count) {
 
 /* The stored definition, without what the node completed it with. */
 static int fetch(struct put *p, struct client *c, const char *name, uint64_t *ret_version) {
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
 
     if (schedule_try_get(c, name, &res, &e) != 0)
         return cli_fail(name, &e);
     p->spec = must_have(schedule_spec_copy(res->schedule->spec, &p->arena));
     *ret_version = res->schedule->version;
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
     schedule_spec_strip(p->spec);
     if (!p->spec->job)
         p->spec->job = new_job(&p->arena);
@@ -139,7 +137,7 @@ static int change(struct put *p, char **argv, size_t argc) {
 
 static int update(struct put *p, char **rest, size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     const Chronos__V1__ScheduleSpec *before;
     struct errtext why;
@@ -163,7 +161,6 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     r = report(res->schedule, "updated", p->v->fields.common.output);
     if (p->v->fields.common.output == CLI_TABLE)
         schedule_print_changes(schedule_spec_changes(before, res->schedule->spec, &p->arena));
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
     return r;
 }
 
@@ -212,10 +209,8 @@ const struct arg_command cmd_schedule_create = {
         "  chronos schedule create sync --cron '@every 90s' --overlap skip -s 'rsync -a /a /b'\n"
         "  chronos schedule create verify --after backup -- ./verify\n"
         "  chronos schedule create night --cron '30 2 * * *' --exclude '* * 24-26 12 *' -- night",
-    .options = create_options,
-    .options_count = ARRAY_LEN(create_options),
+    ARG_OPTIONS(create_options, struct put_values),
     .groups = groups,
-    .values_bytes = sizeof(struct put_values),
     .rest_min = 1,
     .rest_max = SIZE_MAX,
     .rest_has_command = true,
@@ -233,10 +228,8 @@ const struct arg_command cmd_schedule_update = {
         "  chronos schedule update report --cron '0 10 * * mon-fri'\n"
         "  chronos schedule update report --unset spread --unset labels\n"
         "  chronos schedule update report -- /opt/report --all",
-    .options = update_options,
-    .options_count = ARRAY_LEN(update_options),
+    ARG_OPTIONS(update_options, struct put_values),
     .groups = groups,
-    .values_bytes = sizeof(struct put_values),
     .rest_min = 1,
     .rest_max = SIZE_MAX,
     .rest_has_command = true,

@@ -34,22 +34,18 @@ static void add_tick(struct ticks *t, const Chronos__V1__TickOutcome *o) {
 }
 
 static int fetch_ticks(struct client *c, struct ticks *t, Chronos__V1__ListTicksRequest *req) {
-    Chronos__V1__ListTicksResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListTicksResponse *res = NULL;
     int r;
 
     req->page_size = (uint32_t) MIN(t->v->limit - t->count, (uint64_t) PAGE_SIZE_MAX);
     req->page_token = t->token ? t->token : (char *) (uintptr_t) "";
-    r = schedule_call(c, req->name, "ListTicks", &req->base,
-                      &chronos__v1__list_ticks_response__descriptor, &reply);
+    r = cli_call(c, req->name, &req->base, &res);
     if (r != 0)
         return r;
-    res = (Chronos__V1__ListTicksResponse *) reply;
     for (size_t i = 0; i < res->n_ticks; i++)
         add_tick(t, res->ticks[i]);
     free(t->token);
     t->token = cli_page_token(res->next_page_token);
-    chronos__v1__list_ticks_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -111,9 +107,7 @@ const struct arg_command cmd_schedule_history = {
     .positional = "NAME",
     .details = "A line may stand for several ticks that were not run for one reason.",
     .examples = "  chronos schedule history report -n 10",
-    .options = ticks_options,
-    .options_count = ARRAY_LEN(ticks_options),
-    .values_bytes = sizeof(struct ticks_values),
+    ARG_OPTIONS(ticks_options, struct ticks_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_history,
@@ -124,9 +118,7 @@ const struct arg_command cmd_schedule_missed = {
     .summary = "show ticks that were not run, and why",
     .positional = "NAME",
     .examples = "  chronos schedule missed report",
-    .options = ticks_options,
-    .options_count = ARRAY_LEN(ticks_options),
-    .values_bytes = sizeof(struct ticks_values),
+    ARG_OPTIONS(ticks_options, struct ticks_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_missed,
@@ -181,16 +173,14 @@ static void report_backfill(const struct backfill_values *v,
  * one, and so is sent only once. */
 static int keys_are_known(struct client *c, const char *what, bool *ret) {
     Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
-    struct client_error e;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
+    int r;
 
     ask.local_only = true;
-    if (client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
-                    &chronos__v1__get_cluster_status_response__descriptor, &reply, &e) != 0)
-        return cli_fail(what, &e);
-    *ret = ((Chronos__V1__GetClusterStatusResponse *) reply)->feature_level >= BACKFILL_KEY_LEVEL;
-    protobuf_c_message_free_unpacked(reply, NULL);
-    return 0;
+    r = cli_call(c, what, &ask.base, &res);
+    if (r == 0)
+        *ret = res->feature_level >= BACKFILL_KEY_LEVEL;
+    return r;
 }
 
 /* For another try the range must be the same, so it is told in full. */
@@ -211,7 +201,7 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
     Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
     char key[CLI_KEY_BYTES];
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__BackfillScheduleResponse *reply = NULL;
     struct client_error e;
     bool with_key = false;
     int r = parse_bound("from", v->from, &req.from_ms);
@@ -237,11 +227,9 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
         return cli_usage("--idempotency-key: some nodes of this cluster are too old for it");
     if (with_key)
         req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
-    if (schedule_try(c, "BackfillSchedule", &req.base,
-                     &chronos__v1__backfill_schedule_response__descriptor, &reply, &e) != 0)
+    if (cli_try(c, &req.base, &reply, &e) != 0)
         return fail_backfill(&req, &e);
-    report_backfill(v, (Chronos__V1__BackfillScheduleResponse *) reply);
-    protobuf_c_message_free_unpacked(reply, NULL);
+    report_backfill(v, reply);
     return EXIT_CODE_OK;
 }
 
@@ -270,9 +258,7 @@ const struct arg_command cmd_schedule_backfill = {
     .examples =
         "  chronos schedule backfill report --from 2026-07-01 --until 2026-07-04 --dry-run\n"
         "  chronos schedule backfill report --from 6h --until 1h --only-missed",
-    .options = backfill_options,
-    .options_count = ARRAY_LEN(backfill_options),
-    .values_bytes = sizeof(struct backfill_values),
+    ARG_OPTIONS(backfill_options, struct backfill_values),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_backfill,

@@ -12,7 +12,6 @@
 
 #include "chronos/v1/notify_service.pb-c.h"
 
-#define SERVICE "/chronos.v1.NotifyService/"
 #define EMAIL CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_EMAIL
 #define NAMES_TRIED 10
 #define BETWEEN ", \t"
@@ -58,21 +57,17 @@ static char *free_name(const struct receivers *r, const char *address) {
 /* The new notifier's name, or "". */
 static const char *create(const struct receivers *r, const char *address) {
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
-    ProtobufCMessage *res = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
     struct client_error e;
 
     req.name = free_name(r, address);
     req.format = EMAIL;
     req.address = (char *) (uintptr_t) address; /* packing reads only */
     req.only_named = true;
-    if (!r->dry_run &&
-        client_call(r->client, SERVICE "CreateNotifier", &req.base,
-                    &chronos__v1__create_notifier_response__descriptor, &res, &e) != 0) {
+    if (!r->dry_run && cli_try(r->client, &req.base, &res, &e) != 0) {
         fprintf(stderr, "chronos: MAILTO %.256s: gets no messages: %s\n", address, e.message);
         return "";
     }
-    if (res)
-        protobuf_c_message_free_unpacked(res, NULL);
     fprintf(r->out, "+ notifier %s  mails %s when an entry breaks\n", req.name, address);
     return r->dry_run ? "" : req.name; /* only one that is there can be named */
 }
@@ -122,23 +117,15 @@ static void take(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const cha
         spec->notify = stored; /* the earlier receivers are better than none */
 }
 
-static const char *mailto_of(const Chronos__V1__ScheduleSpec *s) {
-    for (size_t i = 0; i < s->n_labels; i++)
-        if (strcmp(s->labels[i]->key, CRONTAB_MAILTO_LABEL) == 0)
-            return s->labels[i]->value;
-    return NULL;
-}
-
 /* False after saying why: nobody can be told. */
-static bool ask(struct client *c, ProtobufCMessage **ret) {
+static bool ask(struct client *c, Chronos__V1__ListNotifiersResponse **ret) {
     Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
     struct client_error e = {.message = "not all nodes of the cluster know messages yet"};
     uint32_t level = 0;
     int r = client_feature_level(c, &level, &e);
 
     if (r == 0 && level >= FSM_NOTICES_LEVEL)
-        r = client_call(c, SERVICE "ListNotifiers", &req.base,
-                        &chronos__v1__list_notifiers_response__descriptor, ret, &e);
+        r = cli_try(c, &req.base, ret, &e);
     if (!*ret)
         fprintf(stderr, "chronos: MAILTO: cannot be set up, so who is told stays as it is: %s\n",
                 e.message);
@@ -148,20 +135,18 @@ static bool ask(struct client *c, ProtobufCMessage **ret) {
 void crontab_mail_take(struct client *c, const struct schedule_list *l, bool dry_run,
                        struct arena *arena, FILE *out) {
     struct receivers r = {.client = c, .arena = arena, .out = out, .dry_run = dry_run};
-    ProtobufCMessage *there = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListNotifiersResponse *there = NULL;
 
     bytesmap_init(&r.names);
     for (size_t i = 0; i < l->count; i++) {
-        const char *mailto = mailto_of(l->items[i]);
+        const char *mailto = schedule_spec_label(l->items[i], CRONTAB_MAILTO_LABEL);
 
-        if (!mailto || !strchr(mailto, '@'))
+        if (!strchr(mailto, '@'))
             continue;
         if (!there && !ask(c, &there))
             break;
-        r.there = (const Chronos__V1__ListNotifiersResponse *) there;
+        r.there = there;
         take(&r, l->items[i], mailto);
     }
     bytesmap_done(&r.names);
-    if (there)
-        protobuf_c_message_free_unpacked(there, NULL);
 }

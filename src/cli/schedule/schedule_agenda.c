@@ -28,14 +28,11 @@ struct agenda {
 
 /* Add the runs after req->from_ms, which moves on. req->count becomes 0 at the end of the day. */
 static int add_page(struct agenda *a, Chronos__V1__PreviewScheduleRequest *req, struct run run) {
-    const Chronos__V1__PreviewScheduleResponse *res;
-    ProtobufCMessage *reply = NULL;
-    int r = schedule_call(a->client, req->name, "PreviewSchedule", &req->base,
-                          &chronos__v1__preview_schedule_response__descriptor, &reply);
+    _cleanup_(cli_reply_freep) Chronos__V1__PreviewScheduleResponse *res = NULL;
+    int r = cli_call(a->client, req->name, &req->base, &res);
 
     if (r != 0)
         return r;
-    res = (const Chronos__V1__PreviewScheduleResponse *) reply;
     req->count = 0;
     for (size_t i = 0; i < res->n_instants; i++) {
         const Chronos__V1__PreviewInstant *p = res->instants[i];
@@ -49,7 +46,6 @@ static int add_page(struct agenda *a, Chronos__V1__PreviewScheduleRequest *req, 
         run.start_ms = p->start_ms;
         must_do(buf_append(&a->runs, &run, sizeof(run)));
     }
-    protobuf_c_message_free_unpacked(reply, NULL);
     if (a->runs.len / sizeof(run) > RUNS_MAX)
         return cli_usage("--day: the day has more than 1,000,000 runs; choose some with --label");
     return 0;
@@ -75,15 +71,12 @@ static int add_schedule(void *arg, const Chronos__V1__Schedule *s) {
 }
 
 static int add_named(struct agenda *a, const char *name) {
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
-    int r;
 
     if (schedule_try_get(a->client, name, &res, &e) != 0)
         return cli_fail(name, &e);
-    r = add_schedule(a, res->schedule);
-    chronos__v1__schedule_response__free_unpacked(res, NULL);
-    return r;
+    return add_schedule(a, res->schedule);
 }
 
 static int compare_runs(const void *a, const void *b) {

@@ -66,8 +66,7 @@ static struct step *add_step(struct plan *p, enum action a, const char *name) {
 /* When the definition would run next; the node refuses one that it does not understand. */
 static int preview(struct plan *p, struct step *s) {
     Chronos__V1__PreviewScheduleRequest req = CHRONOS__V1__PREVIEW_SCHEDULE_REQUEST__INIT;
-    Chronos__V1__PreviewScheduleResponse *res;
-    ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__PreviewScheduleResponse *res = NULL;
     struct client_error e;
     int r;
 
@@ -75,16 +74,13 @@ static int preview(struct plan *p, struct step *s) {
         return cli_fail(s->label, &e);
     req.spec = s->spec;
     req.count = 1;
-    r = schedule_call(p->client, s->label, "PreviewSchedule", &req.base,
-                      &chronos__v1__preview_schedule_response__descriptor, &reply);
+    r = cli_call(p->client, s->label, &req.base, &res);
     if (r != 0)
         return r;
-    res = (Chronos__V1__PreviewScheduleResponse *) reply;
     for (size_t i = 0; s->run_after_ms == 0 && i < res->n_instants; i++) {
         if (res->instants[i]->fires)
             s->run_after_ms = res->instants[i]->start_ms;
     }
-    chronos__v1__preview_schedule_response__free_unpacked(res, NULL);
     return 0;
 }
 
@@ -139,7 +135,7 @@ static int plan_one(struct plan *p, size_t i) {
     Chronos__V1__ScheduleSpec *spec = p->wanted->items[i];
     bool stays_paused = false;
     struct step *s = add_step(p, ACTION_NONE, spec->name);
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error e;
     int r;
 
@@ -159,7 +155,6 @@ static int plan_one(struct plan *p, size_t i) {
         compare(p, s, res->schedule);
         stays_paused =
             res->schedule->paused && s->run_before_ms == 0 && s->pause != SCHEDULE_PAUSE_OFF;
-        chronos__v1__schedule_response__free_unpacked(res, NULL);
     }
     if (r == 0 && s->action != ACTION_NONE)
         r = preview(p, s);
@@ -187,16 +182,14 @@ static int plan_prune(void *arg, const Chronos__V1__Schedule *stored) {
 static int check_followed(struct plan *p, const struct step *s) {
     for (size_t i = 0; i < s->spec->n_after; i++) {
         const char *name = s->spec->after[i];
-        Chronos__V1__ScheduleResponse *res = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
         struct client_error e;
 
         if (schedule_list_find(p->wanted, name) != SIZE_MAX)
             continue;
         if (schedule_list_find(&p->pruned, name) != SIZE_MAX)
             return cli_usage("%s: after: --prune would delete %.128s", s->label, name);
-        if (schedule_try_get(p->client, name, &res, &e) == 0)
-            chronos__v1__schedule_response__free_unpacked(res, NULL);
-        else if (e.code == RPC_NOT_FOUND)
+        if (schedule_try_get(p->client, name, &res, &e) == RPC_NOT_FOUND)
             return cli_usage("%s: after: there is no schedule %.128s", s->label, name);
     }
     return 0;
@@ -357,7 +350,7 @@ static void print_json(const struct plan *p) {
 
 /* The gRPC code. */
 static int take_step(struct plan *p, const struct step *s, struct client_error *e) {
-    Chronos__V1__ScheduleResponse *res = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     char key[CLI_KEY_BYTES];
     int r = 0;
 
@@ -378,8 +371,6 @@ static int take_step(struct plan *p, const struct step *s, struct client_error *
         r = schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);
         break;
     }
-    if (res)
-        chronos__v1__schedule_response__free_unpacked(res, NULL);
     return r;
 }
 

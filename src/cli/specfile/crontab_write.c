@@ -229,25 +229,17 @@ static void say_variable(struct writer *w, const char *name, const char *value) 
     say(w, name, &w->values[i], value);
 }
 
-static const char *label_of(const Chronos__V1__ScheduleSpec *s, const char *key) {
-    for (size_t i = 0; i < s->n_labels; i++) {
-        if (strcmp(s->labels[i]->key, key) == 0)
-            return s->labels[i]->value;
-    }
-    return "";
-}
-
 static bool can_say_all(const Chronos__V1__ScheduleSpec *s, const struct command *c) {
     for (size_t i = 0; i < s->job->n_env; i++) {
         if (!quote_for(s->job->env[i]->value))
             return false;
     }
     return quote_for(s->time_zone) && quote_for(c->shell) &&
-           quote_for(label_of(s, CRONTAB_MAILTO_LABEL));
+           quote_for(schedule_spec_label(s, CRONTAB_MAILTO_LABEL));
 }
 
 static void say_all(struct writer *w, const Chronos__V1__ScheduleSpec *s, const struct command *c) {
-    const char *mailto = label_of(s, CRONTAB_MAILTO_LABEL);
+    const char *mailto = schedule_spec_label(s, CRONTAB_MAILTO_LABEL);
 
     say(w, "CRON_TZ", &w->time_zone, s->time_zone[0] ? s->time_zone : "UTC");
     if (w->shell || strcmp(c->shell, "/bin/sh") != 0)
@@ -290,7 +282,7 @@ static void append_prefix(struct writer *w, const Chronos__V1__JobSpec *j, struc
 
 static void write_entry(struct writer *w, const Chronos__V1__ScheduleSpec *s,
                         const struct command *c, bool paused) {
-    const char *user = s->job->user[0] ? s->job->user : label_of(s, CRONTAB_USER_LABEL);
+    const char *user = s->job->user[0] ? s->job->user : schedule_spec_label(s, CRONTAB_USER_LABEL);
     struct buf prefix;
 
     must_print(w->out, "\n");

@@ -115,6 +115,8 @@ const char *schedule_print_instant(int64_t ms, char out[SCHEDULE_INSTANT_BYTES])
 /* A copy in @arena. */
 Chronos__V1__ScheduleSpec *schedule_spec_copy(const Chronos__V1__ScheduleSpec *spec,
                                               struct arena *arena);
+/* Returns the value of label @key, or "" if @spec has no such label. */
+const char *schedule_spec_label(const Chronos__V1__ScheduleSpec *spec, const char *key);
 /* Remove what the node adds by itself: labels of the job that the schedule has too, defaults. */
 void schedule_spec_strip(Chronos__V1__ScheduleSpec *spec);
 /* The keys in which two definitions differ in meaning ("cron, job.command"), appended to @out:

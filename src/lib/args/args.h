@@ -80,6 +80,10 @@ struct arg_command {
     int (*main)(int argc, char **argv); /* parses its own options; argv[0] is its name */
 };
 
+/* Initializes the options of a struct arg_command from an array and its values structure. */
+#define ARG_OPTIONS(array, type)                                                                   \
+    .options = (array), .options_count = ARRAY_LEN(array), .values_bytes = sizeof(type)
+
 /* Find the subcommand, parse its options and run it. @argv[0] is the program. Help goes to stdout,
  * usage errors to stderr. Returns the exit code. */
 int args_dispatch(const struct arg_command *root, int argc, char **argv);
