@@ -1,11 +1,11 @@
 /* Jobs, newest first, by state and by what stands in their command or name. */
-import { useState } from 'preact/hooks';
 import { call } from './api';
 import { titleOf } from './job';
+import { currentFilter, FilterForm, Pager, usePages } from './list';
 import { useLoad } from './load';
-import { link, route, setQuery } from './route';
+import { link } from './route';
 import type { Job, JobState } from './types';
-import { Command, Empty, Heading, Pager, Shown, State, Time } from './ui';
+import { Command, Empty, Heading, Shown, State, Time } from './ui';
 import { commandText, elapsedText, jobState, now, plain, resultText } from './words';
 
 const ROWS = 50;
@@ -45,19 +45,14 @@ function Row({ job }: { job: Job }) {
 }
 
 export function Jobs() {
-  const text = route.value.query.get('find') ?? '';
-  const state = route.value.query.get('state') ?? '';
-  const filter = `${text}\n${state}`;
-  const [steps, setSteps] = useState({ filter, tokens: [''] });
-  const [typed, setTyped] = useState(text);
-  const tokens = steps.filter === filter ? steps.tokens : [''];
-  const token = tokens.at(-1) ?? '';
+  const { text, state, key, isSet } = currentFilter();
+  const pages = usePages(key);
   const loaded = useLoad(
-    `${filter}\n${token}`,
+    `${key}\n${pages.token}`,
     () =>
       call('ListJobs', {
         page_size: ROWS,
-        page_token: token,
+        page_token: pages.token,
         command_contains: text,
         states: states.filter((s) => s === state),
       }),
@@ -66,36 +61,11 @@ export function Jobs() {
   return (
     <>
       <Heading title="Jobs">
-        <form
-          class="filter"
-          role="search"
-          onSubmit={(event) => {
-            event.preventDefault();
-            setQuery({ find: typed.trim(), state });
-          }}
-        >
-          <label>
-            <span class="unseen">Command or name</span>
-            <input
-              type="search"
-              value={typed}
-              placeholder="Part of command or name"
-              onInput={(event) => { setTyped(event.currentTarget.value); }}
-            />
-          </label>
-          <label>
-            <span class="unseen">State</span>
-            <select value={state} onChange={(event) => { setQuery({ find: typed.trim(), state: event.currentTarget.value }); }}>
-              <option value="">Any state</option>
-              {states.map((s) => (
-                <option key={s} value={s}>
-                  {jobState(s)[0]}
-                </option>
-              ))}
-            </select>
-          </label>
-          <button type="submit">Filter</button>
-        </form>
+        <FilterForm
+          label="Command or name"
+          placeholder="Part of command or name"
+          states={states.map((s) => [s, jobState(s)[0]])}
+        />
       </Heading>
       <Shown of={loaded}>
         {({ jobs, next_page_token }) => (
@@ -121,8 +91,8 @@ export function Jobs() {
                 </tbody>
               </table>
             ) : (
-              <Empty title={filter === '\n' ? 'There is no job yet' : 'No job on this page fits the filter'}>
-                {filter === '\n' ? (
+              <Empty title={!isSet ? 'There is no job yet' : 'No job on this page fits the filter'}>
+                {!isSet ? (
                   <>
                     Run something: <Command text="chronos job submit --follow -- echo hello" />
                   </>
@@ -132,14 +102,7 @@ export function Jobs() {
               </Empty>
             )}
             <div class="below">
-              <Pager
-                page={tokens.length - 1}
-                hasNext={next_page_token !== ''}
-                go={(step) => {
-                  setSteps({ filter, tokens: step < 0 ? tokens.slice(0, -1) : [...tokens, next_page_token] });
-                  scrollTo(0, 0);
-                }}
-              />
+              <Pager pages={pages} next={next_page_token} toTop />
             </div>
           </>
         )}

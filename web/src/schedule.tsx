@@ -3,11 +3,12 @@ import { useState } from 'preact/hooks';
 import { pause, resume, runNow } from './acts';
 import { call, mayPause, maySubmit } from './api';
 import { barOfTick, Bars, Legend, summary } from './bars';
+import { Pager, usePages } from './list';
 import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { link } from './route';
 import type { PreviewInstant, Schedule, TickOutcome } from './types';
-import { Act, Empty, Facts, Heading, Pager, Shown, State, Time } from './ui';
+import { Act, Empty, Facts, Heading, Shown, State, Time } from './ui';
 import {
   commandText,
   elapsedText,
@@ -121,8 +122,8 @@ function TickRow({ t }: { t: TickOutcome }) {
 }
 
 function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; next_page_token: string } }) {
-  const [tokens, setTokens] = useState(['']);
-  const token = tokens.at(-1) ?? '';
+  const pages = usePages();
+  const token = pages.token;
   const older = useLoad(
     `${name}\n${token}`,
     async () => (token ? call('ListTicks', { name, page_size: TICKS, page_token: token }) : undefined),
@@ -157,11 +158,7 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
           </tbody>
         </table>
       )}
-      <Pager
-        page={tokens.length - 1}
-        hasNext={Boolean(page?.next_page_token)}
-        go={(step) => { setTokens(step < 0 ? tokens.slice(0, -1) : [...tokens, page?.next_page_token ?? '']); }}
-      />
+      <Pager pages={pages} next={page?.next_page_token ?? ''} />
     </section>
   );
 }

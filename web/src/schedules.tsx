@@ -1,12 +1,12 @@
 /* All schedules: those that need attention first, then the others by name, as many as fit on a page. */
-import { useState } from 'preact/hooks';
 import { pause, resume, runNow } from './acts';
 import { call, mayPause, maySubmit } from './api';
 import { Bars, Legend, recentBars, summary } from './bars';
+import { currentFilter, FilterForm, Pager, usePages } from './list';
 import { useLoad } from './load';
-import { link, route, setQuery } from './route';
+import { link } from './route';
 import type { Methods, Schedule } from './types';
-import { Act, Command, Empty, Heading, Pager, Shown, State, Time } from './ui';
+import { Act, Command, Empty, Heading, Shown, State, Time } from './ui';
 import { elapsedText, isUnwell, jobState, now, plain, resultText, scheduleState, unwellText } from './words';
 
 const ROWS = 50;
@@ -180,59 +180,23 @@ function Table(props: { title: string; schedules: Schedule[]; reload: () => void
   );
 }
 
-function Filter({ text, state }: { text: string; state: string }) {
-  const [typed, setTyped] = useState(text);
-  return (
-    <form
-      class="filter"
-      role="search"
-      onSubmit={(event) => {
-        event.preventDefault();
-        setQuery({ find: typed.trim(), state });
-      }}
-    >
-      <label>
-        <span class="unseen">Name or label</span>
-        <input
-          type="search"
-          value={typed}
-          placeholder="Name, or label as team=billing"
-          onInput={(event) => { setTyped(event.currentTarget.value); }}
-        />
-      </label>
-      <label>
-        <span class="unseen">State</span>
-        <select value={state} onChange={(event) => { setQuery({ find: typed.trim(), state: event.currentTarget.value }); }}>
-          <option value="">Any state</option>
-          <option value="unwell">Need attention</option>
-          <option value="broken">Broken</option>
-          <option value="paused">Paused</option>
-          <option value="alarm">Alarm</option>
-        </select>
-      </label>
-      <button type="submit">Filter</button>
-    </form>
-  );
-}
+const states: [string, string][] = [
+  ['unwell', 'Need attention'],
+  ['broken', 'Broken'],
+  ['paused', 'Paused'],
+  ['alarm', 'Alarm'],
+];
 
 export function Schedules() {
-  const text = route.value.query.get('find') ?? '';
-  const state = route.value.query.get('state') ?? '';
-  const filter = `${text}\n${state}`;
-  // Where each page began that was seen, so that there is a way back.
-  const [steps, setSteps] = useState({ filter, tokens: [''] });
-  const tokens = steps.filter === filter ? steps.tokens : [''];
-  const token = tokens.at(-1) ?? '';
-  const isFirst = tokens.length === 1;
-  const isFiltered = filter !== '\n';
-
+  const { text, state, key, isSet } = currentFilter();
+  const pages = usePages(key);
   const loaded = useLoad(
-    `${filter}\n${token}`,
+    `${key}\n${pages.token}`,
     async () => {
       const request = filterOf(text, state);
       const [unwell, page] = await Promise.all([
-        isFirst && state === '' ? fill({ ...request, only_unwell: true }, UNWELL_ROWS, '') : undefined,
-        fill(request, ROWS, token),
+        pages.index === 0 && state === '' ? fill({ ...request, only_unwell: true }, UNWELL_ROWS, '') : undefined,
+        fill(request, ROWS, pages.token),
       ]);
       return { first: unwell?.schedules ?? [], hasMoreUnwell: Boolean(unwell?.next), page };
     },
@@ -242,7 +206,7 @@ export function Schedules() {
   return (
     <>
       <Heading title="Schedules">
-        <Filter key={filter} text={text} state={state} />
+        <FilterForm label="Name or label" placeholder="Name, or label as team=billing" states={states} />
       </Heading>
       <Shown of={loaded}>
         {({ first, hasMoreUnwell, page }) => {
@@ -258,9 +222,9 @@ export function Schedules() {
               {others.length > 0 && (
                 <Table title={first.length > 0 ? 'All others' : 'By name'} schedules={others} reload={loaded.reload} />
               )}
-              {first.length + others.length === 0 && isFirst && !page.next && (
-                <Empty title={isFiltered ? 'No schedule fits the filter' : 'There is no schedule yet'}>
-                  {isFiltered ? (
+              {first.length + others.length === 0 && pages.index === 0 && !page.next && (
+                <Empty title={isSet ? 'No schedule fits the filter' : 'There is no schedule yet'}>
+                  {isSet ? (
                     <a href="#/">Show all</a>
                   ) : (
                     <>
@@ -271,14 +235,7 @@ export function Schedules() {
               )}
               <div class="below">
                 {first.length + others.length > 0 && <Legend />}
-                <Pager
-                  page={tokens.length - 1}
-                  hasNext={page.next !== ''}
-                  go={(step) => {
-                    setSteps({ filter, tokens: step < 0 ? tokens.slice(0, -1) : [...tokens, page.next] });
-                    scrollTo(0, 0);
-                  }}
-                />
+                <Pager pages={pages} next={page.next} toTop />
               </div>
             </>
           );

@@ -1,11 +1,11 @@
 /* Schedules on one time axis: a day back, what became of each tick; a day ahead, when each comes. */
-import { useState } from 'preact/hooks';
 import { call } from './api';
 import { barOfTick, type Bar } from './bars';
+import { Pager, usePages } from './list';
 import { useLoad } from './load';
 import { link } from './route';
 import type { Schedule } from './types';
-import { Empty, Heading, Pager, Shown } from './ui';
+import { Empty, Heading, Shown } from './ui';
 import { elapsedText, isLocalTime, now, plain, relativeText, timeText } from './words';
 
 const HOUR_MS = 3600000;
@@ -137,8 +137,8 @@ function Line({ row, at }: { row: Row; at: number }) {
 }
 
 export function Timeline() {
-  const [tokens, setTokens] = useState(['']);
-  const token = tokens.at(-1) ?? '';
+  const pages = usePages();
+  const token = pages.token;
   const loaded = useLoad(
     token,
     async () => {
@@ -185,11 +185,7 @@ export function Timeline() {
                   </span>
                 ))}
               </p>
-              <Pager
-                page={tokens.length - 1}
-                hasNext={next !== ''}
-                go={(step) => { setTokens(step < 0 ? tokens.slice(0, -1) : [...tokens, next]); }}
-              />
+              <Pager pages={pages} next={next} />
             </div>
           </>
         )}

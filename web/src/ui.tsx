@@ -225,19 +225,3 @@ export function Dialog(props: { title: string; onClose: () => void; children: Co
     </dialog>
   );
 }
-
-/* Next and previous of a list that the node gives page by page. */
-export function Pager(props: { page: number; hasNext: boolean; go: (step: number) => void }) {
-  if (props.page === 0 && !props.hasNext) return null;
-  return (
-    <nav class="pager" aria-label="Pages of the list">
-      <button type="button" disabled={props.page === 0} onClick={() => { props.go(-1); }}>
-        Previous
-      </button>
-      <span>Page {props.page + 1}</span>
-      <button type="button" disabled={!props.hasNext} onClick={() => { props.go(1); }}>
-        Next
-      </button>
-    </nav>
-  );
-}

@@ -177,6 +177,27 @@ async function textStaysText() {
   assert.deepEqual(Object.values(labels).filter((text) => !details.includes(text)), []);
 }
 
+/* Needs the 51 jobs of textStaysText, which do not fit on one page. */
+async function paging() {
+  await open('jobs');
+  await button('Next').click();
+  await see(page.getByText('Page 2'));
+  await see(link('backup'));
+  await button('Previous').click();
+  await see(page.getByText('Page 1'));
+  await button('Next').click();
+  await see(page.getByText('Page 2'));
+  // A new filter starts on its first page, and "Show all" clears the search field.
+  const search = page.getByLabel('Command or name');
+  await search.fill('no such command');
+  await page.keyboard.press('Enter');
+  await see(link('Show all'));
+  assert.equal(await button('Previous').count(), 0);
+  await link('Show all').click();
+  await see(button('Next'));
+  assert.equal(await search.inputValue(), '');
+}
+
 /* In a closed cluster. */
 async function onlyLooks() {
   const admin = (await chronos('cluster', 'close')).trim();
@@ -224,6 +245,7 @@ try {
   await step('schedules are found by name and state', filters);
   await step('no page has findings of axe, light or dark', everyoneCanRead);
   await step('hostile texts stay text', textStaysText);
+  await step('the job list has pages and a filter', paging);
   await step('who has a token logs in, and a viewer only looks', onlyLooks);
 } catch (error) {
   console.log(`FAILED  ${error.stack}\nat ${page.url()}\n${complaints.join('\n')}`);
