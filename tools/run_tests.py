@@ -138,6 +138,7 @@ class Scheduler:
     def __init__(self, tasks: list[Task], logs: pathlib.Path,
                  on_result: Callable[[Task, Result], None]) -> None:
         self.pending = list(tasks)
+        self.timed_tests = [t for t in tasks if t.is_test and t.load is not Load.COMPUTE]
         self.logs = logs
         self.on_result = on_result
         self.running: dict[int, tuple[Task, subprocess.Popen[bytes], float]] = {}
@@ -151,10 +152,9 @@ class Scheduler:
         return not loads[Load.EXCLUSIVE] and loads[Load.TIMED] < limit
 
     def can_disturb(self, task: Task) -> bool:
-        """Returns true if a timed test can run while this task does."""
-        unfinished = self.pending + [other for other, _, _ in self.running.values()]
-        return any(other.is_test and other.load is not Load.COMPUTE
-                   and task not in prerequisites(other) for other in unfinished)
+        """Returns true if a timed test does not have to wait for this task. Finished tests count
+        too: otherwise late tasks would get a higher priority, and starve the earlier ones."""
+        return any(task not in prerequisites(test) for test in self.timed_tests)
 
     def start(self, task: Task) -> None:
         timed = task.load is not Load.COMPUTE

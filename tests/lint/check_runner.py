@@ -99,6 +99,13 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(self.statuses(timed("a"), alone, timed("b")), [PASSED] * 3)
         self.assertEqual(self.statuses(alone, timed("a")), [PASSED] * 2)
 
+    def test_computing_tasks_keep_a_low_priority_after_the_timed_tests(self):
+        timed = self.task("timed", "true", load=Load.TIMED)
+        late = self.task("late", 'test "$(nice)" = 19', needs=(timed,))
+        scheduler = run_tests.Scheduler([timed, late], self.directory, lambda *_: None)
+        scheduler.run()
+        self.assertEqual(scheduler.results[late].status, PASSED)
+
     def test_user_settings_are_not_inherited(self):
         with mock.patch.dict("os.environ", CHRONOS_TOKEN="secret"):
             self.assertEqual(self.statuses(self.task("t", 'test -z "$CHRONOS_TOKEN"')), [PASSED])
