@@ -18,7 +18,7 @@ import tempfile
 import grpc
 
 import processes
-from checks import Abort, wait_for
+from checks import HOST_UID, Abort, wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = os.environ.get("CHRONOS_BIN") or (
@@ -60,7 +60,7 @@ def _is_free(port):
 def _reserve(ports):
     """Ten ports each are this script's until it ends, also while its node is down: another test may
     run beside it."""
-    folder = pathlib.Path(tempfile.gettempdir()) / f"chronos-systest-ports-{os.getuid()}"
+    folder = pathlib.Path(tempfile.gettempdir()) / f"chronos-systest-ports-{HOST_UID}"
     folder.mkdir(mode=0o700, exist_ok=True)
     files = []
     for port in ports:
