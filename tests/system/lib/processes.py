@@ -89,9 +89,18 @@ def with_environment(text):
     return found
 
 
+def _has_zombie():
+    try:
+        return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+    except ChildProcessError:
+        return False
+
+
 def _reap():
     while True:
         time.sleep(0.05)
+        if not _has_zombie():  # Reading all of /proc is expensive.
+            continue
         for pid in descendants(os.getpid()):
             s = stat(pid)
             with _lock:

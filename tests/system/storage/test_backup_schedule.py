@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
@@ -92,7 +93,8 @@ def test_clock(c, w):
     w.pass_hours(-30)
     third = w.next_after(second.number)
     c.require("the clock was wrong: one again", third and third.number == second.number + 1, third)
-    c.check("and no more", not w.next_after(third.number, 13), w.files())
+    time.sleep(13)  # Longer than the minimum distance between two backups.
+    c.check("and no more", not w.next_after(third.number, 0), w.files())
 
 
 def test_failover(c, w, shared):
