@@ -25,11 +25,13 @@ endif()
 # Each attempt has a keeper, a program of its own: small, quick to start, and brought along inside
 # `chronos`. Sanitizers need the shared C library.
 file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
-add_executable(chronos-keeper main/chronos_keeper.c ${keeper_sources} platform/os/clock.c
+add_executable(chronos-keeper main/chronos_keeper.c ${keeper_sources} platform/os/clock.c platform/os/files.c
   platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
-  base/defs.c base/err.c lib/domain/lease.c)
+  base/array.c base/defs.c base/err.c lib/domain/lease.c)
 set_target_properties(chronos-keeper PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 target_link_libraries(chronos-keeper PRIVATE chronos_warnings chronos_options)
+target_compile_options(chronos-keeper PRIVATE -ffunction-sections)
+target_link_options(chronos-keeper PRIVATE -Wl,--gc-sections)
 if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)
   target_link_options(chronos-keeper PRIVATE -static -s)
 endif()

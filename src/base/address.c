@@ -70,12 +70,18 @@ static bool is_host(const char *host, size_t len) {
     return len > 0 && len < ADDRESS_HOST_BYTES_MAX;
 }
 
-int address_split(const char *address, char *ret_host, uint16_t *ret_port, struct errtext *reterr) {
-    const char *colon = strrchr(address, ':');
-    const char *host = address;
-    size_t len = colon ? (size_t) (colon - address) : 0;
+static void explain(const char *text, struct errtext *reterr) {
+    errtext_set(reterr,
+                "\"%.128s\" is not HOST:PORT; write it like 127.0.0.1:7400 or [::1]:7400 "
+                "with a port from 1 to 65535",
+                text);
+}
+
+int address_parse(const char *text, struct address *ret, struct errtext *reterr) {
+    const char *colon = strrchr(text, ':');
+    const char *host = text;
+    size_t len = colon ? (size_t) (colon - text) : 0;
     uint64_t port = 0;
-    struct errtext ignored;
 
     if (len >= 2 && host[0] == '[' && host[len - 1] == ']') {
         host++;
@@ -83,16 +89,22 @@ int address_split(const char *address, char *ret_host, uint16_t *ret_port, struc
     } else if (memchr(host, ':', len)) {
         len = 0; /* an IPv6 address without brackets: the port is ambiguous */
     }
-    if (!colon || !is_host(host, len) || units_parse_uint(colon + 1, &port, &ignored) != 0 ||
-        port == 0 || port > UINT16_MAX) {
-        errtext_set(reterr,
-                    "\"%.128s\" is not HOST:PORT; write it like 127.0.0.1:7400 or [::1]:7400 "
-                    "with a port from 1 to 65535",
-                    address);
-        return 1;
+    if (!colon || !is_host(host, len) || units_parse_uint(colon + 1, &port, NULL) != 0 ||
+        port > UINT16_MAX) {
+        explain(text, reterr);
+        return ERR_CONFIG;
     }
-    memcpy(ret_host, host, len);
-    ret_host[len] = '\0';
-    *ret_port = (uint16_t) port;
+    memcpy(ret->host, host, len);
+    ret->host[len] = '\0';
+    ret->port = (uint16_t) port;
     return 0;
+}
+
+int address_check(const char *text, struct errtext *reterr) {
+    struct address a;
+
+    if (address_parse(text, &a, NULL) == 0 && a.port > 0)
+        return 0;
+    explain(text, reterr);
+    return 1;
 }

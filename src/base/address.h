@@ -8,10 +8,17 @@
 
 #define ADDRESS_HOST_BYTES_MAX 256 /* including the NUL */
 
-/* Splits "host:port" or "[v6]:port". @ret_host has room for ADDRESS_HOST_BYTES_MAX bytes and gets
- * the host without brackets. Returns 0, or 1 with the expected form in *reterr. */
-int address_split(const char *address, char *ret_host, uint16_t *ret_port,
-                  struct errtext *reterr) _must_check_;
+struct address {
+    char host[ADDRESS_HOST_BYTES_MAX]; /* without brackets; never empty */
+    uint16_t port;
+};
+
+/* Splits "host:port" or "[v6]:port". Port 0, which lets a listener pick any port, is accepted.
+ * Returns 0, or ERR_CONFIG with the expected form in *reterr. @reterr may be NULL. */
+int address_parse(const char *text, struct address *ret, struct errtext *reterr) _must_check_;
+/* Checks that @text is an address that a client can dial, so the port must not be 0. Returns 0, or
+ * 1 with the expected form in *reterr. @reterr may be NULL. */
+int address_check(const char *text, struct errtext *reterr) _must_check_;
 
 /* @address is "host:port" or only a host. An IPv6 address with a port must be in brackets. */
 bool address_is_loopback(const char *address);

@@ -26,13 +26,3 @@ const char *log_level_to_string(enum log_level level) {
     ASSERT((size_t) level < ARRAY_LEN(level_names));
     return level_names[level];
 }
-
-int log_level_from_string(const char *s, enum log_level *ret) {
-    for (size_t i = 0; i < ARRAY_LEN(level_names); i++) {
-        if (strcmp(s, level_names[i]) == 0) {
-            *ret = (enum log_level) i;
-            return 0;
-        }
-    }
-    return 1;
-}

@@ -31,5 +31,3 @@ void log_write(const struct logger *l, enum log_level level, const char *msg,
 #define log_error(l, msg, ...) log_write((l), LOG_ERROR, (msg), __VA_ARGS__)
 
 const char *log_level_to_string(enum log_level level);
-/* 0, or positive 1 when the word is none of debug, info, warn, error. */
-int log_level_from_string(const char *s, enum log_level *ret) _must_check_;

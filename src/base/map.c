@@ -1,5 +1,7 @@
 #include "base/map.h"
 
+#include "base/rand.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,21 +11,13 @@
 
 #define MAP_CAP_MIN 16UL
 
-static uint64_t mix64(uint64_t x) {
-    x ^= x >> 33;
-    x *= 0xff51afd7ed558ccdULL; /* MurmurHash3 finaliser, public domain constants */
-    x ^= x >> 33;
-    x *= 0xc4ceb9fe1a85ec53ULL;
-    return x ^ (x >> 33);
-}
-
 void u64map_done(struct u64map *m) {
     free(m->slots);
     *m = (struct u64map){0};
 }
 
 static size_t u64map_find(const struct u64map *m, uint64_t key) {
-    size_t i = mix64(key) & (m->cap - 1);
+    size_t i = rng_mix(key) & (m->cap - 1);
 
     while (m->slots[i].value && m->slots[i].key != key)
         i = (i + 1) & (m->cap - 1);
@@ -76,7 +70,7 @@ void *u64map_del(struct u64map *m, uint64_t key) {
     if (!old)
         return NULL;
     for (j = (i + 1) & (m->cap - 1); m->slots[j].value; j = (j + 1) & (m->cap - 1)) {
-        size_t home = mix64(m->slots[j].key) & (m->cap - 1);
+        size_t home = rng_mix(m->slots[j].key) & (m->cap - 1);
 
         /* Move back only what may not stay behind the hole (Knuth 6.4, algorithm R). */
         if (((j - home) & (m->cap - 1)) >= ((j - i) & (m->cap - 1))) {

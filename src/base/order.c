@@ -1,12 +1,12 @@
 #include "base/order.h"
 
+#include "base/rand.h"
+
 /* Who stands above whom: as good as drawn, and the same everywhere. */
 static uint64_t rank_of(const struct order_node *n) {
-    uint64_t x = n->tie + 0x9e3779b97f4a7c15ULL;
+    struct rng r = rng_seed(n->tie);
 
-    x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9ULL; /* splitmix64, public domain constants */
-    x = (x ^ (x >> 27)) * 0x94d049bb133111ebULL;
-    return x ^ (x >> 31);
+    return rng_next(&r);
 }
 
 /* @by, which may be NULL, takes the place of @n below the one above it. */

@@ -37,3 +37,10 @@ static inline uint64_t rng_range(struct rng *r, uint64_t lo, uint64_t hi) {
 static inline bool rng_chance(struct rng *r, uint32_t permille) {
     return rng_below(r, 1000) < permille;
 }
+
+/* Scrambles @x with the MurmurHash3 finalizer. Stored data depends on the result. */
+static inline uint64_t rng_mix(uint64_t x) {
+    x = (x ^ (x >> 33)) * 0xff51afd7ed558ccdULL;
+    x = (x ^ (x >> 33)) * 0xc4ceb9fe1a85ec53ULL;
+    return x ^ (x >> 33);
+}

@@ -1,6 +1,8 @@
 #include "base/timer_heap.h"
 
-#include <errno.h>
+#include "base/array.h"
+#include "base/heap.h"
+
 #include <stdlib.h>
 
 void timer_heap_done(struct timer_heap *h) {
@@ -8,52 +10,19 @@ void timer_heap_done(struct timer_heap *h) {
     *h = (struct timer_heap){0};
 }
 
+static bool before(const struct timer_entry *a, const struct timer_entry *b) {
+    return a->at.ns < b->at.ns;
+}
+
 static void place(struct timer_heap *h, size_t i, struct timer_entry *e) {
     h->items[i] = e;
     e->pos = i + 1;
 }
 
-static void sift_up(struct timer_heap *h, size_t i, struct timer_entry *e) {
-    while (i > 0) {
-        size_t parent = (i - 1) / 2;
-
-        if (h->items[parent]->at.ns <= e->at.ns)
-            break;
-        place(h, i, h->items[parent]);
-        i = parent;
-    }
-    place(h, i, e);
-}
-
-static void sift_down(struct timer_heap *h, size_t i, struct timer_entry *e) {
-    for (;;) {
-        size_t child = 2 * i + 1;
-
-        if (child >= h->count)
-            break;
-        if (child + 1 < h->count && h->items[child + 1]->at.ns < h->items[child]->at.ns)
-            child++;
-        if (e->at.ns <= h->items[child]->at.ns)
-            break;
-        place(h, i, h->items[child]);
-        i = child;
-    }
-    place(h, i, e);
-}
+DEFINE_HEAP(heap, struct timer_entry *, before, place);
 
 int timer_heap_reserve(struct timer_heap *h) {
-    struct timer_entry **items;
-    size_t cap;
-
-    if (h->count < h->cap)
-        return 0;
-    cap = h->cap ? h->cap * 2 : 16;
-    items = realloc(h->items, cap * sizeof(struct timer_entry *));
-    if (!items)
-        return -ENOMEM;
-    h->items = items;
-    h->cap = cap;
-    return 0;
+    return ARRAY_RESERVE(h->items, h->cap, h->count + 1);
 }
 
 int timer_heap_add(struct timer_heap *h, struct timer_entry *e, struct mono at) {
@@ -65,7 +34,7 @@ int timer_heap_add(struct timer_heap *h, struct timer_entry *e, struct mono at) 
         return r;
     e->at = at;
     h->count++;
-    sift_up(h, h->count - 1, e);
+    heap_sift(h, h->items, h->count, h->count - 1, e);
     return 0;
 }
 
@@ -78,11 +47,6 @@ void timer_heap_remove(struct timer_heap *h, struct timer_entry *e) {
     ASSERT(i <= h->count && h->items[i - 1] == e);
     e->pos = 0;
     last = h->items[--h->count];
-    if (last == e)
-        return;
-    i--;
-    if (i > 0 && h->items[(i - 1) / 2]->at.ns > last->at.ns)
-        sift_up(h, i, last);
-    else
-        sift_down(h, i, last);
+    if (last != e)
+        heap_sift(h, h->items, h->count, i - 1, last);
 }

@@ -2,6 +2,7 @@
 
 #include "common/client/login.h"
 #include "cli/must.h"
+#include "base/hex.h"
 
 #include "chronos/v1/access_service.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -200,9 +201,7 @@ const char *cli_key(const char *given, char out[CLI_KEY_BYTES]) {
         return given;
     if (getrandom(raw, sizeof(raw), 0) != (ssize_t) sizeof(raw))
         must_do(-errno);
-    for (size_t i = 0; i < sizeof(raw); i++)
-        (void) snprintf(out + 2 * i, 3, "%02x", raw[i]);
-    return out;
+    return hex_encode(raw, sizeof(raw), out);
 }
 
 char *cli_page_token(const char *next) {

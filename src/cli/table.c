@@ -1,6 +1,7 @@
 /* Aligned tables; declared in text.h. */
 #include "cli/must.h"
 #include "cli/text.h"
+#include "base/utf8.h"
 
 #include <stdarg.h>
 #include <stdlib.h>
@@ -115,7 +116,7 @@ static size_t cut(const char *s, size_t columns) {
     size_t i = 0;
 
     for (size_t n = 0; s[i]; i++) {
-        n += ((uint8_t) s[i] & 0xc0) != 0x80;
+        n += !utf8_is_continuation((uint8_t) s[i]);
         if (n > columns)
             break;
     }

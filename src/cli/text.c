@@ -3,6 +3,7 @@
 #include "base/units.h"
 #include "cli/must.h"
 #include "cli/specfile/schedule_text.h"
+#include "base/utf8.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -11,36 +12,6 @@
 #include <unistd.h>
 
 /* ---- escaping ------------------------------------------------------------------------------ */
-
-/* Bytes of the UTF-8 character that starts with @b; 0 = no such start. */
-static size_t utf8_len(uint8_t b) {
-    if (b < 0x80)
-        return 1;
-    if (b >= 0xc2 && b <= 0xdf)
-        return 2;
-    if ((b & 0xf0) == 0xe0)
-        return 3;
-    return b >= 0xf0 && b <= 0xf4 ? 4 : 0;
-}
-
-/* The code point of a complete sequence, or UINT32_MAX when it is overlong, a surrogate, too large
- * or has a wrong continuation byte. */
-static uint32_t utf8_decode(const uint8_t *p, size_t len) {
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    uint32_t cp;
-
-    if (len == 1)
-        return p[0];
-    cp = p[0] & (0xffU >> (len + 1));
-    for (size_t i = 1; i < len; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return UINT32_MAX;
-        cp = (cp << 6) | (p[i] & 0x3f);
-    }
-    if (cp < least[len] || cp > 0x10ffff || (cp >= 0xd800 && cp <= 0xdfff))
-        return UINT32_MAX;
-    return cp;
-}
 
 static bool is_control(uint32_t cp, bool one_line) {
     if (cp == '\n' || cp == '\t')
@@ -63,22 +34,21 @@ static int append_hex(const uint8_t *p, size_t len, struct buf *out) {
 /* One sequence at the start of @p: how many bytes it took, 0 = more bytes are needed. */
 static int escape_one(const uint8_t *p, size_t len, bool one_line, struct buf *out,
                       size_t *ret_taken) {
-    size_t need = utf8_len(p[0]);
+    size_t need = utf8_sequence_bytes(p[0]);
     uint32_t cp;
 
     *ret_taken = 1;
     if (need == 0)
         return append_hex(p, 1, out);
     for (size_t i = 1; i < need && i < len; i++) {
-        if ((p[i] & 0xc0) != 0x80)
+        if (!utf8_is_continuation(p[i]))
             return append_hex(p, 1, out);
     }
     if (len < need) {
         *ret_taken = 0;
         return 0;
     }
-    cp = utf8_decode(p, need);
-    if (cp == UINT32_MAX)
+    if (utf8_decode(p, need, &cp) == 0)
         return append_hex(p, 1, out);
     *ret_taken = need;
     return is_control(cp, one_line) ? append_hex(p, need, out) : buf_append(out, p, need);
@@ -149,7 +119,7 @@ size_t text_width(const char *s) {
     size_t n = 0;
 
     for (; *s; s++)
-        n += ((uint8_t) *s & 0xc0) != 0x80;
+        n += !utf8_is_continuation((uint8_t) *s);
     return n;
 }
 
@@ -254,10 +224,4 @@ int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
                 "2026-07-01T12:00:00Z",
                 s, ahead ? "from now" : "ago");
     return 1;
-}
-
-const char *text_hex16(const uint8_t id[16], char out[33]) {
-    for (size_t i = 0; i < 16; i++)
-        (void) snprintf(out + 2 * i, 3, "%02x", id[i]);
-    return out;
 }

@@ -55,8 +55,6 @@ const char *text_elapsed(int64_t ms, char out[32]);
  * 0, or 1 with *reterr. */
 int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
                     struct errtext *reterr) _must_check_;
-/* Ids of clusters and disks. Returns @out. */
-const char *text_hex16(const uint8_t id[16], char out[33]);
 
 /* ---- tables ---- */
 

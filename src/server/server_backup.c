@@ -11,6 +11,7 @@
 #include "core/controllers/backups.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
+#include "base/hex.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -311,8 +312,7 @@ static void fill_name(struct server_backup *b) {
     const uint8_t *id = replica_cluster_id(b->server->replica);
 
     (void) snprintf(b->name.cluster, sizeof(b->name.cluster), "%s", b->server->config.cluster.name);
-    for (size_t i = 0; i < 16; i++)
-        (void) snprintf(b->name.id + 2 * i, 3, "%02x", id[i]);
+    (void) hex_encode(id, 16, b->name.id);
     b->name.node_id = b->server->config.node.id;
 }
 

@@ -5,6 +5,7 @@
 #include "server/server_internal.h"
 
 #include "common/client/client.h"
+#include "base/hex.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -114,21 +115,6 @@ static int status(struct join *j, Chronos__V1__GetClusterStatusResponse **ret) {
                        (ProtobufCMessage **) ret, &j->last);
 }
 
-static bool parse_hex(const char *text, uint8_t ret[16]) {
-    static const char digits[] = "0123456789abcdef";
-
-    if (strlen(text) != 32)
-        return false;
-    for (size_t i = 0; i < 32; i++) {
-        const char *d = strchr(digits, text[i]);
-
-        if (!d)
-            return false;
-        ret[i / 2] = (uint8_t) (i % 2 == 0 ? (d - digits) << 4 : ret[i / 2] | (d - digits));
-    }
-    return true;
-}
-
 int server_join_look(struct server *s, uint8_t ret_cluster_id[16], struct errtext *reterr) {
     Chronos__V1__GetClusterStatusResponse *res = NULL;
     struct join j = {0};
@@ -140,7 +126,7 @@ int server_join_look(struct server *s, uint8_t ret_cluster_id[16], struct errtex
         if (!join_again_allowed(&j, &rc, reterr))
             break;
     }
-    if (rc == 0 && !parse_hex(res->cluster_id, ret_cluster_id)) {
+    if (rc == 0 && !hex_decode(res->cluster_id, 16, ret_cluster_id)) {
         errtext_set(reterr, "the node at %.200s tells no cluster id; is it of this version?",
                     s->config.join);
         rc = ERR_PROTO;

@@ -11,6 +11,7 @@
 #include "common/client/join.h"
 #include "platform/os/own_address.h"
 #include "platform/crypto/pki_dir.h"
+#include "base/hex.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -35,12 +36,12 @@ static void on_waiting(void *arg, const char *why) {
 }
 
 static void add_host(const struct server *s, struct join_self *self, const char *address) {
-    char *host = arena_alloc((struct arena *) (uintptr_t) &s->arena, CERT_HOST_BYTES_MAX);
-    struct errtext ignored;
-    uint16_t port;
+    struct address a;
+    char *host = address_parse(address, &a, NULL) == 0
+                     ? arena_printf((struct arena *) (uintptr_t) &s->arena, "%s", a.host)
+                     : NULL;
 
-    if (!host || address_split(address, host, &port, &ignored) != 0 || address_is_wildcard(host) ||
-        self->hosts_count == JOIN_HOSTS_MAX)
+    if (!host || address_is_wildcard(host) || self->hosts_count == JOIN_HOSTS_MAX)
         return;
     for (size_t i = 0; i < self->hosts_count; i++)
         if (strcmp(self->hosts[i], host) == 0)
@@ -221,9 +222,7 @@ static int refresh(struct server *s, char **ret_new, struct errtext *why) {
     bool is_fresh = false;
     int r;
 
-    for (size_t i = 0; i < sizeof(s->cluster_id); i++)
-        (void) snprintf(cluster + 2 * i, 3, "%02x", s->cluster_id[i]);
-    describe_self(s, cluster, &who);
+    describe_self(s, hex_encode(s->cluster_id, sizeof(s->cluster_id), cluster), &who);
     r = pki_dir_read(s->pki_dir, PKI_CERT, &cert, why);
     if (r == 0)
         r = cert_read(cert, &facts, why);

@@ -3,6 +3,7 @@
 
 #include "core/controllers/certificates.h"
 #include "platform/crypto/cert.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -68,20 +69,16 @@ int server_tls_start(struct server *s) {
 
 static int read_ends(const char *path, struct wall *ret, struct errtext *why) {
     _cleanup_(freep) char *text = calloc(1, CERT_TEXT_BYTES_MAX + 1);
-    FILE *f = text ? fopen(path, "re") : NULL;
+    ssize_t n = text ? files_read_text(path, text, CERT_TEXT_BYTES_MAX + 1) : 0;
     struct cert_facts facts;
-    size_t len;
     int r;
 
     if (!text)
         return -ENOMEM;
-    if (!f) {
-        errtext_set(why, "%s", strerror(errno));
+    if (n < 0) {
+        errtext_set(why, "%s", strerror((int) -n));
         return ERR_CONFIG;
     }
-    len = fread(text, 1, CERT_TEXT_BYTES_MAX, f);
-    (void) fclose(f);
-    text[len] = '\0';
     r = cert_read(text, &facts, why);
     if (r == 0)
         *ret = facts.ends;

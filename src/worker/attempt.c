@@ -68,11 +68,6 @@ int attempt_next(enum attempt_state state, enum attempt_event event) {
     return table[state][event];
 }
 
-const char *attempt_state_to_string(enum attempt_state state) {
-    ASSERT((size_t) state < ATTEMPT_STATES);
-    return state_names[state];
-}
-
 /* The one place where the state changes. */
 static void move(struct attempt *a, enum attempt_event event) {
     int to = attempt_next(a->state, event);

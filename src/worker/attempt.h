@@ -36,7 +36,6 @@ enum attempt_event {
 
 /* The table. The next state, or -1 when the event cannot happen in that state. */
 int attempt_next(enum attempt_state state, enum attempt_event event);
-const char *attempt_state_to_string(enum attempt_state state);
 
 struct attempt;
 

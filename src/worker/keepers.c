@@ -1,6 +1,7 @@
 #include "worker/keepers.h"
 
 #include "worker/keeper_image.h"
+#include "platform/os/files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -36,26 +37,12 @@ static int move_up(int *fd) {
     return 0;
 }
 
-static int write_image(int fd) {
-    const unsigned char *p = keeper_image;
-
-    while (p < keeper_image_end) {
-        ssize_t n = write(fd, p, (size_t) (keeper_image_end - p));
-
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n <= 0)
-            return n < 0 ? -errno : -ENOSPC;
-        p += n;
-    }
-    return 0;
-}
-
 /* Keepers that run keep the old file: it is replaced, not written over. */
 static int write_program(int data_fd) {
     int fd =
         openat(data_fd, PROGRAM_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0700);
-    int r = fd < 0 ? -errno : write_image(fd);
+    int r = fd < 0 ? -errno
+                   : files_write_all(fd, keeper_image, (size_t) (keeper_image_end - keeper_image));
 
     if (fd >= 0)
         (void) close(fd);
@@ -75,7 +62,7 @@ static int write_memory(struct keepers *k) {
         fd = memfd_create(KEEPER_NAME, MFD_CLOEXEC);
     if (fd < 0)
         return -errno;
-    r = write_image(fd);
+    r = files_write_all(fd, keeper_image, (size_t) (keeper_image_end - keeper_image));
     /* A file that is open for writing cannot be executed. */
     (void) snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
     k->image_fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -12,7 +12,6 @@
 #define BASE_VARIABLES 6 /* PATH, HOME, LANG; USER, LOGNAME, SHELL */
 #define OWN_VARIABLES 7  /* CHRONOS_* */
 #define ENV_START "CHRONOS_STARTED_AT="
-#define RFC3339_BYTES_MAX 64
 /* The end of the year 9999: what four digits can say. */
 #define LAUNCH_TIME_MS_MAX 253402300799999LL
 STATIC_ASSERT((int) RUN_AS_E_REFUSED == (int) LAUNCH_E_INVALID, "handed on as it is");
@@ -57,31 +56,22 @@ static void env_set(struct env_list *e, const char *name, const char *value) {
     e->items[e->count++] = item;
 }
 
-/* "2026-03-08T07:00:00.000Z", whatever the process's own zone is. */
-static void format_utc(int64_t ms, char out[RFC3339_BYTES_MAX]) {
-    int64_t ms_of_second = (ms % 1000 + 1000) % 1000;
-    struct civil c = civil_of((ms - ms_of_second) / 1000);
-
-    (void) snprintf(out, RFC3339_BYTES_MAX, "%04d-%02d-%02dT%02d:%02d:%02d.%03dZ", c.year, c.month,
-                    c.day, c.hour, c.minute, c.second, (int) ms_of_second);
-}
-
 /* Which run of which schedule this is. */
 static void set_schedule(struct env_list *e, const Chronos__V1__Assignment *a) {
-    char text[RFC3339_BYTES_MAX];
+    char text[CIVIL_TEXT_BYTES];
 
     if (a->schedule_id[0] == '\0')
         return;
-    format_utc(MIN(MAX(a->tick_ms, 0), LAUNCH_TIME_MS_MAX), text);
+    (void) civil_print_ms(MIN(MAX(a->tick_ms, 0), LAUNCH_TIME_MS_MAX), text);
     env_set(e, "CHRONOS_SCHEDULE_ID", a->schedule_id);
     env_set(e, "CHRONOS_SCHEDULED_AT", text);
 }
 
 void launch_set_start(struct launch *l, struct wall now) {
-    char text[RFC3339_BYTES_MAX];
+    char text[CIVIL_TEXT_BYTES];
 
-    format_utc(MIN(MAX(now.ms, 0), LAUNCH_TIME_MS_MAX), text);
-    (void) snprintf(l->start, sizeof(ENV_START) + RFC3339_BYTES_MAX, ENV_START "%s", text);
+    (void) civil_print_ms(MIN(MAX(now.ms, 0), LAUNCH_TIME_MS_MAX), text);
+    (void) snprintf(l->start, sizeof(ENV_START) + CIVIL_TEXT_BYTES, ENV_START "%s", text);
 }
 
 static const char *home_of(const struct launch *l, const struct launch_base *base) {
@@ -96,7 +86,7 @@ static int build_env(struct launch *l, const struct launch_base *base, const str
 
     e.items = arena_alloc(&l->arena,
                           (BASE_VARIABLES + OWN_VARIABLES + 1 + spec->n_env) * sizeof(*e.items));
-    l->start = arena_zalloc(&l->arena, sizeof(ENV_START) + RFC3339_BYTES_MAX);
+    l->start = arena_zalloc(&l->arena, sizeof(ENV_START) + CIVIL_TEXT_BYTES);
     if (!e.items || !l->start)
         return -ENOMEM;
     env_set(&e, "PATH", LAUNCH_PATH);

@@ -3,6 +3,8 @@
 #include "worker/keeper/wire.h"
 #include "platform/process/procstat.h"
 #include "worker/launch.h"
+#include "base/array.h"
+#include "platform/os/files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -26,26 +28,14 @@ enum mark { MARK_NONE, MARK_BLANK, MARK_ATTEMPT };
 
 /* The attempt that stands behind @prefix in an entry of the process's environment. */
 static enum mark read_mark(pid_t pid, const char *prefix, struct ref *ret) {
-    size_t len = strlen(prefix), used = 0;
-    _cleanup_(freep) char *env = NULL;
+    size_t len = strlen(prefix);
+    _cleanup_(freep) char *env = malloc(ENVIRON_BYTES_MAX + 1);
     char path[48];
-    ssize_t n = 1;
-    int fd;
+    ssize_t used;
 
     (void) snprintf(path, sizeof(path), "/proc/%d/environ", (int) pid);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return MARK_NONE;
-    env = malloc(ENVIRON_BYTES_MAX + 1);
-    while (env && n > 0 && used < ENVIRON_BYTES_MAX) {
-        n = read(fd, env + used, ENVIRON_BYTES_MAX - used);
-        used += n > 0 ? (size_t) n : 0;
-    }
-    (void) close(fd);
-    if (!env)
-        return MARK_NONE;
-    env[used] = '\0';
-    for (size_t at = 0; at < used; at += strlen(env + at) + 1)
+    used = env ? files_read_text(path, env, ENVIRON_BYTES_MAX + 1) : -ENOMEM;
+    for (size_t at = 0; (ssize_t) at < used; at += strlen(env + at) + 1)
         if (strncmp(env + at, prefix, len) == 0)
             return ref_from_key_text(env + at + len, ret) == 0 ? MARK_ATTEMPT : MARK_BLANK;
     return MARK_NONE;
@@ -92,15 +82,8 @@ static int look_for_keeper(void *arg, const struct procstat_ids *ids) {
     /* A job's process shows its keeper's environment until it has executed the program. */
     if (mark != MARK_ATTEMPT || read_mark(ids->ppid, s->prefix, &parents) != MARK_NONE)
         return 0;
-    if (s->count == s->cap) {
-        size_t cap = s->cap ? s->cap * 2 : 16;
-        struct orphan_keeper *grown = realloc(s->found, cap * sizeof(*grown));
-
-        if (!grown)
-            return -ENOMEM;
-        s->found = grown;
-        s->cap = cap;
-    }
+    if (ARRAY_RESERVE(s->found, s->cap, s->count + 1) < 0)
+        return -ENOMEM;
     s->found[s->count++] =
         (struct orphan_keeper){.pid = ids->pid, .start_ticks = ids->start_ticks, .ref = ref};
     return 0;

@@ -19,9 +19,6 @@ struct seen {
     size_t next;
 };
 
-static inline void seen_init(struct seen *s) {
-    *s = (struct seen){0};
-}
 void seen_done(struct seen *s);
 bool seen_has(const struct seen *s, const struct ref *r);
 /* 0 (also when it was there) or -ENOMEM: do not start the attempt. */

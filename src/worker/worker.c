@@ -3,6 +3,7 @@
 #include "platform/os/host_state.h"
 #include "platform/process/spawn.h"
 #include "worker/worker_impl.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -88,16 +89,10 @@ static void on_seen(void *arg, const struct ref *ref) {
 }
 
 static int read_boot_id(char *ret, size_t bytes) {
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    ssize_t n;
+    ssize_t n = files_read_text("/proc/sys/kernel/random/boot_id", ret, bytes);
 
-    if (fd < 0)
-        return -errno;
-    n = read(fd, ret, bytes - 1);
-    (void) close(fd);
     if (n <= 0)
-        return -EIO;
-    ret[n] = '\0';
+        return n < 0 ? (int) n : -EIO;
     ret[strcspn(ret, "\n")] = '\0';
     return 0;
 }

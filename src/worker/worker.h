@@ -22,7 +22,6 @@
 #define WORKER_ID_BYTES_MAX 64
 #define WORKER_SLOTS_MAX 10000
 #define WORKER_LABELS_MAX 32
-#define WORKER_DRAIN_MS_DEFAULT 5000
 
 struct worker_label {
     const char *key;

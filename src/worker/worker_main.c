@@ -9,6 +9,7 @@
 #include "worker/certificate.h"
 #include "worker/session.h"
 #include "worker/worker.h"
+#include "base/address.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -59,11 +60,7 @@ static int add_nodes(struct main_options *o, char *list, struct errtext *e) {
     char *save = NULL;
 
     for (char *a = strtok_r(list, ",", &save); a; a = strtok_r(NULL, ",", &save)) {
-        const char *colon = strrchr(a, ':');
-        size_t digits = colon ? strspn(colon + 1, "0123456789") : 0;
-
-        if (!colon || colon == a || digits == 0 || colon[1 + digits] != '\0' ||
-            strtoul(colon + 1, NULL, 10) > 65535 || strlen(a) >= SESSION_ADDRESS_BYTES_MAX) {
+        if (address_check(a, NULL) != 0 || strlen(a) >= SESSION_ADDRESS_BYTES_MAX) {
             errtext_set(e, "--node %s: an address is HOST:PORT, as in 10.0.0.1:7400", a);
             return EXIT_CODE_USAGE;
         }

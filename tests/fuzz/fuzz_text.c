@@ -97,17 +97,18 @@ static void instant(const char *s) {
 
 static void address(const char *s) {
     struct errtext why = {""};
-    char host[256], out[300], again[256];
-    uint16_t port = 0, port_again = 0;
-    int rc = address_split(s, host, &port, &why);
+    struct address a, again;
+    char out[300];
+    int rc = address_parse(s, &a, &why);
 
     if (rc != 0) {
         fuzz_reason(&why);
         return;
     }
-    (void) snprintf(out, sizeof(out), strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port);
-    rc = address_split(out, again, &port_again, &why);
-    ASSERT(rc == 0 && port == port_again && strcmp(host, again) == 0);
+    (void) snprintf(out, sizeof(out), strchr(a.host, ':') ? "[%s]:%u" : "%s:%u", a.host, a.port);
+    rc = address_parse(out, &again, &why);
+    ASSERT(rc == 0 && a.port == again.port && strcmp(a.host, again.host) == 0);
+    ASSERT((address_check(s, NULL) == 0) == (a.port > 0));
 }
 
 /* In two pieces and whole: the same, well-formed, and without a control character. */

@@ -3,6 +3,7 @@
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "cli/bench/bench_main.h"
+#include "base/address.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -55,11 +56,7 @@ static int add_addresses(struct bench_options *o, char *list, struct errtext *e)
     char *save = NULL;
 
     for (char *a = strtok_r(list, ",", &save); a; a = strtok_r(NULL, ",", &save)) {
-        const char *colon = strrchr(a, ':');
-        uint64_t port = 0;
-
-        if (!colon || colon == a || units_parse_uint(colon + 1, &port, NULL) != 0 || port == 0 ||
-            port > UINT16_MAX) {
+        if (address_check(a, NULL) != 0) {
             errtext_set(e, "--address %.64s: HOST:PORT, as in 127.0.0.1:7400", a);
             return EXIT_CODE_USAGE;
         }

@@ -2,6 +2,7 @@
 #include "cli/cluster/cmd_audit.h"
 
 #include "cli/must.h"
+#include "base/array.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -42,10 +43,7 @@ static void add(struct refused *all, const char *line, uint64_t node_id) {
         json_decref(fields);
         return;
     }
-    if (all->count == all->cap) {
-        all->cap = all->cap ? 2 * all->cap : 256;
-        all->calls = must_have(reallocarray(all->calls, all->cap, sizeof(*all->calls)));
-    }
+    must_do(ARRAY_RESERVE(all->calls, all->cap, all->count + 1));
     must_do(json_object_set_new(fields, "node", json_integer((json_int_t) node_id)));
     all->calls[all->count] =
         (struct call){.fields = fields,

@@ -10,6 +10,7 @@
 #include "core/node/alarm_names.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
+#include "base/array.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -59,10 +60,7 @@ static void add(struct check *c, enum status status, const char *about, const ch
     va_start(ap, fmt);
     (void) vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
-    if (c->count == c->cap) {
-        c->cap = MAX(2 * c->cap, (size_t) 16);
-        c->problems = must_have(realloc(c->problems, c->cap * sizeof(*c->problems)));
-    }
+    must_do(ARRAY_RESERVE(c->problems, c->cap, c->count + 1));
     c->problems[c->count++] =
         (struct problem){.status = status, .about = plain(about), .text = plain(text)};
 }

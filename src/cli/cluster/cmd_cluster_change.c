@@ -32,11 +32,9 @@ int cluster_parse_node(const char *text, uint64_t *ret) {
 }
 
 static int check_address(const char *what, const char *text) {
-    char host[CLIENT_ADDRESS_BYTES_MAX];
     struct errtext why;
-    uint16_t port;
 
-    if (address_split(text, host, &port, &why) != 0)
+    if (address_check(text, &why) != 0)
         return cli_usage("%s: %s", what, why.s);
     return EXIT_CODE_OK;
 }

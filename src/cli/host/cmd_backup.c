@@ -3,6 +3,7 @@
 
 #include "common/backup/backup_file.h"
 #include "cli/common.h"
+#include "base/hex.h"
 
 #include "platform/os/files.h"
 
@@ -21,10 +22,7 @@
 /* ---- showing ------------------------------------------------------------------------------- */
 
 static const char *hex16(const ProtobufCBinaryData *id, char out[33]) {
-    out[0] = '\0';
-    for (size_t i = 0; i < id->len && i < 16; i++)
-        (void) snprintf(out + 2 * i, 3, "%02x", id->data[i]);
-    return out;
+    return hex_encode(id->data, MIN(id->len, 16U), out);
 }
 
 static void print_text(const struct backup_reader *r) {
@@ -122,24 +120,14 @@ static int receive(const struct cli_common *common, struct creation *c, const ch
     return EXIT_CODE_OK;
 }
 
-static int sync_directory(const char *path) {
-    char copy[PATH_MAX];
-    int fd, rc;
-
-    (void) snprintf(copy, sizeof(copy), "%s", path);
-    fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    rc = fsync(fd) < 0 ? -errno : 0;
-    (void) close(fd);
-    return rc;
-}
-
 /* Durable before it has its name: a file of that name is a whole backup. */
 static int publish(int fd, const char *partial, const char *path) {
+    char copy[PATH_MAX];
+
     if (fsync(fd) < 0 || rename(partial, path) < 0)
         return -errno;
-    return sync_directory(path);
+    (void) snprintf(copy, sizeof(copy), "%s", path);
+    return files_sync_path(dirname(copy));
 }
 
 static int create_into(const struct create_values *v, const char *partial, const char *path) {

@@ -2,6 +2,7 @@
 #include "cli/host/cmd_inspect.h"
 
 #include "cli/host/cmd_backup.h"
+#include "base/hex.h"
 
 #include "platform/os/disk_posix.h"
 #include "core/storage/meta.h"
@@ -36,13 +37,13 @@ static json_t *slot_json(const struct meta_inspect_slot *s, size_t i, const char
 
     if (s->rc != 0)
         return json_pack("{s:i, s:s}", "offset", (int) (i * 4096), "state", word);
-    return json_pack("{s:i, s:s, s:I, s:s, s:I, s:s, s:I, s:I, s:I, s:I, s:I}", "offset",
-                     (int) (i * 4096), "state", word, "generation", (json_int_t) s->generation,
-                     "cluster_id", text_hex16(s->state.cluster_id, cluster), "node_id",
-                     (json_int_t) s->state.node_id, "disk", text_hex16(s->state.incarnation, disk),
-                     "term", (json_int_t) s->state.term, "vote", (json_int_t) s->state.vote,
-                     "synced_index", (json_int_t) s->state.synced_index, "log_segment",
-                     (json_int_t) s->state.log.seq, "log_offset", (json_int_t) s->state.log.end);
+    return json_pack(
+        "{s:i, s:s, s:I, s:s, s:I, s:s, s:I, s:I, s:I, s:I, s:I}", "offset", (int) (i * 4096),
+        "state", word, "generation", (json_int_t) s->generation, "cluster_id",
+        hex_encode(s->state.cluster_id, 16, cluster), "node_id", (json_int_t) s->state.node_id,
+        "disk", hex_encode(s->state.incarnation, 16, disk), "term", (json_int_t) s->state.term,
+        "vote", (json_int_t) s->state.vote, "synced_index", (json_int_t) s->state.synced_index,
+        "log_segment", (json_int_t) s->state.log.seq, "log_offset", (json_int_t) s->state.log.end);
 }
 
 static void slot_text(const struct meta_inspect_slot *s, size_t i, const char *word) {
@@ -52,8 +53,8 @@ static void slot_text(const struct meta_inspect_slot *s, size_t i, const char *w
     if (s->rc != 0)
         return;
     printf("  cluster %s\n  node    %" PRIu64 ", disk %s\n  term    %" PRIu64,
-           text_hex16(s->state.cluster_id, cluster), s->state.node_id,
-           text_hex16(s->state.incarnation, disk), s->state.term);
+           hex_encode(s->state.cluster_id, 16, cluster), s->state.node_id,
+           hex_encode(s->state.incarnation, 16, disk), s->state.term);
     if (s->state.vote > 0)
         printf(", vote for node %" PRIu64, s->state.vote);
     printf(", generation %" PRIu64 "\n  log known durable up to entry %" PRIu64 "\n", s->generation,

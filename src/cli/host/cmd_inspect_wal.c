@@ -6,6 +6,7 @@
 #include "platform/os/disk_posix.h"
 #include "core/raft/raft.h"
 #include "core/storage/wal.h"
+#include "base/hex.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -43,7 +44,7 @@ static int on_segment(void *arg, const struct wal_inspect_segment *s) {
                  json_pack("{s:s, s:I, s:I, s:b, s:s, s:I, s:I, s:I}", "name", s->name, "bytes",
                            (json_int_t) s->bytes, "sequence", (json_int_t) s->seq, "spare",
                            (int) s->spare, "cluster_id",
-                           text_hex16(s->identity.cluster_id, cluster), "node_id",
+                           hex_encode(s->identity.cluster_id, 16, cluster), "node_id",
                            (json_int_t) s->identity.node_id, "before_index",
                            (json_int_t) s->prev_index, "before_term", (json_int_t) s->prev_term));
     /* A log begun anew after a snapshot may hold no entry yet. */

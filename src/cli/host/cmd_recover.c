@@ -11,6 +11,7 @@
 #include "core/raft/raft.h"
 #include "core/storage/meta.h"
 #include "core/storage/wal.h"
+#include "base/hex.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -356,14 +357,13 @@ static void tell(const struct recovery *r) {
 
     if (r->v->common.output == CLI_JSON) {
         cli_print_json(json_pack("{s:I, s:s, s:I, s:I}", "node_id", (json_int_t) r->n.node_id,
-                                 "cluster_id", text_hex16(r->n.cluster_id, id), "last_index",
+                                 "cluster_id", hex_encode(r->n.cluster_id, 16, id), "last_index",
                                  (json_int_t) MAX(r->last_index, r->applied), "numbers_above",
                                  (json_int_t) r->n.index));
         return;
     }
-    printf("Done: node %" PRIu64 " is the only member of cluster ", r->n.node_id);
-    for (size_t i = 0; i < sizeof(r->n.cluster_id); i++)
-        printf("%02x", r->n.cluster_id[i]);
+    printf("Done: node %" PRIu64 " is the only member of cluster %s", r->n.node_id,
+           hex_encode(r->n.cluster_id, 16, id));
     printf(", with everything up to entry %" PRIu64
            ".\n"
            "Job ids and fencing tokens go on above %" PRIu64

@@ -9,6 +9,7 @@
 #include "platform/os/disk_posix.h"
 #include "platform/rocks/kv_rocks.h"
 #include "platform/crypto/pki_dir.h"
+#include "base/hex.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -46,11 +47,9 @@ static int check_values(const struct restore_values *v) {
     if (!v->peer_address)
         return cli_usage("restore needs --peer-address HOST:PORT, where other nodes will reach it");
     for (size_t i = 0; i < ARRAY_LEN(addresses); i++) {
-        char host[CLIENT_ADDRESS_BYTES_MAX];
         struct errtext why;
-        uint16_t port;
 
-        if (addresses[i] && address_split(addresses[i], host, &port, &why) != 0)
+        if (addresses[i] && address_check(addresses[i], &why) != 0)
             return cli_usage("%s: %s", names[i], why.s);
     }
     return EXIT_CODE_OK;
@@ -168,7 +167,7 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
     if (v->output == CLI_JSON) {
         cli_print_json(json_pack(
             "{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:s}", "cluster_id",
-            text_hex16(n->cluster_id, id), "node_id", (json_int_t) n->node_id, "index",
+            hex_encode(n->cluster_id, 16, id), "node_id", (json_int_t) n->node_id, "index",
             (json_int_t) up_to, "numbers_after", (json_int_t) n->index, "jobs",
             (json_int_t) is->jobs, "workers", (json_int_t) is->workers, "idempotency_keys",
             (json_int_t) is->keys, "data_digest", record_digest_text(is->data, a),
@@ -181,7 +180,7 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
     printf("Data      digest %s in the backup\n", record_digest_text(was, a));
     printf("          digest %s in %s\n", record_digest_text(is->data, b), v->data_dir);
     printf("Cluster   %s, new: nodes of the old one and this one refuse each other\n",
-           text_hex16(n->cluster_id, id));
+           hex_encode(n->cluster_id, 16, id));
     printf("Numbers   job ids and fencing tokens go on above %" PRIu64
            ", so that none is given twice\n",
            n->index);

@@ -3,6 +3,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
+#include "base/array.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -32,10 +33,7 @@ static void ids_done(struct ids *l) {
 }
 
 static void ids_add(struct ids *l, const char *id) {
-    if (l->count == l->cap) {
-        l->cap = l->cap ? l->cap * 2 : 64;
-        l->items = must_have(realloc(l->items, l->cap * sizeof(*l->items)));
-    }
+    must_do(ARRAY_RESERVE(l->items, l->cap, l->count + 1));
     l->items[l->count++] = must_have(strdup(id));
 }
 

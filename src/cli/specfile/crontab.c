@@ -5,6 +5,7 @@
 #include "cli/specfile/crontab_times.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
+#include "base/utf8.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -513,23 +514,11 @@ static int read_entry(struct reader *r, const char *line) {
                               merged ? &merged->base : &spec->base, expression, r->arena, NULL);
 }
 
-/* RFC 3629; what is stored and shown is text. */
 static bool is_utf8(const char *text) {
-    const uint8_t *p = (const uint8_t *) text;
-
-    while (*p) {
-        size_t more = *p < 0x80                 ? 0
-                      : *p >= 0xc2 && *p < 0xe0 ? 1
-                      : (*p & 0xf0) == 0xe0     ? 2
-                      : *p >= 0xf0 && *p < 0xf5 ? 3
-                                                : 4;
-
-        if (more == 4 || (*p == 0xe0 && p[1] < 0xa0) || (*p == 0xed && p[1] >= 0xa0) ||
-            (*p == 0xf0 && p[1] < 0x90) || (*p == 0xf4 && p[1] >= 0x90))
+    for (size_t len = strlen(text), n; len > 0; text += n, len -= n) {
+        n = utf8_decode((const uint8_t *) text, len, NULL);
+        if (n == 0)
             return false;
-        for (p++; more > 0; more--, p++)
-            if ((*p & 0xc0) != 0x80)
-                return false;
     }
     return true;
 }

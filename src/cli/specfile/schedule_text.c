@@ -99,16 +99,7 @@ int schedule_parse_instant(const char *text, int64_t *ret_ms, struct errtext *re
 }
 
 const char *schedule_print_instant(int64_t ms, char out[SCHEDULE_INSTANT_BYTES]) {
-    int64_t s = ms / 1000 - (ms % 1000 < 0 ? 1 : 0);
-    int part = (int) (ms - s * 1000);
-    struct civil c = civil_of(s);
-    char fraction[8] = "";
-
-    if (part != 0)
-        (void) snprintf(fraction, sizeof(fraction), ".%03d", part);
-    (void) snprintf(out, SCHEDULE_INSTANT_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d%sZ", c.year,
-                    c.month, c.day, c.hour, c.minute, c.second, fraction);
-    return out;
+    return ms % 1000 != 0 ? civil_print_ms(ms, out) : civil_print(ms / 1000, "Z", out);
 }
 
 /* ---- one field --------------------------------------------------------------------------------

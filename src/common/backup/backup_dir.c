@@ -1,6 +1,8 @@
 #include "common/backup/backup_dir.h"
 
 #include "common/backup/backup_file.h"
+#include "base/array.h"
+#include "platform/os/files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -193,23 +195,13 @@ static int verify(const char *path, struct errtext *reterr) {
     return rc;
 }
 
-static int sync_path(const char *path) {
-    int fd = open(path, O_RDONLY | O_CLOEXEC), rc;
-
-    if (fd < 0)
-        return -errno;
-    rc = fsync(fd) < 0 ? -errno : 0;
-    (void) close(fd);
-    return rc;
-}
-
 int backup_dir_publish(const char *dir, const struct backup_name *n, struct errtext *reterr) {
     char partial[PATH_MAX], path[PATH_MAX];
     int rc;
 
     backup_dir_partial(dir, n, partial, sizeof(partial));
     (void) snprintf(path, sizeof(path), "%.*s", (int) (strlen(partial) - strlen(PARTIAL)), partial);
-    rc = sync_path(partial);
+    rc = files_sync_path(partial);
     if (rc == 0) {
         rc = verify(partial, reterr);
         if (rc < 0)
@@ -217,7 +209,7 @@ int backup_dir_publish(const char *dir, const struct backup_name *n, struct errt
         rc = rename(partial, path) < 0 ? -errno : 0;
     }
     if (rc == 0)
-        rc = sync_path(dir);
+        rc = files_sync_path(dir);
     if (rc < 0)
         errtext_set(reterr, "%s", strerror(-rc));
     return rc;
@@ -240,15 +232,8 @@ static void collect(void *arg, int fd, const char *file, const struct backup_nam
     (void) file;
     if (n->number == t->newest->number)
         return;
-    if (t->count == t->cap) {
-        size_t cap = t->cap > 0 ? 2 * t->cap : 64;
-        uint64_t *more = realloc(t->numbers, cap * sizeof(*more));
-
-        if (!more)
-            return; /* fewer are known: fewer are removed */
-        t->numbers = more;
-        t->cap = cap;
-    }
+    if (ARRAY_RESERVE(t->numbers, t->cap, t->count + 1) < 0)
+        return; /* an incomplete list only causes fewer removals */
     t->numbers[t->count++] = n->number;
 }
 

@@ -3,6 +3,7 @@
 #include "base/codec.h"
 #include "core/fsm/fsm.h"
 #include "core/storage/snapshot_format.h"
+#include "base/hex.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -54,9 +55,7 @@ const char *backup_digest_text(const Chronos__Internal__V1__SnapshotHeader *h, c
 
     put_le64(digest, h->digest_low);
     put_le64(digest + 8, h->digest_high);
-    for (size_t i = 0; i < sizeof(digest); i++)
-        (void) snprintf(out + 2 * i, 3, "%02x", digest[i]);
-    return out;
+    return hex_encode(digest, sizeof(digest), out);
 }
 
 /* ---- blocks -------------------------------------------------------------------------------- */

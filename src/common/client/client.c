@@ -74,13 +74,12 @@ static int add_addresses(struct client *c, const char *addresses, struct errtext
     const char *p = addresses;
 
     while (true) {
-        char one[CLIENT_ADDRESS_BYTES_MAX], host[CLIENT_ADDRESS_BYTES_MAX];
+        char one[CLIENT_ADDRESS_BYTES_MAX];
         size_t len = strcspn(p, ","), index;
-        uint16_t port;
         int r;
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
-        r = address_split(one, host, &port, reterr);
+        r = address_check(one, reterr);
         if (r != 0)
             return r;
         r = add_node(c, one, &index);
@@ -244,14 +243,11 @@ void client_stream_start(struct client *c) {
 
 /* The leader's address is the best next choice; a node that is away is the worst. */
 static void choose_next(struct client *c, const struct outcome *o, enum call_next next) {
-    char host[CLIENT_ADDRESS_BYTES_MAX];
     size_t index;
-    uint16_t port;
-    struct errtext ignored;
 
     if (next == CALL_SAME_NODE)
         return;
-    if (o->leader[0] && address_split(o->leader, host, &port, &ignored) == 0 &&
+    if (address_check(o->leader, NULL) == 0 &&
         strcmp(o->leader, c->nodes[c->current].address) != 0 &&
         add_node(c, o->leader, &index) == 0) {
         c->current = index;

@@ -1,6 +1,7 @@
 #include "common/client/node_dir.h"
 
 #include "platform/crypto/pki_dir.h"
+#include "platform/os/files.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -10,17 +11,12 @@
 
 bool node_dir_address(const char *dir, char *out, size_t bytes) {
     char path[PATH_MAX];
-    FILE *f;
-    bool read;
 
     (void) snprintf(path, sizeof(path), "%s/server-address", dir);
-    f = fopen(path, "re");
-    read = f && fgets(out, (int) bytes, f);
-    if (f)
-        (void) fclose(f);
-    if (read)
-        out[strcspn(out, "\n")] = '\0';
-    return read && out[0] != '\0';
+    if (files_read_text(path, out, bytes) < 0)
+        return false;
+    out[strcspn(out, "\n")] = '\0';
+    return out[0] != '\0';
 }
 
 static bool path_of(const char *dir, const char *name, char out[PATH_MAX]) {

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "common/config/config_internal.h"
 #include "lib/yaml/yaml_escape.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -370,31 +371,20 @@ static void mark_flags(struct config *c, int argc, char **argv) {
 }
 
 static int read_file(const char *path, char **ret, size_t *ret_len, struct errtext *reterr) {
-    FILE *f = fopen(path, "re");
-    char *text;
-    size_t n;
+    _cleanup_(freep) char *text = malloc(CONFIG_FILE_BYTES_MAX + 2);
+    ssize_t n;
 
-    if (!f) {
-        errtext_set(reterr, "%.256s: %s%s", path, strerror(errno),
-                    errno == ENOENT ? "; \"chronos setup\" writes that of a service" : "");
-        return 1;
-    }
-    text = malloc(CONFIG_FILE_BYTES_MAX + 1);
-    if (!text) {
-        (void) fclose(f);
+    if (!text)
         return -ENOMEM;
-    }
-    n = fread(text, 1, CONFIG_FILE_BYTES_MAX + 1, f);
-    if (ferror(f) || n > CONFIG_FILE_BYTES_MAX) {
-        errtext_set(reterr, "%.256s: %s", path,
-                    ferror(f) ? strerror(errno) : "larger than 1MiB; is it a configuration?");
-        (void) fclose(f);
-        free(text);
+    n = files_read_text(path, text, CONFIG_FILE_BYTES_MAX + 2);
+    if (n < 0 || (size_t) n > CONFIG_FILE_BYTES_MAX) {
+        errtext_set(reterr, "%.256s: %s%s", path,
+                    n < 0 ? strerror((int) -n) : "larger than 1MiB; is it a configuration?",
+                    n == -ENOENT ? "; \"chronos setup\" writes that of a service" : "");
         return 1;
     }
-    (void) fclose(f);
-    *ret = text;
-    *ret_len = n;
+    *ret = TAKE_PTR(text);
+    *ret_len = (size_t) n;
     return 0;
 }
 

@@ -17,7 +17,6 @@
 #define DEFAULT_PEER_PORT "7402"
 #define DEFAULT_LISTEN "127.0.0.1:" DEFAULT_PORT
 #define DEFAULT_PEER_LISTEN "127.0.0.1:" DEFAULT_PEER_PORT
-#define HOST_BYTES_MAX 256
 #define LOST_AFTER_MS_DEFAULT 120000
 #define WAL_BLOCK_BYTES 4096 /* the log writes whole blocks (docs/formats.md) */
 
@@ -58,12 +57,11 @@ static int check_join(const struct config *c, struct errtext *reterr) {
         return 1;
     }
     for (;;) {
-        char one[HOST_BYTES_MAX + 16], host[HOST_BYTES_MAX];
+        char one[ADDRESS_HOST_BYTES_MAX + 16];
         size_t len = strcspn(p, ",");
-        uint16_t port;
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
-        if (address_split(one, host, &port, &why) != 0) {
+        if (address_check(one, &why) != 0) {
             errtext_set(reterr, "--join: %s", why.s);
             return 1;
         }
@@ -84,13 +82,11 @@ static int check_join(const struct config *c, struct errtext *reterr) {
 
 static int check_listen(const struct config *c, const char *setting, const char *address,
                         struct errtext *reterr) {
-    char host[HOST_BYTES_MAX];
     struct errtext why;
-    uint16_t port;
 
-    if (address_split(address, host, &port, &why) != 0)
+    if (address_check(address, &why) != 0)
         return refuse(c, setting, reterr, why.s);
-    if (address_is_loopback(host) || c->security.insecure_bind || c->tls.own)
+    if (address_is_loopback(address) || c->security.insecure_bind || c->tls.own)
         return 0;
     /* Clients with certificates are known ones. */
     if (c->tls.ca && strcmp(setting, "node.listen") == 0)
@@ -137,8 +133,7 @@ static int check_own_name(const struct config *c, struct errtext *reterr) {
 }
 
 static int check_ports(const struct config *c, struct errtext *reterr) {
-    char host[HOST_BYTES_MAX], peer_host[HOST_BYTES_MAX];
-    uint16_t port, peer_port;
+    struct address client, peer;
     struct errtext why;
     int r = check_listen(c, "node.listen", c->node.listen, reterr);
 
@@ -146,14 +141,14 @@ static int check_ports(const struct config *c, struct errtext *reterr) {
         r = check_listen(c, "node.peer_listen", c->node.peer_listen, reterr);
     if (r != 0)
         return r;
-    if (address_split(c->node.advertise, host, &port, &why) != 0)
+    if (address_check(c->node.advertise, &why) != 0)
         return refuse(c, "node.advertise", reterr, why.s);
-    if (address_split(c->node.advertise_peer, host, &port, &why) != 0)
+    if (address_check(c->node.advertise_peer, &why) != 0)
         return refuse(c, "node.advertise_peer", reterr, why.s);
-    if (address_split(c->node.listen, host, &port, &why) != 0 ||
-        address_split(c->node.peer_listen, peer_host, &peer_port, &why) != 0)
+    if (address_parse(c->node.listen, &client, &why) != 0 ||
+        address_parse(c->node.peer_listen, &peer, &why) != 0)
         return refuse(c, "node.listen", reterr, why.s);
-    if (port == peer_port && strcmp(host, peer_host) == 0) {
+    if (client.port == peer.port && strcmp(client.host, peer.host) == 0) {
         errtext_set(&why,
                     "%.128s is node.listen's address already; clients and peers need one "
                     "port each, for example 7400 and 7402",
@@ -201,13 +196,11 @@ static int check_pair(const struct config *c, const struct config_member *a,
 static int check_members(const struct config *c, struct errtext *reterr) {
     for (size_t i = 0; i < c->cluster.members_count; i++) {
         const struct config_member *m = &c->cluster.members[i];
-        char host[HOST_BYTES_MAX];
         struct errtext why;
-        uint16_t port;
-        int r = address_split(m->address, host, &port, &why);
+        int r = address_check(m->address, &why);
 
         if (r == 0 && m->client_address[0])
-            r = address_split(m->client_address, host, &port, &why);
+            r = address_check(m->client_address, &why);
         if (r == 0 && strcmp(m->address, m->client_address) == 0) {
             errtext_set(&why, "address and client_address are the same; they are two ports");
             r = 1;
@@ -315,14 +308,12 @@ static int choose_tls(struct config *c, struct errtext *reterr) {
 
 /* Such a cluster is for several hosts: where clients come from, the other nodes do, too. */
 static int fill_peer_listen(struct config *c) {
-    char host[HOST_BYTES_MAX];
-    struct errtext ignored;
-    uint16_t port;
+    struct address a;
 
     if (!c->tls.own || is_text(c->node.peer_listen) || find_self(c) || !is_text(c->node.listen) ||
-        address_split(c->node.listen, host, &port, &ignored) != 0)
+        address_parse(c->node.listen, &a, NULL) != 0)
         return 0;
-    c->node.peer_listen = address_of(c, host, DEFAULT_PEER_PORT);
+    c->node.peer_listen = address_of(c, a.host, DEFAULT_PEER_PORT);
     return c->node.peer_listen ? 0 : -ENOMEM;
 }
 

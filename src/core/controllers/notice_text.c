@@ -14,7 +14,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define TIME_BYTES 32
 #define TEXT_BYTES_MAX 2000
 #define OUTPUT_JSON_BYTES_MAX ((size_t) 12 * 1000)
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
@@ -23,14 +22,6 @@ typedef Chronos__Internal__V1__NoticeRecord notice;
 
 static struct slice text_of(const char *s) {
     return slice_of(s, strlen(s));
-}
-
-static const char *instant(int64_t seconds, char out[TIME_BYTES]) {
-    struct civil c = civil_of(seconds);
-
-    (void) snprintf(out, TIME_BYTES, "%04d-%02d-%02dT%02d:%02d:%02dZ", c.year, c.month, c.day,
-                    c.hour, c.minute, c.second);
-    return out;
 }
 
 /* The name of an enum's value without what all have in common; "" for what nobody knows. */
@@ -124,13 +115,13 @@ static char *headline(const notice *x, struct arena *a) {
 
 /* All that decides, in lines. */
 static int write_text(const notice *x, const char *head, const char *why, struct buf *b) {
-    char id[JOB_ID_BYTES_MAX], at[TIME_BYTES];
+    char id[JOB_ID_BYTES_MAX], at[CIVIL_TEXT_BYTES];
     int r = buf_printf(b, "%s%s%s\n", head, why[0] ? ": " : "", why);
 
     if (r == 0 && x->failures > 1)
         r = buf_printf(b, "%" PRIu64 " runs in a row have failed\n", x->failures);
     if (r == 0 && x->tick_s > 0)
-        r = buf_printf(b, "tick: %s\n", instant(x->tick_s, at));
+        r = buf_printf(b, "tick: %s\n", civil_print(x->tick_s, "Z", at));
     if (r == 0 && x->job_seq > 0) {
         job_id_format(x->job_seq, id);
         r = buf_printf(b, "job: %s, attempt %" PRIu32 ", queue %s\nmore: chronos job get %s\n", id,
@@ -153,9 +144,9 @@ static int put_number(struct buf *b, const char *name, int64_t n) {
 }
 
 static int put_instant(struct buf *b, const char *name, int64_t seconds) {
-    char at[TIME_BYTES];
+    char at[CIVIL_TEXT_BYTES];
 
-    return seconds > 0 ? put_text(b, name, instant(seconds, at)) : 0;
+    return seconds > 0 ? put_text(b, name, civil_print(seconds, "Z", at)) : 0;
 }
 
 static int put_job(struct buf *b, const notice *x) {
@@ -207,10 +198,10 @@ static int write_webhook(const notice *x, const char *head, const char *why, str
     const char *about = x->event == (int32_t) FSM_NOTICE_TEST ? ""
                         : x->schedule[0]                      ? "schedule."
                                                               : "job.";
-    char at[TIME_BYTES];
+    char at[CIVIL_TEXT_BYTES];
     int r =
         buf_printf(b, "{\"type\": \"%s%s\", \"timestamp\": \"%s\", \"data\": {\"text\": ", about,
-                   event_word(x), instant(x->at_ms / 1000, at));
+                   event_word(x), civil_print(x->at_ms / 1000, "Z", at));
 
     if (r == 0)
         r = json_quote(b, text_of(head), TEXT_BYTES_MAX, /* head= */ true);

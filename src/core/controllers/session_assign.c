@@ -6,6 +6,7 @@
 
 #include "lib/domain/job_id.h"
 #include "core/fsm/record.h"
+#include "base/array.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -16,17 +17,10 @@
 #define LEVEL_2_FIELD 14
 
 void worker_session_assign(struct worker_session *s, uint64_t seq) {
-    if (s->assign_count == s->assign_cap) {
-        size_t cap = s->assign_cap ? s->assign_cap * 2 : 64;
-        uint64_t *grown = realloc(s->assign, cap * sizeof(*grown));
-
-        if (!grown) {
-            worker_session_end(s, CODE_INTERNAL,
-                               "out of memory"); /* it comes back and gets all anew */
-            return;
-        }
-        s->assign = grown;
-        s->assign_cap = cap;
+    if (ARRAY_RESERVE(s->assign, s->assign_cap, s->assign_count + 1) < 0) {
+        /* The worker reconnects and receives all its assignments again. */
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+        return;
     }
     s->assign[s->assign_count++] = seq;
     replica_want_turn(s->replica);

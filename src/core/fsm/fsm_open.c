@@ -13,6 +13,7 @@
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -435,15 +436,8 @@ static int collect_key(struct loader *l, struct key_refs *refs, struct slice key
     if (record_decode(&record_shape_key, value, &rec, &at) < 0 || rec.job_seq == 0 ||
         rec.job_seq >= l->f->next_seq || key.len < 2 || key.len > RECORD_KEY_BYTES_MAX)
         return corrupt(l, "an idempotency key's record is malformed at byte", at);
-    if (refs->count == refs->cap) {
-        size_t cap = refs->cap ? refs->cap * 2 : 256;
-        struct key_ref *bigger = realloc(refs->refs, cap * sizeof(*bigger));
-
-        if (!bigger)
-            return -ENOMEM;
-        refs->refs = bigger;
-        refs->cap = cap;
-    }
+    if (ARRAY_RESERVE(refs->refs, refs->cap, refs->count + 1) < 0)
+        return -ENOMEM;
     copy = arena_memdup(&l->f->arena, key.data + 1, key.len - 1);
     if (!copy)
         return -ENOMEM;

@@ -8,6 +8,7 @@
 #include "core/node/replica_internal.h"
 
 #include "core/node/raft_wire.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -436,15 +437,8 @@ static int load_each(void *arg, const struct wal_record *rec) {
     struct load_job *l = arg;
     struct raft_entry *e;
 
-    if (l->count == l->cap) {
-        size_t cap = l->cap ? l->cap * 2 : 64;
-        struct raft_entry *grown = realloc(l->entries, cap * sizeof(*grown));
-
-        if (!grown)
-            return -ENOMEM;
-        l->entries = grown;
-        l->cap = cap;
-    }
+    if (ARRAY_RESERVE(l->entries, l->cap, l->count + 1) < 0)
+        return -ENOMEM;
     e = &l->entries[l->count];
     *e = (struct raft_entry){.term = rec->term, .index = rec->index};
     e->type = (enum raft_entry_type) rec->type;

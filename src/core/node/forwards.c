@@ -6,6 +6,7 @@
 
 #include "base/codec.h"
 #include "core/fsm/command.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -67,15 +68,8 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
         r->bad_messages++;
         return;
     }
-    if (fs->inbox_count == fs->inbox_cap) {
-        size_t cap = fs->inbox_cap ? fs->inbox_cap * 2 : 64;
-        struct forwarded_in *grown = realloc(fs->inbox, cap * sizeof(*grown));
-
-        if (!grown)
-            return; /* the sender's deadline covers a lost forward */
-        fs->inbox = grown;
-        fs->inbox_cap = cap;
-    }
+    if (ARRAY_RESERVE(fs->inbox, fs->inbox_cap, fs->inbox_count + 1) < 0)
+        return; /* the sender's deadline covers a lost forward */
     f = &fs->inbox[fs->inbox_count];
     *f = (struct forwarded_in){.from = from, .id = m->id, .attempt = m->attempt};
     f->data = bytes_copy(data.data, data.len);

@@ -6,6 +6,7 @@
 #include "core/raft/raft.h"
 #include "core/storage/meta.h"
 #include "core/storage/wal.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -78,15 +79,8 @@ static void rewrite_done(struct rewrite *w) {
 }
 
 static int add_op(struct rewrite *w, struct kv_op op) {
-    if (w->count == w->cap) {
-        size_t cap = w->cap ? 2 * w->cap : 16;
-        struct kv_op *ops = reallocarray(w->ops, cap, sizeof(*ops));
-
-        if (!ops)
-            return -ENOMEM;
-        w->ops = ops;
-        w->cap = cap;
-    }
+    if (ARRAY_RESERVE(w->ops, w->cap, w->count + 1) < 0)
+        return -ENOMEM;
     w->ops[w->count++] = op;
     return 0;
 }

@@ -19,26 +19,8 @@ static unsigned long long ull(uint64_t v) {
     return (unsigned long long) v;
 }
 
-/* host:port, as net.h parsers below take it: a host without blanks, a port from 1 to 65535, an
- * address with colons in brackets. */
 static bool address_ok(const char *s) {
-    const char *colon = strrchr(s, ':');
-    size_t host = colon ? (size_t) (colon - s) : 0;
-    unsigned long port = 0;
-
-    if (!colon || host == 0 || strlen(s) >= RAFT_ADDRESS_BYTES_MAX)
-        return false;
-    for (const char *p = s; p < colon; p++)
-        if (*p <= ' ' || *p > '~' || *p == '"')
-            return false;
-    if (s[0] == '[' ? s[host - 1] != ']' : memchr(s, ':', host) != NULL)
-        return false;
-    for (const char *p = colon + 1; *p; p++) {
-        if (*p < '0' || *p > '9' || p - colon > 5)
-            return false;
-        port = port * 10 + (unsigned long) (*p - '0');
-    }
-    return port > 0 && port <= 65535;
+    return strlen(s) < RAFT_ADDRESS_BYTES_MAX && address_check(s, NULL) == 0;
 }
 
 bool newcomer_request_ok(const change_call *c, struct change_verdict *v) {

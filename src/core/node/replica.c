@@ -2,6 +2,8 @@
  * Thread: the loop; replica_open runs before it. */
 #include "core/node/replica_internal.h"
 
+#include "base/array.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -88,15 +90,8 @@ static int replay_fit(struct replay *p, const struct raft_entry *newest) {
 static int replay_keep(struct replay *p, const struct wal_record *rec) {
     struct raft_entry *e;
 
-    if (p->count == p->cap) {
-        size_t cap = p->cap ? p->cap * 2 : 1024;
-        struct raft_entry *grown = realloc(p->tail, cap * sizeof(*grown));
-
-        if (!grown)
-            return -ENOMEM;
-        p->tail = grown;
-        p->cap = cap;
-    }
+    if (ARRAY_RESERVE(p->tail, p->cap, p->count + 1) < 0)
+        return -ENOMEM;
     e = &p->tail[p->count];
     *e = (struct raft_entry){.term = rec->term, .index = rec->index};
     e->type = (enum raft_entry_type) rec->type;

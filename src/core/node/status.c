@@ -5,6 +5,7 @@
 #include "base/units.h"
 #include "core/fsm/command.h"
 #include "lib/cron/civil.h"
+#include "base/hex.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -19,9 +20,7 @@
 static char *hex(struct arena *a, const uint8_t *p, size_t n) {
     char *s = arena_alloc(a, 2 * n + 1);
 
-    for (size_t i = 0; s && i < n; i++)
-        (void) snprintf(s + 2 * i, 3, "%02x", p[i]);
-    return s;
+    return s ? hex_encode(p, n, s) : NULL;
 }
 
 static const char *or_empty(const char *s) {
@@ -91,33 +90,32 @@ static void fill_dead(struct replica *r, struct arena *a, const struct peer *p,
     const struct fsm_node *rec = fsm_node_find(r->fsm, n->id);
     uint64_t age_ms =
         mono_diff_ns(r->now, st->contacted || !p ? st->last_contact : p->heard_at) / NS_PER_MS;
-    char took[UNITS_TEXT_BYTES_MAX];
-    struct civil t;
+    char took[UNITS_TEXT_BYTES_MAX], since[CIVIL_TEXT_BYTES];
 
     if (!rec || !rec->bound || !n->alarms || age_ms * NS_PER_MS < r->o.peer_liveness_ns)
         return;
-    t = civil_of((r->env.clock.wall(r->env.clock.ctx).ms - (int64_t) age_ms) / 1000);
+    (void) civil_print_utc((r->env.clock.wall(r->env.clock.ctx).ms - (int64_t) age_ms) / 1000,
+                           since);
     n->alarms[n->n_alarms] = arena_printf(
         a,
-        "dead: no answer since %04d-%02u-%02u %02u:%02u:%02u UTC (%s); if it does not come back, "
+        "dead: no answer since %s (%s); if it does not come back, "
         "put another in its place: \"chronos cluster replace %llu NEW_ID PEER_ADDRESS\"",
-        (int) t.year, t.month, t.day, t.hour, t.minute, t.second,
-        units_print_duration(age_ms / 1000 * 1000, took), (unsigned long long) n->id);
+        since, units_print_duration(age_ms / 1000 * 1000, took), (unsigned long long) n->id);
     if (n->alarms[n->n_alarms])
         n->n_alarms++;
 }
 
 /* NULL: nothing is wrong with it, or no memory. */
 static char *worker_alarm(struct arena *a, const Chronos__V1__WorkerStatus *w) {
-    struct civil t = civil_of(w->silent_since_ms / 1000);
+    char since[CIVIL_TEXT_BYTES];
 
     if (w->trouble[0])
         return arena_printf(a, "worker %s: gets no work: %s", w->id, w->trouble);
     return arena_printf(a,
-                        "worker %s: unreachable since %04d-%02u-%02u %02u:%02u:%02u UTC, %u job%s "
+                        "worker %s: unreachable since %s, %u job%s "
                         "left to it; if its "
                         "host will not come back: \"chronos cluster declare-lost %s\"",
-                        w->id, (int) t.year, t.month, t.day, t.hour, t.minute, t.second, w->running,
+                        w->id, civil_print_utc(w->silent_since_ms / 1000, since), w->running,
                         w->running == 1 ? " is" : "s are", w->id);
 }
 

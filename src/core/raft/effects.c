@@ -5,27 +5,20 @@
  * something name the batch they must follow. */
 #include "core/raft/raft_internal.h"
 
+#include "base/array.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
 bool raft_effects_grow(struct raft *r, void **data, size_t *cap, size_t count, size_t size) {
-    size_t bigger;
-    void *p;
 
     ASSERT(count <= *cap);
     ASSERT(size > 0);
 
-    if (count < *cap)
+    if (count < *cap || array_grow(data, cap, count + 1, size) == 0)
         return true;
-    bigger = *cap ? *cap * 2 : 4;
-    p = realloc(*data, bigger * size);
-    if (!p) {
-        raft_fail(r, -ENOMEM);
-        return false;
-    }
-    *data = p;
-    *cap = bigger;
-    return true;
+    raft_fail(r, -ENOMEM);
+    return false;
 }
 
 void raft_effects_begin(struct raft *r) {

@@ -1,6 +1,7 @@
 #include "core/scheduler/sched.h"
 
 #include "base/map.h"
+#include "base/heap.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -205,41 +206,24 @@ static void recent_add(struct sched *s, struct seat *t) {
 /* ---- the heap of candidates -------------------- */
 
 /* Fewest running per slot, then fewest running, then fewest recent, then id. */
-static bool before(const struct candidate *a, const struct candidate *b) {
-    uint64_t x = (uint64_t) a->load * b->worker->slots, y = (uint64_t) b->load * a->worker->slots;
+static inline bool before(struct candidate a, struct candidate b) {
+    uint64_t x = (uint64_t) a.load * b.worker->slots, y = (uint64_t) b.load * a.worker->slots;
 
     if (x != y)
         return x < y;
-    if (a->load != b->load)
-        return a->load < b->load;
-    if (a->recent != b->recent)
-        return a->recent < b->recent;
-    return strcmp(a->worker->id, b->worker->id) < 0;
+    if (a.load != b.load)
+        return a.load < b.load;
+    if (a.recent != b.recent)
+        return a.recent < b.recent;
+    return strcmp(a.worker->id, b.worker->id) < 0;
 }
 
-static void heap_swap(struct sched *s, size_t i, size_t k) {
-    struct candidate was = s->heap[i];
-
-    s->heap[i] = s->heap[k];
-    s->heap[k] = was;
-    s->heap_index[s->heap[i].position] = (uint32_t) i;
-    s->heap_index[s->heap[k].position] = (uint32_t) k;
+static void heap_put(struct sched *s, size_t i, struct candidate c) {
+    s->heap[i] = c;
+    s->heap_index[c.position] = (uint32_t) i;
 }
 
-static void sift_down(struct sched *s, size_t n, size_t i) {
-    for (size_t child = 2 * i + 1; child < n; i = child, child = 2 * i + 1) {
-        if (child + 1 < n && before(&s->heap[child + 1], &s->heap[child]))
-            child++;
-        if (!before(&s->heap[child], &s->heap[i]))
-            return;
-        heap_swap(s, i, child);
-    }
-}
-
-static void sift_up(struct sched *s, size_t i) {
-    for (; i > 0 && before(&s->heap[i], &s->heap[(i - 1) / 2]); i = (i - 1) / 2)
-        heap_swap(s, i, (i - 1) / 2);
-}
+DEFINE_HEAP(heap, struct candidate, before, heap_put);
 
 static int heap_reserve(struct sched *s, size_t n) {
     size_t cap = MAX(n, s->heap_cap * 2);
@@ -315,7 +299,7 @@ static int gather(struct sched *s, struct fsm *f, const struct sched_liveness *l
     level_newcomers(s, n, least);
     sweep_seats(s, f, workers);
     for (size_t i = n / 2; i > 0; i--)
-        sift_down(s, n, i - 1);
+        heap_down(s, s->heap, n, i - 1, s->heap[i - 1]);
     *ret_count = n;
     return 0;
 }
@@ -355,12 +339,11 @@ static void place(struct sched *s, struct plan *p, uint64_t seq, size_t at, size
     c->recent++;
     if (c->load >= c->worker->slots) {
         c->seat->free_until = 0;
-        heap_swap(s, at, --*heap_count);
-        s->heap_index[s->heap[*heap_count].position] = NOT_FREE;
+        s->heap_index[c->position] = NOT_FREE;
+        c = &s->heap[--*heap_count];
     }
     if (at < *heap_count)
-        sift_up(s, at);
-    sift_down(s, *heap_count, at);
+        heap_sift(s, s->heap, *heap_count, at, *c);
 }
 
 /* Sets *ret_at to the heap index of the best free worker for @j, or to NOT_FREE. A preferred worker
@@ -384,7 +367,7 @@ static int best_worker(struct sched *s, const struct fsm *f, const struct fsm_jo
         if (at == NOT_FREE || m->preferred < preferred)
             continue;
         if (*ret_at == NOT_FREE || m->preferred > preferred ||
-            before(&s->heap[at], &s->heap[*ret_at])) {
+            before(s->heap[at], s->heap[*ret_at])) {
             *ret_at = at;
             preferred = m->preferred;
         }

@@ -2,6 +2,7 @@
 #include "core/scheduler/ticker.h"
 
 #include "core/scheduler/ticker_internal.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -184,15 +185,8 @@ static int entry_new(struct ticker *t, uint64_t seq, struct entry **ret) {
     if (rc < 0)
         return rc;
     ASSERT(t->by_seq.count < UINT32_MAX);
-    if (t->by_seq.count == t->entries_cap) {
-        size_t cap = MAX(t->entries_cap + t->entries_cap / 2, (size_t) 64);
-        struct entry **grown = realloc(t->entries, cap * sizeof(struct entry *));
-
-        if (!grown)
-            return -ENOMEM;
-        t->entries = grown;
-        t->entries_cap = cap;
-    }
+    if (ARRAY_RESERVE(t->entries, t->entries_cap, t->by_seq.count + 1) < 0)
+        return -ENOMEM;
     e = calloc(1, sizeof(*e));
     if (!e)
         return -ENOMEM;

@@ -1,6 +1,8 @@
 /* Plans: the decided ticks of many schedules for one log entry, and what becomes of them. */
 #include "core/scheduler/ticker_internal.h"
 
+#include "base/array.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -67,15 +69,8 @@ static int draft_begin(struct ticker *t, struct draft *f) {
 static int add_fired(struct draft *f, const struct decision *d) {
     struct plan *p = f->plan;
 
-    if (p->fired_count + d->fired_count > f->fired_cap) {
-        size_t cap = MAX(2 * f->fired_cap, (size_t) 64);
-        struct fired *grown = realloc(p->fired, cap * sizeof(*grown));
-
-        if (!grown)
-            return -ENOMEM;
-        p->fired = grown;
-        f->fired_cap = cap;
-    }
+    if (ARRAY_RESERVE(p->fired, f->fired_cap, p->fired_count + d->fired_count) < 0)
+        return -ENOMEM;
     for (size_t i = 0; i < d->fired_count; i++) {
         p->fired[p->fired_count] = d->fired[i];
         p->fired[p->fired_count++].item = (uint32_t) p->items_count;

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "core/storage/io.h"
+#include "base/array.h"
 
 void wal_check(const struct wal *w) {
     const struct wal_segment *s;
@@ -315,16 +316,8 @@ int wal_prepare(struct wal *w, struct errtext *reterr) {
         uint64_t id = 0;
         int r;
 
-        if (w->spares_count == w->spares_cap) {
-            size_t cap = w->spares_cap + 4;
-            struct wal_spare *spares =
-                (struct wal_spare *) realloc(w->spares, cap * sizeof(*spares));
-
-            if (!spares)
-                return wal_fail(w, -ENOMEM, reterr, "remember", "a spare segment");
-            w->spares = spares;
-            w->spares_cap = cap;
-        }
+        if (ARRAY_RESERVE(w->spares, w->spares_cap, w->spares_count + 1) < 0)
+            return wal_fail(w, -ENOMEM, reterr, "remember", "a spare segment");
         r = wal_files_build_spare(w, &budget, &id, reterr);
         if (r == 1)
             return 0; /* the rest in the next steps */

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "core/storage/io.h"
+#include "base/array.h"
 
 void wal_files_segment_name(char out[WAL_NAME_BYTES], uint64_t seq) {
     (void) snprintf(out, WAL_NAME_BYTES, "wal-%016" PRIx64 ".log", seq);
@@ -210,15 +211,8 @@ static uint32_t segment_bytes_for(const struct wal *w, uint32_t min_bytes) {
 }
 
 static int push_segment(struct wal *w, const struct wal_segment_header *h) {
-    if (w->segs_count == w->segs_cap) {
-        size_t cap = MAX((size_t) 8, w->segs_cap * 2);
-        struct wal_segment *segs = (struct wal_segment *) realloc(w->segs, cap * sizeof(*segs));
-
-        if (!segs)
-            return -ENOMEM;
-        w->segs = segs;
-        w->segs_cap = cap;
-    }
+    if (ARRAY_RESERVE(w->segs, w->segs_cap, w->segs_count + 1) < 0)
+        return -ENOMEM;
     w->segs[w->segs_count++] = (struct wal_segment){.h = *h, .end = WAL_HEADER_BYTES};
     return 0;
 }
@@ -320,15 +314,8 @@ int wal_files_retire(struct wal *w, const uint64_t *seqs, size_t n, struct errte
     if (n == 0)
         return 0;
     wal_read_forget(w);
-    if (count + n > w->spares_cap) {
-        struct wal_spare *spares =
-            (struct wal_spare *) realloc(w->spares, (count + n) * sizeof(*spares));
-
-        if (!spares)
-            return wal_fail(w, -ENOMEM, reterr, "recycle", "segments");
-        w->spares = spares;
-        w->spares_cap = count + n;
-    }
+    if (ARRAY_RESERVE(w->spares, w->spares_cap, count + n) < 0)
+        return wal_fail(w, -ENOMEM, reterr, "recycle", "segments");
     for (size_t i = 0; i < n && r >= 0; i++) {
         bool kept = false;
 

@@ -10,22 +10,13 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/array.h"
 
 int wal_index_reserve(struct wal_segment *s) {
-    size_t cap;
-    struct wal_mark *marks;
 
     ASSERT(s);
     ASSERT(s->marks_count <= s->marks_cap);
-    if (s->marks_count < s->marks_cap)
-        return 0;
-    cap = MAX((size_t) 16, s->marks_cap * 2);
-    marks = (struct wal_mark *) realloc(s->marks, cap * sizeof(*marks));
-    if (!marks)
-        return -ENOMEM;
-    s->marks = marks;
-    s->marks_cap = cap;
-    return 0;
+    return ARRAY_RESERVE(s->marks, s->marks_cap, s->marks_count + 1);
 }
 
 static void note_data(struct wal *w, const struct wal_frame *f, uint32_t offset) {

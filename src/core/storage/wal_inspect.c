@@ -13,6 +13,7 @@
 
 #include "base/codec.h"
 #include "core/storage/io.h"
+#include "base/array.h"
 
 struct found {
     char name[WAL_NAME_BYTES];
@@ -55,15 +56,8 @@ static int each_name(void *arg, const char *name) {
     f.spare = f.name[0] == 's';
     if (x->count == WAL_SEGMENTS_MAX)
         return ERR_LIMIT;
-    if (x->count == x->cap) {
-        size_t cap = MAX((size_t) 16, x->cap * 2);
-        struct found *files = (struct found *) realloc(x->files, cap * sizeof(*files));
-
-        if (!files)
-            return -ENOMEM;
-        x->files = files;
-        x->cap = cap;
-    }
+    if (ARRAY_RESERVE(x->files, x->cap, x->count + 1) < 0)
+        return -ENOMEM;
     x->files[x->count++] = f;
     return 0;
 }

@@ -51,6 +51,7 @@
 
 #include "base/codec.h"
 #include "core/storage/io.h"
+#include "base/array.h"
 
 struct recovery {
     struct wal *w;
@@ -92,15 +93,8 @@ static int failed(struct recovery *r, int err, const char *doing, const char *na
 }
 
 static int push_u64(uint64_t **a, size_t *count, size_t *cap, uint64_t v) {
-    if (*count == *cap) {
-        size_t n = MAX((size_t) 16, *cap * 2);
-        uint64_t *p = (uint64_t *) realloc(*a, n * sizeof(*p));
-
-        if (!p)
-            return -ENOMEM;
-        *a = p;
-        *cap = n;
-    }
+    if (ARRAY_RESERVE(*a, *cap, *count + 1) < 0)
+        return -ENOMEM;
     (*a)[(*count)++] = v;
     return 0;
 }
@@ -124,13 +118,6 @@ static int each_name(void *arg, const char *name) {
     return 0;
 }
 
-static int compare_u64(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *) a;
-    uint64_t y = *(const uint64_t *) b;
-
-    return x < y ? -1 : x > y;
-}
-
 static int list_files(struct recovery *r) {
     struct wal *w = r->w;
     int e = w->disk.ops->list(w->disk.ctx, each_name, r);
@@ -138,9 +125,9 @@ static int list_files(struct recovery *r) {
     if (e < 0)
         return failed(r, e, "list", "the log directory");
     if (r->seqs_count > 0)
-        qsort(r->seqs, r->seqs_count, sizeof(*r->seqs), compare_u64);
+        qsort(r->seqs, r->seqs_count, sizeof(*r->seqs), array_compare_u64);
     if (r->spares_count > 0)
-        qsort(r->spares, r->spares_count, sizeof(*r->spares), compare_u64);
+        qsort(r->spares, r->spares_count, sizeof(*r->spares), array_compare_u64);
     w->next_seq = r->seqs_count > 0 ? r->seqs[r->seqs_count - 1] + 1 : 1;
     w->next_spare_id = r->spares_count > 0 ? r->spares[r->spares_count - 1] + 1 : 1;
     if (w->next_seq == 0 || w->next_spare_id == 0)
@@ -224,7 +211,7 @@ static int load_header(struct recovery *r, uint64_t seq, struct wal_segment_head
 
 static bool has_seq(const struct recovery *r, uint64_t seq) {
     return r->seqs_count > 0 &&
-           bsearch(&seq, r->seqs, r->seqs_count, sizeof(seq), compare_u64) != NULL;
+           bsearch(&seq, r->seqs, r->seqs_count, sizeof(seq), array_compare_u64) != NULL;
 }
 
 /* Follow prev_seq from the newest segment. A gap is judged after the replay, which may find the

@@ -1,41 +1,16 @@
 #include "lib/codec/json_quote.h"
 
+#include "base/utf8.h"
+
 #include <stdio.h>
 #include <string.h>
 
 #define PIECE_BYTES_MAX 6 /* \u001b; U+FFFD takes 3 */
 
-size_t json_quote_char(struct slice text) {
-    const uint8_t *p = text.data;
-    uint32_t c;
-    size_t n;
-
-    if (text.len == 0)
-        return 0;
-    n = p[0] < 0x80                   ? 1
-        : p[0] >= 0xc2 && p[0] < 0xe0 ? 2
-        : p[0] >= 0xe0 && p[0] < 0xf0 ? 3
-        : p[0] >= 0xf0 && p[0] < 0xf5 ? 4
-                                      : 0;
-    if (n <= 1 || n > text.len)
-        return n == 1 ? 1 : 0;
-    c = p[0] & (0x7fU >> n);
-    for (size_t i = 1; i < n; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-        c = c << 6 | (p[i] & 0x3fU);
-    }
-    /* Longer than need be, half of a pair, or beyond the last. */
-    if ((n == 3 && c < 0x800) || (n == 4 && (c < 0x10000 || c > 0x10ffff)) ||
-        (c >= 0xd800 && c < 0xe000))
-        return 0;
-    return n;
-}
-
 /* The next character of @text as it is written. *ret_used: its bytes in @text. */
 static size_t piece(struct slice text, char out[PIECE_BYTES_MAX + 1], size_t *ret_used) {
     static const char short_ones[] = "\"\"\\\\\nn\tt\rr";
-    size_t n = json_quote_char(text);
+    size_t n = utf8_decode(text.data, text.len, NULL);
 
     *ret_used = n > 0 ? n : 1;
     if (n == 0) {

@@ -7,5 +7,3 @@
  * that takes more than @max bytes the beginning of @text is left out, or with @head its end.
  * 0, -ENOMEM, ERR_LIMIT. */
 int json_quote(struct buf *out, struct slice text, size_t max, bool head) _must_check_;
-/* The bytes of the character of UTF-8 that @text begins with; 0: it begins with none. */
-size_t json_quote_char(struct slice text);

@@ -2,6 +2,9 @@
  * that the leap day is a year's last and month lengths follow one linear rule. */
 #include "lib/cron/civil.h"
 
+#include <stdio.h>
+#include <string.h>
+
 #define DAYS_PER_ERA 146097
 #define EPOCH_SHIFT 719468 /* days from 0000-03-01 to 1970-01-01 */
 
@@ -60,4 +63,25 @@ uint8_t civil_month_days(int32_t year, uint8_t month) {
 
     ASSERT(month >= 1 && month <= 12);
     return month == 2 && civil_is_leap(year) ? 29 : days[month - 1];
+}
+
+const char *civil_print(int64_t seconds, const char *suffix, char out[CIVIL_TEXT_BYTES]) {
+    struct civil c = civil_of(seconds);
+
+    (void) snprintf(out, CIVIL_TEXT_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d%s", c.year, c.month,
+                    c.day, c.hour, c.minute, c.second, suffix);
+    return out;
+}
+
+const char *civil_print_ms(int64_t ms, char out[CIVIL_TEXT_BYTES]) {
+    char suffix[8];
+
+    (void) snprintf(suffix, sizeof(suffix), ".%03dZ", (int) (ms % 1000 + 1000) % 1000);
+    return civil_print(floor_div(ms, 1000), suffix, out);
+}
+
+const char *civil_print_utc(int64_t seconds, char out[CIVIL_TEXT_BYTES]) {
+    (void) civil_print(seconds, " UTC", out);
+    out[strcspn(out, "T")] = ' ';
+    return out;
 }

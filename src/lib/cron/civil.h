@@ -20,3 +20,13 @@ int64_t civil_seconds(const struct civil *c);
 struct civil civil_of(int64_t seconds);
 bool civil_is_leap(int32_t year);
 uint8_t civil_month_days(int32_t year, uint8_t month);
+
+#define CIVIL_TEXT_BYTES 40
+
+/* These format a time since the epoch into @out and return @out. */
+/* "2026-03-08T07:00:00" followed by @suffix, which is "Z" for RFC 3339 in UTC. */
+const char *civil_print(int64_t seconds, const char *suffix, char out[CIVIL_TEXT_BYTES]);
+/* "2026-03-08T07:00:00.000Z" */
+const char *civil_print_ms(int64_t ms, char out[CIVIL_TEXT_BYTES]);
+/* "2026-03-08 07:00:00 UTC", for messages. */
+const char *civil_print_utc(int64_t seconds, char out[CIVIL_TEXT_BYTES]);

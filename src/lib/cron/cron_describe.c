@@ -296,7 +296,7 @@ static void put_duration(struct out *o, int64_t seconds) {
 void cron_describe(const struct cron *c, char *out, size_t out_bytes) {
     struct out o = {.s = out, .cap = out_bytes};
     const struct cron_times *t = &c->times;
-    struct civil d;
+    char at[CIVIL_TEXT_BYTES];
 
     ASSERT(out_bytes > 0);
     out[0] = '\0';
@@ -320,9 +320,7 @@ void cron_describe(const struct cron *c, char *out, size_t out_bytes) {
         }
         break;
     case CRON_AT:
-        d = civil_of(t->at_s);
-        put(&o, "once, at %04d-%02d-%02d %02d:%02d:%02d UTC", d.year, d.month, d.day, d.hour,
-            d.minute, d.second);
+        put(&o, "once, at %s", civil_print_utc(t->at_s, at));
         break;
     case CRON_MANUAL:
         put(&o, "only when triggered");

@@ -104,7 +104,7 @@ static void put_duration(struct out *o, int64_t seconds) {
 
 void cron_print(const struct cron *c, char out[CRON_TEXT_BYTES_MAX]) {
     struct out o = {.s = out};
-    struct civil d;
+    char at[CIVIL_TEXT_BYTES];
 
     out[0] = '\0';
     switch (c->times.kind) {
@@ -120,9 +120,8 @@ void cron_print(const struct cron *c, char out[CRON_TEXT_BYTES_MAX]) {
         }
         break;
     case CRON_AT:
-        d = civil_of(c->times.at_s);
-        (void) snprintf(out, CRON_TEXT_BYTES_MAX, "@at %04d-%02d-%02dT%02d:%02d:%02dZ", d.year,
-                        d.month, d.day, d.hour, d.minute, d.second);
+        put(&o, "@at ");
+        put(&o, civil_print(c->times.at_s, "Z", at));
         break;
     case CRON_MANUAL:
         put(&o, "@manual");

@@ -1,6 +1,8 @@
 /* The TZif reader: header, data block, footer. RFC 9636 section 3. */
 #include "lib/cron/tz.h"
 
+#include "base/array.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -105,15 +107,8 @@ int tz_append(struct tz *z, size_t *cap, const struct tz_change *c) {
         z->changes[z->count++].at = at;
         return 0;
     }
-    if (z->count == *cap) {
-        size_t grown = *cap ? *cap * 2 : 64;
-        struct tz_change *changes = realloc(z->changes, grown * sizeof(*changes));
-
-        if (!changes)
-            return -ENOMEM;
-        z->changes = changes;
-        *cap = grown;
-    }
+    if (ARRAY_RESERVE(z->changes, *cap, z->count + 1) < 0)
+        return -ENOMEM;
     z->changes[z->count++] = *c;
     return 0;
 }

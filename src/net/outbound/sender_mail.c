@@ -1,6 +1,7 @@
 #include "net/outbound/sender_mail.h"
 
 #include "base/base64.h"
+#include "base/utf8.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -21,9 +22,7 @@ static int write_subject(struct buf *out, const char *subject) {
     int r = buf_append_str(out, "Subject:");
 
     for (size_t len = strlen(subject), n; r == 0 && len > 0; subject += n, len -= n) {
-        n = len < WORD_BYTES ? len : WORD_BYTES;
-        while (n < len && n > 1 && ((unsigned char) subject[n] & 0xc0) == 0x80)
-            n--;
+        n = utf8_cut(slice_of(subject, len), WORD_BYTES);
         r = buf_append_str(out, " =?utf-8?B?");
         if (r == 0)
             r = write_base64(out, (const uint8_t *) subject, n);
@@ -34,17 +33,13 @@ static int write_subject(struct buf *out, const char *subject) {
 }
 
 static int write_date(struct buf *out, int64_t at_s) {
-    static const char *const days[] = {"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"};
-    static const char *const months[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
-                                         "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
+    char date[64];
     time_t t = (time_t) at_s;
     struct tm tm;
 
-    if (!gmtime_r(&t, &tm))
+    if (!gmtime_r(&t, &tm) || strftime(date, sizeof(date), "%a, %d %b %Y %H:%M:%S", &tm) == 0)
         return 0;
-    return buf_printf(out, "Date: %s, %02d %s %d %02d:%02d:%02d +0000\r\n", days[tm.tm_wday],
-                      tm.tm_mday, months[tm.tm_mon], tm.tm_year + 1900, tm.tm_hour, tm.tm_min,
-                      tm.tm_sec);
+    return buf_printf(out, "Date: %s +0000\r\n", date);
 }
 
 int sender_mail_write(const struct env_message *m, const char *from, struct buf *out) {

@@ -63,7 +63,7 @@ static void wait_next(struct peer_link *l) {
 }
 
 /* True when @a is one of @list, with its place. */
-static bool find_addr(const struct peer_addrs *list, const struct peer_addr *a, unsigned *ret_at) {
+static bool find_addr(const struct peer_addrs *list, const struct address *a, unsigned *ret_at) {
     for (unsigned i = 0; i < list->n; i++) {
         if (strcmp(list->a[i].host, a->host) != 0 || list->a[i].port != a->port)
             continue;

@@ -197,8 +197,7 @@ static void set_defaults(struct peer_net_options *o) {
 }
 
 /* The address to bind, resolved now: at start waiting for a name is right. */
-static int resolve_listen(uv_loop_t *loop, const struct peer_addr *a,
-                          struct sockaddr_storage *ret) {
+static int resolve_listen(uv_loop_t *loop, const struct address *a, struct sockaddr_storage *ret) {
     const struct addrinfo hints = {
         .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     uv_getaddrinfo_t req;
@@ -216,9 +215,9 @@ static int resolve_listen(uv_loop_t *loop, const struct peer_addr *a,
 
 static int listen_on(struct peer_net *n, const char *address, struct errtext *reterr) {
     struct sockaddr_storage ss = {0};
-    struct peer_addr a;
+    struct address a;
     int len = (int) sizeof(ss);
-    int r = peer_addr_parse(address, &a, reterr);
+    int r = address_parse(address, &a, reterr);
 
     if (r < 0)
         return r;
@@ -350,9 +349,9 @@ int peer_net_set_peer(struct peer_net *n, uint64_t node_id, const char *address,
     ASSERT(address);
     if (node_id == 0 || node_id == n->o.self_id)
         return ERR_CONFIG;
-    r = peer_addr_parse(address, &addrs.a[0], NULL);
+    r = address_parse(address, &addrs.a[0], NULL);
     if (r == 0 && two)
-        r = peer_addr_parse(other_address, &addrs.a[1], NULL);
+        r = address_parse(other_address, &addrs.a[1], NULL);
     if (r < 0)
         return r;
     l = (struct peer_link *) u64map_get(&n->links, node_id);

@@ -22,7 +22,6 @@
 
 struct peer_net;
 
-#define PEER_NET_ADDRESS_BYTES_MAX 300U
 /* The message protocol of this program (proto/chronos/internal): oldest and newest it speaks. */
 #define PEER_NET_PROTOCOL_MIN 1U
 #define PEER_NET_PROTOCOL_MAX 1U

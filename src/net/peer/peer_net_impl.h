@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "base/rand.h"
-#include "platform/os/peer_addr.h"
+#include "base/address.h"
 #include "net/peer/peer_net.h"
 
 struct peer_conn;
@@ -160,7 +160,7 @@ struct peer_send; /* one queued message */
 
 /* Where a peer may be: tried in turn. */
 struct peer_addrs {
-    struct peer_addr a[2];
+    struct address a[2];
     unsigned n; /* 1 or 2 */
 };
 
@@ -171,8 +171,8 @@ struct peer_link {
     struct peer_link *main; /* of a bulk link until CLOSED: the one for messages, which owns it */
     struct peer_link *bulk; /* of a link for messages: owned, NULL when not in use */
     struct peer_addrs addrs;
-    unsigned at;           /* which of them is tried next */
-    struct peer_addr addr; /* the one in use; may have left addrs while it is being resolved */
+    unsigned at;         /* which of them is tried next */
+    struct address addr; /* the one in use; may have left addrs while it is being resolved */
     enum peer_link_state state;
     unsigned refs; /* timer, resolver, connection; 0 frees the struct */
     uv_timer_t timer;

@@ -6,6 +6,8 @@
  * Thread: the loop's. */
 #include "net/peer/peer_net_impl.h"
 
+#include "base/hex.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -116,9 +118,7 @@ static bool is_of_cluster(const struct peer_conn *c) {
 
     if (!tls_other_name(c->tls, "chronos:cluster:", name, sizeof(name)))
         return true;
-    for (size_t i = 0; i < sizeof(c->net->o.cluster_id); i++)
-        (void) snprintf(own + 2 * i, 3, "%02x", c->net->o.cluster_id[i]);
-    return strcmp(name, own) == 0;
+    return strcmp(name, hex_encode(c->net->o.cluster_id, sizeof(c->net->o.cluster_id), own)) == 0;
 }
 
 bool peer_tls_is_node(const struct peer_conn *c, uint64_t id, struct errtext *why) {

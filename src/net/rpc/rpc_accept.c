@@ -1,9 +1,12 @@
 #include "net/rpc/rpc_accept.h"
 
+#include "base/address.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -126,23 +129,16 @@ static void on_waiting(uv_poll_t *p, int status, int events) {
 /* Resolved now: at the start waiting for a name is right. */
 static int resolve(const char *address, struct addrinfo **ret) {
     const struct addrinfo hints = {.ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM};
-    _cleanup_(freep) char *host = strdup(address);
-    char *colon = host ? strrchr(host, ':') : NULL;
-    char *name = host;
+    struct address a;
+    char port[8];
 
-    if (!host)
-        return -ENOMEM;
-    if (!colon)
+    if (address_parse(address, &a, NULL) < 0)
         return -EINVAL;
-    *colon = '\0';
-    if (host[0] == '[' && colon > host + 1 && colon[-1] == ']') {
-        colon[-1] = '\0';
-        name = host + 1;
-    }
+    (void) snprintf(port, sizeof(port), "%u", a.port);
     /* "Any IPv4 address" has always meant IPv6 too, where there is some. */
-    if (strcmp(name, "0.0.0.0") == 0 && getaddrinfo("::", colon + 1, &hints, ret) == 0)
+    if (strcmp(a.host, "0.0.0.0") == 0 && getaddrinfo("::", port, &hints, ret) == 0)
         return 0;
-    return getaddrinfo(name, colon + 1, &hints, ret) == 0 ? 0 : -EADDRNOTAVAIL;
+    return getaddrinfo(a.host, port, &hints, ret) == 0 ? 0 : -EADDRNOTAVAIL;
 }
 
 static void set_port(struct sockaddr_storage *a, int port) {

@@ -271,8 +271,8 @@ static int show_token(struct rpc_channel *ch, const char *token) {
 int rpc_channel_new(struct rpc_client *c, const char *address, size_t message_bytes_max,
                     struct rpc_channel **ret) {
     struct rpc_channel *ch = NULL;
-    struct peer_addr addr;
-    int r = peer_addr_parse(address, &addr, NULL);
+    struct address addr;
+    int r = address_parse(address, &addr, NULL);
 
     ASSERT(c);
     ASSERT(ret);

@@ -5,7 +5,7 @@
 
 #include "base/rand.h"
 #include "net/rpc/h2.h"
-#include "platform/os/peer_addr.h"
+#include "base/address.h"
 #include "net/rpc/rpc_client.h"
 #include "platform/crypto/token.h"
 
@@ -36,8 +36,8 @@ enum rpc_channel_state {
 struct rpc_channel {
     struct list of_client;
     struct rpc_client *client;
-    struct peer_addr addr;
-    char authority[PEER_ADDR_HOST_BYTES_MAX + 16]; /* as given: "host:port" */
+    struct address addr;
+    char authority[ADDRESS_HOST_BYTES_MAX + 16]; /* as given: "host:port" */
     size_t message_bytes_max;
     struct buf metadata; /* pairs of rpc_wire.h, for every call */
     struct list waiting; /* calls without a connection */

@@ -1,6 +1,7 @@
 #include "net/rpc/rpc_wire.h"
 
 #include "base/time.h"
+#include "base/hex.h"
 
 #include <string.h>
 
@@ -110,14 +111,6 @@ int rpc_wire_encode_message(struct buf *out, const char *text) {
         out->data[out->len++] = (uint8_t) digits[c & 15];
     }
     return 0;
-}
-
-static int hex_digit(uint8_t c) {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
 }
 
 void rpc_wire_decode_message(struct slice text, char *out) {

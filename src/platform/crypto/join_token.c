@@ -1,5 +1,7 @@
 #include "platform/crypto/join_token.h"
 
+#include "base/base64.h"
+
 #include <errno.h>
 #include <openssl/evp.h>
 #include <stdio.h>
@@ -7,40 +9,12 @@
 
 #define CODED_CHARS 43 /* of 32 bytes, without padding */
 
-static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-static void encode(const uint8_t in[32], char out[CODED_CHARS + 1]) {
-    unsigned bits = 0, held = 0;
-    size_t n = 0;
-
-    for (size_t i = 0; i < 32; i++) {
-        held = held << 8 | in[i];
-        for (bits += 8; bits >= 6; bits -= 6)
-            out[n++] = digits[held >> (bits - 6) & 63];
-    }
-    out[n++] = digits[held << (6 - bits) & 63];
-    ASSERT(n == CODED_CHARS);
-    out[n] = '\0';
-}
-
+/* Accepts only the canonical encoding, so that each value has exactly one text. */
 static bool decode(const char in[CODED_CHARS], uint8_t ret[32]) {
-    unsigned bits = 0, held = 0;
-    size_t n = 0;
+    char again[CODED_CHARS + 1];
 
-    for (size_t i = 0; i < CODED_CHARS; i++) {
-        const char *d = in[i] ? strchr(digits, in[i]) : NULL;
-
-        if (!d)
-            return false;
-        held = held << 6 | (unsigned) (d - digits);
-        bits += 6;
-        if (bits >= 8) {
-            bits -= 8;
-            ret[n++] = (uint8_t) (held >> bits);
-        }
-    }
-    ASSERT(n == 32);
-    return (held & ((1U << bits) - 1)) == 0; /* one text for each value */
+    return base64_decode_url(in, CODED_CHARS, ret) == 32 &&
+           memcmp(in, again, base64_encode_url(ret, 32, again)) == 0;
 }
 
 bool join_token_is(const char *text) {
@@ -69,8 +43,8 @@ int join_token_parse(const char *text, struct join_token *ret, struct errtext *r
 void join_token_print(const struct join_token *t, char out[JOIN_TOKEN_TEXT_BYTES]) {
     char hash[CODED_CHARS + 1], secret[CODED_CHARS + 1];
 
-    encode(t->authority, hash);
-    encode(t->secret, secret);
+    (void) base64_encode_url(t->authority, sizeof(t->authority), hash);
+    (void) base64_encode_url(t->secret, sizeof(t->secret), secret);
     (void) snprintf(out, JOIN_TOKEN_TEXT_BYTES, JOIN_TOKEN_PREFIX "%s:%s@%s", hash, secret,
                     t->addresses);
 }

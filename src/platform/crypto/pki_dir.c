@@ -25,20 +25,11 @@ static bool is_key(const char *name) {
 
 static int read_all(int fd, char **ret) {
     char *text = calloc(1, CERT_TEXT_BYTES_MAX);
-    size_t len = 0;
-    ssize_t n = 1;
+    ssize_t n = text ? files_read_all(fd, text, CERT_TEXT_BYTES_MAX - 1) : -ENOMEM;
 
-    if (!text)
-        return -ENOMEM;
-    while (n > 0 && len < CERT_TEXT_BYTES_MAX - 1) {
-        n = read(fd, text + len, CERT_TEXT_BYTES_MAX - 1 - len);
-        len += n > 0 ? (size_t) n : 0;
-    }
     if (n < 0) {
-        int error = errno;
-
         (void) cert_free(text);
-        return -error;
+        return (int) n;
     }
     *ret = text;
     return 0;
@@ -63,36 +54,17 @@ int pki_dir_read(const char *dir, const char *name, char **ret, struct errtext *
     return r < 0 ? fail(reterr, -r, "cannot read", path) : 0;
 }
 
-static int sync_dir(const char *dir) {
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int r = fd >= 0 && fsync(fd) == 0 ? 0 : -errno;
-
-    if (fd >= 0)
-        (void) close(fd);
-    return r;
-}
-
 int pki_dir_write(const char *dir, const char *name, const char *text, struct errtext *reterr) {
-    char path[PATH_MAX], fresh[PATH_MAX];
-    int fd, r;
+    char path[PATH_MAX];
+    int r;
 
     ASSERT(text);
     if (mkdir(dir, 0700) < 0 && errno != EEXIST)
         return fail(reterr, errno, "cannot make", dir);
     (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
-    (void) snprintf(fresh, sizeof(fresh), "%s/%s.new", dir, name);
-    (void) unlink(fresh); /* of a process that was killed here */
-    fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return fail(reterr, errno, "cannot write", fresh);
-    r = files_write_all(fd, text, strlen(text));
-    if (r == 0 && fsync(fd) < 0)
-        r = -errno;
-    (void) close(fd);
-    if (r == 0 && rename(fresh, path) < 0)
-        r = -errno;
+    r = files_replace(path, text);
     if (r == 0)
-        r = sync_dir(dir);
+        r = files_sync_path(dir);
     return r < 0 ? fail(reterr, -r, "cannot write", path) : 0;
 }
 

@@ -5,6 +5,8 @@
  * Thread: opened and closed by the owner; the table's calls run on the disk thread. */
 #include "platform/os/disk_posix.h"
 
+#include "platform/os/files.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -203,17 +205,8 @@ static int op_unlink(void *ctx, const char *name) {
     return unlinkat(d->dir_fd, name, 0) < 0 ? -errno : 0;
 }
 
-static int sync_fd(int fd) {
-    int r;
-
-    do
-        r = fsync(fd);
-    while (r < 0 && errno == EINTR);
-    return r < 0 ? -errno : 0;
-}
-
 static int op_sync_dir(void *ctx) {
-    return sync_fd(self_of(ctx)->dir_fd);
+    return files_sync(self_of(ctx)->dir_fd);
 }
 
 /* True for what list() reports: files, not subdirectories (the state store has its own) and not
@@ -322,7 +315,7 @@ static int sync_parent(const char *path) {
     fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return -errno;
-    r = sync_fd(fd);
+    r = files_sync(fd);
     (void) close(fd);
     return r;
 }

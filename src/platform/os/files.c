@@ -1,7 +1,10 @@
 #include "platform/os/files.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <ftw.h>
+#include <limits.h>
+#include <string.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -23,6 +26,73 @@ int files_write_all(int fd, const void *data, size_t len) {
         len -= (size_t) n;
     }
     return 0;
+}
+
+ssize_t files_read_all(int fd, void *out, size_t out_bytes) {
+    size_t len = 0;
+
+    while (len < out_bytes) {
+        ssize_t n = read(fd, (uint8_t *) out + len, out_bytes - len);
+
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n < 0)
+            return -errno;
+        if (n == 0)
+            break;
+        len += (size_t) n;
+    }
+    return (ssize_t) len;
+}
+
+ssize_t files_read_text(const char *path, char *out, size_t out_bytes) {
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t n = fd < 0 ? -errno : files_read_all(fd, out, out_bytes - 1);
+
+    if (fd >= 0)
+        (void) close(fd);
+    out[MAX(n, 0)] = '\0';
+    return n;
+}
+
+int files_sync(int fd) {
+    int r;
+
+    do
+        r = fsync(fd);
+    while (r < 0 && errno == EINTR);
+    return r < 0 ? -errno : 0;
+}
+
+int files_sync_path(const char *path) {
+    int fd = open(path, O_RDONLY | O_CLOEXEC), r;
+
+    if (fd < 0)
+        return -errno;
+    r = files_sync(fd);
+    (void) close(fd);
+    return r;
+}
+
+int files_replace(const char *path, const char *text) {
+    char fresh[PATH_MAX];
+    int n = snprintf(fresh, sizeof(fresh), "%s.new", path), fd, r;
+
+    if (n < 0 || (size_t) n >= sizeof(fresh))
+        return -ENAMETOOLONG;
+    (void) unlink(fresh); /* a killed process may have left it behind */
+    fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -errno;
+    r = files_write_all(fd, text, strlen(text));
+    if (r == 0)
+        r = files_sync(fd);
+    (void) close(fd);
+    if (r == 0 && rename(fresh, path) < 0)
+        r = -errno;
+    if (r < 0)
+        (void) unlink(fresh);
+    return r;
 }
 
 static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw) {

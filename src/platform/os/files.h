@@ -1,12 +1,23 @@
-/* What is done to files alike everywhere. Thread: any. */
+/* Common file operations. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
 
-#include <stddef.h>
+#include <sys/types.h>
 
-/* All of @data at the file's position. 0; -errno, and some of it may have been written. */
+/* Writes all of @data at the file position. Returns 0, or -errno after a possibly partial write. */
 int files_write_all(int fd, const void *data, size_t len) _must_check_;
-/* Remove what is at @path and below, as far as it goes: children first, symbolic links themselves,
- * nothing of another file system. */
+/* Reads until @out is full or the file ends. Returns the number of bytes, or -errno. */
+ssize_t files_read_all(int fd, void *out, size_t out_bytes) _must_check_;
+/* Reads at most @out_bytes - 1 bytes of the file @path and appends a NUL. Returns the length, or
+ * -errno with @out empty. */
+ssize_t files_read_text(const char *path, char *out, size_t out_bytes) _must_check_;
+/* These call fsync() on a file or directory. They return 0 or -errno. */
+int files_sync(int fd) _must_check_;
+int files_sync_path(const char *path) _must_check_;
+/* Atomically replaces @path with a file of mode 0600 that contains @text. The content is synced,
+ * but the directory is not. Returns 0 or -errno. */
+int files_replace(const char *path, const char *text) _must_check_;
+/* Removes as much as possible of the tree at @path. Does not follow symbolic links or cross into
+ * another file system. */
 void files_remove_tree(const char *path);

@@ -2,6 +2,7 @@
 #include "platform/os/log_sink.h"
 
 #include "platform/os/clock.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -24,30 +25,15 @@ static const struct level_style styles[] = {
     [LOG_ERROR] = {"ERROR", "\033[31m"},
 };
 
-/* Length of the UTF-8 sequence at @p (RFC 3629: shortest form, no surrogates, at most U+10FFFF),
- * 0 when there is none. C1 control characters do not count as valid here. */
-static size_t utf8_len(const uint8_t *p, size_t left) {
-    size_t n = p[0] < 0x80 ? 1 : p[0] < 0xc2 ? 0 : p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : 4;
-
-    if (p[0] > 0xf4 || n == 0 || n > left)
-        return 0;
-    for (size_t i = 1; i < n; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-    }
-    if ((p[0] == 0xe0 && p[1] < 0xa0) || (p[0] == 0xed && p[1] >= 0xa0) ||
-        (p[0] == 0xf0 && p[1] < 0x90) || (p[0] == 0xf4 && p[1] >= 0x90) ||
-        (p[0] == 0xc2 && p[1] < 0xa0))
-        return 0;
-    return n;
-}
-
 /* One character of @p into @out, escaped for the format; *ret_used bytes of the input are done. */
 static int put_char(struct buf *out, enum log_format format, const uint8_t *p, size_t left,
                     size_t *ret_used) {
-    size_t n = utf8_len(p, left);
+    uint32_t code = 0;
+    size_t n = utf8_decode(p, left, &code);
     char esc[8];
 
+    if (code >= 0x80 && code < 0xa0)
+        n = 0; /* C1 control characters are escaped like invalid bytes */
     *ret_used = MAX(n, (size_t) 1);
     if (n == 0 && format == LOG_JSON)
         return buf_append_str(out, "\\ufffd");

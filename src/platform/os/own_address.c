@@ -11,8 +11,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define HOST_BYTES_MAX 256
-
 static const struct sockaddr_in *as_in4(const struct sockaddr *a) {
     return (const struct sockaddr_in *) (const void *) a;
 }
@@ -39,22 +37,11 @@ static bool is_loopback(const struct sockaddr *a) {
 static struct addrinfo *resolve(const char *address, int type) {
     const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = type};
     struct addrinfo *found = NULL;
-    const char *end = strrchr(address, ':');
-    char host[HOST_BYTES_MAX];
-    size_t len;
+    struct address a;
 
-    if (!end)
+    if (address_parse(address, &a, NULL) < 0)
         return NULL;
-    if (address[0] == '[' && end > address + 1 && end[-1] == ']') {
-        address++;
-        end--;
-    }
-    len = (size_t) (end - address);
-    if (len >= sizeof(host))
-        return NULL;
-    memcpy(host, address, len);
-    host[len] = '\0';
-    return getaddrinfo(host, "7400", &hints, &found) == 0 ? found : NULL;
+    return getaddrinfo(a.host, "7400", &hints, &found) == 0 ? found : NULL;
 }
 
 bool own_address(const char *address) {

@@ -3,22 +3,20 @@
 #include <errno.h>
 #include <sys/random.h>
 
-/* 256 bytes and below come whole and are never interrupted once the pool is ready (getrandom(2)).
- */
-STATIC_ASSERT(sizeof(((struct random_os *) 0)->block) <= 256, "one getrandom call fills a block");
-
-static int refill(struct random_os *r) {
+int random_os_fill(void *out, size_t len) {
     ssize_t n;
 
+    /* Once the pool is ready, getrandom(2) returns up to 256 bytes in one call. */
+    ASSERT(len <= 256);
     do
-        n = getrandom(r->block, sizeof(r->block), 0);
+        n = getrandom(out, len, 0);
     while (n < 0 && errno == EINTR);
-    if (n < 0)
-        return -errno;
-    if ((size_t) n != sizeof(r->block))
-        return -EIO;
+    return n < 0 ? -errno : (size_t) n == len ? 0 : -EIO;
+}
+
+static int refill(struct random_os *r) {
     r->used = 0;
-    return 0;
+    return random_os_fill(r->block, sizeof(r->block));
 }
 
 int random_os_init(struct random_os *r) {

@@ -15,3 +15,5 @@ int random_os_init(struct random_os *r) _must_check_;
 /* The table for struct env; @r is borrowed as long as it is used. */
 struct env_random random_os_env(struct random_os *r);
 uint64_t random_os_next(struct random_os *r);
+/* Fills @out with at most 256 random bytes. Returns 0 or -errno. */
+int random_os_fill(void *out, size_t len) _must_check_;

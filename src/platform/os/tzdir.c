@@ -1,6 +1,8 @@
 /* Reading zone files. See tzdir.h. */
 #include "platform/os/tzdir.h"
 
+#include "platform/os/files.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -62,21 +64,12 @@ static uint64_t stamp(void *ctx, const char *name) {
 /* All of @fd's @size bytes. */
 static int read_all(int fd, size_t size, struct bytes **ret) {
     _cleanup_(bytes_unrefp) struct bytes *b = bytes_new(size);
-    size_t at = 0;
+    ssize_t n = b ? files_read_all(fd, b->data, size) : -ENOMEM;
 
-    if (!b)
-        return -ENOMEM;
-    while (at < size) {
-        ssize_t n = pread(fd, b->data + at, size - at, (off_t) at);
-
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return -errno;
-        if (n == 0)
-            return -EAGAIN; /* cut off while we read */
-        at += (size_t) n;
-    }
+    if (n < 0)
+        return (int) n;
+    if ((size_t) n < size)
+        return -EAGAIN; /* the file was truncated during the read */
     *ret = TAKE_PTR(b);
     return 0;
 }

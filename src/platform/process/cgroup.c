@@ -1,5 +1,7 @@
 #include "platform/process/cgroup.h"
 
+#include "platform/os/files.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -24,21 +26,16 @@ static int open_file(const char *path, const char *file, int flags) {
 
 int cgroup_read(const char *path, const char *file, char *out, size_t bytes) {
     int fd = open_file(path, file, O_RDONLY);
-    size_t len = 0;
-    ssize_t n = 1;
+    ssize_t n;
 
     if (fd < 0)
         return fd;
-    while (n > 0 && len + 1 < bytes) {
-        n = read(fd, out + len, bytes - 1 - len);
-        len += n > 0 ? (size_t) n : 0;
-    }
-    n = n < 0 ? -errno : 0;
+    n = files_read_all(fd, out, bytes - 1);
     (void) close(fd);
-    while (len > 0 && out[len - 1] == '\n')
-        len--;
-    out[len] = '\0';
-    return (int) n;
+    while (n > 0 && out[n - 1] == '\n')
+        n--;
+    out[MAX(n, 0)] = '\0';
+    return (int) MIN(n, 0);
 }
 
 int cgroup_write(const char *path, const char *file, const char *text) {

@@ -1,6 +1,7 @@
 #include "platform/process/descendants.h"
 
 #include "platform/process/procstat.h"
+#include "base/array.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -22,15 +23,10 @@ struct list {
 };
 
 static int add(struct list *l, pid_t pid, pid_t ppid) {
-    if (l->count == l->cap) {
-        size_t cap = l->cap ? l->cap * 2 : 64;
-        struct process *grown = cap <= PROCESSES_MAX ? realloc(l->p, cap * sizeof(*grown)) : NULL;
-
-        if (!grown)
-            return cap <= PROCESSES_MAX ? -ENOMEM : ERR_LIMIT;
-        l->p = grown;
-        l->cap = cap;
-    }
+    if (l->count == PROCESSES_MAX)
+        return ERR_LIMIT;
+    if (ARRAY_RESERVE(l->p, l->cap, l->count + 1) < 0)
+        return -ENOMEM;
     l->p[l->count++] = (struct process){.pid = pid, .ppid = ppid};
     return 0;
 }

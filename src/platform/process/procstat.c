@@ -2,6 +2,7 @@
 #include "platform/process/procstat.h"
 
 #include "base/time.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -12,26 +13,9 @@
 
 /* Reads at most @cap - 1 bytes and terminates. 0 or -errno; a process that is gone is -ESRCH. */
 static int read_file(const char *path, char *out, size_t cap) {
-    size_t len = 0;
-    int fd, r = 0;
+    ssize_t n = files_read_text(path, out, cap);
 
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return errno == ENOENT ? -ESRCH : -errno;
-    while (len < cap - 1) {
-        ssize_t n = read(fd, out + len, cap - 1 - len);
-
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            r = -errno;
-        if (n <= 0)
-            break;
-        len += (size_t) n;
-    }
-    (void) close(fd);
-    out[len] = '\0';
-    return r;
+    return n == -ENOENT ? -ESRCH : (int) MIN(n, 0);
 }
 
 int procstat_read_ids(pid_t pid, struct procstat_ids *ret) {

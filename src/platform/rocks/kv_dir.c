@@ -28,29 +28,14 @@
 
 /* --- small system calls ----------------------------------------------------------------------- */
 
-static int sync_fd(int fd) {
-    int r;
-
-    do
-        r = fsync(fd);
-    while (r < 0 && errno == EINTR);
-    return r < 0 ? -errno : 0;
-}
-
 /* Up to @cap bytes of a file. Returns how many, or -errno. */
 static ssize_t read_some(int dir_fd, const char *name, uint8_t *out, size_t cap) {
     int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-    size_t len = 0;
     ssize_t n;
 
     if (fd < 0)
         return -errno;
-    do {
-        n = read(fd, out + len, cap - len);
-        if (n > 0)
-            len += (size_t) n;
-    } while ((n > 0 && len < cap) || (n < 0 && errno == EINTR));
-    n = n < 0 ? -errno : (ssize_t) len;
+    n = files_read_all(fd, out, cap);
     (void) close(fd);
     return n;
 }
@@ -140,17 +125,17 @@ static int write_pointer(const struct kv_dir *d, uint64_t number) {
         return -errno;
     r = files_write_all(fd, p, sizeof(p));
     if (r == 0)
-        r = sync_fd(fd);
+        r = files_sync(fd);
     (void) close(fd);
     /* The entries of the stores are durable before the name that points to one. */
     if (r == 0)
-        r = sync_fd(d->fd);
+        r = files_sync(d->fd);
     if (r == 0 && renameat(d->fd, POINTER_TMP_NAME, d->fd, KV_DIR_POINTER_NAME) < 0)
         r = -errno;
     if (r < 0)
         return r;
     /* -ENOSPC must mean that nothing was switched (kv.h): from here on that is not known. */
-    return sync_fd(d->fd) < 0 ? -EIO : 0;
+    return files_sync(d->fd) < 0 ? -EIO : 0;
 }
 
 int kv_dir_switch(struct kv_dir *d, uint64_t number) {
@@ -271,7 +256,7 @@ static int sync_parent(const struct kv_dir *d) {
 
     if (fd < 0)
         return -errno;
-    r = sync_fd(fd);
+    r = files_sync(fd);
     (void) close(fd);
     return r;
 }

@@ -12,21 +12,8 @@ static const int8_t table[KEEPER_PHASES][KEEPER_EVENTS] = {
     [KEEPER_PHASE_ENDED] = {NO, NO, P(ENDED), P(ENDED), NO, NO, NO},
 };
 
-static const char *const names[KEEPER_PHASES] = {
-    [KEEPER_PHASE_STARTING] = "starting",
-    [KEEPER_PHASE_RUNNING] = "running",
-    [KEEPER_PHASE_TERMINATING] = "terminating",
-    [KEEPER_PHASE_KILLING] = "killing",
-    [KEEPER_PHASE_ENDED] = "ended",
-};
-
 int keeper_phase_next(enum keeper_phase phase, enum keeper_event event) {
     ASSERT((size_t) phase < KEEPER_PHASES);
     ASSERT((size_t) event < KEEPER_EVENTS);
     return table[phase][event];
-}
-
-const char *keeper_phase_to_string(enum keeper_phase phase) {
-    ASSERT((size_t) phase < KEEPER_PHASES);
-    return names[phase];
 }

@@ -39,4 +39,3 @@ enum keeper_event {
 
 /* The table. The next phase, or -1 when the event cannot happen in that phase. */
 int keeper_phase_next(enum keeper_phase phase, enum keeper_event event);
-const char *keeper_phase_to_string(enum keeper_phase phase);

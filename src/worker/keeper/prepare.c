@@ -3,6 +3,7 @@
  * is the job's affair, not this worker's. */
 #include "worker/keeper/env_file.h"
 #include "worker/keeper/keeper_impl.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -51,8 +52,7 @@ static int open_as(const struct keeper_plan *p) {
 
 static int read_text(int fd, char **ret, size_t *ret_len, struct errtext *reterr) {
     struct stat st;
-    size_t len = 0;
-    ssize_t n = 1;
+    ssize_t n;
 
     if (fstat(fd, &st) < 0)
         return -errno;
@@ -64,12 +64,9 @@ static int read_text(int fd, char **ret, size_t *ret_len, struct errtext *reterr
     *ret = malloc((size_t) st.st_size + 1);
     if (!*ret)
         return -ENOMEM;
-    while (n > 0 && len < (size_t) st.st_size) {
-        n = read(fd, *ret + len, (size_t) st.st_size - len);
-        len += n > 0 ? (size_t) n : 0;
-    }
-    *ret_len = len;
-    return n < 0 ? -errno : 0;
+    n = files_read_all(fd, *ret, (size_t) st.st_size);
+    *ret_len = (size_t) MAX(n, 0);
+    return (int) MIN(n, 0);
 }
 
 /* The file's variables replace those of the same name. */

@@ -82,6 +82,9 @@ static void test_tables(void **state) {
         {NULL, NULL, NULL, NULL, "ended"},
         {NULL, NULL, NULL, NULL, NULL},
     };
+    static const char *const attempt_names[] = {"starting", "kept", "bereft", "ended"};
+    static const char *const phase_names[] = {"starting", "running", "terminating", "killing",
+                                              "ended"};
     static const char *const phase[KEEPER_PHASES][KEEPER_EVENTS] = {
         {"running", "ended", NULL, NULL, NULL, NULL, NULL},
         {NULL, NULL, "terminating", "killing", NULL, "killing", NULL},
@@ -96,8 +99,7 @@ static void test_tables(void **state) {
             int to = attempt_next((enum attempt_state) s, (enum attempt_event) e);
 
             if (attempt[s][e])
-                assert_string_equal(attempt_state_to_string((enum attempt_state) to),
-                                    attempt[s][e]);
+                assert_string_equal(attempt_names[to], attempt[s][e]);
             else
                 assert_int_equal(to, -1);
         }
@@ -107,7 +109,7 @@ static void test_tables(void **state) {
             int to = keeper_phase_next((enum keeper_phase) p, (enum keeper_event) e);
 
             if (phase[p][e])
-                assert_string_equal(keeper_phase_to_string((enum keeper_phase) to), phase[p][e]);
+                assert_string_equal(phase_names[to], phase[p][e]);
             else
                 assert_int_equal(to, -1);
         }
@@ -588,7 +590,7 @@ static void test_seen(void **state) {
     struct seen s;
 
     (void) state;
-    seen_init(&s);
+    s = (struct seen){0};
     for (unsigned i = 1; i <= SEEN_COUNT_MAX; i++) {
         struct ref x = make_ref(i);
 

@@ -10,6 +10,8 @@
  * Thread: the loop. */
 #include "core/fsm/store.h"
 
+#include "base/array.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -63,17 +65,9 @@ bool fsm_index_complete(const struct fsm *f) {
 
 /* Room for one more. */
 static int grow(void **items, size_t count, size_t *cap, size_t item_bytes) {
-    size_t more = *cap ? *cap * 2 : 256;
-    void *p;
-
     if (count < *cap)
         return 0;
-    p = more < NO_CHANGE ? realloc(*items, more * item_bytes) : NULL;
-    if (!p)
-        return -ENOMEM;
-    *items = p;
-    *cap = more;
-    return 0;
+    return *cap * 2 < NO_CHANGE ? array_grow(items, cap, count + 1, item_bytes) : -ENOMEM;
 }
 
 /* Terms are hashes already. */

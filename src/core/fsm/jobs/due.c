@@ -12,14 +12,13 @@
 
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
-
-#include <errno.h>
-#include <stdlib.h>
+#include "base/array.h"
+#include "base/heap.h"
 
 /* ---- the heap -------------------------------------------------------------------------------- */
 
-static bool before(const struct due_item *a, const struct due_item *b) {
-    return a->at_ms != b->at_ms ? a->at_ms < b->at_ms : a->job->seq < b->job->seq;
+static bool before(struct due_item a, struct due_item b) {
+    return a.at_ms != b.at_ms ? a.at_ms < b.at_ms : a.job->seq < b.job->seq;
 }
 
 static void put_at(struct due_heap *h, size_t i, struct due_item x) {
@@ -27,43 +26,7 @@ static void put_at(struct due_heap *h, size_t i, struct due_item x) {
     x.job->due_pos = (uint32_t) i + 1;
 }
 
-static void sift_up(struct due_heap *h, size_t i) {
-    struct due_item x = h->items[i];
-
-    for (; i > 0 && before(&x, &h->items[(i - 1) / 2]); i = (i - 1) / 2)
-        put_at(h, i, h->items[(i - 1) / 2]);
-    put_at(h, i, x);
-}
-
-static void sift_down(struct due_heap *h, size_t i) {
-    struct due_item x = h->items[i];
-
-    for (;;) {
-        size_t child = 2 * i + 1;
-
-        if (child + 1 < h->count && before(&h->items[child + 1], &h->items[child]))
-            child++;
-        if (child >= h->count || !before(&h->items[child], &x))
-            break;
-        put_at(h, i, h->items[child]);
-        i = child;
-    }
-    put_at(h, i, x);
-}
-
-static int reserve(struct due_heap *h) {
-    size_t cap = h->cap ? h->cap * 2 : 64;
-    struct due_item *items;
-
-    if (h->count < h->cap)
-        return 0;
-    items = realloc(h->items, cap * sizeof(*items));
-    if (!items)
-        return -ENOMEM;
-    h->items = items;
-    h->cap = cap;
-    return 0;
-}
+DEFINE_HEAP(heap, struct due_item, before, put_at);
 
 void due_remove(struct fsm *f, struct fsm_job *j) {
     struct due_heap *h = &f->due;
@@ -73,11 +36,8 @@ void due_remove(struct fsm *f, struct fsm_job *j) {
         return;
     ASSERT(i < h->count && h->items[i].job == j);
     j->due_pos = 0;
-    if (i == --h->count)
-        return;
-    put_at(h, i, h->items[h->count]);
-    sift_up(h, i);
-    sift_down(h, h->items[i].job->due_pos - 1);
+    if (i < --h->count)
+        heap_sift(h, h->items, h->count, i, h->items[h->count]);
 }
 
 static int set(struct fsm *f, struct fsm_job *j, int64_t at_ms) {
@@ -87,11 +47,11 @@ static int set(struct fsm *f, struct fsm_job *j, int64_t at_ms) {
     if (j->due_pos > 0 && h->items[j->due_pos - 1].at_ms == at_ms)
         return 0;
     due_remove(f, j);
-    r = reserve(h);
+    r = ARRAY_RESERVE(h->items, h->cap, h->count + 1);
     if (r < 0)
         return r;
-    put_at(h, h->count++, (struct due_item){.at_ms = at_ms, .job = j});
-    sift_up(h, h->count - 1);
+    h->count++;
+    heap_sift(h, h->items, h->count, h->count - 1, (struct due_item){.at_ms = at_ms, .job = j});
     return 0;
 }
 
@@ -132,7 +92,7 @@ bool due_matches(const struct fsm *f, const struct fsm_job *j, const struct reco
     if (i-- == 0)
         return at_ms == INT64_MAX;
     return i < h->count && h->items[i].job == j && h->items[i].at_ms == at_ms &&
-           j->calendar == calendar && (i == 0 || before(&h->items[(i - 1) / 2], &h->items[i]));
+           j->calendar == calendar && (i == 0 || before(h->items[(i - 1) / 2], h->items[i]));
 }
 
 int64_t due_in(const struct fsm *f, const struct apply *a, int64_t ms) {
@@ -180,7 +140,7 @@ void due_step(struct fsm *f, int64_t by_ms) {
         if (h->items[i].job->calendar)
             h->items[i].at_ms -= by_ms;
     for (size_t i = h->count / 2; i > 0; i--)
-        sift_down(h, i - 1);
+        heap_down(h, h->items, h->count, i - 1, h->items[i - 1]);
 }
 
 static int64_t first_ms(const struct fsm *f) {

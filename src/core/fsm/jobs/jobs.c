@@ -9,6 +9,7 @@
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_shared.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -195,15 +196,8 @@ static int emit(struct fsm *f, Chronos__V1__JobState from, const struct fsm_job 
     ASSERT(rec->state > 0);
     if (!worker_id)
         return -ENOMEM;
-    if (f->output.events_count == f->events_cap) {
-        size_t cap = f->events_cap ? f->events_cap * 2 : 64;
-        struct fsm_event *events = realloc(f->events, cap * sizeof(*events));
-
-        if (!events)
-            return -ENOMEM;
-        f->events = events;
-        f->events_cap = cap;
-    }
+    if (ARRAY_RESERVE(f->events, f->events_cap, f->output.events_count + 1) < 0)
+        return -ENOMEM;
     f->events[f->output.events_count++] = (struct fsm_event){
         .job_seq = j->seq,
         .from = from,

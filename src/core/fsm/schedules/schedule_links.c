@@ -6,6 +6,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -40,15 +41,8 @@ static void drop_idle(struct fsm *f, uint64_t seq) {
 }
 
 static int add_after(struct schedule_links *l, uint64_t seq) {
-    if (l->after_count == l->after_cap) {
-        size_t cap = l->after_cap ? l->after_cap * 2 : 4;
-        uint64_t *bigger = realloc(l->after, cap * sizeof(*bigger));
-
-        if (!bigger)
-            return -ENOMEM;
-        l->after = bigger;
-        l->after_cap = cap;
-    }
+    if (ARRAY_RESERVE(l->after, l->after_cap, l->after_count + 1) < 0)
+        return -ENOMEM;
     l->after[l->after_count++] = seq;
     return 0;
 }

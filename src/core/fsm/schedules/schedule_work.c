@@ -3,6 +3,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -19,22 +20,8 @@ void schedule_work_done(struct schedule_work *w) {
     *w = (struct schedule_work){0};
 }
 
-static int room(void **array, size_t count, size_t *cap, size_t item_bytes) {
-    size_t bigger = *cap ? *cap * 2 : 16;
-    void *p;
-
-    if (count < *cap)
-        return 0;
-    p = realloc(*array, bigger * item_bytes);
-    if (!p)
-        return -ENOMEM;
-    *array = p;
-    *cap = bigger;
-    return 0;
-}
-
 int schedule_add_open(struct schedule_work *w, uint64_t job_seq) {
-    int r = room((void **) &w->open, w->open_count, &w->open_cap, sizeof(*w->open));
+    int r = ARRAY_RESERVE(w->open, w->open_cap, w->open_count + 1);
 
     ASSERT(job_seq > 0);
     ASSERT(w->open_count < FSM_SCHEDULE_OPEN_MAX);
@@ -44,7 +31,7 @@ int schedule_add_open(struct schedule_work *w, uint64_t job_seq) {
 }
 
 int schedule_add_wait(struct schedule_work *w, struct schedule_wait wait) {
-    int r = room((void **) &w->waits, w->waits_count, &w->waits_cap, sizeof(*w->waits));
+    int r = ARRAY_RESERVE(w->waits, w->waits_cap, w->waits_count + 1);
 
     ASSERT(w->waits_count < FSM_SCHEDULE_BUFFERED_MAX);
     if (r == 0)

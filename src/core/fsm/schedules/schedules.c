@@ -5,6 +5,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
+#include "base/array.h"
 
 #include "base/chain.h"
 
@@ -164,15 +165,9 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
 
 int schedules_emit(struct fsm *f, uint64_t seq, enum fsm_schedule_change change) {
     ASSERT(seq > 0);
-    if (f->output.schedules_count == f->schedule_events_cap) {
-        size_t cap = f->schedule_events_cap ? f->schedule_events_cap * 2 : 64;
-        struct fsm_schedule_event *e = realloc(f->schedule_events, cap * sizeof(*e));
-
-        if (!e)
-            return -ENOMEM;
-        f->schedule_events = e;
-        f->schedule_events_cap = cap;
-    }
+    if (ARRAY_RESERVE(f->schedule_events, f->schedule_events_cap, f->output.schedules_count + 1) <
+        0)
+        return -ENOMEM;
     f->schedule_events[f->output.schedules_count++] =
         (struct fsm_schedule_event){.seq = seq, .change = change};
     return 0;

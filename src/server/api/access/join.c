@@ -8,6 +8,7 @@
 
 #include "platform/crypto/cert.h"
 #include "platform/crypto/join_token.h"
+#include "base/hex.h"
 
 #include "chronos/v1/join_service.pb-c.h"
 
@@ -24,13 +25,6 @@ static bool signs(struct api_call *call) {
              "this cluster did not make its certificates itself, so it signs none; nodes join it "
              "with --join ADDRESS");
     return false;
-}
-
-static void cluster_name(const struct api_call *call, char ret[33]) {
-    const uint8_t *id = replica_cluster_id(call->api->replica);
-
-    for (size_t i = 0; i < 16; i++)
-        (void) snprintf(ret + 2 * i, 3, "%02x", id[i]);
 }
 
 /* ---- CreateJoinToken ------------------------------------------------------------------------- */
@@ -148,7 +142,7 @@ static void let_in(struct api_call *call, const Chronos__V1__JoinRequest *req, u
     struct cert_subject who = {0};
     char cluster[33];
 
-    cluster_name(call, cluster);
+    (void) hex_encode(replica_cluster_id(call->api->replica), 16, cluster);
     who.cluster = cluster;
     who.node_id = is_node ? node_id : 0;
     who.worker_id = is_node ? NULL : req->worker_id;
@@ -299,7 +293,7 @@ void join_on_renew(struct api_call *call, void *request) {
                  "only a worker that shows its certificate gets a new one");
         return;
     }
-    cluster_name(call, cluster);
+    (void) hex_encode(replica_cluster_id(call->api->replica), 16, cluster);
     if (sign(call, req->certificate_request, &who, &cert) < 0)
         return;
     resp.certificate = cert;

@@ -6,6 +6,7 @@
 
 #include "server/api/access/audit.h"
 #include "core/controllers/drain.h"
+#include "base/hex.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -40,12 +41,9 @@ static bool disk_ok(struct api_call *call, const ProtobufCBinaryData *disk) {
 static void reply_change(struct api_call *call, uint64_t index, bool changed) {
     Chronos__V1__ChangeMembershipResponse resp = CHRONOS__V1__CHANGE_MEMBERSHIP_RESPONSE__INIT;
     char hex[2 * 16 + 1];
-    const uint8_t *id = replica_cluster_id(call->api->replica);
 
-    for (size_t i = 0; i < 16; i++)
-        (void) snprintf(hex + 2 * i, 3, "%02x", id[i]);
     resp.index = index;
-    resp.cluster_id = hex;
+    resp.cluster_id = hex_encode(replica_cluster_id(call->api->replica), 16, hex);
     resp.changed = changed;
     api_answer(call, &resp.base);
 }

@@ -9,6 +9,7 @@
 #include "chronos/v1/queue_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"
 #include "grpc/health/v1/health.pb-c.h"
+#include "base/hex.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -183,14 +184,6 @@ void routes_find(const char *verb, const char *path, struct route_match *ret) {
 }
 
 /* ---- what URLs are made of ------------------------------------------------------------------- */
-
-static int hex_digit(uint8_t c) {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
 
 bool routes_decode(struct slice text, bool plus, char *out) {
     for (size_t i = 0; i < text.len; i++) {

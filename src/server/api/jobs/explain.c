@@ -43,10 +43,9 @@ void line_put_quoted(struct explain_line *l, const char *text) {
 }
 
 void line_put_time(struct explain_line *l, int64_t ms) {
-    struct civil c = civil_of(ms / 1000);
+    char text[CIVIL_TEXT_BYTES];
 
-    line_put(l, "%04d-%02d-%02dT%02d:%02d:%02dZ", c.year, c.month, c.day, c.hour, c.minute,
-             c.second);
+    line_put(l, "%s", civil_print(ms / 1000, "Z", text));
 }
 
 void line_put_job(struct explain_line *l, uint64_t seq) {

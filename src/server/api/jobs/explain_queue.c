@@ -8,16 +8,7 @@
 #include <stdio.h>
 
 #define AHEAD_MAX 10000 /* counted; "more than" beyond */
-#define TIME_BYTES 32
 #define KEY_SHOWN_BYTES_MAX 64
-
-static const char *time_text(int64_t ms, char out[TIME_BYTES]) {
-    struct civil c = civil_of(ms / 1000);
-
-    (void) snprintf(out, TIME_BYTES, "%04d-%02d-%02dT%02d:%02d:%02dZ", c.year, c.month, c.day,
-                    c.hour, c.minute, c.second);
-    return out;
-}
 
 static void put_ahead(const struct fsm *f, const struct fsm_job *j, char *out, size_t room) {
     size_t ahead = fsm_lines_before(f, j, AHEAD_MAX + 1);
@@ -30,19 +21,20 @@ static void put_ahead(const struct fsm *f, const struct fsm_job *j, char *out, s
 }
 
 static int put_rate(const struct fsm_queue *q, int64_t until_ms, char *out, size_t room) {
-    char period[UNITS_TEXT_BYTES_MAX], at[TIME_BYTES];
+    char period[UNITS_TEXT_BYTES_MAX], at[CIVIL_TEXT_BYTES];
 
     units_print_duration((uint64_t) q->limits.rate_period_ms, period);
     return snprintf(out, room,
                     "is waiting: of queue %s no more than %" PRIu32
                     " start in %s; the next may at %s, or sooner with chronos queue set %s --rate",
-                    q->name, q->limits.rate_starts, period, time_text(until_ms, at), q->name);
+                    q->name, q->limits.rate_starts, period, civil_print(until_ms / 1000, "Z", at),
+                    q->name);
 }
 
 bool explain_queue(const struct fsm *f, const struct fsm_job *j, int64_t now_ms,
                    char ret[EXPLAIN_QUEUE_BYTES_MAX]) {
     const struct fsm_queue *q = j->lane->queue;
-    char at[TIME_BYTES], key[KEY_SHOWN_BYTES_MAX + 1];
+    char at[CIVIL_TEXT_BYTES], key[KEY_SHOWN_BYTES_MAX + 1];
     size_t room = EXPLAIN_QUEUE_BYTES_MAX;
     int64_t until_ms;
     int n = 0;
@@ -53,7 +45,7 @@ bool explain_queue(const struct fsm *f, const struct fsm_job *j, int64_t now_ms,
     case FSM_QUEUE_PAUSED:
         (void) snprintf(ret, room, "is waiting: queue %s is paused%s%s; chronos queue resume %s",
                         q->name, until_ms > 0 ? " until " : "",
-                        until_ms > 0 ? time_text(until_ms, at) : "", q->name);
+                        until_ms > 0 ? civil_print(until_ms / 1000, "Z", at) : "", q->name);
         return true;
     case FSM_QUEUE_MAX_RUNNING:
         n = snprintf(

@@ -1,6 +1,7 @@
 #include "server/api/metrics/metrics_text.h"
 
 #include "base/err.h"
+#include "base/utf8.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,24 +18,10 @@ static void put_str(struct metrics_text *t, const char *s) {
     put(t, s, strlen(s));
 }
 
-/* How many bytes the character at @s has in UTF-8; 0: it is none. */
-static size_t character_bytes(const unsigned char *s) {
-    size_t n = s[0] < 0x80                    ? 1
-               : s[0] >= 0xc2 && s[0] <= 0xdf ? 2
-               : s[0] >= 0xe0 && s[0] <= 0xef ? 3
-               : s[0] >= 0xf0 && s[0] <= 0xf4 ? 4
-                                              : 0;
-
-    for (size_t i = 1; i < n; i++)
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-    return n;
-}
-
 /* Whoever reads it refuses the whole page for one byte that is not UTF-8. */
 static void put_escaped(struct metrics_text *t, const char *s) {
     while (*s) {
-        size_t n = character_bytes((const unsigned char *) s);
+        size_t n = utf8_decode((const uint8_t *) s, strnlen(s, 4), NULL);
 
         if (*s == '\n')
             put_str(t, "\\n");

@@ -2,14 +2,13 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/hex.h"
 
 #include <string.h>
 
 #define VERSION 2 /* 1 is page_token.h's: neither takes the other's */
 #define HEAD_BYTES 9
 #define RAW_BYTES_MAX (HEAD_BYTES + SCHEDULE_PAGE_NAME_BYTES_MAX + 4)
-
-static const char hex_digits[] = "0123456789abcdef";
 
 void schedule_page_format(const struct schedule_page *p, char ret[SCHEDULE_PAGE_TEXT_BYTES]) {
     size_t len = strlen(p->name), n = HEAD_BYTES + len;
@@ -20,35 +19,17 @@ void schedule_page_format(const struct schedule_page *p, char ret[SCHEDULE_PAGE_
     put_le64(raw + 1, p->filter_hash);
     memcpy(raw + HEAD_BYTES, p->name, len);
     put_le32(raw + n, crc32c(raw, n));
-    n += 4;
-    for (size_t i = 0; i < n; i++) {
-        ret[2 * i] = hex_digits[raw[i] >> 4];
-        ret[2 * i + 1] = hex_digits[raw[i] & 15];
-    }
-    ret[2 * n] = '\0';
-}
-
-static int hex_value(char c) {
-    const char *p = c ? strchr(hex_digits, c) : NULL;
-
-    return p ? (int) (p - hex_digits) : -1;
+    (void) hex_encode(raw, n + 4, ret);
 }
 
 int schedule_page_parse(const char *text, struct schedule_page *ret) {
     size_t n = strnlen(text, SCHEDULE_PAGE_TEXT_BYTES);
     uint8_t raw[RAW_BYTES_MAX];
 
-    if (n >= SCHEDULE_PAGE_TEXT_BYTES || n % 2 != 0 || n / 2 < HEAD_BYTES + 1 + 4)
+    if (n >= SCHEDULE_PAGE_TEXT_BYTES || n / 2 < HEAD_BYTES + 1 + 4 ||
+        !hex_decode(text, n / 2, raw))
         return SCHEDULE_PAGE_BAD;
-    n /= 2;
-    for (size_t i = 0; i < n; i++) {
-        int high = hex_value(text[2 * i]), low = hex_value(text[2 * i + 1]);
-
-        if (high < 0 || low < 0)
-            return SCHEDULE_PAGE_BAD;
-        raw[i] = (uint8_t) (high << 4 | low);
-    }
-    n -= 4;
+    n = n / 2 - 4;
     if (raw[0] != VERSION || get_le32(raw + n) != crc32c(raw, n) ||
         memchr(raw + HEAD_BYTES, 0, n - HEAD_BYTES))
         return SCHEDULE_PAGE_BAD;

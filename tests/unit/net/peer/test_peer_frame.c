@@ -3,7 +3,7 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/rand.h"
-#include "platform/os/peer_addr.h"
+#include "base/address.h"
 #include "lib/codec/peer_frame.h"
 
 static size_t make(uint8_t *out, enum peer_frame_type type, const void *data, size_t len) {
@@ -176,20 +176,20 @@ static void test_reject(void **state) {
 static void test_addr(void **state) {
     static const char *const bad[] = {"",     ":1",      "host",   "host:",   "h:65536",
                                       "h:1x", "::1:740", "[]:740", "h h:740", "h:99999999999999"};
-    struct peer_addr a;
+    struct address a;
     struct errtext err = {0};
 
     (void) state;
-    assert_int_equal(peer_addr_parse("127.0.0.1:7402", &a, NULL), 0);
+    assert_int_equal(address_parse("127.0.0.1:7402", &a, NULL), 0);
     assert_string_equal(a.host, "127.0.0.1");
     assert_int_equal(a.port, 7402);
-    assert_int_equal(peer_addr_parse("[::1]:0", &a, NULL), 0);
+    assert_int_equal(address_parse("[::1]:0", &a, NULL), 0);
     assert_string_equal(a.host, "::1");
     assert_int_equal(a.port, 0);
-    assert_int_equal(peer_addr_parse("node-2.example:65535", &a, NULL), 0);
+    assert_int_equal(address_parse("node-2.example:65535", &a, NULL), 0);
     assert_int_equal(a.port, 65535);
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        assert_int_equal(peer_addr_parse(bad[i], &a, &err), ERR_CONFIG);
+        assert_int_equal(address_parse(bad[i], &a, &err), ERR_CONFIG);
         assert_non_null(strstr(err.s, bad[i]));
     }
 }

@@ -1,0 +1,52 @@
+/* UTF-8 as defined in RFC 3629. Overlong forms, surrogates and code points above U+10FFFF are
+ * invalid. */
+#pragma once
+
+#include "base/bytes.h"
+
+static inline bool utf8_is_continuation(uint8_t byte) {
+    return (byte & 0xc0) == 0x80;
+}
+
+/* Returns the length of a sequence that starts with @first, or 0 if no valid sequence does. */
+static inline size_t utf8_sequence_bytes(uint8_t first) {
+    return first < 0x80   ? 1
+           : first < 0xc2 ? 0
+           : first < 0xe0 ? 2
+           : first < 0xf0 ? 3
+           : first < 0xf5 ? 4
+                          : 0;
+}
+
+/* Decodes the first character of the @len bytes at @p; @len must not be 0. Returns its length, or 0
+ * if it is invalid or incomplete. @ret_code may be NULL. */
+static inline size_t utf8_decode(const uint8_t *p, size_t len, uint32_t *ret_code) {
+    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+    size_t n = utf8_sequence_bytes(p[0]);
+    uint32_t code = n > 1 ? p[0] & (0x7fU >> n) : p[0];
+
+    if (n == 0 || n > len)
+        return 0;
+    for (size_t i = 1; i < n; i++) {
+        if (!utf8_is_continuation(p[i]))
+            return 0;
+        code = code << 6 | (p[i] & 0x3fU);
+    }
+    if (code < least[n] || code > 0x10ffff || (code >= 0xd800 && code <= 0xdfff))
+        return 0;
+    if (ret_code)
+        *ret_code = code;
+    return n;
+}
+
+/* Returns the length of the longest prefix of @s that fits in @max bytes and splits no character.
+ */
+static inline size_t utf8_cut(struct slice s, size_t max) {
+    size_t n = max;
+
+    if (s.len <= max)
+        return s.len;
+    for (int i = 0; i < 3 && n > 0 && utf8_is_continuation(s.data[n]); i++)
+        n--;
+    return n;
+}
