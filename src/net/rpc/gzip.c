@@ -2,45 +2,62 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <stdlib.h>
 #include <zlib.h>
 
 #define GZIP_WINDOW_BITS (MAX_WBITS + 16) /* zlib's way to say gzip */
 #define GZIP_MEMORY_LEVEL 8
-#define GZIP_STEP_BYTES ((size_t) 4096)
+#define STEP_IN_BYTES_MAX ((size_t) 8 * 1024)
+#define STEP_OUT_BYTES_MIN ((size_t) 4 * 1024)
+#define STEP_OUT_BYTES_MAX ((size_t) 256 * 1024)
+/* Input can be expensive without producing output: each block may bring new Huffman tables. */
+#define WORK_PER_INPUT_BYTE 32
 
-/* Room for the next piece. One byte behind the maximum shows whether there is more. */
-static int unpack_step(z_stream *z, struct buf *out) {
-    size_t room = MIN(out->max - out->len, MAX(out->len, GZIP_STEP_BYTES));
-    uint8_t beyond = 0;
-    int r = buf_reserve(out, room);
+struct gzip_reader {
+    z_stream z;
+};
 
-    if (r < 0)
-        return r;
-    z->next_out = room > 0 ? out->data + out->len : &beyond;
-    z->avail_out = room > 0 ? (uInt) room : 1;
-    r = inflate(z, Z_NO_FLUSH);
-    if (room == 0 && z->avail_out == 0)
-        return ERR_LIMIT;
-    out->len += room > 0 ? room - z->avail_out : 0;
-    if (r == Z_STREAM_END)
-        return z->avail_in == 0 ? 1 : ERR_PROTO;
-    if (r == Z_MEM_ERROR)
-        return -ENOMEM;
-    /* With room left it waits for input, and there is none. */
-    return r == Z_OK && z->avail_out == 0 ? 0 : ERR_PROTO;
+struct gzip_reader *gzip_reader_new(void) {
+    struct gzip_reader *r = calloc(1, sizeof(*r));
+
+    if (r && inflateInit2(&r->z, GZIP_WINDOW_BITS) != Z_OK) {
+        free(r);
+        return NULL;
+    }
+    return r;
 }
 
-int gzip_unpack(struct slice in, struct buf *out) {
-    z_stream z = {.next_in = (Bytef *) (uintptr_t) in.data, .avail_in = (uInt) in.len};
-    int r = 0;
+struct gzip_reader *gzip_reader_free(struct gzip_reader *r) {
+    if (r)
+        (void) inflateEnd(&r->z);
+    free(r);
+    return NULL;
+}
 
-    ASSERT(in.len <= UINT_MAX && out->max <= UINT_MAX);
-    if (inflateInit2(&z, GZIP_WINDOW_BITS) != Z_OK)
+int gzip_read(struct gzip_reader *r, struct slice in, struct buf *out, size_t *io_work) {
+    z_stream *z = &r->z;
+    size_t step = MIN(MAX(out->len, STEP_OUT_BYTES_MIN), STEP_OUT_BYTES_MAX);
+    size_t room = MIN(out->max - out->len, step), read = z->total_in, written = z->total_out;
+    uint8_t beyond = 0; /* one byte past the maximum shows whether there is more */
+    int rc = buf_reserve(out, room);
+
+    if (rc < 0)
+        return rc;
+    z->next_in = (Bytef *) (uintptr_t) (in.data + read);
+    z->avail_in = (uInt) MIN(in.len - read, STEP_IN_BYTES_MAX);
+    z->next_out = room > 0 ? out->data + out->len : &beyond;
+    z->avail_out = room > 0 ? (uInt) room : 1;
+    rc = inflate(z, Z_NO_FLUSH);
+    written = z->total_out - written;
+    *io_work += written + WORK_PER_INPUT_BYTE * (z->total_in - read);
+    if (written > room)
+        return ERR_LIMIT;
+    out->len += written;
+    if (rc == Z_STREAM_END)
+        return z->total_in == in.len ? 0 : ERR_PROTO;
+    if (rc == Z_MEM_ERROR)
         return -ENOMEM;
-    while (r == 0)
-        r = unpack_step(&z, out);
-    (void) inflateEnd(&z);
-    return r == 1 ? 0 : r;
+    return rc == Z_OK ? GZIP_MORE : ERR_PROTO; /* Z_BUF_ERROR: the input is truncated */
 }
 
 size_t gzip_pack(struct slice in, uint8_t *out) {

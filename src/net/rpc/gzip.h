@@ -6,9 +6,22 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-/* Unpack @in to the end of @out, whose maximum is the limit. 0; -ENOMEM; ERR_LIMIT when it is
- * larger than that; ERR_PROTO when it is no gzip, is damaged, or has something behind its end. */
-int gzip_unpack(struct slice in, struct buf *out) _must_check_;
+enum { GZIP_MORE = 1 };
+
+/* The state of decompressing one message. */
+struct gzip_reader;
+
+/* Returns NULL if there is no memory. */
+struct gzip_reader *gzip_reader_new(void) _must_check_;
+struct gzip_reader *gzip_reader_free(struct gzip_reader *r); /* accepts NULL; returns NULL */
+/* Decompresses the next part of @in, less than a millisecond of work, and appends it to @out. @in
+ * is the whole message in every call, but it may move in memory. Adds the cost to *io_work, where
+ * one unit is the cost of one byte of output.
+ * Returns 0 if the message is complete; GZIP_MORE; -ENOMEM; ERR_LIMIT if the message exceeds the
+ * maximum of @out; ERR_PROTO if @in is not exactly one valid gzip member. */
+int gzip_read(struct gzip_reader *r, struct slice in, struct buf *out,
+              size_t *io_work) _must_check_;
+
 /* Pack @in quickly. How many bytes of @out were written; 0 when there is no memory or when that is
  * not less than @in has. @out has room for in.len. */
 size_t gzip_pack(struct slice in, uint8_t *out);

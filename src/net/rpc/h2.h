@@ -70,7 +70,7 @@ struct h2_hub {
     struct timer_heap deadlines;
     struct list conns, dirty, events;
     struct list late;      /* events that were put off to the next turn */
-    size_t unpacked_bytes; /* of compressed messages, in this turn: see rpc_pack.h */
+    size_t unpack_work;    /* spent on compressed messages in this turn: see rpc_pack.h */
     size_t conns_count;
     size_t held_bytes, unsent_bytes;
     nghttp2_session_callbacks *callbacks; /* owned, as is the option */

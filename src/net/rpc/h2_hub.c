@@ -61,7 +61,7 @@ static void on_prepare(uv_prepare_t *p) {
 
     if (!uv_is_active((uv_handle_t *) &h->idle))
         return;
-    h->unpacked_bytes = 0;
+    h->unpack_work = 0;
     list_move(&h->late, &h->events);
     h2_hub_deliver(h);
     list_init(&now);

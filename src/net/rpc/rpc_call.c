@@ -35,6 +35,7 @@ void rpc_call_set_state(struct rpc_call *c, enum rpc_call_state to) {
     ASSERT((size_t) c->state < ARRAY_LEN(call_edges));
     ASSERT(call_edges[c->state] >> to & 1u);
     c->state = to;
+    rpc_pack_release(c); /* a call that finishes or is lost reads nothing more */
 }
 
 /* --- the answer --- */
@@ -306,14 +307,12 @@ static void call_arrive(struct rpc_call *c) {
         rpc_plain_arrive(c);
         return;
     }
-    if (rpc_pack_must_wait(c)) {
-        h2_stream_put_off(&c->stream, c->calls->hub);
-        return;
-    }
     if (c->method->kind != RPC_BIDI_STREAM)
         r = rpc_pack_read(c, &request, &claimed);
     if (r == 0)
         rpc_call_open(c, request);
+    else if (r == RPC_WIRE_LATER)
+        h2_stream_put_off(&c->stream, c->calls->hub);
     else if (r != RPC_WIRE_MORE)
         call_refuse_message(c, r, claimed);
     else if (c->stream.in_lost)
@@ -359,14 +358,14 @@ static void call_read(struct rpc_call *c) {
     size_t claimed = 0;
     int r = 0;
 
-    while (c->state == RPC_CALL_OPEN && r == 0 && !rpc_pack_must_wait(c)) {
+    while (c->state == RPC_CALL_OPEN && r == 0) {
         r = rpc_pack_read(c, &message, &claimed);
         if (r == 0)
             c->method->on_message(c->calls->ctx, c, message, false);
     }
     if (c->state != RPC_CALL_OPEN)
         return;
-    if (r == 0) {
+    if (r == RPC_WIRE_LATER) {
         h2_stream_put_off(&c->stream, c->calls->hub);
     } else if (r != RPC_WIRE_MORE) {
         call_refuse_message(c, r, claimed);

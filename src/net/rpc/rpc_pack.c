@@ -14,17 +14,48 @@
 
 /* --- in --- */
 
-static int unpack(struct rpc_call *c, struct slice *message, size_t *ret_claimed) {
-    struct buf *out = &c->calls->unpacked;
-    int r = 0;
+void rpc_pack_release(struct rpc_call *c) {
+    struct rpc_calls *s = c->calls;
 
-    if (!c->packed)
-        return RPC_WIRE_COMPRESSED;
-    buf_clear(out);
-    out->max = c->calls->message_bytes_max;
-    r = gzip_unpack(*message, out);
-    c->calls->hub->unpacked_bytes += out->len;
-    *message = slice_of(out->data, out->len);
+    if (s->unpacking != c)
+        return;
+    s->unpacking = NULL;
+    s->gzip = gzip_reader_free(s->gzip);
+}
+
+/* Continues with @message for the rest of this turn's budget. Returns as gzip_read(). */
+static int unpack(struct rpc_call *c, struct slice message) {
+    struct rpc_calls *s = c->calls;
+    int r = GZIP_MORE;
+
+    if (!s->unpacking && s->hub->unpack_work < RPC_PACK_TURN_WORK) {
+        s->gzip = gzip_reader_new();
+        if (!s->gzip)
+            return -ENOMEM;
+        s->unpacking = c;
+        buf_clear(&s->unpacked);
+        s->unpacked.max = s->message_bytes_max;
+    }
+    while (r == GZIP_MORE && s->unpacking == c && s->hub->unpack_work < RPC_PACK_TURN_WORK)
+        r = gzip_read(s->gzip, message, &s->unpacked, &s->hub->unpack_work);
+    if (r != GZIP_MORE)
+        rpc_pack_release(c);
+    return r;
+}
+
+int rpc_pack_read(struct rpc_call *c, struct slice *ret, size_t *ret_claimed) {
+    const struct buf *out = &c->calls->unpacked;
+    size_t at = c->stream.in_at;
+    int r = h2_stream_read(&c->stream, c->calls->message_bytes_max, ret, ret_claimed);
+
+    if (r != RPC_WIRE_COMPRESSED || !c->packed)
+        return r;
+    r = unpack(c, *ret);
+    if (r == GZIP_MORE) {
+        c->stream.in_at = at; /* the stream keeps the message until it is complete */
+        return RPC_WIRE_LATER;
+    }
+    *ret = slice_of(out->data, out->len);
     *ret_claimed = out->len;
     if (r == ERR_LIMIT)
         return RPC_WIRE_TOO_LARGE;
@@ -33,14 +64,8 @@ static int unpack(struct rpc_call *c, struct slice *message, size_t *ret_claimed
     return r == 0 ? 0 : r == -ENOMEM ? RPC_WIRE_MORE : RPC_WIRE_DAMAGED;
 }
 
-int rpc_pack_read(struct rpc_call *c, struct slice *ret, size_t *ret_claimed) {
-    int r = h2_stream_read(&c->stream, c->calls->message_bytes_max, ret, ret_claimed);
-
-    return r == RPC_WIRE_COMPRESSED ? unpack(c, ret, ret_claimed) : r;
-}
-
 void rpc_pack_tidy(struct rpc_calls *s) {
-    if (s->unpacked.cap > UNPACKED_KEPT_BYTES)
+    if (!s->unpacking && s->unpacked.cap > UNPACKED_KEPT_BYTES)
         buf_done(&s->unpacked);
 }
 

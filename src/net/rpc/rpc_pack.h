@@ -2,25 +2,22 @@
  *
  * What it is: a client that sends `grpc-encoding: gzip` may pack its messages, and gets packed
  * answers if it takes them.
- * Invariants: a message never unpacks to more than the largest that is taken; a turn of the loop
- * unpacks about RPC_PACK_TURN_BYTES, and what is left waits for the next one, so that a client who
- * packs gigabytes into kilobytes holds up nobody.
+ * Invariants: a message never unpacks to more than the size limit. One turn of the loop does about
+ * RPC_PACK_TURN_WORK of decompression, so a large message takes several turns. Only one message is
+ * decompressed at a time, which bounds the memory; other compressed messages wait.
  * Private to net/rpc. Thread: the loop's. */
 #pragma once
 
 #include "net/rpc/rpc_call.h"
 
-#define RPC_PACK_TURN_BYTES ((size_t) 4 * 1024 * 1024)
+#define RPC_PACK_TURN_WORK ((size_t) 2 * 1024 * 1024) /* in the units of gzip_read() */
 
-/* Whether @c may read its next message only in the next turn. */
-static inline bool rpc_pack_must_wait(const struct rpc_call *c) {
-    return c->packed && c->stream.conn &&
-           c->stream.conn->hub->unpacked_bytes >= RPC_PACK_TURN_BYTES;
-}
-
-/* As h2_stream_read(), and what was packed is unpacked: *ret is valid until the next call of this
- * function or of rpc_pack_tidy(). Also returns RPC_WIRE_COMPRESSED and RPC_WIRE_DAMAGED. */
+/* As h2_stream_read(), but decompresses the message. *ret is valid until the next call of this
+ * function or of rpc_pack_tidy(). Also returns RPC_WIRE_COMPRESSED, RPC_WIRE_DAMAGED and
+ * RPC_WIRE_LATER. */
 int rpc_pack_read(struct rpc_call *c, struct slice *ret, size_t *ret_claimed) _must_check_;
+/* Stops decompressing the message of @c, if there is one, so that other calls can proceed. */
+void rpc_pack_release(struct rpc_call *c);
 /* Forget what was unpacked. */
 void rpc_pack_tidy(struct rpc_calls *s);
 

@@ -18,6 +18,7 @@ enum {
     RPC_WIRE_COMPRESSED = 2, /* it is complete, and *ret what is to be unpacked */
     RPC_WIRE_TOO_LARGE = 3,
     RPC_WIRE_DAMAGED = 4, /* rpc_pack_read(): it cannot be unpacked */
+    RPC_WIRE_LATER = 5,   /* rpc_pack_read(): call again in the next turn */
 };
 
 void rpc_wire_put_prefix(uint8_t out[RPC_WIRE_PREFIX_BYTES], size_t message_bytes);

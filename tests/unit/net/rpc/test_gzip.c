@@ -21,6 +21,18 @@ static struct rng seeded(void) {
     return rng_seed(seed);
 }
 
+static int gzip_unpack(struct slice in, struct buf *out) {
+    struct gzip_reader *reader = gzip_reader_new();
+    size_t work = 0;
+    int r;
+
+    assert_non_null(reader);
+    while ((r = gzip_read(reader, in, out, &work)) == GZIP_MORE)
+        continue;
+    (void) gzip_reader_free(reader);
+    return r;
+}
+
 /* Goal: any bytes come back; those that cannot be made shorter are not packed.
  * Method: random lengths of few or many different bytes. */
 static void test_round(void **state) {

@@ -21,7 +21,7 @@
 #define HANGS_S 300
 #define MIB ((size_t) 1024 * 1024)
 
-enum { DATA, HEADERS, CONTINUATION = 9 };
+enum { DATA, HEADERS, RST_STREAM = 3, CONTINUATION = 9 };
 enum { END_STREAM = 1, END_HEADERS = 4, PADDED = 8, PRIORITY = 32 };
 
 struct world {
@@ -274,7 +274,7 @@ static void test_large_headers_often(void **state) {
 /* --- compressed messages --- */
 
 /* Goal: who packs much into little does not hold up the loop.
- * Method: 40 MiB of zeros in 40 KiB, of which a turn may unpack 4 MiB. */
+ * Method: 40 MiB of zeros in 40 KiB, of which a turn may unpack 2 MiB. */
 static void test_turns(void **state) {
     const unsigned count = 40;
     struct world *w = *state;
@@ -298,17 +298,72 @@ static void test_turns(void **state) {
         unsigned before = w->messages;
 
         turn(w, UV_RUN_ONCE);
-        assert_true(w->messages - before <= 4);
+        assert_true(w->messages - before <= 2);
     }
     assert_int_equal(w->bytes, count * MIB);
     free(zeros);
     free(packed);
 }
 
+/* Opens @stream and sends a compressed message of 900 KiB that decompresses to nothing, because it
+ * consists of empty stored blocks. The last byte is left in w->out, in a frame of its own. */
+static void send_expensive(struct world *w, int stream) {
+    _cleanup_(buf_done) struct buf block = {.max = 1000};
+    _cleanup_(buf_done) struct buf m = {.max = MIB};
+
+    put(&m, "\1\0\0\0\0\x1f\x8b\x08\0\0\0\0\0\0\3", 15);
+    while (m.len < (size_t) 900 * 1024)
+        put(&m, "\0\0\0\xff\xff", 5);
+    put(&m, "\3\0\0\0\0\0\0\0\0", 9);
+    for (size_t i = 1; i < 5; i++)
+        m.data[i] = (uint8_t) ((m.len + 1 - 5) >> (32 - 8 * i));
+    put_call(&block, "/b");
+    put_field(&block, 0, "grpc-encoding", "gzip", 4);
+    put_block(w, stream, &block);
+    for (size_t at = 0; at < m.len; at += 16384)
+        put_frame(&w->out, DATA, 0, stream, slice_of(m.data + at, MIN(m.len - at, (size_t) 16384)));
+    send_all(w);
+    put_frame(&w->out, DATA, 0, stream, slice_of("", 1));
+}
+
+/* Sends w->out and an uncompressed message on stream 1, and waits for the first message. */
+static void send_marker(struct world *w) {
+    unsigned before = w->messages;
+
+    put_frame(&w->out, DATA, 0, 1, slice_of("\0\0\0\0\1x", 6));
+    while (send(w->fd, w->out.data, w->out.len, MSG_DONTWAIT) < 0)
+        turn(w, UV_RUN_NOWAIT);
+    buf_clear(&w->out);
+    while (w->messages == before)
+        turn(w, UV_RUN_ONCE);
+}
+
+/* Goal: a message with expensive input takes several turns, however small its output is. If its
+ * stream is reset meanwhile, the message of another stream is decompressed.
+ * Method: an uncompressed message that is sent later arrives first. */
+static void test_expensive_input(void **state) {
+    _cleanup_(buf_done) struct buf block = {.max = 1000};
+    struct world *w = *state;
+
+    put_call(&block, "/b");
+    put_block(w, 1, &block);
+    send_expensive(w, 3);
+    send_marker(w);
+    assert_int_equal(w->messages, 1);
+    assert_int_equal(w->bytes, 1);
+    put_frame(&w->out, RST_STREAM, 0, 3, slice_of("\0\0\0\x08", 4));
+    send_expensive(w, 5);
+    send_marker(w);
+    while (w->messages < 3)
+        turn(w, UV_RUN_ONCE);
+    assert_int_equal(w->bytes, 2);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_large_headers_often),
         cmocka_unit_test_setup_teardown(test_turns, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_expensive_input, setup, teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
