@@ -72,6 +72,15 @@ void arena_done(struct arena *a) {
     a->used_bytes = 0;
 }
 
+void arena_swap(struct arena *a, struct arena *b) {
+    struct arena was = *a;
+
+    a->chunks = b->chunks;
+    a->used_bytes = b->used_bytes;
+    b->chunks = was.chunks;
+    b->used_bytes = was.used_bytes;
+}
+
 void *arena_alloc(struct arena *a, size_t bytes) {
     struct arena_chunk *c = a->chunks;
     size_t size;

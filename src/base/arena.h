@@ -22,6 +22,8 @@ void arena_init(struct arena *a, size_t max_bytes);
 /* Free everything but one ordinary chunk, for the next request. */
 void arena_clear(struct arena *a);
 void arena_done(struct arena *a);
+/* Exchanges the allocations of two arenas. Pointers into them stay valid. */
+void arena_swap(struct arena *a, struct arena *b);
 
 /* 16-byte aligned memory, uninitialised; NULL past the cap or out of memory. Lives until clear. */
 void *arena_alloc(struct arena *a, size_t bytes) _must_check_;

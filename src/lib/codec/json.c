@@ -2,6 +2,7 @@
 
 #include "base/base64.h"
 #include "base/buf.h"
+#include "base/utf8.h"
 #include "lib/codec/json_read.h"
 
 #include <errno.h>
@@ -17,31 +18,27 @@ static json_t *base64(const ProtobufCBinaryData *d) {
 }
 
 json_t *json_text(const uint8_t *data, size_t len) {
-    struct buf b;
-    json_t *j = NULL;
+    _cleanup_(buf_done) struct buf b = {.max = SIZE_MAX / 2};
+    size_t copied = 0;
     int r = 0;
 
-    buf_init(&b, SIZE_MAX / 2);
-    /* jansson judges what is valid UTF-8: feed it the longest valid piece of up to four bytes. */
     for (size_t i = 0; r == 0 && i < len;) {
-        size_t n = 1;
-        json_t *one = data[i] == 0 ? NULL : json_stringn((const char *) data + i, 1);
+        size_t n = data[i] == 0 ? 0 : utf8_decode(data + i, len - i, NULL);
 
-        while (!one && data[i] != 0 && n < 4 && i + n < len) {
-            n++;
-            one = json_stringn((const char *) data + i, n);
+        if (n > 0) {
+            i += n;
+            continue;
         }
-        if (one)
-            r = buf_append(&b, data + i, n);
-        else
+        r = buf_append(&b, data + copied, i - copied);
+        if (r == 0)
             r = buf_append_str(&b, data[i] == 0 ? "\xe2\x90\x80" : "\xef\xbf\xbd");
-        i += one ? n : 1;
-        json_decref(one);
+        copied = ++i;
     }
+    if (r == 0 && copied == 0)
+        return json_stringn_nocheck(len > 0 ? (const char *) data : "", len);
     if (r == 0)
-        j = json_stringn(b.data ? (const char *) b.data : "", b.len);
-    buf_done(&b);
-    return j;
+        r = buf_append(&b, data + copied, len - copied);
+    return r == 0 ? json_stringn_nocheck((const char *) b.data, b.len) : NULL;
 }
 
 static json_t *from_message(const ProtobufCMessage *m, int depth);

@@ -358,6 +358,25 @@ int json_to_message(const json_t *j, const ProtobufCMessageDescriptor *d, struct
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
+struct json_size json_measure(struct slice text) {
+    struct json_size size = {.values = 1};
+    bool in_string = false;
+
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+
+        if (c == '"') {
+            in_string = !in_string;
+        } else if (in_string) {
+            i += c == '\\';
+        } else {
+            size.containers += c == '{' || c == '[';
+            size.values += c == '{' || c == '[' || c == ',';
+        }
+    }
+    return size;
+}
+
 static json_t *number_of(const char *text) {
     long long v;
     char *end;

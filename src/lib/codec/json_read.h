@@ -13,6 +13,15 @@
 #include <jansson.h>
 #include <protobuf-c/protobuf-c.h>
 
+struct json_size {
+    size_t containers; /* objects and arrays */
+    size_t values;     /* of any type, containers included; an empty container counts twice */
+};
+
+/* Counts the values of a JSON text without parsing it or allocating memory. If @text is malformed,
+ * the result is still an upper bound for the values that a parser creates before it fails. */
+struct json_size json_measure(struct slice text);
+
 /* Append @j, an object, to @out as a message of the type @d.
  * 0; ERR_PROTO: it is none, and @reterr is "spec.env: must be an object"; -ENOMEM, ERR_LIMIT. */
 int json_to_message(const json_t *j, const ProtobufCMessageDescriptor *d, struct buf *out,

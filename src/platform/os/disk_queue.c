@@ -147,7 +147,7 @@ static int start_thread(struct disk_queue *q) {
     (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
     if (r != 0)
         return -r;
-    (void) pthread_setname_np(q->thread, "chronos-disk");
+    disk_queue_set_name(q, "chronos-disk");
     return 0;
 }
 
@@ -186,6 +186,10 @@ int disk_queue_new(uv_loop_t *loop, struct disk_queue **ret) {
     }
     *ret = q;
     return 0;
+}
+
+void disk_queue_set_name(struct disk_queue *q, const char *name) {
+    (void) pthread_setname_np(q->thread, name);
 }
 
 struct env_disk_queue disk_queue_env(struct disk_queue *q) {

@@ -19,6 +19,9 @@ struct disk_queue;
  * Returns 0 or -errno (no thread, no descriptor): fatal at start. */
 int disk_queue_new(uv_loop_t *loop, struct disk_queue **ret) _must_check_;
 
+/* Sets the name under which ps and perf show the thread: at most 15 bytes. */
+void disk_queue_set_name(struct disk_queue *q, const char *name);
+
 /* The table for struct env; valid until disk_queue_stop() returns. */
 struct env_disk_queue disk_queue_env(struct disk_queue *q);
 

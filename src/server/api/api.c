@@ -4,6 +4,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
+#include "server/api/background.h"
 #include "server/api/reflection.h"
 #include "server/api/access/refused.h"
 #include "server/api/http/web.h"
@@ -71,6 +72,7 @@ void api_options_default(struct api_options *o) {
         .backups_max = 2,
         .sessions_max = 10000,
         .sign_of_life_ms = 5000,
+        .slice_ns = 4 * NS_PER_MS,
     };
 }
 
@@ -114,8 +116,9 @@ int api_new(uv_loop_t *loop, const struct api_options *o, struct api **ret,
     a->closing = o->closing;
     a->began_ms = (int64_t) replica_own_wall_ms(a->replica);
     arena_init(&a->scratch, API_SCRATCH_BYTES_MAX);
+    a->background = background_new(loop);
     a->access = access_new();
-    r = a->access ? api_calls_init(a) : -ENOMEM;
+    r = a->access && a->background ? api_calls_init(a) : -ENOMEM;
     if (r == 0)
         r = reflection_new(slice_of(proto_descriptors, proto_descriptors_len), &a->reflection,
                            reterr);
@@ -128,6 +131,7 @@ int api_new(uv_loop_t *loop, const struct api_options *o, struct api **ret,
         (void) reflection_free(a->reflection);
         api_calls_done(a);
         (void) access_free(a->access);
+        (void) background_free(a->background);
         free(a);
         return r;
     }
@@ -175,6 +179,7 @@ static void on_server_stopped(void *arg) {
     struct api *a = arg;
 
     log_counts(a);
+    a->background = background_free(a->background);
     replica_unlisten(a->replica, &a->listener);
     uv_close((uv_handle_t *) &a->tick, on_handle_closed);
     uv_close((uv_handle_t *) &a->scan, on_handle_closed);

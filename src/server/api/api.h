@@ -43,6 +43,7 @@ struct api_options {
     const char *admin_token_path;  /* borrowed; gets the first admin's token; NULL: no file does */
     bool closing;                  /* see api_set_closing() */
     uint64_t sign_of_life_ms;      /* an idle watch sends its index this often. Default 5,000 */
+    uint64_t slice_ns; /* how long a call may run before it yields to the loop. Default 4 ms */
 };
 
 /* All defaults; the caller then sets replica, address, log and node_id. */

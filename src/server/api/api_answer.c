@@ -3,7 +3,6 @@
 
 #include "server/api/api_impl.h"
 #include "server/api/error_details.h"
-#include "server/api/message_check.h"
 #include "server/api/access/refused.h"
 #include "server/api/http/web.h"
 #include "lib/domain/job_id.h"
@@ -17,22 +16,6 @@
 #define FAIL_TEXT_BYTES 600
 
 /* ---- requests -------------------------------------------------------------------------------- */
-
-void *api_unpack(struct api_call *call, const ProtobufCMessageDescriptor *d, struct slice message) {
-    struct arena *scratch = &call->api->scratch;
-    ProtobufCMessage *m;
-    struct errtext e;
-
-    arena_clear(scratch);
-    if (message_check(d, message, &e) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-        return NULL;
-    }
-    m = protobuf_c_message_unpack(d, arena_pb(scratch), message.len, message.data);
-    if (!m)
-        api_fail(call, RPC_INVALID_ARGUMENT, "the request is not a valid %s", d->name);
-    return m;
-}
 
 int api_job_id(struct api_call *call, const char *id, uint64_t *ret_seq) {
     if (id[0] == '\0') {
@@ -77,6 +60,9 @@ void api_reply(struct api_call *call, struct bytes *reply) {
         api_fail_memory(call);
         return;
     }
+    if (call->web && call->served->method->access == STATUS_READ &&
+        b->len > WEB_INLINE_REPLY_BYTES_MAX && !api_background_admits(call))
+        return;
     api_call_ended(call, RPC_OK);
     if (call->web)
         web_reply(call->web, b);

@@ -3,6 +3,7 @@
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 #include "server/api/access/audit.h"
+#include "server/api/http/web.h"
 #include "base/chain.h"
 #include "core/fsm/command.h"
 
@@ -28,6 +29,7 @@ struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_se
             return NULL;
     }
     *call = (struct api_call){.api = a, .served = served, .rpc = rpc, .started = {uv_hrtime()}};
+    call->slice_started = call->started;
     call->deadline = status_answer_by(rpc_call_deadline(rpc), call->started);
     a->calls_count++;
     return call;
@@ -47,8 +49,7 @@ static void call_free(struct api_call *call) {
     ASSERT(a->calls_count > 0);
     a->calls_count--;
     drop_data(call);
-    if (call->kept)
-        free((void *) (uintptr_t) call->request.data);
+    (void) bytes_unref(call->kept);
     if (a->calls_free_count >= CALLS_POOL_MAX) {
         free(call);
         return;
@@ -82,23 +83,7 @@ static void refuse_memory(struct rpc_call *rpc, struct api_served *served) {
     rpc_call_finish(rpc, RPC_RESOURCE_EXHAUSTED, "this node is out of memory", &md, 1);
 }
 
-/* Keep the request beyond its handler. 0 or -ENOMEM. */
-static int keep(struct api_call *call) {
-    uint8_t *copy;
-
-    if (call->kept)
-        return 0;
-    copy = malloc(call->request.len + 1);
-    if (!copy)
-        return -ENOMEM;
-    if (call->request.len > 0)
-        memcpy(copy, call->request.data, call->request.len);
-    call->request.data = copy;
-    call->kept = true;
-    return 0;
-}
-
-static void start(struct api_call *call);
+static api_handler start;
 
 static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     struct api_call *call = arg;
@@ -112,8 +97,9 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     }
     access_confirm(call->api, call->started);
     call->is_fresh = true;
+    call->scope_checked = 0;
     drop_data(call);
-    start(call);
+    start(call, NULL);
 }
 
 /* What the state here does not say is asked of the leader, and all is looked at again. */
@@ -121,7 +107,7 @@ static void ask(struct api_call *call) {
     int r;
 
     ASSERT(!call->is_fresh);
-    if (keep(call) < 0) {
+    if (api_keep_request(call) < 0) {
         api_fail_memory(call);
         return;
     }
@@ -138,12 +124,28 @@ bool api_look_again(struct api_call *call) {
     return true;
 }
 
-/* The request of @call is here: may it be, and what does it say? */
-static void start(struct api_call *call) {
-    const struct api_served *served = call->served;
-    const struct api_method *m = served->method;
+/* Returns the message of an authenticated call. Returns NULL if the call was failed, or if the
+ * background thread has the request; start() then runs again. */
+static void *read_request(struct api_call *call) {
+    const struct api_method *m = call->served->method;
+
+    if (m->right == API_ANYBODY && api_reject_unless_small(call, call->request))
+        return NULL;
+    if (call->web && !web_parse(call->web, start))
+        return NULL;
+    if (m->request_bytes_max > 0 && call->request.len > m->request_bytes_max) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s: are too long", m->long_field);
+        return NULL;
+    }
+    return api_decode(call, start);
+}
+
+/* Authenticates the call, reads its request and runs its handler. @message is NULL unless the
+ * request is already decoded. After each wait the call starts here again, because the node may be
+ * stopping or the token may have been revoked. */
+static void start(struct api_call *call, void *message) {
+    const struct api_method *m = call->served->method;
     enum access_verdict verdict;
-    void *message = NULL;
 
     /* Nothing was handed on, so the text of a read is right for a write as well. */
     if (call->api->stopping && !m->while_stopping) {
@@ -153,13 +155,8 @@ static void start(struct api_call *call) {
     if (api_reject_if_quarantined(call))
         return;
     verdict = access_check(call);
-    if (verdict == ACCESS_YES && m->request_bytes_max > 0 &&
-        call->request.len > m->request_bytes_max) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s: are too long", m->long_field);
-        return;
-    }
     if (verdict == ACCESS_YES && m->kind != RPC_BIDI_STREAM) {
-        message = api_unpack(call, served->types->input, call->request);
+        message = message ? message : read_request(call);
         if (!message)
             return;
         if (m->scope && call->token_id[0] != '\0')
@@ -184,7 +181,7 @@ void api_call_run(struct api_call *call, struct slice request) {
         api_tick_update(call->api);
     }
     call->request = request;
-    start(call);
+    start(call, NULL);
     if (!call->kept)
         call->request = slice_of(NULL, 0);
 }
@@ -198,6 +195,7 @@ void api_call_gone(struct api_call *call) {
     if (!call->ended)
         api_call_ended(call, RPC_CANCELLED);
     call->rpc = NULL;
+    api_cancel_deferred(call);
     if (call->served->method->kind != RPC_UNARY) {
         CHAIN_REMOVE(call->api->streams, call);
         api_tick_update(call->api);
@@ -362,6 +360,13 @@ void api_fail_unsent(struct api_call *call, enum status_kind kind, int r) {
         api_fail_error(call, r);
 }
 
+static void read_state(struct api_call *call, void *request) {
+    if (api_reject_if_quarantined(call)) /* while the background thread decoded the request */
+        return;
+    call->index = MAX(call->index, replica_applied(call->api->replica));
+    call->then.read(call, request);
+}
+
 static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
     struct api_call *call = arg;
     void *request = NULL;
@@ -372,13 +377,13 @@ static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
         api_fail_status(call, STATUS_READ, status);
         return;
     }
+    call->index = index;
     if (call->kept) {
-        request = api_unpack(call, call->served->types->input, call->request);
+        request = api_decode(call, read_state);
         if (!request)
             return;
     }
-    call->index = MAX(index, replica_applied(call->api->replica));
-    call->then.read(call, request);
+    read_state(call, request);
 }
 
 void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void *request,
@@ -390,7 +395,7 @@ void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void 
         then(call, request);
         return;
     }
-    if (request && keep(call) < 0) {
+    if (request && api_keep_request(call) < 0) {
         api_fail_memory(call);
         return;
     }

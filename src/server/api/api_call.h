@@ -16,6 +16,8 @@
 #include "chronos/v1/job_service.pb-c.h"
 
 struct api_served;
+struct api_yielded;
+struct background_task;
 struct web_call;
 struct fsm_result;
 
@@ -33,7 +35,11 @@ struct api_call {
     struct mono started;
     struct mono deadline; /* a little before the client's; MONO_NEVER when none */
     struct slice request; /* as it came; borrowed until the handler returns, or kept */
-    bool kept;            /* it is a copy of ours */
+    struct bytes *kept;   /* counted; the copy that `request` points to, or NULL */
+    struct background_task *task; /* queued or running for this call, or NULL */
+    struct api_yielded *yielded;  /* owned; set while api_yield() waits */
+    struct mono slice_started;    /* when the call last started to run without a pause */
+    size_t scope_checked;         /* items of the request that have passed the scope check */
     union {
         api_handler *read;
         api_proposed_fn *proposed;
@@ -83,6 +89,15 @@ bool api_resume(struct api_call *call) _must_check_;
 void api_fail_unsent(struct api_call *call, enum status_kind kind, int r);
 /* A negative error of making or putting a question. ERR_VERSION goes through api_look_again(). */
 void api_fail_error(struct api_call *call, int r);
+
+/* ---- long handlers (api_request.c) ----------------------------------------------------------- */
+
+/* Returns true if the call has run long enough that it should yield. */
+bool api_slice_is_over(const struct api_call *call);
+/* Runs @then with @request in a later loop iteration, unless the client has gone by then. The
+ * scratch arena and call->data are preserved; pointers into the replicated state are not. The
+ * caller must return at once. For unary methods only. */
+void api_yield(struct api_call *call, void *request, api_handler *then);
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
@@ -134,6 +149,18 @@ void api_call_ended(struct api_call *call, enum rpc_code code);
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Copies call->request so that it outlives the current callback. Returns 0 or -ENOMEM. */
+int api_keep_request(struct api_call *call) _must_check_;
+/* Checks and unpacks call->request into the scratch arena (cleared first) and returns the message.
+ * Returns NULL if the call was failed, or if the request is too large to decode on the loop. In
+ * that case @later receives the message when the background thread has decoded it. */
+void *api_decode(struct api_call *call, api_handler *later);
+/* Returns true if the background thread accepts more work. Otherwise fails the call. */
+bool api_background_admits(struct api_call *call) _must_check_;
+/* Cancels the background task or the yield that @call is waiting for, if any. */
+void api_cancel_deferred(struct api_call *call);
+/* Fails the call and returns true if @request exceeds API_SMALL_REQUEST_BYTES_MAX. */
+bool api_reject_unless_small(struct api_call *call, struct slice request) _must_check_;
 /* Check and unpack a message into the scratch arena (cleared first). NULL: malformed or too much,
  * and the call was failed. */
 void *api_unpack(struct api_call *call, const ProtobufCMessageDescriptor *d, struct slice message);

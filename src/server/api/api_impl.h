@@ -10,6 +10,8 @@
 #define API_SCRATCH_BYTES_MAX                                                                      \
     (48UL * 1024 * 1024) /* a 4 MiB request unpacks to a few times that                            \
                           */
+/* The limit for requests that need no token, and for reflection. Valid ones are far smaller. */
+#define API_SMALL_REQUEST_BYTES_MAX ((size_t) 16 * 1024)
 #define API_TICK_MS 200
 #define API_PATH_BYTES_MAX 96
 
@@ -20,6 +22,7 @@ struct api_logs;
 struct api_backup;
 struct api_health_watch;
 struct api_session;
+struct background;
 struct reflection;
 struct refused;
 
@@ -43,6 +46,7 @@ struct api {
     struct reflection *reflection;  /* owned */
     struct refused *refused;        /* owned */
     struct arena scratch;           /* of the callback that is running; cleared at its start */
+    struct background *background;  /* owned */
     struct access *access;          /* owned */
     struct api_call *streams;       /* calls that are not unary; the head is next */
     struct api_call *calls_free;    /* pool */

@@ -176,3 +176,18 @@ int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
     }
     return 0;
 }
+
+int message_unpack(const ProtobufCMessageDescriptor *d, struct slice message, struct arena *arena,
+                   ProtobufCMessage **ret, struct errtext *reterr) {
+    ProtobufCMessage *m;
+
+    if (message_check(d, message, reterr) != 0)
+        return MESSAGE_CHECK_BAD;
+    m = protobuf_c_message_unpack(d, arena_pb(arena), message.len, message.data);
+    if (!m) {
+        errtext_set(reterr, "the request is not a valid %s", d->name);
+        return MESSAGE_UNPACK_FAILED;
+    }
+    *ret = m;
+    return 0;
+}

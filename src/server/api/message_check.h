@@ -13,12 +13,18 @@
 
 #include <protobuf-c/protobuf-c.h>
 
-enum { MESSAGE_CHECK_BAD = 1 };
+enum { MESSAGE_CHECK_BAD = 1, MESSAGE_UNPACK_FAILED };
 
 /* 0; MESSAGE_CHECK_BAD with a sentence naming the field, or the offset of malformed bytes:
  * INVALID_ARGUMENT for the client. */
 int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
                   struct errtext *reterr) _must_check_;
+
+/* Checks @message and unpacks it into @arena. Returns 0 or, with @reterr set, MESSAGE_CHECK_BAD or
+ * MESSAGE_UNPACK_FAILED. The latter means that a field has the wrong wire type or that the arena is
+ * full; protobuf-c does not report which. */
+int message_unpack(const ProtobufCMessageDescriptor *d, struct slice message, struct arena *arena,
+                   ProtobufCMessage **ret, struct errtext *reterr) _must_check_;
 
 /* @s as a string in @arena: what is no UTF-8, and NUL, as U+FFFD. NULL: memory is out. */
 char *message_text(struct slice s, struct arena *arena) _must_check_;

@@ -15,6 +15,8 @@ void reflect_on_message(struct api_call *call, struct slice message, bool end) {
         api_finish(call);
         return;
     }
+    if (api_reject_unless_small(call, message))
+        return;
     req = api_unpack(call, &grpc__reflection__v1__server_reflection_request__descriptor, message);
     /* A full queue needs no care: the transport reads the next request only after this one. */
     if (req && (reflection_answer(a->reflection, req, &a->scratch, &resp) < 0 ||

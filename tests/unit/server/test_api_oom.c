@@ -35,6 +35,7 @@ static char *text(const char *s) {
 /* A message as it comes in: checked, unpacked, validated, encoded as a command. */
 static int submit(struct slice in, struct arena *arena) {
     Chronos__V1__SubmitJobRequest *req;
+    ProtobufCMessage *m = NULL;
     struct submit_item item = {0};
     struct require_reader require = {.s = "gpu in (a,b)"};
     struct require_term term;
@@ -45,9 +46,9 @@ static int submit(struct slice in, struct arena *arena) {
         return rc;
     if (!message_text(in, arena))
         return -ENOMEM;
-    req = chronos__v1__submit_job_request__unpack(arena_pb(arena), in.len, in.data);
-    if (!req)
+    if (message_unpack(&chronos__v1__submit_job_request__descriptor, in, arena, &m, NULL) != 0)
         return -ENOMEM;
+    req = (Chronos__V1__SubmitJobRequest *) m;
     rc = validate_job_key(req->idempotency_key, NULL);
     if (rc == 0)
         rc = validate_labels(req->spec->labels, &req->spec->n_labels, arena, NULL);

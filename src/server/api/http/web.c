@@ -45,7 +45,8 @@ static void web_free(struct web_call *w) {
 
 /* ---- the call -------------------------------------------------------------------------------- */
 
-void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, const char *method) {
+static void run(struct web_call *w, const ProtobufCServiceDescriptor *service, const char *method,
+                struct slice request) {
     struct api_served *served = api_served_find(w->api, service, method);
 
     ASSERT(served);
@@ -59,15 +60,11 @@ void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, cons
         return;
     }
     w->call->web = w;
-    api_call_run(w->call, slice_of(w->request.data, w->request.len));
+    api_call_run(w->call, request);
 }
 
-static void refuse(struct rpc_call *rpc, unsigned status, const char *why) {
-    _cleanup_(http_answer_done) struct http_answer a = {0};
-
-    http_answer_init(&a);
-    web_problem(&a, status, why);
-    rpc_call_answer(rpc, &a);
+void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, const char *method) {
+    run(w, service, method, slice_of(w->request.data, w->request.len));
 }
 
 /* The path is known, and not for this verb; or not at all. */
@@ -99,22 +96,44 @@ static void log_out(const struct api *a, struct rpc_call *rpc) {
     rpc_call_answer(rpc, &answer);
 }
 
+/* A cookie stands in for the header. Returns false if there is no memory. */
+static bool read_cookie(struct web_call *w, const struct http_request *q) {
+    char room[WEB_TOKEN_BYTES_MAX];
+
+    if (web_guard_token(q, room) != room)
+        return true;
+    w->token = strdup(room);
+    return w->token != NULL;
+}
+
+/* A login has its token in the body, so it is the only request parsed before authentication. */
+static void log_in(struct web_call *w, const struct http_request *q, const struct route_match *m,
+                   struct slice body) {
+    struct errtext why = {"the body: is too large for a login"};
+    unsigned status =
+        body.len > API_SMALL_REQUEST_BYTES_MAX ? 413 : web_request_read(w, q, m, body, &why);
+
+    w->parsed = status == 0;
+    if (w->parsed)
+        web_run(w, m->route->service, m->route->method);
+    else
+        web_reject(w->rpc, status, why.s);
+}
+
 static void call_method(struct api *a, struct rpc_call *rpc, const struct http_request *q,
                         const struct route_match *m, struct slice body) {
     struct web_call *w = web_new(a, rpc, m->route);
-    struct errtext why = {""};
-    unsigned status;
 
-    if (!w) {
-        refuse(rpc, 503, "this node is out of memory");
+    rpc_call_set_user(rpc, w);
+    if (!w || !read_cookie(w, q)) {
+        web_reject(rpc, 503, "this node is out of memory");
         return;
     }
-    rpc_call_set_user(rpc, w);
-    status = web_request_read(w, q, m, body, &why);
-    if (status != 0)
-        refuse(rpc, status, why.s);
+    w->match = *m;
+    if (m->route->is_login)
+        log_in(w, q, m, body);
     else
-        web_run(w, m->route->service, m->route->method);
+        run(w, m->route->service, m->route->method, body);
 }
 
 static void on_page_fresh(void *arg, enum replica_status status, uint64_t index) {
@@ -136,7 +155,7 @@ static void show_page(struct api *a, struct rpc_call *rpc, const struct page *pa
         return;
     w = web_new(a, rpc, NULL);
     if (!w) {
-        refuse(rpc, 503, "this node is out of memory");
+        web_reject(rpc, 503, "this node is out of memory");
         return;
     }
     rpc_call_set_user(rpc, w);
@@ -163,7 +182,7 @@ void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body) {
     routes_find(q.method, q.path, &m);
     status = web_guard(a, &q, &why);
     if (status != 0)
-        refuse(rpc, status, why);
+        web_reject(rpc, status, why);
     else if (!m.route)
         refuse_verb(rpc, &q, m.verbs);
     else if (m.route->is_logout)

@@ -24,9 +24,11 @@ struct web_call {
     struct rpc_call *rpc;      /* NULL: the client has gone while its page waited */
     struct api_call *call;     /* of the method; NULL: none runs */
     const struct route *route; /* NULL for a page */
+    struct route_match match;  /* points into the path, which `rpc` owns */
     const struct page *page;   /* waits for the leader's word on its token; NULL: none does */
     struct buf request;        /* the method's message */
     char *token;               /* owned: what was shown otherwise than in the header, or NULL */
+    bool parsed; /* `request` is set; until then the call's request is the JSON body */
     bool has_version;          /* the client names the version that it knows */
     bool in_events;            /* a stream's messages become server-sent events */
     bool began;                /* the answer's first part is on its way */
@@ -49,12 +51,20 @@ void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, cons
 
 /* ---- the request (web_request.c) ------------------------------------------------------------- */
 
-/* Fill @w->request. 0, or the status to refuse it with, and @why. */
+/* Turns the JSON body in w->call->request into the method's message, and returns true. Returns
+ * false if the call was failed, or if the body is too large to parse on the loop. In that case
+ * @later runs when the background thread has parsed it. (web_parse.c) */
+bool web_parse(struct web_call *w, api_handler *later) _must_check_;
+/* Sets request, has_version, in_events and wait_end of @w, and for a login its token. Returns 0, or
+ * the status to reject the request with, and @why. Thread: any. */
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body,
                           struct errtext *why) _must_check_;
 
 /* ---- the answer (web_answer.c): what api_answer.c has to say --------------------------------- */
+
+/* Rendering a response of this size as JSON takes less than 3 ms. */
+#define WEB_INLINE_REPLY_BYTES_MAX ((size_t) 8 * 1024)
 
 void web_reply(struct web_call *w, struct bytes *reply);
 /* As rpc_call_write(). */
@@ -65,12 +75,15 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
 void web_answer_tick(struct web_call *w, struct mono now);
 /* An answer of RFC 9457 to what never became a call. */
 void web_problem(struct http_answer *a, unsigned status, const char *detail);
+/* Sends such a problem as the whole response. */
+void web_reject(struct rpc_call *rpc, unsigned status, const char *detail);
 /* Borrowed by nobody; NULL without memory. */
 struct bytes *web_json(json_t *j) _must_check_;
 
 /* ---- waiting for a job (web_wait.c) ---------------------------------------------------------- */
 
-/* Whether what came is for the waiting and not for the client. */
+/* Whether what came is for the waiting and not for the client. The first is only for calls with
+ * wait_end. */
 bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m);
 bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m);
 bool web_wait_takes_end(struct web_call *w, enum rpc_code code);

@@ -1,8 +1,9 @@
 /* What a method's handler says, as HTTP has it: JSON, problems (RFC 9457), server-sent events, or
- * the bytes alone. See web.h. Thread: the loop's. */
+ * the bytes alone. See web.h. Thread: the loop's, except for render_run(). */
 #include "server/api/http/web.h"
 
 #include "server/api/api_impl.h"
+#include "server/api/background.h"
 #include "server/api/error_details.h"
 #include "lib/codec/json.h"
 
@@ -30,10 +31,12 @@ struct bytes *web_json(json_t *j) {
     return b;
 }
 
-/* In the scratch arena, behind what the handler has there. NULL: no memory. */
-static ProtobufCMessage *unpack(struct web_call *w, const struct bytes *b) {
-    return protobuf_c_message_unpack(w->call->served->types->output, arena_pb(&w->api->scratch),
-                                     b->len, b->data);
+/* Initializes @arena and unpacks @b into it. Returns NULL if there is no memory. The scratch arena
+ * is not used: nothing clears it between the messages of a stream. */
+static ProtobufCMessage *unpack(const ProtobufCMessageDescriptor *type, const struct bytes *b,
+                                struct arena *arena) {
+    arena_init(arena, API_SCRATCH_BYTES_MAX);
+    return protobuf_c_message_unpack(type, arena_pb(arena), b->len, b->data);
 }
 
 /* ---- problems -------------------------------------------------------------------------------- */
@@ -127,6 +130,14 @@ void web_problem(struct http_answer *a, unsigned status, const char *detail) {
     put_problem(a, status, problem(status, code, "", detail));
 }
 
+void web_reject(struct rpc_call *rpc, unsigned status, const char *detail) {
+    _cleanup_(http_answer_done) struct http_answer a = {0};
+
+    http_answer_init(&a);
+    web_problem(&a, status, detail);
+    rpc_call_answer(rpc, &a);
+}
+
 /* ---- the end of a call ----------------------------------------------------------------------- */
 
 static void add_retry_after(struct http_answer *a, const char *ms) {
@@ -202,14 +213,30 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
 
 /* ---- one answer ------------------------------------------------------------------------------ */
 
-/* "\"5\"": the version of what has one. */
-static bool tag_of(const json_t *o, char out[32]) {
-    const json_t *version = json_object_get(json_object_get(o, "schedule"), "version");
+/* A response as JSON, and the facts from it that decide the status and the headers. */
+struct rendered {
+    struct bytes *body; /* owned; NULL if there was no memory */
+    char etag[32];      /* "\"5\"", the version of a schedule; otherwise empty */
+    bool job_finished;
+    bool asks_for_tokens;
+};
 
-    if (!json_is_integer(version))
-        return false;
-    (void) snprintf(out, 32, "\"%" JSON_INTEGER_FORMAT "\"", json_integer_value(version));
-    return true;
+static struct rendered render(const ProtobufCMessageDescriptor *type, const struct bytes *reply) {
+    struct arena arena;
+    const ProtobufCMessage *m = unpack(type, reply, &arena);
+    json_t *o = m ? json_from_message(m) : NULL;
+    const json_t *version = json_object_get(json_object_get(o, "schedule"), "version");
+    const json_t *end = json_object_get(json_object_get(o, "job"), "finished_at_ms");
+    struct rendered r = {.body = web_json(o),
+                         .job_finished = json_integer_value(end) != 0,
+                         .asks_for_tokens = json_is_true(json_object_get(o, "closed"))};
+
+    if (json_is_integer(version))
+        (void) snprintf(r.etag, sizeof(r.etag), "\"%" JSON_INTEGER_FORMAT "\"",
+                        json_integer_value(version));
+    json_decref(o);
+    arena_done(&arena);
+    return r;
 }
 
 static bool client_has(const struct web_call *w, const char *tag) {
@@ -218,41 +245,86 @@ static bool client_has(const struct web_call *w, const char *tag) {
     return known && strcmp(known, tag) == 0;
 }
 
-/* A job that is waited for and has not ended in time is no answer yet. */
-static unsigned status_of_job(const struct web_call *w, const json_t *o) {
-    const json_t *end = json_object_get(json_object_get(o, "job"), "finished_at_ms");
+static void send_rendered(struct web_call *w, const struct rendered *r) {
+    _cleanup_(http_answer_done) struct http_answer a = {0};
 
-    return w->wait_end.ns != MONO_NEVER.ns && json_integer_value(end) == 0 ? 202 : 200;
+    if (!r->body) {
+        web_reject(w->rpc, 503, "this node is out of memory");
+        return;
+    }
+    http_answer_init(&a);
+    /* A job that is waited for and has not ended in time is no answer yet. */
+    a.status = w->wait_end.ns != MONO_NEVER.ns && !r->job_finished ? 202 : 200;
+    http_answer_body(&a, "application/json", r->body);
+    if (r->etag[0] != '\0') {
+        http_answer_add(&a, "etag", r->etag);
+        a.status = client_has(w, r->etag) ? 304 : a.status;
+    }
+    if (w->route->is_login && r->asks_for_tokens)
+        web_guard_set_cookie(w->api, w->token, &a);
+    rpc_call_answer(w->rpc, &a);
+}
+
+struct render_task {
+    struct background_task task;
+    const ProtobufCMessageDescriptor *type;
+    struct bytes *reply; /* counted */
+    struct rendered result;
+};
+
+static void render_run(struct background_task *task) {
+    struct render_task *t = CONTAINER_OF(task, struct render_task, task);
+
+    t->result = render(t->type, t->reply);
+}
+
+static void render_done(struct background_task *task, struct api_call *call) {
+    send_rendered(call->web, &CONTAINER_OF(task, struct render_task, task)->result);
+}
+
+static void render_free(struct background_task *task) {
+    struct render_task *t = CONTAINER_OF(task, struct render_task, task);
+
+    (void) bytes_unref(t->reply);
+    (void) bytes_unref(t->result.body);
+    free(t);
+}
+
+static bool render_in_background(struct web_call *w, struct bytes *reply) {
+    struct render_task *t = calloc(1, sizeof(*t));
+
+    if (!t)
+        return false;
+    t->task = (struct background_task){
+        .run = render_run, .done = render_done, .free = render_free, .bytes = reply->len};
+    t->type = w->call->served->types->output;
+    t->reply = bytes_ref(reply);
+    return background_submit(w->call, &t->task) == 0;
+}
+
+static bool is_for_waiting(struct web_call *w, const struct bytes *reply) {
+    _cleanup_(arena_done) struct arena arena = {0};
+    const ProtobufCMessage *m;
+
+    if (w->wait_end.ns == MONO_NEVER.ns)
+        return false;
+    m = unpack(w->call->served->types->output, reply, &arena);
+    return m && web_wait_takes_reply(w, m);
 }
 
 void web_reply(struct web_call *w, struct bytes *reply) {
-    _cleanup_(http_answer_done) struct http_answer a = {0};
-    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
-    const ProtobufCMessage *m = unpack(w, reply);
-    json_t *o = NULL;
-    char tag[32];
+    struct rendered r;
 
-    if (m && web_wait_takes_reply(w, m))
+    if (is_for_waiting(w, reply))
         return;
-    http_answer_init(&a);
-    o = m ? json_from_message(m) : NULL;
-    b = web_json(o);
-    if (!b) {
-        json_decref(o);
-        web_problem(&a, 503, "this node is out of memory");
-        rpc_call_answer(w->rpc, &a);
+    /* api_reply() rejects a read if the background thread is full. A write has taken effect, so
+     * its response is rendered here in that case. */
+    if (reply->len > WEB_INLINE_REPLY_BYTES_MAX && !background_is_full(w->api->background) &&
+        render_in_background(w, reply))
         return;
-    }
-    a.status = status_of_job(w, o);
-    http_answer_body(&a, "application/json", b);
-    if (tag_of(o, tag)) {
-        http_answer_add(&a, "etag", tag);
-        a.status = client_has(w, tag) ? 304 : a.status;
-    }
-    if (w->route->is_login && json_is_true(json_object_get(o, "closed")))
-        web_guard_set_cookie(w->api, w->token, &a);
-    json_decref(o);
-    rpc_call_answer(w->rpc, &a);
+    r = render(w->call->served->types->output, reply);
+    send_rendered(w, &r);
+    (void) bytes_unref(r.body);
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
@@ -317,7 +389,8 @@ static struct bytes *event_of(const struct web_call *w, const ProtobufCMessage *
 
 int web_write(struct web_call *w, struct bytes *message) {
     _cleanup_(bytes_unrefp) struct bytes *b = NULL;
-    const ProtobufCMessage *m = unpack(w, message);
+    _cleanup_(arena_done) struct arena arena = {0};
+    const ProtobufCMessage *m = unpack(w->call->served->types->output, message, &arena);
     struct slice data;
 
     if (m && web_wait_takes_message(w, m))

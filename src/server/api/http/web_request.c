@@ -1,6 +1,6 @@
 /* What a method's request is made of: the path, the query, headers and the body, which say the same
  * fields in different places. They become one JSON object, which json_read.h turns into the
- * message. See web.h. Thread: the loop's. */
+ * message. See web.h. Thread: any. */
 #include "server/api/http/web.h"
 
 #include "base/units.h"
@@ -15,6 +15,10 @@
 #define WAIT_MS_MAX (60ULL * 60 * 1000)
 #define NAME_BYTES_MAX 128
 #define TEXT_BYTES_MAX ((size_t) 8 * 1024) /* of a URL's part */
+/* These bound the memory of a parse. A batch of 1,000 jobs has at most 11,002 objects and arrays,
+ * and a request with more values than this would not fit into the scratch arena. */
+#define BODY_CONTAINERS_MAX 50000
+#define BODY_VALUES_MAX 1048576
 
 struct reading {
     struct web_call *w;
@@ -226,6 +230,7 @@ static bool is_json(const char *type) {
 
 static unsigned read_body(struct reading *r, const struct http_request *q, struct slice body) {
     const char *encoding = http_request_header(q, "content-encoding");
+    struct json_size size;
     json_error_t e;
 
     r->fields = NULL;
@@ -240,6 +245,11 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
                       "must be JSON, and say so: \"Content-Type: application/json\" (curl --json)");
     if (encoding && strcasecmp(encoding, "identity") != 0)
         return refuse(r, 415, "the body", "must not be compressed");
+    size = json_measure(body);
+    if (size.containers > BODY_CONTAINERS_MAX || size.values > BODY_VALUES_MAX)
+        return refuse(r, 413, "the body",
+                      "must have at most 50,000 objects and arrays and 1,048,576 values; send "
+                      "several smaller requests");
     r->fields = json_loadb((const char *) body.data, body.len, JSON_REJECT_DUPLICATES, &e);
     if (!r->fields) {
         errtext_set(r->why, "the body is no JSON: line %d, column %d: %s", e.line, e.column,
@@ -287,28 +297,16 @@ static unsigned encode(struct reading *r) {
     return e == -ENOMEM ? no_memory(r) : e < 0 ? 400 : 0;
 }
 
-/* A cookie or a login stands in for the header. */
-static unsigned read_token(struct reading *r, const struct http_request *q) {
-    char room[WEB_TOKEN_BYTES_MAX];
-    const char *token = web_guard_token(q, room);
-
-    if (token != room)
-        return 0;
-    r->w->token = strdup(room);
-    return r->w->token ? 0 : no_memory(r);
-}
-
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body, struct errtext *why) {
     const ProtobufCMethodDescriptor *types =
         protobuf_c_service_descriptor_get_method_by_name(m->route->service, m->route->method);
     struct reading r = {.w = w, .type = types->input, .why = why};
     const char *accept = http_request_header(q, "accept");
-    unsigned status = read_token(&r, q);
+    unsigned status;
 
     w->in_events = !m->route->content || (accept && strstr(accept, "text/event-stream"));
-    if (status == 0)
-        status = read_body(&r, q, body);
+    status = read_body(&r, q, body);
     if (status == 0 && m->route->is_login)
         status = read_login(&r);
     if (status == 0)

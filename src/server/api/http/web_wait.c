@@ -20,17 +20,11 @@ static void go(struct web_call *w, enum web_next next) {
     rpc_call_wake(w->rpc);
 }
 
-static bool is_waiting(const struct web_call *w) {
-    return w->wait_end.ns != MONO_NEVER.ns;
-}
-
 static bool time_is_over(const struct web_call *w) {
     return mono_reached(replica_now(w->api->replica), w->wait_end);
 }
 
 bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m) {
-    if (!is_waiting(w))
-        return false;
     if (m->descriptor == &chronos__v1__submit_job_response__descriptor) {
         const Chronos__V1__SubmitJobResponse *s = (const void *) m;
 
