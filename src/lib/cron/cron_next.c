@@ -189,10 +189,15 @@ static int64_t next_in_stretch(struct search *f, const struct stretch *s, bool n
     return local - s->offset < s->end ? local - s->offset : CRON_NEVER;
 }
 
+/* Returns true if the policy suppresses the second pass of a repeated hour. */
+static bool skips_repeats(const struct cron_times *t, enum cron_dst dst) {
+    return dst == CRON_DST_SKIP_REPEAT || (dst == CRON_DST_ONCE && !t->follows_clock);
+}
+
 static int64_t next_calendar(struct search *f, const struct tz *zone, enum cron_dst dst,
                              int64_t start, enum cron_note *ret_note) {
     bool fixed = dst == CRON_DST_ONCE && !f->times->follows_clock;
-    bool no_repeats = fixed || dst == CRON_DST_SKIP_REPEAT;
+    bool no_repeats = skips_repeats(f->times, dst);
 
     if (!zone)
         return next_local(f, start);
@@ -297,14 +302,21 @@ bool cron_matches(const struct cron_times *t, const struct tz *zone, int64_t at,
 
 int64_t cron_next_suppressed(const struct cron_times *t, const struct tz *zone, enum cron_dst dst,
                              int64_t after, int64_t until) {
-    for (;;) {
-        int64_t shown = cron_next(t, zone, CRON_DST_LITERAL, after, NULL);
-        int64_t fired = cron_next(t, zone, dst, after, NULL);
+    if (!zone || !skips_repeats(t, dst))
+        return CRON_NEVER;
+    /* Only the time just after the clock was set back can be suppressed. */
+    for (size_t i = MAX(tz_find(zone, after), (size_t) 1);
+         i < zone->count && zone->changes[i].at < until; i++) {
+        const struct tz_change *c = &zone->changes[i];
+        int64_t end = MIN(until, c->at + c[-1].offset - c->offset);
 
-        if (MIN(shown, fired) >= until)
-            return CRON_NEVER;
-        if (shown < fired)
-            return shown;
-        after = fired;
+        for (int64_t at = MAX(after, c->at - 1); at + 1 < end;) {
+            at = cron_next(t, zone, CRON_DST_LITERAL, at, NULL);
+            if (at >= end)
+                break;
+            if (cron_next(t, zone, dst, at - 1, NULL) != at)
+                return at;
+        }
     }
+    return CRON_NEVER;
 }

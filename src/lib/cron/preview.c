@@ -36,15 +36,16 @@ static void describe(const struct preview *p, int64_t tick_s, struct preview_ins
 
 bool preview_next(struct preview *p, uint32_t *io_steps, struct preview_instant *ret) {
     int64_t suppressed;
+    bool found;
 
     if (!p->has_next)
         p->next = timetable_next(p->timetable, p->after_s, io_steps);
     p->has_next = true;
     if (p->next.at_s == CRON_NEVER)
         return false;
-    suppressed = timetable_next_suppressed(p->timetable, p->after_s, p->next.at_s);
+    suppressed = timetable_next_suppressed(p->timetable, p->after_s, p->next.at_s, &found);
     if (suppressed != CRON_NEVER) {
-        *ret = (struct preview_instant){.note = PREVIEW_NOTE_SUPPRESSED};
+        *ret = (struct preview_instant){.note = found ? PREVIEW_NOTE_SUPPRESSED : ""};
         p->after_s = suppressed;
         *io_steps += 1;
     } else {

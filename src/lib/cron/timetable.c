@@ -240,26 +240,32 @@ static bool fires_at(const struct timetable *t, const struct tz *tz, int64_t at)
     return false;
 }
 
-int64_t timetable_next_suppressed(const struct timetable *t, int64_t after_s, int64_t until_s) {
+int64_t timetable_next_suppressed(const struct timetable *t, int64_t after_s, int64_t until_s,
+                                  bool *ret_found) {
     const struct tz *tz = t->zone ? t->zone->tz : NULL;
-    int64_t last;
 
+    *ret_found = false;
     if (!tz)
         return CRON_NEVER; /* UTC repeats no hour */
     after_s = MAX(after_s, t->start_s - 1);
     until_s = MIN(until_s, t->end_s);
-    for (;;) {
+    for (uint32_t passed = 0; passed < PASSED_OVER_MAX; passed++) {
         int64_t first = CRON_NEVER;
 
         for (size_t i = 0; i < t->times_count; i++) {
             if (t->times[i].kind == CRON_CALENDAR)
                 first = MIN(first, cron_next_suppressed(&t->times[i], tz, (enum cron_dst) t->dst,
-                                                        after_s, until_s));
+                                                        after_s, MIN(until_s, first)));
         }
-        if (first == CRON_NEVER || (!fires_at(t, tz, first) && !excluded(t, tz, first, &last)))
+        if (first == CRON_NEVER)
             return first;
         after_s = first;
+        *ret_found = !fires_at(t, tz, first) && !excluded(t, tz, first, &after_s);
+        if (*ret_found)
+            return first;
+        after_s = MIN(after_s, until_s - 1);
     }
+    return after_s;
 }
 
 /* ---- delays ---------------------------------------------------------------------------------- */

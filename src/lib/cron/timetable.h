@@ -59,8 +59,11 @@ int64_t timetable_count(const struct timetable *t, int64_t after_s, int64_t unti
                         uint32_t steps_max, uint32_t *io_steps, struct timetable_run *ret);
 
 /* For previews: the next instant after @after_s, before @until_s, that an expression names by local
- * time and that is no tick because the hour is repeated; CRON_NEVER when there is none. */
-int64_t timetable_next_suppressed(const struct timetable *t, int64_t after_s, int64_t until_s);
+ * time and that is no tick because the hour is repeated; CRON_NEVER when there is none. To bound
+ * the work, the search may stop at an earlier instant. It then sets *ret_found to false, and the
+ * caller continues after that instant. */
+int64_t timetable_next_suppressed(const struct timetable *t, int64_t after_s, int64_t until_s,
+                                  bool *ret_found);
 
 /* By which a run starts after its tick: the same share of spread for all ticks of a name, another
  * share of jitter for each. The same on every node, for ever. 0 <= result < spread + jitter, or

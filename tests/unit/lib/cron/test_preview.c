@@ -111,6 +111,28 @@ static void test_suppressed_but_excluded(void **state) {
     end(&w);
 }
 
+/* Excluded instants of a repeated hour are passed over in several calls, none of them shown. */
+static void test_many_suppressed_but_excluded(void **state) {
+    Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
+    char day[] = "* * 1 11 *", *excludes[1] = {day};
+    struct preview_instant i;
+    unsigned calls = 0;
+    struct world w;
+
+    (void) state;
+    spec.exclude = excludes;
+    spec.n_exclude = 1;
+    spec.dst = CHRONOS__V1__DST_POLICY__DST_POLICY_SKIP_REPEAT;
+    begin(&w, &spec, "* * 1 * * *", utc(2026, 11, 1, 0, 0));
+    while (preview_next(&w.preview, &w.steps, &i) && !i.fires) {
+        assert_string_equal(i.note, "");
+        calls += i.tick_s >= utc(2026, 11, 1, 6, 0);
+    }
+    assert_in_range(calls, 2, 60);
+    assert_int_equal(i.tick_s, utc(2026, 11, 2, 6, 0));
+    end(&w);
+}
+
 /* An exclusion of everything: each call ends after bounded steps and says how far it came. */
 static void test_bounded(void **state) {
     Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
@@ -143,6 +165,7 @@ int main(void) {
         cmocka_unit_test(test_gap),
         cmocka_unit_test(test_repeated_hour),
         cmocka_unit_test(test_suppressed_but_excluded),
+        cmocka_unit_test(test_many_suppressed_but_excluded),
         cmocka_unit_test(test_bounded),
     };
 
