@@ -39,7 +39,7 @@ FILL_VALUES = 500_000  # close to the most that a request may contain
 NOOP = {"noop": {}}
 # One job has at most 1 MiB, 10,000 arguments and 1,000 variables.
 HEAVY = {"command": {"argv": ["true"] + ["a" * 80] * 9999},
-         "env": {f"V{i * 7919 % 1000}": "x" * 100 for i in range(1000)}}
+         "env": {f"V{i * 7919 % 1000}": "x" * 100 for i in range(999)}}
 SPARSE = {"cron": [f"{i} * * * * *" for i in range(16)], "time_zone": "Europe/Berlin",
           "exclude": [f"* {i} * * *" for i in range(15)] + ["* 15-23 2-31 * *"]}
 YEARLY = {"cron": ["@yearly"], "job": NOOP}
@@ -53,7 +53,7 @@ VALID = {"SubmitJob": {"spec": NOOP},
          "CreateToken": {"name": "generated", "role": "ROLE_VIEWER"}}
 LAST = ("TransferLeader", "OpenCluster")  # they change how later requests are served
 MODULES = (rpc.service_pb, rpc.schedules_pb, rpc.queues_pb, rpc.notify_pb, rpc.cluster_pb,
-           rpc.access_pb, rpc.join_pb)
+           rpc.access_pb, rpc.join_pb, rpc.worker_pb)
 METHODS = {m.name: m for module in MODULES
            for service in module.DESCRIPTOR.services_by_name.values() for m in service.methods}
 
@@ -228,16 +228,25 @@ def handwritten(b):
     yield "SubmitJobs", "1,000 x 100 places", {"jobs": [
         {"spec": {**NOOP, "after": [f"#{k}" for k in range(max(0, i - 100), i)]}}
         for i in range(1000)]}
+    yield "SubmitJobs", "1,000 dependencies on a large finished job", batch(
+        1000, **NOOP, after=cancelled(submit(batch(1, **HEAVY)))["job_ids"])
+    yield "SubmitJobs", "dependencies on 100 large finished jobs", batch(1, **NOOP, after=[
+        cancelled(submit(batch(1, **HEAVY)))["job_ids"][0] for _ in range(100)])
+    yield "RetryJobs", "largest job 1,000 times", {
+        "job_ids": cancelled(submit(batch(1, **HEAVY)))["job_ids"] * 1000}
     yield "GetJob", "largest job", {"job_id": heavy[0]}
     yield "CancelJob", "largest job", {"job_id": heavy[1]}
     yield "CancelJob", "1,000 dependents", lambda: {"job_id": submit({"jobs": [
         {"spec": {**NOOP, "after": ["#0"][:i]}} for i in range(1000)]})[0]}
     yield "RetryJobs", "1,000 x 200 variables", lambda: cancelled(submit(variables))
+    yield "RetryJobs", "the same by a submitter", lambda: cancelled(submit(variables)), token(
+        "ROLE_SUBMITTER")
     yield "RetryJobs", "scoped token, largest job 1,000 times", {"job_ids": heavy[2:] * 1000}, scoped
     for queue, jobs in (("env", variables), ("args", arguments), ("labels", labels)):
         submit(jobs)
         yield "ListJobs", f"full page of {queue}", {"page_size": 1000, "queue": queue}
         yield "ListJobs", f"viewer, full page of {queue}", {"page_size": 1000, "queue": queue}, viewer
+    yield "CancelJobs", "full page of labels", lambda: submit(labels) and {"queue": "labels"}
     for _ in range(22):
         submit(batch(3, **HEAVY))
     yield "ListJobs", "search in largest jobs", {"command_contains": "a" * 81}
@@ -263,11 +272,16 @@ def handwritten(b):
     yield "TriggerSchedule", "largest", {"name": large["name"], "env": {"V1": "y"},
                                          "ignore_overlap": True}
     yield "PreviewSchedule", "1,000 ticks", {"spec": SPARSE, "count": 1000}
-    yield "PreviewSchedule", "all ticks excluded", {"count": 1000, "spec": {
-        **SPARSE, "exclude": [f"{i}-59/16 * * 1-11 *" for i in range(16)], "name": "s"}}
+    excluded = {**SPARSE, "exclude": [f"{i}-59/16 * * * *" for i in range(15)] + ["* * 2-31 * *"]}
+    yield "PreviewSchedule", "nearly all ticks excluded", {"spec": excluded, "count": 1000}
+    yield "PreviewSchedule", "a year of excluded seconds", {"spec": {
+        "cron": ["* * * * * *"], "exclude": ["* * * 1-11 *"], "time_zone": "Europe/Berlin"},
+        "from_ms": 1893456000000}
     yield "BackfillSchedule", "1,000 ticks", {"name": often, **past}
     yield "BackfillSchedule", "long search", {"name": large["name"], **past, "from_ms": 1,
                                               "dry_run": True}
+    yield "BackfillSchedule", "nearly all ticks excluded", {
+        "name": create(**excluded, job=NOOP), **past, "from_ms": 1, "dry_run": True}
     b.call("BackfillSchedule", {"name": often, **past})
     yield "ListTicks", "1,000 ticks", {"name": often, "page_size": 1000}
     yield "Explain", "largest schedule", {"schedule": large["name"]}
@@ -280,6 +294,9 @@ def handwritten(b):
     yield "ListSchedules", "search in largest", {"labels": {"a": "b"}}
     submit({"jobs": [{"spec": {**NOOP, "queue": f"q{i}"}} for i in range(1000)]})
     yield "ListQueues", "1,000 queues", {"page_size": 1000}
+    yield "Session", "hello with 500,000 attempts", rpc.worker_pb.WorkerMessage(hello={
+        "worker_id": "w", "slots": 1, "running": [{}] * FILL_VALUES}).SerializeToString(), \
+        token("ROLE_WORKER")
     yield "CreateBackup", "whole state", {}
 
 
@@ -301,7 +318,8 @@ def main():
     for name, label, *rest in handwritten(b):
         if re.search(args.only, f"{name}: {label}"):
             run(name, label, *rest)
-    for name in sorted(METHODS, key=lambda name: name in LAST):
+    for name in sorted((name for name, m in METHODS.items() if not m.client_streaming),
+                       key=lambda name: name in LAST):
         for label, make in generated(name):
             if re.search(args.only, f"{name}: generated {label}"):
                 run(name, f"generated {label}", make())

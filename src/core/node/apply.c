@@ -10,6 +10,7 @@
 /* Of entries. Less is applied in microseconds, and what it causes can share the turn's commit. */
 #define LONG_BYTES 1024
 #define WEIGHT_PER_TURN (2 * TICKER_ITEMS_MAX)
+#define BYTES_PER_WEIGHT 4096 /* so a turn ends after about 2 MiB of large entries */
 
 /* A backlog of many schedules is applied in slices as well: what changed one, and the jobs that it
  * made, take longer than other entries. */
@@ -114,6 +115,7 @@ void apply_committed(struct replica *r) {
         const struct raft_entry *e = raft_entry_at(r->raft, applied + 1);
 
         ASSERT(e);
+        r->apply_weight += bytes_slice(e->data).len / BYTES_PER_WEIGHT;
         if (apply_entry(r, e) < 0)
             return;
         applied++;

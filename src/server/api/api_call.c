@@ -164,6 +164,8 @@ static void start(struct api_call *call, void *message) {
     }
     if (verdict == ACCESS_ASK)
         ask(call);
+    if (verdict == ACCESS_LATER)
+        api_yield(call, message, start);
     if (verdict != ACCESS_YES)
         return;
     call->begun = true;

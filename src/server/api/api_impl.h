@@ -16,7 +16,6 @@
 #define API_PATH_BYTES_MAX 96
 
 struct access;
-struct api_scan;
 struct api_watch;
 struct api_logs;
 struct api_backup;
@@ -32,6 +31,14 @@ struct api_served {
     const ProtobufCMethodDescriptor *types;
     struct api_counts counts;
     char path[API_PATH_BYTES_MAX];
+};
+
+/* Work that continues in later loop iterations: see scan.c. */
+struct api_scan {
+    /* A few milliseconds of work. It is no longer queued then, and queues itself again for more. */
+    void (*slice)(struct api_scan *s);
+    struct api_scan *next; /* private */
+    bool queued;
 };
 
 struct api {
@@ -55,6 +62,8 @@ struct api {
     size_t calls_waiting; /* for the replica */
     struct api_watch *watches;
     size_t watches_count;
+    struct api_watch *watch_next; /* the next one to serve; NULL means the first */
+    struct api_scan watch_scan;   /* queued while some watch is behind */
     struct api_logs *logs;
     size_t logs_count;
     struct api_backup *backups;
@@ -90,12 +99,6 @@ void api_tick_update(struct api *a);
 /* ---- listings under way (scan.c) --------------------------------------------------------------
  */
 
-struct api_scan {
-    /* A few milliseconds of work. It is no longer queued then, and queues itself again for more. */
-    void (*slice)(struct api_scan *s);
-    struct api_scan *next; /* private */
-    bool queued;
-};
 void scan_queue(struct api *a, struct api_scan *s);
 void scan_remove(struct api *a, struct api_scan *s); /* it is queued */
 

@@ -20,8 +20,9 @@ typedef void api_handler(struct api_call *call, void *request);
 
 enum access_verdict {
     ACCESS_YES,
-    ACCESS_NO,  /* and the call was failed in words */
-    ACCESS_ASK, /* the state here may be too old to say it */
+    ACCESS_NO,    /* and the call was failed in words */
+    ACCESS_ASK,   /* the state here may be too old to say it */
+    ACCESS_LATER, /* only from an api_scope: its time slice is over; call it again */
 };
 
 /* Whether @call may do what its request asks for, with what belongs to queues and schedules. */

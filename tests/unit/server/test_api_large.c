@@ -1,4 +1,4 @@
-/* Large requests and responses must not be decoded or rendered on the event loop.
+/* Large requests and responses must not block the event loop.
  *
  * Method: the real api with HTTP and gRPC clients on one loop. Instead of measuring time, the test
  * counts the allocations of jansson and the bytes given to protobuf-c, separately for the loop's
@@ -374,6 +374,112 @@ static void test_long_stream(void **state) {
     hang_up(&c);
 }
 
+/* ---- handlers that yield --------------------------------------------------------------------- */
+
+static bool is_yielding(void *arg) {
+    return ((struct world *) arg)->api->scans != NULL;
+}
+
+/* Goal: a batch that is checked over many loop iterations has the same results. Method: with a time
+ * slice of zero, the call yields after each item, and other calls run in between. */
+static void test_batch_yields(void **state) {
+    _cleanup_(freep) char *body = repeat(
+        "{\"jobs\":[{},{\"idempotency_key\":\"k\",\"spec\":{\"shell\":\"a\",\"env\":{\"B\":\"\"}}}"
+        ",",
+        "{\"spec\":{\"noop\":{},\"after\":[\"#1\"]}}", 998, "]}");
+    struct world *w = *state;
+    const struct fsm *f = replica_fsm(w->replica);
+    struct client c;
+
+    w->api->o.slice_ns = 0;
+    send_request(w, &c, "POST /v1/jobs/batch", "", body);
+    os_test_run_until(&w->loop, is_yielding, w);
+    hang_up(&c);
+    os_test_run_until(&w->loop, has_no_calls, w);
+    assert_false(is_yielding(w));
+    assert_int_equal(fsm_next_seq(f), 1);
+
+    send_request(w, &c, "POST /v1/jobs/batch", "", body);
+    os_test_run_until(&w->loop, is_yielding, w);
+    expect(w, "GET /v1/queues/default?stale", "", "", "200", "\"pending\":0");
+    free(receive(w, &c, "200", "[{\"code\":3,\"message\":\"spec: is missing\""));
+    assert_int_equal(fsm_next_seq(f), 1000);
+    expect(w, "GET /v1/jobs/j12", "", "", "200", "\"after\":[\"j11\"]");
+    expect(w, "POST /v1/jobs", "Idempotency-Key: k\r\n",
+           "{\"spec\":{\"shell\":\"a\",\"env\":{\"B\":\"\"}}}", "200", "\"existing\":true");
+}
+
+/* Goal: a permission check that yields still covers every item. */
+static void test_scope_yields(void **state) {
+    static const char own[] = "{\"spec\":{\"noop\":{},\"queue\":\"own\"}}";
+    _cleanup_(freep) char *allowed = repeat("{\"jobs\":[", own, 100, "]}");
+    _cleanup_(freep) char *denied = repeat("{\"jobs\":[", own, 100, ",{\"spec\":{\"noop\":{}}}]}");
+    _cleanup_(freep) char *retry = repeat("{\"job_ids\":[", "\"j12\"", 100, ",\"j11\"]}");
+    char admin[256], scoped[256];
+    struct world *w = *state;
+    struct client c;
+
+    expect(w, "POST /v1/jobs", "", "{\"spec\":{\"noop\":{}}}", "200", "j11");
+    new_token(w, "POST /v1/cluster/close", "", "", admin);
+    new_token(w, "POST /v1/tokens", admin,
+              "{\"name\":\"s\",\"role\":\"ROLE_SUBMITTER\",\"queues\":[\"own\"]}", scoped);
+    w->api->o.slice_ns = 0;
+    send_request(w, &c, "POST /v1/jobs/batch", scoped, denied);
+    os_test_run_until(&w->loop, is_yielding, w);
+    free(receive(w, &c, "403", "spec.queue"));
+    assert_int_equal(fsm_next_seq(replica_fsm(w->replica)), 2);
+    expect(w, "POST /v1/jobs/batch", scoped, allowed, "200", "j12");
+    send_request(w, &c, "POST /v1/jobs/retry", scoped, retry);
+    os_test_run_until(&w->loop, is_yielding, w);
+    free(receive(w, &c, "404", "j11"));
+}
+
+/* Goal: a preview that yields has the same result as one that does not. */
+static void test_preview_yields(void **state) {
+    static const char body[] =
+        "{\"spec\":{\"cron\":[\"@daily\"]},\"from_ms\":1893456000000,\"count\":100}";
+    _cleanup_(freep) char *whole = NULL;
+    struct world *w = *state;
+    struct client c;
+
+    w->api->o.slice_ns = UINT64_MAX;
+    send_request(w, &c, "POST /v1/schedules/preview", "", body);
+    whole = receive(w, &c, "200", "2030-04-10");
+    w->api->o.slice_ns = 0;
+    send_request(w, &c, "POST /v1/schedules/preview", "", body);
+    os_test_run_until(&w->loop, is_yielding, w);
+    free(receive(w, &c, "200", strstr(whole, "\r\n\r\n")));
+}
+
+static bool has_all_events(void *arg) {
+    struct client *c = arg;
+    size_t events = 0;
+
+    (void) exchange(c);
+    for (const char *p = (char *) c->in.data; (p = strstr(p, "\"job_id\"")); p++)
+        events++;
+    assert_true(events <= 3000);
+    return events == 3000;
+}
+
+/* Goal: watches that are behind catch up over several loop iterations, and miss nothing. */
+static void test_watches_yield(void **state) {
+    struct world *w = *state;
+    struct client c[3];
+
+    w->api->o.slice_ns = 0;
+    send_request(w, &c[0], "GET /v1/jobs/events?from_start", "", "");
+    for (size_t i = 0; i < 3; i++)
+        submit_thousand(w);
+    send_request(w, &c[1], "GET /v1/jobs/events?from_start", "", "");
+    send_request(w, &c[2], "GET /v1/jobs/events?from_start", "", "");
+    os_test_run_until(&w->loop, is_yielding, w);
+    for (size_t i = 0; i < ARRAY_LEN(c); i++) {
+        os_test_run_until(&w->loop, has_all_events, &c[i]);
+        hang_up(&c[i]);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_authentication_comes_first, setup, teardown),
@@ -384,6 +490,10 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_revoked_meanwhile, setup, teardown),
         cmocka_unit_test_setup_teardown(test_stop, setup, teardown),
         cmocka_unit_test_setup_teardown(test_long_stream, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_batch_yields, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_scope_yields, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_preview_yields, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_watches_yield, setup, teardown),
     };
 
     *(void **) &real_unpack = dlsym(RTLD_NEXT, "protobuf_c_message_unpack");

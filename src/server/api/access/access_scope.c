@@ -320,12 +320,19 @@ enum access_verdict scope_submit(struct api_call *call, const ProtobufCMessage *
     return check_job(call, req->spec);
 }
 
+/* Notes that an item of the request has the verdict @v. Returns the verdict so far, or ACCESS_LATER
+ * if the remaining items must wait for the next loop iteration. */
+static enum access_verdict note_item(struct api_call *call, enum access_verdict v) {
+    call->scope_checked++;
+    return v == ACCESS_YES && api_slice_is_over(call) ? ACCESS_LATER : v;
+}
+
 enum access_verdict scope_submits(struct api_call *call, const ProtobufCMessage *request) {
     const Chronos__V1__SubmitJobsRequest *req = (const void *) request;
     enum access_verdict v = ACCESS_YES;
 
-    for (size_t i = 0; v == ACCESS_YES && i < req->n_jobs; i++)
-        v = check_job(call, req->jobs[i]->spec);
+    while (v == ACCESS_YES && call->scope_checked < req->n_jobs)
+        v = note_item(call, check_job(call, req->jobs[call->scope_checked]->spec));
     return v;
 }
 
@@ -346,8 +353,8 @@ enum access_verdict scope_jobs(struct api_call *call, const ProtobufCMessage *re
     const Chronos__V1__RetryJobsRequest *req = (const void *) request;
     enum access_verdict v = ACCESS_YES;
 
-    for (size_t i = 0; v == ACCESS_YES && i < req->n_job_ids; i++)
-        v = check_id(call, req->job_ids[i]);
+    while (v == ACCESS_YES && call->scope_checked < req->n_job_ids)
+        v = note_item(call, check_id(call, req->job_ids[call->scope_checked]));
     return v;
 }
 

@@ -6,7 +6,7 @@
 #include "server/api/jobs/job_filter.h"
 #include "server/api/listing.h"
 
-#define JOB_LISTING_CLOCK_EVERY 64
+#define JOB_LISTING_CLOCK_EVERY 4 /* a record may have 1 MiB */
 
 /* The first member of a method's own state, which is one allocation. */
 struct job_listing {

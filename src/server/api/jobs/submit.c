@@ -177,6 +177,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     if (validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr) != 0)
         return api_look_again(call) ? LOOKS_AGAIN : VALIDATE_BAD;
     ret->spec = req->spec;
+    ret->packed = NULL;
     ret->key = req->idempotency_key;
     return 0;
 }
@@ -201,7 +202,9 @@ void submit_on_job(struct api_call *call, void *request) {
 /* What stands between the request and its answer: which items were refused here, and why. */
 struct batch {
     size_t count;
+    size_t checked;
     size_t submitted;
+    struct submit_item *items; /* in the scratch arena, until the command is proposed */
     char *refused[]; /* per item: owned text, NULL = was submitted */
 };
 
@@ -313,27 +316,53 @@ static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct b
     return 0;
 }
 
-/* Check all items: those that are fine go to @items. 0, LOOKS_AGAIN or -ENOMEM. */
-static int batch_check(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
-                       struct batch *b, struct submit_item *items) {
-    for (size_t i = 0; i < req->n_jobs; i++) {
-        struct errtext e;
-        int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
+/* Checks and packs item b->checked. If it is valid, it is added to b->items. Returns 0, LOOKS_AGAIN
+ * or -ENOMEM. */
+static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobsRequest *req,
+                            struct batch *b) {
+    struct submit_item *item = &b->items[b->submitted];
+    size_t i = b->checked++;
+    struct errtext e;
+    uint8_t *packed;
+    int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
 
-        if (r == 0)
-            r = check_item(call, req->jobs[i], &items[b->submitted], &e);
-
-        if (r < 0 || r == LOOKS_AGAIN)
-            return r;
-        if (r == 0) {
-            b->submitted++;
-            continue;
-        }
+    if (r == 0)
+        r = check_item(call, req->jobs[i], item, &e);
+    if (r == VALIDATE_BAD) {
         b->refused[i] = strdup(e.s);
-        if (!b->refused[i])
-            return -ENOMEM;
+        return b->refused[i] ? 0 : -ENOMEM;
     }
+    if (r != 0)
+        return r;
+    b->submitted++;
+    /* If the arena is full, submit_encode() packs the item. */
+    packed = arena_alloc(&call->api->scratch, item->spec_bytes);
+    if (packed)
+        (void) chronos__v1__job_spec__pack(item->spec, packed);
+    item->packed = packed;
     return 0;
+}
+
+/* Checks the remaining items, in several loop iterations if necessary, and proposes the batch. */
+static void batch_continue(struct api_call *call, void *request) {
+    struct batch *b = call->data;
+    struct api *a = call->api;
+    int r;
+
+    while ((r = batch_check_next(call, request, b)) == 0 && b->checked < b->count) {
+        if (api_slice_is_over(call)) {
+            api_yield(call, request, batch_continue);
+            return;
+        }
+    }
+    if (r == LOOKS_AGAIN)
+        return;
+    if (r < 0)
+        api_fail_memory(call);
+    else if (b->submitted > 0)
+        propose(call, b->items, b->submitted, on_jobs_done);
+    else /* nothing for the log; the answer reflects what is applied here */
+        api_reply(call, batch_encode(a, b, NULL, replica_applied(a->replica)));
 }
 
 void submit_on_jobs(struct api_call *call, void *request) {
@@ -341,7 +370,6 @@ void submit_on_jobs(struct api_call *call, void *request) {
     struct api *a = call->api;
     struct submit_item *items;
     struct batch *b;
-    int r;
 
     if (req->n_jobs == 0 || req->n_jobs > a->o.jobs_per_call_max) {
         api_fail(call, RPC_INVALID_ARGUMENT, "jobs: must have 1 to %zu elements, has %zu",
@@ -349,19 +377,14 @@ void submit_on_jobs(struct api_call *call, void *request) {
         return;
     }
     items = arena_alloc(&a->scratch, req->n_jobs * sizeof(*items));
-    b = calloc(1, sizeof(*b) + req->n_jobs * sizeof(b->refused[0]));
-    if (b) {
-        b->count = req->n_jobs;
-        call->data = b;
-        call->data_free = batch_free;
-    }
-    r = items && b ? batch_check(call, req, b, items) : -ENOMEM;
-    if (r == LOOKS_AGAIN)
-        return;
-    if (r < 0)
+    b = items ? calloc(1, sizeof(*b) + req->n_jobs * sizeof(b->refused[0])) : NULL;
+    if (!b) {
         api_fail_memory(call);
-    else if (b->submitted > 0)
-        propose(call, items, b->submitted, on_jobs_done);
-    else /* nothing for the log; the answer reflects what is applied here */
-        api_reply(call, batch_encode(a, b, NULL, replica_applied(a->replica)));
+        return;
+    }
+    b->count = req->n_jobs;
+    b->items = items;
+    call->data = b;
+    call->data_free = batch_free;
+    batch_continue(call, request);
 }

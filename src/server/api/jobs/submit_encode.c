@@ -67,7 +67,8 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
     if (it->spec_bytes > 0) {
         p = put_head(p, FIELD_SUBMIT_JOB_ITEM_SPEC, it->spec_bytes);
         spec = p;
-        p += chronos__v1__job_spec__pack(it->spec, p);
+        p = it->packed ? mempcpy(p, it->packed, it->spec_bytes)
+                       : p + chronos__v1__job_spec__pack(it->spec, p);
         ASSERT((size_t) (p - spec) == it->spec_bytes);
     }
     if (it->key[0] != '\0') {

@@ -17,6 +17,7 @@ struct submit_item {
     const Chronos__V1__JobSpec *spec; /* after validate_job */
     size_t spec_bytes;                /* its packed size */
     const char *key;                  /* "" = none; then no hash is stored */
+    const uint8_t *packed;            /* the packed spec, if the caller has it already; or NULL */
 };
 
 /* @submitter is the name of the token or certificate. It is "" if authentication is off, and below

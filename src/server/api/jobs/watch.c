@@ -20,6 +20,7 @@
 #include <string.h>
 
 #define WATCH_EVENTS_PER_MESSAGE 512
+#define WATCH_SCOPED_EVENTS_PER_MESSAGE 16 /* the job of each event is read, up to 1 MiB */
 #define WATCH_JOB_IDS_MAX 1000
 /* Fields of WatchJobsResponse, and the room for a tag with a number or length. */
 #define RESPONSE_INDEX 1
@@ -61,7 +62,11 @@ static void watch_set_state(struct api_watch *w, enum watch_state to) {
 static void watch_free(struct api_watch *w) {
     struct api *a = w->api;
 
+    if (a->watch_next == w)
+        a->watch_next = w->next;
     CHAIN_REMOVE(a->watches, w);
+    if (!a->watches && a->watch_scan.queued)
+        scan_remove(a, &a->watch_scan);
     ASSERT(a->watches_count > 0);
     a->watches_count--;
     free(w->seqs);
@@ -142,43 +147,69 @@ static int pick(struct api_watch *w, const struct replica_event *events, size_t 
     return 0;
 }
 
-/* Send everything new, as far as the queue takes it. */
-static void pump(struct api_watch *w) {
+static void pump_all(struct api_scan *scan);
+
+/* Sends everything new, as far as the queue takes it. If the time slice that began at @started is
+ * over first, returns false; pump_all() then continues in a later loop iteration. */
+static bool pump(struct api_watch *w, uint64_t started) {
+    struct api *a = w->api;
+
     while (w->state == WATCH_OPEN) {
         const struct replica_event *events = NULL;
-        _cleanup_(buf_done) struct buf picked = {.max = w->api->scratch.max_bytes};
+        _cleanup_(buf_done) struct buf picked = {.max = a->scratch.max_bytes};
+        size_t most = access_is_scoped(access_token(w->call)) ? WATCH_SCOPED_EVENTS_PER_MESSAGE
+                                                              : WATCH_EVENTS_PER_MESSAGE;
         size_t count = 0;
         uint64_t index = 0;
         int r;
 
-        r = replica_events_read(w->api->replica, w->cursor, &events, WATCH_EVENTS_PER_MESSAGE,
-                                &count, &index);
+        r = replica_events_read(a->replica, w->cursor, &events, most, &count, &index);
         if (r > 0) {
             end_out_of_range(w, index);
-            return;
+            break;
         }
         if (r < 0 || pick(w, events, count, &picked) < 0) {
             watch_set_state(w, WATCH_ENDED);
             api_fail_memory(w->call);
-            return;
+            break;
         }
         w->cursor = MAX(w->cursor, index);
         if (picked.len > 0)
             send_message(w, slice_of(picked.data, picked.len));
         if (count == 0)
+            break;
+        if (uv_hrtime() - started >= a->o.slice_ns) {
+            a->watch_scan.slice = pump_all;
+            if (!a->watch_scan.queued)
+                scan_queue(a, &a->watch_scan);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Serves the watches round-robin, until all are up to date or the time slice is over. */
+static void pump_all(struct api_scan *scan) {
+    struct api *a = CONTAINER_OF(scan, struct api, watch_scan);
+    uint64_t started = uv_hrtime();
+
+    for (size_t n = a->watches_count; n > 0; n--) {
+        struct api_watch *w = a->watch_next ? a->watch_next : a->watches;
+
+        a->watch_next = w->next;
+        if (!pump(w, started))
             return;
     }
 }
 
 void watch_on_events(struct api *a) {
-    for (struct api_watch *w = a->watches; w; w = w->next)
-        pump(w);
+    if (a->watches && !a->watch_scan.queued)
+        pump_all(&a->watch_scan);
 }
 
 void watch_tick(struct api *a, struct mono now) {
+    watch_on_events(a); /* entries without events move the cursor, too */
     for (struct api_watch *w = a->watches; w; w = w->next) {
-        if (w->state == WATCH_OPEN)
-            pump(w); /* entries without events move the cursor, too */
         if (w->state == WATCH_OPEN &&
             mono_diff_ns(now, w->last_write) >= a->o.sign_of_life_ms * NS_PER_MS)
             send_message(w, slice_of(NULL, 0));
@@ -191,7 +222,8 @@ void watch_on_writable(struct api_call *call) {
     if (!w || w->state != WATCH_BLOCKED)
         return;
     watch_set_state(w, WATCH_OPEN);
-    pump(w);
+    if (!w->api->watch_scan.queued)
+        (void) pump(w, uv_hrtime());
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */
@@ -205,7 +237,7 @@ static void open_at(struct api_watch *w, uint64_t cursor) {
     }
     send_message(w,
                  slice_of(NULL, 0)); /* tells the client where it stands before anything happens */
-    pump(w);
+    (void) pump(w, uv_hrtime());
 }
 
 static void on_barrier(void *arg, enum replica_status status, uint64_t index) {

@@ -5,6 +5,7 @@
 #include "server/api/page_token.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 
@@ -195,44 +196,68 @@ static int preview_add(struct api *a, const struct preview_instant *i,
     return p->local && p->note ? 0 : -ENOMEM;
 }
 
-/* 0, or -ENOMEM. */
-static int preview_fill(struct api *a, const Chronos__V1__ScheduleSpec *spec,
-                        const struct timetable *t, int64_t from_ms, uint32_t count,
-                        Chronos__V1__PreviewScheduleResponse *resp) {
-    uint32_t steps = 0, fired = 0;
-    struct preview_instant i;
-    struct preview p;
-    int r = 0;
+/* A preview in progress. Its response is in the scratch arena. */
+struct previewing {
+    struct timetable *timetable; /* counted */
+    struct preview preview;
+    uint32_t steps, ticks_wanted;
+    Chronos__V1__PreviewScheduleResponse resp;
+};
 
-    resp->instants = arena_alloc(&a->scratch, PREVIEW_ENTRIES_MAX * sizeof(*resp->instants));
-    resp->description = schedule_rpc_in_words(spec, &a->scratch);
-    if (!resp->instants || !resp->description)
-        return -ENOMEM;
-    preview_begin(&p, t, spec->name, (from_ms + 999) / 1000 - 1);
-    while (r == 0 && fired < count && resp->n_instants < PREVIEW_ENTRIES_MAX &&
-           steps < SCHEDULES_STEPS_MAX && preview_next(&p, &steps, &i)) {
-        if (i.fires)
-            fired++;
-        if (i.fires || i.note[0] != '\0')
-            r = preview_add(a, &i, resp);
+static void previewing_free(void *data) {
+    struct previewing *p = data;
+
+    (void) timetable_unref(p->timetable);
+    free(p);
+}
+
+static void preview_continue(struct api_call *call, void *request) {
+    struct previewing *p = call->data;
+    struct preview_instant i;
+
+    while (p->ticks_wanted > 0 && p->resp.n_instants < PREVIEW_ENTRIES_MAX &&
+           p->steps < SCHEDULES_STEPS_MAX && preview_next(&p->preview, &p->steps, &i)) {
+        p->ticks_wanted -= i.fires;
+        if ((i.fires || i.note[0] != '\0') && preview_add(call->api, &i, &p->resp) < 0) {
+            api_fail_memory(call);
+            return;
+        }
+        if (api_slice_is_over(call)) {
+            api_yield(call, request, preview_continue);
+            return;
+        }
     }
-    return r;
+    api_answer(call, &p->resp.base);
 }
 
 static void preview_answer(struct api_call *call, const Chronos__V1__PreviewScheduleRequest *req,
-                           const Chronos__V1__ScheduleSpec *spec, const struct timetable *t) {
-    Chronos__V1__PreviewScheduleResponse resp = CHRONOS__V1__PREVIEW_SCHEDULE_RESPONSE__INIT;
+                           const Chronos__V1__ScheduleSpec *spec, struct timetable *t) {
     struct api *a = call->api;
     int64_t from_ms = req->from_ms > 0 ? req->from_ms : replica_wall(a->replica).ms;
+    struct previewing *p;
 
-    if (timetable_zone(t) && !timetable_zone(t)->tz)
+    if (timetable_zone(t) && !timetable_zone(t)->tz) {
         api_fail(call, RPC_FAILED_PRECONDITION, "the schedule has no ticks here: %s",
                  timetable_zone(t)->error.s);
-    else if (preview_fill(a, spec, t, from_ms, req->count > 0 ? req->count : PREVIEW_DEFAULT,
-                          &resp) < 0)
+        return;
+    }
+    p = malloc(sizeof(*p));
+    if (!p) {
         api_fail_memory(call);
+        return;
+    }
+    *p = (struct previewing){.timetable = timetable_ref(t),
+                             .ticks_wanted = req->count > 0 ? req->count : PREVIEW_DEFAULT,
+                             .resp = CHRONOS__V1__PREVIEW_SCHEDULE_RESPONSE__INIT};
+    call->data = p;
+    call->data_free = previewing_free;
+    preview_begin(&p->preview, t, spec->name, (from_ms + 999) / 1000 - 1);
+    p->resp.instants = arena_alloc(&a->scratch, PREVIEW_ENTRIES_MAX * sizeof(*p->resp.instants));
+    p->resp.description = schedule_rpc_in_words(spec, &a->scratch);
+    if (p->resp.instants && p->resp.description)
+        preview_continue(call, NULL);
     else
-        api_answer(call, &resp.base);
+        api_fail_memory(call);
 }
 
 static void preview_stored(struct api_call *call, void *request) {
