@@ -6,7 +6,7 @@
 #include <ctype.h>
 #include <string.h>
 
-/* Without brackets and port. An address that is too long is none of those asked for. */
+/* Copies the host of @address to @out, without brackets and port. An overlong host becomes "". */
 static void host_of(const char *address, char out[ADDRESS_HOST_BYTES_MAX]) {
     const char *end = strrchr(address, ':');
     size_t len;
@@ -15,7 +15,7 @@ static void host_of(const char *address, char out[ADDRESS_HOST_BYTES_MAX]) {
         address++;
         end = strchr(address, ']');
     } else if (end && memchr(address, ':', (size_t) (end - address))) {
-        end = NULL; /* an IPv6 address alone */
+        end = NULL; /* an IPv6 address without a port */
     }
     len = end ? (size_t) (end - address) : strlen(address);
     if (len >= ADDRESS_HOST_BYTES_MAX)
@@ -24,7 +24,8 @@ static void host_of(const char *address, char out[ADDRESS_HOST_BYTES_MAX]) {
     out[len] = '\0';
 }
 
-/* The IPv4 address, also when it is written as IPv6. */
+/* Returns true if @host is an IPv4 address or an IPv4-mapped IPv6 address, and stores it in
+ * *ret. */
 static bool is_v4(const char *host, uint32_t *ret) {
     struct in_addr v4;
     struct in6_addr v6;

@@ -20,7 +20,8 @@ int address_parse(const char *text, struct address *ret, struct errtext *reterr)
  * 1 with the expected form in *reterr. @reterr may be NULL. */
 int address_check(const char *text, struct errtext *reterr) _must_check_;
 
-/* @address is "host:port" or only a host. An IPv6 address with a port must be in brackets. */
+/* Returns true for localhost and loopback addresses. @address is "host:port" or only a host. An
+ * IPv6 address with a port must be in brackets. */
 bool address_is_loopback(const char *address);
 /* Returns true for 0.0.0.0 and [::]. A server can listen on them, but no client can dial them. */
 bool address_is_wildcard(const char *address);

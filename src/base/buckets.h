@@ -1,30 +1,29 @@
-/* How many durations were how long, counted in a few fixed classes: what metrics want.
+/* A coarse histogram of durations with fixed buckets, for metrics.
  *
- * What it is: some twenty counters and a sum; adding a value searches a dozen limits. What it is
- * not: precise. histogram.h tells percentiles, at 58 KiB each.
- * A struct of all zero bytes is empty. Thread: one writer. */
+ * It needs only a few counters and a sum. For precise percentiles use histogram.h, which needs 58
+ * KiB per histogram. A zeroed struct is empty. Thread: one writer. */
 #pragma once
 
 #include "base/defs.h"
 
 #define BUCKETS_MAX 14
 
-/* Upper limits of the classes, ascending; what is longer than the last has a class of its own. */
+/* The upper limits of the buckets, in ascending order. One more bucket counts larger values. */
 struct buckets_scale {
-    uint32_t per_second; /* the unit of the limits and values */
+    uint32_t per_second; /* units per second of the limits and values */
     uint32_t count;
     uint64_t limits[BUCKETS_MAX];
 };
 
-extern const struct buckets_scale buckets_short; /* us, 100 us to 5 s: disks and networks */
-extern const struct buckets_scale buckets_late;  /* ms, 5 ms to an hour: what should be at once */
-extern const struct buckets_scale buckets_long;  /* ms, 0.1 s to a day: what jobs take */
+extern const struct buckets_scale buckets_short; /* in us, 100 us to 5 s: disks and networks */
+extern const struct buckets_scale buckets_late;  /* in ms, 5 ms to 1 h: start delays */
+extern const struct buckets_scale buckets_long;  /* in ms, 0.1 s to 1 day: job durations */
 
 struct buckets {
-    uint64_t counts[BUCKETS_MAX + 1]; /* each value in one */
+    uint64_t counts[BUCKETS_MAX + 1]; /* not cumulative */
     uint64_t sum;
 };
 
-/* A value is in the first class whose limit it does not exceed. */
+/* Counts @value in the first bucket whose limit it does not exceed. */
 void buckets_add(struct buckets *b, const struct buckets_scale *s, uint64_t value);
 uint64_t buckets_count(const struct buckets *b);

@@ -1,11 +1,13 @@
-/* Lists whose members have the fields `prev` and `next` of their own type, NULL at the ends: walked
- * as `for (x = first; x; x = x->next)`. An argument is evaluated several times.
- * Members that are walked by their links alone, of any type: list.h. */
+/* Typed doubly linked lists. Each member has `prev` and `next` pointers of its own type, which are
+ * NULL at the ends. Iterate with `for (x = first; x; x = x->next)`. The macros evaluate their
+ * arguments more than once.
+ *
+ * For a list with embedded, untyped links, see list.h. */
 #pragma once
 
 #include "base/defs.h"
 
-/* Put @x before the others. */
+/* Inserts @x at the front. */
 #define CHAIN_PUSH(first, x)                                                                       \
     do {                                                                                           \
         (x)->prev = NULL;                                                                          \
@@ -15,7 +17,7 @@
         (first) = (x);                                                                             \
     } while (0)
 
-/* Take @x out. Its own fields stay, so that a walk can go on from it. */
+/* Removes @x. Its own links are not changed, so an iteration can continue from it. */
 #define CHAIN_REMOVE(first, x)                                                                     \
     do {                                                                                           \
         if ((x)->prev)                                                                             \
@@ -26,7 +28,7 @@
             (x)->next->prev = (x)->prev;                                                           \
     } while (0)
 
-/* The same for a list that also knows its last member. */
+/* The next two macros are for lists that also keep a pointer to the last member. */
 #define CHAIN_APPEND(first, last, x)                                                               \
     do {                                                                                           \
         (x)->prev = (last);                                                                        \

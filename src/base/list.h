@@ -1,8 +1,7 @@
-/* A list whose links are inside its members: no allocation, and a member leaves it without a
- * search.
+/* An intrusive circular list. It allocates nothing, and removal takes constant time.
  *
- * The head is a link like the others; an empty head and a link in no list point at themselves.
- * Not thread-safe. */
+ * The head is an ordinary link. An empty head and an unlinked member point to themselves. Not
+ * thread-safe. */
 #pragma once
 
 #include "base/defs.h"
@@ -15,12 +14,12 @@ static inline void list_init(struct list *l) {
     l->prev = l->next = l;
 }
 
-/* For a head: nobody in it. For a link: in no list. */
+/* Returns true if the head @l has no members, or if the link @l is in no list. */
 static inline bool list_is_empty(const struct list *l) {
     return l->next == l;
 }
 
-/* @l must be in no list. */
+/* Appends @l, which must not be in a list. */
 static inline void list_append(struct list *head, struct list *l) {
     ASSERT(list_is_empty(l));
     l->prev = head->prev;
@@ -29,7 +28,7 @@ static inline void list_append(struct list *head, struct list *l) {
     head->prev = l;
 }
 
-/* Harmless when it is in none. */
+/* Removes @l from its list, if it is in one. */
 static inline void list_remove(struct list *l) {
     l->prev->next = l->next;
     l->next->prev = l->prev;
@@ -40,7 +39,7 @@ static inline struct list *list_first(const struct list *head) {
     return list_is_empty(head) ? NULL : head->next;
 }
 
-/* Move all of @from to the end of @to. */
+/* Moves all members of @from to the end of @to. */
 static inline void list_move(struct list *from, struct list *to) {
     if (list_is_empty(from))
         return;

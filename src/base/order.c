@@ -2,14 +2,14 @@
 
 #include "base/rand.h"
 
-/* Who stands above whom: as good as drawn, and the same everywhere. */
+/* Returns the treap priority of @n. It is pseudo-random, but the same in every process. */
 static uint64_t rank_of(const struct order_node *n) {
     struct rng r = rng_seed(n->tie);
 
     return rng_next(&r);
 }
 
-/* @by, which may be NULL, takes the place of @n below the one above it. */
+/* Puts @by, which may be NULL, in the place of @n under the parent of @n. */
 static void replace(struct order_tree *t, struct order_node *n, struct order_node *by) {
     struct order_node *up = n->up;
 

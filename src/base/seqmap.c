@@ -28,7 +28,7 @@ void *seqmap_del(struct seqmap *m, uint64_t key) {
     void *old = u64map_del(part, key);
 
     m->count -= old != NULL;
-    if (part->count == 0) /* the next keys go to other parts */
+    if (part->count == 0) /* free the table: new keys go to other parts */
         u64map_done(part);
     return old;
 }

@@ -1,9 +1,9 @@
-/* A map for millions of keys that are given out one after the other.
+/* A map for millions of sequentially allocated keys.
  *
- * One hash table stops its thread for 100 ms and more when it doubles at that size, and each new
- * key misses the cache. Here runs of keys take turns among many small tables: they grow one by one,
- * and the newest keys lie together. Zeroed memory is an empty map. The functions are those of
- * map.h. */
+ * A single hash table of that size stalls its thread for over 100 ms when it doubles, and each new
+ * key misses the cache. This map distributes runs of consecutive keys round-robin over many small
+ * tables. The tables grow one at a time, and the newest keys stay close together. Zeroed memory is
+ * an empty map. The functions behave like those of map.h. */
 #pragma once
 
 #include "base/map.h"
@@ -24,5 +24,5 @@ void seqmap_done(struct seqmap *m);
 void *seqmap_get(const struct seqmap *m, uint64_t key);
 int seqmap_put(struct seqmap *m, uint64_t key, void *value) _must_check_;
 void *seqmap_del(struct seqmap *m, uint64_t key);
-/* The next value, from a zeroed *@pos on; NULL at the end. */
+/* Returns the next value, or NULL at the end. Start with a zeroed *@pos. */
 void *seqmap_next(const struct seqmap *m, struct seqmap_pos *pos);

@@ -6,14 +6,15 @@
 
 #define MAIL_BYTES_MAX 254 /* RFC 5321, 4.5.3.1.3, without the brackets */
 
-/* Behind "http://" or "https://"; NULL: it begins otherwise. */
+/* Returns the part of @url after "http://" or "https://", or NULL for any other scheme. */
 static const char *authority_of(const char *url) {
     if (strncasecmp(url, "https://", 8) == 0)
         return url + 8;
     return strncasecmp(url, "http://", 7) == 0 ? url + 7 : NULL;
 }
 
-/* A line break would begin a header of its own, and a space ends the address in the request. */
+/* Returns true if @s contains only visible ASCII. A line break could inject a header, and a space
+ * would end the URL in the request line. */
 static bool is_plain(const char *s) {
     for (; *s; s++)
         if ((unsigned char) *s <= ' ' || (unsigned char) *s >= 0x7f)

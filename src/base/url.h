@@ -1,16 +1,18 @@
-/* Whether a text is the address of a web server that Chronos may be told to call.
+/* Syntax checks for the URLs and email addresses that notifications are sent to.
  *
- * Only what can be seen in the text is checked; which host it leads to is known when a connection
- * is made (net/outbound/sender_guard.h). Pure. */
+ * The resolved IP address is checked later, at connection time (net/outbound/sender_guard.h).
+ * Pure. */
 #pragma once
 
 #include "base/err.h"
 
 #define URL_BYTES_MAX 2048
 
-/* 0; 1 = *reterr says what is wrong with it and what would be right. */
+/* Checks an HTTP or HTTPS URL. Returns 0, or 1 with the problem and the remedy in *reterr. */
 int url_check(const char *url, struct errtext *reterr) _must_check_;
-/* Its scheme, host and port without the path, which may hold a secret. Returns @out. */
+/* Copies the scheme, host and port of @url to @out. Omits the path, which may contain a secret.
+ * Returns @out. */
 const char *url_site(const char *url, char *out, size_t out_bytes);
-/* One address of a mail: a@b, without a name, a space or a second address. 0 or 1 as above. */
+/* Checks that @address is a single email address without a display name or spaces. Returns 0, or 1
+ * with the problem in *reterr. */
 int url_check_mail(const char *address, struct errtext *reterr) _must_check_;

@@ -18,7 +18,7 @@
 #define RENEW_PATH "/chronos.v1.JoinService/RenewCertificate"
 #define LOOK_MS 1000
 #define ASK_MS 10000
-#define AGAIN_MS (60 * 1000) /* there is a month left */
+#define AGAIN_MS (60 * 1000) /* no hurry: the certificate is valid for another month */
 
 struct certificate {
     uv_loop_t *loop;
@@ -28,10 +28,10 @@ struct certificate {
     void *arg;
     struct wall renew_at;
     uv_timer_t timer;
-    struct rpc_client *client; /* owned; while it asks */
+    struct rpc_client *client; /* owned; set during a renewal request */
 };
 
-/* ---- at the start ---------------------------------------------------------------------------- */
+/* ---- startup --------------------------------------------------------------------------------- */
 
 static int tell(const char *dir, const char *variable, const char *name) {
     char path[PATH_MAX];
@@ -42,8 +42,8 @@ static int tell(const char *dir, const char *variable, const char *name) {
     return setenv(variable, path, 1) < 0 ? -ENOMEM : 0;
 }
 
-/* A worker that was off for months has one that nobody takes any more. 0, PKI_DIR_NONE: as if there
- * was none, or negative. */
+/* Checks the stored certificate. Returns 0, a negative error, or PKI_DIR_NONE if it is missing or
+ * has expired, for example because the worker was off for months. */
 static int look_at_own(const char *dir, struct errtext *reterr) {
     _cleanup_(cert_freep) char *cert = NULL;
     struct cert_facts facts;
@@ -122,7 +122,7 @@ static int keep(struct certificate *c, struct slice reply, struct errtext *why) 
 
     if (!res)
         return -ENOMEM;
-    r = cert_read(res->certificate, &facts, why); /* or a broken answer would cost the old one */
+    r = cert_read(res->certificate, &facts, why); /* never overwrite a valid one with garbage */
     if (r == 0)
         r = pki_dir_write(c->dir, PKI_CERT, res->certificate, why);
     chronos__v1__renew_certificate_response__free_unpacked(res, NULL);

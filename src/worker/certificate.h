@@ -1,7 +1,7 @@
-/* A worker's own certificate: got with a join token, kept in DATA_DIR/pki, replaced in time.
+/* Obtains a worker's certificate with a join token, stores it in DATA_DIR/pki, and renews it.
  *
- * What it is not: TLS; connections read the files (platform/crypto/tls.h), told by the environment.
- * Thread: the loop's. */
+ * Connections load the files through the CHRONOS_TLS_* variables (platform/crypto/tls.h). Thread:
+ * the loop. */
 #pragma once
 
 #include "base/log.h"
@@ -11,16 +11,16 @@
 
 struct certificate;
 
-/* Before anything connects: come in with @token, unless that was done before, and have this process
- * use what is in @data_dir. @token NULL: use what is there, if anything.
- * 0; negative with *reterr: as join_with_token(). */
+/* Joins with @token unless @data_dir already has a valid certificate, then points CHRONOS_TLS_* at
+ * the files. If @token is NULL, uses the existing files, if any. Call it before connecting. Returns
+ * 0, or a negative error with *reterr, like join_with_token(). */
 int certificate_take(const char *data_dir, const char *worker_id, const struct join_token *token,
                      struct errtext *reterr) _must_check_;
 
-/* From now on ask for a new one in time. @node: where to ask, "host:port". *ret = NULL: this worker
- * has no such certificate. 0 or -ENOMEM. */
+/* Starts renewing the certificate before it expires. @node returns the "host:port" to contact. Sets
+ * *ret to NULL if the worker has no such certificate. Returns 0 or -ENOMEM. */
 int certificate_watch(uv_loop_t *loop, const struct logger *log, const char *data_dir,
                       const char *(*node)(void *arg), void *arg,
                       struct certificate **ret) _must_check_;
-/* NULL allowed; returns NULL. Handles close asynchronously: run the loop once more. */
+/* Accepts NULL and returns NULL. Handles close asynchronously, so run the loop once more. */
 struct certificate *certificate_free(struct certificate *c);

@@ -13,7 +13,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#define OWN_LEAF "/chronos" /* where the worker itself goes */
+#define OWN_LEAF "/chronos" /* the leaf cgroup that the worker moves itself into */
 #define MOVE_ROUNDS_MAX 10
 #define LIST_BYTES_MAX 65536
 
@@ -23,7 +23,7 @@ static const struct {
                                       {"cpu", "processor limit", "cpus"},
                                       {"pids", "limit of tasks", "tasks"}};
 
-/* ---- where -------------------- */
+/* ---- finding the base cgroup -------------------- */
 
 static bool is_cgroup2(const char *path) {
     struct statfs fs;
@@ -31,7 +31,8 @@ static bool is_cgroup2(const char *path) {
     return statfs(path, &fs) == 0 && fs.f_type == CGROUP2_SUPER_MAGIC;
 }
 
-/* systemd marks what it has given away; where it does not run, whoever can write may. */
+/* Returns true if systemd has marked @path as delegated. Without systemd, write access is
+ * enough. */
 static bool is_delegated(const char *path) {
     static const char *const marks[] = {"trusted.delegate", "user.delegate"};
     char full[PATH_MAX + 32];
@@ -46,7 +47,7 @@ static bool is_delegated(const char *path) {
     return access("/run/systemd/system", F_OK) < 0 && access(full, W_OK) == 0;
 }
 
-/* The line "0::/path" of /proc/self/cgroup. False: there is none. */
+/* Reads the path from the "0::/path" line of /proc/self/cgroup. Returns false if there is none. */
 static bool read_own(char *out, size_t bytes) {
     char text[4096];
     const char *line;
@@ -80,7 +81,7 @@ static void find_own(struct cgroups *c) {
     }
     len = strlen(own);
     if (len >= leaf &&
-        strcmp(own + len - leaf, OWN_LEAF) == 0) /* of the process that started this */
+        strcmp(own + len - leaf, OWN_LEAF) == 0) /* inherited from the parent process */
         own[len - leaf] = '\0';
     (void) snprintf(c->base, sizeof(c->base), "%s%s", mount, own);
     c->own = true;
@@ -101,7 +102,7 @@ void cgroups_init(struct cgroups *c, const char *dir, bool keep_jobs, const char
         errtext_set(&c->why, "worker.cgroup %.200s of this worker is no control group of version 2",
                     dir);
     } else if (keep_jobs && access("/run/systemd/system", F_OK) == 0) {
-        /* systemd cannot start a service anew in a group that has others with limits below it. */
+        /* systemd cannot restart a service whose cgroup has child cgroups with limits. */
         errtext_set(&c->why,
                     "with keep_jobs this worker needs a control group outside of its "
                     "service: the setting worker.cgroup");
@@ -110,7 +111,7 @@ void cgroups_init(struct cgroups *c, const char *dir, bool keep_jobs, const char
     }
 }
 
-/* ---- making it ready -------------------- */
+/* ---- enabling controllers -------------------- */
 
 int cgroups_tell(const struct cgroups *c, struct buf *out) {
     char list[512] = "";
@@ -124,7 +125,8 @@ int cgroups_tell(const struct cgroups *c, struct buf *out) {
     return r;
 }
 
-/* What is in the worker's own group was started by it or by its service. */
+/* Moves all processes of the worker's own cgroup into the leaf. They were all started by the worker
+ * or its service. */
 static void move_down(const struct cgroups *c) {
     _cleanup_(freep) char *list = malloc(LIST_BYTES_MAX);
     char leaf[PATH_MAX + sizeof(OWN_LEAF)];
@@ -132,7 +134,7 @@ static void move_down(const struct cgroups *c) {
     (void) snprintf(leaf, sizeof(leaf), "%s" OWN_LEAF, c->base);
     if (!list || (mkdir(leaf, 0755) < 0 && errno != EEXIST))
         return;
-    for (int round = 0; round < MOVE_ROUNDS_MAX; round++) { /* some are just being started */
+    for (int round = 0; round < MOVE_ROUNDS_MAX; round++) { /* new processes may appear meanwhile */
         char *save = NULL;
 
         if (cgroup_read(c->base, "cgroup.procs", list, LIST_BYTES_MAX) < 0 || !list[0])
@@ -175,7 +177,7 @@ static void name_group(const struct cgroups *c, const char *key, char path[PATH_
         path[0] = '\0';
 }
 
-/* The first limit that is wanted and cannot be had, or -1. */
+/* Returns the index of the first requested controller that is unavailable, or -1. */
 static int missing(const struct cgroups *c, const struct cgroup_limits *l) {
     const bool wanted[CGROUPS_CONTROLLERS] = {l->memory_bytes > 0, l->cpu_milli > 0, l->tasks > 0};
 
@@ -208,7 +210,7 @@ int cgroups_place(struct cgroups *c, struct cgroup_limits *limits, bool optional
         limits->cpu_milli = 0;
     if (!c->has[2])
         limits->tasks = 0;
-    if (c->base[0]) /* also without any limit: it tells what is left of the job */
+    if (c->base[0]) /* useful even without limits, to track leftover processes */
         name_group(c, key, path);
     return 0;
 }

@@ -1,10 +1,9 @@
-/* A worker that cannot start jobs for a reason of its own - its directory is gone, its disk is
- * full, no process is to be had - takes no work for a while, says why, and returns by itself.
+/* Backoff for a worker that cannot start jobs because of a local problem, such as a missing data
+ * directory, a full disk or a process limit.
  *
- * Each trouble that follows the last one without a job started in between lasts twice as long, up
- * to HOLD_OFF_MS_MAX. When the time is over the worker looks whether a job could have its
- * directory; only then does it take work again. Attempts that run are not touched. Thread: the
- * loop. */
+ * The worker stops accepting jobs and reports the reason. The pause doubles with each failure, up
+ * to HOLD_OFF_MS_MAX, and resets when a job starts. After the pause, the worker resumes only if a
+ * probe succeeds. Running attempts are not affected. Thread: the loop. */
 #pragma once
 
 #include "base/defs.h"
@@ -16,12 +15,12 @@
 #define HOLD_OFF_WHY_BYTES 256
 
 struct hold_off {
-    char why[HOLD_OFF_WHY_BYTES]; /* "" = it takes work */
-    unsigned times;               /* in a row */
+    char why[HOLD_OFF_WHY_BYTES]; /* "" while the worker accepts jobs */
+    unsigned times;               /* consecutive failures */
     uv_timer_t timer;
-    /* Whether a job could be started now; false with the reason. */
+    /* The probe. Returns true if a job could start now, or false with the reason in @why. */
     bool (*able)(void *arg, char *why, size_t bytes);
-    /* It began, or it is over. */
+    /* Called when a pause starts or ends. */
     void (*changed)(void *arg);
     void *arg;
 };
@@ -29,10 +28,10 @@ struct hold_off {
 void hold_off_init(struct hold_off *h, uv_loop_t *loop, bool (*able)(void *, char *, size_t),
                    void (*changed)(void *), void *arg);
 void hold_off_close(struct hold_off *h, uv_close_cb closed, void *arg);
-/* A start failed because of this worker. */
+/* Starts a pause after a job failed to start because of a local problem. */
 void hold_off_begin(struct hold_off *h, const char *why);
-/* A job was started: the next trouble is a first one. */
+/* Resets the backoff after a job has started. */
 void hold_off_started(struct hold_off *h);
 bool hold_off_holds(const struct hold_off *h);
-/* How long the @times-th trouble in a row lasts; 1 is the first. */
+/* Returns the length of the pause after @times consecutive failures. @times must be at least 1. */
 uint64_t hold_off_ms(unsigned times);

@@ -21,7 +21,7 @@
 #endif
 #define PROGRAM "keeper"
 #define PROGRAM_NEW "keeper.new"
-/* Above what a keeper gets, so that moving descriptors into place overwrites none. */
+/* Higher than the descriptors that a keeper inherits, so that dup2() overwrites no source. */
 #define HIGH_FD 16
 
 static int move_up(int *fd) {
@@ -37,7 +37,8 @@ static int move_up(int *fd) {
     return 0;
 }
 
-/* Keepers that run keep the old file: it is replaced, not written over. */
+/* Writes the keeper executable to the data directory. It is replaced by a rename, so running
+ * keepers keep the old file. Returns 0 or -errno. */
 static int write_program(int data_fd) {
     int fd =
         openat(data_fd, PROGRAM_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0700);
@@ -48,7 +49,7 @@ static int write_program(int data_fd) {
         (void) close(fd);
     if (r == 0 && renameat(data_fd, PROGRAM_NEW, data_fd, PROGRAM) < 0)
         r = -errno;
-    /* Refused on a file system that is mounted noexec. */
+    /* This fails on a file system that is mounted noexec. */
     if (r == 0 && faccessat(data_fd, PROGRAM, X_OK, AT_EACCESS) < 0)
         r = -errno;
     return r;
@@ -58,7 +59,7 @@ static int write_memory(struct keepers *k) {
     char path[40];
     int fd = memfd_create(KEEPER_NAME, MFD_CLOEXEC | MFD_EXEC), r;
 
-    if (fd < 0 && errno == EINVAL) /* a kernel that does not know the second flag */
+    if (fd < 0 && errno == EINVAL) /* older kernels do not support MFD_EXEC */
         fd = memfd_create(KEEPER_NAME, MFD_CLOEXEC);
     if (fd < 0)
         return -errno;
@@ -99,9 +100,9 @@ void keepers_close(struct keepers *k) {
     k->data_fd = k->image_fd = -1;
 }
 
-/* --- starting one --- */
+/* --- starting a keeper --- */
 
-/* Every other descriptor of this process closes by itself at the execve. */
+/* Sets up the keeper's descriptors. All others are close-on-exec. */
 static int add_actions(posix_spawn_file_actions_t *a, const struct keepers *k, int channel) {
     int r = 0;
 
@@ -127,7 +128,7 @@ static int add_attributes(posix_spawnattr_t *a) {
 
 static int run(const struct keepers *k, int channel, pid_t *ret_pid) {
     char key[KEEPER_KEY_ROOM + 1], env[sizeof(KEEPER_ENV) + 64 + sizeof(key)];
-    const char *argv[] = {KEEPER_NAME, key, NULL}; /* the second one is for people */
+    const char *argv[] = {KEEPER_NAME, key, NULL}; /* the key identifies the attempt in `ps` */
     const char *envp[] = {env, NULL};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
@@ -175,7 +176,8 @@ int keepers_start(const struct keepers *k, struct spares *spares, const struct k
     struct spare keeper = {.channel = -1};
     int plan_fd = -1, r;
 
-    /* A spare would start the job although the data directory is gone, and lose its output. */
+    /* Fail if the data directory is gone. A spare would still start the job, and lose its
+     * output. */
     if (access(k->program, F_OK) < 0)
         return -errno;
     r = plan_write(plan, &plan_fd);
@@ -191,7 +193,7 @@ int keepers_start(const struct keepers *k, struct spares *spares, const struct k
     return 0;
 }
 
-/* --- finding them again --- */
+/* --- reconnecting --- */
 
 int keepers_connect(const struct keepers *k, const char *key, int *ret_channel) {
     struct sockaddr_un a = {.sun_family = AF_UNIX};

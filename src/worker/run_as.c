@@ -11,7 +11,7 @@
 #define ENTRY_BYTES_FIRST 1024
 #define ENTRY_BYTES_MAX (1024U * 1024)
 #define GROUPS_FIRST 64
-#define GROUPS_MAX 65536 /* what Linux allows a process */
+#define GROUPS_MAX 65536 /* the Linux limit per process */
 
 static bool is_listed(const char *list, const char *name) {
     return words_have(list, ',', name, strlen(name));
@@ -73,7 +73,7 @@ int run_as_tell(const struct run_as_rules *r, struct buf *out) {
 }
 
 static int refuse_unknown(const char *name, int error, struct errtext *reterr) {
-    /* What getpwnam_r(3) lists for "not found", besides 0. */
+    /* getpwnam_r(3) documents all of these values as meaning "not found". */
     if (error == 0 || error == ENOENT || error == ESRCH || error == EBADF || error == EPERM)
         errtext_set(reterr, "user \"%.64s\": there is no such user on this worker's host", name);
     else
@@ -114,15 +114,15 @@ static int find_groups(const struct passwd *pw, struct arena *a, struct spawn_us
             ret->groups_count = (size_t) n;
             return 0;
         }
-        if (n <= room) /* a C library that does not say how many there are */
+        if (n <= room) /* some C libraries do not report the required count */
             n = room * 2;
         if (n > GROUPS_MAX)
             return -ENOMEM;
     }
 }
 
-/* Whoever has the number 0 is root, whatever the name; to ask for the worker's own user is to ask
- * for nothing, unless it keeps that for itself. */
+/* Returns true if jobs may run as @name. Any user with uid 0 counts as root and must be listed
+ * explicitly. A non-root worker always allows its own user. */
 static bool is_allowed(const struct run_as_rules *r, const char *name, uid_t uid) {
     if (is_listed(r->users, name) || strcmp(name, r->default_user) == 0)
         return true;
@@ -143,7 +143,8 @@ static int refuse(const struct run_as_rules *r, const char *name, struct errtext
     return RUN_AS_E_REFUSED;
 }
 
-/* Programs start $SHELL: that of an account without a login would only say so. */
+/* Returns the value for $SHELL. Programs execute it, so nologin and false are replaced by
+ * /bin/sh. */
 static const char *shell_of(const struct passwd *pw) {
     const char *last = pw->pw_shell ? strrchr(pw->pw_shell, '/') : NULL;
 

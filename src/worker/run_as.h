@@ -1,10 +1,10 @@
-/* As whom jobs may run on this worker, and what such a user is on this host.
+/* Decides which users jobs may run as, and looks them up on this host.
  *
- * A worker that is root runs a job as a user that its configuration names: one of `users`, or
- * `default_user`, who also runs the jobs that ask for nobody. "*" in `users` stands for everybody
- * but root. Any other worker has its own user only. The user is looked up by the C library when an
- * attempt is about to start, which may ask a directory service: that should answer from a cache
- * (sssd, nscd), for the worker waits. Thread: the loop. */
+ * A root worker can run jobs as any user in `users`, where "*" means everyone except root. It runs
+ * jobs that name no user as `default_user`. A non-root worker can use only its own user.
+ *
+ * The lookup happens just before an attempt starts and blocks the worker. If the host uses a
+ * directory service, it should have a cache such as sssd or nscd. Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
@@ -16,27 +16,26 @@
 
 struct run_as_rules {
     const char *users;        /* "backup,deploy"; "" = none */
-    const char *default_user; /* "" = jobs run as the worker does */
+    const char *default_user; /* "" = the worker's own user */
 };
 
 struct run_as {
-    bool changes; /* of the user: else the job runs as the worker does, and ids is not set */
+    bool changes; /* if false, the job runs as the worker and `ids` is unused */
     struct spawn_user ids;
     const char *name, *home, *shell;
 };
 
 enum { RUN_AS_E_REFUSED = 1 };
 
-/* Whether the rules make sense for this process. 0; ERR_CONFIG: *reterr says what would be right.
- */
+/* Checks that the rules are valid for this process. Returns 0, or ERR_CONFIG with *reterr. */
 int run_as_check(const struct run_as_rules *r, struct errtext *reterr) _must_check_;
 
-/* For nodes: "user:backup " for each that a job may name here, appended to @out. 0 or -ENOMEM. */
+/* Appends "user:NAME " to @out for each user that jobs may request. The worker advertises them to
+ * the nodes. Returns 0 or -ENOMEM. */
 int run_as_tell(const struct run_as_rules *r, struct buf *out) _must_check_;
 
-/* @name  as whom the job asks to run; "" = nobody in particular
- * @a     owns what *ret points to
- * 0; RUN_AS_E_REFUSED with a sentence for the report; -ENOMEM. With "" and no default user *ret is
- * all zero: the worker's own user, and nothing was looked up. */
+/* Looks up the user @name, or the default user if @name is "". If there is no default either,
+ * zeroes *ret, which means the worker's own user. *ret points into @a. Returns 0, -ENOMEM, or
+ * RUN_AS_E_REFUSED with a failure message in *reterr. */
 int run_as_find(const struct run_as_rules *r, const char *name, struct arena *a, struct run_as *ret,
                 struct errtext *reterr) _must_check_;

@@ -53,8 +53,8 @@ bool spares_add(struct spares *s, struct spare keeper) {
     return true;
 }
 
-/* Only one that has answered gets a plan. Before that it shows the key of its last attempt, and the
- * next worker would take the new attempt for gone while it is about to start. */
+/* Only a spare that has replied gets a plan. Until then it shows the key of its previous attempt,
+ * so a restarted worker would consider the new attempt lost just as it starts. */
 bool spares_hand(struct spares *s, int plan_fd, struct spare *ret) {
     for (size_t i = s->count; i-- > 0;) {
         uint32_t news = 0;

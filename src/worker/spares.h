@@ -1,7 +1,7 @@
-/* Keepers whose attempt is over and that wait for another (worker/keeper/life.c).
+/* A pool of idle keepers that wait for another attempt (worker/keeper/life.c).
  *
- * A spare ends when its channel is closed. That happens after one to two seconds without work,
- * so an idle worker has none. Thread: the loop. */
+ * A spare exits when its channel is closed, which happens after one to two idle seconds. An idle
+ * worker therefore has no spares. Thread: the loop. */
 #pragma once
 
 #include "base/defs.h"
@@ -17,17 +17,18 @@ struct spare {
 };
 
 struct spares {
-    struct spare all[SPARES_MAX]; /* the oldest first */
+    struct spare all[SPARES_MAX]; /* oldest first */
     size_t count;
-    size_t unused; /* so many of the oldest were there when the timer last came */
+    size_t unused; /* how many of the oldest have been idle since the last timer */
     uv_timer_t timer;
 };
 
 void spares_init(struct spares *s, uv_loop_t *loop);
-/* The struct's memory must live until @closed has been called with a handle whose data is @arg. */
+/* Closes the pool. @s must stay valid until @closed is called with a handle whose data is @arg. */
 void spares_close(struct spares *s, uv_close_cb closed, void *arg);
 
-/* Ask @keeper, whose end is recorded, to stay. False: the channel is still the caller's. */
+/* Asks @keeper, whose result is recorded, to become a spare. Returns false if it cannot; the caller
+ * then still owns the channel. */
 bool spares_add(struct spares *s, struct spare keeper);
-/* Give the plan in @plan_fd to one that waits. False when none does. */
+/* Gives the plan in @plan_fd to a spare. Returns false if none is ready. */
 bool spares_hand(struct spares *s, int plan_fd, struct spare *ret);

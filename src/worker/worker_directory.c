@@ -1,5 +1,5 @@
-/* The worker's data directory: made and locked at the start, and looked at again when jobs could
- * not be started. */
+/* Creates and locks the worker's data directory at startup, and probes it after jobs failed to
+ * start. */
 #include "worker/worker_impl.h"
 
 #include <dirent.h>
@@ -39,7 +39,8 @@ static int make_path(char *path) {
     return mkdir(path, 0700) < 0 && errno != EEXIST ? -errno : 0;
 }
 
-/* Who cannot go down a path cannot use what lies there by its name, as most programs do. */
+/* Warns about each ancestor of work/ that other users cannot traverse. Most programs access their
+ * working directory by its absolute path. */
 static void warn_closed_way(const struct worker *w) {
     char path[PATH_MAX];
     struct stat st;
@@ -54,8 +55,9 @@ static void warn_closed_way(const struct worker *w) {
     }
 }
 
-/* Private directories lie in work/, so their users must get there. They can list nothing on the
- * way, and all else here is closed to them by its own mode. */
+/* Lets other users traverse the data directory and work/ to reach their private directories. They
+ * cannot list either, and the other entries are protected by their own modes. Returns 0 or
+ * -errno. */
 static int open_way(const struct worker *w) {
     const int fds[] = {w->data_fd, w->work_fd};
 
@@ -71,8 +73,9 @@ static int open_way(const struct worker *w) {
     return 0;
 }
 
-/* The file that is locked says whose directory it is, so that the nodes can tell a restart from a
- * second worker of the same id. It is on the disk before anybody hears of it. */
+/* Increments the start counter in the lock file, which also holds a random id for the directory.
+ * Nodes use both to distinguish a restart from a second worker with the same id. The file is synced
+ * before the values are sent. Returns 0 or -errno. */
 static int count_start(struct worker *w) {
     struct {
         uint64_t directory, start;
@@ -215,7 +218,7 @@ int worker_sweep(struct worker *w) {
 
 /* --- while the worker runs --- */
 
-/* Whether the directory that was opened as @fd is still found at its path. */
+/* Returns true if the directory open as @fd is still at its original path. */
 static bool in_place(const struct worker *w, const char *name, int fd) {
     size_t base = strlen(w->work_path) - strlen("/work");
     char path[PATH_MAX + PATH_COMPONENT_ROOM];
@@ -226,7 +229,7 @@ static bool in_place(const struct worker *w, const char *name, int fd) {
            opened.st_ino == found.st_ino;
 }
 
-/* What a start and a job's output need of the disk. 0 or -errno. */
+/* Tests that a job's directory and output file can be created. Returns 0 or -errno. */
 static int probe(const struct worker *w) {
     static const uint8_t zeros[PROBE_BYTES];
     int fd = openat(w->output_fd, PROBE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -253,8 +256,8 @@ bool worker_able(void *arg, char *why, size_t bytes) {
     if (!in_place(w, ".", w->data_fd) || !in_place(w, "work", w->work_fd) ||
         !in_place(w, "output", w->output_fd)) {
         (void) snprintf(why, bytes, "its data directory was removed or replaced");
-        /* Lock, journal and outputs went with it. A new process makes them anew: whoever started
-         * this one starts it again. What still runs may end first. */
+        /* The lock, journal and outputs are gone too. Stop once no attempt is running, so that the
+         * supervisor starts a new worker, which recreates them. */
         if (!w->first && w->phase == WORKER_RUNNING)
             worker_stop(w);
         return false;

@@ -34,7 +34,7 @@ void backup_name_print(const struct backup_name *n, char out[BACKUP_NAME_BYTES])
                     n->cluster, when, n->node_id, n->number, n->id);
 }
 
-/* The last part of @text after a '-', which is cut off. NULL: there is none. */
+/* Splits @text at its last '-'. Returns the part after it, or NULL if there is no '-'. */
 static char *last_part(char *text) {
     char *dash = strrchr(text, '-');
 
@@ -83,7 +83,7 @@ bool backup_name_parse(const char *text, struct backup_name *ret) {
     memcpy(n.cluster, copy, strlen(copy) + 1);
     backup_name_print(&n, again);
     if (strcmp(text, again) != 0)
-        return false; /* nothing that this program would have written */
+        return false; /* Chronos would not have written this name */
     *ret = n;
     return true;
 }
@@ -125,7 +125,8 @@ int backup_dir_check(const char *dir, const char *data_dir, struct errtext *rete
     return 0;
 }
 
-/* Call @each for the backups of cluster @id, or for its unfinished files. 0 or -errno. */
+/* Calls @each for every backup of cluster @id or, if @partial, for every unfinished file. Returns 0
+ * or -errno. */
 static int each_file(const char *dir, const char *id, bool partial,
                      void (*each)(void *arg, int fd, const char *file, const struct backup_name *n),
                      void *arg) {
@@ -219,7 +220,7 @@ int backup_dir_publish(const char *dir, const struct backup_name *n, struct errt
 
 struct rotation {
     const struct backup_name *newest;
-    uint64_t *numbers; /* of the others; NULL while they are counted */
+    uint64_t *numbers; /* of all backups except the newest */
     size_t count, cap;
     uint64_t oldest_kept;
     unsigned removed;

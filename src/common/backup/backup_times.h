@@ -1,7 +1,7 @@
-/* When a backup is due, and when its absence is an alarm: `backup.schedule`, in UTC.
+/* Computes from `backup.schedule` (in UTC) when a backup is due and when it is overdue.
  *
- * Only the time of the newest backup and the present one count: a clock that is set makes one
- * backup due, never all that were between. Thread: any; it reads no clock. */
+ * Only the time of the newest backup and the current time matter, so a clock jump makes at most one
+ * backup due. Thread: any. Reads no clock. */
 #pragma once
 
 #include "lib/cron/cron.h"
@@ -11,14 +11,15 @@ struct backup_times {
     struct tz *utc; /* owned */
 };
 
-/* 0; ERR_CONFIG with what is wrong, also of an expression that comes once or never; -ENOMEM. */
+/* Parses the cron expression @text, which must be recurring. Returns 0, -ENOMEM, or ERR_CONFIG with
+ * the reason in *reterr. */
 int backup_times_init(struct backup_times *t, const char *text,
                       struct errtext *reterr) _must_check_;
-void backup_times_done(struct backup_times *t); /* a zeroed struct is allowed */
+void backup_times_done(struct backup_times *t); /* accepts a zeroed struct */
 
-/* @last_s: of the newest backup, seconds since 1970 UTC. One that is later than @now_s by more than
- * a minute was stamped by a clock that was ahead: it does not count. */
+/* Returns true if a backup is due. @last_s is the Unix time of the newest backup. If it is more
+ * than a minute after @now_s, it came from a clock that was ahead, and a backup is due. */
 bool backup_times_due(const struct backup_times *t, int64_t last_s, int64_t now_s);
-/* From when on a newest backup of @last_s is too old: twice the interval after it, and not before
- * two instants have passed (nights without a backup are in the schedule). */
+/* Returns the time at which a backup taken at @last_s becomes too old. That is twice the interval
+ * after it, but not before two scheduled times have passed, because a schedule may have gaps. */
 int64_t backup_times_overdue(const struct backup_times *t, int64_t last_s);

@@ -26,7 +26,7 @@ struct joining {
     struct rpc_client *client;
     struct rpc_channel *channels[ADDRESSES_MAX];
     size_t channels_count;
-    size_t strangers;      /* of them, in this round */
+    size_t strangers;      /* addresses that presented another CA in this round */
     struct bytes *request; /* owned */
     bool answered;
     enum rpc_code code;
@@ -59,7 +59,7 @@ static int ask(struct joining *j, struct rpc_channel *ch) {
     return r;
 }
 
-/* The cluster has spoken: another node would say the same. */
+/* Returns true if the cluster rejected the request, so that every other node would too. */
 static bool is_final(const struct joining *j) {
     return j->code == RPC_PERMISSION_DENIED || j->code == RPC_INVALID_ARGUMENT ||
            j->code == RPC_FAILED_PRECONDITION || j->code == RPC_UNIMPLEMENTED;
@@ -80,10 +80,12 @@ static void pause_a_little(struct joining *j) {
     while (!over)
         (void) uv_run(&j->loop, UV_RUN_ONCE);
     uv_close((uv_handle_t *) &t, NULL);
-    (void) uv_run(&j->loop, UV_RUN_NOWAIT); /* it is on the stack */
+    (void) uv_run(&j->loop, UV_RUN_NOWAIT); /* finish the close: the timer is on the stack */
 }
 
-/* An address may be another cluster's by now; when all are, the token is. */
+/* Returns ERR_FOREIGN if the failed try at address @at ends the join, or 0 to keep trying. One
+ * address may have been reused by another cluster. If all of them present another CA, the token
+ * belongs to a different cluster. */
 static int check_refusal(struct joining *j, size_t at, struct errtext *reterr) {
     if (at == 0)
         j->strangers = 0;
@@ -130,7 +132,7 @@ static int ask_all(struct joining *j, struct errtext *reterr) {
     }
 }
 
-/* ---- before and after ------------------------------------------------------------------------ */
+/* ---- request and response -------------------------------------------------------------------- */
 
 static int make_request(struct joining *j, const struct join_token *t, struct errtext *reterr) {
     const struct join_self *self = j->self;
@@ -150,7 +152,7 @@ static int make_request(struct joining *j, const struct join_token *t, struct er
                                : CHRONOS__V1__MACHINE_KIND__MACHINE_NODE;
     req.certificate_request = signing;
     req.node_id = self->node_id;
-    req.hosts = (char **) (uintptr_t) self->hosts; /* packing reads only */
+    req.hosts = (char **) (uintptr_t) self->hosts; /* packing does not modify them */
     req.n_hosts = self->hosts_count;
     req.worker_id = (char *) (uintptr_t) (self->worker_id ? self->worker_id : "");
     j->request = bytes_new(chronos__v1__join_request__get_packed_size(&req));
@@ -176,7 +178,8 @@ static int open_channels(struct joining *j, const char *addresses, struct errtex
     return 0;
 }
 
-/* The certificate last: it says that the rest is there. */
+/* Stores the response. The certificate is written last, because its presence means that the other
+ * files exist. */
 static int keep(const struct joining *j, struct errtext *reterr) {
     const Chronos__V1__JoinResponse *res = j->response;
     int r = pki_dir_write(j->dir, PKI_CA_CERT, res->authority, reterr);

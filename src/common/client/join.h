@@ -1,9 +1,10 @@
-/* Coming into a cluster with a join token: what a new node and a new worker do before they run.
+/* Joins a cluster with a join token. A new node or worker does this before it starts.
  *
- * The cluster is known by its authority before it is told the secret. The machine's key stays on
- * it. Interrupted at any point, the next call goes on: the key is on the disk before the secret
- * leaves, and the cluster answers the same key again.
- * Blocking, on a loop of its own. Thread: any. */
+ * The client verifies the cluster's CA before it sends the secret. The private key never leaves the
+ * machine. An interrupted join can be repeated: the key is on disk before the secret is sent, and
+ * the cluster accepts the token again for the same key.
+ *
+ * Blocks, and uses its own event loop. Thread: any. */
 #pragma once
 
 #include "base/err.h"
@@ -12,18 +13,18 @@
 #define JOIN_HOSTS_MAX 6
 
 struct join_self {
-    const char *worker_id;             /* NULL = a node */
-    uint64_t node_id;                  /* of a node: the id that it wants; 0 = any */
-    const char *hosts[JOIN_HOSTS_MAX]; /* of a node: where clients find it */
+    const char *worker_id;             /* NULL for a node */
+    uint64_t node_id;                  /* nodes only: the requested id, or 0 for any */
+    const char *hosts[JOIN_HOSTS_MAX]; /* nodes only: the hosts that clients connect to */
     size_t hosts_count;
-    /* Asked between tries: true = give up. May be NULL. */
+    /* Called between tries. Returns true to give up. May be NULL. */
     bool (*is_stopped)(void *arg);
-    void (*on_waiting)(void *arg, const char *why); /* now and then; may be NULL */
+    void (*on_waiting)(void *arg, const char *why); /* called periodically; may be NULL */
     void *arg;
 };
 
-/* Ask the nodes that @t names, one after the other, for up to a minute, and keep in @dir
- * (pki_dir.h) what they give. 0; ERR_FOREIGN: refused for good; -ETIMEDOUT; -ECANCELED; errors of
- * files; all with *reterr. */
+/* Tries the nodes named in @t in turn for up to a minute, and stores the certificates in @dir (see
+ * pki_dir.h). Returns 0, ERR_FOREIGN if permanently rejected, -ETIMEDOUT, -ECANCELED or a file
+ * error. Every error sets *reterr. */
 int join_with_token(const struct join_token *t, const char *dir, const struct join_self *self,
                     struct errtext *reterr) _must_check_;

@@ -14,7 +14,7 @@
 
 #define SERVICE_DATA_DIR "/var/lib/chronos"
 
-/* Where a node's data is when nobody says otherwise, and where that of the service is. */
+/* The default data directory of a node, and that of the system service. */
 static const char *const data_dirs[] = {"./chronos-data", SERVICE_DATA_DIR};
 
 int login_path(char out[PATH_MAX]) {
@@ -68,7 +68,7 @@ int login_read(struct login *ret) {
     return r;
 }
 
-/* The last two directories of @path. */
+/* Creates the parent and grandparent directories of @path. Returns 0 or -errno. */
 static int make_directories(const char *path) {
     char dir[PATH_MAX];
     char *slash, *upper;
@@ -114,7 +114,7 @@ static bool has_address(const char *list, const char *address, size_t len) {
     return false;
 }
 
-/* Each of @given is one that the token was kept for. */
+/* Returns true if the token was saved for every address in @given. */
 static bool is_for(const struct login *l, const char *given) {
     for (const char *p = given; *p != '\0'; p += *p == ',') {
         size_t n = strcspn(p, ",");
@@ -128,19 +128,20 @@ static bool is_for(const struct login *l, const char *given) {
 
 static void set(const char *name, const char *value) {
     if (value[0] != '\0')
-        (void) setenv(name, value, 0); /* without memory the node says that a token is missing */
+        (void) setenv(name, value, 0); /* if this fails, the node reports a missing token */
 }
 
-/* Whoever listens in the place of a node that is stopped would learn the token, unless certificates
- * tell the two apart. With those the service is waited for while it starts anew. */
+/* Returns true if it is safe to send the token to the node of @dir. If the node is stopped, another
+ * process could listen on its port and learn the token. TLS prevents that, so a service with a CA
+ * certificate counts even while it restarts. */
 static bool is_node(const char *dir) {
     return sibling_pid(dir, "server.pid") != 0 ||
            (strcmp(dir, SERVICE_DATA_DIR) == 0 &&
             access(SERVICE_DATA_DIR "/pki/" PKI_CA_CERT, R_OK) == 0);
 }
 
-/* Of the node that runs there, if this user may read it. Certificates of the cluster's making name
- * that node, which may do what an admin may. */
+/* Loads the credentials of the node that runs in @dir, if this user can read them. The node's
+ * cluster-issued certificate has admin rights. Returns the node's address, or NULL. */
 static const char *look_in(const char *dir, struct login *l) {
     char path[PATH_MAX], text[TOKEN_TEXT_BYTES];
 

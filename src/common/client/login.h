@@ -1,9 +1,9 @@
-/* Where the command line finds address, authority and token: the environment, then what `chronos
- * login` has kept, then a node that runs on this host with its data in ./chronos-data or, as
- * that of the service, in /var/lib/chronos.
+/* Finds the address, CA and token for the CLI. The sources, in order, are the environment, the file
+ * saved by `chronos login`, and a node on this host whose data directory is ./chronos-data or
+ * /var/lib/chronos.
  *
- * A token that was kept is shown only to the addresses it was kept for: another cluster would learn
- * it. Thread: the caller's. */
+ * A saved token is sent only to the addresses that it was saved for, so that no other cluster
+ * learns it. Thread: the caller's. */
 #pragma once
 
 #include "base/err.h"
@@ -15,21 +15,22 @@
 
 struct login {
     char address[LOGIN_ADDRESS_BYTES]; /* "host:port[,...]" */
-    char ca[PATH_MAX];                 /* "": as it was without TLS, or CHRONOS_TLS_CA says it */
+    char ca[PATH_MAX];                 /* "" if TLS was off or CHRONOS_TLS_CA names the CA */
     char token[TOKEN_TEXT_BYTES];
 };
 
-/* The file, which need not exist: $XDG_CONFIG_HOME/chronos/login or ~/.config/chronos/login.
- * 0; -ENOENT: there is no home; -ENAMETOOLONG. */
+/* Formats the path of the login file, which need not exist: $XDG_CONFIG_HOME/chronos/login or
+ * ~/.config/chronos/login. Returns 0, -ENOENT if there is no home directory, or -ENAMETOOLONG. */
 int login_path(char out[PATH_MAX]) _must_check_;
-/* 0; -ENOENT: nobody is logged in; another -errno; ERR_PROTO. */
+/* Reads the login file. Returns 0, -ENOENT if the user is not logged in, another -errno, or
+ * ERR_PROTO if the file is malformed. */
 int login_read(struct login *ret) _must_check_;
-/* 0 or -errno. The directories are made. */
+/* Writes the login file and creates its directories. Returns 0 or -errno. */
 int login_write(const struct login *l) _must_check_;
 
-/* Set CHRONOS_TOKEN and CHRONOS_TLS_... of this process, unless they are set, for a client of the
- * addresses @given, NULL: none were. Returns the addresses to use: @given, or those kept in @l or
- * found there; NULL: there are none. */
+/* Sets CHRONOS_TOKEN and CHRONOS_TLS_* in this process for the addresses @given, which may be NULL.
+ * Variables that are already set are kept. Returns the addresses to use: @given, or else the saved
+ * or local ones (stored in @l), or NULL if there are none. */
 const char *login_apply(const char *given, struct login *l);
-/* The same of a node that runs on this host alone. */
+/* Like login_apply(), but considers only a node that runs on this host. */
 const char *login_local(struct login *l);

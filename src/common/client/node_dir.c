@@ -25,7 +25,7 @@ static bool path_of(const char *dir, const char *name, char out[PATH_MAX]) {
     return n > 0 && n < PATH_MAX && access(out, R_OK) == 0;
 }
 
-/* Without memory for a variable the node says that a certificate or a token is missing. */
+/* If setenv() runs out of memory, the node reports a missing certificate or token. */
 static void set(const char *name, const char *value) {
     (void) setenv(name, value, 0);
 }

@@ -1,13 +1,14 @@
-/* What a node's data directory tells those who run beside it on its host, and may read it: where
- * the node is, and certificates that open it. Thread: any; the environment is changed. */
+/* Reads a node's address and certificates from its data directory, for other processes on the same
+ * host. Thread: any, but it modifies the environment. */
 #pragma once
 
 #include "base/defs.h"
 
 #include <stddef.h>
 
-/* The address that the node in @dir tells others, "host:port". False: no node has served there. */
+/* Reads the advertised "host:port" of the node in @dir. Returns false if no node has served
+ * there. */
 bool node_dir_address(const char *dir, char *out, size_t bytes) _must_check_;
-/* Have this process show the node's own certificate, of the cluster's making, unless the
- * environment names others. Nothing when there are none. */
+/* Sets CHRONOS_TLS_* to the node's cluster-issued certificates, if there are any. Variables that
+ * are already set are kept. */
 void node_dir_use_certificates(const char *dir);

@@ -5,9 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PIECE_BYTES_MAX 6 /* \u001b; U+FFFD takes 3 */
+#define PIECE_BYTES_MAX 6 /* as in \u001b; U+FFFD needs 3 */
 
-/* The next character of @text as it is written. *ret_used: its bytes in @text. */
+/* Escapes the first character of @text into @out. Returns the output length, and stores the input
+ * length in *ret_used. */
 static size_t piece(struct slice text, char out[PIECE_BYTES_MAX + 1], size_t *ret_used) {
     static const char short_ones[] = "\"\"\\\\\nn\tt\rr";
     size_t n = utf8_decode(text.data, text.len, NULL);

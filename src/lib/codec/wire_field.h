@@ -1,7 +1,7 @@
-/* Writing one field by its row of a table (wire.h).
+/* Encodes one field from its row in a wire table (wire.h).
  *
- * These functions are inlined. In an unrolled loop over a constant table the compiler leaves one
- * comparison for each empty field, and most fields of a job's record are empty. Pure. */
+ * These functions are always inlined. In an unrolled loop over a constant table, an empty field
+ * then costs one comparison, and most fields of a job record are empty. Pure. */
 #pragma once
 
 #include "base/codec.h"
@@ -16,8 +16,8 @@ WIRE_INLINE uint8_t *wire_field_tag(uint8_t *p, uint32_t number, enum wire_type 
     return wire_put_varint(p, ((uint64_t) number << 3) | (uint64_t) type);
 }
 
-/* The number as proto3 puts it on the wire: signed ones are sign-extended to 64 bits. Of bytes,
- * their length. 0: the field is left out. */
+/* Returns the field's value as proto3 encodes it, with signed values extended to 64 bits. For
+ * bytes, returns the length. A result of 0 means that the field is omitted. */
 WIRE_INLINE uint64_t wire_field_load(enum wire_kind kind, const void *at) {
     uint64_t v = 0;
     int32_t i = 0;

@@ -1,10 +1,11 @@
-/* The forms that begin with '@': intervals, single instants, names of usual times. */
+/* Parses the expressions that start with '@': intervals, single times and aliases such as
+ * @daily. */
 #include <string.h>
 
 #include "lib/cron/civil.h"
 #include "lib/cron/cron_text_internal.h"
 
-/* "1h30m", "90s", "2d": whole seconds. */
+/* Reads a duration such as "1h30m", "90s" or "2d", in seconds. Returns 0 or ERR_CONFIG. */
 static int read_duration(struct text *t, int64_t *ret) {
     static const struct {
         char unit;
@@ -53,7 +54,7 @@ static int parse_every(struct text *t, struct cron *c) {
     return 0;
 }
 
-/* Exactly @digits digits. */
+/* Reads exactly @digits digits. Returns 0, or 1 if they are missing or out of range. */
 static int read_fixed(struct text *t, size_t digits, int64_t min, int64_t max, int64_t *ret) {
     size_t begin = t->at;
 

@@ -1,6 +1,5 @@
-/* Days that are named by their place in the month: the last one, the workday nearest to the 15th,
- * the second Tuesday. Which ones they are depends on the month's length and on its first weekday.
- */
+/* Days that are specified by their position in the month, such as the last day, the workday nearest
+ * to the 15th, or the second Tuesday. They depend on the month's length and first weekday. */
 #include "lib/cron/cron_internal.h"
 
 enum { SUNDAY, SATURDAY = 6 };
@@ -30,7 +29,8 @@ static uint32_t weekday_of(uint32_t first, uint32_t day) {
     return (first + day - 1) % 7;
 }
 
-/* Never in another month: from Saturday the 1st it is Monday the 3rd. */
+/* Returns the workday nearest to @day within the same month. For example, Saturday the 1st yields
+ * Monday the 3rd. */
 static uint32_t nearest_workday(uint32_t first, uint32_t length, uint32_t day) {
     switch (weekday_of(first, day)) {
     case SATURDAY:

@@ -1,4 +1,4 @@
-/* Reading a text from left to right; shared by the files that parse cron expressions. */
+/* A left-to-right scanner, shared by the files that parse cron expressions. */
 #pragma once
 
 #include "lib/cron/cron_internal.h"
@@ -8,7 +8,7 @@ struct text {
     size_t len, at;
     const char *id;
     struct errtext *reterr;
-    bool newer; /* something was read that programs of feature level 1 do not know */
+    bool newer; /* the text uses syntax that feature level 1 does not support */
 };
 
 static inline bool is_space(char c) {
@@ -38,7 +38,7 @@ static inline bool take_char(struct text *t, char c) {
     return true;
 }
 
-/* @c in either case. */
+/* Consumes the lowercase letter @c or its uppercase form. Returns false if neither is next. */
 static inline bool take_letter(struct text *t, char c) {
     if (lower(peek(t)) != c)
         return false;
@@ -56,7 +56,7 @@ static inline int refuse(const struct text *t, size_t at, const char *what) {
     return ERR_CONFIG;
 }
 
-/* Digits, at most @max; 1 when there are none or the number is larger. */
+/* Reads a decimal number. Returns 0, or 1 if there is none or it exceeds @max. */
 static inline int read_digits(struct text *t, int64_t max, int64_t *ret) {
     int64_t n = 0;
     size_t begin = t->at;
@@ -70,7 +70,7 @@ static inline int read_digits(struct text *t, int64_t max, int64_t *ret) {
     return t->at == begin;
 }
 
-/* "@hourly", "@every 90s" and the like; @t stands at the '@'. */
+/* Parses "@hourly", "@every 90s" and similar forms. @t must be at the '@'. */
 int cron_parse_at_form(struct text *t, struct cron *c) _must_check_;
-/* Five to seven fields. */
+/* Parses an expression of five to seven fields. */
 int cron_parse_fields(struct text *t, struct cron *c) _must_check_;

@@ -1,16 +1,17 @@
-/* Many ticks at once: counted by hours and days of the zone's clock instead of found one by one.
+/* Counts ticks in bulk, by local hours and days, instead of finding them one by one.
  *
- * An hour is 60 masks of seconds: what its expressions name, without what its exclusions name. A
- * day's count depends only on which of them are active on that date, so a year of every second
- * takes a few searches' time. That holds while local time is UTC plus a constant; around a change
- * of the zone's clock, where the policies decide, ticks are searched singly. Pure. */
+ * An hour is represented as 60 bit masks of seconds: those that the expressions match, minus those
+ * that the exclusions match. A day's count depends only on which expressions and exclusions are
+ * active on that date, so counting a year of every-second ticks costs about as much as a few
+ * searches. This works while the UTC offset is constant. Around an offset change the DST policy
+ * applies, so ticks are searched one at a time there. Pure. */
 #include "lib/cron/civil.h"
 #include "lib/cron/timetable_internal.h"
 
 #include <string.h>
 
 #define HOUR_S 3600
-#define DAYS_KNOWN 4 /* kinds of days remembered: working days, weekends, the odd one */
+#define DAYS_KNOWN 4 /* cached kinds of days: workdays, weekends and a few exceptions */
 
 struct day {
     uint32_t active;
@@ -19,12 +20,12 @@ struct day {
 
 struct counting {
     const struct timetable *t;
-    size_t n;       /* expressions and exclusions */
-    bool calendars; /* all of them */
+    size_t n;       /* the number of expressions and exclusions */
+    bool calendars; /* all of them are of kind CRON_CALENDAR */
     bool first_only;
     uint32_t steps_max, *io_steps;
-    int64_t offset; /* of local time */
-    /* Days of the month on which each is active; a bit for each day. */
+    int64_t offset; /* the current UTC offset */
+    /* For each expression and exclusion, a bit mask of its active days in this month. */
     int32_t year;
     uint8_t month;
     uint32_t days[2 * TIMETABLE_EXPRESSIONS_MAX];
@@ -37,7 +38,7 @@ static bool enough(const struct counting *c) {
     return *c->io_steps >= c->steps_max || (c->first_only && c->run.count > 0);
 }
 
-/* @more is counted from @base_s. */
+/* Appends the ticks of @more, whose times are relative to @base_s, to @run. */
 static void run_add(struct timetable_run *run, const struct timetable_run *more, int64_t base_s) {
     if (more->count == 0)
         return;
@@ -50,7 +51,8 @@ static void run_add(struct timetable_run *run, const struct timetable_run *more,
 
 /* ---- an hour --------------------------------------------------------------------------------- */
 
-/* The seconds of an hour that one expression or exclusion names, by minutes. */
+/* Sets @marks, one mask per minute, to the seconds that expression or exclusion @i matches in the
+ * hour starting at @begin_s. */
 static void marks_of(const struct counting *c, size_t i, int64_t begin_s, uint64_t marks[60]) {
     const struct cron_times *x = &c->t->times[i];
     bool whole = i >= c->t->times_count && (c->t->whole_minutes >> (i - c->t->times_count) & 1);
@@ -76,7 +78,7 @@ static int last_bit(uint64_t bits) {
     return 63 - __builtin_clzll(bits);
 }
 
-/* Of an hour's ticks those from second @from to @to. */
+/* Returns an hour's ticks from second @from through second @to. */
 static struct timetable_run run_of(const uint64_t minutes[60], uint32_t from, uint32_t to) {
     struct timetable_run run = {0};
 
@@ -102,7 +104,7 @@ static struct timetable_run run_of(const uint64_t minutes[60], uint32_t from, ui
     return run;
 }
 
-/* Those of @active whose hours have @hour; others than calendars always. */
+/* Returns the subset of @active that can match in @hour. Non-calendar expressions always can. */
 static uint32_t active_in(const struct counting *c, uint32_t active, unsigned hour) {
     uint32_t on = 0;
 
@@ -115,7 +117,8 @@ static uint32_t active_in(const struct counting *c, uint32_t active, unsigned ho
     return on;
 }
 
-/* @on: who is active in the hour that begins at @begin_s (UTC). */
+/* Counts the ticks in the hour starting at @begin_s (UTC). @on is the mask of active expressions
+ * and exclusions. */
 static struct timetable_run count_hour(const struct counting *c, uint32_t on, int64_t begin_s,
                                        uint32_t from, uint32_t to) {
     const uint32_t expressions = (1U << c->t->times_count) - 1;
@@ -158,7 +161,7 @@ static uint32_t active_on(const struct counting *c, uint8_t day) {
     return active;
 }
 
-/* A whole day on which @active are; all are calendars. */
+/* Returns the ticks of a whole day with the mask @active. All expressions must be calendars. */
 static const struct timetable_run *count_day(struct counting *c, uint32_t active) {
     struct timetable_run hour = {0};
     struct day *day;
@@ -181,8 +184,8 @@ static const struct timetable_run *count_day(struct counting *c, uint32_t active
     return &day->run;
 }
 
-/* Whole days from @day_s on, a midnight, within its month and up to @last_s (both local). Returns
- * the first second after them. */
+/* Counts whole days from midnight @day_s to the end of its month or @last_s, both in local time.
+ * Returns the first second after the counted days. */
 static int64_t count_days(struct counting *c, int64_t day_s, int64_t last_s) {
     struct civil date = civil_of(day_s);
     uint8_t end = civil_month_days(date.year, date.month);
@@ -197,7 +200,7 @@ static int64_t count_days(struct counting *c, int64_t day_s, int64_t last_s) {
     return day_s;
 }
 
-/* ---- stretches ------------------------------------------------------------------------------- */
+/* ---- ranges ---------------------------------------------------------------------------------- */
 
 static int64_t floor_to(int64_t at, int64_t unit) {
     int64_t rest = at % unit;
@@ -205,8 +208,8 @@ static int64_t floor_to(int64_t at, int64_t unit) {
     return at - rest - (rest < 0 ? unit : 0);
 }
 
-/* Ticks after @at_s up to @last_s, where local time is UTC plus the offset and no policy decides.
- * Returns up to where they are counted. */
+/* Counts the ticks in (@at_s, @last_s], a range with a constant offset where no DST policy applies.
+ * Returns the last second that was counted. */
 static int64_t count_plain(struct counting *c, int64_t at_s, int64_t last_s) {
     while (at_s < last_s && !enough(c)) {
         int64_t local = at_s + 1 + c->offset, last = last_s + c->offset;
@@ -229,7 +232,7 @@ static int64_t count_plain(struct counting *c, int64_t at_s, int64_t last_s) {
     return at_s;
 }
 
-/* As above, whatever the policies decide. */
+/* Like count_plain(), but searches each tick, so that the DST policy applies. */
 static int64_t count_singly(struct counting *c, int64_t at_s, int64_t last_s) {
     const struct timetable_run one = {.count = 1};
 
@@ -245,11 +248,11 @@ static int64_t count_singly(struct counting *c, int64_t at_s, int64_t last_s) {
     return at_s;
 }
 
-/* The part of the stretch around @at_s in which nothing but local time decides: [begin, end).
- * Returns the stretch's end. */
+/* Finds the period of constant UTC offset that contains @at_s, and returns its end. Stores in
+ * [*ret_begin, *ret_end) the part of it that count_plain() can handle. */
 static int64_t plain_part(const struct tz *tz, int64_t at_s, int64_t *ret_begin, int64_t *ret_end,
                           int64_t *ret_offset) {
-    /* Behind it cron_next() finds nothing that goes by a calendar. */
+    /* cron_next() finds no calendar tick after this time. */
     const int64_t last = civil_days(CRON_YEAR_MAX, 12, 30) * CIVIL_SECONDS_PER_DAY;
     size_t i = tz ? tz_find(tz, at_s) : 0;
     const struct tz_change *now = tz ? &tz->changes[i] : NULL;
@@ -259,7 +262,7 @@ static int64_t plain_part(const struct tz *tz, int64_t at_s, int64_t *ret_begin,
     *ret_begin = now && i > 0 ? now->at + MAX(now[-1].offset - now->offset, 0) + 1 : INT64_MIN;
     *ret_end = MIN(end, last);
     if (now && now->offset % 60 != 0)
-        *ret_begin = end; /* a minute of UTC is no minute of the zone, for exclusions */
+        *ret_begin = end; /* UTC and local minutes differ, which affects exclusions */
     return end;
 }
 
@@ -292,7 +295,7 @@ static struct counting counting_of(const struct timetable *t, uint32_t steps_max
     return c;
 }
 
-/* "@every" alone: no more than a division. */
+/* Counts the ticks of a single "@every" expression, which needs only a division. */
 static struct timetable_run count_every(const struct cron_times *x, int64_t after_s,
                                         int64_t until_s) {
     struct timetable_run run = {.first_s = cron_next(x, NULL, CRON_DST_ONCE, after_s, NULL)};

@@ -1,4 +1,4 @@
-/* Shared by the timetable*.c files only; the contract is timetable.h. */
+/* Private to the timetable*.c files. The public interface is timetable.h. */
 #pragma once
 
 #include "lib/cron/timetable.h"
@@ -6,24 +6,24 @@
 struct timetable {
     uint32_t refs;
     struct zones *zones;
-    /* From here on the bytes of timetable_bytes(): no padding that is not zero. */
+    /* timetable_bytes() returns everything from here on, so all padding must be zero. */
     struct zone *zone; /* held; NULL = UTC */
-    int64_t start_s;   /* first second that may tick */
-    int64_t end_s;     /* first that may not */
+    int64_t start_s;   /* the first second that may tick */
+    int64_t end_s;     /* exclusive */
     int64_t spread_ms, jitter_ms;
     uint32_t dst;           /* enum cron_dst */
-    uint16_t whole_minutes; /* bit i: exclusion i names minutes, not seconds */
+    uint16_t whole_minutes; /* bit i: exclusion i covers whole minutes */
     uint8_t times_count, excludes_count;
     struct cron_times times[]; /* expressions, then exclusions */
 };
 
 /* timetable.c */
-/* timetable_next() by single searches only: what is counted singly. */
+/* Like timetable_next(), but never skips ahead by counting. */
 struct timetable_instant timetable_search(const struct timetable *t, int64_t after_s,
                                           uint32_t *io_steps);
 
 /* timetable_count.c */
-/* Over hours and days without a tick: the last second after @after_s up to which there is none, as
- * far as it came before *io_steps reached @steps_max. */
+/* Skips hours and days without a tick. Returns a time such that no tick lies between @after_s and
+ * that time, inclusive. Stops early when *io_steps reaches @steps_max. */
 int64_t timetable_skip(const struct timetable *t, int64_t after_s, uint32_t steps_max,
                        uint32_t *io_steps);

@@ -1,10 +1,12 @@
-/* By how much the runs of a schedule start after their ticks: a share of its spread that is fixed
- * for its name, and one of its jitter that differs from tick to tick. The same on every node, for
- * ever: the leader waits by it, and the state machine judges by it what was promised. Pure. */
+/* Computes how long after its tick a run starts. The delay is a share of the schedule's spread,
+ * fixed by its name, plus a share of its jitter, which varies with the tick.
+ *
+ * The result must be the same on every node and in every version: the leader waits for it, and the
+ * state machine uses it to evaluate deadlines. Pure. */
 #pragma once
 
 #include "base/bytes.h"
 
 uint64_t delay_name_hash(struct slice name);
-/* 0 <= result < spread + jitter, or 0. */
+/* Returns a delay in [0, spread + jitter), or 0 if both are 0. */
 int64_t delay_ms(int64_t spread_ms, int64_t jitter_ms, uint64_t name_hash, int64_t tick_s);

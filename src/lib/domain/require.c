@@ -16,7 +16,7 @@ static int wrong(const struct require_reader *r, const char *what, struct errtex
     return ERR_CONFIG;
 }
 
-/* @word and no letter behind it. */
+/* Consumes @word unless it is only the prefix of a longer name. Returns true if it did. */
 static bool take_word(struct require_reader *r, const char *word) {
     size_t n = strlen(word);
 
@@ -43,7 +43,7 @@ static struct slice text_to(const struct require_reader *r, size_t from, size_t 
     return slice_of(r->s + from, end - from);
 }
 
-/* "(a, b)", after the bracket. */
+/* Reads a list such as "(a, b)", starting after the opening parenthesis. */
 static int read_list(struct require_reader *r, struct require_term *ret, struct errtext *reterr) {
     size_t from = r->at, n = strcspn(r->s + from, "()");
 
@@ -57,7 +57,8 @@ static int read_list(struct require_reader *r, struct require_term *ret, struct 
 }
 
 static int read_value(struct require_reader *r, struct require_term *ret, struct errtext *reterr) {
-    size_t from = r->at, n = strcspn(r->s + from, ",() \t"); /* with spaces: in (Debian 12) */
+    /* Spaces need a list: in (Debian 12). */
+    size_t from = r->at, n = strcspn(r->s + from, ",() \t");
 
     ret->values = text_to(r, from, from + n);
     if (ret->values.len == 0 || r->s[from + n] == '(' || r->s[from + n] == ')')
@@ -118,7 +119,7 @@ int require_next(struct require_reader *r, struct require_term *ret, struct errt
 
 /* ---- matching -------------------------------------------------------------------------------- */
 
-/* NULL: it has no such label. */
+/* Returns the value of the label @key, or NULL if the worker does not have it. */
 static const char *value_of(const struct require_labels *l, struct slice key) {
     if (slice_is(key, "worker"))
         return l->worker;

@@ -1,11 +1,11 @@
-/* What a job asks of the labels of its worker: "gpu=true, zone in (a,b), !spot".
+/* Parses and evaluates worker selectors, such as "gpu=true, zone in (a,b), !spot".
  *
- *   key              it has this label            !key               it has not
- *   key=value        with this value              key!=value         not with this value
- *   key in (a,b)     with one of these            key not in (a,b)   with none of these
+ *   key            the label exists         !key               it does not exist
+ *   key=value      it has this value        key!=value         it does not have this value
+ *   key in (a,b)   it has one of these      key not in (a,b)   it has none of these
  *
- * All terms must hold; they are separated by commas. A label that a worker does not have has no
- * value: "!=" and "not in" hold. The label "worker" is the worker's id, whatever it says itself.
+ * Terms are separated by commas, and all must hold. For a missing label, "!=" and "not in" hold.
+ * The label "worker" is always the worker's id, even if the worker sets a label of that name.
  * Pure. */
 #pragma once
 
@@ -18,23 +18,24 @@ struct require_term {
     enum require_kind kind;
     struct slice key;
     struct slice values; /* IN, NOT_IN: separated by commas */
-    struct slice text;   /* all of it, for people */
+    struct slice text;   /* the whole term, for messages */
 };
 
-/* Reading: { .s = text }, then until 1. */
+/* Initialize it as { .s = text }, then call require_next() until it returns 1. */
 struct require_reader {
     const char *s;
     size_t at;
 };
-/* 0; 1: there is none left; ERR_CONFIG with the column and what would be right. */
+/* Reads the next term. Returns 0, 1 at the end, or ERR_CONFIG with the column and the expected
+ * syntax in *reterr. */
 int require_next(struct require_reader *r, struct require_term *ret,
                  struct errtext *reterr) _must_check_;
 
-/* Labels of a worker: key, NUL, value, NUL, and so on; an empty key ends them. */
+/* A worker's labels, as alternating NUL-terminated keys and values. An empty key ends the list. */
 struct require_labels {
-    const char *worker; /* its id */
-    const char *labels; /* NULL: none */
+    const char *worker; /* the worker id */
+    const char *labels; /* NULL if there are none */
 };
 bool require_holds(const struct require_term *t, const struct require_labels *l);
-/* All terms of @text, which was read before without an error. */
+/* Returns true if all terms of @text hold. @text must have been validated before. */
 bool require_all(const char *text, const struct require_labels *l);

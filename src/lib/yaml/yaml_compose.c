@@ -13,14 +13,14 @@
 #define NODE_BYTES 16
 
 struct anchor {
-    int node; /* 0 = it has not ended yet */
+    int node; /* 0 while the node is still open */
     size_t bytes;
 };
 
-/* A node that has begun. */
+/* A node that is still open. */
 struct level {
     int node;
-    int key; /* of a mapping: the key that waits for its value, or 0 */
+    int key; /* mappings only: the key whose value comes next, or 0 */
     struct anchor *anchor;
     size_t bytes_before;
 };
@@ -31,7 +31,7 @@ struct composer {
     struct bytesmap anchors;
     struct level levels[DEPTH_MAX];
     size_t depth, bytes;
-    yaml_mark_t mark; /* of the event at hand */
+    yaml_mark_t mark; /* the position of the current event */
     bool plain, has_root;
 };
 
@@ -53,7 +53,7 @@ static bool is_merge_key(const yaml_node_t *n) {
     return text && n->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && strcmp(text, "<<") == 0;
 }
 
-/* Add the keys of mapping @n to @keys. */
+/* Adds the keys of mapping @n to @keys. Returns 0 or -ENOMEM. */
 static int note_keys(struct yaml_tree *t, const yaml_node_t *n, struct bytesmap *keys) {
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start; p < n->data.mapping.pairs.top;
          p++) {
@@ -65,7 +65,7 @@ static int note_keys(struct yaml_tree *t, const yaml_node_t *n, struct bytesmap 
     return 0;
 }
 
-/* Mapping @to gets the pairs of @from whose keys are not among @keys. */
+/* Adds to mapping @to the pairs of @from whose keys are not in @keys. */
 static int inherit(struct yaml_tree *t, int to, const yaml_node_t *from, struct bytesmap *keys) {
     if (from->type != YAML_MAPPING_NODE)
         return yaml_tree_refuse(t, from, "<<", "takes a mapping or a list of them: <<: *defaults");
@@ -81,7 +81,8 @@ static int inherit(struct yaml_tree *t, int to, const yaml_node_t *from, struct 
     return note_keys(t, from, keys);
 }
 
-/* A mapping's own keys win over merged ones, and an earlier source wins over a later one. */
+/* Resolves the merge key of mapping @id. Its own keys override merged ones, and an earlier source
+ * overrides a later one. */
 static int merge(struct yaml_tree *t, int id) {
     yaml_node_t *n = yaml_tree_node(t, id);
     yaml_node_pair_t *kept = n->data.mapping.pairs.start;
@@ -113,7 +114,7 @@ static int merge(struct yaml_tree *t, int id) {
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
-/* Put a finished node into the one around it. */
+/* Adds the finished node @id to its parent. */
 static int attach(struct composer *c, int id) {
     yaml_document_t *d = &c->tree->document;
     struct level *l;
@@ -133,7 +134,7 @@ static int attach(struct composer *c, int id) {
     return !key || yaml_document_append_mapping_pair(d, l->node, key, id) ? 0 : -ENOMEM;
 }
 
-/* @id is a new node, or 0 when there was no memory for it. */
+/* Opens the new node @id. An @id of 0 means that libyaml could not allocate it. */
 static int begin_node(struct composer *c, int id, const yaml_char_t *anchor,
                       const yaml_char_t *tag) {
     struct level *l;

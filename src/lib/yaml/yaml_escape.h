@@ -1,17 +1,16 @@
-/* Characters of a double-quoted YAML text, for everything here that writes YAML.
+/* Escapes characters for double-quoted YAML strings.
  *
- * What libyaml reads as a line break (U+0085, U+2028 and U+2029 beside the newline) becomes a space
- * within quotes, and what it does not take for printable it refuses: written as they are, such
- * characters would change the text or make it unreadable.
- * Thread: any. */
+ * Inside quotes, libyaml folds line breaks (newline, U+0085, U+2028, U+2029) into spaces and
+ * rejects unprintable characters. Unescaped, such characters would change the string or make the
+ * file invalid. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
 
 #include <stddef.h>
 
-#define YAML_ESCAPE_BYTES 8 /* "\uXXXX" and its end */
+#define YAML_ESCAPE_BYTES 8 /* "\uXXXX" and the NUL */
 
-/* Write the first character of @s (@len bytes, at least 1) as it stands between double quotes into
- * @out, ended by a zero byte. Returns how many bytes of @s it was. */
+/* Writes the double-quoted form of the start of @s to @out, with a NUL. @len must be at least 1.
+ * Returns the number of bytes of @s that were consumed. */
 size_t yaml_escape(const char *s, size_t len, char out[YAML_ESCAPE_BYTES]);

@@ -13,8 +13,8 @@ static int refuse_line(const struct yaml_tree *t, size_t line, const char *what,
     return 1;
 }
 
-/* The line that libyaml has stopped in. What it did not understand as characters it tells by bytes.
- */
+/* Returns the zero-based line at which libyaml stopped, and stores its start in *ret_text. For
+ * encoding errors, libyaml reports only a byte offset. */
 static size_t find_line(const struct yaml_tree *t, const yaml_parser_t *p, const char **ret_text) {
     size_t stop = p->error == YAML_READER_ERROR ? MIN(p->problem_offset, t->len) : t->len;
     size_t wanted = p->error == YAML_READER_ERROR ? SIZE_MAX : p->problem_mark.line, line = 0;
@@ -39,7 +39,7 @@ static size_t line_bytes(const struct yaml_tree *t, const char *line) {
     return end ? (size_t) (end - line) : left;
 }
 
-/* Whether a value of the line begins with @c, which means something else there. */
+/* Returns true if a value in @line starts with the YAML indicator @c. */
 static bool has_value(const char *line, size_t len, char c) {
     for (size_t i = 2; i < len; i++)
         if (line[i] == c && line[i - 1] == ' ' && strchr(":-[,{", line[i - 2]))
@@ -47,7 +47,7 @@ static bool has_value(const char *line, size_t len, char c) {
     return false;
 }
 
-/* What people do, in their words; else as libyaml has it. */
+/* Returns a helpful message for a common mistake, or else libyaml's own message. */
 static const char *explain(const yaml_parser_t *p, const char *line, size_t len) {
     size_t spaces = 0;
 
@@ -80,7 +80,7 @@ static int refuse_syntax(const struct yaml_tree *t, const yaml_parser_t *p) {
     return refuse_line(t, line, "not YAML", explain(p, text, line_bytes(t, text)));
 }
 
-/* The code of the escape at @p, such as \ud83d, or 0. The text is valid JSON. */
+/* Returns the code of the escape at @p, such as \ud83d, or 0. The text must be valid JSON. */
 static unsigned long escaped_code(const char *p) {
     char digits[5] = "";
 
@@ -90,8 +90,9 @@ static unsigned long escaped_code(const char *p) {
     return strtoul(digits, NULL, 16);
 }
 
-/* JSON escapes an emoji as two halves, and YAML as one whole. Only in JSON is every backslash an
- * escape, so other texts stay as they are. *ret_copy (free) holds the tree's new text. */
+/* If the text is JSON, rewrites its surrogate pairs as single \U escapes, which YAML requires.
+ * Other input is left alone, because a backslash there need not start an escape. The caller frees
+ * *ret_copy, the tree's new text. Returns 0 or -ENOMEM. */
 static int join_halves(struct yaml_tree *t, char **ret_copy) {
     const size_t half = strlen("\\ud83d");
     size_t at = t->len >= 3 && memcmp(t->text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0, used = 0;

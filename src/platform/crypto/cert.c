@@ -35,9 +35,9 @@ char *cert_free(char *text) {
     return NULL;
 }
 
-/* ---- texts ----------------------------------------------------------------------------------- */
+/* ---- PEM strings ----------------------------------------------------------------------------- */
 
-/* What was written to @b, as a text of its own. */
+/* Copies the contents of @b to a new string and wipes the original. Returns 0 or -ENOMEM. */
 static int take_text(BIO *b, char **ret) {
     char *data = NULL, *text;
     long len = BIO_get_mem_data(b, &data);
@@ -105,7 +105,7 @@ static bool set_name(X509_NAME *n, const char *text) {
                                       0) == 1;
 }
 
-/* All but names and extensions. */
+/* Sets the serial number, version, key and validity of @x. Returns false on failure. */
 static bool fill(X509 *x, struct cert_time now, int days, EVP_PKEY *key) {
     uint8_t serial[SERIAL_BYTES];
     time_t begin = (time_t) (now.earliest.ms / 1000), end = (time_t) (now.latest.ms / 1000);
@@ -114,7 +114,7 @@ static bool fill(X509 *x, struct cert_time now, int days, EVP_PKEY *key) {
 
     if (RAND_bytes(serial, sizeof(serial)) != 1)
         return false;
-    serial[0] = (serial[0] & 0x3f) | 0x40; /* positive, and of one length */
+    serial[0] = (serial[0] & 0x3f) | 0x40; /* positive and of constant length */
     n = BN_bin2bn(serial, sizeof(serial), NULL);
     done = n && BN_to_ASN1_INTEGER(n, X509_get_serialNumber(x));
     BN_free(n);
@@ -127,7 +127,7 @@ int cert_new_authority(const char *key, const char *name, struct wall now, char 
     _cleanup_(free_key) EVP_PKEY *k = read_key(key);
     _cleanup_(free_cert) X509 *x = X509_new();
     _cleanup_(BIO_freep) BIO *b = BIO_new(BIO_s_mem());
-    char whole[65]; /* RFC 5280, appendix A: a name has 64 characters at most */
+    char whole[65]; /* RFC 5280, appendix A: at most 64 characters */
 
     (void) snprintf(whole, sizeof(whole), "Authority of the cluster %s", name);
     if (!k || !x || !b || !fill(x, (struct cert_time){now, now}, AUTHORITY_DAYS, k) ||
@@ -157,7 +157,8 @@ int cert_new_request(const char *key, char **ret_request) {
     return take_text(b, ret_request);
 }
 
-/* One that is signed with the key in it: whoever sent it has that key. */
+/* Parses a certificate request and verifies its signature, which proves that the sender has the
+ * private key. Returns 0 or ERR_PROTO. */
 static int read_request(const char *text, X509_REQ **ret, struct errtext *reterr) {
     _cleanup_(BIO_freep) BIO *b = text_reader(text);
     _cleanup_(free_request) X509_REQ *q = b ? PEM_read_bio_X509_REQ(b, NULL, NULL, NULL) : NULL;
@@ -231,7 +232,8 @@ int cert_sign(const struct cert_authority *by, const char *request, const struct
         (void) snprintf(name, sizeof(name), "worker %.128s", who->worker_id);
     else
         (void) snprintf(name, sizeof(name), "node %" PRIu64, who->node_id);
-    /* A name has 64 characters at most (RFC 5280, appendix A); the whole one is a URI. */
+    /* The common name is limited to 64 characters (RFC 5280, appendix A). The URI has the full
+     * name. */
     name[64] = '\0';
     if (!k || !ca || !x || !b || !fill(x, now, CERT_LEAF_DAYS, X509_REQ_get0_pubkey(q)) ||
         !set_name(X509_get_subject_name(x), name) ||

@@ -1,11 +1,11 @@
-/* Certificates of an authority of one's own: keys, requests, signatures.
+/* The cluster's own CA: creates keys, certificate requests and certificates.
  *
- * What it is: texts (PEM) in, texts out. Who somebody is stands in his certificate as URIs:
- * "chronos:cluster:ID" and "chronos:node:3" or "chronos:worker:NAME".
- * What it is not: it reads no file and no clock (pki_dir.h has the files).
- * Invariant: a name gets into a certificate only from struct cert_subject, never from a request.
- * Texts are owned by whoever got them and released with cert_free(), which wipes them.
- * Thread: any, one at a time. */
+ * All inputs and outputs are PEM strings. The caller owns each returned string and releases it with
+ * cert_free(), which wipes it. This file reads no files (see pki_dir.h) and no clock.
+ *
+ * A certificate identifies its holder by URIs: "chronos:cluster:ID", and either "chronos:node:3" or
+ * "chronos:worker:NAME". Invariant: these names come only from struct cert_subject, never from a
+ * request. Thread: any, one at a time. */
 #pragma once
 
 #include "base/err.h"
@@ -14,67 +14,67 @@
 #define CERT_HASH_BYTES 32
 #define CERT_HOSTS_MAX 8
 #define CERT_HOST_BYTES_MAX 256
-#define CERT_TEXT_BYTES_MAX ((size_t) 64 * 1024) /* of a PEM text that is read */
+#define CERT_TEXT_BYTES_MAX ((size_t) 64 * 1024) /* for PEM input */
 
 #define CERT_CLUSTER_PREFIX "chronos:cluster:"
 #define CERT_NODE_PREFIX "chronos:node:"
 #define CERT_WORKER_PREFIX "chronos:worker:"
 
 #define CERT_LEAF_DAYS 90
-#define CERT_RENEW_DAYS 60 /* of them; then there is a month for whoever has to mend something */
+#define CERT_RENEW_DAYS 60 /* age at renewal; leaves a month to fix a failure */
 
 struct cert_authority {
     const char *cert;
     const char *key;
 };
 
-/* Whom a certificate speaks for: a node or a worker. */
+/* The node or worker that a certificate identifies. */
 struct cert_subject {
-    const char *cluster;               /* its id, as hex */
-    uint64_t node_id;                  /* 0 = a worker */
-    const char *worker_id;             /* NULL = a node */
-    const char *hosts[CERT_HOSTS_MAX]; /* of a node: names and addresses that clients use */
+    const char *cluster;               /* the cluster id in hex */
+    uint64_t node_id;                  /* 0 for a worker */
+    const char *worker_id;             /* NULL for a node */
+    const char *hosts[CERT_HOSTS_MAX]; /* nodes only: names and addresses that clients use */
     size_t hosts_count;
 };
 
 char *cert_free(char *text); /* NULL allowed; returns NULL */
 DEFINE_CLEANUP(char *, cert_free);
 
-/* All below: 0; -ENOMEM, which stands for every failure of the library on our own input; ERR_PROTO
- * when a text of others is none of what it should be, with *reterr. */
+/* The functions below return 0, ERR_PROTO with *reterr if untrusted input is invalid, or -ENOMEM
+ * for any OpenSSL failure on trusted input. */
 
 int cert_new_key(char **ret_key) _must_check_;
-/* One that signs itself and others, good for 30 years. */
+/* Creates a self-signed CA certificate that is valid for 30 years. */
 int cert_new_authority(const char *key, const char *name, struct wall now,
                        char **ret_cert) _must_check_;
-/* What an authority needs to sign a certificate for the owner of @key. */
+/* Creates a certificate signing request for @key. */
 int cert_new_request(const char *key, char **ret_request) _must_check_;
-/* When a certificate is signed: one instant, or two when clocks do not agree which it is. */
+/* The signing time. It is a range if the clocks disagree. */
 struct cert_time {
     struct wall earliest, latest;
 };
 
-/* A certificate for @who and the key that made @request, followed by the authority's own: so a
- * server shows both. Good from a day before the earliest @now, for clocks differ, until
- * CERT_LEAF_DAYS after the latest. */
+/* Issues a certificate for @who and the key of @request. The CA certificate is appended, so that a
+ * server presents both. To allow for clock skew, it is valid from one day before @now.earliest
+ * until CERT_LEAF_DAYS after @now.latest. */
 int cert_sign(const struct cert_authority *by, const char *request, const struct cert_subject *who,
               struct cert_time now, char **ret_cert, struct errtext *reterr) _must_check_;
 
-/* SHA-256 of a certificate, as every tool shows it: its fingerprint. */
+/* Computes the SHA-256 fingerprint of a certificate. */
 int cert_hash(const char *cert, uint8_t ret[CERT_HASH_BYTES], struct errtext *reterr) _must_check_;
-/* SHA-256 of a request's public key; the request must be signed with that key. */
+/* Computes the SHA-256 of a request's public key. The request must be signed with that key. */
 int cert_request_key(const char *request, uint8_t ret[CERT_HASH_BYTES],
                      struct errtext *reterr) _must_check_;
 
-/* What can be read of a certificate: the first one of the text. */
+/* The properties of the first certificate in a PEM string. */
 struct cert_facts {
     struct wall begins, ends;
-    uint64_t node_id;                                /* 0 = not a node's */
-    char cluster[64];                                /* its id, as hex; "" when it names none */
-    char host[CERT_HOST_BYTES_MAX];                  /* the first one that is not loopback; or "" */
-    char hosts[CERT_HOSTS_MAX][CERT_HOST_BYTES_MAX]; /* in their order */
+    uint64_t node_id;                                /* 0 unless it is a node certificate */
+    char cluster[64];                                /* the cluster id in hex, or "" */
+    char host[CERT_HOST_BYTES_MAX];                  /* the first non-loopback host, or "" */
+    char hosts[CERT_HOSTS_MAX][CERT_HOST_BYTES_MAX]; /* in certificate order */
     size_t hosts_count;
 };
 int cert_read(const char *cert, struct cert_facts *ret, struct errtext *reterr) _must_check_;
-/* When a certificate is to be replaced. */
+/* Returns the time at which the certificate should be renewed. */
 struct wall cert_renew_at(const struct cert_facts *f);

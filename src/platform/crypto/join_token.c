@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define CODED_CHARS 43 /* of 32 bytes, without padding */
+#define CODED_CHARS 43 /* 32 bytes in unpadded base64 */
 
 /* Accepts only the canonical encoding, so that each value has exactly one text. */
 static bool decode(const char in[CODED_CHARS], uint8_t ret[32]) {

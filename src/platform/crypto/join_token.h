@@ -1,10 +1,10 @@
-/* A join token: the one string that a new machine needs to come into a cluster.
+/* Parses and prints join tokens. A join token is all that a new machine needs to join a cluster:
  *
  *   chronos-join:HASH:SECRET@10.0.0.1:7400,10.0.0.2:7400
  *
- * HASH is the SHA-256 of the cluster's authority, by which the newcomer knows the cluster before it
- * says anything; SECRET is by which the cluster knows the newcomer. Both are base64url.
- * Thread: any. */
+ * HASH is the SHA-256 of the CA certificate. The machine uses it to authenticate the cluster before
+ * sending anything. SECRET authenticates the machine to the cluster. Both are in base64url. Thread:
+ * any. */
 #pragma once
 
 #include "base/err.h"
@@ -17,13 +17,13 @@
 struct join_token {
     uint8_t authority[32];
     uint8_t secret[JOIN_TOKEN_SECRET_BYTES];
-    char addresses[JOIN_TOKEN_ADDRESSES_BYTES]; /* "host:port[,host:port...]" of clients' ports */
+    char addresses[JOIN_TOKEN_ADDRESSES_BYTES]; /* client addresses, separated by commas */
 };
 
-/* Whether @text means to be one. */
+/* Returns true if @text has the prefix of a join token. */
 bool join_token_is(const char *text);
-/* 0, or ERR_PROTO with what is wrong. The addresses are not looked into. */
+/* Parses @text without validating the addresses. Returns 0, or ERR_PROTO with *reterr. */
 int join_token_parse(const char *text, struct join_token *ret, struct errtext *reterr) _must_check_;
 void join_token_print(const struct join_token *t, char out[JOIN_TOKEN_TEXT_BYTES]);
-/* What the cluster keeps of a secret. 0 or -ENOMEM. */
+/* Computes the hash of @secret that the cluster stores. Returns 0 or -ENOMEM. */
 int join_token_hash(const uint8_t secret[JOIN_TOKEN_SECRET_BYTES], uint8_t ret[32]) _must_check_;

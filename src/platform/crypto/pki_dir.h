@@ -1,11 +1,12 @@
-/* A machine's certificates on its disk: DATA_DIR/pki.
+/* A machine's certificate files in DATA_DIR/pki.
  *
- *   ca.crt            the cluster's authority
- *   ca.key            its key; only on nodes
- *   machine.crt .key  this machine's own: the certificate with the authority's behind it
+ *   ca.crt       the cluster's CA certificate
+ *   ca.key       the CA's private key; only on nodes
+ *   machine.crt  this machine's certificate, followed by the CA's
+ *   machine.key  this machine's private key
  *
- * All have mode 0600, and keys that others can read are refused. A file is replaced at once or not
- * at all. Blocking. Thread: any. */
+ * All files have mode 0600, and a key that other users can access is rejected. Files are replaced
+ * atomically. All functions block. Thread: any. */
 #pragma once
 
 #include "base/err.h"
@@ -17,15 +18,16 @@
 #define PKI_KEY "machine.key"
 
 enum { PKI_DIR_NONE = 1 };
-/* The text of DIR/NAME, released with cert_free(). 0; PKI_DIR_NONE: there is no such file; negative
- * with *reterr. */
+/* Reads DIR/NAME into *ret; release it with cert_free(). Returns 0, PKI_DIR_NONE if the file does
+ * not exist, or a negative error with *reterr. */
 int pki_dir_read(const char *dir, const char *name, char **ret,
                  struct errtext *reterr) _must_check_;
-/* Make @dir if need be, and replace DIR/NAME. 0, or negative with *reterr. */
+/* Creates @dir if necessary and replaces DIR/NAME. Returns 0, or a negative error with *reterr. */
 int pki_dir_write(const char *dir, const char *name, const char *text,
                   struct errtext *reterr) _must_check_;
-/* A new authority of a cluster called @name. Results as above. */
+/* Creates the CA for the cluster @name. Returns 0, or a negative error with *reterr. */
 int pki_dir_make_authority(const char *dir, const char *name, struct wall now,
                            struct errtext *reterr) _must_check_;
-/* This machine's key; made at the first call. Results as above. */
+/* Reads this machine's key, and creates it on first use. Returns 0, or a negative error with
+ * *reterr. */
 int pki_dir_key(const char *dir, char **ret, struct errtext *reterr) _must_check_;

@@ -12,7 +12,8 @@
 #define PREFIX "whsec_"
 #define HASH_BYTES 32
 
-/* One of @at, decoded. Its length, or 0: it is none. *ret_next: behind it. */
+/* Decodes the first secret of the space-separated list @at, and points *ret_next at the next one.
+ * Returns its length, or 0 if it is invalid. */
 static size_t next_secret(const char *at, uint8_t out[SENDER_SECRET_BYTES_MAX + 3],
                           const char **ret_next) {
     size_t len = strcspn(at, " "), prefix = strlen(PREFIX), padding = 0;

@@ -11,23 +11,23 @@
 #include <sys/stat.h>
 
 struct tls_context {
-    unsigned refs; /* its owner's, and one for each connection */
+    unsigned refs; /* one for the owner and one for each connection */
     bool is_server, ca_optional, pinned, met_stranger;
-    uint8_t authority[32];     /* pinned */
-    struct timespec cert_time; /* of the file that was read */
+    uint8_t authority[32];     /* if pinned: the SHA-256 of the CA */
+    struct timespec cert_time; /* mtime of the loaded certificate file */
     char *cert, *key, *ca;     /* owned; NULL = none */
-    SSL_CTX *ssl;              /* owned; connections hold the one they began with */
+    SSL_CTX *ssl;              /* owned; connections keep the one they started with */
     BIO_METHOD *bio;           /* owned */
 };
 
 struct tls {
     struct tls_context *context; /* a counted reference */
     SSL *ssl;                    /* owned */
-    struct slice in;             /* during a call: not yet taken */
+    struct slice in;             /* during a call: the unconsumed input */
     struct buf *out;             /* during a call */
 };
 
-/* --- bytes instead of a socket --- */
+/* --- a BIO on memory buffers --- */
 
 static int bio_read(BIO *b, char *out, int len) {
     struct tls *t = BIO_get_data(b);
@@ -59,7 +59,7 @@ static long bio_ctrl(BIO *b, int what, long number, void *arg) {
 
 /* --- certificates --- */
 
-/* The newest reason of OpenSSL's queue, which is per thread and emptied here. */
+/* Returns the reason of the newest error in OpenSSL's per-thread queue, and clears the queue. */
 static const char *last_reason(void) {
     unsigned long e = ERR_peek_last_error();
     const char *reason = ERR_reason_error_string(e);
@@ -95,7 +95,7 @@ static int load_ca(SSL_CTX *ssl, const struct tls_context *c, struct errtext *e)
         return refuse(e, "tls.ca", c->ca);
     if (!c->is_server)
         return 0;
-    /* Clients with several certificates choose by these. */
+    /* A client with several certificates uses this list to choose one. */
     names = SSL_load_client_CA_file(c->ca);
     if (!names)
         return refuse(e, "tls.ca", c->ca);
@@ -103,7 +103,8 @@ static int load_ca(SSL_CTX *ssl, const struct tls_context *c, struct errtext *e)
     return 0;
 }
 
-/* HTTP/2 when it is offered, HTTP/1.1 for the rest; with anything else there is nothing to say. */
+/* Selects HTTP/2 by ALPN if the client offers it, and otherwise HTTP/1.1. Fails the handshake if
+ * the client offers neither. */
 static int on_protocols(SSL *ssl, const unsigned char **out, unsigned char *out_len,
                         const unsigned char *in, unsigned in_len, void *arg) {
     static const unsigned char ours[] = "\x02h2\x08http/1.1";
@@ -118,8 +119,8 @@ static int on_protocols(SSL *ssl, const unsigned char **out, unsigned char *out_
     return SSL_TLSEXT_ERR_OK;
 }
 
-/* The server shows its authority with its certificate. That one is trusted if it has the hash that
- * the client was told; all else is checked as ever. */
+/* Trusts the CA in the server's chain if it has the pinned hash, then verifies the chain as
+ * usual. */
 static int verify_pinned(X509_STORE_CTX *ctx, void *arg) {
     struct tls_context *c = arg;
     STACK_OF(X509) *shown = X509_STORE_CTX_get0_untrusted(ctx);
@@ -153,7 +154,7 @@ static void set_rules(SSL_CTX *ssl, const struct tls_context *c) {
     (void) SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
     (void) SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     (void) SSL_CTX_set_num_tickets(ssl, 0);
-    /* A certificate in tls.ca is trusted as it is: also one that signed itself. */
+    /* Trust every certificate in tls.ca directly, even a self-signed leaf or an intermediate. */
     (void) X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ssl), X509_V_FLAG_PARTIAL_CHAIN);
     if (c->is_server)
         verify = !c->ca           ? SSL_VERIFY_NONE
@@ -200,7 +201,8 @@ int tls_context_reload(struct tls_context *c, struct errtext *reterr) {
     return 0;
 }
 
-/* A client that lives for months goes on with the certificate that took the place of its own. */
+/* Reloads a client's certificate if its file changed, so that a long-running client picks up
+ * renewals. */
 static void follow_file(struct tls_context *c) {
     struct timespec now = time_of(c->cert);
     struct errtext ignored;
@@ -208,7 +210,7 @@ static void follow_file(struct tls_context *c) {
     if (c->is_server || !c->cert ||
         (now.tv_sec == c->cert_time.tv_sec && now.tv_nsec == c->cert_time.tv_nsec))
         return;
-    /* Key and certificate may be replaced one after the other: the next connection looks again. */
+    /* The key and certificate may be replaced separately, so the next connection tries again. */
     if (tls_context_reload(c, &ignored) < 0)
         return;
 }
@@ -266,8 +268,8 @@ static int64_t ends_ms(const X509 *x) {
     return ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) == 1 ? timegm(&tm) * 1000 : 0;
 }
 
-/* Of several certificates of one authority the last to end counts: the others are being replaced.
- */
+/* Records the expiry of @x if it issued @own. If several certificates did, the CA is being renewed,
+ * and the latest expiry counts. */
 static void note_issuer(X509 *own, X509 *x, struct tls_ends *e) {
     if (x && X509_check_issued(x, own) == X509_V_OK)
         e->authority.ms = MAX(e->authority.ms, ends_ms(x));
@@ -310,11 +312,12 @@ struct tls_context *tls_context_free(struct tls_context *c) {
 
 /* --- one connection --- */
 
-/* The name is also told to the server, unless it is a number (RFC 6066, 3). */
+/* Requires the server's certificate to contain @name. Also sends it as SNI, unless it is an IP
+ * address (RFC 6066, 3). Returns false on failure. */
 static bool expect_name(SSL *ssl, const char *name) {
     unsigned char parsed[sizeof(struct in6_addr)];
 
-    /* The names are those of the extension made for them (RFC 6125, 6.4.4). */
+    /* Check only subject alternative names (RFC 6125, 6.4.4). */
     SSL_set_hostflags(ssl, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
     if (inet_pton(AF_INET, name, parsed) == 1 || inet_pton(AF_INET6, name, parsed) == 1)
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) == 1;

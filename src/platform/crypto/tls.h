@@ -1,10 +1,8 @@
-/* TLS 1.3 over somebody else's bytes: sealed ones in and out, no socket and no time.
+/* TLS 1.3 on memory buffers. The caller does the socket I/O and the timeouts.
  *
- * What it is: certificates and their rules (a context, shared by connections) and one connection's
- * secrets. A server may ask for certificates of its clients; a client always checks the server's,
- * and its name.
- * What it is not: nothing older than TLS 1.3 is spoken, and sessions are not resumed.
- * Thread: the loop's. */
+ * A context holds the certificates and verification rules, and connections share it. A server may
+ * request client certificates. A client always verifies the server's certificate and name. Older
+ * TLS versions and session resumption are not supported. Thread: the loop. */
 #pragma once
 
 #include "base/buf.h"
@@ -16,62 +14,60 @@ struct tls;
 
 struct tls_options {
     bool is_server;
-    const char *cert; /* PEM, with what leads to the authority; a client may have none */
-    const char *key;  /* PEM; a file that others can read is refused */
-    const char *ca; /* PEM: who may have signed the other side's; a server without asks for none */
-    bool ca_optional;         /* server: a client without a certificate is let in all the same */
-    const uint8_t *authority; /* client, instead of @ca: SHA-256 of the one that the server shows
-                                 with its certificate; 32 bytes */
+    const char *cert; /* PEM file with the chain; optional for a client */
+    const char *key;  /* PEM file; rejected if other users can access it */
+    /* PEM file of trusted CAs. A server without one requests no client certificate. */
+    const char *ca;
+    bool ca_optional; /* server: also accept clients without a certificate */
+    /* Client, instead of @ca: the 32-byte SHA-256 of a CA in the server's chain. */
+    const uint8_t *authority;
 };
 
-/* Read the files. @o is copied. 0; -ENOMEM; ERR_CONFIG with the file and what is wrong with it. */
+/* Creates a context and loads its files. Copies @o. Returns 0, -ENOMEM, or ERR_CONFIG with the file
+ * and the problem in *reterr. */
 int tls_context_new(const struct tls_options *o, struct tls_context **ret,
                     struct errtext *reterr) _must_check_;
-/* For clients, as CHRONOS_TLS_CA, CHRONOS_TLS_CERT and CHRONOS_TLS_KEY say; *ret = NULL: no TLS.
- * Results as above. */
+/* Creates a client context from CHRONOS_TLS_CA, CHRONOS_TLS_CERT and CHRONOS_TLS_KEY. Sets *ret to
+ * NULL if no CA is set. Returns the same results as tls_context_new(). */
 int tls_context_from_environment(struct tls_context **ret, struct errtext *reterr) _must_check_;
-/* Read the files again, for connections that begin from now on. Results as above; after an error
- * what was read before stays. Clients do it by themselves when the files were replaced. */
+/* Reloads the files for future connections. On error, the previous certificates stay in use.
+ * Clients reload automatically when their certificate file changes. Returns the same results as
+ * tls_context_new(). */
 int tls_context_reload(struct tls_context *c, struct errtext *reterr) _must_check_;
-/* Whether a server has shown another authority than the one that was asked for by its hash, since
- * this was last asked. */
+/* Returns true if, since the last call, a server presented a chain without the pinned CA. */
 bool tls_context_met_stranger(struct tls_context *c);
-/* When the certificate that is shown ends, and that of whoever signed it, where it is known; 0
- * else.
- */
+/* The expiry times of the context's own certificate and of its issuer, or 0 if unknown. */
 struct tls_ends {
     struct wall own, authority;
 };
 void tls_context_ends(const struct tls_context *c, struct tls_ends *ret);
-/* Connections that are left keep what they need of it. NULL allowed; returns NULL. */
+/* Releases the owner's reference; open connections keep theirs. Accepts NULL. Returns NULL. */
 struct tls_context *tls_context_free(struct tls_context *c);
 
-/* @name  client: host name or address that the server's certificate must have; server: NULL.
- * NULL without memory. */
+/* Creates a connection. For a client, @name is the host name or address that the server's
+ * certificate must contain. For a server it is NULL. Returns NULL if out of memory. */
 struct tls *tls_new(struct tls_context *c, const char *name);
 struct tls *tls_free(struct tls *t);
 
-/* Client: say hello. What is to be sent is appended to @sealed, here and below. */
+/* Starts the client handshake. This function and those below append the bytes to send to
+ * @sealed. */
 int tls_begin(struct tls *t, struct buf *sealed) _must_check_;
-/* The handshake is over: tls_seal() may be called. */
+/* Returns true once the handshake is complete and tls_seal() may be called. */
 bool tls_is_ready(const struct tls *t);
-/* Take what has come.
- *
- * @out      has room for in.len and 16 KiB more
- * @ret_len  plain bytes in @out; set in any case
- *
- * 0; 1 = the other side has ended; ERR_PROTO with the reason: send @sealed, then close. */
+/* Decrypts the received bytes @in into @out, which must hold in.len + 16 KiB. Always sets *ret_len.
+ * Returns 0, 1 if the peer closed the connection, or ERR_PROTO with *reterr. After an error, send
+ * @sealed and close the connection. */
 int tls_open(struct tls *t, struct slice in, uint8_t *out, size_t out_bytes, size_t *ret_len,
              struct buf *sealed, struct errtext *reterr) _must_check_;
-/* 0; -ENOMEM or ERR_LIMIT from @sealed; ERR_PROTO. */
+/* Encrypts @plain. Returns 0, or ERR_PROTO on any failure, including a full @sealed. */
 int tls_seal(struct tls *t, struct slice plain, struct buf *sealed) _must_check_;
-/* Whether the other side's certificate has that URI among its names. */
+/* Returns true if the peer's certificate contains @uri as a subject alternative name. */
 bool tls_other_is(const struct tls *t, const char *uri);
-/* The rest of the first URI among them that begins with @prefix. False: there is none, or it does
- * not fit. Certificates of other authorities than one's own never come so far. */
+/* Finds the first URI in the peer's verified certificate that starts with @prefix, and copies the
+ * rest of it to @out. Returns false if there is none that fits. */
 bool tls_other_name(const struct tls *t, const char *prefix, char *out, size_t out_bytes);
-/* The common name of its subject, cut where it does not fit. False: there is no certificate or no
- * such name. */
+/* Copies the common name of the peer's certificate to @out, truncated if necessary. Returns false
+ * if there is no certificate or no common name. */
 bool tls_common_name(const struct tls *t, char *out, size_t out_bytes);
-/* Nothing follows. */
+/* Appends the close_notify alert. */
 void tls_end(struct tls *t, struct buf *sealed);

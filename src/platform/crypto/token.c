@@ -12,7 +12,7 @@
 #include <string.h>
 
 static const char prefix[] = "chr_";
-/* Easy to read out: nothing looks like something else. */
+/* Omits characters that are easily confused. */
 static const char id_letters[] = "abcdefghjkmnpqrstuvwxyz23456789";
 
 #define PREFIX_BYTES (sizeof(prefix) - 1)

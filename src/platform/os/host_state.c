@@ -10,7 +10,7 @@
 
 #define ANSWER_MS 1000
 
-/* `systemctl is-system-running` prints one word: running, degraded, stopping ... */
+/* Returns true if `systemctl is-system-running` prints "stopping". */
 static bool systemd_says_stopping(void) {
     static const char *const argv[] = {"systemctl", "is-system-running", NULL};
     extern char **environ;

@@ -1,8 +1,8 @@
-/* Whether this host is being shut down. Thread: any; it may take up to a second. */
+/* Detects that the host is shutting down. Thread: any. It may block for up to a second. */
 #pragma once
 
 #include "base/defs.h"
 
-/* True when systemd says so, and when process 1 is this very program: a container ends with it. On
- * other hosts nobody can tell, and the answer is no. */
+/* Returns true if systemd reports a shutdown, or if process 1 is this program, because a container
+ * stops with that process. Returns false if a shutdown cannot be detected. */
 bool host_is_stopping(void);

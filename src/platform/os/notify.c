@@ -21,13 +21,14 @@ static bool connect_to(int fd, const char *path) {
     if ((path[0] != '/' && path[0] != '@') || len < 2 || len >= sizeof(to.sun_path))
         return false;
     memcpy(to.sun_path, path, len);
-    if (path[0] == '@') /* an abstract name, which begins with a zero byte and has no end */
+    if (path[0] == '@') /* an abstract socket name: leading NUL, no terminator */
         to.sun_path[0] = '\0';
     return connect(fd, (const struct sockaddr *) &to,
                    (socklen_t) (offsetof(struct sockaddr_un, sun_path) + len)) == 0;
 }
 
-/* WATCHDOG_PID tells whom the watchdog means: not a process that inherited the variables. */
+/* Returns the watchdog timeout in ms, or 0. If WATCHDOG_PID names another process, this one only
+ * inherited the variables. */
 static uint64_t read_watchdog(void) {
     const char *usec = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");
     uint64_t us = 0, whom = (uint64_t) getpid();

@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <sys/resource.h>
 
-/* What a node itself may have open at a time: 128 tables of the state store and what it writes,
- * about 60 connections of peers and strangers there, files of the log, handles of the libraries. */
+/* The descriptors that a node needs for itself: 128 state store tables and the store's output
+ * files, about 60 connections on the peer port, log files, and library handles. */
 #define FILES_OWN 224U
 #define CONNECTIONS_MIN 32U
 
@@ -16,7 +16,7 @@ int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct err
         return -errno;
     if (files.rlim_cur < want && files.rlim_cur < files.rlim_max) {
         files.rlim_cur = MIN(want, files.rlim_max);
-        (void) setrlimit(RLIMIT_NOFILE, &files); /* what then counts is read again */
+        (void) setrlimit(RLIMIT_NOFILE, &files); /* the effective limit is read below */
         if (getrlimit(RLIMIT_NOFILE, &files) < 0)
             return -errno;
     }

@@ -1,10 +1,10 @@
-/* This process's limit of open files: each connection of a client needs one. */
+/* Raises the process's open file limit. Each client connection needs one descriptor. */
 #pragma once
 
 #include "base/err.h"
 
-/* Raise it as far as needed and allowed for @connections clients.
- * *ret_connections: how many there can be (at most @connections). 0; ERR_LIMIT with a reason when
- * there is not enough even for the node itself. */
+/* Raises the limit as far as @connections clients need and the hard limit allows. Stores the number
+ * of possible connections, at most @connections, in *ret_connections. Returns 0, -errno, or
+ * ERR_LIMIT with *reterr if the limit is too low to run a node. */
 int open_files_raise(uint32_t connections, uint32_t *ret_connections,
                      struct errtext *reterr) _must_check_;

@@ -28,12 +28,12 @@ static bool same_host(const struct sockaddr *a, const struct sockaddr *b) {
            IN6_ARE_ADDR_EQUAL(&as_in6(a)->sin6_addr, &as_in6(b)->sin6_addr);
 }
 
-/* All of 127.0.0.0/8 is this host's, but only 127.0.0.1 stands at an interface. */
+/* All of 127.0.0.0/8 is local, although only 127.0.0.1 is assigned to an interface. */
 static bool is_loopback(const struct sockaddr *a) {
     return a->sa_family == AF_INET && ntohl(as_in4(a)->sin_addr.s_addr) >> 24 == 127;
 }
 
-/* What @address means. NULL: it does not resolve. */
+/* Resolves the host of @address. Returns NULL on failure. */
 static struct addrinfo *resolve(const char *address, int type) {
     const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = type};
     struct addrinfo *found = NULL;
@@ -67,7 +67,8 @@ bool own_address(const char *address) {
     return here;
 }
 
-/* A datagram socket that is connected has an address of its own, and has sent nothing. */
+/* Finds the local address that routes to @to. Connecting a datagram socket selects that address
+ * without sending anything. */
 static bool find_way(const struct addrinfo *to, char ret[46]) {
     struct sockaddr_storage own;
     socklen_t len = sizeof(own);
@@ -92,7 +93,8 @@ bool own_address_towards(const char *address, char ret[46]) {
     return way;
 }
 
-/* The interface of the IPv4 default route, by /proc/net/route; "" = there is none. */
+/* Reads the interface of the IPv4 default route from /proc/net/route. Stores "" if there is
+ * none. */
 static void find_default(char ret[IF_NAMESIZE]) {
     FILE *f = fopen("/proc/net/route", "re");
     char line[256], name[IF_NAMESIZE];
@@ -115,7 +117,8 @@ static bool reaches_others(const struct ifaddrs *i, int family) {
            (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&as_in6(i->ifa_addr)->sin6_addr));
 }
 
-/* Those of @family at the interface @name, "" = any. */
+/* Lists the addresses of @family on the interface @name, or on all interfaces if @name is "".
+ * Returns their number. */
 static size_t list(const struct ifaddrs *own, int family, const char *name, char *out,
                    size_t bytes) {
     socklen_t len = family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);

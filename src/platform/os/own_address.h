@@ -1,22 +1,19 @@
-/* Which addresses are this host's own. Blocking: a name is resolved.
- * Thread: any. */
+/* Finds this host's own IP addresses. The functions may block to resolve a name. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
 
 #include <stddef.h>
 
-/* @address  "host:port"; an IPv6 address stands in brackets
- *
- * True when it is loopback or belongs to an interface of this host: what listens there runs here.
- * False when it belongs to another host, and also when a name does not resolve. */
+/* Returns true if @address ("host:port") is a loopback address or belongs to a local interface.
+ * Returns false for another host, and for a name that does not resolve. */
 bool own_address(const char *address);
 
-/* The host of this machine by which the one at @address ("host:port") can reach it, as far as
- * routes tell: nothing is sent. False: there is no way there. @ret  46 bytes */
+/* Finds the local IP address that the routing table selects for reaching @address ("host:port").
+ * Sends nothing. Returns false if there is no route. */
 bool own_address_towards(const char *address, char ret[46]);
 
-/* The addresses by which other machines may reach this one, with commas between them: that of the
- * interface with the default route, or else all there are; without loopback and link-local ones.
- * Returns how many there are. */
+/* Lists the addresses at which other machines may reach this one, separated by commas. Prefers the
+ * interface with the default route, and omits loopback and link-local addresses. Returns their
+ * number. */
 size_t own_address_list(char *out, size_t bytes);

@@ -71,8 +71,8 @@ static int set_memory(const char *path, uint64_t bytes, struct errtext *reterr) 
 
     (void) snprintf(value, sizeof(value), "%" PRIu64, bytes);
     r = set(path, "memory.max", value, "memory limit", reterr);
-    /* Without swap to go to, and all of it at once: half a job is none. Kernels without swap have
-     * no such file. */
+    /* Disable swap, and kill all of the job's processes together on OOM. Kernels without swap
+     * support have no memory.swap.max. */
     if (r == 0)
         r = set_if_there(path, "memory.swap.max", "0");
     return r == 0 ? set_if_there(path, "memory.oom.group", "1") : r;
@@ -118,7 +118,7 @@ void cgroup_kill(const char *path) {
     (void) !cgroup_write(path, "cgroup.kill", "1");
 }
 
-/* "KEY N" in a file of such lines. */
+/* Returns N from the line "KEY N" in @text, or 0. @key includes the space. */
 static uint64_t counter(const char *text, const char *key) {
     size_t len = strlen(key);
 

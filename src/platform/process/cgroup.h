@@ -1,33 +1,34 @@
-/* One control group of version 2: what a job may use, and a fence around its processes.
+/* Operations on one cgroup v2 directory, which limits a job's resources and contains its processes.
  *
- * What it is: the files of one directory below a cgroup2 file system. What it is not: the decision
- * where groups may be made (worker/cgroups.h).
- * Thread: any; no state. */
+ * worker/cgroups.h decides where cgroups may be created. Thread: any; no state. */
 #pragma once
 
 #include "base/err.h"
 
 #include <stdint.h>
 
-/* 0 = no limit of that kind. */
+/* A value of 0 means no limit. */
 struct cgroup_limits {
     uint64_t memory_bytes; /* without swap */
-    uint32_t cpu_milli;    /* thousandths of a processor */
+    uint32_t cpu_milli;    /* thousandths of a CPU */
     uint32_t tasks;        /* processes and threads */
 };
 
-/* Make the group @path, empty, with these limits. 0; -errno, *reterr names limit or group. */
+/* Creates the cgroup @path with the limits @l. Returns 0, or -errno with the failed limit or the
+ * path in *reterr. */
 int cgroup_make(const char *path, const struct cgroup_limits *l,
                 struct errtext *reterr) _must_check_;
-/* SIGKILL to all that is in it, whatever is started meanwhile. Nothing when it is gone. */
+/* Sends SIGKILL to all processes in the cgroup, including ones being forked. Does nothing if the
+ * cgroup does not exist. */
 void cgroup_kill(const char *path);
-/* Whether no process lives in it; also when it is gone. */
+/* Returns true if the cgroup has no processes or does not exist. */
 bool cgroup_is_empty(const char *path) _must_check_;
-/* Whether something in it was killed because it needed more memory than it may use. */
+/* Returns true if a process in the cgroup was killed for exceeding the memory limit. */
 bool cgroup_ran_out_of_memory(const char *path) _must_check_;
-/* 0 or -errno; one that is gone is fine. */
+/* Removes the cgroup if it exists. Returns 0 or -errno. */
 int cgroup_remove(const char *path) _must_check_;
 
-/* A file of the group: its content, cut to fit, without the last line's end. 0 or -errno. */
+/* Reads a file of the cgroup, truncated to fit and without trailing newlines. Returns 0 or
+ * -errno. */
 int cgroup_read(const char *path, const char *file, char *out, size_t bytes) _must_check_;
 int cgroup_write(const char *path, const char *file, const char *text) _must_check_;

@@ -31,7 +31,8 @@ static int add(struct list *l, pid_t pid, pid_t ppid) {
     return 0;
 }
 
-/* The children of one thread, as the kernel lists them: "12 34 ". 0; 1 = it has no such file. */
+/* Adds the children of one thread from its /proc `children` file. Returns 0, 1 if that file does
+ * not exist, or a negative error. */
 static int add_children_of(struct list *l, pid_t pid, const char *thread) {
     char path[80];
     long child;
@@ -48,7 +49,8 @@ static int add_children_of(struct list *l, pid_t pid, const char *thread) {
     return r;
 }
 
-/* One generation after the other. 0; 1 = this kernel does not list children. */
+/* Lists the descendants breadth-first. Returns 0, 1 if the kernel has no `children` files, or a
+ * negative error. */
 static int list_by_children(struct list *l) {
     size_t next = 0;
     pid_t pid = getpid();
@@ -60,14 +62,14 @@ static int list_by_children(struct list *l) {
         DIR *tasks;
 
         (void) snprintf(path, sizeof(path), "/proc/%d/task", (int) pid);
-        tasks = opendir(path); /* gone meanwhile: its children have another parent now */
+        tasks = opendir(path); /* NULL if it exited; its children were reparented */
         while (r == 0 && tasks && (e = readdir(tasks)) != NULL)
             if (e->d_name[0] != '.')
                 r = add_children_of(l, pid, e->d_name);
         if (tasks)
             (void) closedir(tasks);
         if (r == 1 && pid != getpid())
-            r = 0; /* that thread has ended */
+            r = 0; /* that thread has exited */
         if (r != 0 || next == l->count)
             return r;
         pid = l->p[next++].pid;
@@ -92,7 +94,7 @@ static int list_all(struct list *l) {
     return r;
 }
 
-/* Move what descends from @root to the front, one generation after the other. */
+/* Moves the descendants of @root to the front of @l, breadth-first. Returns their number. */
 static size_t select_below(struct list *l, pid_t root) {
     size_t found = 0, next = 0;
     pid_t parent = root;

@@ -1,17 +1,16 @@
-/* Signals for everything that descends from this process.
+/* Signals all descendants of this process.
  *
- * Whoever is a subreaper (spawn_init_reaper) has all that its children ever started below it: a
- * process whose parent dies becomes a child of the subreaper, whatever session, group or
- * environment it chose. Thread: any; no state. */
+ * If this process is a subreaper (spawn_init_reaper), orphaned descendants are reparented to it.
+ * They are therefore found even if they changed their session, process group or environment.
+ * Thread: any; no state. */
 #pragma once
 
 #include "base/err.h"
 
 #include <sys/types.h>
 
-/* Send @sig to each descendant but those of the process group @except (0: none is excepted); what
- * is forked meanwhile may be missed. Returns how many were found, or -errno. */
+/* Sends @sig to every descendant outside the process group @except (0 for no exception). Processes
+ * that are forked during the call may be missed. Returns the number found, or a negative error. */
 int descendants_signal(int sig, pid_t except) _must_check_;
-/* Whether this process has no child, ended ones that were not waited for included: then nothing
- * descends from it. */
+/* Returns true if this process has no children, not even zombies, and therefore no descendants. */
 bool descendants_none(void);

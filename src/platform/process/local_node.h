@@ -1,7 +1,7 @@
-/* A node of a cluster that this program starts on this machine for as long as it runs itself:
- * `chronos dev`, `chronos bench`. Addresses, directory, command line and process.
- * What it is not: it does not ask whether the node is ready, and starts none again.
- * Thread: the one that started it; the node ends when that one does. */
+/* Runs a node as a child process, for `chronos dev` and `chronos bench`.
+ *
+ * It does not check readiness, and does not restart the node. Thread: the one that started the
+ * node. The node exits when that thread does. */
 #pragma once
 
 #include "base/err.h"
@@ -15,8 +15,8 @@
 
 struct local_node {
     uint64_t id;
-    bool joins; /* the others; else it is one of those that form the cluster */
-    char address[LOCAL_NODE_ADDRESS_BYTES];      /* gRPC */
+    bool joins;                             /* joins an existing cluster instead of bootstrapping */
+    char address[LOCAL_NODE_ADDRESS_BYTES]; /* gRPC */
     char peer_address[LOCAL_NODE_ADDRESS_BYTES]; /* Raft */
     char data_dir[PATH_MAX];
     pid_t pid; /* 0 = not running */
@@ -26,23 +26,24 @@ struct local_node {
 struct local_node_words {
     char text[LOCAL_NODE_WORDS_BYTES];
     size_t len;
-    const char *args[LOCAL_NODE_WORDS_MAX + 1]; /* ended by NULL */
+    const char *args[LOCAL_NODE_WORDS_MAX + 1]; /* NULL-terminated */
     size_t count;
 };
 
-/* Begin the command line of nodes[index], one of the @count nodes of cluster @name. */
+/* Starts the command line for nodes[index], one of the @count nodes of the cluster @name. */
 void local_node_words(struct local_node_words *w, const struct local_node *nodes, size_t count,
                       size_t index, const char *name);
-/* Another word, such as "--worker.slots=%u". */
+/* Appends an argument, such as "--worker.slots=%u". */
 void local_node_word(struct local_node_words *w, const char *fmt, ...) _printf_(2, 3);
 
-/* Make its directory and start its server, which logs to server.log there. 0, or 1 = *reterr. */
+/* Creates the data directory and starts the server, which logs to server.log there. Returns 0, or 1
+ * with *reterr. */
 int local_node_start(struct local_node *n, const struct local_node_words *w,
                      struct errtext *reterr) _must_check_;
-/* True when its process has ended since the last call: *ret_status is that of waitpid(2), NULL: no
- * matter. */
+/* Returns true if the process has exited since the last call. Stores the waitpid(2) status in
+ * *ret_status, which may be NULL. */
 bool local_node_ended(struct local_node *n, int *ret_status);
-/* The worker beside it, from its pid file; 0 = none. */
+/* Returns the pid of the node's co-located worker from its pid file, or 0. */
 pid_t local_node_worker(const struct local_node *n);
-/* The end of its log, on standard error. */
+/* Prints the end of the node's log to standard error. */
 void local_node_print_log(const struct local_node *n);

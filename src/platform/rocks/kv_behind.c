@@ -12,15 +12,15 @@
 struct kv_behind {
     kv_behind_write_fn *write;
     void *ctx;
-    /* The batch. It does not change while the writer runs. */
-    struct buf memory; /* holds ops, earlier, and then keys and values */
+    /* The batch. It does not change while the writer thread runs. */
+    struct buf memory; /* holds `ops`, `earlier`, and then the keys and values */
     struct kv_op *ops;
     size_t count;
     uint32_t buckets[BUCKETS]; /* 1 + the index of the last operation with that hash; 0: none */
-    uint32_t *earlier;         /* for each operation, the one before it in its bucket */
+    uint32_t *earlier;         /* for each operation, the previous one in its bucket */
     pthread_t writer;
-    bool writing; /* the writer is to be joined */
-    int result;   /* the writer's until then */
+    bool writing; /* the writer thread has not been joined */
+    int result;   /* owned by the writer thread until it is joined */
 };
 
 struct kv_behind *kv_behind_new(kv_behind_write_fn *write, void *ctx) {
@@ -102,18 +102,19 @@ static void *writer_main(void *arg) {
     struct kv_behind *b = arg;
 
     (void) pthread_setname_np(pthread_self(), "chronos-store");
-    /* It keeps its share of the processor, but does not take it from a loop when it wakes. */
+    /* SCHED_BATCH keeps the thread's CPU share, but stops it from preempting the loop on wakeup. */
     (void) pthread_setschedparam(pthread_self(), SCHED_BATCH, &(struct sched_param){0});
     b->result = b->write(b->ctx, b->ops, b->count);
     return NULL;
 }
 
-/* A thread for each batch costs a hundredth of the batch, and needs no lock. */
+/* Starts a thread for this batch. That costs about 1% of writing the batch and avoids locking.
+ * Returns false on failure. */
 static bool start_writer(struct kv_behind *b) {
     sigset_t all, old;
 
     (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &old); /* signals are the loop's */
+    (void) pthread_sigmask(SIG_SETMASK, &all, &old); /* only the loop handles signals */
     b->writing = pthread_create(&b->writer, NULL, writer_main, b) == 0;
     (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
     return b->writing;

@@ -10,9 +10,9 @@
 #define HEAD_BYTES 4 /* the lengths of key and value */
 
 struct kv_recent {
-    uint64_t end;          /* counts all bytes that went into the ring */
-    uint64_t slots[SLOTS]; /* `end` before the record was written; 0 is always too old */
-    uint8_t ring[KV_RECENT_BYTES + KV_RECENT_RECORD_BYTES_MAX]; /* the last record is not split */
+    uint64_t end;          /* total bytes ever added to the ring */
+    uint64_t slots[SLOTS]; /* the value of `end` before each record; 0 is always stale */
+    uint8_t ring[KV_RECENT_BYTES + KV_RECENT_RECORD_BYTES_MAX]; /* records never wrap */
 };
 
 struct kv_recent *kv_recent_new(void) {

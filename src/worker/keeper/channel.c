@@ -1,4 +1,5 @@
-/* The keeper's end of the socket to its worker, and waiting for the next worker. */
+/* The keeper's end of the socket to its worker. If the worker goes away, the keeper listens for the
+ * next one. */
 #include "worker/keeper/keeper_impl.h"
 
 #include "platform/os/clock.h"
@@ -16,10 +17,11 @@
 #include <unistd.h>
 
 #define RETRY_MS 1000
-/* How long a result waits for a worker that does not come back. */
+/* How long a keeper holds a result if no worker returns. */
 #define FORGET_MS (7ULL * 24 * 3600 * 1000)
 
-/* Read when it is first told: a program that ends at once saves the look into /proc. */
+/* Returns the start time of the main process. It is read on first use, so that a very short job
+ * avoids reading /proc. */
 static uint64_t start_ticks(struct keeper *k) {
     struct procstat_ids ids;
 
@@ -62,7 +64,7 @@ static void lose_channel(struct keeper *k) {
     k->forget_at = mono_add_ms(clock_mono(), FORGET_MS);
 }
 
-/* 0, or -errno. */
+/* Sends @s followed by @tail. Returns 0 or -errno. */
 static int send_state(struct keeper *k, struct keeper_state *s, uint8_t *tail, size_t tail_bytes) {
     struct iovec iov[2] = {{.iov_base = s, .iov_len = sizeof(*s)},
                            {.iov_base = tail, .iov_len = tail_bytes}};
@@ -80,7 +82,7 @@ void channel_tell(struct keeper *k, enum keeper_news news, int error) {
     if (k->channel < 0)
         return;
     k->tell_at = MONO_NEVER;
-    if (news == KEEPER_ENDED && k->reason.s[0]) { /* then there is no output */
+    if (news == KEEPER_ENDED && k->reason.s[0]) { /* a rejected job has no output */
         n = strlen(k->reason.s);
         tail = malloc(n);
         if (tail)
@@ -91,7 +93,7 @@ void channel_tell(struct keeper *k, enum keeper_news news, int error) {
         n = tail ? output_tail(&k->output, tail, k->output.tail_len) : 0;
     }
     r = send_state(k, &s, tail, n);
-    while (r == -EMSGSIZE && n > 0) { /* a host with small socket buffers: the last bytes matter */
+    while (r == -EMSGSIZE && n > 0) { /* small socket buffers: keep the last bytes */
         size_t half = n / 2;
 
         memmove(tail, tail + (n - half), half);
@@ -141,8 +143,7 @@ static int open_listener(struct keeper *k) {
     n = snprintf(name, sizeof(name), KEEPER_SOCKETS "/%s", k->plan.key);
     if (n < 0 || (size_t) n >= sizeof(name))
         return -ENAMETOOLONG;
-    /* The path of the data directory may be too long for a socket address; its descriptor is not.
-     */
+    /* The data directory's path may be too long for a socket address, so use its descriptor. */
     n = snprintf(a.sun_path, sizeof(a.sun_path), "/proc/self/fd/%d/%s", KEEPER_DATA_FD, name);
     if (n < 0 || (size_t) n >= sizeof(a.sun_path))
         return -ENAMETOOLONG;
@@ -179,8 +180,8 @@ void channel_accept(struct keeper *k) {
     channel_tell(k, k->phase == KEEPER_PHASE_ENDED ? KEEPER_ENDED : KEEPER_RUNS, k->error);
 }
 
-/* A result is of no use when another worker may have the job, or when its directory was removed, or
- * after days. */
+/* Returns true if the result is no longer useful: another worker may have the job, the data
+ * directory was removed, or FORGET_MS has passed. */
 static bool pointless(const struct keeper *k, struct mono now, struct mono boot) {
     struct stat st;
 
@@ -206,7 +207,7 @@ void channel_on_time(struct keeper *k, struct mono now) {
     if (!mono_reached(now, k->retry_at))
         return;
     if (k->listener < 0)
-        (void) open_listener(k); /* no room: again soon */
-    /* With a listener the only thing left to notice is that waiting has become pointless. */
+        (void) open_listener(k); /* retried soon if it fails, as on a full disk */
+    /* Once the listener is open, only pointless() needs checking, so wake up less often. */
     k->retry_at = mono_add_ms(now, k->listener < 0 ? RETRY_MS : 60 * RETRY_MS);
 }

@@ -6,7 +6,7 @@
 
 struct reader {
     const char *p, *end;
-    char *out; /* never longer than what was read, plus a NUL for a last line without an end */
+    char *out; /* the output never exceeds the input plus one NUL */
     unsigned line;
     struct errtext *reterr;
 };
@@ -25,7 +25,7 @@ static bool at_line_end(const struct reader *r) {
            (*r->p == '\r' && (r->p + 1 == r->end || r->p[1] == '\n'));
 }
 
-/* The next character; one that ends a line is '\n', however it is written. */
+/* Consumes and returns the next character. CRLF is returned as '\n'. */
 static char take(struct reader *r) {
     if (*r->p == '\r' && at_line_end(r) && r->p + 1 < r->end)
         r->p++;
@@ -61,8 +61,8 @@ static int take_quoted(struct reader *r, char quote) {
 }
 
 static int take_value(struct reader *r) {
-    char *kept = r->out; /* spaces behind it do not count */
-    bool fresh = true;   /* a quote may begin here */
+    char *kept = r->out; /* the end of the value without trailing spaces */
+    bool fresh = true;   /* a quote may start here */
 
     while (!at_line_end(r)) {
         char c = take(r);

@@ -1,15 +1,14 @@
-/* A file of variables, as systemd's EnvironmentFile= reads it.
+/* Parses an environment file in the format of systemd's EnvironmentFile=.
  *
- * NAME=VALUE, one a line; # and ; begin a comment line. Spaces around name and value do not count.
- * A value may stand in single quotes, where everything is itself, or in double quotes, where
- * \ makes " \ $ and ` plain; both may go over several lines. Elsewhere \ makes the next character
- * plain, and at the end of a line it joins the next one. Nothing is expanded. A byte order mark and
- * carriage returns at the ends of lines are passed over.
+ * Each line is NAME=VALUE, and a line that starts with # or ; is a comment. Spaces around the name
+ * and value are ignored. In single quotes, every character is literal. In double quotes, a
+ * backslash escapes " \ $ and `. Quoted values may span lines. Outside quotes, a backslash escapes
+ * the next character or continues the line. Nothing is expanded. A byte order mark and CRLF line
+ * endings are accepted.
  *
- * What systemd leaves out with a warning, or silently, is refused here with its line: a line
- * without
- * "=", a name that is none, a quote without end. No message repeats what stands in the file: it may
- * be a password. Pure. */
+ * Unlike systemd, this parser rejects a line without "=", an invalid name and an unterminated
+ * quote. Errors give the line number but never quote the file, which may contain passwords.
+ * Pure. */
 #pragma once
 
 #include "base/err.h"
@@ -20,14 +19,14 @@
 #define ENV_FILE_VARIABLES_MAX 1000
 
 struct env_file {
-    char *memory; /* owned: "NAME=VALUE", each with its NUL, in the order of the file */
+    char *memory; /* owned; NUL-terminated "NAME=VALUE" strings in file order */
     size_t memory_bytes;
-    size_t count; /* of the variables */
+    size_t count; /* the number of variables */
 };
 
 enum { ENV_FILE_E_REFUSED = 1 };
 
-/* 0; ENV_FILE_E_REFUSED with "line 7: ..."; -ENOMEM. */
+/* Parses @text. Returns 0, -ENOMEM, or ENV_FILE_E_REFUSED with "line 7: ..." in *reterr. */
 int env_file_parse(const char *text, size_t len, struct env_file *ret,
                    struct errtext *reterr) _must_check_;
-void env_file_done(struct env_file *f); /* also wipes it */
+void env_file_done(struct env_file *f); /* also wipes the memory */

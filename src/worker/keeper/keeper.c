@@ -15,12 +15,12 @@
 #include <unistd.h>
 
 #define READ_BYTES 65536
-/* What the dead may have left in their pipe: the largest pipe a privileged job can make is bounded
- * only by the kernel, so the reading is. */
+/* Limits the reads that drain the output pipe after the job has exited. A privileged job can make
+ * its pipe very large. */
 #define DRAIN_READS_MAX 256
 #define LOOK_MS_MIN 2
 #define LOOK_MS_MAX 500
-/* A job that has ended by then saves the worker a message. */
+/* The delay before reporting that the job runs. A job that finishes sooner saves one message. */
 #define TELL_MS 20
 
 /* The one place where the phase changes. */
@@ -39,7 +39,7 @@ static void close_output(struct keeper *k) {
     k->output_fd = -1;
 }
 
-/* One piece. False when nothing more is there now, or ever. */
+/* Reads one chunk of output. Returns false if none is available or the pipe is closed. */
 static bool read_output(struct keeper *k) {
     uint8_t buf[READ_BYTES];
     ssize_t n = read(k->output_fd, buf, sizeof(buf));
@@ -60,21 +60,22 @@ static bool read_output(struct keeper *k) {
 /* --- the processes --- */
 
 static void signal_all(struct keeper *k, int sig) {
-    pid_t group = k->exited ? 0 : k->pid; /* afterwards the number may be another's */
+    pid_t group = k->exited ? 0 : k->pid; /* after the exit, the id may be reused */
 
     if (sig == SIGKILL && k->plan.cgroup[0])
         cgroup_kill(k->plan.cgroup);
     if (group != 0)
         (void) kill(-group, sig);
     if (group != 0 && sig == SIGKILL && k->look_ms == LOOK_MS_MIN)
-        return; /* mostly nobody has left the group: the next look tells */
-    (void) !descendants_signal(sig, group); /* the group has it: two SIGTERM look like impatience */
+        return; /* usually no process has left the group; the next check finds any */
+    (void) !descendants_signal(sig, group); /* skip the group: a second SIGTERM may force an exit */
     if (sig == SIGTERM && group != 0)
-        (void) kill(-group, SIGCONT); /* a stopped process gets its SIGTERM only when it goes on */
+        (void) kill(-group, SIGCONT); /* a stopped process handles SIGTERM only when resumed */
 }
 
-/* The open descriptor puts off freeing the directory's block until the close. Inside rmdir it would
- * happen under the lock of the parent directory, for which all other keepers wait. */
+/* Removes the directory if it is empty, and returns true if it is gone. The open descriptor defers
+ * freeing its block until close(). Otherwise rmdir() would free it under the parent directory's
+ * lock, which all other keepers wait for. */
 static bool remove_directory(const char *path) {
     int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     bool gone = rmdir(path) == 0 || errno == ENOENT;
@@ -100,13 +101,15 @@ static void end(struct keeper *k) {
     channel_tell(k, KEEPER_ENDED, k->error);
 }
 
-/* The kernel's own word for it, when there is a group. */
+/* Returns true if none of the job's processes remain. If there is a cgroup, it must be empty
+ * too. */
 static bool nothing_left(const struct keeper *k) {
     return k->exited && descendants_none() &&
            (k->plan.cgroup[0] == '\0' || cgroup_is_empty(k->plan.cgroup));
 }
 
-/* TERMINATING or KILLING: is it over, and if not, when to look again? */
+/* In TERMINATING or KILLING, finishes the attempt if no process remains. Otherwise sends SIGKILL
+ * once the grace period is over, and schedules the next check. */
 static void look(struct keeper *k) {
     struct mono now = clock_mono();
 
@@ -118,7 +121,7 @@ static void look(struct keeper *k) {
     if (k->phase == KEEPER_PHASE_TERMINATING && mono_reached(now, k->grace_end))
         move(k, KEEPER_EVENT_GRACE_OVER);
     if (k->phase != KEEPER_PHASE_KILLING)
-        return; /* each end is announced, and the grace has its time */
+        return; /* SIGCHLD or the end of the grace period triggers the next check */
     signal_all(k, SIGKILL);
     k->look_at = mono_add_ms(now, k->look_ms);
     k->look_ms = MIN(k->look_ms * 2, (uint64_t) LOOK_MS_MAX);
@@ -128,7 +131,7 @@ static void on_exit_of(void *arg, const struct spawn_exit *e) {
     struct keeper *k = arg;
 
     if (e->pid != k->pid || k->exited)
-        return; /* an orphan: it counts for nothing */
+        return; /* the exit status of an orphan is irrelevant */
     k->exited = true;
     k->end = *e;
     k->run_end = MONO_NEVER;
@@ -140,7 +143,8 @@ static void on_children(struct keeper *k) {
 
     if (k->pid == 0 || k->phase == KEEPER_PHASE_ENDED)
         return;
-    /* What the main process leaves in its group, while the number is still its own. */
+    /* If the main process has exited, kill the rest of its process group before reaping it, while
+     * the id cannot be reused. */
     if (!k->exited && k->phase != KEEPER_PHASE_TERMINATING &&
         waitid(P_PID, (id_t) k->pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid != 0)
         (void) kill(-k->pid, SIGKILL);
@@ -154,7 +158,7 @@ void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
     struct mono grace_end = mono_add_ms(
         clock_mono(), MIN(MIN(k->plan.kill_grace_ms, grace_ms), UINT64_MAX / 4 / NS_PER_MS));
 
-    /* A main process that ended by itself has its result already; only its owner can lose it. */
+    /* If the main process has already exited, its result stands unless the attempt is discarded. */
     if (before == KEEPER_PHASE_ENDED || (k->exited && cause != KEEPER_CAUSE_DISCARDED))
         return;
     k->cause = MAX(k->cause, cause);
@@ -171,7 +175,7 @@ void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
 void keeper_kill(struct keeper *k, uint32_t cause) {
     if (k->phase == KEEPER_PHASE_ENDED)
         return;
-    /* As in keeper_stop: the result stands, but what the main process left behind dies. */
+    /* As in keeper_stop(), the result stands, but leftover processes are killed. */
     if (!k->exited || cause == KEEPER_CAUSE_DISCARDED)
         k->cause = MAX(k->cause, cause);
     move(k, KEEPER_EVENT_KILL);
@@ -239,9 +243,9 @@ static int wait_ms(const struct keeper *k) {
     return (int) MIN(mono_diff_ns(next, now) / NS_PER_MS + 1, (uint64_t) 3600 * 1000);
 }
 
-/* --- life --- */
+/* --- main loop --- */
 
-/* Any signal but SIGCHLD means that the host or the service stops: the job goes elsewhere. */
+/* Any signal other than SIGCHLD means that the host or service is stopping, so release the job. */
 static void on_signal(struct keeper *k) {
     struct signalfd_siginfo info;
 
@@ -264,7 +268,7 @@ static void start(struct keeper *k) {
     struct spawn_result res = {.output_fd = -1};
     int r;
 
-    (void) unlinkat(k->output_dir_fd, k->plan.output, 0); /* of another attempt, before a restore */
+    (void) unlinkat(k->output_dir_fd, k->plan.output, 0); /* may be left from before a restore */
     k->started = clock_wall();
     r = prepare(k);
     req.env = k->env;
@@ -286,7 +290,7 @@ static void start(struct keeper *k) {
         k->run_end = mono_add_ms(clock_mono(), k->plan.run_timeout_ms);
 }
 
-/* 0 or -errno. */
+/* Opens the output directory and the lease timer. Returns 0 or -errno. */
 static int set_up(struct keeper *k) {
     k->output_dir_fd = openat(KEEPER_DATA_FD, "output", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     output_init(&k->output, k->output_dir_fd, k->plan.output, k->plan.output_limit_bytes);

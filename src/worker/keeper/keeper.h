@@ -1,18 +1,19 @@
-/* A keeper: a small process that holds one attempt from its start to its end.
+/* A keeper is a small process that supervises one attempt from start to finish.
  *
- * It starts the program, keeps its output, enforces its time limit, ends what has to end, and tells
- * the worker how it went. The worker may stop, crash or be replaced meanwhile: the keeper then
- * waits for the next one at a socket in the data directory. While the cluster has no contact to the
- * worker, the keeper ends the attempt by its own clock before another worker may have the job.
+ * It starts the program, stores its output, enforces its timeout, terminates its processes, and
+ * reports the result to the worker. If the worker stops, crashes or is replaced, the keeper waits
+ * for the next worker on a socket in the data directory. If the worker loses contact with the
+ * cluster, the keeper terminates the attempt by its own clock, before the job can be assigned to
+ * another worker.
  *
- * It is a subreaper, so everything that the job ever started descends from it, and "no child is
- * left" means that nothing of the job runs. It dies with nothing: only its own death (SIGKILL)
- * takes the main process along. One thread, one attempt at a time, no log: what is to be known is
- * in struct keeper_state. */
+ * The keeper is a subreaper, so every process of the job descends from it, and having no children
+ * means that the job has finished. The keeper outlives its parent. If it is killed with SIGKILL,
+ * the job's main process dies too. It has one thread and no log, and reports everything in struct
+ * keeper_state. */
 #pragma once
 
 #include "worker/keeper/plan.h"
 #include "worker/keeper/wire.h"
 
-/* The whole life. The descriptors are those of wire.h. Returns the exit status of the process. */
+/* Runs the keeper process with the descriptors described in wire.h. Returns its exit status. */
 int keeper_run(int argc, char **argv);

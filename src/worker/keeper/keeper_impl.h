@@ -1,5 +1,5 @@
-/* The keeper's insides: keeper.c (the loop, processes, time) and channel.c (the worker)
- * hold one attempt; life.c goes from one attempt to the next. */
+/* The keeper's internal state. keeper.c (loop, processes, timers) and channel.c (messages to the
+ * worker) supervise one attempt. life.c moves from one attempt to the next. */
 #pragma once
 
 #include "lib/domain/lease.h"
@@ -15,47 +15,48 @@ struct keeper {
     enum keeper_phase phase;
     uint32_t cause; /* enum keeper_cause */
 
-    pid_t pid; /* of the main process; 0 = none was started */
+    pid_t pid; /* the main process, or 0 if none was started */
     uint64_t start_ticks;
-    bool exited; /* the main process has been waited for, and `end` says how it went */
+    bool exited; /* the main process was reaped; `end` has its status */
     struct spawn_exit end;
-    enum spawn_step step; /* why there is no process */
+    enum spawn_step step; /* the step at which starting the process failed */
     int error;
-    struct errtext reason;  /* "" = none: what the job asked for and cannot have */
-    const char *const *env; /* the plan's, or owned: with the variables of a file */
+    struct errtext reason;  /* why the job's request cannot be met, or "" */
+    const char *const *env; /* the plan's, or an owned copy merged with `env_file` */
     struct env_file env_file;
-    char *cgroup_procs; /* owned: the file by which the job joins its control group */
+    char *cgroup_procs; /* owned; the path of the job's cgroup.procs file */
     bool out_of_memory;
     struct wall started, finished;
     struct output output;
-    int output_fd; /* owned: what the job writes; -1 = closed */
+    int output_fd; /* owned; the job's output pipe, or -1 once closed */
     int output_dir_fd;
     bool directory_left;
 
-    /* Monotonic; MONO_NEVER = not set. */
+    /* Monotonic deadlines. MONO_NEVER means not set. */
     struct mono run_end, grace_end;
-    struct mono look_at; /* KILLING: when to look again for what is left */
+    struct mono look_at; /* in KILLING: the next check for remaining processes */
     uint64_t look_ms;
-    struct mono tell_at; /* the worker does not know yet that the program runs */
-    struct lease lease;  /* the time without contact; counts on CLOCK_BOOTTIME */
-    int lease_fd;        /* owned: a timer of that clock; -1 = silence ends nothing */
+    struct mono tell_at; /* when to report that the program is running */
+    struct lease lease;  /* tracks contact with the cluster, on CLOCK_BOOTTIME */
+    int lease_fd;        /* owned; the lease timer, or -1 if the lease never expires */
 
     int signal_fd; /* borrowed */
-    int channel;   /* owned: to the worker; -1 = there is none */
-    int listener;  /* owned: where the next worker comes; -1 = there is a channel, or no room */
+    int channel;   /* owned; the socket to the worker, or -1 */
+    int listener;  /* owned; the socket that the next worker connects to, or -1 */
     struct mono retry_at, forget_at;
-    bool end_untold; /* the channel took no more when it was to be told */
+    bool end_untold; /* the channel was full, so KEEPER_ENDED must be sent again */
     bool dismissed;
-    bool stays; /* the worker may have another attempt for it */
-    bool spent; /* it was asked to stop, or has lost its groups: it takes no other attempt */
+    bool stays; /* the worker may send another plan */
+    bool spent; /* it was signaled or dropped its groups, so it cannot be reused */
 };
 
-/* prepare.c: before the program is started. 0 or -errno; then perhaps with a reason. */
+/* prepare.c. Sets up the attempt before its program starts. Returns 0, or -errno and possibly a
+ * message in k->reason. */
 int prepare(struct keeper *k) _must_check_;
-void prepare_done(struct keeper *k); /* it was started, or will not be */
+void prepare_done(struct keeper *k); /* call it after the spawn, even a failed one */
 
-/* keeper.c. Hold the attempt of @plan until its end is recorded. True when this process can take
- * another one over the same channel. */
+/* keeper.c. Supervises the attempt of @plan until its result is recorded. Returns true if this
+ * process can take another attempt on the same channel. */
 bool keeper_hold(const struct keeper_plan *plan, int signal_fd);
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
@@ -65,5 +66,6 @@ void keeper_contact(struct keeper *k, uint64_t contact_ns);
 void channel_tell(struct keeper *k, enum keeper_news news, int error);
 void channel_readable(struct keeper *k);
 void channel_accept(struct keeper *k);
-/* What is due: telling, listening, giving up. */
+/* Runs the channel's timed actions: sending a pending report, opening the listener, or giving
+ * up. */
 void channel_on_time(struct keeper *k, struct mono now);

@@ -1,8 +1,9 @@
-/* The life of a keeper's process: it waits for a plan, holds that attempt, and waits again.
+/* The main loop of a keeper process: receive a plan, supervise the attempt, and wait for the next
+ * plan.
  *
- * Starting a keeper costs as much as starting a small job, so one whose attempt is over stays for a
- * moment as a spare. It never holds two attempts: it has no child left when it takes the next plan.
- * A plan that the worker has sent is always run, also when the worker has died since. */
+ * Starting a keeper costs as much as starting a small job, so a finished keeper stays briefly as a
+ * spare. It has no children left when it takes the next plan. A plan that was sent is always run,
+ * even if the worker has died since. */
 #include "worker/keeper/keeper_impl.h"
 
 #include <errno.h>
@@ -17,11 +18,12 @@
 #include <unistd.h>
 
 struct life {
-    char *argument, *mark; /* KEEPER_KEY_ROOM bytes each, which /proc shows to others */
+    char *argument, *mark; /* KEEPER_KEY_ROOM bytes each, visible in /proc */
     int signal_fd;
 };
 
-/* The next worker may read @place meanwhile. The first byte comes last, so it finds no half key. */
+/* Writes @key to @place, which the next worker may be reading. The first byte is written last, so a
+ * reader never sees a partial key. */
 static void write_key(char *place, const char *key) {
     size_t len = strlen(key);
 
@@ -46,8 +48,8 @@ static bool hold_next(const struct life *l) {
     return keeper_hold(&plan, l->signal_fd);
 }
 
-/* The worker ends the wait, by a plan or by closing the channel. A keeper that left by itself could
- * lose a plan that is on its way. */
+/* Waits until the worker sends a plan or closes the channel. There is no timeout, because exiting
+ * could lose a plan in transit. Returns false if the worker is already gone. */
 static bool wait_as_spare(const struct life *l) {
     struct pollfd p = {.fd = KEEPER_CHANNEL_FD, .events = POLLIN};
     const uint32_t spare = KEEPER_SPARE;
@@ -59,7 +61,7 @@ static bool wait_as_spare(const struct life *l) {
     while (poll(&p, 1, -1) < 0 && errno == EINTR)
         continue;
     while (read(l->signal_fd, &info, sizeof(info)) > 0)
-        continue; /* a signal for the spare must not stop the next job */
+        continue; /* a signal sent to the spare must not stop the next job */
     return true;
 }
 
@@ -67,7 +69,7 @@ static int open_signals(void) {
     static const int signals[] = {SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT};
     sigset_t set;
 
-    (void) signal(SIGXFSZ, SIG_IGN); /* a limited file is output that cannot be kept */
+    (void) signal(SIGXFSZ, SIG_IGN); /* a file size limit becomes a write error */
     (void) sigemptyset(&set);
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
         (void) sigaddset(&set, signals[i]);
@@ -80,7 +82,7 @@ int keeper_run(int argc, char **argv) {
     struct life l;
 
     if (argc != 2 || strlen(argv[1]) != KEEPER_KEY_ROOM || !mark || strlen(mark) < KEEPER_KEY_ROOM)
-        return 2; /* no worker has started it */
+        return 2; /* not started by a worker */
     (void) umask(077);
     (void) close_range(KEEPER_DATA_FD + 1, ~0U, 0);
     (void) prctl(PR_SET_NAME, KEEPER_NAME);

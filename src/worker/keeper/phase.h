@@ -1,18 +1,16 @@
-/* The life of an attempt's processes, as its keeper sees it.
+/* The state machine of an attempt's processes, as seen by the keeper.
  *
- *                 spawned            stop               grace over
- *     STARTING ------------> RUNNING ------> TERMINATING ------------> KILLING
- *        |                     |   SIGTERM to   |      SIGKILL to the   ^  |
- *        |                     |   all of them  |      all of them      |  |
- *        | could not start     | main exited: leftovers get SIGKILL     |  |
- *        |                     +----------------+-----------------------+  |
- *        |                     kill (from either)                          |
- *        v                                      | nothing left             |
- *      ENDED <----------------------------------+--------------------------+
+ *             spawned           stop                grace over
+ *   STARTING ---------> RUNNING -------> TERMINATING ---------> KILLING
+ *      |                   |    SIGTERM       |        SIGKILL   ^   |
+ *      | spawn failed      +------------------|------------------+   |
+ *      |                   main exited, kill  |                      |
+ *      v                                      | nothing left         |
+ *    ENDED <----------------------------------+----------------------+
  *
- * TERMINATING lasts until nothing is left or the grace is over: children may still be putting
- * things away when the main process has gone. A process may exist only in RUNNING, TERMINATING and
- * KILLING. Pure. */
+ * A kill also moves TERMINATING to KILLING. Otherwise TERMINATING lasts until no process is left or
+ * the grace period ends, because children may still be cleaning up after the main process exits.
+ * Processes exist only in RUNNING, TERMINATING and KILLING. Pure. */
 #pragma once
 
 #include "base/defs.h"
@@ -37,5 +35,5 @@ enum keeper_event {
 };
 #define KEEPER_EVENTS 7
 
-/* The table. The next phase, or -1 when the event cannot happen in that phase. */
+/* Returns the next phase, or -1 if @event cannot occur in @phase. */
 int keeper_phase_next(enum keeper_phase phase, enum keeper_event event);

@@ -17,7 +17,7 @@ struct head {
     uint64_t memory_bytes;
     uint32_t argc, envc;
     uint32_t own_cwd, no_new_privileges, shares_files;
-    uint32_t other_user, uid, gid, groups; /* the groups' numbers follow, then the strings */
+    uint32_t other_user, uid, gid, groups; /* the group ids follow this header, then the strings */
     uint32_t cpu_milli, tasks, reserved;
 };
 STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
@@ -34,8 +34,8 @@ static char *put(char *at, const char *s) {
     return stpcpy(at, s) + 1;
 }
 
-/* Linux 6.3 and later can forbid memory files that could be executed; earlier ones do not know the
- * flag that says this one cannot. */
+/* Creates a non-executable memory file. Linux 6.3 and later can require MFD_NOEXEC_SEAL, and
+ * earlier kernels reject it. */
 static int memory_file(void) {
     int fd = memfd_create("plan", MFD_CLOEXEC | MFD_NOEXEC_SEAL);
 
@@ -96,7 +96,7 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
     return 0;
 }
 
-/* The next string, or NULL when the bytes end before it does. */
+/* Returns the next string, or NULL if it is not terminated before @end. */
 static const char *next(const char **at, const char *end) {
     const char *s = *at, *nul = s < end ? memchr(s, '\0', (size_t) (end - s)) : NULL;
 
@@ -125,7 +125,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
         .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
     if (h.groups > (size_t) (end - at) / sizeof(gid_t))
         return ERR_PROTO;
-    ret->user.groups = (const gid_t *) (const void *) at; /* aligned: behind the head */
+    ret->user.groups = (const gid_t *) (const void *) at; /* aligned, because the header is */
     at += h.groups * sizeof(gid_t);
     ret->key = next(&at, end);
     ret->output = next(&at, end);
@@ -140,7 +140,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     for (uint32_t i = 0; i < h.envc; i++)
         *list++ = next(&at, end);
     *list = NULL;
-    /* A string that is missing leaves the last one missing, too. */
+    /* If any string is missing, the last one is missing too. */
     if (h.argc == 0 || !ret->argv[h.argc - 1] || (h.envc > 0 && !list[-1]))
         return ERR_PROTO;
     return at == end ? 0 : ERR_PROTO;
@@ -158,9 +158,9 @@ int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) {
     if (bytes < sizeof(h) || pread(fd, &h, sizeof(h), 0) != (ssize_t) sizeof(h))
         return ERR_PROTO;
     strings = (size_t) h.argc + h.envc;
-    if (strings > bytes) /* each has at least its NUL */
+    if (strings > bytes) /* each string needs at least its NUL */
         return ERR_PROTO;
-    /* The pointers come first: they must be aligned. */
+    /* The pointers come first, so that they are aligned. */
     all = malloc((strings + 2) * sizeof(char *) + bytes);
     if (!all)
         return -ENOMEM;
@@ -172,7 +172,7 @@ int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) {
     return 0;
 }
 
-/* One byte with one descriptor. */
+/* A one-byte message that carries one descriptor. */
 struct envelope {
     struct msghdr message;
     struct iovec iov;

@@ -1,8 +1,8 @@
-/* What a keeper is to run, written by the worker into memory that both can read.
+/* The plan of an attempt, which the worker passes to a keeper in a memory file.
  *
- * It is no argument of the keeper's: `ps` and `pgrep -f` would find the job's command line twice.
- * Worker and keeper are of one version here, for the worker brings the keeper along.
- * Thread: any; no state. */
+ * It is not passed as arguments, because `ps` and `pgrep -f` would then show the job's command line
+ * twice. The format needs no versioning, because the worker embeds the keeper program. Thread: any;
+ * no state. */
 #pragma once
 
 #include "base/err.h"
@@ -10,32 +10,33 @@
 #include "platform/process/spawn.h"
 
 struct keeper_plan {
-    const char *key;      /* names the attempt on this host; fits into a file name */
-    const char *output;   /* name of its file in output/ */
+    const char *key;      /* identifies the attempt on this host; valid as a file name */
+    const char *output;   /* the file name in output/ */
     const char *cwd;      /* absolute */
-    bool own_cwd;         /* to be made, and removed at the end */
+    bool own_cwd;         /* the keeper creates `cwd` and removes it afterwards */
     const char *env_file; /* absolute; "" = none */
-    const char *cgroup;   /* absolute; to be made, and removed at the end; "" = none */
+    const char *cgroup;   /* absolute, or ""; the keeper creates and removes it */
     struct cgroup_limits limits;
     bool no_new_privileges;
     bool shares_files; /* umask 022 */
-    bool other_user;   /* than the keeper: */
+    bool other_user;   /* run as `user` instead of the keeper's user */
     struct spawn_user user;
     const char *const *argv; /* NULL-terminated */
     const char *const *env;  /* NULL-terminated */
     uint64_t run_timeout_ms; /* KEEPER_NEVER: none */
     uint64_t kill_grace_ms;
     uint64_t output_limit_bytes;
-    uint64_t lost_after_ms; /* KEEPER_NEVER: silence ends nothing */
+    uint64_t lost_after_ms; /* KEEPER_NEVER: the lease never expires */
     uint64_t contact_ns;    /* CLOCK_BOOTTIME, as in struct keeper_order */
 };
 
-/* A descriptor whose content is the plan; the caller closes it. 0, -errno, -ENOMEM. */
+/* Writes the plan to a memory file. The caller closes *ret_fd. Returns 0 or -errno. */
 int plan_write(const struct keeper_plan *p, int *ret_fd) _must_check_;
-/* *ret_memory (free it) holds what @ret points to. 0, -errno, -ENOMEM, ERR_PROTO. */
+/* Reads a plan. @ret points into *ret_memory, which the caller frees. Returns 0, -errno or
+ * ERR_PROTO. */
 int plan_read(int fd, struct keeper_plan *ret, void **ret_memory) _must_check_;
-/* Hand the descriptor of plan_write over a local socket, which would not take a large plan itself.
- * Neither call waits. 0 or -errno; plan_receive as plan_read, and ERR_CLOSED at the channel's end.
- */
+/* These pass the descriptor from plan_write() over a local socket, because a large plan would not
+ * fit in a message. Neither blocks. plan_send() returns 0 or -errno. plan_receive() returns the
+ * same results as plan_read(), or ERR_CLOSED if the channel is closed. */
 int plan_send(int channel, int fd) _must_check_;
 int plan_receive(int channel, struct keeper_plan *ret, void **ret_memory) _must_check_;

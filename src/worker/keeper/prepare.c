@@ -1,6 +1,6 @@
-/* What an attempt needs before its program can be started: its directory, its control group, the
- * variables of a file. What the job asks for and cannot have is told in words (keeper.reason): it
- * is the job's affair, not this worker's. */
+/* Prepares an attempt's directory, cgroup and environment file before its program starts. If the
+ * job requests something unavailable, keeper.reason gets a message, and the failure is attributed
+ * to the job instead of the worker. */
 #include "worker/keeper/env_file.h"
 #include "worker/keeper/keeper_impl.h"
 #include "platform/os/files.h"
@@ -15,8 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* The directory in which it is belongs to the worker, so nobody can put another one in its place.
- */
+/* Creates the job's private directory. The worker owns the parent, so no other user can swap it. */
 static int make_directory(const struct keeper_plan *p) {
     if (mkdir(p->cwd, 0700) < 0 && errno != EEXIST)
         return -errno;
@@ -25,7 +24,7 @@ static int make_directory(const struct keeper_plan *p) {
     return 0;
 }
 
-/* ---- the file of variables -------------------- */
+/* ---- the environment file -------------------- */
 
 static int become(const struct spawn_user *u) {
     return setgroups(u->groups_count, u->groups) < 0 || setegid(u->gid) < 0 || seteuid(u->uid) < 0
@@ -33,7 +32,8 @@ static int become(const struct spawn_user *u) {
                : 0;
 }
 
-/* With the rights of the job's user: root's would read to a job what it may not see. */
+/* Opens the environment file as the job's user, because root could read a file that the job must
+ * not see. Returns a descriptor or -errno. */
 static int open_as(const struct keeper_plan *p) {
     gid_t gid = getegid();
     int fd, r = p->other_user ? become(&p->user) : 0;
@@ -43,10 +43,11 @@ static int open_as(const struct keeper_plan *p) {
         fd = -errno;
     if (!p->other_user)
         return fd;
-    /* The way back is open, for the real user is still root; root needs no other groups. */
+    /* Switching back cannot fail, because the real user is still root. Root needs no supplementary
+     * groups. */
     r = seteuid(0) < 0 || setegid(gid) < 0 || setgroups(0, NULL) < 0 ? -errno : 0;
     ASSERT(r == 0);
-    (void) prctl(PR_SET_DUMPABLE, 1UL); /* so that the next worker can read whose keeper this is */
+    (void) prctl(PR_SET_DUMPABLE, 1UL); /* lets the next worker identify this keeper in /proc */
     return fd;
 }
 
@@ -69,7 +70,8 @@ static int read_text(int fd, char **ret, size_t *ret_len, struct errtext *reterr
     return (int) MIN(n, 0);
 }
 
-/* The file's variables replace those of the same name. */
+/* Merges the file's variables into the environment, replacing those of the same name. Returns 0 or
+ * -ENOMEM. */
 static int merge(struct keeper *k) {
     const char *const *old = k->plan.env;
     const char *var = k->env_file.memory, **all;
@@ -114,7 +116,7 @@ static int read_variables(struct keeper *k) {
     return r > 0 ? -EINVAL : r;
 }
 
-/* ---- all of it -------------------- */
+/* ---- entry points -------------------- */
 
 int prepare(struct keeper *k) {
     int r = k->plan.own_cwd ? make_directory(&k->plan) : 0;
@@ -125,7 +127,7 @@ int prepare(struct keeper *k) {
     if (r == 0 && k->plan.cgroup[0]) {
         r = cgroup_make(k->plan.cgroup, &k->plan.limits, &k->reason);
         if (r == 0 && asprintf(&k->cgroup_procs, "%s/cgroup.procs", k->plan.cgroup) < 0) {
-            k->cgroup_procs = NULL; /* it says nothing then */
+            k->cgroup_procs = NULL; /* undefined after a failed asprintf() */
             r = -ENOMEM;
         }
     }

@@ -1,90 +1,90 @@
-/* What a worker and the keeper of an attempt tell each other, over a local SOCK_SEQPACKET socket.
+/* The protocol between a worker and a keeper, over a local SOCK_SEQPACKET socket.
  *
- * The two may be of different versions: a worker that was upgraded goes on with the keepers of the
- * one before. So numbers keep their meaning, fields are only added at the end, and whoever receives
- * a shorter message than it knows reads the rest as 0. */
+ * Their versions may differ, because an upgraded worker adopts the keepers of its predecessor.
+ * Numbers therefore keep their meaning, fields are only appended, and the receiver of a short
+ * message treats the missing fields as 0. */
 #pragma once
 
 #include <stdint.h>
 
 #define KEEPER_NAME "chronos-keeper"
-/* The only variable of a keeper's own environment: which data directory and attempt it belongs to,
- * as "<instance>/<key>". The next worker finds it by that. */
+/* The only variable in a keeper's environment. Its value, "<instance>/<key>", identifies the data
+ * directory and the attempt, so that the next worker can find the keeper. */
 #define KEEPER_ENV "CHRONOS_KEEPER"
-/* A keeper writes the key there and into its argument itself. It is started with this many spaces
- * in both places. */
+/* A keeper starts with this many spaces in that variable and in its argument, and overwrites them
+ * with the key. */
 #define KEEPER_KEY_ROOM 72
-/* In the worker's data directory: sockets of keepers that have lost their worker. */
+/* The subdirectory of the worker's data directory where keepers without a worker listen. */
 #define KEEPER_SOCKETS "keepers"
 
-/* What a keeper is started with. */
+/* The descriptors that a keeper inherits. */
 #define KEEPER_CHANNEL_FD 3
 #define KEEPER_DATA_FD 4
 
-#define KEEPER_NEVER UINT64_MAX /* of a time limit */
+#define KEEPER_NEVER UINT64_MAX /* no time limit */
 
-/* Why an attempt is ended before its main process ends by itself. A later, larger one replaces an
- * earlier one as long as the main process lives. */
+/* The reason why an attempt is terminated. While the main process runs, a higher value replaces a
+ * lower one. */
 enum keeper_cause {
     KEEPER_CAUSE_NONE = 0,
-    KEEPER_CAUSE_TIMEOUT = 1,  /* it ran longer than its time limit */
-    KEEPER_CAUSE_SILENCE = 2,  /* no contact to the cluster: another worker may have the job soon */
-    KEEPER_CAUSE_RELEASED = 3, /* the worker or the host stops */
-    KEEPER_CAUSE_CANCELLED = 4, /* a client or an overlap rule */
-    KEEPER_CAUSE_DISCARDED = 5  /* no longer this worker's: nobody wants the result */
+    KEEPER_CAUSE_TIMEOUT = 1,   /* it exceeded its run timeout */
+    KEEPER_CAUSE_SILENCE = 2,   /* the lease is expiring; the job may be reassigned */
+    KEEPER_CAUSE_RELEASED = 3,  /* the worker or the host is stopping */
+    KEEPER_CAUSE_CANCELLED = 4, /* by a client or an overlap policy */
+    KEEPER_CAUSE_DISCARDED = 5  /* the job is no longer assigned to this worker */
 };
 
 /* ---- from the worker ---- */
 
 enum keeper_order_type {
-    KEEPER_STOP = 1,    /* SIGTERM, and SIGKILL after the grace */
+    KEEPER_STOP = 1,    /* SIGTERM, then SIGKILL after the grace period */
     KEEPER_KILL = 2,    /* SIGKILL */
-    KEEPER_CONTACT = 3, /* the cluster knows that the worker lived at contact_ns */
-    KEEPER_DONE = 4,    /* the end is recorded: the keeper may go */
-    KEEPER_STAY = 5     /* as DONE, but another plan may follow. Only to a keeper of this worker */
+    KEEPER_CONTACT = 3, /* renews the lease as of contact_ns */
+    KEEPER_DONE = 4,    /* the result is recorded, so the keeper may exit */
+    KEEPER_STAY = 5     /* like DONE, but a plan may follow; not sent to adopted keepers */
 };
 
 struct keeper_order {
     uint32_t type;
     uint32_t cause;      /* STOP, KILL */
-    uint64_t grace_ms;   /* STOP: at most so long; the job's own grace when that is shorter */
+    uint64_t grace_ms;   /* STOP: an upper limit on the job's own grace period */
     uint64_t contact_ns; /* CLOCK_BOOTTIME */
 };
 
 /* ---- from the keeper ---- */
 
 enum keeper_news {
-    KEEPER_RUNS = 1,    /* the program has been started; not said of one that ends at once */
-    KEEPER_TROUBLE = 2, /* output cannot be kept: error */
-    KEEPER_ENDED = 3, /* nothing of it runs any more; behind the head come the last bytes written */
-    KEEPER_SPARE = 4  /* the answer to STAY: it waits for a plan. Has only the type */
+    KEEPER_RUNS = 1,    /* the program started; omitted if it exits at once */
+    KEEPER_TROUBLE = 2, /* output cannot be stored; see `error` */
+    KEEPER_ENDED = 3,   /* no process remains; the tail of the output follows the header */
+    KEEPER_SPARE = 4    /* the reply to STAY; consists only of the type */
 };
 
-#define KEEPER_FLAG_TRUNCATED 1U      /* more was written than is in the file */
-#define KEEPER_FLAG_OWN_DIRECTORY 2U  /* it had a private directory */
-#define KEEPER_FLAG_DIRECTORY_LEFT 4U /* and there is something in it: the worker removes it */
-/* Nothing was started, for the job asks for what it cannot have: behind the head comes why, in
- * words. */
+#define KEEPER_FLAG_TRUNCATED 1U      /* the output file is incomplete */
+#define KEEPER_FLAG_OWN_DIRECTORY 2U  /* the job had a private directory */
+#define KEEPER_FLAG_DIRECTORY_LEFT 4U /* it is not empty, so the worker must remove it */
+/* The job was not started, because it requests something unavailable. A message follows the
+ * header. */
 #define KEEPER_FLAG_REASON 8U
-#define KEEPER_FLAG_OUT_OF_MEMORY 16U /* something of it was killed at its memory limit */
+#define KEEPER_FLAG_OUT_OF_MEMORY 16U /* a process was killed at the memory limit */
 
 struct keeper_state {
     uint32_t type;
     uint32_t head_bytes; /* sizeof(struct keeper_state) of the sender */
     uint32_t cause;
-    int32_t pid;   /* of the main process; 0 = none was started */
-    uint32_t step; /* ENDED without a process: enum spawn_step, and ... */
-    int32_t error; /* ... why */
+    int32_t pid;   /* the main process, or 0 if none was started */
+    uint32_t step; /* ENDED without a process: the enum spawn_step that failed */
+    int32_t error; /* the error of that step */
     int32_t exit_code;
     int32_t term_signal;
     uint32_t flags;
     uint32_t reserved;
     int64_t started_ms; /* wall clock */
     int64_t finished_ms;
-    uint64_t start_ticks; /* of the main process: with the pid it names it for good */
+    uint64_t start_ticks; /* with `pid`, uniquely identifies the main process */
     uint64_t run_timeout_ms;
     uint64_t lost_after_ms;
     uint64_t output_total;
-    uint64_t output_stored; /* bytes of the file */
-    uint64_t memory_bytes;  /* its memory limit; 0 = none */
+    uint64_t output_stored; /* bytes in the output file */
+    uint64_t memory_bytes;  /* the memory limit, or 0 */
 };
