@@ -336,7 +336,9 @@ static bool may_come_true(const struct fsm_output *out) {
     for (size_t i = 0; i < out->results_count; i++) {
         enum fsm_code code = out->results[i].code;
 
-        if (code == FSM_NOT_FOUND || code == FSM_NAME_TAKEN || code == FSM_REFUSED)
+        if (code == FSM_NOT_FOUND || code == FSM_NAME_TAKEN || code == FSM_REFUSED ||
+            code == FSM_QUEUE_FULL || code == FSM_UNIQUE_TAKEN || code == FSM_PARTIAL ||
+            out->results[i].unique_held)
             return true;
     }
     return false;

@@ -185,6 +185,54 @@ static void test_no_of_one_try(void **state) {
     }
 }
 
+static struct bytes *submit_unique(const char *key, Chronos__V1__UniqueConflict on_conflict) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    uint8_t packed[64];
+
+    unique.key = pb_text("K");
+    unique.on_conflict = on_conflict;
+    spec.unique = &unique;
+    return log_submit(slice_of(packed, chronos__v1__job_spec__pack(&spec, packed)), key);
+}
+
+static struct bytes *limit_pending_to_one(void) {
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    body.name = pb_text("default");
+    body.fields = 1U << 6;
+    body.max_pending = 1;
+    return COMMAND(SET_QUEUE, body, 0);
+}
+
+/* Goal: a submit that met a held unique key or a full queue has an unknown result if an earlier
+ * proposal of it can still commit. That one would create the job once the obstacle is gone. */
+static void test_no_job_from_one_try(void **state) {
+    (void) state;
+    for (unsigned i = 0; i < 3; i++) {
+        struct node_world w;
+        struct answer a;
+        unsigned leader = node_world_begin(&w, 3), follower = (leader + 1) % 3;
+        struct bytes *commands[] = {limit_pending_to_one(), submit_unique("holder", 0),
+                                    i < 2 ? submit_unique("key", (Chronos__V1__UniqueConflict) i)
+                                          : log_submit((struct slice){0}, "key")};
+
+        node_world_run(&w, 1000);
+        for (size_t k = 0; k < ARRAY_LEN(commands); k++) {
+            bool last = k + 1 == ARRAY_LEN(commands);
+
+            node_world_cut_off(&w, leader, last);
+            assert_int_equal(
+                node_world_propose(&w, follower, commands[k], REPLICA_RETRY_SAFE, MONO_NEVER, &a),
+                0);
+            node_world_run(&w, 2000);
+            assert_int_equal(a.count, 1);
+            assert_int_equal(a.status, last ? REPLICA_UNKNOWN : REPLICA_OK);
+        }
+        node_world_close(&w);
+    }
+}
+
 /* Goal: an entry that a deposed leader appended and nobody else has is proposed again, since it
  * certainly is lost. Method: the leader is cut off, appends, sees the new leader's log. */
 static void test_lost_entry_proposed_again(void **state) {
@@ -283,6 +331,7 @@ int main(void) {
         cmocka_unit_test(test_late_copy),
         cmocka_unit_test(test_leader_lost),
         cmocka_unit_test(test_no_of_one_try),
+        cmocka_unit_test(test_no_job_from_one_try),
         cmocka_unit_test(test_lost_entry_proposed_again),
         cmocka_unit_test(test_decision_of_a_deposed_leader),
         cmocka_unit_test(test_decision_waits),
