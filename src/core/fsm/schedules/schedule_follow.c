@@ -18,6 +18,8 @@
  * that skipped it, and then by their dependents. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/store.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -153,6 +155,29 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
                                          .count = o->count});
 }
 
+/* Reads the line of the run of f->work that the job @job_seq belongs to. A backfill can run a tick
+ * more than once. Returns 0, STORE_NOT_FOUND or a negative error. */
+static int find_run(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t job_seq,
+                    struct record_tick *ret, uint64_t *ret_ordinal) {
+    struct record_schedule older = f->work->rec;
+    struct record_tick line;
+
+    *ret = (struct record_tick){0};
+    while (ret->job_seq != job_seq) {
+        int r = history_find(f, a, &older, tick_s, &line, &older.next_ordinal);
+
+        if (r < 0)
+            return r;
+        if (r > 0 || !line.fired)
+            break;
+        if (!line.waiting && line.job_seq > ret->job_seq && line.job_seq <= job_seq) {
+            *ret = line;
+            *ret_ordinal = older.next_ordinal;
+        }
+    }
+    return ret->job_seq == 0 ? STORE_NOT_FOUND : 0;
+}
+
 int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) {
     struct record_tick line = {0};
@@ -162,7 +187,7 @@ int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     if (!is_followed(f, rec->schedule_seq))
         return 0;
     if (f->feature_level >= FSM_ADMISSION_LEVEL)
-        r = history_find(f, a, &f->work->rec, rec->tick_s, &line, &ordinal);
+        r = find_run(f, a, rec->tick_s, end->first, &line, &ordinal);
     if (r < 0)
         return r;
     return note(f, (struct follow_event){.seq = rec->schedule_seq,
@@ -176,16 +201,18 @@ int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
                                          .job_seq = end->job_seq});
 }
 
-int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t job_seq) {
+int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *rec,
+                       uint64_t job_seq) {
     struct record_tick line;
-    uint64_t ordinal;
+    uint64_t ordinal = 0;
     int r;
 
     if (!is_followed(f, f->work->rec.seq))
         return 0;
-    r = history_find(f, a, &f->work->rec, tick_s, &line, &ordinal);
-    if (r == 0)
-        r = history_mark_rerun(f, a, ordinal);
+    r = find_run(f, a, rec->tick_s, rec->again_job, &line, &ordinal);
+    if (r != 0 || (line.on_each && health_run_state(&f->work->rec, line.job_seq) == S_NONE))
+        return MIN(r, 0);
+    r = history_mark_rerun(f, a, ordinal);
     if (r < 0)
         return r;
     return note(f, (struct follow_event){.seq = f->work->rec.seq,
@@ -193,8 +220,8 @@ int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t 
                                          .completed = true,
                                          .rerun = true,
                                          .cause = REASON(FOLLOWED),
-                                         .tick_s = tick_s,
-                                         .last_tick_s = tick_s,
+                                         .tick_s = rec->tick_s,
+                                         .last_tick_s = rec->tick_s,
                                          .count = 1,
                                          .job_seq = job_seq});
 }
@@ -276,7 +303,8 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
     if (!e->ends || e->job_seq == 0 || f->feature_level < FSM_ADMISSION_LEVEL)
         return 0;
     r = history_find(f, a, &f->work->rec, e->tick_s, &line, &ordinal);
-    if (r != 0 || line.reason != (int32_t) REASON(NOT_FOLLOWED))
+    if (r != 0 || line.reason != (int32_t) REASON(NOT_FOLLOWED) ||
+        line.generation != f->work->rec.generation)
         return MIN(r, 0);
     for (size_t i = 0; i < l->before_count; i++) {
         struct tick_outcome o = {
@@ -462,6 +490,9 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
         if (judge(&x, l->before_count, when) != WAIT) {
             take_out(&o, i);
             r = decide(f, a, &x, judge(&x, l->before_count, when), l, e);
+        } else if (x.had != (1U << l->before_count) - 1) {
+            /* A backfill of some upstream schedules may have reopened a skipped tick. */
+            r = reconsider(f, a, l, e, when);
         }
     }
     return r < 0 ? r : pack_open(f, &o);

@@ -86,8 +86,8 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
 /* The run of a tick of a schedule has ended, with the job of @rec. */
 int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
-/* The retry @job_seq has completed the run of f->work for @tick_s. */
-int follow_run_retried(struct fsm *f, struct apply *a, int64_t tick_s,
+/* The retry @job_seq, whose record is @rec, has completed a run of f->work. */
+int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *rec,
                        uint64_t job_seq) _must_check_;
 /* What f->work did not run after @after_s is decided again. */
 int follow_withdraw(struct fsm *f, int64_t after_s) _must_check_;

@@ -87,6 +87,7 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .after = o->after,
         .promises = promises_not_run(f, o),
         .rerun = f->work->rerun && o->fired,
+        .on_each = f->feature_level >= FSM_ADMISSION_LEVEL && f->work->rec.on_each && o->fired,
     };
 }
 

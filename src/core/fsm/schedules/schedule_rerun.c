@@ -43,7 +43,7 @@ int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
         each_is_open(&s, line.job_seq))
         return 0;
     state = health_run_state(&s, line.job_seq);
-    if (state == S_NONE && !s.on_each)
+    if (state == S_NONE && !s.on_each && !line.on_each)
         r = jobs_latest_retry(f, a, &line.job_seq, &state);
     if (r != 0 || state == S_NONE)
         return r < 0 ? r : STORE_NOT_FOUND;

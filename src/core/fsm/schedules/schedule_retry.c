@@ -132,7 +132,7 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
     if (r == 0 && completed)
         r = health_retry_completed(f, a, rec, job_seq, &run_completed);
     if (r == 0 && run_completed && !rec->skip_dependents && f->feature_level >= FSM_ADMISSION_LEVEL)
-        r = follow_run_retried(f, a, rec->tick_s, job_seq);
+        r = follow_run_retried(f, a, rec, job_seq);
     if (r == 0 && rec->open_run)
         r = schedule_settle(f, a);
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);

@@ -428,11 +428,18 @@ static void test_fan_in_after_retries(void **state) {
     assert_int_equal(open_runs(d), 1);
 }
 
+/* Backfills a tick of the schedule "a" and returns its job. */
+static uint64_t backfill(int64_t tick_s) {
+    assert_int_equal(
+        fixture_do(&x, cmd_run_schedule("a", R_(BACKFILL), &tick_s, 1, false, "", "", x.now_ms)),
+        FSM_OK);
+    return newest_job();
+}
+
 static void test_dependents_that_do_not_run(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
     Item item = retry_item(run(tick(a, 1001), FAILURE));
-    const int64_t backfilled = 1002;
     uint64_t failed;
 
     (void) state;
@@ -440,14 +447,59 @@ static void test_dependents_that_do_not_run(void **state) {
     (void) run(apply_items(&item, 1, false)->job_seq, SUCCESS);
     assert_int_equal(open_runs(b), 0);
 
-    failed = run(tick(a, backfilled), FAILURE);
-    assert_int_equal(fixture_do(&x, cmd_run_schedule("a", R_(BACKFILL), &backfilled, 1, false, "",
-                                                     "", x.now_ms)),
-                     FSM_OK);
-    (void) run(newest_job(), SUCCESS);
+    failed = run(tick(a, 1002), FAILURE);
+    (void) run(backfill(1002), SUCCESS);
     (void) run(newest_job(), SUCCESS); /* b has run for this tick now */
     (void) run(retry(failed), SUCCESS);
     assert_int_equal(open_runs(b), 0);
+}
+
+/* Goal: a tick that was skipped under an earlier definition of the dependent schedule stays
+ * skipped. It may have been skipped because of another upstream schedule or rule. */
+static void test_no_rerun_under_new_definition(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t failed = run(tick(a, 1001), FAILURE);
+
+    (void) state;
+    (void) steps_put(&x, &(struct put_args){.name = "b",
+                                            .after = {"a"},
+                                            .when = RULE(ALL_DONE),
+                                            .replace = true,
+                                            .new_generation = true});
+    (void) run(retry(failed), SUCCESS);
+    assert_int_equal(open_runs(b), 0);
+}
+
+/* Goal: if a tick ran twice, the retry of the first run does not change what the second one means
+ * to dependent schedules: a backfill that completes always runs them. */
+static void test_retry_during_backfill_of_same_tick(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a", .overlap = P_(ALLOW)});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t failed = run(tick(a, 1001), FAILURE), second = backfill(1001);
+
+    (void) state;
+    (void) run(retry(failed), SUCCESS);
+    assert_int_equal(open_runs(b), 1);
+    (void) run(newest_job(), SUCCESS);
+    (void) run(second, SUCCESS);
+    assert_int_equal(open_runs(b), 1);
+}
+
+/* Goal: a backfill of one upstream schedule leaves the tick open in a fan-in until the others are
+ * backfilled too. That does not prevent the rerun after a retry. */
+static void test_fan_in_with_incomplete_backfill(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b"});
+    uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"a", "b"}});
+    uint64_t failed = run(tick(b, 1001), FAILURE);
+
+    (void) state;
+    (void) run(tick(a, 1001), SUCCESS);
+    (void) run(backfill(1001), SUCCESS);
+    assert_int_equal(open_runs(d), 0);
+    (void) run(retry(failed), SUCCESS);
+    assert_int_equal(open_runs(d), 1);
 }
 
 static void end_on(const char *worker, uint64_t job, Chronos__V1__AttemptOutcome outcome) {
@@ -488,6 +540,27 @@ static void test_each_worker(void **state) {
     assert_int_equal(open_runs(b), 1);
 }
 
+/* Goal: of an old run on each worker, the outcome on the other hosts is unknown. That remains so
+ * after the schedule has been changed to a single job. */
+static void test_old_run_on_each_worker(void **state) {
+    struct put_args put = {.name = "a", .on_each = true, .job = "\x12\x04true"};
+    uint64_t a = steps_put(&x, &put);
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t first;
+
+    (void) state;
+    assert_int_equal(fixture_register(&x, "w2", 1, 10), FSM_OK);
+    first = run(tick(a, 1001), FAILURE);
+    assert_int_equal(fixture_do(&x, cmd_cancel(first + 1, x.now_ms)), FSM_OK);
+    put.on_each = false;
+    put.replace = true;
+    (void) steps_put(&x, &put);
+    for (int64_t t = 1002; t < 1002 + FSM_SCHEDULE_RUNS_MAX; t++)
+        (void) run(tick(a, t), FAILURE);
+    (void) run(retry(first), SUCCESS);
+    assert_int_equal(open_runs(b), 0);
+}
+
 /* Goal: level 3 decides as release 0.3.0 does, because old nodes apply the same entries. */
 static void test_level_3_is_unchanged(void **state) {
     uint64_t a = submit((struct job){0}), b = submit((struct job){.after = a});
@@ -522,7 +595,13 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_retry_runs_skipped_dependents, at_level_4, tear_down),
         cmocka_unit_test_setup_teardown(test_fan_in_after_retries, at_level_4, tear_down),
         cmocka_unit_test_setup_teardown(test_dependents_that_do_not_run, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_no_rerun_under_new_definition, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_retry_during_backfill_of_same_tick, at_level_4,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_fan_in_with_incomplete_backfill, at_level_4,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_each_worker, at_level_4, tear_down),
+        cmocka_unit_test_setup_teardown(test_old_run_on_each_worker, at_level_4, tear_down),
         cmocka_unit_test_setup_teardown(test_level_3_is_unchanged, at_level_3, tear_down),
     };
 
