@@ -1,6 +1,11 @@
 # The simulator. It links neither platform nor net, so a system call in core is a link error.
 set(sim_main sim/chronos_sim.c sim/sim_arguments.c sim/sim_history.c sim/sim_range.c sim/sim_report.c)
 chronos_library(sim DEPS core EXCLUDE ${sim_main})
+# The generated requests pass through the server's validation, which makes no system calls.
+file(GLOB validation CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/server/api/validate/*.c)
+add_library(sim_validation STATIC ${validation})
+target_link_libraries(sim_validation PRIVATE chronos_warnings PUBLIC chronos_core)
+target_link_libraries(chronos_sim PUBLIC sim_validation)
 target_include_directories(chronos_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 add_executable(chronos-sim ${sim_main})
 set_target_properties(chronos-sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})

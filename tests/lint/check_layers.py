@@ -32,7 +32,7 @@ USES = {
     "cli": ("common", "net", "platform", "core", "lib"),
     "server": ("worker", "common", "net", "platform", "core", "lib"),
     "main": ("cli", "server", "worker", "common", "net", "platform", "core", "lib"),
-    "sim": ("core", "lib"),
+    "sim": ("core", "lib", "server/api/validate"),
 }
 # The only folders that may include the headers of each third-party library.
 WRAPPERS = {

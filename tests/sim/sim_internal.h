@@ -10,6 +10,7 @@
 #include "sim/fakes/sim_client.h"
 #include "sim/fakes/sim_kv.h"
 #include "sim/fakes/sim_worker.h"
+#include "sim/workload/workload.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
 
@@ -28,16 +29,13 @@ enum sim_event_type {
     SIM_BULK_RUN,
     SIM_BULK_DONE,
     SIM_OPERATOR,
-    SIM_RETENTION,
-    SIM_ACCESS,
+    SIM_ACTOR,
     SIM_CLIENT,
     SIM_WORKER_WAKE,
     SIM_TO_WORKER,
     SIM_FROM_WORKER,
     SIM_FAULT,
     SIM_NODE_RESUME,
-    SIM_QUEUES,
-    SIM_NOTICES,
     SIM_SENT
 };
 
@@ -230,7 +228,7 @@ struct job_ghost {
     char worker[32];       /* of the newest assignment */
     uint64_t cancel_index; /* of an acknowledged cancel, 0 = none */
     uint64_t result_token; /* whose result was acknowledged to its worker, 0 = none */
-    int result_outcome;
+    int result_outcome, result_reason;
     int state;
     uint64_t assigned_at; /* when it was first told */
 };
@@ -264,13 +262,11 @@ struct world {
     struct sim_client clients[SIM_CLIENTS_MAX];
     struct sim_op ops[SIM_OPS_MAX];
     unsigned ops_count;
-    unsigned keys_before; /* numbers of keys that earlier operations had */
+    struct arena ops_arena; /* their specifications */
+    unsigned keys_before;   /* numbers of keys that earlier operations had */
     unsigned ops_pending;
     unsigned changes_pending; /* of them those of the operator */
     uint64_t operator_gap_ns; /* 0 = there is none */
-    bool retention;           /* an operator has rules for ended jobs */
-    struct rng retention_rng; /* of its own, so that other seeds stay what they were */
-    struct rng access_rng;    /* likewise */
     bool wipes_early;         /* its first deed; late_node is cut off until then */
     unsigned late_node;
     struct sim_call *calls_first, *calls_last;
@@ -301,9 +297,6 @@ struct world {
     unsigned stream_max;    /* messages that a stream to a worker takes; 0 = any number */
     bool orderly;           /* workers mostly stop in good order */
     bool unlike;            /* not every worker can start every job */
-    bool retries;           /* jobs are tried again, start later, and have an end */
-    bool follows;           /* some jobs follow others */
-    bool places;            /* workers have labels, and some jobs ask for them */
     /* Answers to heartbeats and TimeoutNow are often late, nodes start again at once, and reads go
      * by leases: what was true when a message was sent is not when it comes. */
     bool late_answers;
@@ -320,12 +313,10 @@ struct world {
     unsigned schedules;      /* names in use; 0 = there are none */
     unsigned schedule_keys;
     uint32_t schedule_permille; /* of what clients do */
-    bool queues;                /* have limits that change: see sim_queues.c */
-    struct rng queues_rng;
-    bool promises; /* schedules make some: see sim_promises.c */
-    struct rng promises_rng;
-    bool notices; /* are sent: see sim_notices.c */
-    struct rng notices_rng;
+    uint32_t features;          /* bits of enum sim_feature */
+    bool all_features;
+    bool records_history;
+    uint64_t batch_keys; /* keyed items of batches so far */
     struct sim_receiver receivers[SIM_NOTIFIERS];
     struct checker checker;
     struct conformance *conformance; /* owned */
@@ -341,6 +332,10 @@ struct world {
 /* No new faults: a scenario is played, or the end has come. */
 static inline bool sim_faultless(const struct world *w) {
     return w->healing || w->calm;
+}
+
+static inline bool sim_has(const struct world *w, enum sim_feature feature) {
+    return w->features >> feature & 1;
 }
 
 static inline void sim_count(struct world *w, enum sim_stat stat) {
@@ -360,28 +355,13 @@ void sim_dispatch(struct world *w, struct sim_event *e);
 bool sim_world_may_step(const struct world *w);
 void sim_world_step(struct world *w);
 
-/* sim_promises.c */
-void sim_promises_start(struct world *w);
-/* What a schedule promises of its runs. */
-void sim_promises_draw(struct world *w, Chronos__V1__ScheduleSpec *spec);
-/* A client runs one of them again; false: it does something else. */
-bool sim_promises_act(struct sim_node *n);
-
-/* sim_queues.c */
-void sim_notices_start(struct world *w);
+/* sim_notices.c */
 void sim_notices_done(struct world *w);
-void sim_notices_act(struct world *w);
 void sim_notices_env(struct sim_node *n, struct env *env);
 void sim_notices_sent(struct sim_node *n, unsigned letter);
 /* Nothing waits, as @n has it. */
 bool sim_notices_settled(const struct sim_node *n);
 void sim_notices_final(struct world *w, struct sim_node *n);
-
-void sim_queues_start(struct world *w);
-void sim_queues_act(struct world *w);
-/* The queue of submit @number, and where its job stands among others. */
-const char *sim_queues_name(const struct world *w, uint64_t number);
-void sim_queues_place(const struct world *w, uint64_t number, Chronos__V1__JobSpec *spec);
 
 /* liveness.c */
 /* All faults end, every node is up. */
@@ -533,17 +513,6 @@ void checker_stopped(struct world *w, struct sim_node *n, const char *why);
 const struct raft_config *checker_config(const struct world *w);
 void checker_members_final(struct world *w);
 
-/* sim_retention.c: an operator who wants old jobs and workers gone. */
-void sim_retention_start(struct world *w);
-void sim_retention_act(struct world *w);
-/* How long the runs of a schedule stay that is defined at @n. */
-void sim_retention_keep(struct world *w, const struct sim_node *n,
-                        Chronos__Internal__V1__PutSchedule *put);
-
-/* sim_access.c: an admin of tokens. */
-void sim_access_start(struct world *w);
-void sim_access_act(struct world *w);
-
 /* sim_operator.c */
 /* A node that was never there before, with an empty disk. NULL: no room, or it did not start. */
 struct sim_node *sim_operator_new_node(struct world *w);
@@ -593,10 +562,6 @@ bool checker_in_vain(const struct fsm *f, uint64_t seq);
 bool checker_all_in_vain(const struct fsm *f);
 /* A job that no worker may have waits for its time to run out. */
 bool checker_any_times_out(const struct fsm *f);
-
-/* sim_schedules.c */
-struct bytes *sim_schedules_draw(struct world *w, struct sim_node *n, unsigned *ret_flags);
-void sim_schedules_done(struct world *w, const struct replica_proposed *res);
 
 /* sim_clock.c */
 /* Its monotonic clock; and how long of the world's time until it shows @at. */

@@ -128,21 +128,12 @@ static void dispatch(struct world *w, struct sim_event *e) {
     case SIM_OPERATOR:
         sim_operator_act(w);
         break;
-    case SIM_QUEUES:
-        sim_queues_act(w);
-        break;
-    case SIM_NOTICES:
-        sim_notices_act(w);
-        break;
     case SIM_SENT:
         if (n->up && n->life == e->generation)
             sim_notices_sent(n, e->b);
         break;
-    case SIM_RETENTION:
-        sim_retention_act(w);
-        break;
-    case SIM_ACCESS:
-        sim_access_act(w);
+    case SIM_ACTOR:
+        sim_workload_act(w, e->a);
         break;
     case SIM_CLIENT:
         sim_client_act(&w->clients[e->a]);
@@ -335,6 +326,7 @@ static void draw_options(struct world *w) {
     draw_schedules(w);
     sim_worker_draw(w);
     topology_draw(w);
+    sim_workload_draw(w);
     sim_trace(w,
               "seed=%llu nodes=%u workers=%u clients=%u loss=%u dup=%u swarm=%d menu=%llx kept=%zu",
               (unsigned long long) w->o.seed, w->nodes_count, w->workers_count, w->clients_count,
@@ -343,7 +335,6 @@ static void draw_options(struct world *w) {
 }
 
 static void build(struct world *w) {
-    sim_notices_start(w);
     for (unsigned i = 0; i < w->nodes_count; i++)
         if (!sim_node_make(w, i))
             return;
@@ -365,10 +356,7 @@ static void build(struct world *w) {
     sim_push(w, w->fault_interval_ns, SIM_FAULT, 0, 0, 0, NULL);
     faults_disk_start(w);
     sim_operator_start(w);
-    sim_queues_start(w);
-    sim_promises_start(w);
-    sim_retention_start(w);
-    sim_access_start(w);
+    sim_workload_start(w);
 }
 
 static void teardown(struct world *w) {
@@ -389,6 +377,7 @@ static void teardown(struct world *w) {
     checker_done(&w->checker);
     w->conformance = conformance_free(w->conformance);
     arena_done(&w->arena);
+    arena_done(&w->ops_arena);
 }
 
 /* The clocks were far ahead for a moment: what was decided then must not hold back what follows. */
@@ -417,6 +406,7 @@ int sim_run(const struct sim_options *o, struct sim_result *ret) {
     spread = rng_seed(o->seed);
     w->rng = rng_seed(rng_next(&spread));
     arena_init(&w->arena, ARENA_MAX);
+    arena_init(&w->ops_arena, ARENA_MAX);
     checker_init(&w->checker);
     w->checker.schedules = schedule_model_new(w);
     if (!w->checker.schedules) {
@@ -425,9 +415,6 @@ int sim_run(const struct sim_options *o, struct sim_result *ret) {
     }
     draw_options(w);
     w->checker.model = checker_model_new(w);
-    if (w->checker.model && w->checker.model->recording)
-        w->retries = false; /* in a history a failure ends its job */
-    sim_wishes_draw(w);
     w->conformance = conformance_new();
     w->no_memory = !w->checker.model || !w->conformance;
     if (!w->no_memory)

@@ -135,7 +135,6 @@ static bool log_entry(struct world *w, struct sim_node *n, const struct raft_ent
     *g = (struct ghost_entry){.term = e->term, .hash = XXH3_64bits(h, sizeof(h)) | 1};
     g->config_index = e->index > 1 ? n->chain[e->index - 1].config_index : 0;
     n->grown_term = raft_term(replica_raft(n->replica));
-    schedule_model_entry(c->schedules, e);
     checker_model_entry(w, e);
     check_first_of_term(w, n, e);
     if (e->type == RAFT_ENTRY_CONFIG) {
@@ -482,9 +481,9 @@ void checker_node(struct world *w, struct sim_node *n) {
     checker_members(w, n);
     check_install(w, n, applied);
     check_backlog(w, n);
-    checker_model_committed(w);
     if (applied != n->seen_applied) {
         check_digest(w, n);
+        checker_model_advance(w, applied);
         checker_jobs(w, n);
         checker_schedules(w, n, false);
         checker_model_node(w, n);

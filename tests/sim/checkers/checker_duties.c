@@ -76,10 +76,9 @@ static bool has_room(const struct sim_node *n, const struct fsm_worker *k) {
 /* It does not have the labels, or could not start @j and somebody else has not tried. */
 static bool is_wrong_for(const struct sim_node *n, const struct fsm_worker *k,
                          const struct fsm_job *j) {
-    struct fsm_able able;
+    const struct job_model *m = n->world->checker.model->jobs;
 
-    fsm_able(replica_fsm(n->replica), &able);
-    return !checker_may_have(k, j) || (fsm_refused_by(j, k) && fsm_untried(&able, j));
+    return !jm_suits(m, job_model_worker(m, k->id), job_model_find(m, j->seq));
 }
 
 /* One of @workers, a bit for each, may have @j now. */
@@ -120,7 +119,7 @@ static const struct fsm_job *first_to_give(struct world *w, const struct sim_nod
     int64_t now_ms = replica_wall(n->replica).ms;
     unsigned closed = 0;
 
-    if (!any_worker_has_room(n))
+    if (!m || m->work_paused || !any_worker_has_room(n))
         return NULL;
     for (const struct jm_job *j = m ? m->waiting : NULL; j && closed < LOOKED_AT_MAX; j = j->next) {
         const struct fsm_job *x = fsm_job_find(replica_fsm(n->replica), j->seq);

@@ -2,7 +2,6 @@
  * is left at the end. Thread: one. */
 #include "sim/checkers/checker_model.h"
 #include "sim/checkers/checker_numbers.h"
-#include "sim/models/schedule_model.h"
 
 #include "core/fsm/record.h"
 
@@ -122,8 +121,7 @@ static void check_run(struct world *w, struct sim_node *n, const struct replica_
 
         hash = XXH3_64bits_withSeed(facts, sizeof(facts), hash);
         hash = XXH3_64bits_withSeed(e->worker_id, strlen(e->worker_id), hash);
-        if (events[i].at_ms < n->events_at_ms &&
-            !schedule_model_stepped(w->checker.schedules, n->events_at, index))
+        if (events[i].at_ms < n->events_at_ms && !checker_model_stepped(w, n->events_at, index))
             sim_fail(w, "node %u: time goes back at %llu", n->slot + 1, (unsigned long long) index);
         n->events_at_ms = events[i].at_ms;
         n->events_at = index;
@@ -132,15 +130,6 @@ static void check_run(struct world *w, struct sim_node *n, const struct replica_
     if (!checker_remember(w, &w->checker.events_hash, index, hash))
         sim_fail(w, "node %u tells other transitions of %llu than a node before it", n->slot + 1,
                  (unsigned long long) index);
-}
-
-/* The model of schedules follows whoever is ahead and tells all that is new. */
-static void follow(struct world *w, uint64_t seen, uint64_t index,
-                   const struct replica_event *events, size_t count) {
-    struct schedule_model *m = w->checker.schedules;
-
-    if (seen <= m->index && index > m->index && !w->failed)
-        schedule_model_apply(m, index, events, count);
 }
 
 static void check_events(struct world *w, struct sim_node *n) {
@@ -157,13 +146,11 @@ static void check_events(struct world *w, struct sim_node *n) {
             for (end = i + 1; end < count && events[end].index == events[i].index; end++)
                 continue;
             check_run(w, n, events + i, end - i);
-            follow(w, n->events_cursor, events[i].index, events + i, end - i);
             checker_model_told(w, n, n->events_cursor, events[i].index, events + i, end - i);
             n->events_cursor = events[i].index;
         }
         if (cursor < n->events_cursor)
             sim_fail(w, "node %u: the cursor goes back", n->slot + 1);
-        follow(w, n->events_cursor, cursor, NULL, 0);
         checker_model_told(w, n, n->events_cursor, cursor, NULL, 0);
         n->events_cursor = cursor;
         if (count == 0)
@@ -283,6 +270,7 @@ void checker_result_acked(struct world *w, const struct sim_attempt *a) {
                  (unsigned long long) a->token);
     g->result_token = a->token;
     g->result_outcome = a->outcome;
+    g->result_reason = a->reason;
 }
 
 void checker_cancelled(struct world *w, uint64_t seq, uint64_t index) {
@@ -314,8 +302,7 @@ static bool result_kept(const struct job_ghost *g, const struct record_job *rec)
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED:
         return rec->state == S_COMPLETED;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED:
-        return rec->state == S_FAILED &&
-               rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
+        return rec->state == S_FAILED && rec->failure_reason == g->result_reason;
     default:
         return rec->state == S_CANCELLED || rec->state == S_FAILED;
     }
@@ -338,8 +325,8 @@ static int each_job(void *arg, uint64_t seq, const struct record_job *rec) {
     const struct sim_op *op;
     unsigned number = 0;
 
-    /* checker_schedules_final looks at it, and schedule_health.c at what runs it again */
-    if (rec->schedule_seq != 0 || rec->retry_of != 0) {
+    /* Only the models judge runs, retries and the jobs of batches. */
+    if (rec->retry_of != 0 || !sim_op_number_of(rec->spec, &number)) {
         if (rec->state < S_COMPLETED && !waits_for_rate(w, seq) &&
             !checker_in_vain(replica_fsm(w->nodes[scan->node].replica), seq))
             sim_fail(w, "node %u: job %llu of schedule %llu never ended, state %d", scan->node + 1,
@@ -347,13 +334,6 @@ static int each_job(void *arg, uint64_t seq, const struct record_job *rec) {
                      (int) rec->state);
         return w->failed;
     }
-    if (rec->spec.len < 8) {
-        sim_fail(w, "node %u: job %llu has another spec than was submitted", scan->node + 1,
-                 (unsigned long long) seq);
-        return 1;
-    }
-    for (int i = 3; i >= 0; i--)
-        number = number << 4 | (unsigned) (rec->spec.data[4 + i] - 'a');
     op = &w->ops[number % SIM_OPS_MAX];
     if (number >= w->ops_count || op->state == OP_REFUSED)
         sim_fail(w, "node %u: job %llu of op %u, which was refused", scan->node + 1,
@@ -361,17 +341,17 @@ static int each_job(void *arg, uint64_t seq, const struct record_job *rec) {
     else if (op->state == OP_ACKED && seq - op->job_seq > op->more_jobs)
         sim_fail(w, "node %u: op %u was answered job %llu but made job %llu too", scan->node + 1,
                  number, (unsigned long long) op->job_seq, (unsigned long long) seq);
-    else if (scan->jobs_of_op[number]++ > 0 && !op->wishes.each)
+    else if (scan->jobs_of_op[number]++ > 0 && !op->item.on_each)
         sim_fail(w, "node %u: op %u made more than one job (keyed=%d)", scan->node + 1, number,
                  (int) op->keyed);
     else if (rec->state < S_COMPLETED &&
              !checker_in_vain(replica_fsm(w->nodes[scan->node].replica), seq))
         sim_fail(w, "node %u: job %llu never ended, state %d attempt %u", scan->node + 1,
                  (unsigned long long) seq, (int) rec->state, rec->attempt);
-    else if (rec->lost_attempts > op->max_attempts) /* J15 */
+    else if (rec->lost_attempts > op->item.max_attempts) /* J15 */
         sim_fail(w, "node %u: job %llu lost %llu attempts of %u", scan->node + 1,
                  (unsigned long long) seq, (unsigned long long) rec->lost_attempts,
-                 op->max_attempts);
+                 op->item.max_attempts);
     else if (!g || g->state != (int) rec->state || !result_kept(g, rec))
         sim_fail(w,
                  "node %u: job %llu ends in state %d with token %llu; told were state %d, and "

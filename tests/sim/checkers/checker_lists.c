@@ -1,14 +1,14 @@
 /* Checker of searches: what a node finds by state and worker is what the model of jobs has.
  *
- * A search writes back first, which is something that happens to a node; so only a fixed share of
- * the worlds is searched, and what is asked for is drawn from chance of its own. Thread: one. */
+ * A search writes back first, which is something that happens to a node; so only the worlds
+ * with retention rules are searched, and what is asked for is drawn from chance of its own. Thread:
+ * one. */
 #include "sim/checkers/checker_model.h"
 
 #include "core/fsm/index/find.h"
 
 #include <string.h>
 
-#define WORLDS_EVERY 4 /* by their seed */
 #define SEARCHES 4
 
 struct search {
@@ -79,7 +79,7 @@ static void search(struct world *w, struct sim_node *n, struct rng *rng) {
 void checker_lists(struct world *w, struct sim_node *n) {
     struct rng rng = rng_seed(w->o.seed ^ replica_applied(n->replica));
 
-    if (w->o.seed % WORLDS_EVERY != 0 || !atlas_state_intact(n))
+    if (!sim_has(w, SIM_RETENTION) || !atlas_state_intact(n))
         return;
     for (unsigned i = 0; i < SEARCHES && !w->failed; i++)
         search(w, n, &rng);

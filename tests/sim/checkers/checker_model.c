@@ -3,16 +3,17 @@
  * Thread: one. */
 #include "sim/checkers/checker_model.h"
 
+#include "base/codec.h"
 #include "sim/models/schedule_model.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #define ENTRY_HEAD_BYTES 16 /* what the node puts before a command */
+#define ORIGIN_ID_SHIFT 48  /* the head ends with a number whose top bits are the proposing node */
 #define SAMPLE_EVERY 64     /* applied entries of a node: some jobs */
 #define COMPARE_EVERY 256   /* all jobs, and everything counted anew (J17) */
 #define SAMPLE_JOBS 12
-#define RECORDED_PERMILLE 300 /* worlds whose histories are judged */
 #define ARENA_BYTES (64UL << 20)
 
 struct checker_model *checker_model_new(struct world *w) {
@@ -24,9 +25,13 @@ struct checker_model *checker_model_new(struct world *w) {
     c->rng = rng_seed(w->o.seed ^ 0x6d6f64656cULL);
     arena_init(&c->arena, ARENA_BYTES);
     history_init(&c->history);
-    c->recording = rng_chance(&c->rng, RECORDED_PERMILLE);
+    c->recording = w->records_history;
     c->jobs = job_model_new(w->node_options.fsm.idempotency_max);
-    return c->jobs ? c : checker_model_free(c);
+    if (!c->jobs)
+        return checker_model_free(c);
+    c->jobs->schedules = w->checker.schedules;
+    w->checker.schedules->job_model = c->jobs;
+    return c;
 }
 
 struct checker_model *checker_model_free(struct checker_model *c) {
@@ -106,7 +111,7 @@ static void count_removed(struct world *w, uint64_t index) {
 }
 
 /* One more entry. */
-static void advance(struct world *w, const struct jm_hint *hints, size_t count) {
+static void advance(struct world *w) {
     struct checker_model *c = w->checker.model;
     uint64_t index = c->jobs->index + 1;
     uint64_t term = index < w->checker.committed_cap ? w->checker.committed[index].term : 0;
@@ -129,7 +134,9 @@ static void advance(struct world *w, const struct jm_hint *hints, size_t count) 
                 arena_pb(&c->arena), b->len - ENTRY_HEAD_BYTES, b->data + ENTRY_HEAD_BYTES);
         if (b && !command)
             sim_fail(w, "entry %llu: malformed command", (unsigned long long) index);
-        ok = job_model_apply(c->jobs, index, command, hints, count);
+        w->checker.schedules->term = term;
+        w->checker.schedules->origin = command ? get_le64(b->data + 8) >> ORIGIN_ID_SHIFT : 0;
+        ok = job_model_apply(c->jobs, index, command);
         if (ok)
             count_removed(w, index);
     }
@@ -140,44 +147,50 @@ static void advance(struct world *w, const struct jm_hint *hints, size_t count) 
         sim_fail(w, "entry %llu: %s", (unsigned long long) index, c->jobs->wrong);
 }
 
-void checker_model_committed(struct world *w) {
-    struct checker_model *c = w->checker.model;
-
-    if (w->schedules > 0)
-        return; /* it goes on with the schedules, which tell what becomes of ticks */
-    while (!blind(w) && c->jobs->index < w->checker.committed_count)
-        advance(w, NULL, 0);
+void checker_model_advance(struct world *w, uint64_t index) {
+    while (!blind(w) && w->checker.model->jobs->index < index)
+        advance(w);
     answers_check(w);
 }
 
-void checker_model_step(struct world *w, uint64_t index, const struct jm_hint *hints,
-                        size_t count) {
-    struct checker_model *c = w->checker.model;
+bool checker_model_stepped(const struct world *w, uint64_t after, uint64_t upto) {
+    for (uint64_t i = after + 1; i <= upto; i++) {
+        const struct jm_output *o = job_model_output(w->checker.model->jobs, i);
 
-    if (w->schedules == 0 || blind(w))
-        return;
-    if (index != c->jobs->index + 1) {
-        c->lost = true;
-        return;
+        if (!o || o->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK)
+            return true;
     }
-    advance(w, hints, count);
-    answers_check(w);
+    return false;
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
+static bool same_result(const struct jm_result *a, const struct jm_result *b) {
+    if (a->code != b->code || a->schedule_seq != b->schedule_seq)
+        return false;
+    return a->code == FSM_KEY_CONFLICT ||
+           (a->seq == b->seq && a->more == b->more && a->unique_held == b->unique_held);
+}
+
 static void check_result(struct world *w, const struct checker_answer *a) {
     const struct job_model *m = w->checker.model->jobs;
     const struct jm_output *o = job_model_output(m, a->index);
-    const struct jm_result *r = o && o->results > 0 ? &m->results[o->first_result] : NULL;
+    const struct jm_result *is = &a->result, *must;
 
-    if (!r || o->results != 1)
-        sim_fail(w, "entry %llu was answered, it has %zu answers", (unsigned long long) a->index,
-                 o ? o->results : 0);
-    else if (r->code != a->code || (r->seq != a->seq && a->code != FSM_KEY_CONFLICT))
-        sim_fail(w, "entry %llu was answered code %d job %llu, must be code %d job %llu",
-                 (unsigned long long) a->index, a->code, (unsigned long long) a->seq, r->code,
-                 (unsigned long long) r->seq);
+    if (o->results != a->items) {
+        sim_fail(w, "entry %llu has %zu results, must have %zu", (unsigned long long) a->index,
+                 a->items, o->results);
+        return;
+    }
+    must = &m->results[o->first_result + a->item];
+    if (!same_result(is, must))
+        sim_fail(w,
+                 "entry %llu was answered code %d job %llu+%llu schedule %llu in item %zu, must be "
+                 "code %d job %llu+%llu schedule %llu",
+                 (unsigned long long) a->index, is->code, (unsigned long long) is->seq,
+                 (unsigned long long) is->more, (unsigned long long) is->schedule_seq, a->item,
+                 must->code, (unsigned long long) must->seq, (unsigned long long) must->more,
+                 (unsigned long long) must->schedule_seq);
 }
 
 static void check_seen(struct world *w, const struct checker_answer *a) {
@@ -243,17 +256,19 @@ static void answers_add(struct world *w, struct checker_answer a) {
 }
 
 void checker_model_answered(struct world *w, const struct replica_proposed *res) {
-    const struct fsm_result *r = res->output->results;
+    for (size_t i = 0; i < res->output->results_count; i++) {
+        const struct fsm_result *r = &res->output->results[i];
 
-    if (res->output->results_count != 1) {
-        sim_fail(w, "entry %llu: %zu results for one item", (unsigned long long) res->index,
-                 res->output->results_count);
-        return;
+        answers_add(w, (struct checker_answer){.index = res->index,
+                                               .kind = ANSWER_RESULT,
+                                               .item = i,
+                                               .items = res->output->results_count,
+                                               .result = {.code = (int) r->code,
+                                                          .seq = r->job_seq,
+                                                          .more = r->more_jobs,
+                                                          .schedule_seq = r->schedule_seq,
+                                                          .unique_held = r->unique_held}});
     }
-    answers_add(w, (struct checker_answer){.index = res->index,
-                                           .kind = ANSWER_RESULT,
-                                           .code = (int) r->code,
-                                           .seq = r->job_seq});
 }
 
 void checker_model_read(struct world *w, struct sim_node *n, uint64_t seq) {
@@ -287,7 +302,7 @@ void checker_model_started(struct world *w, const struct sim_worker *wk, uint64_
                  (unsigned long long) seq, (unsigned long long) token,
                  (unsigned long long) w->checker.committed_count);
     if (token > w->checker.model->jobs->index)
-        return; /* the schedules are not as far yet; its transition was told */
+        return; /* the node stopped before the models saw the entry */
     v = job_model_at(w->checker.model->jobs, seq, token);
     if (!v || v->index != token || v->token != token || v->attempt != attempt || !v->worker ||
         strcmp(v->worker->id, wk->id) != 0 ||
@@ -399,9 +414,12 @@ static const char *difference(const struct jm_job *j, const Chronos__Internal__V
     if (r->schedule_seq != j->schedule_seq || r->schedule_generation != j->generation ||
         r->tick_s != j->tick_s || (int) r->tick_reason != j->tick_reason)
         return "tick";
-    if (job_model_hash(r->spec.data, r->spec.len) != j->spec_hash ||
+    if (job_model_hash(r->spec.data, r->spec.len) != j->spec.hash ||
         !same_text(r->queue, j->queue_hash))
         return "spec or queue";
+    if (r->scoped_keys != j->scoped || r->again_job != j->repeated_run ||
+        r->open_run != j->open_run || r->awaits_overlap != j->awaits_overlap)
+        return "scope or retry state";
     return NULL;
 }
 
@@ -575,12 +593,8 @@ void checker_model_end(struct world *w) {
         sim_count(w, SIM_STAT_JOB_MODELS_LOST);
     if (blind(w))
         return;
-    w->result->stats[SIM_STAT_FOLLOWERS_RELEASED] += c->jobs->followers_released;
-    w->result->stats[SIM_STAT_FOLLOWERS_CANCELLED] += c->jobs->followers_cancelled;
-    w->result->stats[SIM_STAT_PLACED] += c->jobs->placed;
-    w->result->stats[SIM_STAT_FOR_EACH] += c->jobs->for_each;
-    w->result->stats[SIM_STAT_OFFERS_TAKEN] += c->jobs->offers_taken;
-    w->result->stats[SIM_STAT_OFFERS_VOID] += c->jobs->offers - c->jobs->offers_taken;
+    for (size_t i = 0; i < SIM_STATS; i++)
+        w->result->stats[i] += c->jobs->stats[i];
     for (size_t i = 0; i < c->answers_count; i++)
         if (c->answers[i].index > w->checker.committed_count)
             sim_fail(w, "somebody was answered by entry %llu, committed is %llu",

@@ -21,9 +21,10 @@ struct checker_answer {
     uint64_t index;
     enum checker_answer_kind { ANSWER_RESULT, ANSWER_JOB } kind;
     unsigned node;
-    int code;     /* ANSWER_RESULT: of the only item */
-    uint64_t seq; /* of the result, or of the job that was read */
-    bool there;   /* ANSWER_JOB */
+    size_t item, items; /* ANSWER_RESULT: the position of the result, and their number */
+    struct jm_result result;
+    uint64_t seq; /* ANSWER_JOB: the job that was read */
+    bool there;
     int state;
     uint32_t attempt;
     uint64_t token;
@@ -33,8 +34,8 @@ struct checker_answer {
 struct checker_model {
     struct world *world;
     struct job_model *jobs;
-    bool lost;             /* an entry nobody has shown, or schedules that lost their way */
-    struct u64map entries; /* index and term -> struct bytes: not applied yet */
+    bool lost;                      /* no node has shown an entry, or the cluster was restored */
+    struct u64map entries;          /* index and term -> struct bytes: not applied yet */
     struct checker_answer *answers; /* owned: to come */
     size_t answers_count, answers_cap;
     struct arena arena;
@@ -52,10 +53,10 @@ struct checker_model *checker_model_free(struct checker_model *c);
 
 /* An entry as some node has it in its log. */
 void checker_model_entry(struct world *w, const struct raft_entry *e);
-/* More is committed than was. */
-void checker_model_committed(struct world *w);
-/* The schedules have come to @index; what they did there. */
-void checker_model_step(struct world *w, uint64_t index, const struct jm_hint *hints, size_t count);
+/* A node has applied the entries up to @index. The models follow it. */
+void checker_model_advance(struct world *w, uint64_t index);
+/* Returns true if an entry after @after, up to @upto, steps the clock, or if that is unknown. */
+bool checker_model_stepped(const struct world *w, uint64_t after, uint64_t upto);
 /* The model, when it stands at @index; NULL: it does not. */
 const struct job_model *checker_model_at(const struct world *w, uint64_t index);
 /* Node @n has told @events as all that happened after index @after up to @upto. */

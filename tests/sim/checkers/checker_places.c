@@ -27,6 +27,8 @@ bool checker_in_vain(const struct fsm *f, uint64_t seq) {
     if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
         j->due_pos > 0) /* something happens to it by time */
         return false;
+    if (j->holds == FSM_HOLD_OVERLAP) /* the open run that blocks it is examined as well */
+        return true;
     if (j->holds == FSM_HOLD_AFTER) /* whom it follows is looked at as well */
         return fsm_after_open(f, seq, &first) > 0 && fsm_job_find(f, first);
     return j->holds == 0 && nobody_may_have(f, j);

@@ -1,5 +1,6 @@
 /* Checkers of schedules: what leaders decide, against the oracle; what nodes hold, against the
  * model. Thread: one. */
+#include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
 #include "core/fsm/schedules/schedules.h"
@@ -80,7 +81,7 @@ static void check_reason(struct schedule_model *m, const struct model_schedule *
 static void check_lateness(struct schedule_model *m, const struct model_schedule *s,
                            const Chronos__Internal__V1__DecidedTick *t) {
     const struct world *w = m->world;
-    int64_t now_ms = model_right_ms(m);
+    int64_t now_ms = sim_now_ms(m->world);
     int64_t since_ms = w->wall_base_ms + (int64_t) (m->ending_at / NS_PER_MS);
 
     if (!m->ending || t->tick_s * 1000 < since_ms + LATE_MS || s->behind)
@@ -179,7 +180,7 @@ static uint64_t left(const struct model_schedule *s) {
 static bool pause_is_unsure(const struct schedule_model *m, const struct model_pause *p) {
     int64_t end_ms = p->on ? p->until_ms : p->ran_out ? p->resumed_ms : 0;
 
-    return m->world->promises && m->now_ms < end_ms && end_ms <= m->latest_ms;
+    return sim_has(m->world, SIM_PROMISES) && m->now_ms < end_ms && end_ms <= m->latest_ms;
 }
 
 /* Somebody lifted its pause while the clock was ahead. The next change of the schedule moves that
@@ -190,7 +191,7 @@ static void follow_resume(struct schedule_model *m, struct sim_node *n, struct m
     struct model_pause *p = &s->pause;
     struct world *w = m->world;
 
-    if (!w->promises || p->resumed_ms <= m->now_ms || (p->ran_out && !p->on))
+    if (!sim_has(w, SIM_PROMISES) || p->resumed_ms <= m->now_ms || (p->ran_out && !p->on))
         return;
     arena_clear(&w->arena);
     if (fsm_read_schedule(replica_fsm(n->replica), s->seq, &w->arena, &rec) != 0 ||
@@ -204,7 +205,8 @@ static void check_view(struct schedule_model *m, struct sim_node *n, const struc
                        const struct fsm_schedule *v) {
     struct world *w = m->world;
     const struct fsm *f = replica_fsm(n->replica);
-    bool paused = (s->pause.on && (s->pause.until_ms == 0 || m->now_ms < s->pause.until_ms)) ||
+    bool paused = m->work.on ||
+                  (s->pause.on && (s->pause.until_ms == 0 || m->now_ms < s->pause.until_ms)) ||
                   (m->pause.on && (m->pause.until_ms == 0 || m->now_ms < m->pause.until_ms));
 
     if (!v || v->seq != s->seq) {
@@ -272,7 +274,7 @@ void checker_schedules(struct world *w, struct sim_node *n, bool all) {
     uint64_t applied = replica_applied(n->replica);
     const struct fsm_schedule *v;
 
-    if (m->lost || w->failed || m->index != applied)
+    if (!checker_model_at(w, applied))
         return;
     v = fsm_schedule_first(replica_fsm(n->replica));
     for (struct model_schedule *s = m->first; s && !w->failed; s = s->next) {
@@ -294,9 +296,9 @@ void checker_schedules(struct world *w, struct sim_node *n, bool all) {
 
 bool checker_schedules_settled(struct world *w, uint64_t applied) {
     struct schedule_model *m = w->checker.schedules;
-    int64_t now_ms = model_right_ms(m);
+    int64_t now_ms = sim_now_ms(m->world);
 
-    if (m->lost || m->index != applied)
+    if (!checker_model_at(w, applied))
         return true;
     for (struct model_schedule *s = m->first; s; s = s->next) {
         int64_t due_s = (now_ms - LATE_MS - s->rule.delay_max_ms) / 1000;
@@ -316,7 +318,8 @@ bool checker_schedules_settled(struct world *w, uint64_t applied) {
 void checker_schedules_tell(struct world *w) {
     const struct schedule_model *m = w->checker.schedules;
 
-    sim_trace(w, "model: index=%llu lost=%d", (unsigned long long) m->index, (int) m->lost);
+    sim_trace(w, "model: index=%llu lost=%d", (unsigned long long) m->index,
+              (int) w->checker.model->lost);
     for (const struct model_schedule *s = m->first; s; s = s->next)
         sim_trace(
             w, "schedule %s: seq=%llu generation=%llu watermark=%lld open=%zu waits=%zu clear=%lld",
@@ -337,9 +340,10 @@ void checker_schedules_end(struct world *w) {
  * is that somebody decided at or after the tick's own time. */
 void checker_schedules_go_on(struct world *w, int64_t since_ms) {
     struct schedule_model *m = w->checker.schedules;
-    int64_t due_s = (model_right_ms(m) - GO_ON_MS) / 1000;
+    int64_t due_s = (sim_now_ms(m->world) - GO_ON_MS) / 1000;
 
-    for (const struct model_schedule *s = m->first; s && !m->lost && !w->failed; s = s->next) {
+    for (const struct model_schedule *s = m->first; s && !w->checker.model->lost && !w->failed;
+         s = s->next) {
         int64_t from_s = MAX(since_ms, s->defined_at_ms) / 1000 + 1;
         int64_t tick_s = rule_next(&s->rule, from_s, due_s - s->rule.delay_max_ms / 1000);
 
@@ -357,10 +361,10 @@ void checker_schedules_final(struct world *w, struct sim_node *n) {
     struct u64map_slot *x;
     size_t pos = 0;
 
-    if (m->lost || m->index != replica_applied(n->replica))
+    if (!w->failed && !checker_model_at(w, replica_applied(n->replica)))
         sim_count(w, SIM_STAT_MODELS_LOST);
     checker_schedules(w, n, true);
-    while (!m->lost && !w->failed && (x = u64map_next(&m->jobs, &pos))) {
+    while (!w->checker.model->lost && !w->failed && (x = u64map_next(&m->jobs, &pos))) {
         const struct model_job *j = x->value;
         Chronos__Internal__V1__JobRecord *rec = NULL;
         int rc;

@@ -276,7 +276,7 @@ static bool settled(struct world *w) {
     const struct raft_config *c = checker_config(w);
     uint64_t applied = UINT64_MAX;
 
-    for (unsigned i = 0; i < w->workers_count && (w->schedules > 0 || w->places); i++)
+    for (unsigned i = 0; i < w->workers_count && (w->schedules > 0 || sim_has(w, SIM_LABELS)); i++)
         if (w->workers[i].to_worker_at > w->now_ns + NS_PER_S || !has_place(w, &w->workers[i]))
             return false; /* what it is given waits: behind what it was sent while it was stopped */
     for (unsigned i = 0; i < w->workers_count; i++)

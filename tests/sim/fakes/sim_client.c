@@ -3,6 +3,7 @@
 
 #include "base/chain.h"
 #include "core/fsm/command.h"
+#include "lib/codec/wire.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -13,7 +14,8 @@
 #define BURST_MAX 60
 #define CALM_GAP_NS (3 * NS_PER_S)
 #define ANSWER_SLACK_NS NS_PER_MS
-#define RUNS_MAX 100 /* numbers below it are also those of schedules' jobs, which have no delay */
+#define SPEC_NAME_FIELD 12
+#define OP_NAME_PREFIX "op" /* followed by its number */
 
 struct sim_call *sim_call_begin(struct sim_client *cl, const struct sim_node *n,
                                 struct mono *ret_deadline) {
@@ -84,29 +86,30 @@ static struct sim_node *any_node(struct world *w) {
     return n->up ? n : NULL;
 }
 
-size_t sim_client_limits(const struct world *w, uint64_t number, uint8_t out[SIM_LIMITS_BYTES]) {
-    int64_t lease_ms = (int64_t) (w->lease_ns / NS_PER_MS);
-    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
-    Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
+struct sim_op *sim_op_new(struct world *w, Chronos__V1__JobSpec *spec) {
+    struct sim_op *op = &w->ops[w->ops_count];
 
-    spec.run_timeout_ms = 2 * lease_ms + 1000;
-    spec.kill_grace_ms = 1000;
-    if (number % 5 == 0)
-        spec.lost_after_ms = lease_ms / 2 * (int64_t) (1 + number % 4);
-    else if (number % 11 == 0)
-        spec.lost_after_ms = -1;
-    if (w->retries) {
-        retry.times = 1 + (uint32_t) (number % 3);
-        retry.delay_ms = 100 + (int64_t) (number % 5) * 300;
-        retry.max_delay_ms = 1500;
-        spec.retry = number % 4 ? &retry : NULL;
-        spec.queue_timeout_ms = number % 9 == 0 ? 4 * lease_ms : 0;
-        spec.total_timeout_ms = number % 8 == 0 ? 2 * lease_ms : 0;
-        spec.delay_ms = number >= RUNS_MAX && number % 6 == 0 ? lease_ms / 2 : 0;
-    }
-    sim_queues_place(w, number, &spec);
-    ASSERT(chronos__v1__job_spec__get_packed_size(&spec) <= SIM_LIMITS_BYTES);
-    return chronos__v1__job_spec__pack(&spec, out);
+    spec->name = sim_format(w, OP_NAME_PREFIX "%u", w->ops_count);
+    *op = (struct sim_op){.number = w->ops_count,
+                          .key = w->keys_before + w->ops_count,
+                          .item = *sim_job_item(w, spec)};
+    op->item.spec.data = arena_memdup(&w->ops_arena, op->item.spec.data, op->item.spec.len);
+    op->item.queue = arena_strdup(&w->ops_arena, op->item.queue);
+    ASSERT(op->item.spec.data && op->item.queue);
+    w->ops_count++;
+    sim_count(w, SIM_STAT_SUBMITTED);
+    return op;
+}
+
+bool sim_op_number_of(struct slice spec, unsigned *ret) {
+    struct wire_reader fields = wire_reader_of(spec);
+    struct wire_field field;
+    char name[16] = "";
+
+    while (wire_next(&fields, &field) == 0)
+        if (field.number == SPEC_NAME_FIELD)
+            memcpy(name, field.bytes.data, MIN(field.bytes.len, sizeof(name) - 1));
+    return sscanf(name, OP_NAME_PREFIX "%u", ret) == 1;
 }
 
 /* Long keys make large entries: the log fills its segments sooner. */
@@ -114,10 +117,9 @@ static int encode_submit(const struct world *w, const struct sim_op *op, bool cl
                          struct bytes **ret) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
-    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    Chronos__Internal__V1__SubmitJobItem item = op->item;
+    Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
     Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
-    /* JobSpec{noop, name}: the name tells checker_final which submit a job came from. */
-    uint8_t spec[8 + SIM_LIMITS_BYTES + SIM_WISHES_BYTES] = {0x1a, 0, 0x62, 4, 0, 0, 0, 0};
     uint8_t hash[16] = {0};
     char key[FSM_IDEMPOTENCY_KEY_BYTES_MAX + 1] = "";
 
@@ -125,17 +127,11 @@ static int encode_submit(const struct world *w, const struct sim_op *op, bool cl
         (void) snprintf(key, sizeof(key), "op-%0*u", w->key_digits, op->key);
     hash[0] = (uint8_t) op->number;
     hash[15] = clash;
-    for (int i = 0; i < 4; i++)
-        spec[4 + i] = (uint8_t) ('a' + (op->number >> (4 * i) & 15));
-    item.spec.data = spec;
-    item.spec.len = 8 + sim_client_limits(w, op->number, spec + 8);
-    item.spec.len += sim_wishes_encode(op, spec + item.spec.len);
     item.idempotency_key = key;
     item.request_hash.data = hash;
     item.request_hash.len = sizeof(hash);
-    item.max_attempts = op->max_attempts;
-    item.on_each = op->wishes.each;
-    item.queue = (char *) (uintptr_t) sim_queues_name(w, op->number); /* packing reads only */
+    caller.scoped = true;
+    cmd.caller = op->scoped ? &caller : NULL;
     body.items = items;
     body.n_items = 1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
@@ -199,10 +195,11 @@ static void clash_answered(struct sim_call *c, const struct replica_proposed *re
         sim_fail(w, "op %u: its key was given to another request", c->op->number);
 }
 
-/* The job that it was to follow was removed in between. */
-static bool is_too_late(const struct sim_call *c, const struct replica_proposed *res) {
-    return c->world->retention && c->op->wishes.after_count > 0 && res->status == REPLICA_OK &&
-           res->output->results_count == 1 && res->output->results[0].code == FSM_NOT_FOUND;
+/* Returns true if the queue was full or an upstream job was removed. The model checks that. */
+static bool is_rejected(const struct sim_call *c, const struct replica_proposed *res) {
+    const struct fsm_result *r = res->status == REPLICA_OK ? res->output->results : NULL;
+
+    return r && c->op->state != OP_ACKED && (r->code == FSM_NOT_FOUND || r->code == FSM_QUEUE_FULL);
 }
 
 static void submit_recorded(struct sim_call *c, const struct replica_proposed *res) {
@@ -211,7 +208,7 @@ static void submit_recorded(struct sim_call *c, const struct replica_proposed *r
     if (res->status != REPLICA_OK || res->output->results_count != 1)
         return;
     checker_model_answered(c->world, res);
-    if (is_too_late(c, res))
+    if (is_rejected(c, res))
         return;
     /* One that found its key may have made it itself, by an earlier entry. */
     op = checker_history_ok(c->world, c->history,
@@ -235,7 +232,7 @@ static void submit_done(void *arg, const struct replica_proposed *res) {
     submit_recorded(c, res);
     if (c->clash) {
         clash_answered(c, res);
-    } else if (res->status == REPLICA_OK && !is_too_late(c, res)) {
+    } else if (res->status == REPLICA_OK && !is_rejected(c, res)) {
         submit_acked(c, res);
     } else if (res->status == REPLICA_UNKNOWN || res->status == REPLICA_STOPPING) {
         if (op->state == OP_PENDING)
@@ -285,15 +282,14 @@ static void submit(struct sim_client *cl, struct sim_node *n, struct sim_op *op,
     }
 }
 
-static struct sim_op *op_new(struct world *w, const struct sim_node *n, bool keyed) {
-    struct sim_op *op = &w->ops[w->ops_count];
+static struct sim_op *op_new(struct world *w, struct sim_node *n, bool keyed) {
+    struct sim_op *op;
 
-    *op = (struct sim_op){
-        .number = w->ops_count, .key = w->keys_before + w->ops_count, .keyed = keyed};
-    op->max_attempts = (uint32_t) rng_range(&w->rng, 1, 4);
-    sim_wishes_of(w, n, op);
-    w->ops_count++;
-    sim_count(w, SIM_STAT_SUBMITTED);
+    arena_clear(&w->arena);
+    op = sim_op_new(w, sim_job_spec_draw(n, &w->rng, SIM_JOB_SINGLE, "", 0));
+    op->keyed = keyed;
+    op->scoped =
+        sim_has(w, SIM_BATCHES) && sim_level(n) >= FSM_AUDIT_LEVEL && rng_chance(&w->rng, 400);
     return op;
 }
 
@@ -325,7 +321,8 @@ static void submit_again(struct sim_client *cl, struct sim_node *n) {
 
     for (unsigned i = 0; i < 8 && w->ops_count > 0; i++) {
         struct sim_op *op = &w->ops[rng_below(&w->rng, w->ops_count)];
-        bool clash = op->state == OP_ACKED && rng_chance(&w->rng, 300);
+        /* A scoped key from below level 4 does not clash later: it could be another team's. */
+        bool clash = op->state == OP_ACKED && !op->scoped && rng_chance(&w->rng, 300);
 
         if (!op->keyed || op->state == OP_PENDING || op->state == OP_REFUSED)
             continue;

@@ -3,32 +3,23 @@
 
 #include "sim/world.h"
 
-#define SIM_AFTER_MAX 3
+#include "chronos/internal/v1/command.pb-c.h"
 
 struct world;
 struct sim_node;
 
 enum sim_op_state { OP_PENDING, OP_ACKED, OP_UNKNOWN, OP_REFUSED };
 
-/* What the client asks of the job beyond running it: sim_wishes.c. */
-struct sim_wishes {
-    uint64_t after[SIM_AFTER_MAX]; /* jobs that it follows */
-    unsigned after_count;
-    unsigned when;  /* Chronos__V1__DependencyRule */
-    unsigned place; /* 1 + its place in the table of places; 0 = any worker may have it */
-    bool each;      /* one job on each worker that may */
-};
-
 struct sim_op { /* one submit and all its tries */
     unsigned number;
     unsigned key; /* number of its idempotency key, when it has one */
     bool keyed;
-    bool aged; /* the key is older than what one lives */
-    uint32_t max_attempts;
+    bool aged;   /* the key is older than what one lives */
+    bool scoped; /* the token of its client is limited to some queues */
+    Chronos__Internal__V1__SubmitJobItem item; /* without the key */
     enum sim_op_state state;
     unsigned tries;
     uint64_t job_seq;
-    struct sim_wishes wishes;
     uint64_t more_jobs; /* of the same submit, behind job_seq */
 };
 
@@ -58,23 +49,12 @@ struct sim_call {
     size_t history;     /* its place in the history plus 1; 0 = none */
 };
 
-/* sim_client.c */
-#define SIM_LIMITS_BYTES 80
-/* What the specification of job @number says of its time, encoded, to stand behind its name: enough
- * for all that workers run here. Its length. */
-size_t sim_client_limits(const struct world *w, uint64_t number, uint8_t out[SIM_LIMITS_BYTES]);
-/* ---- sim_wishes.c -------------------- */
-
-#define SIM_WISHES_BYTES 160
-/* Which worlds have jobs that follow others, and which have workers with labels. */
-void sim_wishes_draw(struct world *w);
-/* What the new operation @op at @n asks for. */
-void sim_wishes_of(const struct world *w, const struct sim_node *n, struct sim_op *op);
-/* Encoded, to stand behind the rest of the specification. Its length. */
-size_t sim_wishes_encode(const struct sim_op *op, uint8_t out[SIM_WISHES_BYTES]);
-
 /* ---- sim_client.c -------------------- */
 
+/* Starts the next operation with @spec, whose name it replaces. There must be room for it. */
+struct sim_op *sim_op_new(struct world *w, Chronos__V1__JobSpec *spec);
+/* Finds the operation that submitted the encoded @spec. Returns false if none did. */
+bool sim_op_number_of(struct slice spec, unsigned *ret);
 void sim_client_act(struct sim_client *c);
 void sim_client_check_deadlines(struct world *w);
 /* Many submits at one node. */
@@ -98,7 +78,9 @@ void sim_client_keep_schedules(struct sim_client *cl, struct sim_node *n);
 void sim_client_show_schedule(struct sim_client *cl, struct sim_node *n);
 
 /* sim_client_bulk.c */
-/* One call that submits so many jobs, without keys; and one that cancels the newest that were
- * acknowledged, of operation @first and later: single clients' own calls are in their histories. */
-void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned count);
+/* One call that submits so many jobs for @host ("" for any), without keys; and one that cancels the
+ * newest that were acknowledged, of operation @first and later: single clients' own calls are in
+ * their histories. */
+void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned count,
+                            const char *host);
 void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first);

@@ -7,11 +7,8 @@
 
 #define MANY_MAX 1000
 
-/* Their number in the world's operations is in the name, as with single ones. */
 struct many {
-    Chronos__Internal__V1__SubmitJobItem submits[MANY_MAX], *submit_at[MANY_MAX];
     Chronos__Internal__V1__CancelJobItem cancels[MANY_MAX], *cancel_at[MANY_MAX];
-    uint8_t specs[MANY_MAX][8 + SIM_LIMITS_BYTES]; /* JobSpec{noop, name, limits} */
 };
 
 static void many_done(void *arg, const struct replica_proposed *res) {
@@ -33,8 +30,10 @@ static void many_done(void *arg, const struct replica_proposed *res) {
             sim_fail(w, "op %u: submit answered code %d", op->number,
                      (int) res->output->results[i].code);
     }
-    if (done)
+    if (done) {
+        checker_model_answered(w, res);
         sim_call_answered(c, res->index);
+    }
     w->clients[c->client].in_flight--;
     sim_call_end(c);
 }
@@ -62,44 +61,28 @@ static void call(struct sim_client *cl, struct sim_node *n,
     sim_call_end(c);
 }
 
-void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned count) {
-    char queue[] = "default", key[] = "";
-    uint8_t hash[16] = {0};
+void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned count,
+                            const char *host) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__SubmitJobItem *items[MANY_MAX];
     struct world *w = cl->world;
     struct sim_op *first = &w->ops[w->ops_count];
-    struct many *m = calloc(1, sizeof(*m));
 
     count = MIN(count, MIN(MANY_MAX, SIM_OPS_MAX - w->ops_count));
-    for (unsigned i = 0; m && i < count; i++) {
-        static const uint8_t spec[] = {0x1a, 0, 0x62, 4};
-        unsigned number = w->ops_count++;
+    arena_clear(&w->arena);
+    for (unsigned i = 0; i < count; i++) {
+        Chronos__V1__JobSpec *spec = sim_job_spec_draw(n, &w->rng, SIM_JOB_IN_BULK, "", 0);
 
-        first[i] = (struct sim_op){.number = number, .key = number, .max_attempts = 1};
-        for (unsigned k = 0; k < 4; k++) {
-            m->specs[i][k] = spec[k];
-            m->specs[i][4 + k] = (uint8_t) ('a' + (number >> (4 * k) & 15));
-        }
-        chronos__internal__v1__submit_job_item__init(&m->submits[i]);
-        m->submits[i].spec = (ProtobufCBinaryData){
-            .data = m->specs[i], .len = 8 + sim_client_limits(w, number, m->specs[i] + 8)};
-        m->submits[i].idempotency_key = key;
-        m->submits[i].request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
-        m->submits[i].max_attempts = 1;
-        m->submits[i].queue = queue;
-        m->submit_at[i] = &m->submits[i];
-        sim_count(w, SIM_STAT_SUBMITTED);
+        spec->host = sim_text(host);
+        items[i] = &sim_op_new(w, spec)->item;
     }
-    if (m && count > 0) {
-        body.items = m->submit_at;
-        body.n_items = count;
-        cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
-        cmd.submit_job = &body;
+    body.items = items;
+    body.n_items = count;
+    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
+    cmd.submit_job = &body;
+    if (count > 0)
         call(cl, n, &cmd, first, count);
-    }
-    w->no_memory = w->no_memory || !m;
-    free(m);
 }
 
 void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first) {

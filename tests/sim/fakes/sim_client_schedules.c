@@ -1,4 +1,5 @@
-/* Clients' calls about schedules, and what they were told; sim_schedules.c says what they ask. */
+/* Clients' calls about schedules, and what they were told; workload/schedules.c says what they ask.
+ */
 #include "sim/checkers/checker_model.h"
 
 #include <string.h>
@@ -8,8 +9,9 @@ static void schedule_done(void *arg, const struct replica_proposed *res) {
     struct world *w = c->world;
 
     w->clients[c->client].in_flight--;
-    sim_schedules_done(w, res);
     if (res->status == REPLICA_OK) {
+        if (res->output->kind != SIM_BODY(PROCESS_TICKS)) /* its effect is compared in the state */
+            checker_model_answered(w, res);
         sim_call_answered(c, res->index);
         if (c->history != 0 && res->output->results_count == 1)
             checker_history_scheduled(w, c->history, res);
@@ -67,9 +69,7 @@ void sim_client_keep_schedules(struct sim_client *cl, struct sim_node *n) {
     struct mono deadline;
     struct sim_call *c;
 
-    if (sim_promises_act(n))
-        return;
-    command = sim_schedules_draw(cl->world, n, &flags);
+    command = sim_schedules_draw(n, &flags);
     if (!command)
         return;
     c = sim_call_begin(cl, n, &deadline);

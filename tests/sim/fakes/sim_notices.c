@@ -8,32 +8,16 @@
  */
 #include "sim/checkers/checker_model.h"
 
-#include "core/fsm/command.h"
 #include "lib/domain/job_id.h"
-
-#include "chronos/v1/notify_service.pb-c.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define ONE_IN 6 /* worlds */
-#define GAP_MAX_NS (2 * NS_PER_S)
 #define FAILS_PERMILLE 200
 #define LOST_ANSWER_PERMILLE 300 /* of those that fail: the message was taken all the same */
 
 static const char *const names[SIM_NOTIFIERS] = {"ops", "team"};
-
-void sim_notices_start(struct world *w) {
-    w->notices_rng = rng_seed(w->o.seed ^ 0x6e6f74696365ULL);
-    w->notices = w->topology == 0 && rng_below(&w->notices_rng, ONE_IN) == 0;
-    for (unsigned i = 0; i < SIM_NOTIFIERS; i++) {
-        u64map_init(&w->receivers[i].by_id);
-        u64map_init(&w->receivers[i].by_event);
-    }
-    if (w->notices)
-        sim_push(w, GAP_MAX_NS, SIM_NOTICES, 0, 0, 0, NULL);
-}
 
 void sim_notices_done(struct world *w) {
     for (unsigned i = 0; i < SIM_NOTIFIERS; i++) {
@@ -89,7 +73,7 @@ static int send(void *ctx, const struct env_message *m, env_sent_fn done, void *
     struct sim_node *n = ctx;
     struct world *w = n->world;
     unsigned to = strstr(m->url, names[0]) ? 0 : 1, i = 0;
-    bool fails = !w->healing && rng_chance(&w->notices_rng, FAILS_PERMILLE);
+    bool fails = !w->healing && rng_chance(&w->rng, FAILS_PERMILLE);
 
     while (i < SIM_NOTIFIERS && n->letters[i].done)
         i++;
@@ -97,11 +81,11 @@ static int send(void *ctx, const struct env_message *m, env_sent_fn done, void *
         sim_fail(w, "node %u sends more than one message to a notifier at a time", n->slot + 1);
         return -ENOMEM;
     }
-    if (!fails || rng_chance(&w->notices_rng, LOST_ANSWER_PERMILLE))
+    if (!fails || rng_chance(&w->rng, LOST_ANSWER_PERMILLE))
         receive(w, &w->receivers[to], m);
     n->letters[i] = (struct sim_letter){.done = done, .arg = arg, .fails = fails};
-    sim_push(w, rng_range(&w->notices_rng, NS_PER_MS, 100 * NS_PER_MS), SIM_SENT, n->slot, i,
-             n->life, NULL);
+    sim_push(w, rng_range(&w->rng, NS_PER_MS, 100 * NS_PER_MS), SIM_SENT, n->slot, i, n->life,
+             NULL);
     return 0;
 }
 
@@ -119,62 +103,6 @@ void sim_notices_sent(struct sim_node *n, unsigned letter) {
     n->letters[letter] = (struct sim_letter){0};
     l.done(l.arg, &res);
     sim_node_turn(n);
-}
-
-/* ---- the operator ---------------------------------------------------------------------------- */
-
-static void set_done(void *arg, const struct replica_proposed *res) {
-    struct world *w = arg;
-
-    (void) res; /* the model of jobs knows nothing of it */
-    w->ops_pending--;
-}
-
-static void set(struct sim_node *n, const char *name, enum fsm_notifier_action action) {
-    Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
-    Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
-    struct bytes *command = NULL;
-    struct world *w = n->world;
-    uint8_t packed[256];
-
-    rec.format = CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_WEBHOOK;
-    rec.address = (char *) (uintptr_t) name; /* packing reads only */
-    body.name = (char *) (uintptr_t) name;
-    body.action = action;
-    body.notifier.data = packed;
-    body.notifier.len = chronos__internal__v1__notifier_record__pack(&rec, packed);
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NOTIFIER;
-    cmd.set_notifier = &body;
-    if (command_encode(&cmd, &command) < 0) {
-        w->no_memory = true;
-        return;
-    }
-    w->ops_pending++;
-    if (replica_propose(n->replica, command, 0, MONO_NEVER, set_done, w) != 0)
-        w->ops_pending--;
-}
-
-/* A test has the oldest message tried again at once; else some would wait for very long. */
-static void act(struct sim_node *n, struct rng *rng) {
-    const char *name = names[rng_below(rng, SIM_NOTIFIERS)];
-    const struct fsm_notifier *x = fsm_notifier_find(replica_fsm(n->replica), name);
-
-    if (!x && !n->world->healing)
-        set(n, name, FSM_NOTIFIER_CREATE);
-    else if (x && x->first < x->next && x->failing)
-        set(n, name, FSM_NOTIFIER_TEST);
-}
-
-void sim_notices_act(struct world *w) {
-    struct sim_node *n = &w->nodes[rng_below(&w->notices_rng, w->nodes_count)];
-
-    if (n->up && fsm_feature_level(replica_fsm(n->replica)) >= FSM_NOTICES_LEVEL &&
-        (!w->healing || sim_world_counts(w, n))) {
-        act(n, &w->notices_rng);
-        sim_node_turn(n);
-    }
-    sim_push(w, rng_range(&w->notices_rng, NS_PER_MS, GAP_MAX_NS), SIM_NOTICES, 0, 0, 0, NULL);
 }
 
 /* ---- the end --------------------------------------------------------------------------------- */

@@ -7,6 +7,7 @@
 
 #define HELD_MAX 256
 #define CODE_ALREADY_EXISTS 6
+#define KILL_SIGNAL 9
 
 void sim_worker_wake_in(struct sim_worker *wk, uint64_t ns) {
     sim_push(wk->world, ns, SIM_WORKER_WAKE, wk->slot, 0, 0, NULL);
@@ -117,7 +118,7 @@ static void say_hello(struct sim_worker *wk) {
     size_t n = 0;
 
     h.worker_id = wk->id;
-    sim_worker_label(wk, &labels, &h);
+    sim_worker_describe(wk, &labels, &h);
     h.incarnation = wk->incarnation;
     h.hello = ++wk->hellos;
     h.directory = wk->directory;
@@ -243,14 +244,14 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
         checker_started(w, wk, seq, ref->attempt, ref->fencing_token);
         a = calloc(1, sizeof(*a));
         ASSERT(a);
-        ns = !w->healing && !w->restored && rng_chance(&w->rng, w->long_permille)
-                 ? rng_range(&w->rng, NS_PER_MS, 2 * w->lease_ns)
-                 : rng_range(&w->rng, 10 * NS_PER_US, 30 * NS_PER_MS);
+        ns = sim_worker_draw_duration_ns(w);
         *a = (struct sim_attempt){.next = wk->attempts,
                                   .seq = seq,
                                   .attempt = ref->attempt,
                                   .token = ref->fencing_token,
                                   .lost_after_ms = list->assignments[i]->lost_after_ms,
+                                  .startable =
+                                      sim_worker_can_start(wk, seq, list->assignments[i]->spec),
                                   .ends_at = w->now_ns + ns};
         wk->attempts = a;
         sim_worker_arm_lease(wk);
@@ -288,40 +289,6 @@ static void kill_attempt(struct sim_worker *wk, const Chronos__V1__AttemptRef *r
         a->ended = true;
     }
     sim_worker_wake_in(wk, NS_PER_MS);
-}
-
-/* Some programs are at a few workers only, some nowhere. */
-static bool has_program(const struct sim_worker *wk, uint64_t seq) {
-    unsigned k = checker_worker_slot(wk->id);
-
-    return !wk->world->unlike || seq % 3 == 0 || (seq % 11 != 0 && (seq * 7 + k * 5) % 4 == 0);
-}
-
-/* Some always, some at their first try. None that may be tried again once all must come to an end.
- */
-static bool fails(const struct world *w, const struct sim_attempt *a) {
-    if (w->retries && w->healing)
-        return false;
-    return a->seq % 7 == 0 || (w->retries && a->seq % 3 == 0 && a->attempt == 1);
-}
-
-/* It ran to its end; sometimes the worker gives it back unrun. */
-static void attempt_ends(struct sim_worker *wk, struct sim_attempt *a) {
-    struct world *w = wk->world;
-
-    a->ended = true;
-    a->refused = !has_program(wk, a->seq);
-    if (a->refused) {
-        a->outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
-        sim_count(w, SIM_STAT_STARTS_REFUSED);
-        return;
-    }
-    if (!w->healing && rng_chance(&w->rng, 20)) {
-        a->outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
-        a->started = rng_chance(&w->rng, 500); /* stopped on the way, for a drain */
-    } else
-        a->outcome = fails(w, a) ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED
-                                 : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED;
 }
 
 static void report_recorded(struct sim_worker *wk, const struct sim_attempt *a, bool stale) {
@@ -368,7 +335,7 @@ static void report_acked(struct sim_worker *wk, const Chronos__V1__ReportResult 
         sim_count(wk->world, SIM_STAT_OUTLASTED);
     if (res->stale)
         sim_count(wk->world, SIM_STAT_STALE_REPORTS);
-    else if (a && wk->world->retries &&
+    else if (a && sim_has(wk->world, SIM_TIMING) &&
              a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED)
         sim_count(wk->world, SIM_STAT_TRIES_FAILED); /* and need not have ended its job */
     else if (a && !a->refused &&
@@ -440,14 +407,19 @@ static void report(struct sim_worker *wk, struct sim_attempt *a) {
     Chronos__V1__AttemptReport r = CHRONOS__V1__ATTEMPT_REPORT__INIT, *reports[] = {&r};
     Chronos__V1__AttemptRef ref;
     char id[JOB_ID_BYTES_MAX];
+    uint8_t output[] = "error: no input\n";
 
     ref_fill(&ref, id, a);
     r.attempt = &ref;
     r.outcome = (Chronos__V1__AttemptOutcome) a->outcome;
-    if (r.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED) {
-        r.reason = a->refused ? CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START
-                              : CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
-        r.exit_code = a->refused ? 0 : 3;
+    r.reason = (Chronos__V1__FailureReason) a->reason;
+    r.exit_code = a->exit_code;
+    if (a->reason != 0 && !a->refused) {
+        r.term_signal = a->exit_code == 0 ? KILL_SIGNAL : 0;
+        r.message = sim_text("it failed");
+        r.output_tail = (ProtobufCBinaryData){.data = output, .len = sizeof(output) - 1};
+        r.output_truncated = a->seq % 2 == 0;
+        r.output_bytes = r.output_truncated ? 1UL << 21 : r.output_tail.len;
     }
     r.started = a->started;
     list.reports = reports;
@@ -482,8 +454,10 @@ void sim_worker_wake(struct sim_worker *wk) {
         return;
     sim_worker_stop_settles(wk);
     for (struct sim_attempt *a = wk->attempts; a; a = a->next)
-        if (sim_attempt_lives(a) && !a->lease_lost && w->now_ns >= a->ends_at)
-            attempt_ends(wk, a);
+        if (sim_attempt_lives(a) && !a->lease_lost && w->now_ns >= a->ends_at) {
+            a->ended = true;
+            sim_worker_draw_outcome(w, a);
+        }
     if (wk->session && (wk->session_ended || node_is_silent(wk)))
         sim_worker_leave(wk);
     if (!wk->session) {

@@ -25,10 +25,12 @@ struct sim_attempt {
     bool lease_lost;       /* asked to end, which it does not: it is killed a little later */
     bool late;             /* no longer its own, but it reports all the same */
     bool outlasted;        /* the lease of its worker, and runs on */
-    bool refused;          /* its program is not there */
+    bool startable;        /* the host has its program, user and limits */
+    bool refused;          /* it ended because it was not startable */
     bool gone;             /* it died with an earlier process, and left no result */
     int64_t lost_after_ms; /* as Assignment says it */
     int outcome;           /* once ended: Chronos__V1__AttemptOutcome */
+    int reason, exit_code; /* with FAILED; reason is a Chronos__V1__FailureReason */
     uint64_t reported_on;  /* the stream, plus 1; 0 = not yet */
     bool started;          /* with RELEASED: it says that it had begun */
     size_t history;        /* of its report: place in the history plus 1; 0 = none */
@@ -87,15 +89,23 @@ void sim_worker_wake_in(struct sim_worker *wk, uint64_t ns);
 void sim_worker_leave(struct sim_worker *wk); /* its stream, if it has one */
 void sim_worker_forget(struct sim_worker *wk, struct sim_attempt *a);
 
-/* ---- sim_wishes.c -------------------- */
+/* ---- sim_worker_host.c -------------------- */
 
 struct sim_labels {
     Chronos__V1__WorkerHello__LabelsEntry entries[2], *at[2];
     char zone[2];
 };
-/* What it says of its labels, which some change when they start again. */
-void sim_worker_label(const struct sim_worker *wk, struct sim_labels *x,
-                      Chronos__V1__WorkerHello *h);
+/* Sets the labels and abilities in @h, using @x as storage. Some restarts change them. */
+void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
+                         Chronos__V1__WorkerHello *h);
+/* Returns false if the host lacks the program, the user or a required limit of the job @seq. */
+bool sim_worker_can_start(const struct sim_worker *wk, uint64_t seq,
+                          const Chronos__V1__JobSpec *spec);
+uint64_t sim_worker_draw_duration_ns(struct world *w);
+/* Decides how the attempt @a ends, which has run to its end. */
+void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a);
+/* Returns one of the exit codes with which simulated jobs fail. */
+uint32_t sim_worker_exit_code(struct rng *rng);
 
 /* ---- sim_worker_life.c -------------------- */
 

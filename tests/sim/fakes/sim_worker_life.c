@@ -10,18 +10,15 @@
 #define ORDERLY_PERMILLE 120
 #define UNLIKE_PERMILLE 150 /* worlds whose workers do not have the same programs */
 #define OLD_PERMILLE 200    /* worlds with workers of the release before */
-#define RETRIES_PERMILLE 300
 #define PLANNED_NS NS_PER_S
 #define RELEASED CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED
 
 void sim_worker_draw(struct world *w) {
-    struct rng rng = rng_seed(w->o.seed ^ 0x776f726bULL),
-               own = rng_seed(w->o.seed ^ 0x7265747279ULL);
+    struct rng rng = rng_seed(w->o.seed ^ 0x776f726bULL);
 
     w->stream_max = rng_chance(&rng, STREAMS_PERMILLE) ? (unsigned) rng_range(&rng, 1, 4) : 0;
     w->orderly = rng_chance(&rng, ORDERLY_PERMILLE);
     w->unlike = rng_chance(&rng, UNLIKE_PERMILLE);
-    w->retries = rng_chance(&own, RETRIES_PERMILLE);
     w->old_workers = rng_chance(&rng, OLD_PERMILLE);
     w->lost_after_ns = w->lease_ns;
     if (rng_chance(&rng, 800))

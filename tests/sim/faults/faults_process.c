@@ -41,10 +41,7 @@ static struct sim_node *node_of(struct world *w, const struct sim_event *e) {
     case SIM_NODE_RESTART:
     case SIM_FLAP:
     case SIM_OPERATOR:
-    case SIM_QUEUES:
-    case SIM_NOTICES:
-    case SIM_RETENTION:
-    case SIM_ACCESS:
+    case SIM_ACTOR:
     case SIM_CLIENT:
     case SIM_WORKER_WAKE:
     case SIM_TO_WORKER:
@@ -60,8 +57,6 @@ void faults_after(struct world *w, const struct sim_event *e) {
     struct sim_node *n = node_of(w, e);
     uint64_t one_in = w->crash_one_in;
 
-    if (e->type == SIM_RETENTION || e->type == SIM_ACCESS)
-        return; /* worlds in which it does nothing stay what they were */
     if (n && n->up && conformance_writes_both(n))
         one_in = WRITES_BOTH_ONE_IN; /* few events find a node so */
     if (one_in == 0 || sim_faultless(w) || rng_below(&w->rng, one_in) != 0)

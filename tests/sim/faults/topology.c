@@ -513,6 +513,11 @@ static const struct entry entries[] = {
      topology_wrong_clocks,
      topology_time_draw,
      SIM_STAT_PLAYED_CLOCKS},
+    {{"workload", "all features of the API in combination, across a rolling restart or upgrade"},
+     {1, 3},
+     topology_workload,
+     topology_workload_draw,
+     SIM_STAT_PLAYED_WORKLOAD},
     {{"quick-restart", "3 nodes; the follower that a leader's lease rests on restarts at once"},
      {3, 3},
      quick_restart,
@@ -528,8 +533,8 @@ static const struct entry entries[] = {
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is
  * another story for few seeds. */
 #define OWN_FIRST 13
-#define OWN_LAST 16      /* later ones are played by --scenario only, and change no seed's story */
-#define OWN_PERMILLE 110 /* of ordinary worlds */
+#define OWN_LAST 17      /* later ones are played by --scenario only, and change no seed's story */
+#define OWN_PERMILLE 130 /* of ordinary worlds */
 
 /* 0: none. */
 static unsigned draw_own(const struct world *w) {

@@ -32,6 +32,8 @@ void topology_divergence_draw(struct world *w);
 /* topology_load.c */
 void topology_crowd(struct world *w);
 void topology_crowd_draw(struct world *w);
+void topology_workload(struct world *w);
+void topology_workload_draw(struct world *w);
 
 /* topology_restore.c */
 void topology_restore(struct world *w);

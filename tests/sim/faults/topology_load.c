@@ -1,10 +1,11 @@
-/* The scenario of many jobs at once. */
+/* Scenarios that are about the workload instead of faults. */
 #include "sim/checkers/checker_model.h"
 #include "sim/faults/topology_internal.h"
 
 #define ROUNDS 3
 #define JOBS 700 /* of a round: twice as many transitions */
 #define SETTLE_TIMEOUTS 20
+#define WORKLOAD_TIMEOUTS 90
 
 void topology_crowd_draw(struct world *w) {
     w->node_options.wal.segment_bytes = 128 * 1024;
@@ -24,7 +25,7 @@ void topology_crowd(struct world *w) {
 
         if (!n)
             break;
-        sim_client_submit_many(cl, n, JOBS);
+        sim_client_submit_many(cl, n, JOBS, "");
         sim_node_turn(n);
         topology_wait(w, 2);
         if (n->up && !w->failed)
@@ -35,4 +36,31 @@ void topology_crowd(struct world *w) {
     c->asleep = false;
     w->idle = false;
     topology_hold(w, SETTLE_TIMEOUTS);
+}
+
+/* Few clients and enough workers, so that runs and retries do not wait behind a backlog. */
+void topology_workload_draw(struct world *w) {
+    w->all_features = true;
+    w->workers_count = (unsigned) rng_range(&w->rng, 3, 4);
+    w->clients_count = 2;
+    w->client_gap_ns = 600 * NS_PER_MS;
+    w->burst_permille = 0;
+    w->long_permille = MIN(w->long_permille, 10U);
+}
+
+/* All features are used together for long enough that chains of retries and reruns develop. In
+ * between, each node restarts, which rebuilds its state and completes a rolling upgrade. */
+void topology_workload(struct world *w) {
+    uint64_t before = rng_range(&w->rng, 10, WORKLOAD_TIMEOUTS / 2);
+
+    w->busy = true;
+    topology_wait(w, before);
+    for (unsigned i = 0; i < w->nodes_count && !w->failed; i++) {
+        if (!w->nodes[i].up)
+            continue;
+        sim_node_crash(&w->nodes[i], false);
+        (void) sim_node_start(&w->nodes[i]);
+        topology_wait(w, 2);
+    }
+    topology_wait(w, WORKLOAD_TIMEOUTS - before);
 }

@@ -2,7 +2,6 @@
  * made of the backup by production's code, for the clients and workers that are still there. */
 #include "sim/checkers/checker_model.h"
 #include "sim/checkers/checker_numbers.h"
-#include "sim/models/schedule_model.h"
 #include "sim/faults/topology_internal.h"
 
 #include "core/node/new_cluster.h"
@@ -43,7 +42,7 @@ static struct sim_kv *copy_records(struct world *w, struct kv *from) {
 
 /* What clients were told by the old cluster binds the new one only as far as the backup has it. */
 static void forget(struct world *w) {
-    w->checker.model->lost = w->checker.schedules->lost = true;
+    w->checker.model->lost = true;
     w->checker.model->recording = false;
     w->keys_before += w->ops_count; /* the backup knows their keys */
     w->ops_count = 0;

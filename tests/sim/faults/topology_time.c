@@ -1,4 +1,5 @@
 /* Scenarios of time: what was off for long goes on, and what a wrong clock did is over with it. */
+#include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 #include "sim/faults/topology_internal.h"
 
@@ -21,10 +22,6 @@ void topology_time_draw(struct world *w) {
 void topology_outage_draw(struct world *w) {
     topology_time_draw(w);
     faults_spare_clocks(w);
-}
-
-static int64_t right_ms(const struct world *w) {
-    return w->wall_base_ms + (int64_t) (w->now_ns / NS_PER_MS);
 }
 
 /* Nodes and clocks are right since @since_ms, and know it. */
@@ -52,7 +49,7 @@ void topology_outage(struct world *w) {
     faults_outage_lasts(w, ms);
     for (unsigned i = 0; i < w->nodes_count && !w->failed; i++)
         (void) sim_node_start(&w->nodes[i]);
-    must_go_on(w, right_ms(w));
+    must_go_on(w, sim_now_ms(w));
 }
 
 /* One node, mostly the one that leads, or some, or all; running, or set while it is off. */
@@ -67,12 +64,12 @@ static uint64_t draw_victims(struct world *w, const struct sim_node *leader) {
 /* What most clocks say is the time, whoever leads. */
 static void most_decide(struct world *w, uint64_t victims) {
     const struct schedule_model *m = w->checker.schedules;
-    int64_t off_ms = m->now_ms - right_ms(w);
+    int64_t off_ms = m->now_ms - sim_now_ms(w);
     unsigned wrong = 0;
 
     for (unsigned i = 0; i < w->nodes_count; i++)
         wrong += (victims & NODE_BIT(i)) != 0;
-    if (w->failed || m->lost || 2 * wrong >= w->nodes_count)
+    if (w->failed || w->checker.model->lost || 2 * wrong >= w->nodes_count)
         return;
     if (MAX(off_ms, -off_ms) > BENT_MS)
         sim_fail(w, "the time of the log is off by %lld s, and only %u of %u clocks",
@@ -105,7 +102,7 @@ void topology_wrong_clocks(struct world *w) {
     for (unsigned i = 0; i < w->nodes_count && !w->failed; i++)
         if (victims & NODE_BIT(i))
             sim_clock_set(&w->nodes[i], 0, told);
-    since_ms = right_ms(w);
+    since_ms = sim_now_ms(w);
     topology_wait(w, HEARD_TIMEOUTS);
     must_go_on(w, since_ms);
 }

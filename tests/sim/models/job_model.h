@@ -4,18 +4,23 @@
  * answer to every item of every command and every transition, written from docs/semantics.md and
  * command.proto apart from fsm/. Plain lists and full copies: what it is compared with is fast, it
  * is obvious. It remembers each state a job ever had, so that an answer is judged at its own index.
- * What it is not: it decides nothing about schedules. What becomes of their ticks is predicted by
- * schedule_model.c, which hands it over as hints; nor does it know the outputs of jobs.
+ * The model of schedules (schedule_model.h) is its second half: this model passes commands about
+ * schedules and the transitions of their jobs to it, and it creates and cancels jobs here. Neither
+ * half looks at the transitions that nodes report.
  * Thread: one. Pure. */
 #pragma once
 
 #include "base/bytes.h"
 #include "base/map.h"
 #include "core/fsm/fsm.h" /* numbers and codes; no code of it is called */
+#include "sim/world.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
 
 #define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
+#define JM_ADMISSION_LEVEL 4 /* retries obey all admission rules, and keys can be scoped */
+
+struct schedule_model;
 
 /* What a specification says of its time. */
 struct jm_limits {
@@ -35,6 +40,8 @@ struct jm_times {
 struct jm_wants {
     char require[64], prefer[64]; /* labels */
     char host[FSM_WORKER_ID_BYTES_MAX + 1];
+    char user[16];
+    bool memory, cpus, tasks; /* limits that the host must be able to enforce */
 };
 
 /* The jobs that another one follows. */
@@ -61,12 +68,24 @@ struct jm_place {
     uint64_t key_hash; /* of its limit key; 0: it names none */
 };
 
+/* The parts of a JobSpec that affect the replicated state. */
+struct jm_spec {
+    uint64_t hash; /* of the encoded specification */
+    struct jm_limits limits;
+    struct jm_times times;
+    struct jm_place place;
+    struct jm_wants wants;
+    uint64_t unique_hash; /* of the unique key; 0 if there is none */
+    bool unique_rejects;  /* a conflict is an error */
+};
+
 /* What an operator has set, and when attempts began that count for the rate. */
 struct jm_queue {
     struct jm_queue *next;
     uint64_t name_hash;
     uint32_t max_running, per_key, rate_starts;
     int64_t rate_ms;
+    uint64_t max_pending;
     bool fair, paused;
     int64_t paused_until_ms;
     uint64_t changed_index;
@@ -91,20 +110,19 @@ struct jm_job {
     size_t refusals;
     int64_t created_ms, started_ms, finished_ms;
     uint64_t created_index, updated_index;
-    uint64_t spec_hash, queue_hash;
+    struct jm_spec spec;
+    uint64_t queue_hash;
+    bool scoped;                       /* its unique key applies only within its queue */
     uint64_t schedule_seq, generation; /* of a run */
     int64_t tick_s;
     int tick_reason;
-    bool same_run; /* as the job before it: a run may have one on each worker */
-    struct jm_limits limits;
-    struct jm_place place;
+    bool same_run;       /* as the job before it: a run may have one on each worker */
     int64_t line_ms;     /* its submit less its head start and the steps of the clock */
     int64_t borne_ms;    /* a silence of its worker; 0: none beyond the lease */
     bool last;           /* no other attempt may follow: silence alone ends nothing */
     int64_t over_ms;     /* with last: when no process of it can live; -1: no such time */
     uint64_t last_try;   /* index of the newest assignment, refused or not */
     uint64_t offered_at; /* its newest attempt came of an offer: since which index it had waited */
-    struct jm_times times;
     unsigned failures;
     int64_t starts_ms;     /* PENDING, but not before; 0 = it is ready */
     int64_t ready_ms;      /* ready: since when, as if the clock had never been set */
@@ -113,18 +131,24 @@ struct jm_job {
     int64_t ends_ms;       /* all of it */
     bool over;             /* it was asked to end by that */
     uint64_t retry_of, retried_as;
-    struct jm_wants wants;
+    bool old_retry;        /* it, or a job that it repeats, is a retry from below level 4 */
+    uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */
+    bool open_run;         /* it counts as an open run of that schedule */
+    bool awaits_overlap;   /* it waits for the other open runs */
+    bool skip_dependents;
     struct jm_leaders *leaders; /* owned; NULL: it follows nobody */
     bool follows;               /* it waits for them, in no line */
+    bool rule_met;              /* their outcomes allowed it to start */
     bool untold;                /* it has ended, and who follows it has not been told */
     struct jm_job *follow_next; /* those that wait for others, by number */
     int64_t made_ms, ended_ms;  /* as if the clock had never been set */
     uint64_t ended_no;          /* by which jobs are ordered by their ends */
     uint64_t ended_index;
-    int64_t keyed_ms;            /* when a key last named it, by the same clock; 0: none tells */
-    bool removed;                /* it is no longer there */
-    struct jm_job *prev, *next;  /* the waiting ones, by number */
-    struct jm_version *versions; /* owned, by index */
+    int64_t keyed_ms;           /* when a key last named it, by the same clock; 0: none tells */
+    bool removed;               /* it is no longer there */
+    struct jm_job *prev, *next; /* the waiting ones, by number */
+    struct jm_job *live_prev, *live_next; /* the unfinished jobs, by number */
+    struct jm_version *versions;          /* owned, by index */
     size_t versions_count, versions_cap;
 };
 
@@ -138,6 +162,7 @@ struct jm_worker {
     bool tells_gone;  /* it knows what it has begun */
     bool old_process; /* of a host whose id another has now */
     char labels[128]; /* key, NUL, value, NUL, and so on; an empty key ends them */
+    char abilities[64];
 };
 
 struct jm_node {
@@ -165,6 +190,8 @@ struct jm_result {
     int code; /* enum fsm_code */
     uint64_t seq;
     uint64_t more; /* jobs that the same submit made, numbered behind seq */
+    uint64_t schedule_seq;
+    bool unique_held; /* seq is another job that holds the unique key */
 };
 
 /* What an entry came to. */
@@ -175,35 +202,8 @@ struct jm_output {
     int kind;       /* LogCommand body; 0 = none */
 };
 
-/* What the schedules do within an entry, in the order in which it happens. */
-enum jm_hint_kind {
-    JM_RUN_ENDED,     /* seq: what follows up to the next of these follows from it */
-    JM_RUN_CREATED,   /* seq, schedule, generation, tick, reason */
-    JM_RUN_CANCELLED, /* seq, kill */
-    JM_DEFINED,       /* the command's definition is that of schedule */
-    JM_COMMAND_ENDS,  /* what comes now follows from all of it */
-    JM_DROPPED,       /* schedule is there no longer */
-    JM_KEY_TAKEN      /* a key of the command names a schedule: it uses up a job number */
-};
-struct jm_hint {
-    enum jm_hint_kind kind;
-    uint64_t seq, schedule_seq, generation;
-    int64_t tick_s;
-    int reason;
-    bool kill;
-    unsigned worker; /* JM_RUN_CREATED: for the n-th that can have it; 0: for anyone */
-};
-
-struct jm_definition { /* what a schedule's runs are */
-    uint64_t seq;
-    uint32_t max_attempts;
-    uint64_t spec_hash, queue_hash;
-    struct jm_limits limits;
-    struct jm_times times;
-    struct jm_place place;
-    struct jm_wants wants;
-    uint8_t job[256]; /* as it is encoded */
-    size_t job_bytes;
+/* How long the runs of a schedule are kept. */
+struct jm_definition {
     int64_t stay_ms; /* of its runs; 0: as the cluster has it, -1: for ever */
     uint64_t keep, keep_max;
     bool dropped;
@@ -226,9 +226,17 @@ struct jm_token {
 struct jm_key {
     struct jm_key *next; /* in the order of their making */
     uint64_t name_hash, request_hash;
-    uint64_t seq; /* 0: a schedule's */
-    uint64_t more;
+    uint64_t seq, more;    /* the jobs that it names, or */
+    uint64_t schedule_seq; /* the schedule */
     int64_t created_ms;
+};
+
+/* The idempotency key of a request. */
+struct jm_key_use {
+    const char *key;   /* "" if there is none */
+    const char *scope; /* the name of the queue or schedule */
+    bool of_schedule;
+    ProtobufCBinaryData request;
 };
 
 struct job_model {
@@ -240,14 +248,13 @@ struct job_model {
     size_t keys_max;
     uint64_t counts[JM_STATE(CANCELLED) + 1];
     struct u64map jobs;               /* struct jm_job, owned */
+    struct jm_job *live, *live_last;  /* unfinished, by number */
     struct jm_job *waiting;           /* PENDING, by number */
     struct jm_job *following;         /* PENDING behind others, by number */
     uint64_t told[FSM_FOLLOWERS_MAX]; /* leaders whose followers this entry tells */
     size_t told_count, followers_room;
     size_t untold; /* leaders that are left for the next DueJobs */
-    uint64_t followers_released, followers_cancelled, placed; /* placed: by labels or host */
-    uint64_t offers, offers_taken;
-    uint64_t for_each;         /* jobs beyond the first of a submit */
+    uint64_t workers_changed_index;
     struct jm_worker *workers; /* owned, by id */
     struct jm_worker *former;  /* owned: forgotten, but jobs remember them */
     int64_t steps_ms;          /* by which the clock was set, in all */
@@ -272,8 +279,9 @@ struct job_model {
     size_t events_count, events_cap;
     struct jm_result *results;
     size_t results_count, results_cap;
-    const struct jm_hint *hints; /* of the entry being applied */
-    size_t hints_count, hints_at;
+    struct schedule_model *schedules;                 /* may be NULL if no command is about one */
+    const Chronos__Internal__V1__LogCommand *command; /* that is being applied */
+    uint64_t stats[SIM_STATS];
     bool no_memory;
     char wrong[256]; /* what the log does that nobody may do; "" = nothing */
 };
@@ -285,8 +293,7 @@ struct job_model *job_model_free(struct job_model *m);
 /* Entry @index, which must be the next. @c: its command, NULL for entries without one. False when
  * memory is out or m->wrong says what cannot be. */
 bool job_model_apply(struct job_model *m, uint64_t index,
-                     const Chronos__Internal__V1__LogCommand *c, const struct jm_hint *hints,
-                     size_t hints_count);
+                     const Chronos__Internal__V1__LogCommand *c);
 /* A CONFIG entry: the ids of its members. */
 bool job_model_config(struct job_model *m, uint64_t index, const uint64_t *ids, size_t count);
 
@@ -299,35 +306,55 @@ const struct jm_worker *job_model_worker(const struct job_model *m, const char *
 /* By itself or through its node; *ret_until_ms 0 when not. */
 bool job_model_drains(const struct job_model *m, const struct jm_worker *w, int64_t *ret_until_ms);
 uint64_t job_model_hash(const void *data, size_t len);
+uint64_t jm_text_hash(const char *s);
 
 enum { JM_REPORT_TAKEN = 1, JM_REPORT_STALE = 2 };
 /* Which answers reports of @outcome for an attempt have had so far: JM_REPORT_ bits. */
 unsigned job_model_report(const struct job_model *m, uint64_t seq, uint64_t token, int outcome);
 
+/* ---- job_model_spec.c -------------------- */
+
+/* A specification that cannot be decoded has the default in every field. */
+struct jm_spec jm_spec_read(ProtobufCBinaryData encoded);
+/* Returns the specification of the job that RUN_ON_EACH makes of @encoded for the worker @id. */
+struct jm_spec jm_spec_for_host(struct job_model *m, ProtobufCBinaryData encoded, const char *id);
+
+/* ---- job_model_keys.c -------------------- */
+
+/* Returns true if the keys of the current command apply only within one queue or schedule. */
+bool jm_caller_is_scoped(const struct job_model *m);
+/* Returns the result that a remembered key dictates, or FSM_OK if the request is new. */
+struct jm_result jm_key_check(struct job_model *m, const struct jm_key_use *use);
+/* Remembers @r as the result of the request, if it has a key. */
+void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct jm_result *r);
+
+/* ---- job_model_admission.c -------------------- */
+
+/* Applies one item of SubmitJob: a submit or a manual retry. */
+struct jm_result jm_submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x);
+/* Creates one job like @template. If @each is not NULL, creates one for each suitable worker from
+ * that encoded specification. */
+struct jm_result jm_create_all(struct job_model *m, const struct jm_job *template,
+                               const ProtobufCBinaryData *each, const struct jm_leaders *leaders);
+/* Returns the last job in the chain of retries of @seq, or NULL if one of them was removed. */
+const struct jm_job *jm_newest_retry(const struct job_model *m, uint64_t seq);
+
 /* ---- job_model_run.c, for job_model.c -------------------- */
 
 void jm_wrong(struct job_model *m, const char *fmt, ...) _printf_(2, 3);
-/* A new waiting job; its kind of run is filled in by the caller. NULL: memory. */
-struct jm_job *jm_create(struct job_model *m, uint32_t max_attempts, const struct jm_times *times,
-                         const struct jm_leaders *leaders, uint64_t retry_of);
+/* Creates a pending job from a copy of @template. Returns NULL if memory is exhausted. */
+struct jm_job *jm_create(struct job_model *m, const struct jm_job *template,
+                         const struct jm_leaders *leaders);
 void jm_wait_in_line(struct job_model *m, struct jm_job *j);
 struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__AssignJobItem *x);
 struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x);
 struct jm_result jm_cancel(struct job_model *m, uint64_t seq);
-bool jm_cancel_run(struct job_model *m, uint64_t seq, bool kill);
-/* Hints up to the next end of a run. */
-void jm_follow_hints(struct job_model *m);
-/* What @spec says. */
-struct jm_limits jm_limits_of(ProtobufCBinaryData spec);
+void jm_cancel_run(struct job_model *m, uint64_t seq, bool kill);
 /* A transition; @by_schedule: its schedule asked, and goes on by itself. */
 void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule);
 
 /* ---- job_model_queues.c, for the others -------------------- */
 
-struct jm_place jm_place_of(ProtobufCBinaryData spec);
-/* @j waits from now on as @queue_hash and @place say. */
-void jm_line_up(const struct job_model *m, struct jm_job *j, uint64_t queue_hash,
-                struct jm_place place);
 struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__SetQueue *x);
 /* What its queue allows keeps @j from starting at @now_ms. */
 bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
@@ -343,6 +370,10 @@ void jm_free_queues(struct job_model *m);
 /* Whom a job of @spec follows; a code other than FSM_OK: it is refused so. */
 struct jm_result jm_read_leaders(const struct job_model *m, ProtobufCBinaryData spec,
                                  struct jm_leaders *ret);
+/* Returns true if the rule of @l can no longer be met. */
+bool jm_is_hopeless(const struct job_model *m, const struct jm_leaders *l);
+/* Adds the job @seq to @l. Returns FSM_OK or the code of the rejection. */
+int jm_add_leader(const struct job_model *m, struct jm_leaders *l, uint64_t seq);
 /* The new job @j follows @l; and then, when it may have to end at once. */
 void jm_follow(struct job_model *m, struct jm_job *j, const struct jm_leaders *l);
 void jm_follow_judge(struct job_model *m, struct jm_job *j);
@@ -357,14 +388,21 @@ void jm_follow_tell(struct job_model *m);
 
 /* Whether a worker with @labels (as in jm_worker) has what @require says. */
 bool jm_labels_hold(const char *require, const char *labels, const char *worker);
-struct jm_wants jm_wants_of(ProtobufCBinaryData spec);
 /* The labels and the id of @w are those that @j asks for. */
 bool jm_may_have(const struct jm_worker *w, const struct jm_job *j);
+/* Returns true if @w also has the user and the limits that @wants asks for. */
+bool jm_is_capable(const struct jm_worker *w, const struct jm_wants *wants);
+/* Returns true if @w is neither lost, superseded nor draining. */
+bool jm_takes_work(const struct job_model *m, const struct jm_worker *w);
+/* Returns true if a worker with the id of @w has failed to start @j. */
+bool jm_refused_by(const struct jm_job *j, const struct jm_worker *w);
+/* Returns true if @j is reserved for capable workers that have not tried it. */
+bool jm_has_candidate(const struct job_model *m, const struct jm_job *j);
+/* Returns true if @j must not wait while @w has a free slot. */
+bool jm_suits(const struct job_model *m, const struct jm_worker *w, const struct jm_job *j);
 /* The first worker from @w on that gets work and has what @wants says; NULL: none. */
 const struct jm_worker *jm_next_able(const struct job_model *m, const struct jm_worker *w,
                                      const struct jm_wants *wants);
-/* The hash of @spec made a job for worker @id alone. */
-uint64_t jm_spec_for(struct job_model *m, ProtobufCBinaryData spec, const char *id);
 /* @w says so of its labels. */
 void jm_label(struct jm_worker *w, const Chronos__Internal__V1__RegisterWorkerItem *x);
 
@@ -381,7 +419,6 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
 
 /* ---- job_model_times.c, for the two -------------------- */
 
-struct jm_times jm_times_of(ProtobufCBinaryData spec);
 /* It is pending, and in no line. */
 bool jm_is_held(const struct jm_job *j);
 /* It waits for one thing less. */
@@ -392,7 +429,6 @@ void jm_time_step(struct job_model *m, int64_t by_ms);
 /* Its attempt failed so: whether it is tried again. */
 bool jm_again(const struct job_model *m, struct jm_job *j, int reason, int32_t exit_code);
 struct jm_result jm_due(struct job_model *m);
-struct jm_result jm_retry(struct job_model *m, uint64_t seq);
 /* Lost ones that have nothing. */
 struct jm_result jm_forget(struct job_model *m, const char *id);
 

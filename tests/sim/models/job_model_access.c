@@ -72,7 +72,10 @@ static int set(struct job_model *m, const Chronos__Internal__V1__SetAccess *x) {
 }
 
 struct jm_result jm_set_access(struct job_model *m, const Chronos__Internal__V1__SetAccess *x) {
-    return (struct jm_result){.code = x->revoke[0] ? revoke(m, x->revoke) : set(m, x)};
+    int code = x->revoke[0] ? revoke(m, x->revoke) : set(m, x);
+
+    m->stats[code == FSM_OK ? SIM_STAT_ACCESS_CHANGED : SIM_STAT_ACCESS_REFUSED]++;
+    return (struct jm_result){.code = code};
 }
 
 const char *job_model_access_differs(const struct job_model *m, const struct fsm *f) {

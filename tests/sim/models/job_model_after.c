@@ -37,6 +37,10 @@ static enum verdict verdict_of(const struct job_model *m, const struct jm_leader
     }
 }
 
+bool jm_is_hopeless(const struct job_model *m, const struct jm_leaders *l) {
+    return verdict_of(m, l) == NEVER;
+}
+
 static bool names(const struct jm_leaders *l, uint64_t seq) {
     for (size_t i = 0; l && i < l->count; i++)
         if (l->seqs[i] == seq)
@@ -58,23 +62,26 @@ bool jm_is_followed(const struct job_model *m, const struct jm_job *j) {
 
 /* ---- a new job ------------------------------------------------------------------------------- */
 
-/* "j1h", or "#2": the job of an earlier place in the same call. 0: neither. */
-static uint64_t leader_of(const struct job_model *m, const char *text) {
+/* Returns the jobs that "j1h" or "#2" names. An earlier item of the call may have made several.
+ * The number is 0 if it names none. */
+static struct jm_result leaders_of(const struct job_model *m, const char *text) {
     size_t first = m->outputs[m->index].first_result, place;
-    const struct jm_result *r;
+    const struct jm_result none = {0}, *r;
     uint64_t seq = 0;
     char *end;
 
+    if (job_id_parse(text, &seq) == 0)
+        return (struct jm_result){.seq = seq};
     if (text[0] != '#')
-        return job_id_parse(text, &seq) == 0 ? seq : 0;
+        return none;
     place = strtoul(text + 1, &end, 10);
     if (end == text + 1 || *end || first + place >= m->results_count)
-        return 0;
+        return none;
     r = &m->results[first + place];
-    return r->code == FSM_OK || r->code == FSM_EXISTING ? r->seq : 0;
+    return r->code == FSM_OK || r->code == FSM_EXISTING ? *r : none;
 }
 
-static int add(const struct job_model *m, struct jm_leaders *l, uint64_t seq) {
+int jm_add_leader(const struct job_model *m, struct jm_leaders *l, uint64_t seq) {
     const struct jm_job *j = job_model_find(m, seq);
 
     if (names(l, seq))
@@ -95,8 +102,12 @@ struct jm_result jm_read_leaders(const struct job_model *m, ProtobufCBinaryData 
     ret->count = 0;
     ret->when = s ? (int) s->when : 0;
     for (size_t i = 0; s && m->level >= 2 && i < s->n_after && res.code == FSM_OK; i++) {
-        res.seq = leader_of(m, s->after[i]);
-        res.code = add(m, ret, res.seq);
+        struct jm_result named = leaders_of(m, s->after[i]);
+
+        for (uint64_t k = 0; k <= named.more && res.code == FSM_OK; k++) {
+            res.seq = named.seq + k;
+            res.code = jm_add_leader(m, ret, res.seq);
+        }
     }
     if (s)
         chronos__v1__job_spec__free_unpacked(s, NULL);
@@ -119,12 +130,13 @@ static void decide(struct job_model *m, struct jm_job *j) {
 
     if (v == STARTS) {
         stop_waiting(m, j);
+        j->rule_met = true;
         jm_release(m, j);
-        m->followers_released++;
+        m->stats[SIM_STAT_FOLLOWERS_RELEASED]++;
     } else if (v == NEVER) {
         j->cancel = true;
         jm_move(m, j, JM_STATE(CANCELLED), false);
-        m->followers_cancelled++;
+        m->stats[SIM_STAT_FOLLOWERS_CANCELLED]++;
     }
 }
 
@@ -139,7 +151,8 @@ void jm_follow(struct job_model *m, struct jm_job *j, const struct jm_leaders *l
         return;
     }
     *j->leaders = *l;
-    if (verdict_of(m, l) == STARTS)
+    j->rule_met = verdict_of(m, l) == STARTS;
+    if (j->rule_met)
         return;
     while (*last)
         last = &(*last)->follow_next;

@@ -80,58 +80,74 @@ bool jm_labels_hold(const char *require, const char *labels, const char *worker)
     return true;
 }
 
-struct jm_wants jm_wants_of(ProtobufCBinaryData spec) {
-    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
-    struct jm_wants p = {0};
-
-    if (!s)
-        return p;
-    ASSERT(strlen(s->require) < sizeof(p.require) && strlen(s->host) < sizeof(p.host));
-    (void) snprintf(p.require, sizeof(p.require), "%s", s->require);
-    ASSERT(strlen(s->prefer) < sizeof(p.prefer));
-    (void) snprintf(p.prefer, sizeof(p.prefer), "%s", s->prefer);
-    (void) snprintf(p.host, sizeof(p.host), "%s", s->host);
-    chronos__v1__job_spec__free_unpacked(s, NULL);
-    return p;
-}
-
 static bool has(const struct jm_worker *w, const struct jm_wants *wants) {
     return (!wants->host[0] || strcmp(wants->host, w->id) == 0) &&
-           jm_labels_hold(wants->require, w->labels, w->id);
+           (!wants->require[0] || jm_labels_hold(wants->require, w->labels, w->id));
 }
 
 bool jm_may_have(const struct jm_worker *w, const struct jm_job *j) {
-    return has(w, &j->wants);
+    return has(w, &j->spec.wants);
+}
+
+static bool has_ability(const struct jm_worker *w, const char *prefix, const char *name) {
+    char all[sizeof(w->abilities) + 2], word[32];
+
+    (void) snprintf(all, sizeof(all), " %s ", w->abilities);
+    (void) snprintf(word, sizeof(word), " %s%s ", prefix, name);
+    return strstr(all, word) != NULL;
+}
+
+static bool has_user(const struct jm_worker *w, const char *user) {
+    return has_ability(w, "user:", user) ||
+           (strcmp(user, "root") != 0 && has_ability(w, "user:", "*"));
+}
+
+bool jm_is_capable(const struct jm_worker *w, const struct jm_wants *wants) {
+    return has(w, wants) && (!wants->user[0] || has_user(w, wants->user)) &&
+           (!wants->memory || has_ability(w, "", "memory")) &&
+           (!wants->cpus || has_ability(w, "", "cpus")) &&
+           (!wants->tasks || has_ability(w, "", "tasks"));
+}
+
+bool jm_takes_work(const struct job_model *m, const struct jm_worker *w) {
+    int64_t until_ms;
+
+    return !w->lost && !w->old_process && !job_model_drains(m, w, &until_ms);
+}
+
+bool jm_refused_by(const struct jm_job *j, const struct jm_worker *w) {
+    for (size_t i = 0; i < j->refusals; i++)
+        if (strcmp(j->refused[i]->id, w->id) == 0)
+            return true;
+    return false;
+}
+
+/* A job waits for a capable worker that is away, but only until its first refusal. */
+bool jm_has_candidate(const struct job_model *m, const struct jm_job *j) {
+    for (const struct jm_worker *w = m->workers; w; w = w->next)
+        if ((j->refusals == 0 ? !w->old_process : jm_takes_work(m, w)) && !jm_refused_by(j, w) &&
+            jm_is_capable(w, &j->spec.wants))
+            return true;
+    return false;
+}
+
+/* Without a candidate, the job goes to any worker with its labels, which may then fail it. */
+bool jm_suits(const struct job_model *m, const struct jm_worker *w, const struct jm_job *j) {
+    if (!jm_may_have(w, j))
+        return false;
+    if (jm_has_candidate(m, j))
+        return jm_is_capable(w, &j->spec.wants) && !jm_refused_by(j, w);
+    for (const struct jm_worker *o = m->workers; o && jm_refused_by(j, w); o = o->next)
+        if (jm_takes_work(m, o) && !jm_refused_by(j, o) && jm_may_have(o, j))
+            return false;
+    return true;
 }
 
 const struct jm_worker *jm_next_able(const struct job_model *m, const struct jm_worker *w,
                                      const struct jm_wants *wants) {
-    int64_t until_ms;
-
-    while (w && (w->lost || w->old_process || job_model_drains(m, w, &until_ms) || !has(w, wants)))
+    while (w && !(jm_takes_work(m, w) && jm_is_capable(w, wants)))
         w = w->next;
     return w;
-}
-
-/* protobuf: of a field that comes twice the last one counts. */
-uint64_t jm_spec_for(struct job_model *m, ProtobufCBinaryData spec, const char *id) {
-    static const uint8_t on_one[] = {0x90, 0x02, 0};
-    Chronos__V1__JobSpec host = CHRONOS__V1__JOB_SPEC__INIT;
-    uint8_t *all = malloc(spec.len + 2 * sizeof(host.host) + strlen(id) + sizeof(on_one));
-    size_t len = spec.len;
-    uint64_t hash;
-
-    if (!all) {
-        m->no_memory = true;
-        return 0;
-    }
-    memcpy(all, spec.data, len);
-    host.host = (char *) (uintptr_t) id; /* packing reads only */
-    len += chronos__v1__job_spec__pack(&host, all + len);
-    memcpy(all + len, on_one, sizeof(on_one));
-    hash = job_model_hash(all, len + sizeof(on_one));
-    free(all);
-    return hash;
 }
 
 void jm_label(struct jm_worker *w, const Chronos__Internal__V1__RegisterWorkerItem *x) {

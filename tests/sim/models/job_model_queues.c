@@ -6,27 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "chronos/v1/job.pb-c.h"
-
-struct jm_place jm_place_of(ProtobufCBinaryData spec) {
-    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
-    struct jm_place p = {0};
-
-    if (s) {
-        p.head_start_ms = s->head_start_ms;
-        p.key_hash = s->limit_key[0] ? job_model_hash(s->limit_key, strlen(s->limit_key)) : 0;
-    }
-    chronos__v1__job_spec__free_unpacked(s, NULL);
-    return p;
-}
-
-void jm_line_up(const struct job_model *m, struct jm_job *j, uint64_t queue_hash,
-                struct jm_place place) {
-    j->queue_hash = queue_hash;
-    j->place = place;
-    j->line_ms = m->now_ms - m->steps_ms - place.head_start_ms;
-}
-
 static struct jm_queue *find(const struct job_model *m, uint64_t name_hash) {
     struct jm_queue *q = m->queues;
 
@@ -85,6 +64,8 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         q->per_key = x->max_running_per_key;
     if (names(x, 5))
         q->fair = x->fair;
+    if (names(x, 6))
+        q->max_pending = x->max_pending;
     if (names(x, 7) && (q->rate_starts != x->rate_starts || q->rate_ms != x->rate_period_ms)) {
         /* What counted for the old rate counts for the new one, as if it began now. */
         q->began_count = q->rate_starts > 0 ? began(m, q, m->now_ms) : 0;
@@ -104,6 +85,7 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         q->counted_index = q->keep_max == 0 ? 0 : q->counted_index ? q->counted_index : m->index;
     }
     q->changed_index = m->index;
+    m->stats[SIM_STAT_QUEUES_SET]++;
     return (struct jm_result){.code = FSM_OK};
 }
 
@@ -111,16 +93,11 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
 
 /* Attempts of its queue that run; with @same_key only those of its key. */
 static uint32_t running(const struct job_model *m, const struct jm_job *j, bool same_key) {
-    struct u64map_slot *x;
     uint32_t n = 0;
-    size_t pos = 0;
 
-    while ((x = u64map_next(&m->jobs, &pos))) {
-        const struct jm_job *other = x->value;
-
+    for (const struct jm_job *other = m->live; other; other = other->live_next)
         n += other->state == JM_STATE(RUNNING) && other->queue_hash == j->queue_hash &&
-             (!same_key || other->place.key_hash == j->place.key_hash);
-    }
+             (!same_key || other->spec.place.key_hash == j->spec.place.key_hash);
     return n;
 }
 
@@ -131,7 +108,7 @@ bool jm_queue_closed(const struct job_model *m, const struct jm_job *j, int64_t 
         return false;
     return (q->paused && (q->paused_until_ms == 0 || now_ms < q->paused_until_ms)) ||
            (q->max_running > 0 && running(m, j, false) >= q->max_running) ||
-           (q->per_key > 0 && j->place.key_hash != 0 && running(m, j, true) >= q->per_key) ||
+           (q->per_key > 0 && j->spec.place.key_hash != 0 && running(m, j, true) >= q->per_key) ||
            (q->rate_starts > 0 && began(m, q, now_ms) >= q->rate_starts);
 }
 
@@ -166,5 +143,5 @@ bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const str
         (p->line_ms != j->line_ms ? p->line_ms > j->line_ms : p->seq >= j->seq))
         return false;
     /* Another key may have had all it may, or its turn later. */
-    return !q || (!q->fair && q->per_key == 0) || p->place.key_hash == j->place.key_hash;
+    return !q || (!q->fair && q->per_key == 0) || p->spec.place.key_hash == j->spec.place.key_hash;
 }

@@ -28,6 +28,7 @@ struct jm_result jm_set_rules(struct job_model *m, const Chronos__Internal__V1__
     for (size_t i = 0; i < ARRAY_LEN(given); i++)
         if (given[i] != 0)
             *rules[i] = given[i];
+    m->stats[SIM_STAT_RULES_SET]++;
     return (struct jm_result){.code = FSM_OK};
 }
 

@@ -2,6 +2,7 @@
 #include "sim/models/job_model.h"
 
 #include "base/chain.h"
+#include "sim/models/schedule_model.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -111,16 +112,9 @@ static void leave_line(struct job_model *m, struct jm_job *j) {
     j->prev = j->next = NULL;
 }
 
-static void run_ended(struct job_model *m, const struct jm_job *j) {
-    const struct jm_hint *h = m->hints_at < m->hints_count ? &m->hints[m->hints_at] : NULL;
-
-    if (!h || h->kind != JM_RUN_ENDED || h->seq != j->seq) {
-        jm_wrong(m, "run %llu of schedule %llu ends, which the schedules do not know",
-                 (unsigned long long) j->seq, (unsigned long long) j->schedule_seq);
-        return;
-    }
-    m->hints_at++;
-    jm_follow_hints(m);
+static void leave_live(struct job_model *m, struct jm_job *j) {
+    *(j->live_prev ? &j->live_prev->live_next : &m->live) = j->live_next;
+    *(j->live_next ? &j->live_next->live_prev : &m->live_last) = j->live_prev;
 }
 
 /* @by_schedule: its schedule asked, and goes on by itself. */
@@ -145,6 +139,7 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
     if (to == JM_STATE(PENDING) && from != to && !jm_is_held(j))
         jm_wait_in_line(m, j);
     if (has_ended(j)) {
+        leave_live(m, j);
         j->finished_ms = m->now_ms;
         j->ended_ms = m->now_ms - m->steps_ms;
         j->ended_no = ++m->ended_count;
@@ -152,8 +147,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
     }
     note_version(m, j);
     tell(m, j, from);
-    if (has_ended(j) && j->schedule_seq != 0 && !by_schedule)
-        run_ended(m, j);
+    if (from != 0 && from != to && (j->schedule_seq != 0 || j->repeated_run != 0))
+        model_job_moved(m->schedules, j, by_schedule);
 }
 
 void jm_gone(struct job_model *m, struct jm_job *j) {
@@ -172,8 +167,8 @@ static bool was_given(const struct job_model *m, uint64_t seq) {
     return seq > 0 && seq < m->next_seq;
 }
 
-struct jm_job *jm_create(struct job_model *m, uint32_t max_attempts, const struct jm_times *times,
-                         const struct jm_leaders *leaders, uint64_t retry_of) {
+struct jm_job *jm_create(struct job_model *m, const struct jm_job *template,
+                         const struct jm_leaders *leaders) {
     struct jm_job *j = calloc(1, sizeof(*j));
 
     if (!j || u64map_put(&m->jobs, m->next_seq, j) < 0) {
@@ -181,10 +176,13 @@ struct jm_job *jm_create(struct job_model *m, uint32_t max_attempts, const struc
         m->no_memory = true;
         return NULL;
     }
+    *j = *template;
     j->seq = m->next_seq++;
-    j->max_attempts = max_attempts ? max_attempts : ATTEMPTS_DEFAULT;
-    j->times = *times;
-    j->retry_of = retry_of;
+    j->max_attempts = j->max_attempts ? j->max_attempts : ATTEMPTS_DEFAULT;
+    j->line_ms = m->now_ms - m->steps_ms - j->spec.place.head_start_ms;
+    j->live_prev = m->live_last;
+    *(m->live_last ? &m->live_last->live_next : &m->live) = j;
+    m->live_last = j;
     j->created_ms = m->now_ms;
     j->created_index = m->index;
     if (leaders)
@@ -195,26 +193,6 @@ struct jm_job *jm_create(struct job_model *m, uint32_t max_attempts, const struc
 }
 
 /* ---- assignments ----------------------------------------------------------------------------- */
-
-/* By its id: one that was forgotten in between is the same to a job. */
-static bool refused_by(const struct jm_job *j, const struct jm_worker *w) {
-    for (size_t i = 0; i < j->refusals; i++)
-        if (strcmp(j->refused[i]->id, w->id) == 0)
-            return true;
-    return false;
-}
-
-/* A worker that may get work and has not tried to start it. */
-static bool is_untried(const struct job_model *m, const struct jm_job *j) {
-    for (const struct jm_worker *w = m->workers; w; w = w->next) {
-        int64_t until_ms;
-
-        if (!w->lost && !w->old_process && !job_model_drains(m, w, &until_ms) &&
-            !refused_by(j, w) && jm_may_have(w, j))
-            return true;
-    }
-    return false;
-}
 
 /* J20: who waits and comes first in its queue starts first. The leader has chosen @j when it knew
  * all up to where its term began, @j came to wait and @tried it in vain. Who waited by then had to
@@ -230,21 +208,25 @@ static void check_order(struct job_model *m, const struct jm_job *j, const struc
 
     for (const struct jm_job *p = m->waiting; p; p = p->next)
         if (p->updated_index <= known && p->last_try <= known && jm_goes_before(m, p, j, known) &&
-            !refused_by(p, w) && jm_may_have(w, p))
+            !jm_refused_by(p, w) && jm_is_capable(w, &p->spec.wants))
             jm_wrong(m, "job %llu starts before job %llu, which waits for longer",
                      (unsigned long long) j->seq, (unsigned long long) p->seq);
+    if (m->workers_changed_index <= known && !jm_is_capable(w, &j->spec.wants) &&
+        jm_has_candidate(m, j))
+        jm_wrong(m, "job %llu goes to %s, which lacks a user or limit that another worker has",
+                 (unsigned long long) j->seq, w->id);
 }
 
 /* J14, J15: what was tried before was lost, and not too often, or given back unrun. */
 static void check_attempts(struct job_model *m, const struct jm_job *j) {
     if (j->lost + j->released + j->failures != j->attempt || j->lost >= j->max_attempts ||
-        (j->failures > 0 && j->failures >= j->times.tries))
+        (j->failures > 0 && j->failures >= j->spec.times.tries))
         jm_wrong(m,
                  "job %llu starts again after %u attempts of %u: %llu lost, %llu given back, %u "
                  "failed of %u tries",
                  (unsigned long long) j->seq, j->attempt, j->max_attempts,
                  (unsigned long long) j->lost, (unsigned long long) j->released, j->failures,
-                 j->times.tries);
+                 j->spec.times.tries);
 }
 
 /* An offer is for the n-th newest job when that has never begun, the worker suits it, and only the
@@ -256,15 +238,15 @@ static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_wo
 
     if (m->level < 3)
         jm_wrong(m, "an offer at feature level %u", m->level);
-    if (!j || j->attempt > 0 || !w || !jm_may_have(w, j) ||
-        !jm_labels_hold(j->wants.prefer, w->labels, w->id))
+    if (!j || j->attempt > 0 || !w || !jm_is_capable(w, &j->spec.wants) ||
+        !jm_labels_hold(j->spec.wants.prefer, w->labels, w->id))
         return 0;
     for (const struct jm_job *p = m->waiting; p; p = p->next) {
         if (jm_is_held(p))
             continue;
         if (p->seq < j->seq || p->line_ms < j->line_ms ||
             (q && q->fair && p->queue_hash == j->queue_hash &&
-             p->place.key_hash != j->place.key_hash))
+             p->spec.place.key_hash != j->spec.place.key_hash))
             return 0;
         ready++;
     }
@@ -278,7 +260,7 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
     uint64_t tried = j ? j->last_try : 0;
     int64_t until_ms;
 
-    m->offers += x->newest > 0;
+    m->stats[SIM_STAT_OFFERS_VOID] += x->newest > 0; /* taken back if it is accepted */
     if (!j && !was_given(m, seq))
         return result(FSM_NOT_FOUND, seq);
     if (j && x->newest == 0) /* of an offer's job the leader knew nothing */
@@ -294,13 +276,14 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
         return result(FSM_WORKER_GONE, j->seq);
     if (job_model_drains(m, w, &until_ms))
         return result(FSM_WORKER_DRAINING, j->seq);
-    if (!jm_may_have(w, j) || (refused_by(j, w) && is_untried(m, j)))
+    if (!jm_may_have(w, j) || (jm_refused_by(j, w) && jm_has_candidate(m, j)))
         return result(FSM_WORKER_GONE, j->seq);
     check_order(m, j, w, tried < j->offered_at ? j->offered_at : j->updated_index, tried);
     j->offered_at = x->newest > 0 ? j->updated_index : 0;
     check_attempts(m, j);
-    m->offers_taken += x->newest > 0;
-    m->placed += j->wants.require[0] || j->wants.host[0];
+    m->stats[SIM_STAT_OFFERS_TAKEN] += x->newest > 0;
+    m->stats[SIM_STAT_OFFERS_VOID] -= x->newest > 0;
+    m->stats[SIM_STAT_PLACED] += j->spec.wants.require[0] || j->spec.wants.host[0];
     j->attempt++;
     j->token = m->index;
     j->worker = w;
@@ -392,9 +375,9 @@ static bool goes_on(const struct job_model *m, struct jm_job *j,
     if (m->level < 2 || x->outcome != OUTCOME(FAILED) || x->reason != REASON_IS(START) ||
         x->started || j->cancel)
         return false;
-    if (!refused_by(j, j->worker))
+    if (!jm_refused_by(j, j->worker))
         j->refused[j->refusals++] = j->worker;
-    return j->refusals < FSM_REFUSALS_MAX && is_untried(m, j);
+    return j->refusals < FSM_REFUSALS_MAX && jm_has_candidate(m, j);
 }
 
 struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x) {
@@ -449,13 +432,9 @@ struct jm_result jm_cancel(struct job_model *m, uint64_t seq) {
     return result(FSM_OK, seq);
 }
 
-bool jm_cancel_run(struct job_model *m, uint64_t seq, bool kill) {
+void jm_cancel_run(struct job_model *m, uint64_t seq, bool kill) {
     struct jm_job *j = live(m, seq);
 
-    if (!j) {
-        jm_wrong(m, "run %llu is cancelled, which does not run", (unsigned long long) seq);
-        return false;
-    }
+    ASSERT(j);
     cancel(m, j, kill, true);
-    return true;
 }

@@ -10,45 +10,22 @@
 #define DUE_MAX 256 /* by one entry */
 #define AGAIN_LATER 75
 
-struct jm_times jm_times_of(ProtobufCBinaryData spec) {
-    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
-    struct jm_times t = {0};
-
-    if (!s)
-        return t;
-    t.queue_ms = s->queue_timeout_ms;
-    t.total_ms = s->total_timeout_ms;
-    t.at_ms = s->run_at_ms;
-    t.delay_ms = s->delay_ms;
-    if (s->retry) {
-        t.tries = (s->retry->times ? s->retry->times : 2) + 1;
-        t.wait_ms = s->retry->delay_ms ? s->retry->delay_ms : 10000;
-        t.factor_milli = s->retry->factor_milli ? s->retry->factor_milli : 2000;
-        t.longest_ms = s->retry->max_delay_ms ? s->retry->max_delay_ms : MAX(t.wait_ms, 300000);
-        for (size_t i = 0; i < s->retry->n_final_exit_codes; i++)
-            t.final[s->retry->final_exit_codes[i] / 64 % 4] |=
-                1ULL << s->retry->final_exit_codes[i] % 64;
-    }
-    chronos__v1__job_spec__free_unpacked(s, NULL);
-    return t;
-}
-
 static bool is_live(const struct jm_job *j) {
     return j->state == JM_STATE(PENDING) || j->state == JM_STATE(RUNNING);
 }
 
 bool jm_is_held(const struct jm_job *j) {
-    return j->starts_ms != 0 || j->follows;
+    return j->starts_ms != 0 || j->follows || j->awaits_overlap;
 }
 
 /* From here on it waits for a worker. */
 static void may_start(const struct job_model *m, struct jm_job *j) {
     if (m->level < 2)
         return;
-    if (j->times.queue_ms > 0)
-        j->queue_ends_ms = m->now_ms + j->times.queue_ms;
-    if (j->times.total_ms > 0 && j->ends_ms == 0)
-        j->ends_ms = m->now_ms + j->times.total_ms;
+    if (j->spec.times.queue_ms > 0)
+        j->queue_ends_ms = m->now_ms + j->spec.times.queue_ms;
+    if (j->spec.times.total_ms > 0 && j->ends_ms == 0)
+        j->ends_ms = m->now_ms + j->spec.times.total_ms;
 }
 
 void jm_time_moved(const struct job_model *m, struct jm_job *j, int from) {
@@ -58,11 +35,11 @@ void jm_time_moved(const struct job_model *m, struct jm_job *j, int from) {
             j->ends_ms = 0;
         return;
     }
-    if (from == 0 && m->level >= 2 && j->times.at_ms > m->now_ms) {
-        j->starts_ms = j->times.at_ms;
+    if (from == 0 && m->level >= 2 && j->spec.times.at_ms > m->now_ms) {
+        j->starts_ms = j->spec.times.at_ms;
         j->by_calendar = true;
-    } else if (from == 0 && m->level >= 2 && j->times.delay_ms > 0 && j->retry_of == 0) {
-        j->starts_ms = m->now_ms + j->times.delay_ms;
+    } else if (from == 0 && m->level >= 2 && j->spec.times.delay_ms > 0 && j->retry_of == 0) {
+        j->starts_ms = m->now_ms + j->spec.times.delay_ms;
     }
     if (!jm_is_held(j))
         may_start(m, j);
@@ -77,11 +54,7 @@ void jm_release(struct job_model *m, struct jm_job *j) {
 }
 
 void jm_time_step(struct job_model *m, int64_t by_ms) {
-    for (uint64_t seq = 1; seq < m->next_seq; seq++) {
-        struct jm_job *j = u64map_get(&m->jobs, seq);
-
-        if (!j || !is_live(j))
-            continue;
+    for (struct jm_job *j = m->live; j; j = j->live_next) {
         if (j->starts_ms != 0 && !j->by_calendar)
             j->starts_ms += by_ms;
         if (j->queue_ends_ms != 0)
@@ -95,11 +68,11 @@ void jm_time_step(struct job_model *m, int64_t by_ms) {
 
 static int64_t wait_of(const struct jm_job *j) {
     struct rng rng = rng_seed(((uint64_t) j->attempt << 40) ^ j->seq);
-    int64_t ms = j->times.wait_ms, tenth;
+    int64_t ms = j->spec.times.wait_ms, tenth;
 
-    for (unsigned i = 1; i < j->failures && ms < j->times.longest_ms; i++)
-        ms = ms * j->times.factor_milli / 1000;
-    ms = MIN(ms, j->times.longest_ms);
+    for (unsigned i = 1; i < j->failures && ms < j->spec.times.longest_ms; i++)
+        ms = ms * j->spec.times.factor_milli / 1000;
+    ms = MIN(ms, j->spec.times.longest_ms);
     tenth = (int64_t) rng_below(&rng, 2001) - 1000; /* in ten-thousandths */
     return ms + ms * tenth / 10000;
 }
@@ -107,15 +80,16 @@ static int64_t wait_of(const struct jm_job *j) {
 /* J15: tries are bounded, and only what the command itself did is tried again. */
 bool jm_again(const struct job_model *m, struct jm_job *j, int reason, int32_t exit_code) {
     bool final = exit_code != AGAIN_LATER && exit_code > 0 && exit_code < 256 &&
-                 (j->times.final[exit_code / 64] >> exit_code % 64 & 1);
+                 (j->spec.times.final[exit_code / 64] >> exit_code % 64 & 1);
     int64_t at_ms;
 
-    if (m->level < 2 || j->times.tries == 0 ||
+    if (m->level < 2 || j->spec.times.tries == 0 ||
         (reason != REASON_IS(EXIT_CODE) && reason != REASON_IS(SIGNAL) &&
          reason != REASON_IS(TIMEOUT)))
         return false;
     j->failures++;
-    if (j->cancel || j->failures >= j->times.tries || (reason == REASON_IS(EXIT_CODE) && final))
+    if (j->cancel || j->failures >= j->spec.times.tries ||
+        (reason == REASON_IS(EXIT_CODE) && final))
         return false;
     at_ms = m->now_ms + wait_of(j);
     if (j->ends_ms != 0 && at_ms >= j->ends_ms)
@@ -131,8 +105,6 @@ bool jm_again(const struct job_model *m, struct jm_job *j, int reason, int32_t e
 static int64_t next_of(const struct jm_job *j) {
     int64_t ms = INT64_MAX;
 
-    if (!is_live(j))
-        return ms;
     if (j->starts_ms != 0)
         ms = j->starts_ms;
     if (j->queue_ends_ms != 0)
@@ -164,43 +136,12 @@ struct jm_result jm_due(struct job_model *m) {
     for (int n = 0; n < DUE_MAX; n++) {
         struct jm_job *first = NULL;
 
-        for (uint64_t seq = 1; seq < m->next_seq; seq++) {
-            struct jm_job *j = u64map_get(&m->jobs, seq);
-
-            if (j && next_of(j) <= m->now_ms && (!first || next_of(j) < next_of(first)))
+        for (struct jm_job *j = m->live; j; j = j->live_next)
+            if (next_of(j) <= m->now_ms && (!first || next_of(j) < next_of(first)))
                 first = j;
-        }
         if (!first)
             break;
         happens(m, first);
     }
     return (struct jm_result){.code = FSM_OK};
-}
-
-/* ---- by hand --------------------------------------------------------------------------------- */
-
-struct jm_result jm_retry(struct job_model *m, uint64_t seq) {
-    struct jm_job *old = u64map_get(&m->jobs, seq), *j;
-
-    if (old && old->removed)
-        old = NULL;
-    if (m->level < 2 || (old && (is_live(old) || old->state == JM_STATE(COMPLETED))))
-        return (struct jm_result){.code = FSM_REFUSED, .seq = seq};
-    if (!old)
-        return (struct jm_result){.code = FSM_NOT_FOUND, .seq = seq};
-    if (old->retried_as != 0)
-        return (struct jm_result){.code = FSM_EXISTING, .seq = old->retried_as};
-    j = jm_create(m, old->max_attempts, &old->times, NULL, seq);
-    if (!j)
-        return (struct jm_result){0};
-    j->spec_hash = old->spec_hash;
-    jm_line_up(m, j, old->queue_hash, old->place);
-    j->limits = old->limits;
-    j->wants = old->wants;
-    j->tick_s = old->tick_s;
-    j->tick_reason = old->tick_reason;
-    old->retried_as = j->seq;
-    jm_note_key(m, old); /* whoever asks again is told of the new one */
-    jm_note_key(m, j);
-    return (struct jm_result){.code = FSM_OK, .seq = j->seq};
 }

@@ -8,46 +8,30 @@
 #include <string.h>
 
 #define SLOTS_MAX 10000
-#define MINUTE_MS 60000LL
 #define MARGIN_MS 30000LL /* what may lie between an assignment and the start of its time limit */
 
 /* ---- patience -------------------------------------------------------------------------------- */
 
-struct jm_limits jm_limits_of(ProtobufCBinaryData spec) {
-    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
-    struct jm_limits l = {.run_ms = 5 * MINUTE_MS, .grace_ms = 10000};
-
-    if (!s)
-        return l;
-    if (s->run_timeout_ms != 0)
-        l.run_ms = s->run_timeout_ms;
-    if (s->kill_grace_ms != 0)
-        l.grace_ms = s->kill_grace_ms;
-    l.lost_after_ms = s->lost_after_ms;
-    chronos__v1__job_spec__free_unpacked(s, NULL);
-    return l;
-}
-
 /* From when on nothing of an attempt that begins now can live, by a clock that nobody sets. */
 static int64_t end_of(const struct job_model *m, const struct jm_job *j) {
-    if (j->limits.run_ms < 0)
+    if (j->spec.limits.run_ms < 0)
         return -1;
-    return m->now_ms - m->steps_ms + j->limits.run_ms + j->limits.grace_ms + MARGIN_MS;
+    return m->now_ms - m->steps_ms + j->spec.limits.run_ms + j->spec.limits.grace_ms + MARGIN_MS;
 }
 
 void jm_bear(const struct job_model *m, struct jm_job *j,
              const Chronos__Internal__V1__AssignJobItem *x) {
-    int64_t own_ms = j->limits.lost_after_ms;
+    int64_t own_ms = j->spec.limits.lost_after_ms;
 
     j->borne_ms = j->over_ms = 0;
     j->last = false;
     if (x->lost_after_ms == 0 || !j->worker->tells_gone)
         return;
-    j->last = j->lost + 1 >= j->max_attempts || (own_ms < 0 && j->limits.run_ms < 0);
+    j->last = j->lost + 1 >= j->max_attempts || (own_ms < 0 && j->spec.limits.run_ms < 0);
     j->over_ms = j->last ? end_of(m, j) : 0;
     j->borne_ms = own_ms > 0 ? own_ms : x->lost_after_ms;
     if (!j->last && own_ms < 0)
-        j->borne_ms = (j->limits.run_ms + j->limits.grace_ms + MARGIN_MS) / 4 * 5;
+        j->borne_ms = (j->spec.limits.run_ms + j->spec.limits.grace_ms + MARGIN_MS) / 4 * 5;
     j->borne_ms = MAX(j->borne_ms, x->lease_ms);
 }
 
@@ -104,6 +88,7 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
         if (x->declared || costs(m, j, x->silent_ms))
             lose(m, j);
     w->lost = true;
+    m->workers_changed_index = m->index;
     return (struct jm_result){.code = FSM_OK};
 }
 
@@ -221,17 +206,25 @@ static void settle(struct job_model *m, const struct jm_worker *w,
     }
 }
 
+/* Takes the facts that a registration has only from feature level 2 on. */
+static void describe(struct job_model *m, struct jm_worker *w,
+                     const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    w->directory = x->directory;
+    w->start = x->start;
+    w->tells_gone = x->tells_gone;
+    ASSERT(strlen(x->abilities) < sizeof(w->abilities));
+    (void) snprintf(w->abilities, sizeof(w->abilities), "%s", x->abilities);
+    m->workers_changed_index = m->index;
+}
+
 /* FSM_OK when @x counts, and is the newest. */
-static int order(const struct job_model *m, struct jm_worker *w,
+static int order(struct job_model *m, struct jm_worker *w,
                  const Chronos__Internal__V1__RegisterWorkerItem *x, bool *ret_again) {
     if (w->directory && !x->directory && w->incarnation == x->incarnation)
         return FSM_STALE; /* its node did not know yet that this is told */
     if (w->hello && x->hello && w->incarnation == x->incarnation) {
-        if (x->hello == w->hello && !w->directory) { /* told when all know what it is */
-            w->directory = x->directory;
-            w->start = x->start;
-            w->tells_gone = x->tells_gone;
-        }
+        if (x->hello == w->hello && !w->directory) /* told when all know what it is */
+            describe(m, w, x);
         *ret_again = x->hello == w->hello;
         return x->hello < w->hello ? FSM_STALE : FSM_OK;
     }
@@ -267,11 +260,8 @@ struct jm_result jm_register(struct job_model *m,
         leave_to_old(m, w, x);
     take_from_old(m, w, x);
     settle(m, w, x);
-    if (x->directory || w->incarnation != x->incarnation) {
-        w->directory = x->directory;
-        w->start = x->start;
-        w->tells_gone = x->tells_gone;
-    }
+    if (x->directory || w->incarnation != x->incarnation)
+        describe(m, w, x);
     w->incarnation = x->incarnation;
     w->node_id = x->node_id;
     w->slots = x->slots;
@@ -279,6 +269,7 @@ struct jm_result jm_register(struct job_model *m,
     w->registered_index = m->index;
     w->hello = x->hello;
     jm_label(w, x);
+    m->workers_changed_index = m->index;
     return (struct jm_result){.code = FSM_OK};
 }
 
@@ -295,5 +286,7 @@ struct jm_result jm_forget(struct job_model *m, const char *id) {
     *at = w->next;
     w->next = m->former;
     m->former = w;
+    m->stats[SIM_STAT_WORKERS_FORGOTTEN]++;
+    m->workers_changed_index = m->index;
     return (struct jm_result){.code = FSM_OK};
 }

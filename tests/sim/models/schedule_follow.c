@@ -100,18 +100,25 @@ void model_follow_note(struct schedule_model *m, struct model_news n) {
     m->news[m->news_count++] = n;
 }
 
+/* Returns true if every upstream schedule has the tick. */
+static bool is_common(const struct model_schedule *s, const struct model_open *o) {
+    for (size_t i = 0; i < s->before_count; i++)
+        if (o->was[i] == MODEL_NOT_YET)
+            return false;
+    return true;
+}
+
 /* What is decided of a tick by what has become of it before. */
 static enum model_verdict verdict_of(const struct model_schedule *s, const struct model_open *o) {
-    size_t known = 0, over = 0, good = 0, ran = 0;
+    size_t over = 0, good = 0, ran = 0;
 
     for (size_t i = 0; i < s->before_count; i++) {
-        known += o->was[i] != MODEL_NOT_YET;
         over += o->was[i] > MODEL_HAS;
         good += o->was[i] == MODEL_GOOD;
         ran += o->was[i] == MODEL_GOOD || o->was[i] == MODEL_BAD;
     }
-    if (known < s->before_count)
-        return MODEL_WAITS; /* not a tick of all of them so far */
+    if (!is_common(s, o))
+        return MODEL_WAITS;
     if (s->when == RULE(ALL_SUCCESS))
         return good < over ? MODEL_NEVER : over == s->before_count ? MODEL_RUNS : MODEL_WAITS;
     if (s->when == RULE(ANY_FAILED) && ran > 0 && good < over)
@@ -159,6 +166,34 @@ static void take(struct model_open *o, size_t i, const struct model_news *n) {
     o->was[i] = n->job_seq == 0 ? MODEL_NONE : n->completed ? MODEL_GOOD : MODEL_BAD;
 }
 
+/* An upstream run has finished for a tick that @s is not waiting for. If @s skipped the tick and a
+ * manual retry has changed an upstream outcome since, the rule is applied again. */
+static void reconsider(struct schedule_model *m, struct model_schedule *s,
+                       const struct model_news *n) {
+    struct model_open o = {.tick_s = n->tick_s};
+    bool revised = n->revised;
+
+    if (m->level < JM_ADMISSION_LEVEL || !n->ends || n->job_seq == 0 ||
+        !model_awaits_rerun(s, n->tick_s))
+        return;
+    for (size_t i = 0; i < s->before_count; i++) {
+        bool other_revised = false;
+
+        if (s->before[i] == n->seq)
+            o.was[i] = n->completed ? MODEL_GOOD : MODEL_BAD;
+        else
+            o.was[i] =
+                model_outcome(m, schedule_model_find(m, s->before[i]), n->tick_s, &other_revised);
+        revised = revised || other_revised;
+    }
+    if (!revised || verdict_of(s, &o) != MODEL_RUNS)
+        return;
+    sim_count(m->world, s->before_count > 1 ? SIM_STAT_RERUNS_OF_FAN_INS : SIM_STAT_RERUNS);
+    m->revising = true;
+    model_decide(m, s, n->tick_s, TICK_REASON(FOLLOWED), false);
+    m->revising = false;
+}
+
 /* ---- after one ------------------------------------------------------------------------------- */
 
 static void withdraw(struct schedule_model *m, struct model_schedule *s,
@@ -179,6 +214,10 @@ static void hear_one(struct schedule_model *m, struct model_schedule *s,
     struct model_open o = {.tick_s = n->tick_s, .by = n->seq};
     struct model_line l = line_of(n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
 
+    if (n->revised) {
+        reconsider(m, s, n);
+        return;
+    }
     if (n->count == 1) {
         take(&o, 0, n);
         settle_tick(m, s, &o, n);
@@ -265,8 +304,14 @@ static void close_span(struct schedule_model *m, struct model_schedule *s, size_
 static void hear_several(struct schedule_model *m, struct model_schedule *s,
                          const struct model_news *n) {
     size_t which = place_among(s, n->seq);
-    struct model_open *o;
+    struct model_open *o = open_at(s, n->tick_s);
 
+    if (!o && (n->revised || !n->begins)) {
+        reconsider(m, s, n);
+        return;
+    }
+    if (n->revised && o->was[which] != MODEL_NOT_YET)
+        o->was[which] = MODEL_HAS;
     for (size_t i = 0; n->begins && by_clock(n->cause) && i < s->ticks_count;) {
         if (s->ticks[i].tick_s < n->tick_s && !s->ticks[i].held &&
             s->ticks[i].was[which] == MODEL_NOT_YET)
@@ -292,6 +337,8 @@ static void hear_several(struct schedule_model *m, struct model_schedule *s,
 
         drop(s, (size_t) (o - s->ticks));
         settle_tick(m, s, &x, n);
+    } else if (!is_common(s, o)) {
+        reconsider(m, s, n); /* an incomplete backfill must not hide a skipped tick */
     }
 }
 
@@ -320,8 +367,6 @@ static void hear(struct schedule_model *m, struct model_schedule *s, const struc
 }
 
 void model_follow_settle(struct schedule_model *m) {
-    if (m->news_count > 0)
-        model_hint(m, (struct jm_hint){.kind = JM_COMMAND_ENDS});
     for (size_t i = 0; i < m->news_count && !m->world->failed && !m->world->no_memory; i++) {
         const struct model_news n = m->news[i]; /* there may be more of them */
 

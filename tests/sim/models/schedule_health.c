@@ -2,8 +2,6 @@
  */
 #include "sim/models/schedule_model.h"
 
-#include "sim/checkers/checker_model.h"
-
 #include <string.h>
 
 #define S_COMPLETED CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED
@@ -66,32 +64,18 @@ void model_health_job(struct schedule_model *m, struct model_schedule *s, const 
                                                                   : S_CANCELLED});
 }
 
-/* The run of which @seq is another try by hand; NULL: of none, or one of them was made before the
- * cluster knew this. */
-static struct model_job *origin_of(struct schedule_model *m, uint64_t seq) {
-    const struct job_model *jobs = m->world->checker.model->jobs;
-    const struct jm_job *j = u64map_get(&jobs->jobs, seq);
-
-    while (j && j->retry_of > 0 && j->created_index > m->level_3_index) {
-        struct model_job *run = u64map_get(&m->jobs, j->retry_of);
-
-        if (run)
-            return u64map_get(&m->jobs, run->first);
-        j = u64map_get(&jobs->jobs, j->retry_of);
-    }
-    return NULL;
+bool model_is_recent(const struct model_schedule *s, uint64_t first) {
+    for (size_t i = 0; i < s->runs_count; i++)
+        if (s->runs[i].first == first)
+            return true;
+    return false;
 }
 
-void model_health_mended(struct schedule_model *m, uint64_t seq) {
-    struct model_job *first = m->level >= LEVEL ? origin_of(m, seq) : NULL;
-    struct model_schedule *s = first ? schedule_model_find(m, first->schedule_seq) : NULL;
-
-    if (!s || first->not_completed == 0)
+void model_health_mended(struct schedule_model *m, struct model_schedule *s,
+                         struct model_job *first) {
+    if (first->not_completed == 0)
         return;
-    if (first->left > 0) {
-        first->failed = --first->not_completed > 0 && first->failed;
-        return;
-    }
+    first->failed = --first->not_completed > 0 && first->failed;
     for (size_t i = 0; i < s->runs_count; i++) {
         struct model_run *run = &s->runs[i];
 

@@ -2,29 +2,14 @@
  * runs. See schedule_model.h. */
 #include "sim/models/schedule_model.h"
 
-#include "base/codec.h"
 #include "core/fsm/schedules/schedules.h"
 #include "sim/checkers/checker_model.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define XXH_INLINE_ALL
-#include <xxhash.h>
-
-#define ENTRY_HEAD_BYTES 16 /* what the node puts before a command */
-#define BODY_TAG_AT 18      /* behind the version field */
-#define ORIGIN_ID_SHIFT 48  /* of the number that the head ends with: the node above it */
 #define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
 #define ODD_NS (10 * NS_PER_S) /* longer than a plan waits */
-#define KEY_KEPT_MS (24LL * 3600 * 1000)
-#define S_PENDING CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING
-#define S_RUNNING CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING
-#define S_COMPLETED CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED
-
-int64_t model_right_ms(const struct schedule_model *m) {
-    return m->world->wall_base_ms + (int64_t) (m->world->now_ns / NS_PER_MS);
-}
 
 struct schedule_model *schedule_model_new(struct world *w) {
     struct schedule_model *m = calloc(1, sizeof(*m));
@@ -35,13 +20,13 @@ struct schedule_model *schedule_model_new(struct world *w) {
 }
 
 static void schedule_free(struct model_schedule *s) {
+    bytes_unref(s->job);
     free(s->open);
     free(s->waits);
     free(s);
 }
 
 struct schedule_model *schedule_model_free(struct schedule_model *m) {
-    struct u64map *plain[] = {&m->stamps, &m->answers, &m->runs};
     struct u64map_slot *x;
     size_t pos = 0;
 
@@ -53,16 +38,8 @@ struct schedule_model *schedule_model_free(struct schedule_model *m) {
     }
     while ((x = u64map_next(&m->jobs, &pos)))
         free(x->value);
-    for (pos = 0; (x = u64map_next(&m->entries, &pos));)
-        bytes_unref(x->value);
-    for (pos = 0; (x = u64map_next(&m->keys, &pos));)
-        free(x->value);
     u64map_done(&m->jobs);
-    u64map_done(&m->entries);
-    u64map_done(&m->keys);
-    for (size_t i = 0; i < ARRAY_LEN(plain); i++)
-        u64map_done(plain[i]);
-    free(m->hints);
+    u64map_done(&m->runs);
     free(m->news);
     free(m);
     return NULL;
@@ -84,101 +61,7 @@ struct model_schedule *model_by_name(struct schedule_model *m, const char *name)
     return s;
 }
 
-/* The field number of a command's body. Its tag has two bytes from field 16 on. */
-static unsigned body_of(const struct bytes *b) {
-    const uint8_t *tag = b->data + BODY_TAG_AT;
-    unsigned body = (tag[0] < 0x80 ? tag[0] : (tag[0] & 0x7fU) | (unsigned) tag[1] << 7) >> 3;
-
-    ASSERT(body <= 255); /* it is kept in one byte */
-    return body;
-}
-
-/* The stamp is the last 8 bytes of every command; kept together with what command it is. */
-void schedule_model_entry(struct schedule_model *m, const struct raft_entry *e) {
-    uint64_t key = checker_entry_key(e->index, e->term), known;
-    const struct bytes *b = e->data;
-    struct world *w = m->world;
-
-    if (e->type != RAFT_ENTRY_COMMAND || b->len < BODY_TAG_AT + 9 || u64map_get(&m->stamps, key))
-        return;
-    known = get_le64(b->data + b->len - 8) << 8 | body_of(b);
-    if (u64map_put(&m->stamps, key, (void *) (uintptr_t) known) < 0)
-        w->no_memory = true;
-    if (body_of(b) < BODY(SET_FEATURE_LEVEL)) /* those about schedules have higher numbers */
-        return;
-    if (u64map_put(&m->entries, key, bytes_ref(e->data)) < 0)
-        w->no_memory = true;
-}
-
-bool schedule_model_stepped(const struct schedule_model *m, uint64_t after, uint64_t upto) {
-    const struct checker *c = &m->world->checker;
-
-    for (uint64_t i = after + 1; i <= upto && i < c->committed_cap; i++) {
-        uint64_t key = checker_entry_key(i, c->committed[i].term);
-
-        if (((uint64_t) (uintptr_t) u64map_get(&m->stamps, key) & 255) == BODY(STEP_CLOCK))
-            return true;
-    }
-    return false;
-}
-
-/* ---- answers --------------------------------------------------------------------------------- */
-
-/* Whoever comes first, the state machine's answer to a caller or the model's; then they must be
- * one.
- */
-static void answer(struct schedule_model *m, uint64_t index, int code, uint64_t seq,
-                   const char *who) {
-    uint64_t key = index, value = (seq << 8 | (uint64_t) code) << 1 | 1, known;
-
-    if (checker_remember(m->world, &m->answers, key, value))
-        return;
-    known = (uint64_t) (uintptr_t) u64map_get(&m->answers, key) >> 1;
-    sim_fail(m->world,
-             "entry %llu: the %s says code %d for schedule %llu, the other said code %d for "
-             "schedule %llu",
-             (unsigned long long) index, who, code, (unsigned long long) seq, (int) (known & 255),
-             (unsigned long long) (known >> 8));
-}
-
-void schedule_model_answered(struct schedule_model *m, uint64_t index, int code, uint64_t seq) {
-    if (!m->lost)
-        answer(m, index, code, seq, "state machine");
-}
-
 /* ---- definitions ----------------------------------------------------------------------------- */
-
-static uint64_t text_hash(const char *s) {
-    return XXH3_64bits(s, strlen(s)) | 1;
-}
-
-/* FSM_OK, FSM_EXISTING or FSM_KEY_CONFLICT. */
-static int look_up_key(struct schedule_model *m, const char *text, ProtobufCBinaryData request,
-                       struct model_key **ret) {
-    uint64_t hash = XXH3_64bits(request.data, request.len);
-
-    *ret = text[0] ? u64map_get(&m->keys, text_hash(text)) : NULL;
-    if (!*ret || m->now_ms - m->steps_ms - (*ret)->created_ms >= KEY_KEPT_MS)
-        return FSM_OK;
-    return (*ret)->request == hash ? FSM_EXISTING : FSM_KEY_CONFLICT;
-}
-
-static void keep_key(struct schedule_model *m, const char *text, ProtobufCBinaryData request,
-                     uint64_t seq) {
-    struct model_key *k = text[0] ? calloc(1, sizeof(*k)) : NULL;
-
-    if (!k)
-        return;
-    free(u64map_del(&m->keys, text_hash(text))); /* one that has expired */
-    model_hint(m, (struct jm_hint){.kind = JM_KEY_TAKEN, .schedule_seq = seq});
-    *k = (struct model_key){.request = XXH3_64bits(request.data, request.len),
-                            .schedule_seq = seq,
-                            .created_ms = m->now_ms - m->steps_ms};
-    if (u64map_put(&m->keys, text_hash(text), k) < 0) {
-        free(k);
-        m->world->no_memory = true;
-    }
-}
 
 static Chronos__V1__ScheduleSpec *spec_of(struct schedule_model *m,
                                           const Chronos__Internal__V1__PutSchedule *p) {
@@ -186,26 +69,50 @@ static Chronos__V1__ScheduleSpec *spec_of(struct schedule_model *m,
                                               p->spec.data);
 }
 
+/* Tells the model of jobs how long the runs of @s are kept. */
+static void define_retention(struct schedule_model *m, const struct model_schedule *s,
+                             const Chronos__V1__ScheduleSpec *spec) {
+    struct jm_definition *d = u64map_get(&m->job_model->definitions, s->seq);
+
+    if (!d) {
+        d = malloc(sizeof(*d));
+        if (!d || u64map_put(&m->job_model->definitions, s->seq, d) < 0) {
+            free(d);
+            m->world->no_memory = true;
+            return;
+        }
+    }
+    *d = (struct jm_definition){
+        .stay_ms = spec->remove_after_ms, .keep = spec->keep_runs, .keep_max = spec->keep_runs_max};
+}
+
 static void define(struct schedule_model *m, struct model_schedule *s,
                    const Chronos__Internal__V1__PutSchedule *p, const struct model_before *b) {
     Chronos__V1__ScheduleSpec *spec = spec_of(m, p);
 
-    if (!spec || !rule_read(spec, &s->rule))
+    if (!spec || !rule_read(spec, &s->rule)) {
         sim_fail(m->world, "entry %llu: a definition that no client wrote",
                  (unsigned long long) m->index);
-    else
-        sim_trace(m->world, "entry %llu: schedule %s is \"%s\" \"%s\" but \"%s\" in \"%s\"",
-                  (unsigned long long) m->index, p->name, spec->n_cron > 0 ? spec->cron[0] : "",
-                  spec->n_cron > 1 ? spec->cron[1] : "", spec->n_exclude ? spec->exclude[0] : "",
-                  spec->time_zone);
-    model_hint(m, (struct jm_hint){.kind = JM_DEFINED, .schedule_seq = s->seq});
+        return;
+    }
+    sim_trace(m->world,
+              "entry %llu: schedule %s is \"%s\" \"%s\" but \"%s\" in \"%s\" overlap=%d each=%d "
+              "after=%llu,%llu,%llu when=%d",
+              (unsigned long long) m->index, p->name, spec->n_cron > 0 ? spec->cron[0] : "",
+              spec->n_cron > 1 ? spec->cron[1] : "", spec->n_exclude ? spec->exclude[0] : "",
+              spec->time_zone, (int) p->overlap, (int) p->on_each, (unsigned long long) b->seqs[0],
+              (unsigned long long) b->seqs[1], (unsigned long long) b->seqs[2], b->when);
+    define_retention(m, s, spec);
+    bytes_unref(s->job);
+    s->job = bytes_copy(p->job.data, p->job.len);
+    m->world->no_memory = m->world->no_memory || !s->job;
+    s->max_attempts = p->max_attempts;
+    s->queue_hash = jm_text_hash(p->queue);
     s->overlap = (int) p->overlap;
     s->on_each = p->on_each;
-    s->wants = jm_wants_of(p->job);
     s->pause_on_failure = p->pause_on_failure;
-    if (spec)
-        s->promises = (struct model_promises){.start_ms = spec->start_within_ms,
-                                              .finish_ms = spec->finish_within_ms};
+    s->promises = (struct model_promises){.start_ms = spec->start_within_ms,
+                                          .finish_ms = spec->finish_within_ms};
     s->max_runs = p->max_runs;
     s->version++;
     memcpy(s->before, b->seqs, sizeof(s->before));
@@ -216,20 +123,24 @@ static void define(struct schedule_model *m, struct model_schedule *s,
         s->watermark_s = 0;
         s->clear_s = m->now_ms / 1000;
     }
-    s->defined_at_ms = model_right_ms(m);
+    s->defined_at_ms = sim_now_ms(m->world);
 }
 
 static int create(struct schedule_model *m, const Chronos__Internal__V1__PutSchedule *p,
                   uint64_t *ret_seq) {
     struct model_schedule *s = model_by_name(m, p->name), **end = &m->first;
     Chronos__V1__ScheduleSpec *spec = spec_of(m, p);
+    const struct jm_key_use use = {.key = p->idempotency_key,
+                                   .scope = p->name,
+                                   .of_schedule = true,
+                                   .request = p->request_hash};
+    struct jm_result known = jm_key_check(m->job_model, &use);
     struct model_before before;
-    struct model_key *key;
-    int code = look_up_key(m, p->idempotency_key, p->request_hash, &key);
+    int code;
 
-    if (code != FSM_OK) {
-        *ret_seq = key->schedule_seq;
-        return code;
+    if (known.code != FSM_OK) {
+        *ret_seq = known.schedule_seq;
+        return known.code;
     }
     if (s) {
         *ret_seq = s->seq;
@@ -251,7 +162,7 @@ static int create(struct schedule_model *m, const Chronos__Internal__V1__PutSche
     s->next_ordinal = s->first_ordinal = 1;
     define(m, s, p, &before);
     s->version = m->index;
-    keep_key(m, p->idempotency_key, p->request_hash, s->seq);
+    jm_key_keep(m->job_model, &use, &(struct jm_result){.schedule_seq = s->seq});
     while (*end)
         end = &(*end)->next;
     *end = s;
@@ -320,9 +231,10 @@ static int delete (struct schedule_model *m, const Chronos__Internal__V1__Delete
     if (model_is_followed(m, s->seq))
         return FSM_REFUSED;
     model_drop_waits(m, s, TICK_REASON(DELETED));
+    model_retries_cancel_waiting(m, s);
     if (d->cancel_open_runs)
         model_cancel_runs(m, s, false);
-    model_hint(m, (struct jm_hint){.kind = JM_DROPPED, .schedule_seq = s->seq});
+    ((struct jm_definition *) u64map_get(&m->job_model->definitions, s->seq))->dropped = true;
     while (*at != s)
         at = &(*at)->next;
     *at = s->next;
@@ -403,16 +315,32 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
         s->watermark_s = last_s;
     }
     s->watermark_s = item->watermark_s;
-    s->decided_at_ms = model_right_ms(m);
+    s->decided_at_ms = sim_now_ms(m->world);
     if (s->behind) /* until no tick is left that is older than that */
         s->behind = rule_next(&s->rule, s->watermark_s, s->decided_at_ms / 1000 - 1) != RULE_NEVER;
 }
 
+/* A trigger with its own JobSpec cannot be buffered, because a buffered tick is only an instant. */
+static int check_own_job(const struct model_schedule *s,
+                         const Chronos__Internal__V1__RunSchedule *r) {
+    bool buffers = s->overlap == OVERLAP_IS(BUFFER_ONE) || s->overlap == OVERLAP_IS(BUFFER_ALL) ||
+                   s->overlap == OVERLAP_IS(CANCEL_OTHER);
+
+    if (r->job.len == 0)
+        return FSM_OK;
+    if (r->version != s->version)
+        return FSM_VERSION_MISMATCH;
+    return buffers && s->open_count > 0 && !r->ignore_overlap ? FSM_REFUSED : FSM_OK;
+}
+
 static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedule *r,
                uint64_t *ret_seq) {
+    const struct jm_key_use use = {.key = r->idempotency_key,
+                                   .scope = r->name,
+                                   .of_schedule = true,
+                                   .request = r->request_hash};
     struct model_schedule *s = model_by_name(m, r->name);
-    struct model_key *key;
-    int code;
+    struct jm_result known;
 
     if (!s)
         return FSM_NOT_FOUND;
@@ -420,31 +348,23 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
         if (r->tick_s[i] > m->now_ms / 1000 || (i > 0 && r->tick_s[i] <= r->tick_s[i - 1]))
             return FSM_REFUSED;
     *ret_seq = s->seq;
-    code = look_up_key(m, r->idempotency_key, r->request_hash, &key);
-    if (code != FSM_OK)
-        return code == FSM_EXISTING && key->schedule_seq != s->seq ? FSM_KEY_CONFLICT : code;
+    known = jm_key_check(m->job_model, &use);
+    if (known.code != FSM_OK)
+        return known.schedule_seq != s->seq ? FSM_KEY_CONFLICT : known.code;
+    if (check_own_job(s, r) != FSM_OK)
+        return check_own_job(s, r);
     model_touch(m, &s->pause);
+    m->own_job = r->job.len > 0 ? &r->job : NULL;
     for (size_t i = 0; i < r->n_tick_s; i++)
         model_decide(m, s, r->tick_s[i], (int) r->reason, r->ignore_overlap);
     if (r->n_tick_s == 0)
         model_decide(m, s, m->now_ms / 1000, (int) r->reason, r->ignore_overlap);
-    keep_key(m, r->idempotency_key, r->request_hash, s->seq);
+    m->own_job = NULL;
+    jm_key_keep(m->job_model, &use, &(struct jm_result){.schedule_seq = s->seq});
     return FSM_OK;
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
-
-/* It may have been refused. Some node has applied it, and levels never go down. */
-static void set_level(struct schedule_model *m, unsigned level) {
-    struct world *w = m->world;
-
-    for (unsigned i = 0; i < w->nodes_count; i++)
-        if (w->nodes[i].up && replica_applied(w->nodes[i].replica) >= m->index &&
-            fsm_feature_level(replica_fsm(w->nodes[i].replica)) >= level)
-            m->level = MAX(m->level, level);
-    if (m->level >= 3 && m->level_3_index == 0)
-        m->level_3_index = m->index;
-}
 
 /* Waits and ages are times less the sum of steps. That must not go back, or they grow by it. */
 static void check_step(struct schedule_model *m, int64_t by_ms) {
@@ -454,130 +374,61 @@ static void check_step(struct schedule_model *m, int64_t by_ms) {
                  (long long) by_ms);
 }
 
-static void command(struct schedule_model *m, const struct bytes *b) {
-    Chronos__Internal__V1__LogCommand *c;
-    uint64_t seq = 0, origin = get_le64(b->data + 8) >> ORIGIN_ID_SHIFT;
-    uint64_t leader = (uint64_t) (uintptr_t) u64map_get(&m->world->checker.leader_of_term, m->term);
-    int code = FSM_OK;
-
-    m->other_clock = origin != leader >> 1 || origin == 0 || origin > m->world->nodes_count ||
-                     m->world->now_ns < m->world->nodes[origin - 1].clock_odd_until ||
-                     m->world->now_ns < m->odd_until;
-    arena_clear(&m->world->arena);
-    c = chronos__internal__v1__log_command__unpack(
-        arena_pb(&m->world->arena), b->len - ENTRY_HEAD_BYTES, b->data + ENTRY_HEAD_BYTES);
-    if (!c) {
-        sim_fail(m->world, "entry %llu: malformed command", (unsigned long long) m->index);
-        return;
+static void step_clock(struct schedule_model *m, int64_t by_ms) {
+    if (m->now_ms > m->before_ms) {
+        m->leap_ms = m->now_ms - m->before_ms;
+        m->leap_at_ms = m->now_ms;
     }
-    if (c->body_case == BODY(PROCESS_TICKS)) {
+    sim_count(m->world, SIM_STAT_CLOCK_STEPS);
+    check_step(m, by_ms);
+    m->steps_ms += by_ms;
+    m->pause.resumed_ms = MIN(m->pause.resumed_ms, m->now_ms);
+    m->work.resumed_ms = MIN(m->work.resumed_ms, m->now_ms);
+}
+
+void schedule_model_begin(struct schedule_model *m, const Chronos__Internal__V1__LogCommand *c) {
+    const struct world *w = m->world;
+    uint64_t leader = (uint64_t) (uintptr_t) u64map_get(&w->checker.leader_of_term, m->term) >> 1;
+
+    m->index = m->job_model->index;
+    m->level = m->job_model->level;
+    if (m->stamp_ms > (int64_t) c->now_ms + 1000)
+        m->odd_until = w->now_ns + ODD_NS;
+    m->stamp_ms = (int64_t) c->now_ms;
+    m->latest_ms = MAX(m->latest_ms, m->stamp_ms);
+    m->before_ms = m->now_ms;
+    m->now_ms = m->job_model->now_ms;
+    m->other_clock = m->origin != leader || m->origin == 0 || m->origin > w->nodes_count ||
+                     w->now_ns < w->nodes[m->origin - 1].clock_odd_until ||
+                     w->now_ns < m->odd_until;
+    if (c->body_case == BODY(STEP_CLOCK))
+        step_clock(m, c->step_clock->by_ms);
+    if (c->body_case == BODY(PAUSE_WORK))
+        set_pause(m, &m->work, c->pause_work->on, 0);
+}
+
+struct jm_result schedule_model_command(struct schedule_model *m,
+                                        const Chronos__Internal__V1__LogCommand *c) {
+    struct jm_result r = {.code = FSM_OK};
+
+    arena_clear(&m->world->arena);
+    if (c->body_case == BODY(PROCESS_TICKS))
         for (size_t i = 0; i < c->process_ticks->n_items; i++)
             process(m, c->process_ticks->items[i]);
-        return;
-    }
-    if (c->body_case == BODY(SET_FEATURE_LEVEL)) {
-        set_level(m, c->set_feature_level->level);
-        return;
-    }
-    if (c->body_case == BODY(STEP_CLOCK)) {
-        sim_count(m->world, SIM_STAT_CLOCK_STEPS);
-        check_step(m, c->step_clock->by_ms);
-        m->steps_ms += c->step_clock->by_ms;
-        m->pause.resumed_ms = MIN(m->pause.resumed_ms, m->now_ms);
-        return;
-    }
-    if (c->body_case == BODY(REWIND_SCHEDULES)) {
+    else if (c->body_case == BODY(REWIND_SCHEDULES))
         for (size_t i = 0; i < c->rewind_schedules->n_items; i++)
             model_rewind(m, schedule_model_find(m, c->rewind_schedules->items[i]->schedule_seq));
-        return;
-    }
-    if (c->body_case == BODY(SET_SCHEDULE_ALARM)) {
+    else if (c->body_case == BODY(SET_SCHEDULE_ALARM))
         sim_fail(m->world, "entry %llu: alarm on schedule %llu: %s", (unsigned long long) m->index,
                  (unsigned long long) c->set_schedule_alarm->schedule_seq,
                  c->set_schedule_alarm->text);
-        return;
-    }
-    if (c->body_case == BODY(PAUSE_WORK))
-        set_pause(m, &m->work, c->pause_work->on, 0);
     else if (c->body_case == BODY(PUT_SCHEDULE))
-        code = put(m, c->put_schedule, &seq);
+        r.code = put(m, c->put_schedule, &r.schedule_seq);
     else if (c->body_case == BODY(DELETE_SCHEDULE))
-        code = delete (m, c->delete_schedule, &seq);
+        r.code = delete (m, c->delete_schedule, &r.schedule_seq);
     else if (c->body_case == BODY(PAUSE_SCHEDULE))
-        code = pause(m, c->pause_schedule, &seq);
-    else if (c->body_case == BODY(RUN_SCHEDULE))
-        code = run(m, c->run_schedule, &seq);
-    answer(m, m->index, code, seq, "model");
-}
-
-/* What the command itself did not explain: ends of runs, and what follows from them. */
-static void transitions(struct schedule_model *m, unsigned body) {
-    while (m->events_at < m->events_count && !m->world->failed) {
-        const struct fsm_event *e = &m->events[m->events_at].event;
-        struct model_job *j = u64map_get(&m->jobs, e->job_seq);
-
-        if (e->from == 0 && m->news_count > 0) { /* the first run that follows others */
-            model_follow_settle(m);
-            continue;
-        }
-        m->events_at++;
-        if (e->from == 0 && body != BODY(SUBMIT_JOB))
-            sim_fail(m->world, "entry %llu: job %llu is made although nobody asked for it",
-                     (unsigned long long) m->index, (unsigned long long) e->job_seq);
-        if (!j && (int) e->to == S_COMPLETED)
-            model_health_mended(m, e->job_seq);
-        if (!j)
-            continue;
-        j->pending = (int) e->to == S_PENDING;
-        j->cancelled = j->cancelled || e->cancel_requested;
-        if (e->from != e->to && (int) e->to == S_RUNNING)
-            model_promise_run(m, j, S_RUNNING);
-        if ((int) e->to >= S_COMPLETED)
-            model_run_ended(m, j, (int) e->to);
-    }
-    model_follow_settle(m);
-}
-
-static void apply(struct schedule_model *m, uint64_t index) {
-    const struct checker *c = &m->world->checker;
-    uint64_t term = index < c->committed_cap ? c->committed[index].term : 0;
-    uint64_t key = checker_entry_key(index, term);
-    uint64_t known = (uint64_t) (uintptr_t) u64map_get(&m->stamps, key);
-    const struct bytes *b = u64map_get(&m->entries, key);
-
-    m->index = index;
-    m->hints_count = 0;
-    if (term == 0) {
-        m->lost = true;
-        return;
-    }
-    if (known) {
-        if (m->stamp_ms > (int64_t) (known >> 8) + 1000)
-            m->odd_until = m->world->now_ns + ODD_NS;
-        m->stamp_ms = (int64_t) (known >> 8);
-        m->latest_ms = MAX(m->latest_ms, m->stamp_ms);
-        if ((known & 255) == BODY(STEP_CLOCK) && m->stamp_ms > m->now_ms) {
-            m->leap_ms = m->stamp_ms - m->now_ms;
-            m->leap_at_ms = m->stamp_ms;
-        }
-        m->before_ms = m->now_ms;
-        m->now_ms = (known & 255) == BODY(STEP_CLOCK) ? m->stamp_ms : MAX(m->now_ms, m->stamp_ms);
-    }
-    m->term = term;
-    if (b)
-        command(m, b);
-    transitions(m, (unsigned) known & 255);
-    checker_model_step(m->world, index, m->hints, m->hints_count);
-}
-
-void schedule_model_apply(struct schedule_model *m, uint64_t index,
-                          const struct replica_event *events, size_t count) {
-    while (m->index < index && !m->lost && !m->world->failed && !m->world->no_memory) {
-        bool last = m->index + 1 == index;
-
-        m->events = events;
-        m->events_count = last ? count : 0;
-        m->events_at = 0;
-        apply(m, m->index + 1);
-    }
+        r.code = pause(m, c->pause_schedule, &r.schedule_seq);
+    else
+        r.code = run(m, c->run_schedule, &r.schedule_seq);
+    return r;
 }

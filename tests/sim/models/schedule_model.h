@@ -1,7 +1,7 @@
 /* Schedules as the checkers know them: a model of what the log says, written apart from fsm/ and
  * sched/, and an oracle of when a definition is due.
  *
- * What it is: small, slow and literal. Definitions are the few forms that sim_schedules.c writes; a
+ * What it is: small, slow and literal. Definitions are the few forms that schedule_spec.c writes; a
  * tick is found by asking every second whether it is one. What it is not: a second implementation
  * for production, nor shared code: it includes nothing of fsm/ but the numbers of schedules.h.
  * Thread: one. */
@@ -44,7 +44,7 @@ struct rule {
     int64_t window_ms;
 };
 
-/* False: not one of the forms that sim_schedules.c writes. */
+/* False: not one of the forms that schedule_spec.c writes. */
 bool rule_read(const Chronos__V1__ScheduleSpec *spec, struct rule *ret);
 bool rule_is_tick(const struct rule *r, int64_t at_s);
 /* Ticks in [from_s, to_s]. */
@@ -71,6 +71,7 @@ struct model_line { /* of the history */
     uint64_t after; /* the schedule that decided it, by which it was not followed */
     bool apart;     /* it shares no line with what came before */
     bool news;      /* not compared yet */
+    bool revised;   /* a manual retry completed this run, or caused it (schedule_retries.c) */
     /* schedule_promises.c, less the steps of the clock; 0: none. */
     int64_t start_by_ms, finish_by_ms;
     int64_t ran_ms, ended_ms; /* its run: when its first job began; when it ended */
@@ -128,6 +129,7 @@ struct model_news {
     int64_t tick_s, last_tick_s;
     int cause;
     bool begins, ends, completed, joined, withdrawn;
+    bool revised; /* it replaces an outcome that was reported before */
 };
 
 /* A run that has ended. */
@@ -149,8 +151,10 @@ struct model_schedule {
     bool behind; /* a backlog of `all` is worked off, which holds new ticks back */
     bool torn;   /* other ticks without another generation: the name is of another schedule */
     int overlap;
-    bool on_each; /* a tick makes a job for each worker that has what it wants */
-    struct jm_wants wants;
+    bool on_each;      /* a tick makes a job for each worker that has what it wants */
+    struct bytes *job; /* owned: the encoded JobSpec of its runs */
+    uint32_t max_attempts;
+    uint64_t queue_hash;
     bool pause_on_failure;
     uint64_t max_runs;
     int64_t watermark_s;
@@ -187,74 +191,53 @@ struct model_job {
     uint64_t seq, schedule_seq, generation;
     int64_t tick_s;
     int reason;
-    bool pending, cancelled;
     uint64_t first;     /* job of its tick */
     uint64_t left, bad; /* of the first: jobs of the tick that have not ended; one that failed */
     /* Of the first, too: for the schedule's health. */
     bool many, failed;
+    bool on_each; /* created with --on each, at level 4 or later */
     unsigned not_completed;
 };
 
 struct schedule_model {
     struct world *world;
-    uint64_t index;    /* applied so far */
-    bool lost;         /* transitions that no node told: nothing can be compared any more */
-    int64_t now_ms;    /* the newest stamp */
-    int64_t stamp_ms;  /* of the entry being applied, as it is */
-    int64_t steps_ms;  /* sum of StepClock */
-    int64_t before_ms; /* now_ms before the last stamp */
-    int64_t latest_ms; /* of all stamps, also of those before the time was set back */
+    struct job_model *job_model;
+    uint64_t index;              /* of the newest command */
+    int64_t now_ms;              /* the newest stamp */
+    int64_t stamp_ms;            /* of the entry being applied, as it is */
+    int64_t steps_ms;            /* sum of StepClock */
+    int64_t before_ms;           /* now_ms before the last stamp */
+    int64_t latest_ms;           /* of all stamps, also of those before the time was set back */
     int64_t leap_ms, leap_at_ms; /* how far the time was last set ahead, and to what */
     uint64_t odd_until;          /* the world's time: stamps went back not long before */
     unsigned level;              /* feature level */
-    uint64_t level_3_index;      /* since when it is 3 */
     bool other_clock; /* another node made the plan, or the clock may have gone back since */
     uint64_t last_seq;
     struct model_schedule *first;
-    struct model_pause pause; /* of all */
-    struct model_pause work;  /* of all work */
-    struct u64map jobs;       /* struct model_job, owned: of schedules, ended or not */
-    struct u64map entries;    /* index and term -> struct bytes: commands about schedules */
-    struct u64map stamps;     /* index and term -> now_ms */
-    struct u64map keys;       /* hash of an idempotency key -> struct model_key, owned */
-    struct u64map answers;    /* index -> what the state machine answered, or must */
-    struct u64map runs;       /* schedule, generation and tick -> it ran (J4) */
-    uint64_t term;            /* of the entry being applied */
-    uint64_t ticks_term;      /* of the last plan */
-    /* The transitions of the entry being applied. */
-    const struct replica_event *events;
-    size_t events_count, events_at;
-    /* What the schedules have done within it, for the model of jobs. */
-    struct jm_hint *hints; /* owned */
-    size_t hints_count, hints_cap;
-    struct model_news *news; /* owned */
+    struct model_pause pause;           /* of all */
+    struct model_pause work;            /* of all work */
+    struct u64map jobs;                 /* struct model_job, owned: of schedules, ended or not */
+    struct u64map runs;                 /* schedule, generation and tick -> it ran (J4) */
+    uint64_t term;                      /* of the entry being applied */
+    uint64_t ticks_term;                /* of the last plan */
+    uint64_t origin;                    /* id of the node that proposed that entry */
+    const ProtobufCBinaryData *own_job; /* while a trigger with its own JobSpec is decided */
+    bool revising;                      /* while a skipped tick is decided again */
+    struct model_news *news;            /* owned */
     size_t news_count, news_cap;
     bool ending; /* the world has healed: what is due must come within J8's bounds */
     uint64_t ending_at;
 };
 
-struct model_key {
-    uint64_t request;
-    uint64_t schedule_seq;
-    int64_t created_ms; /* less the steps of the clock until then */
-};
-
 struct schedule_model *schedule_model_new(struct world *w);
 struct schedule_model *schedule_model_free(struct schedule_model *m);
-/* An entry as some node has it in its log. */
-void schedule_model_entry(struct schedule_model *m, const struct raft_entry *e);
-/* Go on to @index, whose transitions are @events (none in between). */
-void schedule_model_apply(struct schedule_model *m, uint64_t index,
-                          const struct replica_event *events, size_t count);
-/* The log sets the time behind entry @after, up to @upto. */
-bool schedule_model_stepped(const struct schedule_model *m, uint64_t after, uint64_t upto);
-/* A caller was answered: code and schedule. */
-void schedule_model_answered(struct schedule_model *m, uint64_t index, int code,
-                             uint64_t schedule_seq);
+/* The model of jobs calls this before every command, */
+void schedule_model_begin(struct schedule_model *m, const Chronos__Internal__V1__LogCommand *c);
+/* and this for a command about schedules. */
+struct jm_result schedule_model_command(struct schedule_model *m,
+                                        const Chronos__Internal__V1__LogCommand *c);
 struct model_schedule *schedule_model_find(struct schedule_model *m, uint64_t seq);
 bool model_paused(const struct schedule_model *m, const struct model_schedule *s, int64_t at_ms);
-/* Now, by a clock that is right. */
-int64_t model_right_ms(const struct schedule_model *m);
 /* No tick comes any more, for max_runs. */
 bool model_finished(const struct model_schedule *s);
 
@@ -263,10 +246,31 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
                   bool ignore_overlap);
 void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
                       int64_t last_s, uint64_t count, int reason);
-void model_run_ended(struct schedule_model *m, struct model_job *j, int state);
+/* The job of a run, or a retry of one, has changed its state. @by_schedule is true if the schedule
+ * is cancelling its open runs. */
+void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by_schedule);
+void model_add_open(struct schedule_model *m, struct model_schedule *s, uint64_t seq);
 void model_drop_waits(struct schedule_model *m, struct model_schedule *s, int reason);
 void model_settle(struct schedule_model *m, struct model_schedule *s);
 void model_cancel_runs(struct schedule_model *m, struct model_schedule *s, bool kill);
+/* schedule_retries.c: manual retries of runs. */
+/* Sets open_run and awaits_overlap in the template of a retry. */
+void model_retry_prepare(struct schedule_model *m, struct jm_job *retry, bool ignore_overlap);
+void model_retry_opened(struct schedule_model *m, const struct jm_job *retry);
+void model_retry_completed(struct schedule_model *m, struct model_schedule *s,
+                           const struct jm_job *retry);
+/* Releases the waiting retries that no open run blocks any more. */
+void model_retries_release(struct schedule_model *m, struct model_schedule *s);
+void model_retries_cancel_waiting(struct schedule_model *m, struct model_schedule *s);
+/* Returns the history line of the run whose first job is @first, or NULL if it is no longer kept.
+ */
+struct model_line *model_line_of_run(struct model_schedule *s, uint64_t first);
+/* Returns true if the current generation of @s skipped the tick because of its upstream schedules,
+ * and has not run it since. */
+bool model_awaits_rerun(struct model_schedule *s, int64_t tick_s);
+/* Returns the current outcome of a tick, or MODEL_NOT_YET if it is unknown. */
+enum model_was model_outcome(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                             bool *ret_revised);
 /* schedule_ahead.c: what a clock that was ahead leaves, and how it is put right. */
 void model_ran(struct schedule_model *m, struct model_schedule *s, int64_t tick_s);
 void model_ran_not(struct model_schedule *s, int64_t tick_s);
@@ -276,8 +280,11 @@ void model_withdraw_line(struct schedule_model *m, struct model_schedule *s, str
 /* schedule_health.c: how runs ended, and what nodes say of it. */
 void model_health_job(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
                       int state);
-/* @seq, which may run a schedule's run again, has completed. */
-void model_health_mended(struct schedule_model *m, uint64_t seq);
+/* A retry has completed one job of the run that begins with @first. */
+void model_health_mended(struct schedule_model *m, struct model_schedule *s,
+                         struct model_job *first);
+/* Returns true if the run that begins with the job @first is among the newest 20. */
+bool model_is_recent(const struct model_schedule *s, uint64_t first);
 void model_health_line(const struct schedule_model *m, struct model_schedule *s,
                        const struct model_line *l, bool withdrawn);
 void checker_health(struct schedule_model *m, struct sim_node *n, struct model_schedule *s);
@@ -300,8 +307,6 @@ void model_follow_settle(struct schedule_model *m);
 uint64_t model_add_line(struct schedule_model *m, struct model_schedule *s, struct model_line l);
 struct model_schedule *model_by_name(struct schedule_model *m, const char *name);
 struct model_line *model_line_at(struct model_schedule *s, uint64_t ordinal);
-/* The model of jobs hears of it. */
-void model_hint(struct schedule_model *m, struct jm_hint hint);
 /* A pause that is over by itself. */
 void model_touch(struct schedule_model *m, struct model_pause *p);
 

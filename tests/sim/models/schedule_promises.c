@@ -42,21 +42,9 @@ void model_promise_line(const struct schedule_model *m, const struct model_sched
     }
 }
 
-/* The line of the tick that made @j; NULL: it is no longer kept. */
-static struct model_line *line_of(struct schedule_model *m, const struct model_job *j) {
-    struct model_schedule *s = schedule_model_find(m, j->schedule_seq);
-
-    for (uint64_t i = s ? s->next_ordinal : 0; s && i > s->first_ordinal; i--) {
-        struct model_line *l = model_line_at(s, i - 1);
-
-        if (l->fired && !l->waiting && l->job_seq == j->first)
-            return l;
-    }
-    return NULL;
-}
-
 void model_promise_run(struct schedule_model *m, const struct model_job *j, int state) {
-    struct model_line *l = line_of(m, j);
+    struct model_schedule *s = schedule_model_find(m, j->schedule_seq);
+    struct model_line *l = s ? model_line_of_run(s, j->first) : NULL;
 
     if (!l || (l->start_by_ms == 0 && l->finish_by_ms == 0))
         return;

@@ -8,11 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define S_PENDING CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING
 #define S_RUNNING CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING
 #define S_COMPLETED CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED
 #define S_FAILED CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
-#define S_CANCELLED CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED
 
 static bool by_hand(int cause) {
     return cause == TICK_REASON(TRIGGER) || cause == TICK_REASON(BACKFILL);
@@ -65,9 +63,14 @@ struct model_line *model_line_at(struct model_schedule *s, uint64_t ordinal) {
 
 #define TICKS_MANY 100
 
-static void count_outcome(struct schedule_model *m, const struct model_line *l) {
+static void count_outcome(struct schedule_model *m, const struct model_schedule *s,
+                          const struct model_line *l) {
     struct world *w = m->world;
 
+    sim_trace(w, "entry %llu: %s tick %lld count=%llu reason=%d cause=%d job=%llu revised=%d",
+              (unsigned long long) m->index, s->name, (long long) l->tick_s,
+              (unsigned long long) l->count, l->reason, l->cause, (unsigned long long) l->job_seq,
+              (int) l->revised);
     if (l->waiting) {
         sim_count(w, SIM_STAT_TICKS_BUFFERED);
         return;
@@ -138,8 +141,9 @@ static uint64_t add_line(struct schedule_model *m, struct model_schedule *s, str
     l.steps_ms = m->steps_ms;
     l.generation = s->generation;
     l.news = true;
+    l.revised = l.revised || (m->revising && l.fired);
     model_promise_line(m, s, &l);
-    count_outcome(m, &l);
+    count_outcome(m, s, &l);
     if (!l.fired)
         s->skipped += l.count;
     if (s->next_ordinal > s->first_ordinal && joins(last, &l)) {
@@ -164,6 +168,7 @@ static void tell(struct schedule_model *m, const struct model_schedule *s,
                                                  .begins = !again,
                                                  .ends = !l->fired,
                                                  .joined = joined,
+                                                 .revised = m->revising && !again,
                                                  .cause = l->cause,
                                                  .tick_s = l->tick_s,
                                                  .last_tick_s = l->last_tick_s,
@@ -193,9 +198,10 @@ static void complete_line(struct schedule_model *m, struct model_schedule *s, ui
     l.generation = s->generation;
     l.news = l.waited = true;
     l.alone = m->level >= 3;
+    l.revised = l.fired && model_line_at(s, ordinal)->revised;
     l.seen = model_line_at(s, ordinal)->seen;
     model_promise_line(m, s, &l);
-    count_outcome(m, &l);
+    count_outcome(m, s, &l);
     if (!l.fired)
         s->skipped += l.count;
     *model_line_at(s, ordinal) = l;
@@ -243,69 +249,47 @@ static void note_run(struct schedule_model *m, const struct model_schedule *s, i
     (void) checker_remember(m->world, &m->runs, key, 1);
 }
 
-/* The next transition must be the creation of a job of the tick. */
-static uint64_t create_job(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
-                           int reason, unsigned worker) {
-    const struct replica_event *e =
-        m->events_at < m->events_count ? &m->events[m->events_at] : NULL;
-    struct model_job *j;
-
-    if (!e || e->event.from != 0 || (int) e->event.to != S_PENDING) {
-        sim_fail(m->world, "entry %llu: tick %lld of schedule %s makes no run",
-                 (unsigned long long) m->index, (long long) tick_s, s->name);
-        return 0;
-    }
-    m->events_at++;
-    j = calloc(1, sizeof(*j));
+void model_add_open(struct schedule_model *m, struct model_schedule *s, uint64_t seq) {
     s->open = room(m->world, s->open, s->open_count, &s->open_cap, sizeof(*s->open));
-    if (!j || m->world->no_memory || u64map_put(&m->jobs, e->event.job_seq, j) < 0) {
-        free(j);
-        m->world->no_memory = true;
-        return 0;
-    }
-    *j = (struct model_job){.seq = e->event.job_seq,
-                            .schedule_seq = s->seq,
-                            .generation = s->generation,
-                            .tick_s = tick_s,
-                            .reason = reason,
-                            .pending = true,
-                            .first = e->event.job_seq,
-                            .left = 1};
-    s->open[s->open_count++] = j->seq;
-    model_hint(m, (struct jm_hint){.kind = JM_RUN_CREATED,
-                                   .seq = j->seq,
-                                   .schedule_seq = s->seq,
-                                   .generation = s->generation,
-                                   .tick_s = tick_s,
-                                   .reason = reason,
-                                   .worker = worker});
-    return j->seq;
+    if (!m->world->no_memory)
+        s->open[s->open_count++] = seq;
 }
 
 /* All jobs of the tick: one, or one for each worker that gets work and fits. Returns the first. */
 static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                            int reason, int cause) {
-    const struct job_model *jobs = m->world->checker.model->jobs;
-    const struct jm_worker *w =
-        s->on_each && jobs->level >= 2 ? jm_next_able(jobs, jobs->workers, &s->wants) : NULL;
-    struct model_job *first;
-    unsigned worker = w != NULL;
-    uint64_t seq;
+    const ProtobufCBinaryData spec =
+        m->own_job ? *m->own_job : (ProtobufCBinaryData){.data = s->job->data, .len = s->job->len};
+    const struct jm_job template = {.spec = jm_spec_read(spec),
+                                    .max_attempts = s->max_attempts,
+                                    .queue_hash = s->queue_hash,
+                                    .schedule_seq = s->seq,
+                                    .generation = s->generation,
+                                    .tick_s = tick_s,
+                                    .tick_reason = reason};
+    struct jm_result r = jm_create_all(m->job_model, &template, s->on_each ? &spec : NULL, NULL);
 
     note_run(m, s, tick_s, cause);
-    seq = create_job(m, s, tick_s, reason, worker);
-    first = u64map_get(&m->jobs, seq);
-    while (first && w && (w = jm_next_able(jobs, w->next, &s->wants))) {
-        struct model_job *j = u64map_get(&m->jobs, create_job(m, s, tick_s, reason, ++worker));
+    for (uint64_t seq = r.seq; seq <= r.seq + r.more; seq++) {
+        struct model_job *j = malloc(sizeof(*j));
 
-        if (!j)
+        if (!j || u64map_put(&m->jobs, seq, j) < 0) {
+            free(j);
+            m->world->no_memory = true;
             return 0;
-        j->first = seq;
-        first->left++;
-        first->many = true;
-        sim_count(m->world, SIM_STAT_FOR_EACH);
+        }
+        *j = (struct model_job){.seq = seq,
+                                .schedule_seq = s->seq,
+                                .generation = s->generation,
+                                .tick_s = tick_s,
+                                .reason = reason,
+                                .first = r.seq,
+                                .left = r.more + 1,
+                                .many = r.more > 0,
+                                .on_each = s->on_each && m->level >= JM_ADMISSION_LEVEL};
+        model_add_open(m, s, seq);
     }
-    return seq;
+    return r.seq;
 }
 
 /* J9: beside an open run only when the policy, or who asked, says so. */
@@ -397,6 +381,7 @@ void model_settle(struct schedule_model *m, struct model_schedule *s) {
     while (!m->world->failed && !m->world->no_memory && s->waits_count > 0 &&
            (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW)))
         start_wait(m, s);
+    model_retries_release(m, s);
 }
 
 static void remove_open(struct schedule_model *m, struct model_schedule *s, uint64_t seq) {
@@ -413,57 +398,37 @@ static void remove_open(struct schedule_model *m, struct model_schedule *s, uint
     memmove(s->open + i, s->open + i + 1, (s->open_count - i) * sizeof(*s->open));
 }
 
-/* The transitions that follow end the waiting runs and tell the running ones. */
-void model_hint(struct schedule_model *m, struct jm_hint hint) {
-    m->hints = room(m->world, m->hints, m->hints_count, &m->hints_cap, sizeof(*m->hints));
-    if (!m->world->no_memory)
-        m->hints[m->hints_count++] = hint;
-}
-
 /* The run of a tick has ended with the last of its jobs, and completed if all have. */
 static void tell_end(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
                      int state) {
     struct model_job *first = u64map_get(&m->jobs, j->first);
+    const struct model_line *line = model_line_of_run(s, j->first);
+    bool completed;
 
     first->bad = first->bad == 0 && state != S_COMPLETED ? j->seq : first->bad;
     first->left--;
     model_health_job(m, s, j, state);
     if (first->left > 0)
         return;
+    /* From level 4 on, a job that a retry has completed in the meantime counts as completed. */
+    completed = m->level >= JM_ADMISSION_LEVEL ? first->not_completed == 0 : first->bad == 0;
     model_follow_note(m, (struct model_news){.seq = j->schedule_seq,
+                                             .revised = line && line->revised,
                                              .ends = true,
-                                             .completed = first->bad == 0,
+                                             .completed = completed,
                                              .cause = j->reason,
                                              .tick_s = j->tick_s,
                                              .last_tick_s = j->tick_s,
                                              .count = 1,
-                                             .job_seq = first->bad ? first->bad : j->seq});
+                                             .job_seq = completed ? j->seq : first->bad});
 }
 
 void model_cancel_runs(struct schedule_model *m, struct model_schedule *s, bool kill) {
-    while (m->events_at < m->events_count) {
-        const struct fsm_event *e = &m->events[m->events_at].event;
-        struct model_job *j = u64map_get(&m->jobs, e->job_seq);
+    for (size_t i = 0; i < s->open_count;) {
+        size_t before = s->open_count;
 
-        if (!j || j->schedule_seq != s->seq || !e->cancel_requested || e->from == 0)
-            break;
-        m->events_at++;
-        j->cancelled = true;
-        model_hint(m, (struct jm_hint){.kind = JM_RUN_CANCELLED, .seq = j->seq, .kill = kill});
-        if ((int) e->to == S_CANCELLED && j->pending) {
-            tell_end(m, s, j, S_CANCELLED);
-            remove_open(m, s, j->seq);
-        }
-        if ((int) e->to != S_CANCELLED && (int) e->to != S_RUNNING)
-            sim_fail(m->world, "schedule %s: run %llu goes to state %d when asked to stop", s->name,
-                     (unsigned long long) j->seq, (int) e->to);
-    }
-    for (size_t i = 0; i < s->open_count; i++) {
-        const struct model_job *j = u64map_get(&m->jobs, s->open[i]);
-
-        if (j->pending || !j->cancelled)
-            sim_fail(m->world, "schedule %s: run %llu was not asked to stop at %llu", s->name,
-                     (unsigned long long) s->open[i], (unsigned long long) m->index);
+        jm_cancel_run(m->job_model, s->open[i], kill);
+        i += s->open_count == before; /* a running job stays open until its worker reports */
     }
 }
 
@@ -528,17 +493,26 @@ static void pause_failed(struct schedule_model *m, struct model_schedule *s) {
     sim_count(m->world, SIM_STAT_PAUSES_ON_FAILURE);
 }
 
-void model_run_ended(struct schedule_model *m, struct model_job *j, int state) {
+void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by_schedule) {
+    bool is_retry = job->schedule_seq == 0;
+    const struct model_job *j = u64map_get(&m->jobs, is_retry ? job->repeated_run : job->seq);
     struct model_schedule *s = schedule_model_find(m, j->schedule_seq);
 
-    model_hint(m, (struct jm_hint){.kind = JM_RUN_ENDED, .seq = j->seq});
-    j->pending = false;
-    if (!s)
-        return; /* deleted meanwhile */
-    tell_end(m, s, j, state);
+    if (job->state == S_RUNNING && !is_retry)
+        model_promise_run(m, j, S_RUNNING);
+    if (!s || job->state < S_COMPLETED)
+        return;
+    if (!is_retry)
+        tell_end(m, s, j, job->state);
+    else if (job->state == S_COMPLETED)
+        model_retry_completed(m, s, job);
+    if (is_retry && !job->open_run)
+        return;
+    remove_open(m, s, job->seq);
+    if (by_schedule)
+        return;
     model_touch(m, &s->pause);
-    remove_open(m, s, j->seq);
-    if (state == S_FAILED)
+    if (job->state == S_FAILED && !is_retry)
         pause_failed(m, s);
     model_settle(m, s);
 }

@@ -170,7 +170,7 @@ static struct bytes *update(struct pair *p) {
                                                : rng_below(&p->rng, 9);
 
     token += rng_chance(&p->rng, 150);
-    if (j && j->times.tries > 0 && rng_chance(&p->rng, 700))
+    if (j && j->spec.times.tries > 0 && rng_chance(&p->rng, 700))
         return cmd_update(seq, token, CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED,
                           CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE, p->x.now_ms);
     if (outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
@@ -329,7 +329,7 @@ static void apply_each(struct pair *p, struct bytes *b) {
     arena_clear(&p->arena);
     c = chronos__internal__v1__log_command__unpack(arena_pb(&p->arena), b->len, b->data);
     assert_non_null(c);
-    if (!job_model_apply(p->m, fsm_applied_index(p->x.f), c, NULL, 0) &&
+    if (!job_model_apply(p->m, fsm_applied_index(p->x.f), c) &&
         !strstr(p->m->wrong, "which waits for longer"))
         fail_msg("%s", p->m->wrong);
     p->m->wrong[0] = '\0'; /* nobody here assigns in the order of waiting */
@@ -415,9 +415,9 @@ static void test_agrees(void **state) {
             over += j && j->failure_reason >=
                              (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
         }
-        released += p.m->followers_released;
-        cancelled += p.m->followers_cancelled;
-        placed += p.m->placed;
+        released += p.m->stats[SIM_STAT_FOLLOWERS_RELEASED];
+        cancelled += p.m->stats[SIM_STAT_FOLLOWERS_CANCELLED];
+        placed += p.m->stats[SIM_STAT_PLACED];
         pair_done(&p);
     }
     for (int code = FSM_OK; code <= FSM_WORK_PAUSED; code++)
@@ -462,11 +462,11 @@ static void test_many_followers(void **state) {
     submit_followers(&p, 1, FSM_FOLLOWERS_MAX - 300);
     submit_followers(&p, 2, 400);
     apply_both(&p, cmd_lose("a", 1, p.x.now_ms));
-    assert_int_equal(p.m->followers_released, FSM_FOLLOWERS_MAX - 300);
+    assert_int_equal(p.m->stats[SIM_STAT_FOLLOWERS_RELEASED], FSM_FOLLOWERS_MAX - 300);
     assert_int_equal(p.m->untold, 1);
     compare_state(&p);
     apply_both(&p, cmd_due(p.x.now_ms));
-    assert_int_equal(p.m->followers_released, FSM_FOLLOWERS_MAX + 100);
+    assert_int_equal(p.m->stats[SIM_STAT_FOLLOWERS_RELEASED], FSM_FOLLOWERS_MAX + 100);
     compare_state(&p);
     pair_done(&p);
 }
@@ -486,7 +486,7 @@ static void test_objects(void **state) {
     arena_clear(&p.arena);
     c = chronos__internal__v1__log_command__unpack(arena_pb(&p.arena), b->len, b->data);
     assert_non_null(c);
-    assert_false(job_model_apply(p.m, p.m->index + 1, c, NULL, 0));
+    assert_false(job_model_apply(p.m, p.m->index + 1, c));
     assert_non_null(strstr(p.m->wrong, "job 2 starts before job 1"));
     bytes_unref(b);
     pair_done(&p);

@@ -1,0 +1,112 @@
+/* The host of a simulated worker: its labels and abilities, and what happens to jobs on it. */
+#include "sim/sim_internal.h"
+
+#include <string.h>
+
+#define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
+#define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
+
+static const struct host {
+    const char *abilities;
+    bool backup_user, other_users, memory, all_limits;
+} hosts[] = {
+    {"", false, false, false, false},
+    {"user:backup memory", true, false, true, false},
+    {"user:* memory cpus tasks", true, true, true, true},
+};
+
+/* A worker of an older release has no abilities. */
+static const struct host *host_of(const struct sim_worker *wk) {
+    if (!sim_has(wk->world, SIM_ABILITIES) || !wk->tells_gone)
+        return &hosts[0];
+    return &hosts[(1 + wk->slot + wk->starts / 3) % ARRAY_LEN(hosts)];
+}
+
+void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
+                         Chronos__V1__WorkerHello *h) {
+    h->abilities = sim_text(host_of(wk)->abilities);
+    h->version = sim_text(wk->tells_gone ? "sim" : "");
+    if (!sim_has(wk->world, SIM_LABELS))
+        return;
+    x->zone[0] = (char) ('a' + (wk->slot + wk->starts / 2) % 3);
+    x->zone[1] = '\0';
+    for (unsigned i = 0; i < ARRAY_LEN(x->entries); i++) {
+        chronos__v1__worker_hello__labels_entry__init(&x->entries[i]);
+        x->at[i] = &x->entries[i];
+    }
+    x->entries[0].key = sim_text("zone");
+    x->entries[0].value = x->zone;
+    x->entries[1].key = sim_text("gpu");
+    x->entries[1].value = sim_text("true");
+    h->labels = x->at;
+    h->n_labels = wk->slot % 2 == 0 ? 2 : 1;
+}
+
+/* Some programs exist on only a few hosts, and some on none. */
+static bool has_program(const struct sim_worker *wk, uint64_t seq) {
+    uint64_t k = checker_worker_slot(wk->id);
+
+    return !wk->world->unlike || seq % 3 == 0 || (seq % 11 != 0 && (seq * 7 + k * 5) % 4 == 0);
+}
+
+static bool has_user(const struct host *h, const char *user) {
+    if (strcmp(user, "backup") == 0)
+        return h->backup_user;
+    return !user[0] || (h->other_users && strcmp(user, "root") != 0);
+}
+
+bool sim_worker_can_start(const struct sim_worker *wk, uint64_t seq,
+                          const Chronos__V1__JobSpec *spec) {
+    const struct host *h = host_of(wk);
+    bool has_limits = (spec->memory_bytes == 0 || h->memory) &&
+                      ((spec->cpu_milli == 0 && spec->tasks == 0) || h->all_limits);
+
+    return has_program(wk, seq) && has_user(h, spec->user) && (has_limits || spec->limits_optional);
+}
+
+uint64_t sim_worker_draw_duration_ns(struct world *w) {
+    bool may_be_slow = !w->healing && !w->restored;
+
+    if (may_be_slow && rng_chance(&w->rng, w->long_permille))
+        return rng_range(&w->rng, NS_PER_MS, 2 * w->lease_ns);
+    /* Retries meet open runs and unique keys only if jobs take a while. */
+    if (may_be_slow && sim_has(w, SIM_MANUAL_RETRIES) && rng_chance(&w->rng, 250))
+        return rng_range(&w->rng, NS_PER_MS, 1200 * NS_PER_MS);
+    return rng_range(&w->rng, 10 * NS_PER_US, 30 * NS_PER_MS);
+}
+
+uint32_t sim_worker_exit_code(struct rng *rng) {
+    static const uint32_t codes[] = {3, 75, 200};
+
+    return codes[rng_below(rng, ARRAY_LEN(codes))];
+}
+
+/* While the world heals, no failure may start another wait for an automatic retry. */
+static bool fails(struct world *w, const struct sim_attempt *a) {
+    bool timing = sim_has(w, SIM_TIMING);
+
+    if (timing && w->healing)
+        return false;
+    return a->seq % 7 == 0 || (timing && a->seq % 3 == 0 && a->attempt == 1) ||
+           (sim_has(w, SIM_MANUAL_RETRIES) && rng_chance(&w->rng, 150));
+}
+
+void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a) {
+    static const int reasons[] = {FAILURE(EXIT_CODE), FAILURE(EXIT_CODE), FAILURE(EXIT_CODE),
+                                  FAILURE(SIGNAL),    FAILURE(TIMEOUT),   FAILURE(OUT_OF_MEMORY)};
+
+    a->outcome = OUTCOME(COMPLETED);
+    a->refused = !a->startable;
+    if (a->refused) {
+        a->outcome = OUTCOME(FAILED);
+        a->reason = FAILURE(START);
+        sim_count(w, SIM_STAT_STARTS_REFUSED);
+    } else if (!w->healing && rng_chance(&w->rng, 20)) {
+        a->outcome = OUTCOME(RELEASED);
+        a->started = rng_chance(&w->rng, 500); /* a drain stopped it */
+    } else if (fails(w, a)) {
+        a->outcome = OUTCOME(FAILED);
+        a->reason = reasons[rng_below(&w->rng, ARRAY_LEN(reasons))];
+        a->exit_code = a->reason == FAILURE(EXIT_CODE) ? (int) sim_worker_exit_code(&w->rng) : 0;
+    }
+}

@@ -1,0 +1,262 @@
+/* The model of submits and manual retries (docs/semantics.md, "Unique keys" and "Manual retries").
+ *
+ * There is no index of unique keys and no counter of pending jobs. Both are found by examining all
+ * unfinished jobs. */
+#include "sim/models/job_model.h"
+
+#include "sim/models/schedule_model.h"
+
+#include <string.h>
+
+#define SPEC_BYTES_MAX (1024UL * 1024)
+#define NAME_BYTES_MAX 128
+#define REQUEST_BYTES_MAX 64
+
+static struct jm_result result(int code, uint64_t seq) {
+    return (struct jm_result){.code = code, .seq = seq};
+}
+
+/* ---- rules for submits and retries ----------------------------------------------------------- */
+
+/* Returns the oldest unfinished job that holds the unique key of @job, or NULL. */
+static const struct jm_job *holder_of(struct job_model *m, const struct jm_job *job) {
+    if (job->spec.unique_hash == 0)
+        return NULL;
+    for (const struct jm_job *j = m->live; j; j = j->live_next) {
+        if (j->spec.unique_hash != job->spec.unique_hash)
+            continue;
+        if (!job->scoped || j->queue_hash == job->queue_hash)
+            return j;
+        m->stats[SIM_STAT_UNIQUE_IN_OTHER_SCOPE]++;
+    }
+    return NULL;
+}
+
+static bool queue_has_room(const struct job_model *m, uint64_t queue_hash, uint64_t jobs) {
+    const struct jm_queue *q = jm_find_queue(m, queue_hash);
+
+    if (!q || q->max_pending == 0)
+        return true;
+    for (const struct jm_job *j = m->live; j; j = j->live_next)
+        jobs += j->state == JM_STATE(PENDING) && j->queue_hash == queue_hash;
+    return jobs <= q->max_pending;
+}
+
+/* Returns FSM_OK if @count jobs like @job may be created. */
+static struct jm_result admit(struct job_model *m, const struct jm_job *job, uint64_t count) {
+    const struct jm_job *holder = holder_of(m, job);
+
+    if (holder) {
+        m->stats[job->retry_of ? SIM_STAT_RETRIES_KEY_HELD : SIM_STAT_UNIQUE_CONFLICTS]++;
+        return (struct jm_result){.code =
+                                      job->spec.unique_rejects ? FSM_UNIQUE_TAKEN : FSM_EXISTING,
+                                  .seq = holder->seq,
+                                  .unique_held = true};
+    }
+    if (queue_has_room(m, job->queue_hash, count))
+        return result(FSM_OK, 0);
+    m->stats[job->retry_of ? SIM_STAT_RETRIES_QUEUE_FULL : SIM_STAT_QUEUES_FULL]++;
+    return result(FSM_QUEUE_FULL, job->retry_of);
+}
+
+/* ---- submits --------------------------------------------------------------------------------- */
+
+static uint64_t count_workers(const struct job_model *m, const struct jm_wants *wants) {
+    uint64_t count = 0;
+
+    for (const struct jm_worker *w = m->workers; (w = jm_next_able(m, w, wants)); w = w->next)
+        count++;
+    return count;
+}
+
+struct jm_result jm_create_all(struct job_model *m, const struct jm_job *template,
+                               const ProtobufCBinaryData *each, const struct jm_leaders *leaders) {
+    const struct jm_wants *wants = &template->spec.wants;
+    struct jm_result r = result(FSM_OK, m->next_seq);
+    struct jm_job job = *template;
+
+    if (!each || m->level < 2 || count_workers(m, wants) == 0) {
+        (void) jm_create(m, template, leaders);
+        return r;
+    }
+    for (const struct jm_worker *w = m->workers; (w = jm_next_able(m, w, wants)); w = w->next) {
+        job.spec = jm_spec_for_host(m, *each, w->id);
+        job.same_run = m->next_seq > r.seq;
+        if (!jm_create(m, &job, leaders))
+            return r;
+    }
+    r.more = m->next_seq - r.seq - 1;
+    m->stats[SIM_STAT_FOR_EACH] += r.more;
+    return r;
+}
+
+static bool is_well_formed(const Chronos__Internal__V1__SubmitJobItem *x) {
+    return x->spec.len <= SPEC_BYTES_MAX && strlen(x->queue) <= NAME_BYTES_MAX &&
+           strlen(x->idempotency_key) <= NAME_BYTES_MAX && x->request_hash.len <= REQUEST_BYTES_MAX;
+}
+
+static struct jm_result submit_new(struct job_model *m,
+                                   const Chronos__Internal__V1__SubmitJobItem *x) {
+    const struct jm_job job = {.spec = jm_spec_read(x->spec),
+                               .max_attempts = x->max_attempts,
+                               .queue_hash = jm_text_hash(x->queue),
+                               .scoped = jm_caller_is_scoped(m)};
+    uint64_t count = x->on_each ? count_workers(m, &job.spec.wants) : 1;
+    struct jm_result r = admit(m, &job, MAX(count, 1UL));
+    struct jm_leaders leaders;
+
+    if (r.code == FSM_OK)
+        r = jm_read_leaders(m, x->spec, &leaders);
+    if (r.code != FSM_OK)
+        return r;
+    r = jm_create_all(m, &job, x->on_each ? &x->spec : NULL, &leaders);
+    for (uint64_t i = 0; i <= r.more && !m->no_memory; i++)
+        jm_follow_judge(m, u64map_get(&m->jobs, r.seq + i));
+    return r;
+}
+
+static struct jm_result submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x) {
+    const struct jm_key_use use = {
+        .key = x->idempotency_key, .scope = x->queue, .request = x->request_hash};
+    struct jm_result r;
+
+    if (!is_well_formed(x))
+        return result(FSM_REFUSED, 0);
+    r = jm_key_check(m, &use);
+    if (r.code != FSM_OK)
+        return r;
+    r = submit_new(m, x);
+    if (!use.key[0] || m->no_memory || (r.code != FSM_OK && r.code != FSM_EXISTING))
+        return r;
+    jm_key_keep(m, &use, &r);
+    for (uint64_t i = 0; i <= r.more; i++)
+        jm_note_key(m, u64map_get(&m->jobs, r.seq + i));
+    return r;
+}
+
+/* ---- manual retries -------------------------------------------------------------------------- */
+
+const struct jm_job *jm_newest_retry(const struct job_model *m, uint64_t seq) {
+    const struct jm_job *j = job_model_find(m, seq);
+
+    while (j && !j->removed && j->retried_as != 0)
+        j = job_model_find(m, j->retried_as);
+    return j && !j->removed ? j : NULL;
+}
+
+static bool needs_retry(const struct jm_job *j) {
+    return j->state == JM_STATE(FAILED) || j->state == JM_STATE(CANCELLED);
+}
+
+/* Returns the result of the last earlier item of the current command that tried to retry @j. */
+static const struct jm_result *earlier_try(const struct job_model *m, const struct jm_job *j) {
+    size_t first = m->outputs[m->index].first_result;
+
+    for (size_t i = m->results_count - first; i > 0; i--)
+        if (m->command->submit_job->items[i - 1]->retry_of == j->seq)
+            return &m->results[first + i - 1];
+    return NULL;
+}
+
+/* The API promises that upstream jobs may be listed in any order. It sorts by the first job of each
+ * chain of retries, which is not exact for the holder of a unique key or for an old retry. */
+static void check_sorted(struct job_model *m, const struct jm_job *old,
+                         const struct jm_job *upstream) {
+    const Chronos__Internal__V1__SubmitJob *all = m->command->submit_job;
+
+    if (upstream->spec.unique_hash != 0 || upstream->old_retry)
+        return;
+    for (size_t i = m->results_count - m->outputs[m->index].first_result; i < all->n_items; i++)
+        if (all->items[i]->retry_of == upstream->seq)
+            jm_wrong(m, "job %llu is retried before its upstream job %llu in the same command",
+                     (unsigned long long) old->seq, (unsigned long long) upstream->seq);
+}
+
+/* Fills in the upstream jobs of the retry of @old. Returns false if the retry is rejected. */
+static bool find_upstream(struct job_model *m, const struct jm_job *old, struct jm_leaders *ret) {
+    for (size_t i = 0; old->leaders && i < old->leaders->count; i++) {
+        const struct jm_job *upstream = jm_newest_retry(m, old->leaders->seqs[i]);
+        const struct jm_result *tried;
+
+        if (!upstream && !old->rule_met)
+            return false;
+        if (!upstream && ret->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED) {
+            ret->count = 0;
+            return true;
+        }
+        if (!upstream)
+            continue;
+        check_sorted(m, old, upstream);
+        tried = needs_retry(upstream) ? earlier_try(m, upstream) : NULL;
+        if (tried && tried->code != FSM_EXISTING)
+            return false;
+        if (jm_add_leader(m, ret, tried ? tried->seq : upstream->seq) != FSM_OK)
+            return false;
+    }
+    return ret->count == 0 || !jm_is_hopeless(m, ret);
+}
+
+static struct jm_job retry_template(const struct job_model *m, const struct jm_job *old,
+                                    const Chronos__Internal__V1__SubmitJobItem *x) {
+    struct jm_job job = {.spec = old->spec,
+                         .max_attempts = old->max_attempts,
+                         .queue_hash = old->queue_hash,
+                         .scoped = old->scoped || jm_caller_is_scoped(m),
+                         .tick_s = old->tick_s,
+                         .tick_reason = old->tick_reason,
+                         .retry_of = old->seq,
+                         .old_retry = old->old_retry || m->level < JM_ADMISSION_LEVEL,
+                         .skip_dependents = x->skip_dependents && m->level >= JM_ADMISSION_LEVEL};
+
+    if (m->level >= 3)
+        job.repeated_run = old->schedule_seq != 0 ? old->seq : old->repeated_run;
+    return job;
+}
+
+static struct jm_result create_retry(struct job_model *m, struct jm_job *old,
+                                     const Chronos__Internal__V1__SubmitJobItem *x) {
+    struct jm_leaders leaders = {.when = old->leaders ? old->leaders->when : 0};
+    struct jm_job template = retry_template(m, old, x), *j;
+
+    if (m->level >= JM_ADMISSION_LEVEL) {
+        struct jm_result r;
+
+        if (!find_upstream(m, old, &leaders)) {
+            m->stats[SIM_STAT_RETRIES_UPSTREAM_FAILED]++;
+            return result(FSM_REFUSED, old->seq);
+        }
+        r = admit(m, &template, 1);
+        if (r.code != FSM_OK)
+            return r;
+        if (template.repeated_run != 0)
+            model_retry_prepare(m->schedules, &template, x->ignore_overlap);
+    }
+    j = jm_create(m, &template, &leaders);
+    if (!j)
+        return result(FSM_OK, 0);
+    if (j->open_run)
+        model_retry_opened(m->schedules, j);
+    m->stats[SIM_STAT_RETRIES_CREATED]++;
+    m->stats[SIM_STAT_RETRIES_AWAIT_UPSTREAM] += j->follows;
+    m->stats[SIM_STAT_RETRIES_BELOW_LEVEL_4] += m->level < JM_ADMISSION_LEVEL;
+    old->retried_as = j->seq;
+    jm_note_key(m, old); /* a repeated request must find both */
+    jm_note_key(m, j);
+    return result(FSM_OK, j->seq);
+}
+
+static struct jm_result retry(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x) {
+    struct jm_job *old = u64map_get(&m->jobs, x->retry_of);
+
+    if (m->level < 2)
+        return result(FSM_REFUSED, x->retry_of);
+    if (!old || old->removed)
+        return result(FSM_NOT_FOUND, x->retry_of);
+    if (!needs_retry(old))
+        return result(FSM_REFUSED, old->seq);
+    return old->retried_as != 0 ? result(FSM_EXISTING, old->retried_as) : create_retry(m, old, x);
+}
+
+struct jm_result jm_submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x) {
+    return x->retry_of != 0 ? retry(m, x) : submit(m, x);
+}

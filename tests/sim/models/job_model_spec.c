@@ -1,0 +1,90 @@
+/* Reads the parts of a JobSpec that the model needs, with the defaults that job.proto documents. */
+#include "sim/models/job_model.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static int64_t or_default(int64_t value, int64_t fallback) {
+    return value != 0 ? value : fallback;
+}
+
+static void copy_text(char *to, size_t size, const char *from) {
+    ASSERT(strlen(from) < size);
+    (void) snprintf(to, size, "%s", from);
+}
+
+static void read_retry(const Chronos__V1__Retry *r, struct jm_times *t) {
+    t->tries = (unsigned) or_default(r->times, 2) + 1;
+    t->wait_ms = or_default(r->delay_ms, 10000);
+    t->factor_milli = or_default(r->factor_milli, 2000);
+    t->longest_ms = or_default(r->max_delay_ms, MAX(t->wait_ms, 300000));
+    for (size_t i = 0; i < r->n_final_exit_codes; i++)
+        t->final[r->final_exit_codes[i] / 64 % 4] |= 1ULL << r->final_exit_codes[i] % 64;
+}
+
+static void read_wants(const Chronos__V1__JobSpec *s, struct jm_wants *w) {
+    copy_text(w->require, sizeof(w->require), s->require);
+    copy_text(w->prefer, sizeof(w->prefer), s->prefer);
+    copy_text(w->host, sizeof(w->host), s->host);
+    copy_text(w->user, sizeof(w->user), s->user);
+    w->memory = s->memory_bytes > 0 && !s->limits_optional;
+    w->cpus = s->cpu_milli > 0 && !s->limits_optional;
+    w->tasks = s->tasks > 0 && !s->limits_optional;
+}
+
+static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
+    struct jm_spec spec = {
+        .limits = {.run_ms = or_default(s->run_timeout_ms, 300000),
+                   .grace_ms = or_default(s->kill_grace_ms, 10000),
+                   .lost_after_ms = s->lost_after_ms},
+        .times = {.queue_ms = s->queue_timeout_ms,
+                  .total_ms = s->total_timeout_ms,
+                  .at_ms = s->run_at_ms,
+                  .delay_ms = s->delay_ms},
+        .place = {.head_start_ms = s->head_start_ms,
+                  .key_hash = s->limit_key[0] ? jm_text_hash(s->limit_key) : 0},
+    };
+
+    read_wants(s, &spec.wants);
+    if (s->retry)
+        read_retry(s->retry, &spec.times);
+    if (s->unique) {
+        spec.unique_hash = jm_text_hash(s->unique->key);
+        spec.unique_rejects =
+            s->unique->on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
+    }
+    return spec;
+}
+
+struct jm_spec jm_spec_read(ProtobufCBinaryData encoded) {
+    const Chronos__V1__JobSpec empty = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, encoded.len, encoded.data);
+    struct jm_spec spec = read_spec(s ? s : &empty);
+
+    chronos__v1__job_spec__free_unpacked(s, NULL);
+    spec.hash = job_model_hash(encoded.data, encoded.len);
+    return spec;
+}
+
+/* The state machine appends the host and RUN_ON_ONE. If a field occurs twice, the last one wins. */
+struct jm_spec jm_spec_for_host(struct job_model *m, ProtobufCBinaryData encoded, const char *id) {
+    static const uint8_t on_one[] = {0x90, 0x02, 0};
+    Chronos__V1__JobSpec host = CHRONOS__V1__JOB_SPEC__INIT;
+    ProtobufCBinaryData all = {.len = encoded.len};
+    struct jm_spec spec = {0};
+
+    host.host = (char *) (uintptr_t) id; /* packing only reads it */
+    all.data = malloc(all.len + chronos__v1__job_spec__get_packed_size(&host) + sizeof(on_one));
+    if (!all.data) {
+        m->no_memory = true;
+        return spec;
+    }
+    memcpy(all.data, encoded.data, encoded.len);
+    all.len += chronos__v1__job_spec__pack(&host, all.data + all.len);
+    memcpy(all.data + all.len, on_one, sizeof(on_one));
+    all.len += sizeof(on_one);
+    spec = jm_spec_read(all);
+    free(all.data);
+    return spec;
+}

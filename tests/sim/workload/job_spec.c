@@ -1,0 +1,267 @@
+/* Generates JobSpecs by combining traits. A trait sets one field or a few related ones.
+ *
+ * The product's validation decides which combinations are legal: a trait that makes the
+ * specification invalid is undone. A trait must therefore allocate new submessages instead of
+ * changing existing ones. */
+#include "sim/checkers/checker_model.h"
+
+#include "server/api/validate/validate_job.h"
+
+#define UPSTREAM_MAX 3
+#define UPSTREAM_WINDOW 12 /* the newest jobs, among which upstream jobs are chosen */
+
+struct draft {
+    Chronos__V1__JobSpec spec;
+    struct world *world;
+    struct rng *rng;
+    size_t position;
+    int64_t lease_ms;
+};
+
+static int64_t between(struct draft *d, int64_t low, int64_t high) {
+    return low + (int64_t) rng_below(d->rng, (uint64_t) (high - low + 1));
+}
+
+/* ---- what the state machine only stores ------------------------------------------------------ */
+
+static void draw_payload(struct draft *d) {
+    Chronos__V1__Command *command = sim_new(d->world, &chronos__v1__command__descriptor);
+
+    if (rng_chance(d->rng, 500)) {
+        d->spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+        d->spec.shell = sim_text("make report");
+        return;
+    }
+    command->argv = sim_alloc(d->world, 2 * sizeof(char *));
+    command->argv[command->n_argv++] = sim_text("/usr/bin/backup");
+    command->argv[command->n_argv++] = sim_text("--full");
+    d->spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND;
+    d->spec.command = command;
+}
+
+static void draw_environment(struct draft *d) {
+    static const char *const directories[] = {"", "/srv", "~"};
+
+    d->spec.env = sim_alloc(d->world, sizeof(void *));
+    d->spec.env[0] = sim_new(d->world, &chronos__v1__job_spec__env_entry__descriptor);
+    d->spec.env[0]->key = sim_text("MODE");
+    d->spec.env[0]->value = sim_text("fast");
+    d->spec.n_env = 1;
+    d->spec.working_dir = SIM_PICK(d->rng, directories);
+    d->spec.env_file = sim_text(rng_chance(d->rng, 500) ? "/etc/job.env" : "");
+    d->spec.output_limit_bytes = rng_below(d->rng, 2) * 4096;
+}
+
+static void draw_labels(struct draft *d) {
+    d->spec.labels = sim_alloc(d->world, sizeof(void *));
+    d->spec.labels[0] = sim_new(d->world, &chronos__v1__job_spec__labels_entry__descriptor);
+    d->spec.labels[0]->key = sim_text("team");
+    d->spec.labels[0]->value = sim_text(rng_chance(d->rng, 500) ? "red" : "blue");
+    d->spec.n_labels = 1;
+}
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+static void draw_lost_after(struct draft *d) {
+    d->spec.lost_after_ms = rng_chance(d->rng, 250) ? -1 : d->lease_ms / 2 * between(d, 1, 4);
+}
+
+static void draw_retry(struct draft *d) {
+    Chronos__V1__Retry *retry = sim_new(d->world, &chronos__v1__retry__descriptor);
+
+    retry->times = (uint32_t) between(d, 0, 3);
+    retry->delay_ms = between(d, 100, 1300);
+    retry->factor_milli = rng_chance(d->rng, 500) ? (uint32_t) between(d, 1000, 3000) : 0;
+    retry->max_delay_ms = 1500;
+    retry->final_exit_codes = sim_alloc(d->world, 2 * sizeof(uint32_t));
+    while (retry->n_final_exit_codes < 2 && rng_chance(d->rng, 400))
+        retry->final_exit_codes[retry->n_final_exit_codes++] = sim_worker_exit_code(d->rng);
+    d->spec.retry = retry;
+}
+
+static void draw_queue_timeout(struct draft *d) {
+    d->spec.queue_timeout_ms = rng_chance(d->rng, 500) ? 4 * d->lease_ms : between(d, 1, 1000);
+}
+
+static void draw_total_timeout(struct draft *d) {
+    d->spec.total_timeout_ms = rng_chance(d->rng, 500) ? 2 * d->lease_ms : between(d, 1, 2000);
+}
+
+static void draw_delay(struct draft *d) {
+    d->spec.delay_ms = between(d, 1, d->lease_ms / 2);
+}
+
+static void draw_run_at(struct draft *d) {
+    d->spec.run_at_ms = sim_now_ms(d->world) + between(d, -1000, 4000);
+}
+
+/* ---- queues and admission -------------------------------------------------------------------- */
+
+static void draw_queue(struct draft *d) {
+    d->spec.queue = sim_queue_draw(d->rng);
+}
+
+static void draw_limit_key(struct draft *d) {
+    d->spec.limit_key = sim_text(rng_chance(d->rng, 500) ? "a" : "b");
+}
+
+static void draw_head_start(struct draft *d) {
+    d->spec.head_start_ms = between(d, -1000, 3000);
+}
+
+static void draw_unique(struct draft *d) {
+    d->spec.unique = sim_new(d->world, &chronos__v1__unique__descriptor);
+    d->spec.unique->key = sim_format(d->world, "u%d", (int) between(d, 0, 3));
+    d->spec.unique->on_conflict = (Chronos__V1__UniqueConflict) between(d, 0, 1);
+}
+
+/* The upstream jobs are recent jobs of any origin, or earlier jobs of the same batch. */
+static void draw_dependencies(struct draft *d) {
+    const struct job_model *m = d->world->checker.model->jobs;
+    size_t wanted = (size_t) between(d, 1, UPSTREAM_MAX);
+
+    d->spec.after = sim_alloc(d->world, wanted * sizeof(char *));
+    d->spec.when = (Chronos__V1__DependencyRule) MAX(between(d, -1, 2), 0);
+    for (size_t i = 0; i < wanted; i++) {
+        uint64_t seq = m->next_seq - (uint64_t) between(d, 1, UPSTREAM_WINDOW);
+        char id[JOB_ID_BYTES_MAX];
+
+        if (d->position > 0 && rng_chance(d->rng, 700))
+            (void) snprintf(id, sizeof(id), "#%u", (unsigned) rng_below(d->rng, d->position));
+        else if (job_model_find(m, seq))
+            job_id_format(seq, id);
+        else
+            continue;
+        d->spec.after[d->spec.n_after++] = sim_format(d->world, "%s", id);
+    }
+}
+
+/* ---- placement ------------------------------------------------------------------------------- */
+
+/* Some of these match no worker, so the job waits forever. */
+static void draw_require(struct draft *d) {
+    static const char *const all[] = {
+        "gpu=true", "gpu", "zone in (a,b)", "zone=c", "gpu!=true, zone!=a", "zone not in (a, c)"};
+
+    d->spec.require = SIM_PICK(d->rng, all);
+}
+
+static void draw_host(struct draft *d) {
+    static const char *const all[] = {"worker1", "worker2", "worker9"};
+
+    d->spec.host = SIM_PICK(d->rng, all);
+}
+
+/* A schedule never stops creating runs, so a world could not settle if they waited in vain. */
+static void draw_satisfiable(struct draft *d) {
+    if (rng_chance(d->rng, 500))
+        d->spec.require = sim_text("zone");
+    else
+        d->spec.host = sim_text("worker1");
+}
+
+static void draw_prefer(struct draft *d) {
+    d->spec.prefer = sim_text(rng_chance(d->rng, 500) ? "gpu" : "zone=b");
+}
+
+static void draw_each(struct draft *d) {
+    d->spec.run_on = CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+}
+
+static void draw_user(struct draft *d) {
+    static const char *const all[] = {"backup", "backup", "deploy", "root"};
+
+    d->spec.user = SIM_PICK(d->rng, all);
+}
+
+static void draw_resources(struct draft *d) {
+    d->spec.memory_bytes = rng_chance(d->rng, 600) ? 64UL << 20 : 0;
+    d->spec.cpu_milli = rng_chance(d->rng, 400) ? 1500 : 0;
+    d->spec.tasks = rng_chance(d->rng, 400) ? 100 : 0;
+    d->spec.limits_optional = rng_chance(d->rng, 300);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define SUBMITS (SIM_JOB_SINGLE | SIM_JOB_IN_BATCH)
+#define NOT_BULK (SUBMITS | SIM_JOB_OF_SCHEDULE)
+#define ANY_USE (NOT_BULK | SIM_JOB_IN_BULK)
+
+static const struct {
+    enum sim_feature feature;
+    unsigned uses;     /* bits of enum sim_job_use */
+    uint32_t permille; /* of those jobs */
+    void (*draw)(struct draft *d);
+} traits[] = {
+    {SIM_ALWAYS, ANY_USE, 280, draw_lost_after},
+    {SIM_ALWAYS, NOT_BULK, 700, draw_queue},
+    {SIM_OPAQUE_FIELDS, NOT_BULK, 600, draw_payload},
+    {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_environment},
+    {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_labels},
+    {SIM_TIMING, ANY_USE, 500, draw_retry},
+    {SIM_TIMING, ANY_USE, 110, draw_queue_timeout},
+    {SIM_TIMING, ANY_USE, 120, draw_total_timeout},
+    {SIM_TIMING, SUBMITS | SIM_JOB_IN_BULK, 150, draw_delay},
+    {SIM_TIMING, SUBMITS, 120, draw_run_at},
+    {SIM_QUEUE_LIMITS, NOT_BULK, 660, draw_limit_key},
+    {SIM_QUEUE_LIMITS, NOT_BULK, 150, draw_head_start},
+    {SIM_BATCHES, SIM_JOB_IN_BATCH, 600, draw_unique},
+    {SIM_DEPENDENCIES, SUBMITS, 400, draw_dependencies},
+    {SIM_LABELS, SUBMITS, 100, draw_each},
+    {SIM_LABELS, SIM_JOB_OF_SCHEDULE, 350, draw_each},
+    {SIM_LABELS, SUBMITS, 200, draw_require},
+    {SIM_LABELS, SUBMITS, 120, draw_host},
+    {SIM_LABELS, SIM_JOB_OF_SCHEDULE, 300, draw_satisfiable},
+    {SIM_LABELS, NOT_BULK, 120, draw_prefer},
+    {SIM_ABILITIES, NOT_BULK, 150, draw_user},
+    {SIM_ABILITIES, NOT_BULK, 150, draw_resources},
+};
+
+/* Also fills in the defaults. */
+static bool is_valid(struct sim_node *n, Chronos__V1__JobSpec *spec) {
+    size_t bytes;
+
+    return validate_job(spec, &n->world->arena, &bytes, NULL) == 0 &&
+           validate_job_level(spec, sim_level(n), NULL) == 0;
+}
+
+Chronos__V1__JobSpec *sim_job_spec_draw(struct sim_node *n, struct rng *rng, enum sim_job_use use,
+                                        const char *name, size_t position) {
+    struct world *w = n->world;
+    Chronos__V1__JobSpec *spec = sim_new(w, &chronos__v1__job_spec__descriptor);
+    struct draft d = {.world = w,
+                      .rng = rng,
+                      .position = position,
+                      .lease_ms = (int64_t) (w->lease_ns / NS_PER_MS)};
+
+    spec->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP;
+    spec->noop = sim_new(w, &chronos__v1__noop__descriptor);
+    spec->name = sim_text(name);
+    spec->run_timeout_ms = 2 * d.lease_ms + 1000; /* longer than any simulated attempt */
+    spec->kill_grace_ms = 1000;
+    spec->max_attempts = use == SIM_JOB_IN_BULK ? 1 : (uint32_t) between(&d, 1, 4);
+    if (!is_valid(n, spec))
+        sim_fail(w, "the validation rejects a job without any options");
+    for (size_t i = 0; i < ARRAY_LEN(traits); i++) {
+        if (!(traits[i].uses & use) || !sim_has(w, traits[i].feature) ||
+            !rng_chance(rng, traits[i].permille))
+            continue;
+        d.spec = *spec;
+        traits[i].draw(&d);
+        if (is_valid(n, &d.spec))
+            *spec = d.spec;
+    }
+    return spec;
+}
+
+Chronos__Internal__V1__SubmitJobItem *sim_job_item(struct world *w,
+                                                   const Chronos__V1__JobSpec *spec) {
+    Chronos__Internal__V1__SubmitJobItem *item =
+        sim_new(w, &chronos__internal__v1__submit_job_item__descriptor);
+
+    item->spec = sim_pack(w, &spec->base);
+    item->max_attempts = spec->max_attempts;
+    item->queue = spec->queue;
+    item->on_each = spec->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+    return item;
+}

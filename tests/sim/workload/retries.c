@@ -1,0 +1,87 @@
+/* An actor that retries recent jobs and runs by hand. It builds the command as RetryJobs does. */
+#include "sim/checkers/checker_model.h"
+
+#include "core/fsm/record.h"
+
+#include <stdlib.h>
+
+#define ITEMS_MAX 8
+#define WINDOW 60      /* the newest jobs, which it usually chooses from */
+#define FAR_WINDOW 600 /* reaches runs that have left the health record and the history */
+
+struct wanted {
+    uint64_t seq, origin;
+};
+
+static int by_origin(const void *a, const void *b) {
+    const struct wanted *x = a, *y = b;
+
+    if (x->origin != y->origin)
+        return x->origin < y->origin ? -1 : 1;
+    return x->seq < y->seq ? -1 : x->seq > y->seq;
+}
+
+static bool can_be_retried(const struct jm_job *j) {
+    return j && !j->removed && j->retried_as == 0 &&
+           (j->state == JM_STATE(FAILED) || j->state == JM_STATE(CANCELLED));
+}
+
+/* Chooses mostly jobs that can be retried, and occasionally any number. Returns how many. */
+static size_t choose(struct world *w, struct wanted ret[ITEMS_MAX]) {
+    const struct job_model *m = w->checker.model->jobs;
+    uint64_t back = rng_range(&w->rng, 1, rng_chance(&w->rng, 100) ? FAR_WINDOW : WINDOW);
+    size_t count = 0, limit = rng_chance(&w->rng, 400) ? 1 : rng_range(&w->rng, 2, ITEMS_MAX);
+    bool only_runs = w->schedules > 0 && rng_chance(&w->rng, 500);
+
+    for (uint64_t seq = m->next_seq - MIN(back, m->next_seq - 1);
+         seq <= m->next_seq && count < limit; seq++) {
+        const struct jm_job *j = job_model_find(m, seq);
+        bool wanted = can_be_retried(j) && (!only_runs || j->tick_s != 0);
+
+        if (rng_chance(&w->rng, wanted ? 800 : 10))
+            ret[count++] = (struct wanted){.seq = seq};
+    }
+    return count;
+}
+
+/* Sets the origin of @x. Returns false if the API would reject the job without proposing it. */
+static bool look_up(struct sim_node *n, struct wanted *x) {
+    struct record_job rec;
+    int rc = fsm_read_job_flat(replica_fsm(n->replica), x->seq, &n->world->arena, &rec);
+
+    if (rc < 0 && !atlas_answers_loss(n, rc))
+        sim_fail(n->world, "node %u: job %llu cannot be read: %s", n->slot + 1,
+                 (unsigned long long) x->seq, err_name(rc));
+    if (rc != 0)
+        return false;
+    x->origin = record_job_origin(x->seq, &rec);
+    return sim_level(n) >= FSM_ADMISSION_LEVEL || !fsm_spec_is_unique(rec.spec);
+}
+
+void sim_jobs_retry(struct sim_node *n) {
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__SubmitJobItem *items[ITEMS_MAX];
+    struct world *w = n->world;
+    struct wanted all[ITEMS_MAX];
+    size_t chosen = choose(w, all);
+    bool ignore_overlap = rng_chance(&w->rng, 200), skip_dependents = rng_chance(&w->rng, 150);
+
+    for (size_t i = 0; i < chosen; i++)
+        if (look_up(n, &all[i]))
+            all[body.n_items++] = all[i];
+    if (body.n_items == 0)
+        return;
+    qsort(all, body.n_items, sizeof(all[0]), by_origin);
+    for (size_t i = 0; i < body.n_items; i++) {
+        items[i] = sim_new(w, &chronos__internal__v1__submit_job_item__descriptor);
+        items[i]->retry_of = all[i].seq;
+        items[i]->ignore_overlap = ignore_overlap;
+        items[i]->skip_dependents = skip_dependents;
+    }
+    body.items = items;
+    command.body_case = SIM_BODY(SUBMIT_JOB);
+    command.submit_job = &body;
+    command.caller = sim_caller(n, "RetryJobs", rng_chance(&w->rng, 300));
+    sim_propose(n, &command, REPLICA_RETRY_SAFE);
+}

@@ -1,0 +1,301 @@
+/* Generates the commands with which clients create, edit, pause, run and delete schedules. */
+#include "sim/models/schedule_model.h"
+
+#include "core/controllers/ticks.h"
+#include "core/fsm/command.h"
+#include "server/api/validate/validate_schedule.h"
+
+#include <string.h>
+
+#define BACKFILL_TICKS_MAX 8
+#define PLAN_TICKS_MAX 32
+
+/* A command under construction. Its parts are in the scratch arena. */
+struct draft {
+    struct world *world;
+    struct sim_node *node;
+    unsigned number; /* of the schedule */
+    char *name;
+    Chronos__Internal__V1__LogCommand command;
+    bool keyed;
+};
+
+static ProtobufCBinaryData binary(struct slice s) {
+    return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) s.data, .len = s.len};
+}
+
+static struct slice slice(ProtobufCBinaryData b) {
+    return slice_of(b.data, b.len);
+}
+
+/* Returns the schedule's record as the node has it, or NULL if there is none. */
+static Chronos__Internal__V1__ScheduleRecord *read_record(struct draft *d) {
+    Chronos__Internal__V1__ScheduleRecord *rec = NULL;
+    struct fsm *f = replica_fsm(d->node->replica);
+    const struct fsm_schedule *s = NULL;
+    int rc = fsm_schedule_find(f, slice_of(d->name, strlen(d->name)), &s);
+
+    if (rc == 0)
+        rc = fsm_read_schedule(f, s->seq, &d->world->arena, &rec);
+    if (rc < 0 && !atlas_answers_loss(d->node, rc))
+        sim_fail(d->world, "node %u: schedule %s cannot be read", d->node->slot + 1, d->name);
+    return rc == 0 ? rec : NULL;
+}
+
+/* Keys are sometimes used again, for the same request or for another one. */
+static void draw_key(struct draft *d, char kind, char **ret_key, ProtobufCBinaryData *ret_request) {
+    struct world *w = d->world;
+    unsigned number = w->schedule_keys;
+    char *request;
+
+    d->keyed = rng_chance(&w->rng, 600);
+    if (!d->keyed)
+        return;
+    if (number > 0 && rng_chance(&w->rng, 200))
+        number = (unsigned) rng_below(&w->rng, number);
+    else
+        w->schedule_keys++;
+    *ret_key = sim_format(w, "%c-%u", kind, number);
+    request = sim_format(w, "%s%s", *ret_key, rng_chance(&w->rng, 50) ? "'" : "");
+    *ret_request = binary(slice_of(request, strlen(request)));
+    if (sim_has(w, SIM_BATCHES) && rng_chance(&w->rng, 500))
+        d->command.caller =
+            sim_caller(d->node, kind == 'p' ? "CreateSchedule" : "TriggerSchedule", true);
+}
+
+/* ---- definitions ----------------------------------------------------------------------------- */
+
+/* Validates @spec and builds the command as the API does. Returns NULL if the API would reject it.
+ */
+static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
+                                                  Chronos__V1__ScheduleSpec *spec) {
+    struct world *w = d->world;
+    const struct validate_schedule options = {.zones = ticks_zones(d->node->replica),
+                                              .now_s = sim_now_ms(w) / 1000,
+                                              .with_job = true,
+                                              .with_name = true};
+    _cleanup_(timetable_unrefp) struct timetable *timetable = NULL;
+    Chronos__Internal__V1__PutSchedule *put;
+    struct schedule_packed packed;
+
+    if (validate_schedule(spec, &options, &w->arena, &timetable, NULL) != 0 ||
+        validate_schedule_level(spec, sim_level(d->node), NULL) != 0 ||
+        validate_schedule_pack(spec, &w->arena, &packed, NULL) != 0)
+        return NULL;
+    put = sim_new(w, &chronos__internal__v1__put_schedule__descriptor);
+    put->name = spec->name;
+    put->spec = binary(packed.spec);
+    put->job = binary(packed.job);
+    put->max_attempts = spec->job->max_attempts;
+    put->queue = spec->job->queue;
+    put->overlap = spec->overlap;
+    put->pause_on_failure = spec->pause_on_failure;
+    put->max_runs = spec->max_runs;
+    put->on_each = spec->job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+    put->remove_after_ms = spec->remove_after_ms;
+    put->keep_runs = spec->keep_runs;
+    put->keep_runs_max = spec->keep_runs_max;
+    put->keep_bytes_max = spec->keep_bytes_max;
+    d->command.body_case = SIM_BODY(PUT_SCHEDULE);
+    d->command.put_schedule = put;
+    return put;
+}
+
+static bool draft_create(struct draft *d) {
+    Chronos__Internal__V1__PutSchedule *put = put_of(d, sim_schedule_spec_draw(d->node, d->number));
+
+    if (!put)
+        return false;
+    put->create = true;
+    put->paused = rng_chance(&d->world->rng, 50);
+    draw_key(d, 'p', &put->idempotency_key, &put->request_hash);
+    return true;
+}
+
+/* Changes a part of the definition that the node has. The version guards the other part. */
+static bool draft_edit(struct draft *d) {
+    const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
+    struct world *w = d->world;
+    Chronos__V1__ScheduleSpec *spec =
+        rec ? validate_schedule_unpack(slice(rec->spec), slice(rec->job), &w->arena) : NULL;
+    bool new_timing = rng_chance(&w->rng, 600);
+    Chronos__Internal__V1__PutSchedule *put;
+
+    if (!spec)
+        return false;
+    if (new_timing)
+        sim_schedule_timing_draw(w, d->number, spec);
+    if (!new_timing || rng_chance(&w->rng, 300))
+        sim_schedule_policies_draw(d->node, spec);
+    put = put_of(d, spec);
+    if (!put)
+        return false;
+    put->new_generation = new_timing;
+    put->version = new_timing && rng_chance(&w->rng, 300) ? 0 : rec->version;
+    return true;
+}
+
+/* ---- the other commands ---------------------------------------------------------------------- */
+
+static bool draft_pause(struct draft *d) {
+    struct world *w = d->world;
+    Chronos__Internal__V1__PauseSchedule *pause =
+        sim_new(w, &chronos__internal__v1__pause_schedule__descriptor);
+
+    pause->name = rng_chance(&w->rng, 200) ? sim_text("") : d->name;
+    pause->on = rng_chance(&w->rng, 300);
+    pause->reason = sim_text(pause->on ? "maintenance" : "");
+    if (pause->on && rng_chance(&w->rng, 600))
+        pause->until_ms = sim_now_ms(w) + (int64_t) rng_below(&w->rng, 8000) - 1000;
+    d->command.body_case = SIM_BODY(PAUSE_SCHEDULE);
+    d->command.pause_schedule = pause;
+    return true;
+}
+
+static bool draft_delete(struct draft *d) {
+    struct world *w = d->world;
+    const Chronos__Internal__V1__ScheduleRecord *rec =
+        rng_chance(&w->rng, 500) ? read_record(d) : NULL;
+    Chronos__Internal__V1__DeleteSchedule *body =
+        sim_new(w, &chronos__internal__v1__delete_schedule__descriptor);
+
+    body->name = d->name;
+    body->cancel_open_runs = rng_chance(&w->rng, 500);
+    body->version = rec ? rec->version - rng_chance(&w->rng, 400) : 0;
+    d->command.body_case = SIM_BODY(DELETE_SCHEDULE);
+    d->command.delete_schedule = body;
+    return true;
+}
+
+/* In a pipeline, a backfill often names ticks that have run already. */
+static void draw_backfill(struct world *w, Chronos__Internal__V1__RunSchedule *run) {
+    bool recent = sim_has(w, SIM_PIPELINES);
+    int64_t at_s = sim_now_ms(w) / 1000 - (int64_t) rng_below(&w->rng, recent ? 10 : 100);
+
+    run->reason = TICK_REASON(BACKFILL);
+    run->n_tick_s = rng_range(&w->rng, 1, recent ? 3 : BACKFILL_TICKS_MAX);
+    run->tick_s = sim_alloc(w, run->n_tick_s * sizeof(run->tick_s[0]));
+    for (size_t i = 0; i < run->n_tick_s; i++) {
+        at_s += (int64_t) rng_range(&w->rng, 1, recent ? 1 : 10);
+        run->tick_s[i] = at_s;
+    }
+}
+
+/* A trigger with its own variables or arguments carries a modified copy of the schedule's job. */
+static void draw_own_job(struct draft *d, Chronos__Internal__V1__RunSchedule *run) {
+    const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
+    Chronos__V1__JobSpec *job =
+        rec ? chronos__v1__job_spec__unpack(arena_pb(&d->world->arena), rec->job.len, rec->job.data)
+            : NULL;
+
+    if (!job || sim_level(d->node) < 2)
+        return;
+    job->name = sim_text("triggered");
+    run->job = sim_pack(d->world, &job->base);
+    run->version = rec->version;
+}
+
+static bool draft_run(struct draft *d) {
+    struct world *w = d->world;
+    Chronos__Internal__V1__RunSchedule *run =
+        sim_new(w, &chronos__internal__v1__run_schedule__descriptor);
+
+    draw_key(d, 'r', &run->idempotency_key, &run->request_hash);
+    run->name = d->name;
+    run->reason = TICK_REASON(TRIGGER);
+    run->ignore_overlap = rng_chance(&w->rng, 300);
+    if (rng_chance(&w->rng, 500))
+        draw_backfill(w, run);
+    else if (rng_chance(&w->rng, 300))
+        draw_own_job(d, run);
+    d->command.body_case = SIM_BODY(RUN_SCHEDULE);
+    d->command.run_schedule = run;
+    return true;
+}
+
+/* Returns true if a watermark may be rewound about now. In a real cluster, every plan made from the
+ * old watermark precedes the rewind in the log. */
+static bool clocks_are_odd(const struct world *w) {
+    for (unsigned i = 0; i < w->nodes_count; i++)
+        if (w->now_ns < w->nodes[i].clock_odd_until)
+            return true;
+    return false;
+}
+
+/* Imitates a late plan of a former leader, which starts below the watermark. Its new ticks are on
+ * time by the clock of the node. */
+static bool draft_old_plan(struct draft *d) {
+    struct world *w = d->world;
+    const struct model_schedule *s = model_by_name(w->checker.schedules, d->name);
+    int64_t now_s = sim_clock_wall(d->node).ms / 1000;
+    Chronos__Internal__V1__ScheduleTicks *item;
+
+    if (!s || s->torn || s->watermark_s > now_s || model_follows(s) || clocks_are_odd(w))
+        return false;
+    item = sim_new(w, &chronos__internal__v1__schedule_ticks__descriptor);
+    item->schedule_seq = s->seq;
+    item->generation = s->generation;
+    item->ticks = sim_alloc(w, PLAN_TICKS_MAX * sizeof(void *));
+    for (int64_t at = s->watermark_s - (int64_t) rng_below(&w->rng, 10); at <= now_s; at++) {
+        Chronos__Internal__V1__DecidedTick *tick;
+
+        if (!rule_is_tick(&s->rule, at))
+            continue;
+        if ((at > s->watermark_s && at < now_s - 1) || item->n_ticks == PLAN_TICKS_MAX)
+            return false;
+        tick = sim_new(w, &chronos__internal__v1__decided_tick__descriptor);
+        tick->tick_s = item->watermark_s = at;
+        tick->reason = TICK_REASON(ON_TIME);
+        item->ticks[item->n_ticks++] = tick;
+    }
+    d->command.body_case = SIM_BODY(PROCESS_TICKS);
+    d->command.process_ticks = sim_new(w, &chronos__internal__v1__process_ticks__descriptor);
+    d->command.process_ticks->items = sim_alloc(w, sizeof(void *));
+    d->command.process_ticks->items[0] = item;
+    d->command.process_ticks->n_items = 1;
+    return item->n_ticks > 0;
+}
+
+/* ---- the choice ------------------------------------------------------------------------------ */
+
+static void aim_at(struct draft *d, unsigned number) {
+    d->number = number;
+    d->name = sim_format(d->world, "s%u", number);
+}
+
+static bool draft_any(struct draft *d) {
+    struct world *w = d->world;
+    uint64_t dice = rng_below(&w->rng, 100);
+
+    if (sim_has(w, SIM_PIPELINES)) { /* build it in order, then mostly let it run */
+        for (unsigned i = 0; i < w->schedules; i++) {
+            aim_at(d, i);
+            if (!model_by_name(w->checker.schedules, d->name))
+                return draft_create(d);
+        }
+        if (rng_chance(&w->rng, 600))
+            return false;
+    }
+    aim_at(d, (unsigned) rng_below(&w->rng, w->schedules));
+    if (rng_chance(&w->rng, 80))
+        return draft_old_plan(d);
+    if (dice < 40)
+        return sim_has(w, SIM_PIPELINES) ? draft_run(d) : draft_create(d);
+    if (dice < 60)
+        return draft_edit(d);
+    if (dice < 80)
+        return draft_pause(d);
+    return dice < 93 ? draft_run(d) : draft_delete(d);
+}
+
+struct bytes *sim_schedules_draw(struct sim_node *n, unsigned *ret_flags) {
+    struct draft d = {
+        .world = n->world, .node = n, .command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT};
+    struct bytes *command = NULL;
+
+    arena_clear(&n->world->arena);
+    if (draft_any(&d) && command_encode(&d.command, &command) < 0)
+        n->world->no_memory = true;
+    *ret_flags = d.keyed ? REPLICA_RETRY_SAFE : 0U;
+    return command;
+}
