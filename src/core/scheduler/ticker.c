@@ -206,6 +206,15 @@ static uint32_t window_of(const Chronos__V1__ScheduleSpec *spec) {
     return (uint32_t) MIN(ms / 1000, (int64_t) UINT32_MAX);
 }
 
+/* Returns true if ticker_ahead() holds @e until its watermark has been rewound. */
+static bool awaits_rewind(const struct ticker *t, const struct entry *e) {
+    const struct plan *p = e->plan != 0 ? t->plans : NULL;
+
+    while (p && (uint32_t) p->id != e->plan)
+        p = p->next;
+    return p && p->items[0].watermark_s == PLANNED_REWIND;
+}
+
 int ticker_put(struct ticker *t, const struct ticker_definition *d) {
     struct timetable *times = NULL;
     struct errtext refused = {0};
@@ -233,10 +242,12 @@ int ticker_put(struct ticker *t, const struct ticker_definition *d) {
     e->watermark_s = d->state.watermark_s;
     e->finished = d->state.finished;
     e->alarmed = d->state.alarmed;
-    e->plan = 0;
     t->turn_steps += PUT_STEPS;
     entry_rewind(t, e);
-    entry_arm(t, e);
+    if (!awaits_rewind(t, e)) {
+        e->plan = 0;
+        entry_arm(t, e);
+    }
     return trouble_check(t, e, e->times ? NULL : refused.s);
 }
 

@@ -8,7 +8,7 @@ static void hold(struct ticker *t, struct entry *e, struct plan *p) {
     heap_remove(&t->heap, e);
     e->plan = (uint32_t) p->id;
     p->items[p->items_count++] =
-        (struct planned){.seq = e->seq, .base_s = e->watermark_s, .watermark_s = INT64_MIN};
+        (struct planned){.seq = e->seq, .base_s = e->watermark_s, .watermark_s = PLANNED_REWIND};
 }
 
 int ticker_ahead(struct ticker *t, int64_t now_s, size_t *io_at, size_t slice, uint64_t *ret,

@@ -69,6 +69,8 @@ struct fired {
     uint32_t item; /* of its plan */
 };
 
+#define PLANNED_REWIND INT64_MIN /* planned.watermark_s in a plan of ticker_ahead() */
+
 struct planned {
     uint64_t seq;
     int64_t base_s;      /* the watermark it was decided from, */

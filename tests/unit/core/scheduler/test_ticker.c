@@ -450,7 +450,8 @@ static void test_refused_definition(void **state) {
 }
 
 /* Goal: of a schedule that is being set back nothing is decided from its old watermark: the ticks
- * between would be left out. Method: the clock goes ahead again while the entry is on its way. */
+ * between would be left out. Method: the clock goes ahead again while the entry is on its way, and
+ * an earlier entry edits the schedule. */
 static void test_ahead_is_held(void **state) {
     uint64_t seq = 0, plan = 0;
     size_t at = 0, count = 0;
@@ -467,6 +468,8 @@ static void test_ahead_is_held(void **state) {
     assert_int_equal(count, 1);
     assert_int_equal(seq, s->seq);
     w.now_ms = (T0 + 101) * 1000;
+    assert_int_equal(world_plan_once(&w, false), 0);
+    world_define(&w, 0, "@every 1s");
     assert_int_equal(world_plan_once(&w, false), 0);
     s->state.watermark_s = T0;
     assert_int_equal(ticker_update(w.t, seq, &s->state), 0);
