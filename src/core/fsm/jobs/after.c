@@ -21,20 +21,6 @@
 
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 
-struct after_follower {
-    size_t open; /* leaders that it has not heard of */
-    int32_t when;
-    size_t count;
-    uint64_t leaders[];
-};
-
-struct after_leader {
-    int32_t state; /* once it has ended */
-    bool untold;   /* it has ended, and its followers have not heard of it */
-    size_t count, cap;
-    uint64_t *followers;
-};
-
 static bool completed(int32_t state) {
     return state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED;
 }

@@ -3,6 +3,20 @@
 
 #include "core/fsm/fsm_state.h"
 
+struct after_follower {
+    size_t open; /* leaders that it has not heard of */
+    int32_t when;
+    size_t count;
+    uint64_t leaders[];
+};
+
+struct after_leader {
+    int32_t state; /* once it has ended */
+    bool untold;   /* it has ended, and its followers have not heard of it */
+    size_t count, cap;
+    uint64_t *followers;
+};
+
 /* What a specification says of it, for a job that is being submitted as item @item. */
 struct after_wants {
     uint64_t leaders[FSM_AFTER_MAX];

@@ -136,7 +136,10 @@ static bool has(const struct fsm_refusals *x, uint64_t id_hash) {
     return false;
 }
 
+/* The set is kept sorted, so that equal sets have equal bytes (requirements.c). */
 static int refuse_by(struct fsm_job *j, uint64_t id_hash) {
+    size_t at;
+
     if (has(j->refusals, id_hash))
         return 0;
     if (!j->refusals)
@@ -144,7 +147,9 @@ static int refuse_by(struct fsm_job *j, uint64_t id_hash) {
     if (!j->refusals)
         return -ENOMEM;
     ASSERT(j->refusals->count < FSM_REFUSALS_MAX);
-    j->refusals->who[j->refusals->count++] = id_hash;
+    for (at = j->refusals->count++; at > 0 && j->refusals->who[at - 1] > id_hash; at--)
+        j->refusals->who[at] = j->refusals->who[at - 1];
+    j->refusals->who[at] = id_hash;
     return 0;
 }
 

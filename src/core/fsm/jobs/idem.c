@@ -26,7 +26,7 @@ void idem_done(struct idem *q) {
         q->first = c->next;
         free(c);
     }
-    q->last = NULL;
+    idem_init(q);
 }
 
 int idem_push(struct idem *q, int64_t created_at_ms, uint64_t job_seq, struct slice key) {
@@ -54,18 +54,25 @@ int idem_push(struct idem *q, int64_t created_at_ms, uint64_t job_seq, struct sl
     p[16] = (uint8_t) key.len;
     memcpy(p + ENTRY_HEAD_BYTES, key.data, key.len);
     c->tail += bytes;
+    q->count++;
     return 0;
 }
 
-bool idem_peek(const struct idem *q, struct idem_front *ret) {
-    const struct idem_chunk *c = q->first;
+bool idem_next(const struct idem *q, struct idem_cursor *cursor, struct idem_front *ret) {
+    const struct idem_chunk *c = cursor->chunk;
+    size_t at = cursor->at;
     const uint8_t *p;
 
     ASSERT(ret);
-    if (!c || c->head == c->tail)
-        return false;
-    ASSERT(c->tail - c->head > ENTRY_HEAD_BYTES);
-    p = c->data + c->head;
+    if (!c || at == c->tail) {
+        c = c ? c->next : q->first;
+        if (!c || c->head == c->tail)
+            return false;
+        at = c->head;
+    }
+    ASSERT(c->tail - at > ENTRY_HEAD_BYTES);
+    p = c->data + at;
+    *cursor = (struct idem_cursor){.chunk = c, .at = at + ENTRY_HEAD_BYTES + p[16]};
     *ret = (struct idem_front){
         .created_at_ms = (int64_t) get_le64(p),
         .job_seq = get_le64(p + 8),
@@ -79,6 +86,7 @@ void idem_pop(struct idem *q) {
 
     ASSERT(c);
     ASSERT(c->head < c->tail);
+    q->count--;
     c->head += ENTRY_HEAD_BYTES + c->data[c->head + 16];
     if (c->head < c->tail)
         return;

@@ -14,6 +14,7 @@ struct idem_chunk;
 
 struct idem {
     struct idem_chunk *first, *last; /* owned */
+    uint64_t count;                  /* of entries, including stale ones */
 };
 
 struct idem_front {
@@ -29,6 +30,15 @@ void idem_done(struct idem *q);
 /* Times must not decrease from push to push. 0 or -ENOMEM. */
 int idem_push(struct idem *q, int64_t created_at_ms, uint64_t job_seq,
               struct slice key) _must_check_;
+/* A position in the queue. Zero is the front. */
+struct idem_cursor {
+    const struct idem_chunk *chunk;
+    size_t at;
+};
+/* Reads the entry at @cursor and advances it. Returns false at the end. */
+bool idem_next(const struct idem *q, struct idem_cursor *cursor, struct idem_front *ret);
 /* False when empty. */
-bool idem_peek(const struct idem *q, struct idem_front *ret);
+static inline bool idem_peek(const struct idem *q, struct idem_front *ret) {
+    return idem_next(q, &(struct idem_cursor){0}, ret);
+}
 void idem_pop(struct idem *q);

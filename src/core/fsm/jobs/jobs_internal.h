@@ -43,6 +43,23 @@ int jobs_put_ended(struct fsm *f, const struct record_job *rec,
 
 /* ---- unique.c -------------------- */
 
+struct unique_key {
+    struct order_tree by_age;   /* unique_claim.by_age */
+    struct order_tree by_queue; /* unique_claim.by_queue */
+    /* Below feature level 4, only the job that found the key free counts as its holder. That rule
+     * depends on when the node was started, but log entries of those levels must replay as they
+     * were first applied. */
+    struct fsm_job *old_holder;
+    size_t len;
+    uint8_t text[];
+};
+
+struct unique_claim {
+    struct order_node by_age;   /* tie: the job's number */
+    struct order_node by_queue; /* at: the address of the job's queue; tie: the job's number */
+    struct unique_key *key;
+};
+
 /* Returns the unfinished job that holds the unique key of @rec, or NULL. *ret_refuse is true if
  * @rec asks for an error in that case. */
 struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, bool *ret_refuse);

@@ -128,8 +128,13 @@ int keys_purge(struct fsm *f, struct apply *a, uint64_t wanted, unsigned budget)
     int r;
 
     while (budget > 0 && idem_peek(&f->keys, &front)) {
-        if (!expired(f, a, front.created_at_ms, 0) &&
-            f->keys_count + wanted <= f->options.idempotency_max)
+        bool is_due = expired(f, a, front.created_at_ms, 0) ||
+                      f->keys_count + wanted > f->options.idempotency_max;
+        /* A rebuilt queue has no stale entries, so one must never end the loop, not even if it has
+         * become young again because the time moved back. */
+        bool may_be_stale = f->keys.count > f->keys_count && f->feature_level >= FSM_REOPEN_LEVEL;
+
+        if (!is_due && !may_be_stale)
             return 0;
         r = store_open(f, record_name_key('k', front.key, bytes), &e);
         if (r < 0)
@@ -140,6 +145,8 @@ int keys_purge(struct fsm *f, struct apply *a, uint64_t wanted, unsigned budget)
                 return r;
         }
         if (e->exists && rec.job_seq == front.job_seq) {
+            if (!is_due)
+                return 0;
             ASSERT(f->keys_count > 0);
             store_delete(f, e);
             f->keys_count--;

@@ -9,23 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct unique_key {
-    struct order_tree by_age;   /* unique_claim.by_age */
-    struct order_tree by_queue; /* unique_claim.by_queue */
-    /* Below feature level 4, only the job that found the key free counts as its holder. That rule
-     * depends on when the node was started, but log entries of those levels must replay as they
-     * were first applied. */
-    struct fsm_job *old_holder;
-    size_t len;
-    uint8_t text[];
-};
-
-struct unique_claim {
-    struct order_node by_age;   /* tie: the job's number */
-    struct order_node by_queue; /* at: the address of the job's queue; tie: the job's number */
-    struct unique_key *key;
-};
-
 /* Returns false if @spec has no unique key. */
 static bool unique_of(struct slice spec, struct record_unique *ret) {
     struct record_job_spec s;

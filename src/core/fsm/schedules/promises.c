@@ -130,10 +130,6 @@ static struct record_schedule_spec wants_of(const struct record_schedule *rec) {
 
 /* ---- when the next one is due ---------------------------------------------------------------- */
 
-struct promise_due {
-    struct order_node node; /* at: less the sum of clock steps; tie: of the schedule */
-};
-
 void promises_forget(struct fsm *f, uint64_t seq) {
     struct promise_due *d = f->schedule_set->promises.by_seq.count > 0
                                 ? u64map_del(&f->schedule_set->promises.by_seq, seq)

@@ -46,6 +46,10 @@ struct schedule_work {
 };
 
 /* When schedules have a promise to be judged (promises.c). */
+struct promise_due {
+    struct order_node node; /* at: less the sum of clock steps; tie: of the schedule */
+};
+
 struct promises {
     struct u64map by_seq; /* of schedules -> struct promise_due, owned */
     struct order_tree due;

@@ -218,6 +218,7 @@ static int register_again(struct fsm *f, struct apply *a, struct fsm_worker *w,
         return 0;
     if (take_directory(f, w, s) < 0)
         return -ENOMEM;
+    f->output.workers_changed = true; /* it now has abilities */
     return workers_put_again(f, a, w);
 }
 
@@ -282,11 +283,13 @@ static bool may_still_run(const struct fsm *f, const struct item_register *s) {
            w->incarnation != s->incarnation && w->running > 0;
 }
 
-/* One that has nothing running is as good as lost: nobody has to wait for it. Its record follows,
- * for such a registration is always taken. */
+/* One that has nothing running is as good as lost: nobody has to wait for it. Its record follows
+ * when the registration is accepted, so one that will be rejected must not change the worker. */
 static void let_go(const struct fsm *f, const struct item_register *s) {
     struct fsm_worker *w = workers_find(f, s->worker_id);
 
+    if (f->feature_level >= FSM_REOPEN_LEVEL && is_cut_short(f, s))
+        return;
     if (w && w->registered_index < f->begun_index && w->incarnation != s->incarnation &&
         w->running == 0 && (s->applied_index == 0 || s->applied_index >= w->registered_index))
         w->lost = true;

@@ -246,7 +246,9 @@ const struct fsm_worker *fsm_worker_apart(const struct fsm *f, const char *id, u
 int workers_set_apart(struct fsm *f, struct apply *a, const struct fsm_worker *w,
                       struct fsm_worker **ret) {
     char id[FSM_WORKER_NAME_BYTES_MAX + 1];
+    struct overlay_entry *e;
     struct fsm_worker *p;
+    int r;
 
     ASSERT(!w->apart);
     (void) snprintf(id, sizeof(id), "%s%c%" PRIu64, w->id, APART_SIGN, w->registered_index);
@@ -267,7 +269,10 @@ int workers_set_apart(struct fsm *f, struct apply *a, const struct fsm_worker *w
     p->silent_since_ms = w->lost ? w->silent_since_ms : MAX(a->now_ms, 1);
     workers_refresh_drain(f, p);
     *ret = p;
-    return put_like(f, a, p, w);
+    r = put_like(f, a, p, w);
+    if (r == 0)
+        r = workers_open_record(f, slice_of_text(id), &e);
+    return r < 0 ? r : workers_set_labels(p, overlay_value(e));
 }
 
 int workers_sweep(struct fsm *f) {

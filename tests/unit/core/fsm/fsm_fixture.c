@@ -1,5 +1,8 @@
 #include "unit/core/fsm/fsm_fixture.h"
 
+#include "core/fsm/fsm_state.h"
+#include "sim/checkers/reopen.h"
+
 #include "chronos/internal/v1/raft.pb-c.h"
 
 #include <setjmp.h>
@@ -25,18 +28,33 @@ void fixture_init(struct fixture *x, const struct fsm_options *o) {
     open_fsm(x);
 }
 
-void fixture_done(struct fixture *x) {
+void fixture_check_reopen(struct fixture *x) {
+    struct errtext why;
+    int r = reopen_check(x->f, &why);
+
+    if (r != 0)
+        fail_msg("after a reopen: %s", r > 0 ? why.s : err_name(r));
+}
+
+/* A state machine whose apply has failed may only be freed. */
+static void close_fsm(struct fixture *x) {
+    if (x->f && !x->f->failed && !fsm_store_damaged(x->f))
+        fixture_check_reopen(x);
     x->f = fsm_free(x->f);
+}
+
+void fixture_done(struct fixture *x) {
+    close_fsm(x);
     x->kv->ops->close(x->kv);
 }
 
 void fixture_reopen(struct fixture *x) {
-    x->f = fsm_free(x->f);
+    close_fsm(x);
     open_fsm(x);
 }
 
 void fixture_crash(struct fixture *x, size_t keep_unflushed) {
-    x->f = fsm_free(x->f);
+    close_fsm(x);
     kv_mem_crash(x->kv, keep_unflushed);
     open_fsm(x);
 }

@@ -19,6 +19,9 @@ struct fixture {
 };
 
 void fixture_init(struct fixture *x, const struct fsm_options *o);
+/* Fails the test if a reopened state machine would differ from the live one (reopen.h). The three
+ * functions below run this check before they close the state machine. */
+void fixture_check_reopen(struct fixture *x);
 void fixture_done(struct fixture *x);
 /* Close, optionally cut the power keeping @keep batches, open again. */
 void fixture_reopen(struct fixture *x);

@@ -365,6 +365,7 @@ static void test_left_behind(void **state) {
     assert_int_equal(w.x.kv->ops->get(w.x.kv, slice_of("lx", 2), &head), 0);
     live(&w, 500);
     assert_int_equal(fsm_write_back(w.x.f), 0);
+    w.x.f = fsm_free(w.x.f);
     put_raw(w.x.kv, "lx", 2, slice_of(head.data, head.len));
     put_raw(w.x.kv, "lxstale", 7, slice_of("x", 1));
     fixture_reopen(&w.x);

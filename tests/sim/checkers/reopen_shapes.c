@@ -1,0 +1,623 @@
+/* How each field of the state machine's memory is compared after a reopen. See reopen.h.
+ *
+ * tests/lint/check_shapes.py fails if a table does not list every field of its struct. Mark a field
+ * LOCAL only if apply never reads it, or resets it before each use, and say why. Thread: one. */
+#include "sim/checkers/reopen.h"
+
+#include "core/fsm/jobs/after_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/queues/queues_internal.h"
+#include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/store.h"
+#include "sim/checkers/shape.h"
+
+#include <stdlib.h>
+
+/* Defines the field_comparer @name, for a field of a @type. The body that follows sees the live
+ * struct as `a` and the rebuilt one as `b`. */
+#define COMPARER(name, type)                                                                       \
+    static bool name##_typed(struct comparison *c, const type *a, const type *b);                  \
+    static bool name(struct comparison *c, const void *live, const void *rebuilt) {                \
+        return name##_typed(c, live, rebuilt);                                                     \
+    }                                                                                              \
+    static bool name##_typed(__attribute__((unused)) struct comparison *c, const type *a,          \
+                             const type *b)
+
+/* Defines @name for the pointer @member, whose targets are compared elsewhere. The two targets must
+ * have the same number or the same name in their field @key. */
+#define SAME_NUMBER(name, type, member, key)                                                       \
+    COMPARER(name, type) {                                                                         \
+        return a->member && b->member ? a->member->key == b->member->key : a->member == b->member; \
+    }
+#define SAME_NAME(name, type, member, key)                                                         \
+    COMPARER(name, type) {                                                                         \
+        return a->member && b->member ? same_text(a->member->key, b->member->key)                  \
+                                      : a->member == b->member;                                    \
+    }
+
+static bool same_text(const char *a, const char *b) {
+    return a && b ? strcmp(a, b) == 0 : a == b;
+}
+
+static bool same_bytes(const void *a, size_t a_bytes, const void *b, size_t b_bytes) {
+    return a_bytes == b_bytes && (a_bytes == 0 || memcmp(a, b, a_bytes) == 0);
+}
+
+static int by_number(const void *a, const void *b) {
+    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+
+    return (x > y) - (x < y);
+}
+
+/* Returns true if the arrays contain the same numbers, in any order. */
+static bool same_numbers(const uint64_t *a, size_t a_count, const uint64_t *b, size_t b_count) {
+    _cleanup_(freep) uint64_t *sorted = malloc((a_count + b_count + 1) * sizeof(*sorted));
+
+    ASSERT(sorted);
+    if (a_count != b_count || a_count == 0)
+        return a_count == b_count;
+    qsort(memcpy(sorted, a, a_count * sizeof(*a)), a_count, sizeof(*a), by_number);
+    qsort(memcpy(sorted + a_count, b, b_count * sizeof(*b)), b_count, sizeof(*b), by_number);
+    return memcmp(sorted, sorted + a_count, a_count * sizeof(*a)) == 0;
+}
+
+/* Returns true if the trees have members at the same positions. */
+static bool same_tree(const struct order_tree *a, const struct order_tree *b) {
+    const struct order_node *x = a->first, *y = b->first;
+
+    while (x && y && x->at == y->at && x->tie == y->tie) {
+        x = order_next(x);
+        y = order_next(y);
+    }
+    return !x && !y;
+}
+
+/* The tables have one line for each group of fields. */
+/* clang-format off */
+
+/* ---- queues ----------------------------------------------------------------------------------
+ *
+ * The leader's planner rearranges the tree of ready jobs (see queues.h), so the fields that hold a
+ * position in it are local. lines_check() verifies the rebuilt tree against the compared fields. */
+
+COMPARER(requirement_key, struct fsm_requirement) {
+    return same_bytes(a->key, a->key_bytes, b->key, b->key_bytes);
+}
+
+COMPARER(requirement_groups, struct fsm_requirement) {
+    return a->groups.count == b->groups.count; /* each group is compared through its jobs */
+}
+
+#define SHAPE_TYPE struct fsm_requirement
+SHAPE(requirement_shape,
+    SAME(key_bytes), CUSTOM(key, requirement_key), CUSTOM(groups, requirement_groups),
+    LOCAL(node), LOCAL(tree), LOCAL(parked), LOCAL(parked_fair), LOCAL(ready), /* the planner's */
+    LOCAL(matches), LOCAL(matches_count), LOCAL(generation)); /* a cache; see job_group() */
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct requirements
+SHAPE(requirements_shape,
+    BYTESMAP(by_key, requirement_shape),
+    LOCAL(busy), LOCAL(unmatched), LOCAL(generation), LOCAL(sweep), LOCAL(last_number));
+#undef SHAPE_TYPE
+
+SAME_NAME(group_lane, struct fsm_group, lane, key)
+
+#define SHAPE_TYPE struct fsm_group
+SHAPE(group_shape,
+    CUSTOM(lane, group_lane), POINTER(requirement, requirement_shape), SAME(jobs),
+    LOCAL(node), LOCAL(tree), LOCAL(ready)); /* the planner's */
+#undef SHAPE_TYPE
+
+SAME_NAME(lane_queue, struct fsm_lane, queue, name)
+
+#define SHAPE_TYPE struct fsm_lane
+SHAPE(lane_shape,
+    STRUCT(any, group_shape), CUSTOM(queue, lane_queue), TEXT(key), SAME(jobs), SAME(running),
+    LOCAL(node), LOCAL(groups), LOCAL(proposed), LOCAL(turn), LOCAL(open)); /* the planner's */
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct fsm_queue_limits
+SHAPE(limits_shape,
+    SAME(max_running), SAME(max_running_per_key), SAME(fair), SAME(max_pending), SAME(rate_starts),
+    SAME(rate_period_ms), SAME(paused), SAME(paused_until_ms), SAME(remove_after_ms),
+    SAME(keep_jobs_max), SAME(keep_bytes_max), SAME(notifies));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct fsm_queue_rate
+SHAPE(rate_shape, SAME(slot), SAME(starts));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct fsm_queue_ended
+SHAPE(ended_shape, SAME(counted_index), SAME(jobs), SAME(bytes));
+#undef SHAPE_TYPE
+
+/* Only the time of the oldest ready job is reported. The live list is in the order of events, which
+ * is not the order of time below feature level 3 or after a step of the clock. */
+COMPARER(tally_oldest, struct fsm_tally) {
+    int64_t oldest_ms = INT64_MAX;
+
+    for (const struct fsm_job *j = a->first; j; j = j->worker_next)
+        oldest_ms = MIN(oldest_ms, j->ready_ms);
+    return oldest_ms == (b->first ? b->first->ready_ms : INT64_MAX);
+}
+
+#define SHAPE_TYPE struct fsm_tally
+SHAPE(tally_row_shape,
+    CHARS(name), SAME(is_rest), SAME(pending), SAME(running), SAME(ready), SAME(in_use),
+    CUSTOM(first, tally_oldest), LOCAL(last),
+    /* The counters of events start again with each process. */
+    LOCAL(submitted), LOCAL(completed), LOCAL(cancelled), LOCAL(failed), LOCAL(again), LOCAL(wait),
+    LOCAL(run), LOCAL(idle_ms));
+#undef SHAPE_TYPE
+
+/* If there are more queues than rows, the history decides which of them share the last row. */
+COMPARER(queue_tally, struct fsm_queue) {
+    if (c->live->tally.count == FSM_TALLY_QUEUES_MAX && (a->tally->is_rest || b->tally->is_rest))
+        return true;
+    return shape_equal(c, &tally_row_shape, a->tally, b->tally);
+}
+
+SAME_NAME(queue_next, struct fsm_queue, next, name)
+
+#define SHAPE_TYPE struct fsm_queue
+SHAPE(queue_shape,
+    TEXT(name), BYTESMAP(keys, lane_shape), STRUCT(plain, lane_shape), CUSTOM(next, queue_next),
+    SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
+    STRUCT(rate, rate_shape), STRUCT(ended, ended_shape),
+    CUSTOM(tally, queue_tally),
+    LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed_until_ms), LOCAL(open)); /* planner */
+#undef SHAPE_TYPE
+
+/* ---- unique keys and dependencies ------------------------------------------------------------ */
+
+COMPARER(unique_text, struct unique_key) {
+    return same_bytes(a->text, a->len, b->text, b->len);
+}
+
+COMPARER(unique_holders, struct unique_key) {
+    return same_tree(&a->by_age, &b->by_age);
+}
+
+#define SHAPE_TYPE struct unique_key
+SHAPE(unique_key_shape,
+    SAME(len), CUSTOM(text, unique_text), CUSTOM(by_age, unique_holders),
+    LOCAL(by_queue),    /* ordered by address; see claim_queue() */
+    LOCAL(old_holder)); /* unused from feature level 4 on; differs on purpose below (unique.c) */
+#undef SHAPE_TYPE
+
+COMPARER(claim_age, struct unique_claim) {
+    return a->by_age.tie == b->by_age.tie;
+}
+
+static bool is_claim_of_queue(const struct fsm *f, const struct unique_claim *x) {
+    const struct fsm_job *j = fsm_job_find(f, x->by_queue.tie);
+
+    return j && j->unique == x && x->by_queue.at == (int64_t) (uintptr_t) j->lane->queue &&
+           order_behind(&x->key->by_queue, x->by_queue.at, j->seq - 1) == &x->by_queue;
+}
+
+COMPARER(claim_queue, struct unique_claim) {
+    return is_claim_of_queue(c->live, a) && is_claim_of_queue(c->rebuilt, b);
+}
+
+COMPARER(claim_key, struct unique_claim) {
+    return unique_text(c, a->key, b->key);
+}
+
+#define SHAPE_TYPE struct unique_claim
+SHAPE(claim_shape,
+    CUSTOM(by_age, claim_age), CUSTOM(by_queue, claim_queue), CUSTOM(key, claim_key));
+#undef SHAPE_TYPE
+
+COMPARER(follower_leaders, struct after_follower) {
+    return same_bytes(a->leaders, a->count * sizeof(a->leaders[0]), b->leaders,
+                      b->count * sizeof(b->leaders[0]));
+}
+
+#define SHAPE_TYPE struct after_follower
+SHAPE(follower_shape, SAME(open), SAME(when), SAME(count), CUSTOM(leaders, follower_leaders));
+#undef SHAPE_TYPE
+
+COMPARER(leader_state, struct after_leader) {
+    return !a->untold || a->state == b->state; /* it is read only then */
+}
+
+COMPARER(leader_followers, struct after_leader) {
+    return same_numbers(a->followers, a->count, b->followers, b->count); /* tell() sorts them */
+}
+
+#define SHAPE_TYPE struct after_leader
+SHAPE(leader_shape,
+    SAME(untold), CUSTOM(state, leader_state), SAME(count), CUSTOM(followers, leader_followers),
+    LOCAL(cap));
+#undef SHAPE_TYPE
+
+COMPARER(after_untold, struct after) {
+    return after_first_untold(c->live) == after_first_untold(c->rebuilt) &&
+           same_numbers(a->untold, a->untold_count, b->untold, b->untold_count);
+}
+
+#define SHAPE_TYPE struct after
+SHAPE(after_shape,
+    U64MAP(followers, follower_shape), U64MAP(leaders, leader_shape), SAME(untold_count),
+    CUSTOM(untold, after_untold), SAME(ended_count),
+    LOCAL(untold_cap), LOCAL(ended), LOCAL(ended_cap), LOCAL(room)); /* set by each command */
+#undef SHAPE_TYPE
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+COMPARER(refusals_who, struct fsm_refusals) {
+    return same_bytes(a->who, a->count * sizeof(a->who[0]), b->who, b->count * sizeof(b->who[0]));
+}
+
+#define SHAPE_TYPE struct fsm_refusals
+SHAPE(refusals_shape, SAME(count), CUSTOM(who, refusals_who));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct order_node
+SHAPE(position_shape, SAME(at), SAME(tie), LOCAL(left), LOCAL(right), LOCAL(up));
+#undef SHAPE_TYPE
+
+SAME_NUMBER(due_job, struct due_item, job, seq)
+
+#define SHAPE_TYPE struct due_item
+SHAPE(due_item_shape, SAME(at_ms), CUSTOM(job, due_job));
+#undef SHAPE_TYPE
+
+/* The layout of the heap depends on the order of insertion, but its entries and its top do not. */
+COMPARER(job_due, struct fsm_job) {
+    if (a->due_pos == 0 || b->due_pos == 0)
+        return a->due_pos == b->due_pos;
+    return (a->due_pos == 1) == (b->due_pos == 1) &&
+           shape_equal(c, &due_item_shape, &c->live->due.items[a->due_pos - 1],
+                       &c->rebuilt->due.items[b->due_pos - 1]);
+}
+
+#define SHAPE_TYPE struct due_heap
+SHAPE(due_shape, SAME(count), LOCAL(items), LOCAL(cap)); /* see job_due() */
+#undef SHAPE_TYPE
+
+/* The planner may have taken a ready job out of its line. */
+COMPARER(job_place, struct fsm_job) {
+    return b->place == (a->place == FSM_PLACE_NONE ? FSM_PLACE_NONE : FSM_PLACE_LINE);
+}
+
+COMPARER(job_times, struct fsm_job) {
+    return a->holds != 0 || a->ready_ms == b->ready_ms; /* a held job uses neither of the union */
+}
+
+COMPARER(job_lane, struct fsm_job) {
+    return same_text(a->lane->key, b->lane->key) && lane_queue(c, a->lane, b->lane);
+}
+
+/* If the planner considers its matches current, they must be those that it would find now. */
+COMPARER(job_group, struct fsm_job) {
+    const struct fsm_requirement *x = a->group->requirement, *y = b->group->requirement;
+    size_t work = 0;
+
+    if (!shape_equal(c, &group_shape, a->group, b->group))
+        return false;
+    if (!x || x->generation != c->live->requirements.generation)
+        return true;
+    if (fsm_requirement_match(c->rebuilt, b, &work) < 0 || x->matches_count != y->matches_count)
+        return false;
+    for (uint32_t i = 0; i < x->matches_count; i++)
+        if (x->matches[i].worker != y->matches[i].worker ||
+            x->matches[i].preferred != y->matches[i].preferred)
+            return false;
+    return true;
+}
+
+SAME_NAME(job_worker, struct fsm_job, worker, id)
+SAME_NUMBER(job_prev, struct fsm_job, worker_prev, seq)
+SAME_NUMBER(job_next, struct fsm_job, worker_next, seq)
+
+/* A ready job uses the same links for its tally row; see tally_oldest(). */
+COMPARER(job_links, struct fsm_job) {
+    return a->place != FSM_PLACE_NONE || (job_prev(c, a, b) && job_next(c, a, b));
+}
+
+#define SHAPE_TYPE struct fsm_job
+SHAPE(job_shape,
+    SAME(seq), SAME(state), SAME(attempt), SAME(max_attempts), SAME(fencing_token),
+    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds), SAME(lost_not_before_ms),
+    CUSTOM(ready_ms, job_times), CUSTOM(lost_after_ms, job_times), CUSTOM(place, job_place),
+    CUSTOM(worker, job_worker),
+    CUSTOM(due_pos, job_due), POINTER(refusals, refusals_shape), TEXT(wants),
+    POINTER(unique, claim_shape), CUSTOM(lane, job_lane), CUSTOM(group, job_group),
+    STRUCT(line, position_shape), CUSTOM(worker_prev, job_links), CUSTOM(worker_next, job_links));
+#undef SHAPE_TYPE
+
+COMPARER(all_jobs, struct fsm) {
+    struct seqmap_pos pos = {0};
+    const struct fsm_job *j;
+
+    while ((j = seqmap_next(&a->jobs, &pos))) {
+        const struct fsm_job *other = fsm_job_find(b, j->seq);
+
+        if (!other || !shape_equal(c, &job_shape, j, other))
+            return shape_differs_at(c, j->seq);
+    }
+    return a->jobs.count == b->jobs.count;
+}
+
+/* ---- workers, nodes, tokens and notifiers ---------------------------------------------------- */
+
+/* Returns the length of a list of strings that ends with an empty name. */
+static size_t labels_bytes(const char *labels) {
+    size_t n = 0;
+
+    while (labels && labels[n] != '\0') {
+        n += strlen(labels + n) + 1; /* the name */
+        n += strlen(labels + n) + 1; /* the value */
+    }
+    return n;
+}
+
+COMPARER(worker_labels, struct fsm_worker) {
+    return same_bytes(a->labels, labels_bytes(a->labels), b->labels, labels_bytes(b->labels));
+}
+
+SAME_NUMBER(worker_first_job, struct fsm_worker, first_job, seq)
+SAME_NUMBER(worker_last_job, struct fsm_worker, last_job, seq)
+SAME_NAME(worker_next, struct fsm_worker, next, id)
+
+#define SHAPE_TYPE struct fsm_worker
+SHAPE(worker_shape,
+    TEXT(id), SAME(id_hash), SAME(incarnation), SAME(node_id), SAME(slots), SAME(running),
+    SAME(lost), SAME(draining), SAME(drain_until_ms), SAME(own_draining), SAME(own_drain_until_ms),
+    SAME(registered_index), SAME(hello), SAME(directory), SAME(start), SAME(tells_gone),
+    SAME(apart), SAME(silent_since_ms), TEXT(abilities), CUSTOM(labels, worker_labels),
+    CUSTOM(first_job, worker_first_job), CUSTOM(last_job, worker_last_job),
+    CUSTOM(next, worker_next));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct fsm_node
+SHAPE(node_shape,
+    SAME(id), SAME(disk), SAME(bound), SAME(removed), SAME(draining), SAME(drain_until_ms),
+    SAME(feature_max), TEXT(peer_address), TEXT(client_address),
+    LOCAL(next)); /* see all_nodes() */
+#undef SHAPE_TYPE
+
+COMPARER(all_nodes, struct fsm) {
+    const struct fsm_node *x = a->nodes_first, *y = b->nodes_first;
+
+    for (; x && y; x = x->next, y = y->next)
+        if (!shape_equal(c, &node_shape, x, y))
+            return shape_differs_at(c, x->id);
+    return !x && !y;
+}
+
+SAME_NAME(token_next, struct fsm_token, next, id)
+
+#define SHAPE_TYPE struct fsm_token
+SHAPE(token_shape,
+    TEXT(id), TEXT(name), SAME(role), SAME(rights), TEXT(queues), TEXT(schedules), SAME(secret),
+    TEXT(created_by), SAME(created_ms), SAME(expires_ms), SAME(revoked_ms),
+    CUSTOM(next, token_next));
+#undef SHAPE_TYPE
+
+SAME_NAME(first_token, struct tokens, first, id)
+
+#define SHAPE_TYPE struct tokens
+SHAPE(tokens_shape, SAME(access), BYTESMAP(by_id, token_shape), CUSTOM(first, first_token));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct fsm_notifier
+SHAPE(notifier_shape,
+    SAME(number), TEXT(name), SAME(first), SAME(next), SAME(try_ms), SAME(off), SAME(failing),
+    SAME(only_named), LOCAL(following)); /* see all_notifiers() */
+#undef SHAPE_TYPE
+
+COMPARER(all_notifiers, struct notify) {
+    const struct fsm_notifier *x = a->first, *y = b->first;
+
+    for (; x && y; x = x->following, y = y->following)
+        if (!shape_equal(c, &notifier_shape, x, y))
+            return shape_differs_at(c, x->number);
+    return !x && !y;
+}
+
+#define SHAPE_TYPE struct notify
+SHAPE(notify_shape,
+    CUSTOM(first, all_notifiers), SAME(count), BUF(rule),
+    LOCAL(notice)); /* scratch */
+#undef SHAPE_TYPE
+
+/* ---- schedules ------------------------------------------------------------------------------- */
+
+SAME_NUMBER(schedule_next, struct fsm_schedule, next, seq)
+SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
+
+#define SHAPE_TYPE struct fsm_schedule
+SHAPE(schedule_shape,
+    SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
+    SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
+    SAME(promised), SAME(late), SAME(unwell), CUSTOM(next, schedule_next),
+    CUSTOM(prev, schedule_prev));
+#undef SHAPE_TYPE
+
+COMPARER(links_before, struct schedule_links) {
+    return memcmp(a->before, b->before, a->before_count * sizeof(a->before[0])) == 0;
+}
+
+COMPARER(links_after, struct schedule_links) {
+    return same_bytes(a->after, a->after_count * sizeof(a->after[0]), b->after,
+                      b->after_count * sizeof(b->after[0]));
+}
+
+#define SHAPE_TYPE struct schedule_links
+SHAPE(links_shape,
+    SAME(before_count), CUSTOM(before, links_before), SAME(after_count), CUSTOM(after, links_after),
+    LOCAL(after_cap));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct follow
+SHAPE(follow_shape,
+    U64MAP(links, links_shape), SAME(events_count), LOCAL(events), LOCAL(events_cap)); /* scratch */
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct promise_due
+SHAPE(promise_shape, STRUCT(node, position_shape));
+#undef SHAPE_TYPE
+
+COMPARER(promises_order, struct promises) {
+    return same_tree(&a->due, &b->due);
+}
+
+#define SHAPE_TYPE struct promises
+SHAPE(promises_shape, U64MAP(by_seq, promise_shape), CUSTOM(due, promises_order));
+#undef SHAPE_TYPE
+
+SAME_NUMBER(first_schedule, struct schedule_set, first, seq)
+SAME_NUMBER(last_schedule, struct schedule_set, last, seq)
+
+#define SHAPE_TYPE struct schedule_set
+SHAPE(schedule_set_shape,
+    CUSTOM(first, first_schedule), CUSTOM(last, last_schedule), STRUCT(follow, follow_shape),
+    STRUCT(promises, promises_shape), U64MAP(unwell, schedule_shape),
+    U64MAP(troubled, schedule_shape), LOCAL(slabs), LOCAL(unused)); /* the allocator */
+#undef SHAPE_TYPE
+
+COMPARER(work_once, struct schedule_work) {
+    return a->once.len == b->once.len;
+}
+
+#define SHAPE_TYPE struct schedule_work
+SHAPE(work_shape,
+    SAME(view), SAME(rerun), CUSTOM(once, work_once), /* unset between commands */
+    /* Set by schedule_load(), or scratch. */
+    LOCAL(entry), LOCAL(rec), LOCAL(open), LOCAL(open_count), LOCAL(open_cap), LOCAL(waits),
+    LOCAL(waits_count), LOCAL(waits_cap), LOCAL(ran), LOCAL(ran_count), LOCAL(packed),
+    LOCAL(ran_packed));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct schedules_pause
+SHAPE(schedules_pause_shape,
+    SAME(paused), SAME(until_ms), SAME(resumed_ms), SAME(reason_len), CHARS(reason));
+#undef SHAPE_TYPE
+
+/* ---- the whole state machine ----------------------------------------------------------------- */
+
+#define SHAPE_TYPE struct work_pause
+SHAPE(work_pause_shape,
+    SAME(paused), SAME(since_ms), SAME(resumed_ms), SAME(reason_len), CHARS(reason));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct retention
+SHAPE(retention_shape,
+    SAME(rules), SAME(unsure_ms), SAME(bytes), SAME(keyed_index), SAME(removed), SAME(removed_seq));
+#undef SHAPE_TYPE
+
+static int64_t stay_ms(int64_t shortest_ms, int64_t remove_after_ms, bool is_bounded) {
+    return is_bounded ? 0 : remove_after_ms > 0 ? MIN(shortest_ms, remove_after_ms) : shortest_ms;
+}
+
+static int note_stay(void *arg, const struct fsm_schedule *s,
+                     const Chronos__Internal__V1__ScheduleRecord *rec) {
+    int64_t *ms = arg;
+
+    (void) s;
+    *ms = stay_ms(*ms, rec->remove_after_ms, rec->keep_runs_max > 0 || rec->keep_bytes_max > 0);
+    return 0;
+}
+
+/* This is a lower bound for the leader's search, and apply does not read it. The live value also
+ * reflects rules that have been removed since, so the rebuilt one is compared with the records. */
+COMPARER(shortest_stay, struct fsm) {
+    int64_t ms = INT64_MAX;
+    struct arena arena;
+    int r;
+
+    for (const struct fsm_queue *q = a->queues_kept; q; q = q->next)
+        ms = stay_ms(ms, q->limits.remove_after_ms,
+                     q->limits.keep_jobs_max > 0 || q->limits.keep_bytes_max > 0);
+    arena_init(&arena, FSM_RECORD_BYTES_MAX);
+    r = fsm_load_schedules(c->rebuilt, 0, &arena, note_stay, &ms);
+    arena_done(&arena);
+    return r == 0 && b->shortest_stay_ms == ms && a->shortest_stay_ms <= ms;
+}
+
+COMPARER(audit_oldest, struct audit) {
+    return a->removed == a->last || a->oldest_ms == b->oldest_ms; /* unused if the trail is empty */
+}
+
+#define SHAPE_TYPE struct audit
+SHAPE(audit_shape, SAME(removed), SAME(last), CUSTOM(oldest_ms, audit_oldest));
+#undef SHAPE_TYPE
+
+/* The live queue also has entries for keys that have expired and were used again. */
+COMPARER(key_order, struct idem) {
+    struct idem_cursor live = {0}, rebuilt = {0};
+    struct idem_front x, y;
+    bool more = idem_next(b, &rebuilt, &y);
+
+    while (more && idem_next(a, &live, &x))
+        if (x.job_seq == y.job_seq && x.created_at_ms == y.created_at_ms &&
+            same_bytes(x.key.data, x.key.len, y.key.data, y.key.len))
+            more = idem_next(b, &rebuilt, &y);
+    return !more && b->count == c->live->keys_count;
+}
+
+#define SHAPE_TYPE struct idem
+SHAPE(keys_shape, CUSTOM(first, key_order), LOCAL(last), LOCAL(count));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct job_index
+SHAPE(index_shape,
+    SAME(from_seq),
+    LOCAL(known_seq), /* follows the write-backs */
+    /* Scratch of one write-back. */
+    LOCAL(changes), LOCAL(changes_count), LOCAL(changes_cap), LOCAL(groups), LOCAL(groups_count),
+    LOCAL(groups_cap), LOCAL(slots), LOCAL(slots_count), LOCAL(arena), LOCAL(head));
+#undef SHAPE_TYPE
+
+SAME_NAME(first_kept_queue, struct fsm, queues_kept, name)
+SAME_NAME(first_worker, struct fsm, workers_first, id)
+
+#define SHAPE_TYPE struct fsm
+SHAPE(fsm_shape,
+    SAME(applied_index), SAME(applied_term), SAME(next_seq), SAME(last_now_ms),
+    SAME(clock_steps_ms), SAME(digest), SAME(counts), BUF(config), SAME(config_index),
+    SAME(feature_level),
+    SAME(last_schedule_seq), SAME(begun_index), SAME(installed_index), SAME(installed_term),
+    STRUCT(schedules_pause, schedules_pause_shape), STRUCT(work_pause, work_pause_shape),
+    STRUCT(retention, retention_shape), CUSTOM(shortest_stay_ms, shortest_stay),
+    STRUCT(audit, audit_shape), STRUCT(index, index_shape),
+
+    BYTESMAP(workers, worker_shape), CUSTOM(workers_first, first_worker), SAME(apart_idle),
+    CUSTOM(nodes_first, all_nodes), SAME(nodes_count),
+    CUSTOM(jobs, all_jobs), SAME(held), SAME(oldest_seq), STRUCT(due, due_shape),
+    STRUCT(after, after_shape), BYTESMAP(unique, unique_key_shape),
+    BYTESMAP(queues, queue_shape), CUSTOM(queues_kept, first_kept_queue), SAME(queues_kept_count),
+    STRUCT(requirements, requirements_shape), STRUCT(tokens, tokens_shape),
+    STRUCT(notify, notify_shape), SAME(keys_count), STRUCT(keys, keys_shape),
+    U64MAP(schedules, schedule_shape), SAME(schedules_paused),
+    POINTER(schedule_set, schedule_set_shape), POINTER(work, work_shape),
+
+    LOCAL(queues_open), LOCAL(earlier_jobs), LOCAL(turns), /* the planner's */
+    LOCAL(tally),                                          /* metrics; see queue_tally() */
+    LOCAL(slabs), LOCAL(free_jobs),                        /* the allocator */
+    /* This node's store, and the changes that have not reached it. */
+    LOCAL(kv), LOCAL(options), LOCAL(failed), LOCAL(store_damaged), LOCAL(overlay),
+    LOCAL(written_behind), LOCAL(written_index), LOCAL(ops), LOCAL(ops_cap),
+    /* Scratch of one apply. */
+    LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier),
+    LOCAL(results), LOCAL(results_cap), LOCAL(events), LOCAL(events_cap), LOCAL(schedule_events),
+    LOCAL(schedule_events_cap), LOCAL(ticks), LOCAL(ticks_cap), LOCAL(output));
+#undef SHAPE_TYPE
+
+/* clang-format on */
+
+bool reopen_equal(struct fsm *live, struct fsm *rebuilt, struct errtext *ret_why) {
+    struct comparison c = {.live = live, .rebuilt = rebuilt};
+
+    if (!shape_equal(&c, &fsm_shape, live, rebuilt)) {
+        errtext_set(ret_why, "fsm%.450s differs", c.path.s);
+        return false;
+    }
+    ASSERT(lines_check(rebuilt) == fsm_ready_count(rebuilt));
+    tally_check(rebuilt);
+    return true;
+}
