@@ -92,6 +92,7 @@ static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
 }
 
 const struct replica_duty backups_duty = {.state_bytes = sizeof(struct backups),
+                                          .kept_bytes = sizeof(struct backups),
                                           .tell = tell,
                                           .heard = heard,
                                           .alarm = alarm_of,

@@ -28,9 +28,10 @@ struct beat {
 
 struct beats {
     struct beat *items; /* owned */
-    size_t count, cap;
+    size_t cap;
+    uint64_t term; /* of the last question */
+    size_t count;
     size_t asked; /* the first of them: for these the question is on its way */
-    uint64_t term;
 };
 
 static struct beats *beats_of(const struct replica *r) {
@@ -118,5 +119,7 @@ static void done(struct replica *r) {
     *beats_of(r) = (struct beats){0};
 }
 
-const struct replica_duty beats_duty = {
-    .state_bytes = sizeof(struct beats), .free = done, .turn = turn};
+const struct replica_duty beats_duty = {.state_bytes = sizeof(struct beats),
+                                        .kept_bytes = offsetof(struct beats, count),
+                                        .free = done,
+                                        .turn = turn};

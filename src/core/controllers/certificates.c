@@ -23,4 +23,5 @@ static const char *alarm_of(const struct replica *r) {
 }
 
 const struct replica_duty certificates_duty = {.state_bytes = sizeof(struct certificates),
+                                               .kept_bytes = sizeof(struct certificates),
                                                .alarm = alarm_of};

@@ -44,6 +44,7 @@ static void on_led(struct replica *r) {
 
 const struct replica_duty figures_duty = {
     .state_bytes = sizeof(struct tick_figures),
+    .kept_bytes = sizeof(struct tick_figures),
     .applied = on_applied,
     .led = on_led,
 };

@@ -8,13 +8,14 @@
 #include "core/fsm/command.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #define EACH_MS 60000
 #define AGAIN_MS 5000 /* after an entry that was not committed */
 
 struct heartbeat {
-    struct mono at; /* the next call */
-    bool busy;
+    bool busy;       /* a call may outlast the leadership */
+    struct mono at;  /* the next call */
     char alarm[320]; /* "" = none */
 };
 
@@ -28,7 +29,7 @@ static void sent(void *arg, const struct env_sent *res) {
 
     h->busy = false;
     h->alarm[0] = '\0';
-    if (res->code != ENV_SENT_OK)
+    if (res->code != ENV_SENT_OK && replica_is_leader(r))
         (void) snprintf(h->alarm, sizeof(h->alarm),
                         "heartbeat: the call of notify.heartbeat fails: %s", res->why);
     replica_wake(r);
@@ -41,7 +42,8 @@ static void committed(void *arg, const struct replica_proposed *res) {
     const struct env_message m = {.url = replica_settings(r)->heartbeat_url};
 
     h->busy = res->status == REPLICA_OK && sender->send(sender->ctx, &m, sent, r) == 0;
-    h->at = mono_add_ms(replica_turn_at(r), h->busy ? EACH_MS : AGAIN_MS);
+    if (replica_is_leader(r))
+        h->at = mono_add_ms(replica_turn_at(r), h->busy ? EACH_MS : AGAIN_MS);
     replica_want_turn(r);
 }
 
@@ -84,8 +86,8 @@ static struct mono deadline(const struct replica *r) {
 static void led(struct replica *r) {
     struct heartbeat *h = heartbeat_of(r);
 
-    h->at = replica_turn_at(r);
-    h->alarm[0] = '\0';
+    h->at = (struct mono){0};
+    memset(h->alarm, 0, sizeof(h->alarm));
 }
 
 static const char *alarm_of(const struct replica *r) {
@@ -93,6 +95,7 @@ static const char *alarm_of(const struct replica *r) {
 }
 
 const struct replica_duty heartbeat_duty = {.state_bytes = sizeof(struct heartbeat),
+                                            .kept_bytes = offsetof(struct heartbeat, at),
                                             .turn = turn,
                                             .deadline = deadline,
                                             .led = led,

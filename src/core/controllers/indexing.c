@@ -34,5 +34,7 @@ static struct mono deadline(const struct replica *r) {
     return fsm_index_complete(replica_fsm(r)) ? MONO_NEVER : x->at;
 }
 
-const struct replica_duty indexing_duty = {
-    .state_bytes = sizeof(struct indexing), .turn = turn, .deadline = deadline};
+const struct replica_duty indexing_duty = {.state_bytes = sizeof(struct indexing),
+                                           .kept_bytes = sizeof(struct indexing),
+                                           .turn = turn,
+                                           .deadline = deadline};

@@ -129,13 +129,14 @@ static int leases_init(struct replica *r) {
     return 0;
 }
 
-/* Leadership was won, or a leader's state was replaced. */
+/* Leadership changed, or the state was replaced. Only the leader has leases. */
 static void leases_reset(struct replica *r) {
     struct leases *ls = leases_of(r);
 
+    leases_free(r);
+    ls->before_over = ls->check_at = MONO_NEVER;
     if (!replica_is_leader(r))
         return;
-    leases_free(r);
     ls->before_over = ls->check_at = before_over(r);
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
         if ((!w->lost || w->running > 0) && !lease_start(r, w))

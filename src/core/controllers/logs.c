@@ -323,6 +323,7 @@ static void logs_free(struct replica *r) {
 }
 
 const struct replica_duty logs_duty = {.state_bytes = sizeof(struct logs),
+                                       .kept_bytes = sizeof(struct logs),
                                        .free = logs_free,
                                        .turn = logs_turn,
                                        .call = logs_call,

@@ -153,7 +153,7 @@ static void look(struct replica *r) {
     struct arena a;
 
     t->look = false;
-    t->alarm[0] = '\0';
+    memset(t->alarm, 0, sizeof(t->alarm));
     while (n && !n->failing)
         n = n->following;
     if (!n || !replica_is_leader(r))
@@ -223,6 +223,7 @@ static int init(struct replica *r) {
 }
 
 const struct replica_duty notices_duty = {.state_bytes = sizeof(struct notices),
+                                          .kept_bytes = offsetof(struct notices, at),
                                           .init = init,
                                           .turn = turn,
                                           .deadline = deadline,

@@ -29,7 +29,6 @@ struct retention {
     size_t count;                    /* 0: nothing is known */
     size_t range_jobs;
     struct mono next_at; /* MONO_NEVER: there is nothing to do until something is applied */
-    bool proposing;
 
     /* The range that is being looked at. */
     bool looking;
@@ -43,6 +42,7 @@ struct retention {
     size_t over_at;
     struct mono over_next_at;
 
+    bool proposing;
     uint64_t proposed_seq; /* one of those that are proposed; all are of one range */
 };
 
@@ -53,12 +53,10 @@ static struct retention *retention_of(const struct replica *r) {
 static int begin(struct replica *r) {
     struct retention *t = retention_of(r);
 
+    memset(t, 0, offsetof(struct retention, proposing)); /* a proposal may be outstanding */
     t->ranges[0] = (struct range){.first_seq = 1, .due_ms = INT64_MIN};
     t->count = 1;
     t->range_jobs = RANGE_JOBS;
-    t->looking = false;
-    t->over_at = 0;
-    t->next_at = t->over_next_at = replica_turn_at(r);
     return 0;
 }
 
@@ -177,6 +175,7 @@ static void done(void *arg, const struct replica_proposed *res) {
     t->proposing = false;
     if (!all && t->count > 0)
         look_again(t, replica_wall(r).ms + LOOK_AGAIN_MS);
+    t->proposed_seq = 0;
     replica_want_turn(r);
 }
 

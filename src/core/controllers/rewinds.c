@@ -26,11 +26,11 @@ static struct rewinds *rewinds_of(const struct replica *r) {
     return replica_duty_state(r, &rewinds_duty);
 }
 
-/* The time was set back, or leadership was won: look at all schedules. */
+/* The time was set back, or leadership changed. A leader looks at all schedules. */
 static void look(struct replica *r) {
     struct rewinds *w = rewinds_of(r);
 
-    w->looking = true;
+    w->looking = replica_is_leader(r);
     w->found = false;
     w->at = 0;
     replica_want_turn(r);

@@ -21,7 +21,7 @@ struct scheduler *scheduler_of(const struct replica *r) {
 }
 
 void scheduler_wake(struct replica *r) {
-    scheduler_of(r)->dirty = true;
+    scheduler_of(r)->dirty = replica_is_leader(r);
 }
 
 static int scheduler_init(struct replica *r) {
@@ -36,6 +36,7 @@ static void scheduler_free(struct replica *r) {
 static void scheduler_reset(struct replica *r) {
     sched_reset(scheduler_of(r)->sched);
     scheduler_of(r)->seen_index = scheduler_of(r)->unoffered_index = 0;
+    scheduler_of(r)->wake_at = MONO_NEVER;
     scheduler_wake(r);
     replica_want_turn(r);
 }
@@ -222,6 +223,7 @@ static struct mono scheduler_deadline(const struct replica *r) {
 }
 
 const struct replica_duty scheduler_duty = {.state_bytes = sizeof(struct scheduler),
+                                            .kept_bytes = offsetof(struct scheduler, dirty),
                                             .init = scheduler_init,
                                             .free = scheduler_free,
                                             .turn = scheduler_turn,

@@ -392,6 +392,7 @@ static bool ticks_status(struct replica *r, struct arena *a,
 }
 
 const struct replica_duty ticks_duty = {.state_bytes = sizeof(struct ticks),
+                                        .kept_bytes = offsetof(struct ticks, plans_in_flight),
                                         .init = ticks_init,
                                         .free = ticks_free,
                                         .begin = ticks_begin,

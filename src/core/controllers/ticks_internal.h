@@ -14,13 +14,13 @@ struct ticks {
     struct arena arena; /* of one definition, or of one plan */
     /* Schedules from this number on are still to be read from the state; TICKS_LOADED = none. */
     uint64_t load_from;
-    size_t plans_in_flight;
-    size_t alarms_in_flight;
     struct mono zones_at; /* when the zones' files are looked at again */
     /* Both times as they were read together last. */
     struct mono mono;
     struct wall wall;           /* cluster time */
     struct histogram *lateness; /* TICKER_CAUSES of them, in ms; of what this node decided */
+    size_t plans_in_flight;
+    size_t alarms_in_flight;
 };
 
 struct ticks *ticks_of(const struct replica *r);

@@ -317,6 +317,7 @@ static void sessions_free(struct replica *r) {
 }
 
 const struct replica_duty sessions_duty = {.state_bytes = sizeof(struct sessions),
+                                           .kept_bytes = sizeof(struct sessions),
                                            .free = sessions_free,
                                            .turn = sessions_turn,
                                            .applied = sessions_applied,

@@ -16,6 +16,10 @@
 /* Each function may be NULL. */
 struct replica_duty {
     size_t state_bytes; /* what replica_duty_state() gives, zero at first */
+    /* So many bytes at the start of the state are independent of leadership. On a node that is not
+     * the leader, the rest must be as init left it once all proposals and reads have been answered.
+     * Tests check this byte by byte. */
+    size_t kept_bytes;
     /* Before the state is there. 0, or negative: the replica does not open. */
     int (*init)(struct replica *r);
     void (*free)(struct replica *r); /* also after an init that failed */

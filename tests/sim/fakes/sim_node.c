@@ -1,4 +1,5 @@
 /* A node of the simulated world: a real replica over fakes. */
+#include "sim/checkers/checker_memory.h"
 #include "sim/checkers/checker_numbers.h"
 #include "sim/checkers/checker_sessions.h"
 #include "sim/sim_internal.h"
@@ -341,6 +342,7 @@ void sim_node_turn(struct sim_node *n) {
     if (damaged)
         sim_fail(w, "node %u goes on although a read met damage in its state", n->slot + 1);
     checker_divergence(w, n);
+    checker_memory(w, n);
     if (w->restored) {
         checker_numbers(w, n);
     } else {

@@ -1,5 +1,7 @@
 #include "unit/core/node/node_world.h"
 
+#include "sim/checkers/stale_duties.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -465,6 +467,12 @@ void node_world_settle(struct node_world *w) {
         for (unsigned i = 0; i < w->count; i++)
             moved = step(w, i) || moved;
         moved = deliver(w) || moved;
+    }
+    for (unsigned i = 0; i < w->count; i++) {
+        struct errtext why;
+
+        if (w->nodes[i].replica && stale_duties_found(w->nodes[i].replica, &why))
+            fail_msg("node %u: %s", i + 1, why.s);
     }
 }
 
