@@ -9,7 +9,9 @@ extern const struct arg_command cmd_queue;
 extern const struct arg_command cmd_why;
 extern const struct arg_command cmd_check;
 extern const struct arg_command cmd_audit;
+extern const struct arg_command cmd_status;
 extern const struct arg_command cmd_cluster;
+extern const struct arg_command cmd_auth;
 extern const struct arg_command cmd_token;
 extern const struct arg_command cmd_notify;
 extern const struct arg_command cmd_login;
@@ -17,3 +19,4 @@ extern const struct arg_command cmd_logout;
 extern const struct arg_command cmd_setup;
 extern const struct arg_command cmd_version;
 extern const struct arg_command cmd_dev;
+extern const struct arg_command *const cmd_worker_children[]; /* NULL-terminated */

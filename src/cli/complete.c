@@ -173,6 +173,7 @@ static enum known known_of(const struct arg_completion *c) {
         {NULL, "schedule", "NAME", KNOWN_SCHEDULES}, {NULL, "why", "JOB|SCHEDULE", KNOWN_EITHER},
         {NULL, "job", "JOB|SCHEDULE", KNOWN_EITHER}, {NULL, "check", "SCHEDULE", KNOWN_SCHEDULES},
         {NULL, "queue", "NAME", KNOWN_QUEUES},       {NULL, "cluster", "WORKER", KNOWN_WORKERS},
+        {NULL, "worker", "WORKER", KNOWN_WORKERS},
     };
 
     if (strcmp(c->command->name, "create") == 0 && !c->is_value)

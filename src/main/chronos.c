@@ -55,6 +55,14 @@ static const struct arg_command *server_command(struct arg_command *out) {
     return out;
 }
 
+/* `chronos worker` runs a worker; its subcommands, which are clients, are in cli/. */
+static const struct arg_command *worker_group(struct arg_command *out) {
+    *out = worker_command;
+    out->summary = "run a worker, or list and manage workers";
+    out->children = cmd_worker_children;
+    return out;
+}
+
 #define ROOT_DETAILS                                                                               \
     "Chronos runs commands on a cluster of nodes that agree through Raft. Any node takes any\n"    \
     "call; what was acknowledged survives the loss of a minority.\n\n"                             \
@@ -80,11 +88,12 @@ static bool describe(const struct arg_command *root, int argc, char **argv, int 
 static int dispatch(int argc, char **argv) {
     char version[] = "version";
     int code = EXIT_CODE_OK;
-    struct arg_command server;
+    struct arg_command server, worker;
     const struct arg_command *const children[] = {server_command(&server),
-                                                  &worker_command,
+                                                  worker_group(&worker),
                                                   &cmd_dev,
                                                   &cmd_setup,
+                                                  &cmd_status,
                                                   &cmd_job,
                                                   &cmd_schedule,
                                                   &cmd_queue,
@@ -93,6 +102,7 @@ static int dispatch(int argc, char **argv) {
                                                   &cmd_check,
                                                   &cmd_cluster,
                                                   &cmd_audit,
+                                                  &cmd_auth,
                                                   &cmd_token,
                                                   &cmd_login,
                                                   &cmd_logout,
@@ -112,7 +122,7 @@ static int dispatch(int argc, char **argv) {
         .examples =
             "  chronos dev\n"
             "  chronos job submit --wait -- echo hello\n"
-            "  chronos cluster status",
+            "  chronos status",
         .children = children,
     };
 

@@ -116,8 +116,8 @@ const workerTones: Record<string, Tone> = {
 
 /* Its alarm, where it has one, names the command. */
 const workerCures: Record<string, (id: string) => string> = {
-  lost: (id) => `chronos cluster forget-worker ${id}`,
-  unreachable: (id) => `chronos cluster declare-lost ${id}`,
+  lost: (id) => `chronos worker forget ${id}`,
+  unreachable: (id) => `chronos worker declare-lost ${id}`,
 };
 
 function Workers({ workers }: { workers: WorkerStatus[] }) {

@@ -92,7 +92,7 @@ static void worker_row(struct table *t, const Chronos__V1__WorkerStatus *w) {
     table_add(t, NULL, "%s", labels);
 }
 
-static void print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
+void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
     static const struct table_column columns[] = {
         {"WORKER", TABLE_LEFT, true},    {"NODE", TABLE_RIGHT, false},
         {"STATE", TABLE_LEFT, false},    {"ALIVE", TABLE_LEFT, false},
@@ -102,14 +102,13 @@ static void print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
     struct table t;
 
     if (s->n_workers == 0) {
-        printf("\nNo worker has registered.\n");
+        printf("No worker has registered.\n");
         return;
     }
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "NODE";
     for (size_t i = 0; i < s->n_workers; i++)
         worker_row(&t, s->workers[i]);
-    putchar('\n');
     table_print(&t, stdout);
     table_done(&t);
 }
@@ -202,7 +201,8 @@ static void print_status(const void *m) {
     print_repairs(s);
     print_alarms(s);
     print_nodes(s);
-    print_workers(s);
+    putchar('\n');
+    cluster_print_workers(s);
 }
 
 static int run_status(void *values, char **rest, size_t rest_count) {
@@ -222,7 +222,7 @@ static const struct arg_option status_options[] = {
     CLI_UTC_OPTION,
 };
 
-static const struct arg_command cmd_status = {
+const struct arg_command cmd_status = {
     .name = "status",
     .summary = "show nodes, workers, the log and job counts",
     .examples =
@@ -308,19 +308,22 @@ static const struct arg_command *const children[] = {&cmd_status,
                                                      &cmd_cluster_transfer,
                                                      &cmd_cluster_drain,
                                                      &cmd_cluster_undrain,
-                                                     &cmd_cluster_declare_lost,
                                                      &cmd_cluster_pause,
                                                      &cmd_cluster_resume,
                                                      &cmd_cluster_retention,
-                                                     &cmd_cluster_forget_worker,
                                                      &cmd_cluster_join_token,
-                                                     &cmd_cluster_close,
-                                                     &cmd_cluster_open,
                                                      NULL};
+
+static const struct arg_alias aliases[] = {{"close", &cmd_auth_enable},
+                                           {"open", &cmd_auth_disable},
+                                           {"declare-lost", &cmd_worker_declare_lost},
+                                           {"forget-worker", &cmd_worker_forget},
+                                           {NULL, NULL}};
 
 const struct arg_command cmd_cluster = {
     .name = "cluster",
     .summary = "see and change the cluster",
     .examples = "  chronos cluster status\n  chronos cluster drain 2 --wait",
     .children = children,
+    .aliases = aliases,
 };

@@ -4,6 +4,8 @@
 #include "lib/args/args.h"
 #include "cli/common.h"
 
+#include "chronos/v1/cluster_service.pb-c.h"
+
 extern const struct arg_command cmd_cluster_add;
 extern const struct arg_command cmd_cluster_remove;
 extern const struct arg_command cmd_cluster_promote;
@@ -12,14 +14,19 @@ extern const struct arg_command cmd_cluster_replace;
 extern const struct arg_command cmd_cluster_transfer;
 extern const struct arg_command cmd_cluster_drain;
 extern const struct arg_command cmd_cluster_undrain;
-extern const struct arg_command cmd_cluster_declare_lost;
+extern const struct arg_command cmd_worker_declare_lost;
 extern const struct arg_command cmd_cluster_pause;
 extern const struct arg_command cmd_cluster_resume;
 extern const struct arg_command cmd_cluster_retention;
-extern const struct arg_command cmd_cluster_forget_worker;
+extern const struct arg_command cmd_worker_forget;
 extern const struct arg_command cmd_cluster_join_token;
-extern const struct arg_command cmd_cluster_close;
-extern const struct arg_command cmd_cluster_open;
+extern const struct arg_command cmd_auth_enable;
+extern const struct arg_command cmd_auth_disable;
+extern const struct arg_command cmd_worker_drain;
+extern const struct arg_command cmd_worker_undrain;
+
+/* Prints the table of workers. */
+void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s);
 
 /* A node id from the command line. Returns 0, or the exit code after printing why. */
 int cluster_parse_node(const char *text, uint64_t *ret) _must_check_;

@@ -1,4 +1,4 @@
-/* `chronos cluster drain, undrain`: no new work for a node's workers or for one worker. */
+/* `chronos cluster drain, undrain` for a node's workers, and `chronos worker drain, undrain`. */
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/common.h"
@@ -28,8 +28,6 @@ static int target(const struct drain_values *v, char **rest, size_t rest_count,
                   Chronos__V1__SetDrainRequest *req) {
     if ((rest_count == 1) == (v->worker != NULL))
         return cli_usage("name a node by its id, or a worker with --worker ID, not both");
-    if (v->worker && !v->worker[0])
-        return cli_usage("--worker: is empty; \"chronos cluster status\" lists the workers");
     if (v->worker) {
         req->worker_id = (char *) (uintptr_t) v->worker;
         return EXIT_CODE_OK;
@@ -47,8 +45,7 @@ static void print_target(const Chronos__V1__SetDrainRequest *req) {
 /* Starts or ends a drain without waiting for it. */
 static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
-    int r =
-        cli_request(&v->common, req->on ? "cluster drain" : "cluster undrain", &req->base, &res);
+    int r = cli_request(&v->common, req->on ? "drain" : "undrain", &req->base, &res);
 
     if (r == 0 && v->common.output == CLI_TABLE) {
         print_target(req);
@@ -115,7 +112,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
         _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
         const char *lasts;
-        int r = cli_call(jobs->client, "cluster drain", &ask.base, &s);
+        int r = cli_call(jobs->client, "drain", &ask.base, &s);
 
         if (r != EXIT_CODE_OK)
             return r;
@@ -126,7 +123,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         if (r != EXIT_CODE_OK)
             return r;
         if (cli_now_ms() >= jobs->until_ms + WAIT_BEYOND_MS) {
-            fprintf(stderr, "chronos: cluster drain: %s\n", lasts);
+            fprintf(stderr, "chronos: drain: %s\n", lasts);
             return EXIT_CODE_UNAVAILABLE;
         }
         (void) nanosleep(&pause, NULL);
@@ -164,7 +161,7 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
-        r = cli_call(c, "cluster drain", &req->base, &res);
+        r = cli_call(c, "drain", &req->base, &res);
     jobs.until_ms = cli_now_ms() + req->timeout_ms;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
@@ -202,6 +199,18 @@ static int run_undrain(void *values, char **rest, size_t rest_count) {
     return r == EXIT_CODE_OK ? set_drain(v, &req) : r;
 }
 
+static int run_worker_drain(void *values, char **rest, size_t rest_count) {
+    ASSERT(rest_count == 1);
+    ((struct drain_values *) values)->worker = rest[0];
+    return run_drain(values, NULL, 0);
+}
+
+static int run_worker_undrain(void *values, char **rest, size_t rest_count) {
+    ASSERT(rest_count == 1);
+    ((struct drain_values *) values)->worker = rest[0];
+    return run_undrain(values, NULL, 0);
+}
+
 #define WORKER_OPTION                                                                              \
     {                                                                                              \
         "worker", 0, ARG_STRING, "ID", "this worker, wherever it is connected", NULL, NULL,        \
@@ -221,17 +230,18 @@ static const struct arg_option drain_options[] = {
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 
+#define DRAIN_DETAILS                                                                              \
+    "Attempts that do not finish within --timeout are stopped and requeued; this does not\n"       \
+    "count against --max-attempts. A job with --max-attempts 1 fails instead. The drain\n"         \
+    "lasts until undrain, even across restarts.\n\n"                                               \
+    "With --wait, the command lists the jobs that may outlast the drain and then reports\n"        \
+    "the outcome of each. It exits with code 1 if the drain had to stop a job."
+
 const struct arg_command cmd_cluster_drain = {
     .name = "drain",
     .summary = "no new work for a node's workers, or for one worker",
     .positional = "[NODE]",
-    .details =
-        "Leadership moves away from the node first. Attempts that do not end within --timeout are\n"
-        "released: they run elsewhere, and no attempt is counted. It holds until undrain, also "
-        "over\n"
-        "restarts. With --wait the jobs that may outlast it are named at once and again before "
-        "they\n"
-        "are ended, then what became of each; the exit code is 1 when not all ended by themselves.",
+    .details = "If the node is the leader, it transfers leadership first.\n\n" DRAIN_DETAILS,
     .examples =
         "  chronos cluster drain 2 --wait\n"
         "  chronos cluster drain --worker gpu-7 --timeout 5m",
@@ -250,4 +260,29 @@ const struct arg_command cmd_cluster_undrain = {
     ARG_OPTIONS(undrain_options, struct drain_values),
     .rest_max = 1,
     .run = run_undrain,
+};
+
+const struct arg_command cmd_worker_drain = {
+    .name = "drain",
+    .summary = "stop assigning jobs to a worker",
+    .positional = "WORKER",
+    .details = DRAIN_DETAILS,
+    .examples = "  chronos worker drain gpu-7 --timeout 5m --wait",
+    .options = drain_options + 1, /* without --worker */
+    .options_count = ARRAY_LEN(drain_options) - 1,
+    .values_bytes = sizeof(struct drain_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_worker_drain,
+};
+
+const struct arg_command cmd_worker_undrain = {
+    .name = "undrain",
+    .summary = "assign jobs to a drained worker again",
+    .positional = "WORKER",
+    .examples = "  chronos worker undrain gpu-7",
+    ARG_OPTIONS(cli_common_options, struct drain_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_worker_undrain,
 };

@@ -1,4 +1,4 @@
-/* `chronos cluster retention, forget-worker`: what the cluster need not remember. */
+/* `chronos cluster retention`: shows and sets how long finished jobs are kept. */
 #include "cli/cluster/cmd_cluster.h"
 
 #include "base/units.h"
@@ -145,45 +145,4 @@ const struct arg_command cmd_cluster_retention = {
         "  chronos cluster retention --ended none",
     ARG_OPTIONS(retention_options, struct retention_values),
     .run = run_retention,
-};
-
-/* ---- workers ----------------------------------------------------------------------------------
- */
-
-static int run_forget(void *values, char **rest, size_t rest_count) {
-    const struct cli_common *common = values;
-    Chronos__V1__ForgetWorkerRequest req = CHRONOS__V1__FORGET_WORKER_REQUEST__INIT;
-    Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT;
-    _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
-    struct client_error e;
-    int r = cli_connect(common, &c);
-
-    ASSERT(rest_count == 1);
-    if (r != 0)
-        return r;
-    req.worker_id = rest[0];
-    r = cli_try(c, &req.base, &res, &e);
-    /* A try that was not answered has forgotten it: this one finds nobody. */
-    if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
-        return cli_fail("cluster forget-worker", &e);
-    r = EXIT_CODE_OK;
-    if (common->output == CLI_JSON)
-        r = cli_print_message(res ? res : &done.base);
-    else
-        printf("Worker %s is forgotten.\n", req.worker_id);
-    return r;
-}
-
-const struct arg_command cmd_cluster_forget_worker = {
-    .name = "forget-worker",
-    .summary = "take a lost worker off the list for good",
-    .positional = "WORKER",
-    .details =
-        "Refused while the worker is in touch or has jobs. One that comes back registers as new.",
-    .examples = "  chronos cluster forget-worker web1",
-    CLI_ONLY_COMMON_OPTIONS,
-    .rest_min = 1,
-    .rest_max = 1,
-    .run = run_forget,
 };

@@ -407,12 +407,12 @@ static const struct arg_option secret_options[] = {
 };
 
 static const struct arg_command cmd_notify_secret = {
-    .name = "secret",
+    .name = "rotate-secret",
     .summary = "sign a webhook's messages with a new secret, and print it",
     .positional = "NAME",
     .details =
         "For a day they are signed with the old one, too, so that the receiver can change over.",
-    .examples = "  chronos notify secret ops",
+    .examples = "  chronos notify rotate-secret ops",
     ARG_OPTIONS(secret_options, struct secret_values),
     .rest_min = 1,
     .rest_max = 1,
@@ -432,7 +432,7 @@ static void print_rule(const void *m) {
     if (rule->n_to == 0)
         printf("%-*sall notifiers\n", COLUMNS, "told");
     if (rule->n_when == 0)
-        printf("%-*sbroken, fixed\n", COLUMNS, "of");
+        printf("%-*sfailed, recovered\n", COLUMNS, "of");
     notify_options_print(COLUMNS, rule);
 }
 
@@ -479,7 +479,7 @@ static const struct arg_command cmd_notify_rule = {
         "A queue and a schedule may say their own: --notify-to and the like of queue set and\n"
         "schedule create. What they leave out is taken from here.",
     .examples =
-        "  chronos notify rule --to ops --when broken --when fixed --when missed\n"
+        "  chronos notify rule --to ops --when failed --when recovered --when missed\n"
         "  chronos queue set billing --notify-to billing-team\n"
         "  chronos schedule update nightly --notify-after 3 --notify-remind 1d",
     ARG_OPTIONS(rule_options, struct rule_values),
@@ -492,6 +492,8 @@ static const struct arg_command *const children[] = {
     &cmd_notify_create, &cmd_notify_list,   &cmd_notify_get,    &cmd_notify_test,
     &cmd_notify_rule,   &cmd_notify_secret, &cmd_notify_delete, NULL};
 
+static const struct arg_alias aliases[] = {{"secret", &cmd_notify_secret}, {NULL, NULL}};
+
 const struct arg_command cmd_notify = {
     .name = "notify",
     .summary = "tell people when something breaks, and when it is well again",
@@ -499,4 +501,5 @@ const struct arg_command cmd_notify = {
         "  chronos notify create ops --webhook https://example.com/hooks/chronos\n"
         "  chronos notify test ops",
     .children = children,
+    .aliases = aliases,
 };

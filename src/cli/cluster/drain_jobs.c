@@ -80,7 +80,7 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
         if (token)
             req.page_token = token;
         if (cli_try(d->client, &req.base, &res, &e) != 0) {
-            r = cli_fail("cluster drain", &e);
+            r = cli_fail("drain", &e);
             break;
         }
         for (size_t i = 0; i < res->n_jobs; i++)
@@ -103,7 +103,7 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
     if (req->node_id == 0)
         return look_at_worker(d, req->worker_id);
     if (cli_try(d->client, &ask.base, &s, &e) != 0)
-        return cli_fail("cluster drain", &e);
+        return cli_fail("drain", &e);
     for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
         if (s->workers[i]->node_id == req->node_id && s->workers[i]->running > 0)
             r = look_at_worker(d, s->workers[i]->id);

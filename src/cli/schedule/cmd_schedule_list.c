@@ -9,14 +9,14 @@
 #include <string.h>
 
 enum { ANY, ACTIVE, PAUSED, ALARM, FINISHED, BROKEN };
-static const char *const state_names[] = {"any",      "active", "paused", "alarm",
-                                          "finished", "broken", NULL};
+static const char *const state_names[] = {"any",      "active",  "paused", "alarm",
+                                          "finished", "failing", NULL};
 
 struct list_values {
     struct cli_common common;
     struct arg_list labels;
     const char *prefix;
-    uint32_t state; /* index into state_names */
+    const char *state;
     const char *next_before;
     uint64_t limit;
     bool all;
@@ -25,6 +25,7 @@ struct list_values {
 
 struct listing {
     const struct list_values *v;
+    uint32_t state; /* index into state_names */
     struct table table;
     json_t *schedules;     /* owned; JSON only */
     struct bytesmap first; /* names of those that were listed first: they are broken or late */
@@ -64,7 +65,7 @@ static void add_row(const struct listing *l, struct table *t, const Chronos__V1_
 
     table_add(t, NULL, "%s", s->spec->name);
     if (active && schedule_is_broken(s))
-        table_add(t, "31", "broken");
+        table_add(t, "31", "failing");
     else if (active && s->n_late_runs > 0)
         table_add(t, "31", "late");
     else
@@ -84,7 +85,7 @@ static bool is_new(struct listing *l, const Chronos__V1__Schedule *s) {
 
     if (!l->begins)
         return !bytesmap_get(&l->first, slice_of(s->spec->name, len));
-    if (!schedule_is_broken(s) && (s->n_late_runs == 0 || l->v->state == BROKEN))
+    if (!schedule_is_broken(s) && (s->n_late_runs == 0 || l->state == BROKEN))
         return false;
     must_do(bytesmap_put(&l->first,
                          slice_of(must_have(arena_strdup(&l->names, s->spec->name)), len), l));
@@ -92,9 +93,9 @@ static bool is_new(struct listing *l, const Chronos__V1__Schedule *s) {
 }
 
 static bool is_wanted(const struct listing *l, const Chronos__V1__Schedule *s) {
-    if (l->v->state == ANY || l->v->state == BROKEN)
+    if (l->state == ANY || l->state == BROKEN)
         return true;
-    return strcmp(schedule_state(s), state_names[l->v->state]) == 0;
+    return strcmp(schedule_state(s), state_names[l->state]) == 0;
 }
 
 /* Positive: enough. */
@@ -126,20 +127,28 @@ static void print_listing(struct listing *l) {
         fprintf(stderr, "There are more; --limit N or --all shows them.\n");
 }
 
+/* Accepts "broken", the former name of "failing". Returns 0 or the exit code. */
+static int parse_state(const char *text, uint32_t *ret) {
+    const struct arg_option choice = {.kind = ARG_CHOICE, .choices = state_names};
+    struct errtext why;
+
+    if (args_set(&choice, strcmp(text, "broken") == 0 ? "failing" : text, ret, &why) != 0)
+        return cli_usage("--state: %s", why.s);
+    return 0;
+}
+
 static int run_list(void *values, char **rest, size_t rest_count) {
     struct listing l = {.v = values};
-    struct schedule_filter f = {.labels = &l.v->labels,
-                                .prefix = l.v->prefix,
-                                .only_paused = l.v->state == PAUSED,
-                                .only_alarmed = l.v->state == ALARM,
-                                .only_unwell = true,
-                                .stale = l.v->stale};
+    struct schedule_filter f = {
+        .labels = &l.v->labels, .prefix = l.v->prefix, .only_unwell = true, .stale = l.v->stale};
     _cleanup_(client_freep) struct client *c = NULL;
-    int r = 0;
+    int r = parse_state(l.v->state, &l.state);
 
     (void) rest;
     ASSERT(rest_count == 0);
-    if (l.v->next_before)
+    f.only_paused = l.state == PAUSED;
+    f.only_alarmed = l.state == ALARM;
+    if (r == 0 && l.v->next_before)
         r = cli_time("next-before", l.v->next_before, /* ahead= */ true, &f.next_before_ms);
     if (r == 0)
         r = cli_connect(&l.v->common, &c);
@@ -154,7 +163,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     l.begins = true;
     r = schedule_each(c, &f, on_schedule, &l);
     l.begins = f.only_unwell = false;
-    if (r == 0 && l.v->state != BROKEN)
+    if (r == 0 && l.state != BROKEN)
         r = schedule_each(c, &f, on_schedule, &l);
     if (l.more)
         r = 0;
@@ -171,7 +180,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_option list_options[] = {
     {"label", 'l', ARG_LIST, "KEY=VALUE", "with this label", NULL, NULL, AT(labels), 0, 0},
-    {"state", 's', ARG_CHOICE, NULL, "only schedules in this state", "any", state_names, AT(state),
+    {"state", 's', ARG_STRING, NULL, "only schedules in this state", "any", state_names, AT(state),
      0, 0},
     {"prefix", 0, ARG_TEXT, "TEXT", "only schedules whose name begins with this", NULL, NULL,
      AT(prefix), 0, 0},
@@ -189,7 +198,7 @@ const struct arg_command cmd_schedule_list = {
     .name = "list",
     .summary = "list schedules by name, those with failed or late runs first",
     .examples =
-        "  chronos schedule list --state broken\n"
+        "  chronos schedule list --state failing\n"
         "  chronos schedule list -l team=billing --next-before 1h -o json",
     ARG_OPTIONS(list_options, struct list_values),
     .run = run_list,

@@ -407,10 +407,14 @@ int args_parse(const struct arg_command *cmd, int argc, char **argv, void *value
 
 /* ---- dispatch ------------------------------------------------------------------------------ */
 
-static const struct arg_command *find_child(const struct arg_command *cmd, const char *name) {
-    for (size_t i = 0; cmd->children[i]; i++) {
+const struct arg_command *args_child(const struct arg_command *cmd, const char *name) {
+    for (size_t i = 0; cmd->children && cmd->children[i]; i++) {
         if (strcmp(cmd->children[i]->name, name) == 0)
             return cmd->children[i];
+    }
+    for (const struct arg_alias *a = cmd->aliases; a && a->name; a++) {
+        if (strcmp(a->name, name) == 0)
+            return a->command;
     }
     return NULL;
 }
@@ -470,6 +474,8 @@ int args_dispatch(const struct arg_command *root, int argc, char **argv) {
         const char *word = argc > 1 ? argv[1] : NULL;
         const struct arg_command *child;
 
+        if (cmd->run && (!word || word[0] == '-'))
+            break;
         if (!word) {
             args_help(cmd, path, stderr);
             return EXIT_CODE_USAGE;
@@ -478,10 +484,10 @@ int args_dispatch(const struct arg_command *root, int argc, char **argv) {
             args_help(cmd, path, stdout);
             return EXIT_CODE_OK;
         }
-        child = find_child(cmd, word);
+        child = args_child(cmd, word);
         if (!child)
             return refuse_child(cmd, path, word);
-        used += (size_t) snprintf(path + used, sizeof(path) - used, " %s", child->name);
+        used += (size_t) snprintf(path + used, sizeof(path) - used, " %s", word);
         ASSERT(used < sizeof(path));
         cmd = child;
         argc--;

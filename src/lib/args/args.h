@@ -55,6 +55,12 @@ struct arg_group {
     bool (*option)(size_t i, struct arg_option *ret);
 };
 
+/* A former name of a command. It still works, but help, completion and manual pages omit it. */
+struct arg_alias {
+    const char *name;
+    const struct arg_command *command;
+};
+
 struct arg_command {
     const char *name;
     const char *summary;    /* one line for the parent's list */
@@ -75,7 +81,9 @@ struct arg_command {
     /* The beginning of a long option will do when no other begins so: it was released like that. */
     bool abbreviates;
     const struct arg_command *const *children; /* NULL-terminated, or NULL */
-    /* Exactly one of the three is set: children, run or main. */
+    const struct arg_alias *aliases; /* more children; ends with a NULL name, or is NULL */
+    /* A command has children, run or main. If it has both children and run, run is called when no
+     * subcommand is given. */
     int (*run)(void *values, char **rest, size_t rest_count);
     int (*main)(int argc, char **argv); /* parses its own options; argv[0] is its name */
 };
@@ -87,6 +95,9 @@ struct arg_command {
 /* Find the subcommand, parse its options and run it. @argv[0] is the program. Help goes to stdout,
  * usage errors to stderr. Returns the exit code. */
 int args_dispatch(const struct arg_command *root, int argc, char **argv);
+
+/* Returns the subcommand of @cmd that has the name or alias @name, or NULL. */
+const struct arg_command *args_child(const struct arg_command *cmd, const char *name);
 
 /* Parse @argv[1..argc) by @cmd's options into @values (already filled by args_defaults).
  * @ret_rest  owned array of borrowed strings, release with free()

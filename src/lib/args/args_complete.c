@@ -4,13 +4,6 @@
 
 /* ---- where the word stands ------------------------------------------------------------------- */
 
-static const struct arg_command *find_child(const struct arg_command *cmd, const char *name) {
-    for (size_t i = 0; cmd->children && cmd->children[i]; i++)
-        if (strcmp(cmd->children[i]->name, name) == 0)
-            return cmd->children[i];
-    return NULL;
-}
-
 /* The option that "--name", "--name=value" or "-n" names. */
 static bool find_option(const struct arg_command *cmd, const char *word, struct arg_option *ret) {
     size_t len = strncmp(word, "--", 2) == 0 ? strcspn(word + 2, "=") : 0;
@@ -99,14 +92,17 @@ bool args_complete(const struct arg_command *root, const char *const *words, siz
     ASSERT(count > 0);
     *ret = (struct arg_completion){.group = root, .command = root, .typed = words[count - 1]};
     for (; i + 1 < count && ret->command->children; i++) {
-        const struct arg_command *child = find_child(ret->command, words[i]);
+        const struct arg_command *child = args_child(ret->command, words[i]);
 
+        if (!child && ret->command->run && words[i][0] == '-')
+            break;
         if (!child)
             return false;
         ret->command = child;
         if (i == 0)
             ret->group = child;
     }
+    ret->offers_children = i + 1 == count && ret->command->children;
     look(ret, words + i, count - i);
     if (!ret->is_value && !ret->is_command_line)
         split(ret);
@@ -136,7 +132,7 @@ static void print_options(const struct arg_completion *c, FILE *out) {
         (void) snprintf(name, sizeof(name), "--%s", o.name);
         args_complete_word(c, name, o.help, out);
     }
-    args_complete_word(c, "--help", "what this command does", out);
+    args_complete_word(c, "--help", "show help for this command", out);
 }
 
 void args_complete_print(const struct arg_completion *c, FILE *out) {
@@ -147,9 +143,9 @@ void args_complete_print(const struct arg_completion *c, FILE *out) {
             args_complete_word(c, c->option.choices[i], c->option.help, out);
         return;
     }
-    for (size_t i = 0; c->command->children && c->command->children[i]; i++)
+    for (size_t i = 0; c->offers_children && c->command->children[i]; i++)
         args_complete_word(c, c->command->children[i]->name, c->command->children[i]->summary, out);
     /* Where something else belongs, options are asked for by their first dash. */
-    if (c->typed[0] == '-' || (!c->command->children && c->what[0] == '\0'))
+    if (c->typed[0] == '-' || (!c->offers_children && c->what[0] == '\0'))
         print_options(c, out);
 }

@@ -12,6 +12,7 @@ struct arg_completion {
     const struct arg_command *command; /* the deepest that is named */
     struct arg_option option;          /* is_value: whose value it is */
     bool is_value;
+    bool offers_children; /* the word names a subcommand */
     bool is_command_line; /* a program and its arguments: behind "--" */
     char what[64];        /* the place's name in the help, as "ID" or "FILE"; "": no such place */
     const char *typed;    /* of the word; borrowed */

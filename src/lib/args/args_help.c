@@ -43,6 +43,8 @@ void args_help(const struct arg_command *cmd, const char *path, FILE *out) {
     struct arg_option o;
 
     fprintf(out, "%s - %s\n\nUsage:\n  %s", path, cmd->summary, path);
+    if (cmd->children && cmd->run)
+        fprintf(out, " [options]\n  %s", path);
     if (cmd->children)
         fprintf(out, " <command> [options]");
     else if (args_option(cmd, 0, &o))
@@ -55,7 +57,7 @@ void args_help(const struct arg_command *cmd, const char *path, FILE *out) {
     if (cmd->children) {
         fprintf(out, "\nCommands:\n");
         for (size_t i = 0; cmd->children[i]; i++)
-            fprintf(out, "  %-12s %s\n", cmd->children[i]->name, cmd->children[i]->summary);
+            fprintf(out, "  %-16s %s\n", cmd->children[i]->name, cmd->children[i]->summary);
     }
     for (const struct arg_group *const *g = cmd->groups; g && *g; g++) {
         fprintf(out, "\n%s:\n", (*g)->title);
@@ -70,5 +72,5 @@ void args_help(const struct arg_command *cmd, const char *path, FILE *out) {
     if (cmd->examples)
         fprintf(out, "\nExamples:\n%s\n", cmd->examples);
     if (cmd->children)
-        fprintf(out, "\n\"%s <command> --help\" says more.\n", path);
+        fprintf(out, "\nRun \"%s <command> --help\" for help on a command.\n", path);
 }

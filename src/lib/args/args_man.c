@@ -91,7 +91,9 @@ static void put_usage(const struct arg_command *cmd, const char *path, FILE *out
     fputs(".PP\n\\fB", out);
     put(path, out);
     fputs("\\fR", out);
-    if (cmd->children)
+    if (cmd->children && cmd->run)
+        fputs(" [\\fIcommand\\fR] [\\fIoptions\\fR]", out);
+    else if (cmd->children)
         fputs(" \\fIcommand\\fR [\\fIoptions\\fR]", out);
     else if (args_option(cmd, 0, &o))
         fputs(" [\\fIoptions\\fR]", out);
@@ -159,6 +161,10 @@ void args_man(const struct arg_command *cmd, const char *path, const char *versi
     put_summary(cmd, out);
     if (cmd->details)
         put_details(cmd->details, out);
+    if (cmd->run || cmd->main) {
+        section("OPTIONS", out);
+        put_command(cmd, out);
+    }
     if (cmd->children) {
         section("COMMANDS", out);
         for (size_t i = 0; is_root && cmd->children[i]; i++) {
@@ -168,10 +174,9 @@ void args_man(const struct arg_command *cmd, const char *path, const char *versi
         }
         if (!is_root)
             put_children(cmd, path, 1, out);
-    } else {
-        section("OPTIONS", out);
+        if (!cmd->run)
+            put_command(cmd, out);
     }
-    put_command(cmd, out);
     if (others[0]) {
         section("SEE ALSO", out);
         put(others, out);

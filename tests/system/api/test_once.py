@@ -275,13 +275,13 @@ ROWS = [
         lambda w, x: [], lambda w, x: int(w.client.status().work_paused)),
     Row("cluster resume", "SetWorkPause", lambda w: work_paused(w, True),
         lambda w, x: [], lambda w, x: int(not w.client.status().work_paused)),
-    Row("cluster declare-lost", "DeclareWorkerLost", unreachable,
+    Row("worker declare-lost", "DeclareWorkerLost", unreachable,
         lambda w, x: [x[0]], lambda w, x: int(w.client.get(x[1]).state == rpc.FAILED)),
     Row("cluster retention", "SetRetention",
         lambda w: max(w.client.status().retention.max_jobs, 1_000_000) + 1,
         lambda w, x: ["--max-jobs", str(x)],
         lambda w, x: int(w.client.status().retention.max_jobs == x)),
-    Row("cluster forget-worker", "ForgetWorker", lost,
+    Row("worker forget", "ForgetWorker", lost,
         lambda w, x: [x], lambda w, x: int(state_of(w, x) is None)),
     Row("token revoke", "RevokeToken", new_token, lambda w, x: [x],
         lambda w, x: int(int(token_named(w, x).get("revoked_at_ms", 0)) > 0)),
@@ -303,17 +303,18 @@ OTHERS = {
     "job get", "job list", "job logs", "job watch", "schedule get", "schedule list",
     "schedule preview", "schedule describe", "schedule history", "schedule missed",
     "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
-    "backup verify", "backup inspect", "audit",
-    "server", "worker", "dev", "restore", "recover", "inspect wal", "inspect state",
+    "backup verify", "backup inspect", "audit", "status", "worker list", "auth status",
+    "worker drain", "worker undrain",  # the same call as "cluster drain" and "cluster undrain"
+    "server", "dev", "restore", "recover", "inspect wal", "inspect state",
     "inspect meta", "bench", "version", "completion", "manual", "setup first",
     "setup node", "setup worker",
     "cluster join-token",  # this cluster signs nothing, and refuses
     "login", "logout", "token list",
-    "cluster close", "cluster open",  # nobody else would get in: test_tokens.py
+    "auth enable", "auth disable",  # nobody else would get in: test_tokens.py
     "token create",  # test_secret
     "notify list", "notify get", "check",
     "notify test",  # a second message does no harm
-    "notify secret"}  # it is made by the command, so that it is one however often it is sent
+    "notify rotate-secret"}  # it is made by the command, so that it is one however often it is sent
 READS = {
     "GetJob", "ListJobs", "WatchJobs", "GetJobLogs", "GetSchedule", "ListSchedules",
     "PreviewSchedule", "ListTicks", "GetQueue", "ListQueues", "Explain", "GetClusterStatus",

@@ -34,7 +34,7 @@ MAY_BE_EMPTY = {
 COMMON_OPTIONS = {"--address", "--output", "--timeout", "--call-timeout"}
 # Commands that are complete without arguments and then run indefinitely or change something.
 COMPLETE_COMMANDS = {"server", "dev", "bench", "setup first", "job watch", "cluster pause",
-                     "cluster resume", "cluster close"}
+                     "cluster resume", "auth enable"}
 # Methods for which a request without any field has a documented effect.
 COMPLETE_METHODS = {"PauseSchedule", "ResumeSchedule", "SetWorkPause", "SetNotifyRule",
                     "CloseCluster"}
@@ -109,10 +109,10 @@ class World:
         def walk(*path):
             text = self.must(*path, "--help")
             children = re.search(r"^Commands:\n((?:  .*\n)+)", text, re.M)
-            if not children:
-                return {" ".join(path): text}
-            return {command: text for line in children[1].splitlines()
-                    for command, text in walk(*path, line.split()[0]).items()}
+            found = {" ".join(path): text} if not children or "\nOptions:" in text else {}
+            for line in children[1].splitlines() if children else ():
+                found.update(walk(*path, line.split()[0]))
+            return found
         return walk()
 
 

@@ -1,0 +1,118 @@
+/* The subcommands of `chronos worker`. The worker process itself is in worker/worker_main.c. */
+#include "cli/cluster/cmd_cluster.h"
+#include "cli/commands.h"
+#include "cli/must.h"
+
+#include "cli/common.h"
+
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <inttypes.h>
+
+static int run_lost(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    Chronos__V1__DeclareWorkerLostRequest req = CHRONOS__V1__DECLARE_WORKER_LOST_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__DeclareWorkerLostResponse *res = NULL;
+    int r;
+
+    ASSERT(rest_count == 1);
+    req.worker_id = rest[0];
+    r = cli_request(common, "worker declare-lost", &req.base, &res);
+    if (r == 0 && common->output == CLI_TABLE)
+        printf("Worker %s is lost, and %" PRIu64 " job%s with it.\n", req.worker_id, res->jobs,
+               res->jobs == 1 ? "" : "s");
+    return r;
+}
+
+const struct arg_command cmd_worker_declare_lost = {
+    .name = "declare-lost",
+    .summary = "say that an unreachable worker's host is off for good",
+    .positional = "WORKER",
+    .details =
+        "Its jobs begin elsewhere at once; those that may begin only once fail. Say it only when\n"
+        "you know that nothing runs there any more: what does would run twice. Without it such\n"
+        "jobs are waited for until their time limit is over, and for ever when they have none.",
+    .examples = "  chronos worker declare-lost web1",
+    CLI_ONLY_COMMON_OPTIONS,
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_lost,
+};
+
+static int run_forget(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    Chronos__V1__ForgetWorkerRequest req = CHRONOS__V1__FORGET_WORKER_REQUEST__INIT;
+    Chronos__V1__ForgetWorkerResponse done = CHRONOS__V1__FORGET_WORKER_RESPONSE__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
+    struct client_error e;
+    int r = cli_connect(common, &c);
+
+    ASSERT(rest_count == 1);
+    if (r != 0)
+        return r;
+    req.worker_id = rest[0];
+    r = cli_try(c, &req.base, &res, &e);
+    /* A try that was not answered has forgotten it: this one finds nobody. */
+    if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
+        return cli_fail("worker forget", &e);
+    r = EXIT_CODE_OK;
+    if (common->output == CLI_JSON)
+        r = cli_print_message(res ? res : &done.base);
+    else
+        printf("Worker %s is forgotten.\n", req.worker_id);
+    return r;
+}
+
+const struct arg_command cmd_worker_forget = {
+    .name = "forget",
+    .summary = "take a lost worker off the list for good",
+    .positional = "WORKER",
+    .details =
+        "Refused while the worker is in touch or has jobs. One that comes back registers as new.",
+    .examples = "  chronos worker forget web1",
+    CLI_ONLY_COMMON_OPTIONS,
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_forget,
+};
+
+static int run_list(void *values, char **rest, size_t rest_count) {
+    const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    const struct cli_common *common = values;
+    json_t *workers;
+    int r = cli_connect(common, &c);
+
+    (void) rest;
+    ASSERT(rest_count == 0);
+    if (r == 0)
+        r = cli_call(c, "worker list", &req.base, &res);
+    if (r != 0)
+        return r;
+    if (res->leader_id == 0)
+        fputs("chronos: the cluster has no leader, so this list may be out of date\n", stderr);
+    if (common->output == CLI_TABLE) {
+        cluster_print_workers(res);
+        return EXIT_CODE_OK;
+    }
+    workers = must_have(json_array());
+    for (size_t i = 0; i < res->n_workers; i++)
+        cli_json_add(workers, json_from_message(&res->workers[i]->base));
+    return cli_print_json(json_pack("{s:o}", "workers", workers));
+}
+
+static const struct arg_command cmd_worker_list = {
+    .name = "list",
+    .summary = "list the workers of the cluster",
+    .examples =
+        "  chronos worker list\n"
+        "  chronos worker list -o json | jq -r '.workers[].id'",
+    CLI_ONLY_COMMON_OPTIONS,
+    .run = run_list,
+};
+
+const struct arg_command *const cmd_worker_children[] = {
+    &cmd_worker_list,         &cmd_worker_drain,  &cmd_worker_undrain,
+    &cmd_worker_declare_lost, &cmd_worker_forget, NULL};
