@@ -48,18 +48,18 @@ node() { echo "127.0.0.1:$((base + 10 * $1))"; }
 all="$(node 0),$(node 1),$(node 2)"
 cat "$work/nodes"
 
-say "A command through node 1; wait for its end"
+say "Submit a job to node 1 and wait for it to finish"
 show job submit --wait -a "$(node 0)" --name greeting -- echo "hello from a replicated log"
 
-say "A shell line through node 2; follow its output"
+say "Submit a shell command to node 2 and follow its output"
 show job submit --follow -a "$(node 1)" --name counting \
     --shell 'for i in 1 2 3; do echo "step $i in $(basename "$PWD")"; sleep 0.2; done'
 
-say "A command that fails through node 3: the exit code tells"
+say "Submit a failing job to node 3; the exit code reports the failure"
 show job submit --wait -a "$(node 2)" --name failing -- sh -c 'echo "no luck" >&2; exit 3' ||
     echo "(exit code $?)"
 
-say "Twenty at once, through any node"
+say "Submit twenty jobs across all nodes, and read the output of the last one"
 for i in $(seq 1 20); do
     "$chronos" job submit -a "$(node $((i % 3)))" --name "batch-$i" -- sh -c "echo $((i * i))" \
         >>"$work/ids" || exit 1
@@ -67,12 +67,12 @@ done
 last=$(tail -n 1 "$work/ids")
 deadline=$((SECONDS + 30))
 while "$chronos" job list -a "$all" -s pending -s running -n 1 -o json | grep -q '"state"'; do
-    [[ $SECONDS -lt $deadline ]] || { echo "jobs did not end in time" >&2; exit 1; }
+    [[ $SECONDS -lt $deadline ]] || { echo "the jobs did not finish in time" >&2; exit 1; }
     sleep 0.1
 done
 show job logs -a "$all" "$last"
 
-say "A schedule: every second, and what became of each tick"
+say "Create a schedule that runs every second, pause it, and show its history"
 show schedule create tick -a "$(node 0)" --cron '@every 1s' -- \
     sh -c 'echo "tick of $CHRONOS_SCHEDULED_AT"'
 deadline=$((SECONDS + 30))
@@ -84,21 +84,22 @@ show schedule pause tick -a "$(node 1)"
 show schedule history tick -a "$(node 2)"
 show why tick -a "$(node 1)"
 
-say "What became of them, asked at node 2"
+say "List the jobs, using node 2"
 show job list -a "$(node 1)" --limit 12
 
-say "The cluster, asked at node 3"
-show cluster status -a "$(node 2)"
+say "Show the cluster status, using node 3"
+show status -a "$(node 2)"
 
 if [[ -n $once ]]; then
-    say "The tour is over."
+    say "End of the tour."
     exit 0
 fi
 [[ $base -eq 7400 ]] && prefix= || prefix="export CHRONOS_ADDRESS=$all
   "
 cat <<TEXT
 
-The cluster stays up. Its dashboard is at http://$(node 0)/. In another terminal:
+The cluster keeps running, with a dashboard at http://$(node 0)/.
+Try these commands in another terminal:
 
   ${prefix}build/release/chronos job submit --follow --shell 'date; sleep 2; date'
   build/release/chronos job watch
@@ -107,8 +108,8 @@ The cluster stays up. Its dashboard is at http://$(node 0)/. In another terminal
   build/release/chronos cluster log
   build/release/chronos job --help
 
-Kill a server process (server_pid above) with kill -9: what was acknowledged stays.
-Ctrl-C here stops everything.
+To see a failover, kill -9 one of the server_pid processes above. No acknowledged job is lost.
+Press Ctrl-C to stop the cluster.
 TEXT
 cat "$work/ready" >/dev/null &
 wait "$dev"

@@ -31,7 +31,7 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     int r;
 
     if (common->local && common->utc)
-        return cli_usage("give either --local or --utc, not both");
+        return cli_usage("--local cannot be combined with --utc");
     if ((common->local || common->utc) &&
         setenv(TEXT_TIMES_VARIABLE, common->local ? "local" : "utc", 1) < 0)
         return cli_fail_errno(-errno);
@@ -58,9 +58,13 @@ int cli_fail(const char *what, const struct client_error *e) {
     fprintf(stderr, "chronos: %s: %s%s (%s)\n", what, e->is_unclear && !said ? unknown : "",
             message[0] ? message : "no message", rpc_code_name(e->code));
     if (client_is_too_large(e))
-        fprintf(stderr, "The message is too large, and would be the next time: less at once.\n");
+        fprintf(
+            stderr,
+            "The message is too large, so retrying will not help. Send or request less at once.\n");
     if (e->is_unclear)
-        fprintf(stderr, "It may have been done, now or in a moment. To find out: %s\n", e->look);
+        fprintf(stderr,
+                "The request may have taken effect, or may still do so. To check, run: %s\n",
+                e->look);
     return client_exit_code(e);
 }
 

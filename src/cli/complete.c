@@ -53,7 +53,7 @@ static const char zsh_script[] =
     "    done\n"
     "    _describe -V chronos found\n"
     "}\n"
-    "# Read by the completion system as a function, or by a person's own start file.\n"
+    "# This file works both as a completion function and when sourced from .zshrc.\n"
     "if [[ ${funcstack[1]} == _chronos ]]; then _chronos \"$@\"; else compdef _chronos chronos; "
     "fi\n";
 

@@ -48,9 +48,9 @@ static bool option_of(const struct schedule_field *fields, size_t count, size_t 
 
 static bool job_option(bool in_schedule, size_t i, struct arg_option *ret) {
     static const struct arg_option others[] = {
-        {"shell", 's', ARG_STRING, "LINE", "one line for /bin/sh -c instead of a command", NULL,
+        {"shell", 's', ARG_STRING, "LINE", "run this line with /bin/sh -c instead of COMMAND", NULL,
          NULL, offsetof(struct field_options, shell), 0, 0},
-        {"no-timeout", 0, ARG_FLAG, NULL, "let attempts run as long as they like", NULL, NULL,
+        {"no-timeout", 0, ARG_FLAG, NULL, "run without a time limit", NULL, NULL,
          offsetof(struct field_options, no_timeout), 0, 0},
     };
 
@@ -75,9 +75,9 @@ static bool option_of_schedule(size_t i, struct arg_option *ret) {
                      offsetof(struct field_options, schedule), /* in_schedule= */ true, i, ret);
 }
 
-const struct arg_group field_options_job = {"The job", option_of_submit};
-const struct arg_group field_options_schedule = {"The schedule", option_of_schedule};
-const struct arg_group field_options_runs = {"What it runs", option_of_runs};
+const struct arg_group field_options_job = {"Job options", option_of_submit};
+const struct arg_group field_options_schedule = {"Schedule options", option_of_schedule};
+const struct arg_group field_options_runs = {"Job options", option_of_runs};
 
 /* ---- values -----------------------------------------------------------------------------------
  */
@@ -97,7 +97,7 @@ int field_options_pair(const char *option, const struct schedule_field *f, Proto
     char *key;
 
     if (!equals || equals == text)
-        return cli_usage("--%s %.64s: write NAME=VALUE", option, text);
+        return cli_usage("--%s %.64s: must have the form NAME=VALUE", option, text);
     key = must_have(arena_strdup(arena, text));
     key[equals - text] = '\0';
     schedule_field_put(f, m, key, equals + 1, arena);
@@ -137,7 +137,7 @@ static int set_fields(const struct target *t) {
 static int set_payload(const struct field_options *o, Chronos__V1__JobSpec *job, char **argv,
                        size_t argc, struct arena *arena) {
     if (o->shell && argc > 0)
-        return cli_usage("give either --shell or a command, not both");
+        return cli_usage("--shell cannot be combined with a command");
     if (o->shell) {
         job->shell = (char *) (uintptr_t) o->shell;
         job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
@@ -169,7 +169,7 @@ int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec
     int r = 0;
 
     if (o->no_timeout && o->job[timeout - schedule_job_fields].text)
-        return cli_usage("give either --timeout or --no-timeout, not both");
+        return cli_usage("--timeout cannot be combined with --no-timeout");
     if (schedule) {
         const struct target t = {.fields = schedule_fields,
                                  .count = schedule_fields_count,

@@ -42,8 +42,7 @@ static int write_page(const struct arg_command *root, const struct arg_command *
     failed = ferror(f) != 0;
     failed |= fclose(f) != 0;
     if (failed)
-        fprintf(stderr, "chronos manual: %s was not written to its end: %s\n", path,
-                strerror(errno));
+        fprintf(stderr, "chronos manual: could not write %s: %s\n", path, strerror(errno));
     return failed ? EXIT_CODE_FAILED : EXIT_CODE_OK;
 }
 

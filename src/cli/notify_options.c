@@ -59,7 +59,7 @@ int notify_options_take(const struct notify_options *o, const char *prefix, stru
 }
 
 void notify_options_print(int columns, const Chronos__V1__NotifyRule *rule) {
-    static const char *const labels[] = {"told", "of", "after", "again each"};
+    static const char *const labels[] = {"notify", "events", "after failures", "remind every"};
     Chronos__V1__ScheduleSpec s = CHRONOS__V1__SCHEDULE_SPEC__INIT;
 
     s.notify = (Chronos__V1__NotifyRule *) (uintptr_t) rule; /* it is only read */

@@ -19,7 +19,7 @@ struct notify_options {
      0,                                                                                            \
      ARG_LIST,                                                                                     \
      "NOTIFIER",                                                                                   \
-     "who is told; repeatable; none = nobody, inherit = as the next one says",                     \
+     "notifier to send to, none, or inherit",                                                      \
      NULL,                                                                                         \
      NULL,                                                                                         \
      (at) + offsetof(struct notify_options, to),                                                   \
@@ -39,7 +39,7 @@ struct notify_options {
          0,                                                                                        \
          ARG_STRING,                                                                               \
          "N",                                                                                      \
-         "a schedule is broken after so many failed runs in a row; inherit",                       \
+         "report a failure only after this many consecutive failed runs, or inherit",              \
          NULL,                                                                                     \
          NULL,                                                                                     \
          (at) + offsetof(struct notify_options, after),                                            \
@@ -47,8 +47,8 @@ struct notify_options {
          0},                                                                                       \
     {                                                                                              \
         prefix "remind", 0, ARG_STRING, "TIME",                                                    \
-            "say it again so often while it stays broken; none, inherit", NULL, NULL,              \
-            (at) + offsetof(struct notify_options, remind), 0, 0                                   \
+            "repeat the notification at this interval while failing, none, or inherit", NULL,      \
+            NULL, (at) + offsetof(struct notify_options, remind), 0, 0                             \
     }
 
 bool notify_options_given(const struct notify_options *o);

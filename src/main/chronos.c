@@ -25,8 +25,9 @@ static const struct arg_command completion_command = {
     .summary = "print the shell completion script",
     .positional = "bash|zsh|fish",
     .details =
-        "It completes commands, options and their values, and asks the cluster for jobs,\n"
-        "schedules, queues and workers. Packages install it; by hand:",
+        "The script completes commands, options and values, and queries the cluster for the\n"
+        "names of jobs, schedules, queues and workers. The package installs it. To load it\n"
+        "manually, see the examples.",
     .examples =
         "  source <(chronos completion bash)\n"
         "  source <(chronos completion zsh)\n"
@@ -38,10 +39,9 @@ static const struct arg_command completion_command = {
 
 static const struct arg_command manual_command = {
     .name = "manual",
-    .summary = "write the manual pages into a directory",
+    .summary = "write the man pages to a directory",
     .positional = "DIR",
-    .details =
-        "What --help says, as pages for man. Packages and \"make install\" bring them along.",
+    .details = "The pages contain the --help texts. The package and \"make install\" install them.",
     .examples = "  chronos manual /usr/local/share/man/man1",
     .rest_min = 1,
     .rest_max = 1,
@@ -64,9 +64,11 @@ static const struct arg_command *worker_group(struct arg_command *out) {
 }
 
 #define ROOT_DETAILS                                                                               \
-    "Chronos runs commands on a cluster of nodes that agree through Raft. Any node takes any\n"    \
-    "call; what was acknowledged survives the loss of a minority.\n\n"                             \
-    "Exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 unavailable, 5 outcome unknown."
+    "Chronos runs jobs on a cluster of Linux hosts, immediately or on a cron schedule.\n"          \
+    "Any node accepts any request, and acknowledged jobs survive the loss of a minority\n"         \
+    "of the nodes.\n\n"                                                                            \
+    "Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable, 5\n"             \
+    "outcome unknown."
 
 /* What describes the very tree it stands in cannot go through a constant of it. */
 static bool describe(const struct arg_command *root, int argc, char **argv, int *ret_code) {
@@ -137,7 +139,7 @@ static int dispatch(int argc, char **argv) {
 static int run_completion(void *values, char **rest, size_t rest_count) {
     (void) values;
     ASSERT(rest_count == 1);
-    fprintf(stderr, "chronos completion: \"%.32s\" is not supported; bash, zsh and fish are\n",
+    fprintf(stderr, "chronos completion: unsupported shell \"%.32s\"; use bash, zsh or fish\n",
             rest[0]);
     return EXIT_CODE_USAGE;
 }
@@ -145,7 +147,8 @@ static int run_completion(void *values, char **rest, size_t rest_count) {
 static int run_manual(void *values, char **rest, size_t rest_count) {
     (void) values;
     ASSERT(rest_count == 1);
-    fprintf(stderr, "chronos manual: write \"chronos manual ./%.128s\"\n", rest[0]);
+    fprintf(stderr, "chronos manual: invalid directory name; use \"chronos manual ./%.128s\"\n",
+            rest[0]);
     return EXIT_CODE_USAGE;
 }
 

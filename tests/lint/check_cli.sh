@@ -32,9 +32,9 @@ expect 2 err 'did you mean "chronos job submit"' job sumbit
 expect 2 err 'did you mean --wait' job submit --wiat -- true
 expect 2 err 'Commands:' job
 expect 2 err 'missing argument: ID' job get
-expect 2 err 'what should run?' job submit
-expect 2 err 'not both' job submit --shell ls -- ls
-expect 2 err 'write NAME=VALUE' job submit -e novalue -- ls
+expect 2 err 'a command is required' job submit
+expect 2 err '--shell cannot be combined with a command' job submit --shell ls -- ls
+expect 2 err 'must have the form NAME=VALUE' job submit -e novalue -- ls
 expect 2 err 'is not HOST:PORT' job list -a nowhere
 expect 2 err 'must be pending' job list -s bogus
 expect 2 err 'is not a time' job list --since never

@@ -7,8 +7,8 @@ import { hasEnded, reasonText } from './words';
 
 function tellOutcome(name: string, o: TickOutcome): void {
   if (o.fired && !o.waiting)
-    tell(`${name} runs as job ${o.job_id}.`, { link: { href: link('jobs', o.job_id), text: 'Show it' } });
-  else if (o.waiting) tell(`${name} runs when job ${o.job_id} has ended.`);
+    tell(`${name} started as job ${o.job_id}.`, { link: { href: link('jobs', o.job_id), text: 'View job' } });
+  else if (o.waiting) tell(`${name} will run when job ${o.job_id} has finished.`);
   else
     tell(`${name} was not run: ${reasonText(o)}.`, {
       isError: true,
@@ -36,20 +36,20 @@ export async function runNow(name: string, other?: OtherValues): Promise<string>
 }
 
 export async function pause(name: string, after: () => void): Promise<void> {
-  await call('PauseSchedule', { name, reason: 'from the dashboard' });
-  tell(`${name} is paused: its ticks are recorded as not run.`, { undo: () => void resume(name, after) });
+  await call('PauseSchedule', { name, reason: 'paused from the dashboard' });
+  tell(`${name} is paused. Its ticks will be skipped.`, { undo: () => void resume(name, after) });
   after();
 }
 
 export async function resume(name: string, after: () => void): Promise<void> {
   await call('ResumeSchedule', { name });
-  tell(`${name} is active again.`);
+  tell(`${name} was resumed.`);
   after();
 }
 
 export async function cancel(job: Job): Promise<void> {
   const answer = await call('CancelJob', { job_id: job.id });
-  tell(hasEnded(answer.job.state) ? `Job ${job.id} is cancelled.` : `Job ${job.id} is asked to stop.`);
+  tell(hasEnded(answer.job.state) ? `Job ${job.id} was cancelled.` : `Job ${job.id} is being cancelled.`);
 }
 
 /* A new job with this specification, at once. What it waited for has been. */
@@ -64,6 +64,6 @@ export async function runAgain(job: Job): Promise<string> {
   if (job.state === 'JOB_STATE_COMPLETED') return job.schedule ? runNow(job.schedule) : submit(job.spec);
   const { results } = await call('RetryJobs', { job_ids: [job.id] });
   const result = results[0];
-  if (result?.code !== 0) throw new Error(result?.message ?? 'The node did not say what became of it.');
+  if (result?.code !== 0) throw new Error(result?.message ?? 'The node returned no result for this job.');
   return result.job_id;
 }

@@ -22,12 +22,12 @@ async function answer(response: Response): Promise<unknown> {
   try {
     body = text === '' ? {} : JSON.parse(text);
   } catch {
-    throw new ApiError(response.status, `The node's answer makes no sense: ${text.slice(0, 200)}`);
+    throw new ApiError(response.status, `The node returned an invalid response: ${text.slice(0, 200)}`);
   }
   if (response.ok) return body;
   if (response.status === 401) needsLogin.value = true;
   const said = (body as { detail?: string }).detail;
-  throw new ApiError(response.status, said ?? `The node answered with status ${String(response.status)}.`);
+  throw new ApiError(response.status, said ?? `The node returned HTTP status ${String(response.status)}.`);
 }
 
 async function post(path: string, body: object, signal?: AbortSignal): Promise<unknown> {
@@ -41,7 +41,7 @@ async function post(path: string, body: object, signal?: AbortSignal): Promise<u
     });
   } catch (e) {
     if (signal?.aborted) throw e;
-    throw new ApiError(0, 'The node does not answer. It is tried again; another node shows the same pages.');
+    throw new ApiError(0, 'The node is not responding. Try again, or open the dashboard on another node.');
   }
   return answer(response);
 }

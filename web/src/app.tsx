@@ -25,8 +25,8 @@ function Page() {
   const [error] = useErrorBoundary() as [Error | undefined, () => void];
   if (error)
     return (
-      <Empty title="This page has a defect">
-        Reload it, or go on with the command line. Please report: <code>{error.message}</code>
+      <Empty title="This page failed to load">
+        Reload the page or use the command line. Please report this error: <code>{error.message}</code>
       </Empty>
     );
   if (kind === 'schedules' && name) return <SchedulePage key={name} name={name} />;
@@ -37,9 +37,9 @@ function Page() {
   if (kind === 'cluster') return <Cluster />;
   return (
     <>
-      <Heading title="No such page" />
-      <Empty title="This address leads nowhere">
-        <a href="#/">Schedules</a> is where all begins.
+      <Heading title="Page not found" />
+      <Empty title="There is no page at this address">
+        Go to <a href="#/">Schedules</a>.
       </Empty>
     </>
   );
@@ -74,7 +74,7 @@ function Settings() {
           applyTheme();
         }}
       >
-        Colours: {theme.value}
+        Theme: {theme.value}
       </button>
       {who && (
         <>
@@ -107,7 +107,7 @@ function App() {
   return (
     <>
       <button type="button" class="skip" onClick={() => main.current?.focus()}>
-        Skip to the content
+        Skip to content
       </button>
       <header>
         <a class="brand" href="#/">

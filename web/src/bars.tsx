@@ -39,7 +39,7 @@ export function barOfTick(t: TickOutcome): Bar {
     kind: t.fired ? 'run' : 'none',
     took: 0,
     job: t.fired ? t.job_id : '',
-    text: `${many}${timeText(t.tick_ms)}: ${t.fired ? 'its job is no longer known' : `not run, ${reasonText(t)}`}`,
+    text: `${many}${timeText(t.tick_ms)}: ${t.fired ? 'its job has been removed' : `not run, ${reasonText(t)}`}`,
   };
 }
 
@@ -54,7 +54,7 @@ export function summary(bars: Bar[]): string {
     [count('ok'), 'completed'],
     [count('bad'), 'failed'],
     [count('off'), 'cancelled'],
-    [count('run'), 'open'],
+    [count('run'), 'active'],
     [count('none'), 'not run'],
   ];
   const said = parts.filter(([n]) => n > 0).map(([n, word]) => `${String(n)} ${word}`);
@@ -116,7 +116,7 @@ export function Legend() {
   ];
   return (
     <p class="legend">
-      <span>Height: how long it took.</span>
+      <span>Bar height shows duration.</span>
       {items.map(([kind, word]) => (
         <span key={kind}>
           <svg class="bars" viewBox="0 0 8 16" aria-hidden="true">

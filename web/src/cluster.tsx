@@ -26,7 +26,7 @@ function Alarms({ s }: { s: ClusterStatus }) {
   if (isWell)
     return (
       <p class="well">
-        <State state={['All is well', 'ok']} />
+        <State state={['Healthy', 'ok']} />
       </p>
     );
   return (
@@ -34,12 +34,12 @@ function Alarms({ s }: { s: ClusterStatus }) {
       <h2 id="alarms-title">Alarms</h2>
       <ul class="alarms">
         {s.leader_id === 0 && (
-          <Cures title="No leader:" text="a majority of the nodes must be there. Start those that are missing.">
-            <Command text="chronos cluster status --local" />
+          <Cures title="No leader:" text="the cluster has no quorum. Start the nodes that are down.">
+            <Command text="chronos status --local" />
           </Cures>
         )}
         {s.work_paused && (
-          <Cures title="Paused:" text={`no job is assigned, no schedule fires. ${s.work_pause_reason}`}>
+          <Cures title="Paused:" text={`no jobs start and no schedules fire. ${s.work_pause_reason}`}>
             <Command text="chronos cluster resume" />
           </Cures>
         )}
@@ -55,7 +55,7 @@ function Alarms({ s }: { s: ClusterStatus }) {
           );
         })}
         {s.open_change && (
-          <Cures title="Change under way:" text={s.open_change}>
+          <Cures title="Membership change in progress:" text={s.open_change}>
             {null}
           </Cures>
         )}
@@ -65,7 +65,7 @@ function Alarms({ s }: { s: ClusterStatus }) {
 }
 
 function nodeState(n: NodeStatus): [string, Tone] {
-  if (!n.is_alive) return ['no answer', 'bad'];
+  if (!n.is_alive) return ['unreachable', 'bad'];
   if (n.draining) return ['draining', 'warn'];
   return n.role === 'leader' ? ['leader', 'ok'] : [n.role || 'unknown', 'ok'];
 }
@@ -78,9 +78,9 @@ function Nodes({ nodes }: { nodes: NodeStatus[] }) {
         <tr>
           <th scope="col">Node</th>
           <th scope="col">State</th>
-          <th scope="col">Member</th>
-          <th scope="col">Clients</th>
-          <th scope="col" class="number">Applied</th>
+          <th scope="col">Membership</th>
+          <th scope="col">Client address</th>
+          <th scope="col" class="number">Applied index</th>
           <th scope="col" class="number">Disk free</th>
           <th scope="col">Version</th>
         </tr>
@@ -93,9 +93,9 @@ function Nodes({ nodes }: { nodes: NodeStatus[] }) {
               <State state={nodeState(n)} />
               {n.draining && <Command text={`chronos cluster undrain ${String(n.id)}`} />}
             </td>
-            <td data-label="Member">{n.membership}</td>
-            <td data-label="Clients">{plain(n.client_address || '-')}</td>
-            <td class="number" data-label="Applied">{n.applied_index}</td>
+            <td data-label="Membership">{n.membership}</td>
+            <td data-label="Client address">{plain(n.client_address || '-')}</td>
+            <td class="number" data-label="Applied index">{n.applied_index}</td>
             <td class="number" data-label="Disk free">{n.disk_free_bytes > 0 ? bytesText(n.disk_free_bytes) : '-'}</td>
             <td data-label="Version">{plain(n.version || '-')}</td>
           </tr>
@@ -126,7 +126,7 @@ function Workers({ workers }: { workers: WorkerStatus[] }) {
       <section>
         <h2>Workers</h2>
         <p>
-          No worker has registered, so no job runs. <Command text="chronos worker --help" />
+          No worker has registered, so no jobs can run. <Command text="chronos worker --help" />
         </p>
       </section>
     );
@@ -168,11 +168,11 @@ function Workers({ workers }: { workers: WorkerStatus[] }) {
 
 function limitsOf({ settings: s }: Queue): string {
   const limits = [
-    s.max_running > 0 && `${String(s.max_running)} at a time`,
-    s.max_running_per_key > 0 && `${String(s.max_running_per_key)} for each key`,
-    s.fair && 'keys take turns',
-    s.rate && `${String(s.rate.starts)} starts in ${elapsedText(s.rate.period_ms)}`,
-    s.max_pending > 0 && `at most ${String(s.max_pending)} wait`,
+    s.max_running > 0 && `${String(s.max_running)} running`,
+    s.max_running_per_key > 0 && `${String(s.max_running_per_key)} running per key`,
+    s.fair && 'round-robin by key',
+    s.rate && `${String(s.rate.starts)} starts per ${elapsedText(s.rate.period_ms)}`,
+    s.max_pending > 0 && `${String(s.max_pending)} pending`,
   ];
   return limits.filter(Boolean).join(', ') || 'none';
 }
@@ -233,7 +233,7 @@ export function Cluster() {
             <Nodes nodes={s.nodes} />
             <Workers workers={s.workers} />
             <Queues queues={queues} />
-            <h2>Figures</h2>
+            <h2>Summary</h2>
             <Facts
               isWide
               rows={[
@@ -244,8 +244,8 @@ export function Cluster() {
                 ['Cancelled jobs', String(s.jobs_cancelled)],
                 ['Schedules', String(s.schedules)],
                 ['Paused since', s.work_paused && <Time ms={s.work_paused_ms} exact />],
-                ['Cluster', <code>{s.cluster_id}</code>],
-                ['Seen by', `node ${String(s.answered_by)}, version ${s.version}`],
+                ['Cluster ID', <code>{s.cluster_id}</code>],
+                ['Reported by', `node ${String(s.answered_by)}, version ${s.version}`],
               ]}
             />
           </>

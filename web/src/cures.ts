@@ -6,14 +6,14 @@ export interface Cure {
 }
 
 const rules: [RegExp, string, string[]][] = [
-  [/diverged_no_majority/, 'Choose the state to keep and demote the nodes that differ: see "Diverged nodes" in the operations manual.', ['chronos cluster status']],
-  [/diverged:/, 'The node repairs itself as soon as a node of the majority leads.', ['chronos cluster status']],
+  [/diverged_no_majority/, 'Choose the state to keep and demote the nodes that differ: see "Diverged nodes" in the operations manual.', ['chronos status']],
+  [/diverged:/, 'The node repairs itself as soon as a node of the majority is the leader.', ['chronos status']],
   [/state_repaired/, 'Keep the saved state and report the incident.', ['chronos inspect state DATA_DIR --diverged']],
-  [/disk_full/, 'Make room on that host or enlarge the file system. Delete nothing in the data directory.', ['df -h']],
-  [/clock_suspect/, 'Look after the time service of that host.', ['timedatectl status']],
-  [/scrub/, 'Nothing is lost. Look after the disk of that host.', ['smartctl --health DISK']],
-  [/backup_/, 'Make room in the backup directory, mount or repair it. Until then, make one by hand.', ['chronos backup create FILE']],
-  [/gets no work/, 'Mend the cause on that host. The worker looks again by itself.', []],
+  [/disk_full/, 'Free disk space on that host or enlarge the file system. Do not delete anything in the data directory.', ['df -h']],
+  [/clock_suspect/, 'Check time synchronization on that host.', ['timedatectl status']],
+  [/scrub/, 'No data was lost. Check the disk of that host.', ['smartctl --health DISK']],
+  [/backup_/, 'Check that the backup directory is mounted, writable and has free space. Until then, take backups manually.', ['chronos backup create FILE']],
+  [/gets no work/, 'Fix the cause on that host. The worker resumes automatically.', []],
 ];
 
 export function cureOf(alarm: string): Cure {
@@ -27,5 +27,5 @@ export function cureOf(alarm: string): Cure {
     };
   if (named.length > 0) return { advice: '', commands: named };
   const rule = rules.find(([pattern]) => pattern.test(alarm));
-  return rule ? { advice: rule[1], commands: rule[2] } : { advice: '', commands: ['chronos cluster status'] };
+  return rule ? { advice: rule[1], commands: rule[2] } : { advice: '', commands: ['chronos status'] };
 }

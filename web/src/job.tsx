@@ -32,7 +32,7 @@ function attemptsOf(job: Job): Attempt[] {
       worker: x.worker_id,
       began: x.started_at_ms,
       ended: x.finished_at_ms,
-      how: `${attemptEnds[x.end] ?? 'ended'}${signal}${code}${said}`,
+      how: `${attemptEnds[x.end] ?? 'finished'}${signal}${code}${said}`,
     };
   });
   // The current one is already among them while the job waits for its next try.
@@ -54,12 +54,12 @@ function Attempts(props: { job: Job; shown: number; show: (attempt: number) => v
         <caption><h2>Attempts</h2></caption>
         <thead>
           <tr>
-            <th scope="col">No.</th>
+            <th scope="col">Attempt</th>
             <th scope="col">Worker</th>
             <th scope="col" class="number">
-              Took
+              Duration
             </th>
-            <th scope="col">End</th>
+            <th scope="col">Result</th>
           </tr>
         </thead>
         <tbody>
@@ -105,13 +105,13 @@ function Details({ job }: { job: Job }) {
         ['Time limit', limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
         ['Labels', Object.entries(job.spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
         ['Created', <Time ms={job.created_at_ms} exact />],
-        ['By', job.submitted_by],
+        ['Created by', job.submitted_by],
         ['Worker', job.worker_id],
         ['Started', job.started_at_ms > 0 && <Time ms={job.started_at_ms} exact />],
         ['Finished', job.finished_at_ms > 0 && <Time ms={job.finished_at_ms} exact />],
         ['Cancelled', job.cancelled_by && `by ${job.cancelled_by}`],
-        ['Runs again', jobLink(job.retry_of)],
-        ['Again as', jobLink(job.retried_as)],
+        ['Retry of', jobLink(job.retry_of)],
+        ['Retried as', jobLink(job.retried_as)],
       ]}
     />
   );
@@ -135,7 +135,7 @@ function StateLine({ job }: { job: Job }) {
       )}
       {job.finished_at_ms > 0 && (
         <span class="quiet">
-          ended <Time ms={job.finished_at_ms} />
+          finished <Time ms={job.finished_at_ms} />
         </span>
       )}
     </p>
@@ -148,7 +148,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   const show = (id: string): void => {
     if (!id) return;
     location.hash = link('jobs', id);
-    tell(`This is the new run, job ${id}.`);
+    tell(`Created job ${id}.`);
   };
   const runOther = async (values: OtherValues): Promise<void> => {
     if (job.schedule) {
@@ -174,11 +174,11 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
         />
       )}
       <button type="button" onClick={() => { setAsking(true); }}>
-        Run with other values
+        Run with parameters
       </button>
       {isAsking && (
         <OtherValuesDialog
-          title={`Run ${titleOf(job)} with other values`}
+          title={`Run ${titleOf(job)} with parameters`}
           spec={job.spec}
           hasOverlap={job.schedule !== ''}
           run={runOther}
@@ -204,7 +204,7 @@ export function JobPage({ id }: { id: string }) {
   const title = loaded.data ? titleOf(loaded.data.job) : `Job ${id}`;
   return (
     <>
-      <nav class="path" aria-label="Where this is">
+      <nav class="path" aria-label="Breadcrumb">
         {loaded.data?.job.schedule ? (
           <a href={link('schedules', loaded.data.job.schedule)}>{loaded.data.job.schedule}</a>
         ) : (
@@ -235,7 +235,7 @@ export function JobPage({ id }: { id: string }) {
                   ) : (
                     <section class="output">
                       <h2>Output</h2>
-                      <p class="quiet nothing">It has not begun.</p>
+                      <p class="quiet nothing">The job has not started.</p>
                     </section>
                   )}
                 </div>

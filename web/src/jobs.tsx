@@ -63,7 +63,7 @@ export function Jobs() {
       <Heading title="Jobs">
         <FilterForm
           label="Command or name"
-          placeholder="Part of command or name"
+          placeholder="Search by command or name"
           states={states.map((s) => [s, jobState(s)[0]])}
         />
       </Heading>
@@ -80,7 +80,7 @@ export function Jobs() {
                     <th scope="col">Worker</th>
                     <th scope="col">Created</th>
                     <th scope="col" class="number">
-                      Took
+                      Duration
                     </th>
                   </tr>
                 </thead>
@@ -91,10 +91,10 @@ export function Jobs() {
                 </tbody>
               </table>
             ) : (
-              <Empty title={!isSet ? 'There is no job yet' : 'No job on this page fits the filter'}>
+              <Empty title={!isSet ? 'No jobs yet' : 'No jobs on this page match the filter'}>
                 {!isSet ? (
                   <>
-                    Run something: <Command text="chronos job submit --follow -- echo hello" />
+                    To submit a job, run: <Command text="chronos job submit --follow -- echo hello" />
                   </>
                 ) : (
                   <a href="#/jobs">Show all</a>

@@ -21,7 +21,7 @@ export function Login() {
   return (
     <div class="login">
       <Heading title="Log in" />
-      <p>This cluster asks everybody for a token.</p>
+      <p>This cluster requires authentication. Enter your access token.</p>
       <form
         onSubmit={(event) => {
           event.preventDefault();
@@ -52,7 +52,7 @@ export function Login() {
           Log in
         </button>
       </form>
-      <p class="quiet">An admin makes one that only looks:</p>
+      <p class="quiet">An administrator can create a read-only token with:</p>
       <Command text="chronos token create NAME --role viewer" />
     </div>
   );

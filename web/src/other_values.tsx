@@ -12,7 +12,7 @@ export function variablesOf(text: string): Record<string, string> {
   for (const line of text.split('\n')) {
     if (line.trim() === '') continue;
     const at = line.indexOf('=');
-    if (at < 1) throw new Error(`"${line}" is no NAME=VALUE`);
+    if (at < 1) throw new Error(`"${line}" must have the form NAME=VALUE`);
     env[line.slice(0, at).trim()] = line.slice(at + 1);
   }
   return env;
@@ -50,16 +50,16 @@ export function OtherValuesDialog(props: {
           if (!isBusy) void submit();
         }}
       >
-        <p class="quiet">For this run alone. Its command:</p>
+        <p class="quiet">These values apply to this run only. The command is:</p>
         <code class="block">{plain(commandText(props.spec))}</code>
         {takesArgs && (
           <label>
-            Further arguments, one a line
+            Additional arguments, one per line
             <textarea rows={2} value={args} spellcheck={false} onInput={(e) => { setArgs(e.currentTarget.value); }} />
           </label>
         )}
         <label>
-          Variables, as NAME=VALUE lines
+          Environment variables, one NAME=VALUE per line
           <textarea rows={3} value={env} spellcheck={false} onInput={(e) => { setEnv(e.currentTarget.value); }} />
         </label>
         {props.hasOverlap && (
@@ -69,7 +69,7 @@ export function OtherValuesDialog(props: {
               checked={ignoreOverlap}
               onChange={(e) => { setIgnoreOverlap(e.currentTarget.checked); }}
             />
-            Also beside a run that has not ended
+            Run even if another run is still active
           </label>
         )}
         {error && (

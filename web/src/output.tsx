@@ -61,20 +61,20 @@ export function Output({ jobId, attempt, bytes, isOpen, onEnd }: Props) {
       <div class="bar">
         <h2 id="output-title">Output</h2>
         <span class="quiet">
-          {isLive && <span class={isBroken ? 'live broken' : 'live'}>{isBroken ? 'connecting again' : 'live'}</span>}
+          {isLive && <span class={isBroken ? 'live broken' : 'live'}>{isBroken ? 'reconnecting' : 'live'}</span>}
           {bytesText(seen.isCut ? Math.max(bytes, seen.bytes) : seen.bytes)}
         </span>
       </div>
       {seen.isCut && (
         <p class="quiet cut">
-          This is its end. All of it: <Command text={`chronos job logs ${jobId} --attempt ${String(attempt)}`} />
+          Only the end of the output is shown. To see all of it, run: <Command text={`chronos job logs ${jobId} --attempt ${String(attempt)}`} />
         </p>
       )}
-      {seen.isTail && <p class="quiet cut">Its worker cannot be reached: this is what the result kept.</p>}
+      {seen.isTail && <p class="quiet cut">The worker is unreachable, so only the tail that is stored with the result is shown.</p>}
       {/* A region that can be scrolled must be one that the keyboard can reach. */}
       <pre ref={box} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
       {seen.bytes === 0 && (
-        <p class="quiet nothing">{seen.hasEnded ? 'It wrote nothing.' : isOpen ? 'Nothing written yet.' : ''}</p>
+        <p class="quiet nothing">{seen.hasEnded ? 'The job produced no output.' : isOpen ? 'No output yet.' : ''}</p>
       )}
     </section>
   );

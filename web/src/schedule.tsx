@@ -43,14 +43,14 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
         }}
       />
       <button type="button" onClick={() => { setAsking(true); }}>
-        Run with other values
+        Run with parameters
       </button>
       {mayPause() && !s.finished && (
         <Act label={s.paused ? 'Resume' : 'Pause'} act={() => (s.paused ? resume(name, reload) : pause(name, reload))} />
       )}
       {isAsking && (
         <OtherValuesDialog
-          title={`Run ${name} with other values`}
+          title={`Run ${name} with parameters`}
           spec={s.spec.job}
           hasOverlap
           run={async (values) => {
@@ -74,7 +74,7 @@ function Durations({ s, ticks }: { s: Schedule; ticks: TickOutcome[] }) {
         <h2 id="durations-title">Durations</h2>
         <span class="quiet">
           {most > 0 && `longest ${elapsedText(most)}`}
-          {s.usual_duration_ms > 0 && `, usually ${elapsedText(s.usual_duration_ms)}`}
+          {s.usual_duration_ms > 0 && `, typical ${elapsedText(s.usual_duration_ms)}`}
         </span>
       </div>
       <Bars bars={bars} width={720} height={96} slots={TICKS} label={summary(bars)} />
@@ -116,7 +116,7 @@ function TickRow({ t }: { t: TickOutcome }) {
       </td>
       <td>{t.job_id && <a href={link('jobs', t.job_id)}>{t.job_id}</a>}</td>
       <td class="number">{t.run && t.run.duration_ms > 0 && elapsedText(t.run.duration_ms)}</td>
-      <td class="number quiet" data-label="late">{t.fired && !t.waiting && !isByHand && late >= 0 && elapsedText(late)}</td>
+      <td class="number quiet" data-label="delay">{t.fired && !t.waiting && !isByHand && late >= 0 && elapsedText(late)}</td>
     </tr>
   );
 }
@@ -133,7 +133,7 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
   return (
     <section>
       {first.ticks.length === 0 ? (
-        <Empty title="No tick yet">The table below shows when the first one comes.</Empty>
+        <Empty title="No runs yet">See "Next ticks" for the time of the first run.</Empty>
       ) : (
         <table class="list ticks">
           <caption><h2>Ticks</h2></caption>
@@ -144,10 +144,10 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
               <th scope="col">Reason</th>
               <th scope="col">Job</th>
               <th scope="col" class="number">
-                Took
+                Duration
               </th>
               <th scope="col" class="number">
-                Late
+                Delay
               </th>
             </tr>
           </thead>
@@ -169,18 +169,18 @@ function Next({ s, instants }: { s: Schedule; instants: PreviewInstant[] }) {
       <section>
         <h2>Next ticks</h2>
         <p>
-          It follows{' '}
+          Runs after{' '}
           {s.spec.after.map((name, i) => (
             <>
               {i > 0 && ', '}
               <a href={link('schedules', name)}>{name}</a>
             </>
           ))}
-          : its ticks are theirs.
+          .
         </p>
       </section>
     );
-  if (instants.length === 0) return <Empty title="No further tick">It is finished, or begins only by hand.</Empty>;
+  if (instants.length === 0) return <Empty title="No upcoming runs">The schedule has finished, or runs only when triggered manually.</Empty>;
   return (
     <section>
       <table class="list small next">
@@ -219,11 +219,11 @@ function Definition({ s }: { s: Schedule }) {
         ['Time zone', spec.cron.length > 0 && (spec.time_zone || 'UTC')],
         ['Command', <code>{plain(commandText(spec.job))}</code>],
         ['Queue', spec.job.queue],
-        ['Overlap', lower(spec.overlap, 'OVERLAP_POLICY_')],
-        ['Missed', lower(spec.missed, 'MISSED_POLICY_')],
+        ['Overlap policy', lower(spec.overlap, 'OVERLAP_POLICY_')],
+        ['Missed-tick policy', lower(spec.missed, 'MISSED_POLICY_')],
         ['Labels', Object.entries(spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
         ['Changed', <Time ms={s.updated_at_ms} exact />],
-        ['By', s.updated_by],
+        ['Changed by', s.updated_by],
       ]}
     />
   );
@@ -245,7 +245,7 @@ export function SchedulePage({ name }: { name: string }) {
   );
   return (
     <>
-      <nav class="path" aria-label="Where this is">
+      <nav class="path" aria-label="Breadcrumb">
         <a href="#/">Schedules</a>
       </nav>
       <Heading title={name}>{loaded.data && <Buttons s={loaded.data.s} reload={loaded.reload} />}</Heading>

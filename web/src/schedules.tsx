@@ -62,7 +62,7 @@ function LastRun({ s }: { s: Schedule }) {
         <a href={link('jobs', id)}>
           <State state={['Running', 'run']} />
         </a>
-        <span class="quiet">{s.open_job_ids.length > 1 ? `${String(s.open_job_ids.length)} at once` : id}</span>
+        <span class="quiet">{s.open_job_ids.length > 1 ? `${String(s.open_job_ids.length)} active runs` : id}</span>
       </>
     );
   }
@@ -81,11 +81,11 @@ function LastRun({ s }: { s: Schedule }) {
 }
 
 function NextRun({ s }: { s: Schedule }) {
-  if (s.finished) return <span class="quiet">none: finished</span>;
+  if (s.finished) return <span class="quiet">none (finished)</span>;
   if (s.paused)
     return (
       <span class="quiet">
-        paused{s.paused_until_ms > 0 && <> , goes on <Time ms={s.paused_until_ms} /></>}
+        paused{s.paused_until_ms > 0 && <>, resumes <Time ms={s.paused_until_ms} /></>}
       </span>
     );
   if (s.spec.after.length > 0) return <span class="quiet">after {s.spec.after.join(', ')}</span>;
@@ -161,12 +161,12 @@ function Table(props: { title: string; schedules: Schedule[]; reload: () => void
         <tr>
           <th scope="col">Schedule</th>
           <th scope="col" class="at-state">State</th>
-          <th scope="col" class="at-bars">Last 20</th>
+          <th scope="col" class="at-bars">Last 20 runs</th>
           <th scope="col" class="at-last">Last run</th>
           <th scope="col" class="at-next">Next run</th>
           {maySubmit() && (
             <th scope="col" class="at-acts">
-              <span class="unseen">What to do</span>
+              <span class="unseen">Actions</span>
             </th>
           )}
         </tr>
@@ -181,8 +181,8 @@ function Table(props: { title: string; schedules: Schedule[]; reload: () => void
 }
 
 const states: [string, string][] = [
-  ['unwell', 'Need attention'],
-  ['broken', 'Broken'],
+  ['unwell', 'Needs attention'],
+  ['broken', 'Failing'],
   ['paused', 'Paused'],
   ['alarm', 'Alarm'],
 ];
@@ -206,29 +206,29 @@ export function Schedules() {
   return (
     <>
       <Heading title="Schedules">
-        <FilterForm label="Name or label" placeholder="Name, or label as team=billing" states={states} />
+        <FilterForm label="Name or label" placeholder="Name or label, such as team=billing" states={states} />
       </Heading>
       <Shown of={loaded}>
         {({ first, hasMoreUnwell, page }) => {
           const others = state === '' ? page.schedules.filter((s) => !isUnwell(s)) : page.schedules;
           return (
             <>
-              {first.length > 0 && <Table title="Need attention" schedules={first} reload={loaded.reload} />}
+              {first.length > 0 && <Table title="Needs attention" schedules={first} reload={loaded.reload} />}
               {hasMoreUnwell && (
                 <p>
-                  <a href="#/?state=unwell">All that need attention</a>
+                  <a href="#/?state=unwell">Show all schedules that need attention</a>
                 </p>
               )}
               {others.length > 0 && (
-                <Table title={first.length > 0 ? 'All others' : 'By name'} schedules={others} reload={loaded.reload} />
+                <Table title={first.length > 0 ? 'Other schedules' : 'All schedules'} schedules={others} reload={loaded.reload} />
               )}
               {first.length + others.length === 0 && pages.index === 0 && !page.next && (
-                <Empty title={isSet ? 'No schedule fits the filter' : 'There is no schedule yet'}>
+                <Empty title={isSet ? 'No schedules match the filter' : 'No schedules yet'}>
                   {isSet ? (
                     <a href="#/">Show all</a>
                   ) : (
                     <>
-                      Make the first one: <Command text="chronos schedule create hello --cron '@every 1m' -- echo hello" />
+                      To create a schedule, run: <Command text="chronos schedule create hello --cron '@every 1m' -- echo hello" />
                     </>
                   )}
                 </Empty>

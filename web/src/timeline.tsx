@@ -19,10 +19,10 @@ const HEIGHT = 22;
 
 const legend = [
   ['ok', 'completed'],
-  ['bad', 'failed: taller'],
+  ['bad', 'failed (taller mark)'],
   ['off', 'cancelled'],
-  ['next', 'to come, as long as it usually takes'],
-  ['band', "older ones, on the schedule's page"],
+  ['next', 'upcoming (width is the typical duration)'],
+  ['band', "older ticks (see the schedule's page)"],
 ];
 
 interface Row {
@@ -105,9 +105,9 @@ function Line({ row, at }: { row: Row; at: number }) {
   const past = joined(row.past.map((b) => ({ x: xOf(b.at, at), width: wide(b.took), kind: b.kind, text: b.text })).reverse());
   const failed = row.past.filter((b) => b.kind === 'bad').length;
   const label =
-    `${String(row.past.length)}${row.pastFrom > at - DAY_MS ? ' and more' : ''} ticks in the last 24 hours` +
+    `${String(row.past.length)}${row.pastFrom > at - DAY_MS ? ' or more' : ''} ticks in the last 24 hours` +
     `${failed > 0 ? `, ${String(failed)} failed` : ''}; ` +
-    `${String(row.next.length)}${row.nextTo < at + DAY_MS ? ' and more' : ''} in the next`;
+    `${String(row.next.length)}${row.nextTo < at + DAY_MS ? ' or more' : ''} in the next 24 hours`;
   return (
     <svg class="bars line" role="img" aria-label={label} viewBox={`0 0 ${String(WIDTH)} ${String(HEIGHT)}`} preserveAspectRatio="none">
       {row.pastFrom > at - DAY_MS && (
@@ -152,14 +152,14 @@ export function Timeline() {
   return (
     <>
       <Heading title="Timeline">
-        <p class="quiet">24 hours back, 24 hours ahead</p>
+        <p class="quiet">The last 24 hours and the next 24 hours</p>
       </Heading>
       <Shown of={loaded}>
         {({ at, rows, next }) => (
           <>
             {rows.length === 0 ? (
-              <Empty title="There is no schedule yet">
-                <a href="#/">Schedules</a> tells how to make one.
+              <Empty title="No schedules yet">
+                See <a href="#/">Schedules</a> to create one.
               </Empty>
             ) : (
               <div class="timeline">

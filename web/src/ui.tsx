@@ -136,13 +136,15 @@ export function Shown<T>({ of, children }: { of: Loaded<T>; children: (data: T) 
   return (
     <>
       {of.error && <Trouble error={of.error} retry={of.reload} />}
-      {of.data === undefined ? !of.error && <p class="quiet loading">Loading ...</p> : children(of.data)}
+      {of.data === undefined ? !of.error && <p class="quiet loading">Loading...</p> : children(of.data)}
     </>
   );
 }
 
+const titles: Record<number, string> = { 0: 'No response', 403: 'Permission denied', 404: 'Not found', 503: 'Cluster unavailable' };
+
 export function Trouble({ error, retry }: { error: ApiError; retry: () => void }) {
-  const title = error.status === 403 ? 'Your token does not go so far' : error.status === 404 ? 'Not there' : 'No answer';
+  const title = titles[error.status] ?? 'Request failed';
   return (
     <div class="trouble" role="alert">
       <strong>{title}</strong>
@@ -174,7 +176,7 @@ export function Command({ text }: { text: string }) {
         setCopied(false);
       }, 2000);
     } catch {
-      tell('The browser did not let it be copied: select it instead.', { isError: true });
+      tell('The browser blocked access to the clipboard. Select the command and copy it manually.', { isError: true });
     }
   };
   return (

@@ -122,8 +122,8 @@ export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' 
 }
 
 export const attemptEnds: Record<string, string> = {
-  ATTEMPT_END_LOST: 'lost with its worker',
-  ATTEMPT_END_RELEASED: 'given back',
+  ATTEMPT_END_LOST: 'worker lost',
+  ATTEMPT_END_RELEASED: 'requeued',
   ATTEMPT_END_REFUSED: 'could not start',
   ATTEMPT_END_FAILED: 'failed',
 };
@@ -133,7 +133,7 @@ export const attemptEnds: Record<string, string> = {
 /* What makes it unwell goes before the states of the command line: it is what somebody has to look at. */
 export function scheduleState(s: Schedule): [string, Tone] {
   if (s.alarm) return ['alarm', 'bad'];
-  if (s.consecutive_failures > 0) return ['broken', 'bad'];
+  if (s.consecutive_failures > 0) return ['failing', 'bad'];
   if (s.late_runs.length > 0) return ['late', 'bad'];
   if (s.missed > 0) return ['missed', 'bad'];
   if (s.finished) return ['finished', 'quiet'];
@@ -147,43 +147,44 @@ export function unwellText(s: Schedule): string {
   const n = s.consecutive_failures;
   const late = s.late_runs[0];
   if (s.alarm) return s.alarm;
-  if (n > 0) return `${n === 1 ? '1 run' : `${String(n)} runs`} failed in a row since ${timeText(s.broken_since_ms)}`;
-  if (late) return `the run of ${timeText(late.tick_ms)} ${lateText(late)}`;
-  if (s.missed > 0) return `${String(s.missed)} ${s.missed === 1 ? 'tick' : 'ticks'} missed since the last run that completed`;
+  if (n === 1) return `The last run failed at ${timeText(s.broken_since_ms)}`;
+  if (n > 1) return `${String(n)} runs failed in a row since ${timeText(s.broken_since_ms)}`;
+  if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;
+  if (s.missed > 0) return `${String(s.missed)} ${s.missed === 1 ? 'tick' : 'ticks'} missed since the last successful run`;
   return '';
 }
 
 function lateText({ promises: p, state }: RunOutcome): string {
-  if (p?.finish === 'PROMISE_OUTCOME_BROKEN') return 'has not ended in time';
-  if (p?.length === 'PROMISE_OUTCOME_BROKEN') return 'takes longer than it should';
-  return state === 'JOB_STATE_RUNNING' ? 'did not begin in time' : 'has not begun in time';
+  if (p?.finish === 'PROMISE_OUTCOME_BROKEN') return 'missed its finish deadline';
+  if (p?.length === 'PROMISE_OUTCOME_BROKEN') return 'is taking longer than expected';
+  return state === 'JOB_STATE_RUNNING' ? 'started late' : 'missed its start deadline';
 }
 
 const reasons: Record<string, string> = {
   TICK_REASON_ON_TIME: 'on time',
-  TICK_REASON_FAILOVER: 'late: leadership moved',
+  TICK_REASON_FAILOVER: 'late: leader changed',
   TICK_REASON_CATCH_UP: 'late: caught up',
-  TICK_REASON_TRIGGER: 'by hand',
+  TICK_REASON_TRIGGER: 'manual',
   TICK_REASON_BACKFILL: 'backfill',
-  TICK_REASON_BUFFERED: 'after an open run',
-  TICK_REASON_FOLLOWED: 'after what it follows',
+  TICK_REASON_BUFFERED: 'waited for the previous run',
+  TICK_REASON_FOLLOWED: 'upstream finished',
   TICK_REASON_WINDOW: 'older than the catch-up window',
-  TICK_REASON_MISSED: 'late, and the policy runs none or only the newest',
-  TICK_REASON_OVERLAP: 'an earlier run was open',
+  TICK_REASON_MISSED: 'late, skipped by the missed-tick policy',
+  TICK_REASON_OVERLAP: 'the previous run had not finished',
   TICK_REASON_PAUSED: 'paused',
-  TICK_REASON_CAP: 'too many at once',
-  TICK_REASON_EXPIRED: 'max_runs is used up',
-  TICK_REASON_DELETED: 'deleted or edited first',
+  TICK_REASON_CAP: 'too many ticks or active runs at once',
+  TICK_REASON_EXPIRED: 'max_runs was reached',
+  TICK_REASON_DELETED: 'the schedule was deleted or changed',
   TICK_REASON_WITHDRAWN: "withdrawn: the cluster's clock was ahead",
-  TICK_REASON_RAN_BEFORE: "ran before, while the cluster's clock was ahead",
-  TICK_REASON_NOT_FOLLOWED: 'what it follows did not run, or ended otherwise',
+  TICK_REASON_RAN_BEFORE: "already ran while the cluster's clock was ahead",
+  TICK_REASON_NOT_FOLLOWED: 'upstream did not run, or did not have the required result',
 };
 
 export function reasonText(t: TickOutcome): string {
   const reason = reasons[t.reason] ?? 'unknown';
   if (!t.after) return reason;
-  if (t.reason !== 'TICK_REASON_NOT_FOLLOWED') return `${reason}, while it waited for ${t.after}`;
-  return `${t.after} ${t.job_id ? 'did not end as asked' : 'did not run'}`;
+  if (t.reason !== 'TICK_REASON_NOT_FOLLOWED') return `${reason}, while waiting for ${t.after}`;
+  return `upstream ${t.after} ${t.job_id ? 'did not have the required result' : 'did not run'}`;
 }
 
 export const outcomeText = (t: TickOutcome): string => (t.waiting ? 'waiting' : t.fired ? 'fired' : 'not run');

@@ -51,7 +51,7 @@ async function overlap(name) {
 
 for (const schedule of schedules) await make(schedule);
 await overlap('export-orders');
-await chronos('schedule', 'pause', 'invoices', '--reason', 'until the new printer is there');
+await chronos('schedule', 'pause', 'invoices', '--reason', 'waiting for the new printer');
 
 const browser = await openBrowser();
 const page = await browser.newPage({ viewport: { width: 1360, height: 860 } });

@@ -67,8 +67,8 @@ async function brokenFirst() {
   await open('');
   await see(heading('Schedules'));
   const first = page.locator('tbody tr').first();
-  await see(first.getByText('broken'));
-  assert.match(await first.innerText(), /backup[^]*02:30[^]*1 run failed in a row[^]*exit code 3[^]*the disk is full/);
+  await see(first.getByText('failing'));
+  assert.match(await first.innerText(), /backup[^]*02:30[^]*The last run failed[^]*exit code 3[^]*the disk is full/);
   await first.getByRole('link', { name: 'last run of backup' }).click();
   await see(output.getByText('the disk is full'));
   await see(page.getByText('exit code 3'));
@@ -98,7 +98,7 @@ async function pauseAndResume() {
 /* With the keyboard alone. */
 async function otherValues() {
   await open('schedules/a-report');
-  await button('Run with other values').focus();
+  await button('Run with parameters').focus();
   await page.keyboard.press('Enter');
   await see(page.getByRole('dialog'));
   // The browser tells of a closed dialog a frame later. A key that comes before that must not be lost.
@@ -112,7 +112,7 @@ async function otherValues() {
   await page.getByRole('dialog').waitFor({ state: 'detached' });
   await page.keyboard.press('Enter'); // the focus is back on the button that opened it
   await see(page.getByRole('dialog'));
-  await page.getByLabel('Further arguments').focus();
+  await page.getByLabel('Additional arguments').focus();
   await page.keyboard.type('and "blue"');
   await page.keyboard.press('Tab');
   await page.keyboard.type('COLOUR=green');
@@ -122,12 +122,12 @@ async function otherValues() {
 
 async function filters() {
   await open('');
-  await page.getByPlaceholder('Name, or label').fill('REPORT');
+  await page.getByPlaceholder('Name or label').fill('REPORT');
   await page.keyboard.press('Enter');
   await link('backup').first().waitFor({ state: 'detached' });
   await see(link('a-report'));
   await page.getByLabel('State').selectOption('paused');
-  await see(page.getByText('No schedule fits the filter'));
+  await see(page.getByText('No schedules match the filter'));
 }
 
 /* Each page in both themes, by the rules of axe. */
@@ -200,7 +200,7 @@ async function paging() {
 
 /* In a closed cluster. */
 async function onlyLooks() {
-  const admin = (await chronos('cluster', 'close')).trim();
+  const admin = (await chronos('auth', 'enable')).trim();
   process.env.CHRONOS_TOKEN = admin;
   const viewer = (await chronos('token', 'create', 'eve', '--role', 'viewer')).trim();
   await open('');

@@ -26,14 +26,14 @@ static void on_timer(uv_timer_t *t) {
 int bench_init(struct bench *b, const struct bench_options *o) {
     *b = (struct bench){.o = o, .quiet = !isatty(STDERR_FILENO)};
     if (uv_loop_init(&b->loop) < 0)
-        return bench_fail("the event loop cannot be created");
+        return bench_fail("could not create the event loop");
     (void) uv_timer_init(&b->loop, &b->timer);
     b->timer.data = b;
     for (size_t i = 0; i < ARRAY_LEN(caught); i++) {
         (void) uv_signal_init(&b->loop, &b->signals[i]);
         b->signals[i].data = b;
         if (uv_signal_start(&b->signals[i], on_signal, caught[i]) < 0)
-            return bench_fail("cannot listen to signals");
+            return bench_fail("could not install signal handlers");
     }
     return BENCH_OK;
 }

@@ -380,7 +380,7 @@ static int run_outage(struct menu *m) {
     int r;
 
     if (!outage_begin()) {
-        bench_progress(&m->bench, "outage: left out, libfaketime is not installed");
+        bench_progress(&m->bench, "outage: skipped because libfaketime is not installed");
         return BENCH_OK;
     }
     r = with_cluster(m, false, part_outage);

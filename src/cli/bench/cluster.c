@@ -99,7 +99,7 @@ static int prepare(struct cluster *c, const char *dir) {
     if (snprintf(c->dir, sizeof(c->dir), "%s/chronos-bench-XXXXXX", base) >= (int) sizeof(c->dir) ||
         !mkdtemp(c->dir)) {
         c->dir[0] = '\0';
-        return bench_fail("no directory can be made in %s: %s", base, strerror(errno));
+        return bench_fail("could not create a directory in %s: %s", base, strerror(errno));
     }
     for (size_t i = 0; i < CLUSTER_NODES; i++) {
         if (set_id(c, i, i + 1) != BENCH_OK)
@@ -143,7 +143,7 @@ int cluster_find_dead(struct cluster *c) {
 
         if (!local_node_ended(&c->nodes[i], &status))
             continue;
-        (void) bench_fail("node %zu ended by itself (%s %d)", i + 1,
+        (void) bench_fail("node %zu exited unexpectedly (%s %d)", i + 1,
                           WIFSIGNALED(status) ? "signal" : "exit code",
                           WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
         local_node_print_log(&c->nodes[i]);
@@ -197,7 +197,7 @@ void cluster_halt(struct cluster *c) {
     signal_all(c, workers, SIGTERM);
     while ((!all_gone(c) || !workers_gone(workers)) && waited < 2 * STOP_MS) {
         if (waited == STOP_MS) {
-            (void) bench_fail("the cluster does not stop in %u s; killing it", STOP_MS / 1000);
+            (void) bench_fail("the cluster did not stop within %u s; killing it", STOP_MS / 1000);
             signal_all(c, workers, SIGKILL);
         }
         (void) nanosleep(&nap, NULL);
@@ -252,11 +252,12 @@ int cluster_run(struct cluster *c, struct bench *b, const char *const *args, uin
     int status = -1, r = sibling_start(args, c->dir, "command.log", &pid);
 
     if (r < 0)
-        return bench_fail("chronos %s cannot be started: %s", args[0], strerror(-r));
+        return bench_fail("could not start chronos %s: %s", args[0], strerror(-r));
     while (r == BENCH_OK && (status = exit_status(pid)) == -1) {
         r = bench_pause(b, POLL_MS);
         if (r == BENCH_OK && uv_hrtime() > give_up)
-            r = bench_fail("chronos %s: not done in %" PRIu64 " s", args[0], timeout_ms / 1000);
+            r = bench_fail("chronos %s: did not finish within %" PRIu64 " s", args[0],
+                           timeout_ms / 1000);
     }
     *ret_ms = (uv_hrtime() - begin) / NS_PER_MS;
     if (r != BENCH_OK) {

@@ -152,7 +152,7 @@ static void on_accepted(struct e2e *e, struct slice id, uint64_t start_ns) {
     if (r)
         r->start_ns = start_ns;
     else
-        note_failure(e, "a job id came twice, is too long, or memory is out", "");
+        note_failure(e, "could not record a job id: duplicate, too long, or out of memory", "");
 }
 
 /* One SubmitJobResult: code = 1, message = 2, job_id = 3. */
@@ -182,7 +182,7 @@ static void read_results(struct e2e *e, struct slice reply, uint64_t start_ns) {
     }
     if (accepted == e->spec->batch)
         return;
-    note_failure(e, "a job of a SubmitJobs was refused", "");
+    note_failure(e, "a job in a SubmitJobs call was rejected", "");
     e->open -= MIN(e->spec->batch - accepted, e->open);
 }
 
@@ -338,7 +338,7 @@ static int open_watch(struct e2e *e) {
     r = bench_wait(t->b, watch_settled, e, CALL_MS);
     if (r == BENCH_OK && e->watch_ended)
         return bench_fail("%s: %s", e->spec->name, e->why.s);
-    return r == BENCH_TIMEOUT ? bench_fail("WatchJobs says nothing") : r;
+    return r == BENCH_TIMEOUT ? bench_fail("WatchJobs returned no response") : r;
 }
 
 /* ---- phases -------------------------------------------------------------------------------- */

@@ -137,7 +137,7 @@ static int trial(struct failover *f, struct rng *rng) {
     choose_survivors(f);
     r = probe_all(f, /* once= */ true);
     if (r == BENCH_TIMEOUT)
-        return bench_fail("failover: no submit through a follower: %s", f->why.s);
+        return bench_fail("failover: could not submit through a follower: %s", f->why.s);
     if (r == BENCH_OK)
         r = bench_pause(t->b, rng_range(rng, 1, JITTER_MS));
     if (r != BENCH_OK)

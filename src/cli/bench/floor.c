@@ -147,9 +147,9 @@ static int collect(const struct shared *s, struct histogram *ret, double *ret_op
 
     for (size_t i = 0; i < FLOOR_WRITERS; i++) {
         if (s->error[i] != 0)
-            return bench_fail("the disk floor cannot be measured: %s", strerror(s->error[i]));
+            return bench_fail("could not measure the disk floor: %s", strerror(s->error[i]));
         if (s->h[i].total == 0 || s->elapsed_ns[i] == 0)
-            return bench_fail("the disk floor cannot be measured: a writer ended early");
+            return bench_fail("could not measure the disk floor: a writer exited early");
         ops_s += (double) s->h[i].total * 1e9 / (double) s->elapsed_ns[i];
     }
     for (size_t i = 0; i < FLOOR_WRITERS; i++)
@@ -172,7 +172,7 @@ int floor_measure(struct bench *b, const char *dir, uint64_t ms, struct histogra
     while (r == BENCH_OK && !all_ended(&w)) {
         r = bench_pause(b, POLL_MS);
         if (r == BENCH_OK && uv_hrtime() > give_up)
-            r = bench_fail("the disk floor cannot be measured: the disk does not answer");
+            r = bench_fail("could not measure the disk floor: the disk is not responding");
     }
     end_writers(&w);
     if (r == BENCH_OK)

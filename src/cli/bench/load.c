@@ -108,7 +108,7 @@ static void on_done(void *arg, const struct rpc_result *res) {
     if (res->code != RPC_OK) {
         note_failure(l, res->code, res->message);
     } else if (l->spec->batch > 1 && count_refused(l, res->reply) > 0) {
-        note_failure(l, res->code, "a job of a SubmitJobs was refused");
+        note_failure(l, res->code, "a job in a SubmitJobs call was rejected");
     } else if (l->measuring) {
         l->calls++;
         histogram_add(&l->latency, uv_hrtime() - s->start_ns);

@@ -40,11 +40,11 @@ static int add_kinds(struct bench_options *o, char *list, struct errtext *e) {
         while (i < BENCH_KINDS && strcmp(bench_kind_names[i], name) != 0)
             i++;
         if (i == BENCH_KINDS) {
-            errtext_set(e,
-                        "%.64s: one of submit, submit_batch, read, e2e_noop, e2e_exec, "
-                        "failover, transfer, idle, snapshot, restore, install, schedules, "
-                        "outage, scale",
-                        name);
+            errtext_set(
+                e,
+                "%.64s: must be one of submit, submit_batch, read, e2e_noop, e2e_exec, failover, "
+                "transfer, idle, snapshot, restore, install, schedules, outage, scale",
+                name);
             return EXIT_CODE_USAGE;
         }
         o->selected[i] = true;
@@ -57,11 +57,11 @@ static int add_addresses(struct bench_options *o, char *list, struct errtext *e)
 
     for (char *a = strtok_r(list, ",", &save); a; a = strtok_r(NULL, ",", &save)) {
         if (address_check(a, NULL) != 0) {
-            errtext_set(e, "--address %.64s: HOST:PORT, as in 127.0.0.1:7400", a);
+            errtext_set(e, "--address %.64s: must be HOST:PORT, such as 127.0.0.1:7400", a);
             return EXIT_CODE_USAGE;
         }
         if (o->addresses_count == BENCH_NODES_MAX) {
-            errtext_set(e, "--address: at most %d", BENCH_NODES_MAX);
+            errtext_set(e, "--address: at most %d addresses are allowed", BENCH_NODES_MAX);
             return EXIT_CODE_USAGE;
         }
         o->addresses[o->addresses_count++] = a;
@@ -77,18 +77,19 @@ static int set_concurrency(struct bench_options *o, char *list, struct errtext *
         uint64_t v = 0;
 
         if (units_parse_uint(n, &v, NULL) != 0 || v < 1 || v > BENCH_CONCURRENCY_MAX) {
-            errtext_set(e, "--concurrency %.64s: a number from 1 to %d", n, BENCH_CONCURRENCY_MAX);
+            errtext_set(e, "--concurrency %.64s: must be a number from 1 to %d", n,
+                        BENCH_CONCURRENCY_MAX);
             return EXIT_CODE_USAGE;
         }
         if (o->concurrency_count == BENCH_LIST_MAX) {
-            errtext_set(e, "--concurrency: at most %d numbers", BENCH_LIST_MAX);
+            errtext_set(e, "--concurrency: at most %d values are allowed", BENCH_LIST_MAX);
             return EXIT_CODE_USAGE;
         }
         o->concurrency[o->concurrency_count++] = (uint32_t) v;
     }
     if (o->concurrency_count > 0)
         return 0;
-    errtext_set(e, "--concurrency: at least one number");
+    errtext_set(e, "--concurrency: at least one value is required");
     return EXIT_CODE_USAGE;
 }
 
@@ -104,14 +105,15 @@ static int complete(struct bench_options *o, struct errtext *e) {
     for (enum bench_kind k = 0; k < BENCH_KINDS; k++) {
         any = any || o->selected[k];
         if (o->addresses_count > 0 && o->selected[k] && needs_own_cluster(k)) {
-            errtext_set(e, "--only %s needs processes of its own and cannot be used with --address",
+            errtext_set(e, "--only %s starts its own cluster and cannot be combined with --address",
                         bench_kind_names[k]);
             return EXIT_CODE_USAGE;
         }
     }
     if (o->addresses_count > 0 && (o->full || o->lease_reads)) {
-        errtext_set(e, "--%s is about a cluster of our own and cannot be used with --address",
-                    o->full ? "full" : "lease-reads");
+        errtext_set(
+            e, "--%s configures the benchmark's own cluster and cannot be combined with --address",
+            o->full ? "full" : "lease-reads");
         return EXIT_CODE_USAGE;
     }
     for (enum bench_kind k = 0; k < BENCH_KINDS; k++) {
@@ -160,90 +162,86 @@ int options_fill(const void *values, char **names, size_t names_count, struct be
 #define AT(field) offsetof(struct bench_values, field)
 
 static const struct arg_option options[] = {
-    {"only", 0, ARG_LIST, "NAME[,NAME...]", "only these; also without --only", NULL, NULL, AT(only),
+    {"only", 0, ARG_LIST, "NAME[,NAME...]",
+     "run only these benchmarks; they can also be given as arguments", NULL, NULL, AT(only), 0, 0},
+    {"quick", 0, ARG_FLAG, NULL,
+     "finish within 40 s instead of 4 min, with shorter runs and 5 trials", NULL, NULL, AT(quick),
      0, 0},
-    {"quick", 0, ARG_FLAG, NULL, "within 40 s instead of 4 min: shorter runs, 5 trials", NULL, NULL,
-     AT(quick), 0, 0},
-    {"full", 0, ARG_FLAG, NULL, "also snapshot, restore, install, schedules, outage, scale", NULL,
-     NULL, AT(full), 0, 0},
-    {"address", 0, ARG_LIST, "ADDR[,...]", "measure a running cluster (host:port of any node)",
-     NULL, NULL, AT(addresses), 0, 0},
-    {"jobs", 0, ARG_UINT, "N", "stored for snapshot, restore and scale", "1000000", NULL, AT(jobs),
-     JOBS_MIN, JOBS_MAX},
-    {"schedules", 0, ARG_UINT, "N", "created for schedules and scale", "1000000", NULL,
+    {"full", 0, ARG_FLAG, NULL, "also run snapshot, restore, install, schedules, outage and scale",
+     NULL, NULL, AT(full), 0, 0},
+    {"address", 0, ARG_LIST, "ADDR[,...]",
+     "measure a running cluster, given the address of any node", NULL, NULL, AT(addresses), 0, 0},
+    {"jobs", 0, ARG_UINT, "N", "number of stored jobs for snapshot, restore and scale", "1000000",
+     NULL, AT(jobs), JOBS_MIN, JOBS_MAX},
+    {"schedules", 0, ARG_UINT, "N", "number of schedules for schedules and scale", "1000000", NULL,
      AT(schedules), JOBS_MIN, SCHEDULES_MAX},
-    {"state", 0, ARG_SIZE, "SIZE", "of state for install", "256MiB", NULL, AT(state_bytes),
+    {"state", 0, ARG_SIZE, "SIZE", "size of the state for install", "256MiB", NULL, AT(state_bytes),
      STATE_BYTES_MIN, STATE_BYTES_MAX},
-    {"lease-reads", 0, ARG_FLAG, NULL, "the nodes run with cluster.raft.lease_reads", NULL, NULL,
+    {"lease-reads", 0, ARG_FLAG, NULL, "start the nodes with cluster.raft.lease_reads", NULL, NULL,
      AT(lease_reads), 0, 0},
-    {"duration", 0, ARG_DURATION, "TIME", "of each measurement instead of 4.5s (--quick: 1.5s)",
-     NULL, NULL, AT(duration_ms), DURATION_MS_MIN, DURATION_MS_MAX},
+    {"duration", 0, ARG_DURATION, "TIME",
+     "duration of each measurement (default 4.5s; 1.5s with --quick)", NULL, NULL, AT(duration_ms),
+     DURATION_MS_MIN, DURATION_MS_MAX},
     {"concurrency", 0, ARG_STRING, "N[,N...]",
-     "calls outstanding in submit, 1 to 1024 (default: 1,16,64,256)", NULL, NULL, AT(concurrency),
+     "outstanding calls for submit, 1 to 1024 (default: 1,16,64,256)", NULL, NULL, AT(concurrency),
      0, 0},
-    {"payload", 0, ARG_SIZE, "SIZE", "of an environment variable in each job", "100B", NULL,
-     AT(payload_bytes), 0, BENCH_PAYLOAD_BYTES_MAX},
-    {"via", 0, ARG_CHOICE, NULL, "where submits go; any: to all nodes in turn", "leader", via_names,
-     AT(via), 0, 0},
+    {"payload", 0, ARG_SIZE, "SIZE", "size of an environment variable added to each job", "100B",
+     NULL, AT(payload_bytes), 0, BENCH_PAYLOAD_BYTES_MAX},
+    {"via", 0, ARG_CHOICE, NULL, "node that receives the submissions; any: round-robin", "leader",
+     via_names, AT(via), 0, 0},
     {"channels", 0, ARG_UINT, "N", "connections to each node, 1 to 16", "2", NULL, AT(channels), 1,
      BENCH_CHANNELS_MAX},
-    {"dir", 0, ARG_STRING, "DIR", "make the temporary directory there", ".", NULL, AT(dir), 0, 0},
-    {"json", 0, ARG_STRING, "FILE", "write the figures as a JSON list; - is standard output", NULL,
-     NULL, AT(json_file), 0, 0},
-    {"output", 'o', ARG_CHOICE, NULL, "form of the output", "table", output_names, AT(output), 0,
-     0},
+    {"dir", 0, ARG_STRING, "DIR", "create the temporary directory in this directory", ".", NULL,
+     AT(dir), 0, 0},
+    {"json", 0, ARG_STRING, "FILE", "write the results to this file as JSON; - is standard output",
+     NULL, NULL, AT(json_file), 0, 0},
+    {"output", 'o', ARG_CHOICE, NULL, "output format", "table", output_names, AT(output), 0, 0},
 };
 
 const struct arg_command bench_command = {
     .abbreviates = true,
     .name = "bench",
-    .summary = "measure a cluster beside what its disk allows",
+    .summary = "benchmark a cluster and compare it with the speed of the disk",
     .positional = "[NAME...]",
     .details =
-        "Measure a three-node cluster of this program beside the floor that the disk sets. It is\n"
-        "started in a temporary directory of the current one, stopped and removed afterwards.\n"
-        "\n"
-        "What is measured:\n"
-        "  submit        SubmitJob, closed loop: 1, 16, 64 and 256 calls outstanding\n"
-        "  submit_batch  SubmitJobs of 64 jobs a call, 4 and 16 calls outstanding; OPS/S are jobs\n"
-        "                Both run with the workers off, so that acknowledging is measured and\n"
-        "                not running; the jobs stay pending\n"
-        "  read          GetJob, linearizable, closed loop, 1 and 256 calls outstanding, all "
-        "through\n"
-        "                the leader; read_follower: all through another node\n"
-        "  e2e_noop      jobs that do nothing, from submit to the event that says Completed, with\n"
-        "                2,048 open in batches, and with 256 and one submitted one by one\n"
-        "  e2e_exec      the same with /bin/true, 96 open, beside a bare loop of posix_spawn\n"
-        "  failover      from kill -9 of the leader to the next acknowledged submit through the\n"
-        "                other nodes; 20 trials; no load beside\n"
-        "  transfer      leadership handed over 50 times under 2,000 submits/s; the time is the\n"
-        "                longest without an acknowledged submit around each\n"
-        "  idle          processor time and memory of nodes that have nothing to do\n"
-        "  floor         before and after: three processes at once overwrite 4 KiB + fdatasync;\n"
-        "                X FLOOR is a median divided by the median of both\n"
-        "\n"
-        "Only by name or with --full, because they take minutes and gigabytes of disk:\n"
-        "  snapshot      submits at 2,000/s over --jobs completed jobs, without and with a "
-        "snapshot\n"
-        "                each second, and what one snapshot cost\n"
-        "  restore       a backup of these jobs: written, then made into a new cluster\n"
-        "  install       a node is killed and replaced by an empty one at --state of state, under\n"
-        "                2,000 submits/s: their time before and meanwhile, memory, time to catch "
-        "up\n"
-        "  schedules     --schedules idle schedules: creating them, then processor time and "
-        "memory;\n"
-        "                from an election to the new leader's first tick; a node's start\n"
-        "  outage        schedules of every second, all nodes off for 45 days (libfaketime): the\n"
-        "                longest turn of a node's loop, the time until a leader, until ticks are\n"
-        "                on time again\n"
-        "  scale         submits, 256 outstanding, to an empty cluster and to one with --jobs\n"
-        "                completed jobs and --schedules idle schedules: processor time for each\n"
-        "\n"
-        "With --address: submit, submit_batch, read, e2e_noop and e2e_exec; the jobs stay in that\n"
-        "cluster, and the floor is that of this machine's disk, here.\n"
-        "\n"
-        "In JSON, times are microseconds, cpu_pct and rss_mib those of the busiest and of the\n"
-        "largest server process (100 = one core), and numbers that do not apply are 0.",
+        "Starts a three-node cluster in a temporary directory below the current one,\n"
+        "measures it, and removes it. Latencies are compared with the disk's sync latency,\n"
+        "called the floor.\n\n"
+        "Benchmarks:\n"
+        "  submit        SubmitJob in a closed loop, with 1, 16, 64 and 256 outstanding calls\n"
+        "  submit_batch  SubmitJobs with 64 jobs per call and 4 and 16 outstanding calls;\n"
+        "                OPS/S counts jobs. Both submit benchmarks run without workers, so\n"
+        "                the jobs stay pending and only the acknowledgement is measured\n"
+        "  read          linearizable GetJob in a closed loop, with 1 and 256 outstanding\n"
+        "                calls to the leader; read_follower sends them to another node\n"
+        "  e2e_noop      time from submission to the Completed event for no-op jobs: 2,048\n"
+        "                in flight in batches, then 256 and 1 submitted individually\n"
+        "  e2e_exec      the same with /bin/true and 96 in flight, compared with a bare\n"
+        "                posix_spawn loop\n"
+        "  failover      time from kill -9 of the leader to the next acknowledged\n"
+        "                submission; 20 trials without other load\n"
+        "  transfer      longest gap between acknowledgements during each of 50 leadership\n"
+        "                transfers, at 2,000 submissions/s\n"
+        "  idle          CPU time and memory of idle nodes\n"
+        "  floor         three processes overwrite 4 KiB and call fdatasync, before and\n"
+        "                after the run; X FLOOR is a median divided by the floor's median\n\n"
+        "These take minutes and gigabytes of disk, and run only if named or with --full:\n"
+        "  snapshot      2,000 submissions/s on top of --jobs completed jobs, without and\n"
+        "                with one snapshot per second, and the cost of one snapshot\n"
+        "  restore       time to back up those jobs and to restore a cluster from the backup\n"
+        "  install       a node is killed and replaced by an empty one, with --state of data\n"
+        "                and 2,000 submissions/s: latency, memory and time to catch up\n"
+        "  schedules     --schedules idle schedules: creation, CPU time, memory, time from\n"
+        "                an election to the first tick, and node start time\n"
+        "  outage        per-second schedules after 45 days of downtime (needs libfaketime):\n"
+        "                longest event-loop iteration, time to elect a leader, and time\n"
+        "                until ticks are on time again\n"
+        "  scale         CPU time per submission with 256 outstanding calls, in an empty\n"
+        "                cluster and in one with --jobs jobs and --schedules schedules\n\n"
+        "With --address, only submit, submit_batch, read, e2e_noop and e2e_exec run. The\n"
+        "jobs remain in that cluster, and the floor is measured on the local disk.\n\n"
+        "In JSON, times are in microseconds. cpu_pct (100 is one core) and rss_mib are those\n"
+        "of the busiest and the largest server process. Values that do not apply are 0.",
     .examples =
         "  chronos bench\n"
         "  chronos bench --quick --json bench.json\n"

@@ -164,8 +164,8 @@ int paced_stop(struct paced *p) {
     if (signal != 0)
         return BENCH_INTERRUPTED;
     if (p->failures > FAILURES_MAX)
-        return bench_fail("%" PRIu64 " submits failed for good; the last: %s", p->failures,
-                          p->why.s);
+        return bench_fail("%" PRIu64 " submissions failed permanently; the last error: %s",
+                          p->failures, p->why.s);
     return BENCH_OK;
 }
 

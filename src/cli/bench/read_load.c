@@ -44,11 +44,11 @@ static int submit_some(struct read_load *r) {
     int rc = target_call(t, t->leader, PATH_SUBMIT_JOBS, request, CALL_MS, &reply, &why);
 
     if (rc == BENCH_FAILED)
-        return bench_fail("read: no jobs to be read: %s", why.s);
+        return bench_fail("read: could not create the jobs to read: %s", why.s);
     if (rc == BENCH_OK)
         add_ids(r, bytes_slice(reply));
     if (rc == BENCH_OK && (r->count != before + BATCH || !r->requests[r->count - 1]))
-        return bench_fail("read: a job was refused, or memory is out");
+        return bench_fail("read: a job was rejected, or memory ran out");
     return rc;
 }
 

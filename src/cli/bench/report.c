@@ -78,7 +78,7 @@ static void print_figures(const struct bench_report *r, const struct floor_figur
         print_latency(&one->latency, out);
         (void) fprintf(out, "  %8s", ratio_text(one, floor_ns, cell));
         if (one->refused > 0)
-            (void) fprintf(out, "  %" PRIu64 " refused and tried again", one->refused);
+            (void) fprintf(out, "  %" PRIu64 " rejected and retried", one->refused);
         (void) fputc('\n', out);
     }
     print_floor("floor after", &f->after, f->after_ops_s, out);
@@ -97,8 +97,10 @@ static void print_processes(const struct bench_report *r, FILE *out) {
     for (size_t i = 0; i < r->count; i++)
         nodes = MAX(nodes, r->results[i].usage.nodes);
     (void) fprintf(out,
-                   "\nCPU (100%% = one core) and resident memory in MiB of each process; * = "
-                   "the leader at the time; other = all else on this machine\n%-13s  %5s",
+                   "\n"
+                   "CPU (100%% = one core) and resident memory in MiB of each process; * = the "
+                   "leader at the time; other = all other processes on this machine\n"
+                   "%-13s  %5s",
                    "BENCH", "CONC");
     for (size_t i = 0; i < nodes; i++)
         (void) fprintf(out, "   %9s %zu ", "server", i + 1);

@@ -255,7 +255,7 @@ static int look(struct target *t, size_t node, bool *ret_leads, uint64_t *ret_fi
         return r == BENCH_FAILED ? BENCH_OK : r;
     s = chronos__v1__get_cluster_status_response__unpack(NULL, reply->len, reply->data);
     if (!s)
-        return bench_fail("schedules: a malformed status");
+        return bench_fail("schedules: the status response is malformed");
     *ret_leads = s->leader_id == t->nodes[node].id;
     *ret_fired = 0;
     for (size_t i = 0; i < s->n_lateness; i++)
@@ -298,7 +298,8 @@ static int wait_first_tick(struct target *t, const uint64_t *fired_before, struc
         if (r != BENCH_OK)
             return r;
     }
-    return bench_fail("schedules: no tick within %u s of the leader's end", FIRST_TICK_MS / 1000);
+    return bench_fail("schedules: no tick within %u s after the leader was killed",
+                      FIRST_TICK_MS / 1000);
 }
 
 struct trials {
@@ -332,7 +333,7 @@ static int trial(struct target *t, struct trials *h) {
     if (r != BENCH_OK)
         return r;
     histogram_add(&h->start, uv_hrtime() - begin);
-    bench_progress(t->b, "  first tick %.1f ms after the kill; started again in %.0f ms",
+    bench_progress(t->b, "  first tick %.1f ms after the kill; restarted in %.0f ms",
                    (double) first.since_kill_ns / 1e6, (double) (uv_hrtime() - begin) / 1e6);
     return r;
 }

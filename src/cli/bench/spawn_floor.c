@@ -28,7 +28,7 @@ int spawn_floor_measure(uint64_t ms, double *ret_per_s) {
     for (size_t i = 0; i < SPAWN_FLOOR_OPEN; i++)
         reap(&open[i]);
     if (error != 0)
-        return bench_fail("%s cannot be started: %s", program, strerror(error));
+        return bench_fail("could not start %s: %s", program, strerror(error));
     *ret_per_s = (double) count * 1e9 / (double) (uv_hrtime() - begin);
     return BENCH_OK;
 }

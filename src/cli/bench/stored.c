@@ -187,7 +187,7 @@ int stored_restore(struct target *t, struct bench_result *ret) {
     bench_progress(t->b, "restore: writing a backup, then restoring it...");
     r = cluster_run(c, t->b, create, COMMAND_MS, &backup_ms);
     if (r == BENCH_OK && stat(file, &st) < 0)
-        r = bench_fail("%s: it was not written", file);
+        r = bench_fail("%s: the file was not written", file);
     if (r == BENCH_OK)
         r = cluster_run(c, t->b, restore, COMMAND_MS, &restore_ms);
     *ret = (struct bench_result){

@@ -137,7 +137,7 @@ static int wait_status(struct target *t, uint64_t timeout_ms,
                                     const Chronos__V1__GetClusterStatusResponse *s),
                        const char *what) {
     uint64_t give_up = uv_hrtime() + timeout_ms * NS_PER_MS;
-    struct errtext why = {"no answer"};
+    struct errtext why = {"no response"};
 
     for (size_t i = 0; uv_hrtime() < give_up; i++) {
         Chronos__V1__GetClusterStatusResponse *s = NULL;
@@ -204,7 +204,8 @@ static int learn_nodes(struct target *t) {
             r = add_node(t, s->nodes[i]->id, s->nodes[i]->client_address);
     }
     chronos__v1__get_cluster_status_response__free_unpacked(s, NULL);
-    return r == BENCH_OK && t->count == 0 ? bench_fail("the cluster names no client address") : r;
+    return r == BENCH_OK && t->count == 0 ? bench_fail("the cluster advertises no client address")
+                                          : r;
 }
 
 int target_open(struct target *t, struct bench *b, struct cluster *cluster) {

@@ -26,8 +26,8 @@ struct audit_values {
 };
 
 static const struct table_column columns[] = {
-    {"TIME", TABLE_LEFT, false}, {"WHO", TABLE_LEFT, true},    {"FROM", TABLE_LEFT, true},
-    {"CALL", TABLE_LEFT, false}, {"OBJECT", TABLE_LEFT, true}, {"RESULT", TABLE_LEFT, true},
+    {"TIME", TABLE_LEFT, false},   {"CALLER", TABLE_LEFT, true}, {"ADDRESS", TABLE_LEFT, true},
+    {"METHOD", TABLE_LEFT, false}, {"OBJECT", TABLE_LEFT, true}, {"RESULT", TABLE_LEFT, true},
 };
 
 static const char *object_text(const Chronos__V1__AuditEntry *e, char *out, size_t bytes) {
@@ -42,7 +42,7 @@ static const char *object_text(const Chronos__V1__AuditEntry *e, char *out, size
 static const char *result_text(const Chronos__V1__AuditEntry *e, char *out, size_t bytes) {
     if (!e->refused[0])
         return "done";
-    (void) snprintf(out, bytes, "refused: %s", e->refused);
+    (void) snprintf(out, bytes, "rejected: %s", e->refused);
     return out;
 }
 
@@ -122,7 +122,7 @@ static int show_changes(struct client *c, const struct audit_values *v) {
     req.object = (char *) (uintptr_t) (v->object ? v->object : "");
     req.page_size = PAGE_SIZE;
     table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "FROM";
+    t.spare = "ADDRESS";
     r = show_all(c, v, &req, &t);
     while (r == 0 && v->follow && fflush(stdout) == 0) { /* until nobody reads any more */
         const struct timespec pause = {.tv_sec = POLL_S};
@@ -144,7 +144,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     (void) rest;
     ASSERT(rest_count == 0);
     if (v->refused && (v->since || v->by || v->object || v->after > 0 || v->follow))
-        return cli_usage("--refused goes with no other choice");
+        return cli_usage("--refused cannot be combined with filters or --follow");
     r = cli_connect(&v->common, &c);
     if (r != 0)
         return r;
@@ -154,26 +154,31 @@ static int run(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct audit_values, field)
 
 static const struct arg_option options[] = {
-    {"since", 0, ARG_STRING, "TIME", "only from then on: 1d (ago), 2026-07-01T12:00:00Z", NULL,
-     NULL, AT(since), 0, 0},
+    {"since", 0, ARG_STRING, "TIME",
+     "only changes since this time, such as 1d (ago) or 2026-07-01T12:00:00Z", NULL, NULL,
+     AT(since), 0, 0},
     {"by", 0, ARG_STRING, "NAME",
-     "only by this token or certificate; without names, from this host", NULL, NULL, AT(by), 0, 0},
-    {"object", 0, ARG_STRING, "NAME", "only about this schedule, queue, job, worker ...", NULL,
-     NULL, AT(object), 0, 0},
-    {"after", 0, ARG_UINT, "INDEX", "only behind this entry of the log (index in JSON)", NULL, NULL,
-     AT(after), 0, INT64_MAX},
-    {"follow", 'f', ARG_FLAG, NULL, "go on showing what is changed", NULL, NULL, AT(follow), 0, 0},
-    {"refused", 0, ARG_FLAG, NULL, "show calls that nodes have refused instead", NULL, NULL,
-     AT(refused), 0, 0},
+     "only changes made with this token or certificate, or anonymously from this host", NULL, NULL,
+     AT(by), 0, 0},
+    {"object", 0, ARG_STRING, "NAME",
+     "only changes to this object, such as a schedule, queue, job or worker", NULL, NULL,
+     AT(object), 0, 0},
+    {"after", 0, ARG_UINT, "INDEX",
+     "only changes after this log index (the \"index\" field in JSON)", NULL, NULL, AT(after), 0,
+     INT64_MAX},
+    {"follow", 'f', ARG_FLAG, NULL, "keep running and print new changes", NULL, NULL, AT(follow), 0,
+     0},
+    {"refused", 0, ARG_FLAG, NULL, "show the requests that nodes rejected, instead of changes",
+     NULL, NULL, AT(refused), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_audit = {
     .name = "audit",
-    .summary = "show who changed what, newest last",
+    .summary = "show the audit trail of changes, oldest first",
     .details =
-        "Submits are not listed: \"chronos job get\" says who submitted a job. With --output json "
-        "each\nline is one change.",
+        "Job submissions are not listed; \"chronos job get\" shows who submitted a job. With\n"
+        "--output json, each line is one change.",
     .examples =
         "  chronos audit --since 1d\n"
         "  chronos audit --object report\n"

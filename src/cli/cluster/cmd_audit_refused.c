@@ -24,8 +24,8 @@ struct call {
 };
 
 static const struct table_column columns[] = {
-    {"TIME", TABLE_LEFT, false}, {"NODE", TABLE_RIGHT, false}, {"WHO", TABLE_LEFT, true},
-    {"FROM", TABLE_LEFT, true},  {"CALL", TABLE_LEFT, false},  {"REFUSED", TABLE_LEFT, true},
+    {"TIME", TABLE_LEFT, false},   {"NODE", TABLE_RIGHT, false},  {"CALLER", TABLE_LEFT, true},
+    {"ADDRESS", TABLE_LEFT, true}, {"METHOD", TABLE_LEFT, false}, {"REASON", TABLE_LEFT, true},
 };
 
 static int compare(const void *a, const void *b) {
@@ -91,7 +91,8 @@ static void add_row(struct table *t, const struct call *c) {
     table_add(t, NULL, "%s", text_of(c->fields, "address"));
     table_add(t, NULL, "%s", text_of(c->fields, "method"));
     if (left_out > 0)
-        table_add(t, NULL, "%" JSON_INTEGER_FORMAT " more, which were too many to keep", left_out);
+        table_add(t, NULL, "%" JSON_INTEGER_FORMAT " more rejected requests were not recorded",
+                  left_out);
     else
         table_add(t, NULL, "%s", text_of(c->fields, "reason"));
 }
@@ -102,7 +103,7 @@ static void print(struct refused *all) {
     if (all->count > 0)
         qsort(all->calls, all->count, sizeof(*all->calls), compare);
     table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "NODE,WHO";
+    t.spare = "NODE,CALLER";
     for (size_t i = 0; i < all->count; i++) {
         if (all->common->output == CLI_JSON)
             audit_print_json(json_incref(all->calls[i].fields));

@@ -20,13 +20,15 @@ static int run_enable(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     if (common->output == CLI_TABLE) {
-        fputs(res->changed ? "The cluster asks everybody for a token now.\n"
-                           : "The cluster was closed already.\n",
+        fputs(res->changed ? "Authentication is enabled. Every request now needs a token.\n"
+                           : "Authentication was already enabled.\n",
               stderr);
         if (res->token[0] != '\0')
             printf("%s\n", res->token);
-        fputs(res->token[0] != '\0' ? "That is the admin's, shown this once: chronos login.\n"
-                                    : "An admin's token was made before: chronos login.\n",
+        fputs(res->token[0] != '\0'
+                  ? "This admin token is shown only once. Save it, and use it with \"chronos "
+                    "login\".\n"
+                  : "An admin token already exists. Use it with \"chronos login\".\n",
               stderr);
     }
     explicit_bzero(res->token, strlen(res->token));
@@ -43,18 +45,20 @@ static int run_disable(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 0);
     r = cli_request(common, "auth disable", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
-        puts(res->changed ? "Whoever can connect may do everything now."
-                          : "The cluster was open already.");
+        puts(res->changed
+                 ? "Authentication is disabled. Any client that can connect has full access."
+                 : "Authentication was already disabled.");
     return r;
 }
 
 const struct arg_command cmd_auth_enable = {
     .name = "enable",
-    .summary = "ask everybody for a token from now on",
+    .summary = "require a token for every request",
     .details =
-        "Prints the token of the first admin, and leaves it in the file admin-token of the asked\n"
-        "node's data directory. Workers beside nodes get theirs by themselves; those on other\n"
-        "hosts need one before: chronos token create NAME --role worker.",
+        "Prints the first admin token, and also saves it as the file admin-token in the data\n"
+        "directory of the contacted node.\n\n"
+        "Workers that share a host with a node get their tokens automatically. For each other\n"
+        "worker, first run \"chronos token create NAME --role worker\".",
     .examples = "  chronos auth enable > admin-token",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_enable,
@@ -62,8 +66,8 @@ const struct arg_command cmd_auth_enable = {
 
 const struct arg_command cmd_auth_disable = {
     .name = "disable",
-    .summary = "let anybody who can connect do everything",
-    .details = "Tokens stay, for when the cluster is closed again.",
+    .summary = "give full access to any client that can connect",
+    .details = "Existing tokens are kept, and apply again if you re-enable authentication.",
     .examples = "  chronos auth disable",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_disable,

@@ -86,13 +86,12 @@ static void add_failure(struct check *c, const char *about, const struct client_
 /* ---- schedules ------------------------------------------------------------------------------- */
 
 static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const char *about) {
-    char result[64], when[32], late[256];
+    char result[64], failures[SCHEDULE_FAILURES_BYTES], late[256];
 
     if (schedule_is_broken(s)) {
         c->broken++;
-        add(c, CRITICAL, about, "%" PRIu64 " run%s failed in a row since %s%s%s%s%s",
-            s->consecutive_failures, s->consecutive_failures == 1 ? "" : "s",
-            text_time(s->broken_since_ms, when), s->last_run ? ": " : "",
+        add(c, CRITICAL, about, "%s%s%s%s%s", schedule_failures_text(s, failures),
+            s->last_run ? ": " : "",
             s->last_run ? schedule_run_text(s->last_run, result, sizeof(result)) : "",
             s->last_run && s->last_run->last_line[0] ? ": " : "",
             s->last_run ? s->last_run->last_line : "");
@@ -114,13 +113,12 @@ static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
 
     (void) snprintf(about, sizeof(about), "schedule %.128s", s->spec->name);
     if (s->alarm[0])
-        add(c, CRITICAL, about, "it does not fire: %s", s->alarm);
+        add(c, CRITICAL, about, "cannot fire: %s", s->alarm);
     look_at_runs(c, s, about);
     if (s->missed > 0) {
         c->missed += s->missed;
-        add(c, WARNING, about,
-            "%" PRIu64 " tick%s did not run; \"chronos schedule missed\" says why", s->missed,
-            s->missed == 1 ? "" : "s");
+        add(c, WARNING, about, "%" PRIu64 " tick%s did not run; see \"chronos schedule missed\"",
+            s->missed, s->missed == 1 ? "" : "s");
     }
     return 0;
 }
@@ -131,7 +129,7 @@ static void look_at_name(struct check *c, const char *name) {
     int r = schedule_try_get(c->client, name, &res, &e);
 
     if (r == RPC_NOT_FOUND || r == RPC_INVALID_ARGUMENT) {
-        add(c, UNKNOWN, name, "there is no schedule of this name");
+        add(c, UNKNOWN, name, "schedule not found");
     } else if (r != 0) {
         add_failure(c, name, &e);
     } else {
@@ -155,7 +153,8 @@ static void look_at_all(struct check *c) {
     for (size_t i = 0; i < res->n_schedules; i++)
         (void) look_at_schedule(c, res->schedules[i]);
     if (res->next_page_token[0])
-        add(c, CRITICAL, "schedules", "there are more that are not well: chronos schedule list");
+        add(c, CRITICAL, "schedules",
+            "more schedules are unhealthy; see \"chronos schedule list\"");
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -173,7 +172,7 @@ static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatus
             add(c, WARNING, about, "lost since %s", text_time(w->silent_since_ms, when));
     }
     if (c->workers_alive == 0)
-        add(c, CRITICAL, "cluster", "no worker takes jobs");
+        add(c, CRITICAL, "cluster", "no worker is available to run jobs");
 }
 
 /* Returns the severity of an alarm of the form "node ID: NAME: details". */
@@ -197,7 +196,7 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
     for (size_t i = 0; i < s->n_nodes; i++)
         c->nodes_alive += s->nodes[i]->is_alive != 0;
     if (s->leader_id == 0) {
-        add(c, CRITICAL, "cluster", "no leader: too few nodes for a majority reach each other");
+        add(c, CRITICAL, "cluster", "no leader: a quorum of nodes is not reachable");
         return; /* what a node alone says of the others is old */
     }
     for (size_t i = 0; i < s->n_alarms; i++)
@@ -301,13 +300,13 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_check = {
     .name = "check",
-    .summary = "say whether all is well, for monitoring systems",
+    .summary = "check cluster and schedule health, for monitoring systems",
     .positional = "[SCHEDULE...]",
     .details =
-        "One line, then one for each thing that is wrong. Exit codes, as plugins of Nagios, "
-        "Icinga\n"
-        "and others have them: 0 fine, 1 warning, 2 critical (also when no node answers),\n"
-        "3 unknown. With names only these schedules are looked at.",
+        "Prints a summary line, followed by one line per problem. If schedules are named,\n"
+        "only those are checked.\n\n"
+        "The exit codes follow the convention of Nagios and Icinga plugins: 0 OK, 1 warning,\n"
+        "2 critical (also if no node responds), 3 unknown.",
     .examples =
         "  chronos check\n"
         "  chronos check backup report\n"

@@ -114,8 +114,7 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
 }
 
 static void print_schedules(const Chronos__V1__GetClusterStatusResponse *s) {
-    printf("Ticks   %" PRIu64 " schedules, time zones %s", s->schedules,
-           or_dash(s->tzdata_version));
+    printf("Ticks   %" PRIu64 " schedules, tzdata %s", s->schedules, or_dash(s->tzdata_version));
     for (size_t i = 0; i < s->n_lateness; i++)
         printf("%s %" PRIu64 " %s (99%% within %" PRIu64 " ms)", i ? "," : ", fired",
                s->lateness[i]->count, s->lateness[i]->cause, s->lateness[i]->p99_ms);
@@ -128,8 +127,7 @@ static void print_pause(const Chronos__V1__GetClusterStatusResponse *s) {
     if (!s->work_paused)
         return;
     printf(
-        "PAUSED  since %s: no job is assigned, no schedule fires until \"chronos cluster "
-        "resume\"\n",
+        "PAUSED  since %s: no jobs start and no schedules fire until \"chronos cluster resume\"\n",
         text_time(s->work_paused_ms, when));
     if (s->work_pause_reason[0])
         print_line("Reason  ", s->work_pause_reason);
@@ -172,7 +170,7 @@ static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s) {
     for (size_t i = 0; i < s->n_nodes; i++) {
         /* A node of an earlier version tells neither. */
         if (s->nodes[i]->membership[0] && s->nodes[i]->snapshot_percent >= 0)
-            printf("Sending the state to node %" PRIu64 ": %" PRId64 "%%\n", s->nodes[i]->id,
+            printf("Sending a snapshot to node %" PRIu64 ": %" PRId64 "%%\n", s->nodes[i]->id,
                    s->nodes[i]->snapshot_percent);
     }
 }
@@ -186,7 +184,7 @@ static void print_status(const void *m) {
         printf("leader node %" PRIu64, s->leader_id);
     else
         printf("no leader");
-    printf(", seen by node %" PRIu64 "\n", s->answered_by);
+    printf(", reported by node %" PRIu64 "\n", s->answered_by);
     printf("Log     %" PRIu64 " to %" PRIu64 ", committed %" PRIu64 ", applied %" PRIu64
            ", %" PRIu64 " entries in memory\n",
            s->log_first_index, s->log_last_index, s->commit_index, s->applied_index,
@@ -216,19 +214,19 @@ static int run_status(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option status_options[] = {
-    {"local", 0, ARG_FLAG, NULL, "show what the asked node knows by itself", NULL, NULL,
-     offsetof(struct status_values, local), 0, 0},
+    {"local", 0, ARG_FLAG, NULL, "show the contacted node's own view, without asking the leader",
+     NULL, NULL, offsetof(struct status_values, local), 0, 0},
     CLI_CALL_OPTIONS("timeout", "10s"),
     CLI_UTC_OPTION,
 };
 
 const struct arg_command cmd_status = {
     .name = "status",
-    .summary = "show nodes, workers, the log and job counts",
+    .summary = "show the nodes, workers, alarms and job counts of the cluster",
     .examples =
-        "  chronos cluster status\n"
-        "  chronos cluster status -o json | jq .leader_id\n"
-        "  chronos cluster status --local -a 127.0.0.1:7410",
+        "  chronos status\n"
+        "  chronos status -o json | jq .leader_id\n"
+        "  chronos status --local -a 127.0.0.1:7410",
     ARG_OPTIONS(status_options, struct status_values),
     .run = run_status,
 };
@@ -255,7 +253,7 @@ static void entry_row(struct table *t, const Chronos__V1__LogEntryInfo *e) {
 static void print_entries(const void *m) {
     const Chronos__V1__ListLogEntriesResponse *res = m;
     static const struct table_column columns[] = {
-        {"INDEX", TABLE_RIGHT, false}, {"TERM", TABLE_RIGHT, false},  {"AT", TABLE_LEFT, false},
+        {"INDEX", TABLE_RIGHT, false}, {"TERM", TABLE_RIGHT, false},  {"TIME", TABLE_LEFT, false},
         {"TYPE", TABLE_LEFT, false},   {"BYTES", TABLE_RIGHT, false}, {"SUMMARY", TABLE_LEFT, true},
     };
     struct table t;
@@ -280,9 +278,9 @@ static int run_log(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option log_options[] = {
-    {"first", 0, ARG_UINT, "INDEX", "first entry to show (default: the last ones)", NULL, NULL,
-     offsetof(struct log_values, first), 0, INT64_MAX},
-    {"limit", 'n', ARG_UINT, "N", "show at most this many", "50", NULL,
+    {"first", 0, ARG_UINT, "INDEX", "first entry to show (default: show the newest entries)", NULL,
+     NULL, offsetof(struct log_values, first), 0, INT64_MAX},
+    {"limit", 'n', ARG_UINT, "N", "maximum number of entries to show", "50", NULL,
      offsetof(struct log_values, limit), 1, 1000},
     CLI_COMMON_OPTIONS,
 };
@@ -290,7 +288,7 @@ static const struct arg_option log_options[] = {
 static const struct arg_command cmd_log = {
     .name = "log",
     .summary = "list entries of the replicated log",
-    .details = "For debugging: what the asked node has in its log. Payloads are not shown.",
+    .details = "Shows the Raft log of the contacted node, for debugging. Payloads are omitted.",
     .examples =
         "  chronos cluster log\n"
         "  chronos cluster log --first 100 --limit 20",
@@ -322,7 +320,7 @@ static const struct arg_alias aliases[] = {{"close", &cmd_auth_enable},
 
 const struct arg_command cmd_cluster = {
     .name = "cluster",
-    .summary = "see and change the cluster",
+    .summary = "manage the nodes and cluster-wide settings",
     .examples = "  chronos cluster status\n  chronos cluster drain 2 --wait",
     .children = children,
     .aliases = aliases,

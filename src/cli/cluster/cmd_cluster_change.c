@@ -26,7 +26,7 @@ int cluster_parse_node(const char *text, uint64_t *ret) {
     struct errtext ignored;
 
     if (units_parse_uint(text, ret, &ignored) != 0 || *ret < 1 || *ret > CONFIG_NODE_ID_MAX)
-        return cli_usage("\"%.64s\" is no node id; ids are whole numbers from 1 to %d", text,
+        return cli_usage("invalid node id \"%.64s\": must be an integer from 1 to %d", text,
                          CONFIG_NODE_ID_MAX);
     return EXIT_CODE_OK;
 }
@@ -47,7 +47,7 @@ static int change(const struct cli_common *common, const char *what,
     int r = cli_request(common, what, request, &res);
 
     if (r == 0 && common->output == CLI_TABLE)
-        printf("Node %" PRIu64 " %s (entry %" PRIu64 ").\n", id, res->changed ? done : already,
+        printf("Node %" PRIu64 " %s (log index %" PRIu64 ").\n", id, res->changed ? done : already,
                res->index);
     return r;
 }
@@ -71,17 +71,18 @@ static int run_add(void *values, char **rest, size_t rest_count) {
         req.client_address = (char *) (uintptr_t) v->client;
     req.stay_learner = v->learner;
     return change(&v->common, "cluster add", &req.base, req.id,
-                  v->learner ? "is a learner now; start it with --join"
-                             : "is a learner now and becomes a voter once it has caught up; start "
-                               "it with --join",
-                  "is a member already");
+                  v->learner ? "is now a learner; start it with --join"
+                             : "is now a learner and will become a voter when it has caught up; "
+                               "start it with --join",
+                  "is already a member");
 }
 
 static const struct arg_option add_options[] = {
     {"client", 0, ARG_STRING, "HOST:PORT",
-     "client address of the new node (default: the node tells it)", NULL, NULL,
+     "client address of the new node (default: the address that it advertises)", NULL, NULL,
      offsetof(struct change_values, client), 0, 0},
-    {"learner", 0, ARG_FLAG, NULL, "keep it a learner: it has the state and no vote", NULL, NULL,
+    {"learner", 0, ARG_FLAG, NULL,
+     "keep the node a learner, which replicates the state but does not vote", NULL, NULL,
      offsetof(struct change_values, learner), 0, 0},
     CLI_COMMON_OPTIONS,
 };
@@ -91,9 +92,8 @@ const struct arg_command cmd_cluster_add = {
     .summary = "add a node",
     .positional = "ID PEER_ADDRESS",
     .details =
-        "The id must never have been used in this cluster. \"chronos server --join\" does the "
-        "same\n"
-        "for the node it starts; this command is for adding it beforehand, or as a learner.",
+        "The id must never have been used in this cluster. \"chronos server --join\" adds its\n"
+        "node automatically; use this command to add a node in advance or as a learner.",
     .examples =
         "  chronos cluster add 4 10.0.0.4:7402\n"
         "  chronos cluster add 5 10.0.0.5:7402 --client 10.0.0.5:7400 --learner",
@@ -113,17 +113,16 @@ static int run_remove(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK ? r
                              : change(common, "cluster remove", &req.base, req.id,
-                                      "is removed; it stops by itself", "was removed before");
+                                      "was removed and will shut down", "was already removed");
 }
 
 const struct arg_command cmd_cluster_remove = {
     .name = "remove",
-    .summary = "take a node out of the cluster for good",
+    .summary = "remove a node from the cluster permanently",
     .positional = "ID",
     .details =
-        "The node is told so and stops with exit code 78. Its id and its data directory can not "
-        "be\n"
-        "used in this cluster again.",
+        "The node shuts down with exit code 78. Its id and its data directory cannot be used\n"
+        "in this cluster again.",
     .examples = "  chronos cluster remove 3",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
@@ -140,7 +139,7 @@ static int run_promote(void *values, char **rest, size_t rest_count) {
     return r != EXIT_CODE_OK
                ? r
                : change(common, "cluster promote", &req.base, req.id,
-                        "becomes a voter once it has caught up", "is a voter already");
+                        "will become a voter when it has caught up", "is already a voter");
 }
 
 const struct arg_command cmd_cluster_promote = {
@@ -162,12 +161,12 @@ static int run_demote(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     return r != EXIT_CODE_OK ? r
                              : change(common, "cluster demote", &req.base, req.id,
-                                      "is a learner now", "is a learner already");
+                                      "is now a learner", "is already a learner");
 }
 
 const struct arg_command cmd_cluster_demote = {
     .name = "demote",
-    .summary = "make a voter a learner: it keeps the state and loses its vote",
+    .summary = "make a voter a learner, which replicates the state but does not vote",
     .positional = "ID",
     .examples = "  chronos cluster demote 3",
     CLI_ONLY_COMMON_OPTIONS,
@@ -191,7 +190,7 @@ static int run_replace(void *values, char **rest, size_t rest_count) {
     if (r == EXIT_CODE_OK && v->client)
         r = check_address("--client", v->client);
     if (r == EXIT_CODE_OK && req.old_id == req.new_id)
-        r = cli_usage("the new node needs an id of its own: %" PRIu64 " was used before",
+        r = cli_usage("NEW_ID must differ from OLD_ID: node id %" PRIu64 " cannot be reused",
                       req.old_id);
     if (r != EXIT_CODE_OK)
         return r;
@@ -199,25 +198,26 @@ static int run_replace(void *values, char **rest, size_t rest_count) {
     if (v->client)
         req.client_address = (char *) (uintptr_t) v->client;
     return change(&v->common, "cluster replace", &req.base, req.new_id,
-                  "is a learner now and takes the old one's place once it has caught up; start it "
+                  "is now a learner and will replace the old node when it has caught up; start it "
                   "with --join",
-                  "is taking that place already");
+                  "is already replacing that node");
 }
 
 static const struct arg_option replace_options[] = {
     {"client", 0, ARG_STRING, "HOST:PORT",
-     "client address of the new node (default: the node tells it)", NULL, NULL,
+     "client address of the new node (default: the address that it advertises)", NULL, NULL,
      offsetof(struct change_values, client), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_cluster_replace = {
     .name = "replace",
-    .summary = "put a new node in the place of another, dead or alive",
+    .summary = "replace a running or failed node with a new one",
     .positional = "OLD_ID NEW_ID PEER_ADDRESS",
     .details =
-        "For a node whose disk is lost: it comes back under a new id and an empty directory. The\n"
-        "old one leaves in the same step in which the new one gets its vote.",
+        "Use this command if a node has lost its disk. Start the new node with a new id and\n"
+        "an empty data directory. The old node is removed in the same step in which the new\n"
+        "node becomes a voter.",
     .examples =
         "  chronos cluster replace 2 4 10.0.0.2:7402\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",
@@ -240,19 +240,20 @@ static int run_transfer(void *values, char **rest, size_t rest_count) {
     req.to = v->to;
     r = cli_request(&v->common, "cluster transfer-leader", &req.base, &res);
     if (r == 0 && v->common.output == CLI_TABLE)
-        printf("Node %" PRIu64 " leads in term %" PRIu64 ".\n", res->leader_id, res->term);
+        printf("Node %" PRIu64 " is the leader in term %" PRIu64 ".\n", res->leader_id, res->term);
     return r;
 }
 
 static const struct arg_option transfer_options[] = {
-    {"to", 0, ARG_UINT, "ID", "this voter (default: the most caught-up one)", NULL, NULL,
+    {"to", 0, ARG_UINT, "ID",
+     "node that should become the leader (default: the most up-to-date voter)", NULL, NULL,
      offsetof(struct transfer_values, to), 1, CONFIG_NODE_ID_MAX},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_cluster_transfer = {
     .name = "transfer-leader",
-    .summary = "hand leadership to another voter",
+    .summary = "transfer leadership to another voter",
     .examples = "  chronos cluster transfer-leader\n  chronos cluster transfer-leader --to 2",
     ARG_OPTIONS(transfer_options, struct transfer_values),
     .run = run_transfer,

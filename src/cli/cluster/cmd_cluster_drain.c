@@ -27,7 +27,7 @@ struct drain_values {
 static int target(const struct drain_values *v, char **rest, size_t rest_count,
                   Chronos__V1__SetDrainRequest *req) {
     if ((rest_count == 1) == (v->worker != NULL))
-        return cli_usage("name a node by its id, or a worker with --worker ID, not both");
+        return cli_usage("specify either a node id or --worker ID");
     if (v->worker) {
         req->worker_id = (char *) (uintptr_t) v->worker;
         return EXIT_CODE_OK;
@@ -49,7 +49,7 @@ static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRe
 
     if (r == 0 && v->common.output == CLI_TABLE) {
         print_target(req);
-        puts(req->on ? " gets no new work." : " gets work again.");
+        puts(req->on ? " will get no new jobs." : " can get new jobs again.");
     }
     return r;
 }
@@ -76,16 +76,17 @@ static bool has_successor(const Chronos__V1__SetDrainRequest *req,
 static const char *what_lasts(const Chronos__V1__SetDrainRequest *req,
                               const Chronos__V1__GetClusterStatusResponse *s) {
     if (s->leader_id == 0)
-        return "no leader is known, so nobody can say what runs";
+        return "the cluster has no leader, so the running jobs are unknown";
     for (size_t i = 0; i < s->n_workers; i++) {
         if (is_meant(req, s->workers[i]) && s->workers[i]->running > 0)
-            return "attempts still run; \"chronos cluster status\" shows where";
+            return "attempts are still running; see \"chronos worker list\"";
     }
     if (s->leader_id != req->node_id)
         return NULL;
     if (has_successor(req, s))
-        return "the node still leads: no other one has taken over";
-    fprintf(stderr, "Node %" PRIu64 " leads on: there is no other that could.\n", req->node_id);
+        return "the node is still the leader: no other node has taken over";
+    fprintf(stderr, "Node %" PRIu64 " remains the leader because no other voter can take over.\n",
+            req->node_id);
     return NULL;
 }
 
@@ -213,7 +214,7 @@ static int run_worker_undrain(void *values, char **rest, size_t rest_count) {
 
 #define WORKER_OPTION                                                                              \
     {                                                                                              \
-        "worker", 0, ARG_STRING, "ID", "this worker, wherever it is connected", NULL, NULL,        \
+        "worker", 0, ARG_STRING, "ID", "act on this worker instead of a node", NULL, NULL,         \
             offsetof(struct drain_values, worker), 0, 0                                            \
     }
 
@@ -222,10 +223,9 @@ static int run_worker_undrain(void *values, char **rest, size_t rest_count) {
 static const struct arg_option drain_options[] = {
     WORKER_OPTION,
     {"timeout", 0, ARG_DURATION, "TIME",
-     "running attempts may finish for so long, then they are "
-     "released for other workers",
-     "30s", NULL, offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
-    {"wait", 0, ARG_FLAG, NULL, "wait until nothing runs there and it does not lead", NULL, NULL,
+     "how long running attempts may continue before they are stopped", "30s", NULL,
+     offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
+    {"wait", 0, ARG_FLAG, NULL, "wait until the drain is complete", NULL, NULL,
      offsetof(struct drain_values, wait), 0, 0},
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
@@ -239,12 +239,12 @@ static const struct arg_option drain_options[] = {
 
 const struct arg_command cmd_cluster_drain = {
     .name = "drain",
-    .summary = "no new work for a node's workers, or for one worker",
+    .summary = "stop assigning jobs to the workers of a node",
     .positional = "[NODE]",
     .details = "If the node is the leader, it transfers leadership first.\n\n" DRAIN_DETAILS,
     .examples =
         "  chronos cluster drain 2 --wait\n"
-        "  chronos cluster drain --worker gpu-7 --timeout 5m",
+        "  chronos cluster drain 2 --timeout 5m",
     ARG_OPTIONS(drain_options, struct drain_values),
     .rest_max = 1,
     .run = run_drain,
@@ -254,9 +254,9 @@ static const struct arg_option undrain_options[] = {WORKER_OPTION, CLI_COMMON_OP
 
 const struct arg_command cmd_cluster_undrain = {
     .name = "undrain",
-    .summary = "give a drained node's workers, or one worker, work again",
+    .summary = "assign jobs to the workers of a drained node again",
     .positional = "[NODE]",
-    .examples = "  chronos cluster undrain 2\n  chronos cluster undrain --worker gpu-7",
+    .examples = "  chronos cluster undrain 2",
     ARG_OPTIONS(undrain_options, struct drain_values),
     .rest_max = 1,
     .run = run_undrain,

@@ -43,7 +43,7 @@ static int print_token(const struct join_values *v, const Chronos__V1__CreateJoi
     json_int_t expires_ms;
 
     if (res->authority_sha256.len != sizeof(t->authority)) {
-        fputs("chronos: cluster join-token: the node's answer is not whole\n", stderr);
+        fputs("chronos: cluster join-token: the response has no valid CA fingerprint\n", stderr);
         return EXIT_CODE_FAILED;
     }
     memcpy(t->authority, res->authority_sha256.data, sizeof(t->authority));
@@ -56,7 +56,7 @@ static int print_token(const struct join_values *v, const Chronos__V1__CreateJoi
                                         (json_int_t) v->uses));
     puts(text);
     if (isatty(STDERR_FILENO))
-        fprintf(stderr, "On the new machine: chronos %s --join TOKEN\n",
+        fprintf(stderr, "On the new machine, run: chronos %s --join TOKEN\n",
                 v->kind == 0 ? "server" : "worker");
     return EXIT_CODE_OK;
 }
@@ -92,24 +92,23 @@ static int run_join_token(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option join_options[] = {
-    {"for", 0, ARG_CHOICE, NULL, "what the new machines are to be", "node", kind_names,
+    {"for", 0, ARG_CHOICE, NULL, "kind of machine that may join", "node", kind_names,
      offsetof(struct join_values, kind), 0, 0},
-    {"ttl", 0, ARG_DURATION, "TIME", "how long the token is good for, at most 7d", "15m", NULL,
+    {"ttl", 0, ARG_DURATION, "TIME", "lifetime of the token, at most 7d", "15m", NULL,
      offsetof(struct join_values, ttl_ms), 1000, 7ULL * 24 * 3600 * 1000},
-    {"uses", 0, ARG_UINT, "N", "how many machines it lets in, at most 50", "1", NULL,
-     offsetof(struct join_values, uses), 1, 50},
+    {"uses", 0, ARG_UINT, "N", "number of machines that may join with the token, at most 50", "1",
+     NULL, offsetof(struct join_values, uses), 1, 50},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_cluster_join_token = {
     .name = "join-token",
-    .summary = "let new machines in",
+    .summary = "create a token with which new nodes or workers can join",
     .details =
-        "Prints one string, which is all that a new machine needs: where the cluster is, how to\n"
-        "know it, and a secret. Give it to \"chronos server --join\" or \"chronos worker "
-        "--join\".\n"
-        "Whoever has it can come in until it is used or has expired. For clusters that made their\n"
-        "certificates themselves.",
+        "The token contains the addresses of the cluster, the fingerprint of its CA and a\n"
+        "secret. Pass it to \"chronos server --join\" or \"chronos worker --join\". Anyone who\n"
+        "has the token can join until it expires or is used up.\n\n"
+        "This command requires a cluster that issues its own certificates.",
     .examples =
         "  chronos cluster join-token --uses 2\n"
         "  chronos cluster join-token --for worker --ttl 1h",

@@ -29,8 +29,8 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     req.on = true;
     req.reason = (char *) (uintptr_t) v->reason; /* packing reads only */
     return set(&v->common, "cluster pause", &req,
-               "All work is paused: no job is assigned, no schedule fires. What runs goes on.",
-               "All work was paused already.");
+               "All work is paused: no jobs start and no schedules fire. Running jobs continue.",
+               "All work was already paused.");
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
@@ -39,21 +39,22 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 
     (void) rest;
     ASSERT(rest_count == 0);
-    return set(common, "cluster resume", &req, "Work goes on.", "Work was not paused.");
+    return set(common, "cluster resume", &req, "Work has resumed.", "Work was not paused.");
 }
 
 static const struct arg_option pause_options[] = {
-    {"reason", 0, ARG_TEXT, "TEXT", "shown by \"cluster status\" and \"why\"", "", NULL,
-     offsetof(struct pause_values, reason), 0, 0},
+    {"reason", 0, ARG_TEXT, "TEXT", "reason shown by \"chronos status\" and \"chronos why\"", "",
+     NULL, offsetof(struct pause_values, reason), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_cluster_pause = {
     .name = "pause",
-    .summary = "assign no job and fire no schedule until resume",
+    .summary = "stop starting jobs and firing schedules",
     .details =
-        "Jobs are still taken and wait. What runs goes on. Ticks that are due meanwhile are\n"
-        "recorded as paused and not run later.",
+        "Jobs can still be submitted, and wait until \"chronos cluster resume\". Running jobs\n"
+        "continue. Ticks that are due during the pause are recorded as paused and do not run\n"
+        "later.",
     .examples = "  chronos cluster pause --reason 'database upgrade'",
     ARG_OPTIONS(pause_options, struct pause_values),
     .run = run_pause,
@@ -61,8 +62,8 @@ const struct arg_command cmd_cluster_pause = {
 
 const struct arg_command cmd_cluster_resume = {
     .name = "resume",
-    .summary = "let the work of a paused cluster go on",
-    .details = "Also after \"chronos restore --paused\".",
+    .summary = "resume a paused cluster",
+    .details = "This also resumes a cluster that was created with \"chronos restore --paused\".",
     .examples = "  chronos cluster resume",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_resume,

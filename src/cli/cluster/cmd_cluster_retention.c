@@ -32,9 +32,9 @@ static int parse_rule(const struct rule *u) {
         return 0;
     }
     if (u->parse(u->text, &value, &why) != 0)
-        return cli_usage("--%s: %s, or none", u->option, why.s);
+        return cli_usage("--%s: %s; use none for no limit", u->option, why.s);
     if (value == 0 || value > INT64_MAX)
-        return cli_usage("--%s: must be greater than 0; none = no bound", u->option);
+        return cli_usage("--%s: must be greater than 0; use none for no limit", u->option);
     *u->ret = (int64_t) value;
     return 0;
 }
@@ -42,7 +42,7 @@ static int parse_rule(const struct rule *u) {
 static void print_time(const char *what, int64_t ms) {
     char text[UNITS_TEXT_BYTES_MAX];
 
-    printf("%-24s %s\n", what, ms > 0 ? units_print_duration((uint64_t) ms, text) : "for ever");
+    printf("%-24s %s\n", what, ms > 0 ? units_print_duration((uint64_t) ms, text) : "forever");
 }
 
 static void print_count(const char *what, int64_t n) {
@@ -55,12 +55,12 @@ static void print_count(const char *what, int64_t n) {
 static void print_rules(const Chronos__V1__Retention *t) {
     char text[UNITS_TEXT_BYTES_MAX];
 
-    print_time("Ended jobs stay", t->ended_ms);
-    print_time("Failed jobs stay", t->failed_ms);
-    print_time("Runs of schedules stay", t->runs_ms);
-    print_count("Newest runs always kept", t->last_runs);
-    print_count("Ended jobs at most", t->max_jobs);
-    printf("%-24s %s\n", "Their size at most",
+    print_time("Keep finished jobs", t->ended_ms);
+    print_time("Keep failed jobs", t->failed_ms);
+    print_time("Keep schedule runs", t->runs_ms);
+    print_count("Minimum runs kept", t->last_runs);
+    print_count("Maximum finished jobs", t->max_jobs);
+    printf("%-24s %s\n", "Maximum total size",
            t->max_bytes > 0 ? units_print_size((uint64_t) t->max_bytes, text) : "none");
 }
 
@@ -68,11 +68,11 @@ static void print_status(const void *m) {
     const Chronos__V1__GetClusterStatusResponse *s = m;
 
     if (!s->retention) {
-        printf("The asked node is of a release that keeps all jobs.\n");
+        printf("This node is too old to support retention, and keeps all jobs.\n");
         return;
     }
     print_rules(s->retention);
-    printf("Now there are %" PRIu64 " ended jobs of %" PRIu64 " KiB; %" PRIu64 " were removed.\n",
+    printf("%" PRIu64 " finished jobs use %" PRIu64 " KiB; %" PRIu64 " have been removed.\n",
            s->jobs_completed + s->jobs_failed + s->jobs_cancelled, (s->ended_bytes + 1023) >> 10,
            s->jobs_removed);
 }
@@ -120,24 +120,26 @@ static int run_retention(void *values, char **rest, size_t rest_count) {
     { name, 0, ARG_STRING, value, help, "", NULL, offsetof(struct retention_values, field), 0, 0 }
 
 static const struct arg_option retention_options[] = {
-    RULE("ended", "TIME", "remove completed and cancelled jobs so long after their end", ended),
-    RULE("failed", "TIME", "remove failed jobs so long after their end", failed),
-    RULE("runs", "TIME", "remove runs of schedules so long after their end", runs),
-    RULE("last-runs", "N", "but keep so many of a schedule's newest", last_runs),
-    RULE("max-jobs", "N", "keep at most so many ended jobs; the oldest go first", max_jobs),
-    RULE("max-size", "SIZE", "or so many bytes of them, like 10GiB", max_size),
+    RULE("ended", "TIME", "how long to keep completed and cancelled jobs", ended),
+    RULE("failed", "TIME", "how long to keep failed jobs", failed),
+    RULE("runs", "TIME", "how long to keep the runs of schedules", runs),
+    RULE("last-runs", "N", "number of recent runs of each schedule to keep regardless of age",
+         last_runs),
+    RULE("max-jobs", "N", "maximum number of finished jobs; the oldest are removed first",
+         max_jobs),
+    RULE("max-size", "SIZE", "maximum total size of finished jobs, such as 10GiB", max_size),
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_cluster_retention = {
     .name = "retention",
-    .summary = "show or set how long ended jobs are kept",
+    .summary = "show or set how long finished jobs are kept",
     .details =
-        "What is not given stays as it is; none lifts a bound. A new cluster keeps ended jobs for\n"
-        "7 days, failed ones and runs of schedules for 30, and the last 100 runs of each "
-        "schedule.\n"
-        "A schedule and a queue may say their own: --remove-after of schedule create and queue "
-        "set.",
+        "Settings that you omit are unchanged. The value \"none\" removes a limit. By default,\n"
+        "completed and cancelled jobs are kept for 7 days, failed jobs and schedule runs for\n"
+        "30 days, and the last 100 runs of each schedule are always kept.\n\n"
+        "To override this for one schedule or queue, use --remove-after with \"chronos\n"
+        "schedule update\" or \"chronos queue set\".",
     .examples =
         "  chronos cluster retention\n"
         "  chronos cluster retention --ended 2d --failed 90d\n"

@@ -42,7 +42,7 @@ static int ask(char out[TOKEN_TEXT_BYTES]) {
     if (token_parse(line, &t) == 0)
         token_print(&t, out);
     else
-        r = cli_usage("login: that is no token, as in chr_ID_SECRET");
+        r = cli_usage("login: invalid token; a token has the form chr_ID_SECRET");
     explicit_bzero(line, sizeof(line));
     explicit_bzero(&t, sizeof(t));
     return r;
@@ -60,7 +60,7 @@ static int take_token(const struct login_values *v, char out[TOKEN_TEXT_BYTES]) 
         return ask(out);
     r = token_file_read(v->token_file, out);
     if (r == ERR_PROTO)
-        return cli_usage("--token-file %s: its first line is no token", v->token_file);
+        return cli_usage("--token-file %s: the first line is not a valid token", v->token_file);
     if (r < 0)
         return cli_error("--token-file %s: %s", v->token_file, strerror(-r));
     return 0;
@@ -78,7 +78,7 @@ static int keep(const struct cli_common *common, struct login *l) {
     r = login_write(l);
     if (r == 0)
         return 0;
-    return cli_error("the token cannot be kept: %s", strerror(-r));
+    return cli_error("could not save the token: %s", strerror(-r));
 }
 
 static int greet(const struct cli_common *common) {
@@ -98,7 +98,7 @@ static int greet(const struct cli_common *common) {
     else if (res->token)
         printf("Logged in at %s as %s.\n", common->address, res->token->name);
     else
-        printf("Logged in at %s, which asks nobody for a token.\n", common->address);
+        printf("Logged in at %s. Authentication is disabled on this cluster.\n", common->address);
     return 0;
 }
 
@@ -116,7 +116,7 @@ static int run_login(void *values, char **rest, size_t rest_count) {
     if (!v->common.address || !v->common.address[0])
         v->common.address = CLI_ADDRESS_DEFAULT;
     if (strlen(v->common.address) >= sizeof(l.address) || strpbrk(v->common.address, "\r\n"))
-        return cli_usage("login: the addresses are too long");
+        return cli_usage("login: the address list is too long or contains a line break");
     r = take_token(v, l.token);
     /* From here on as any command that finds it there. */
     if (r == 0 && setenv("CHRONOS_TOKEN", l.token, 1) < 0)
@@ -130,20 +130,22 @@ static int run_login(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option login_options[] = {
-    {"token-file", 0, ARG_STRING, "FILE", "its first line is the token (default: ask for it)", NULL,
-     NULL, offsetof(struct login_values, token_file), 0, 0},
+    {"token-file", 0, ARG_STRING, "FILE",
+     "read the token from the first line of this file (default: prompt for it)", NULL, NULL,
+     offsetof(struct login_values, token_file), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_login = {
     .name = "login",
-    .summary = "keep address and token for the commands that follow",
+    .summary = "save a cluster address and token for later commands",
     .positional = "[HOST:PORT[,...]]",
     .details =
-        "The token is tried first. It is kept, with the address and CHRONOS_TLS_CA, in a file "
-        "that\n"
-        "only you can read, and shown to no other address. CHRONOS_TOKEN goes before it. Beside a\n"
-        "node's chronos-data no option is needed: all is there.",
+        "The command verifies the token and saves it, with the address and CHRONOS_TLS_CA, in\n"
+        "a file that only you can read. The saved token is never sent to another address.\n"
+        "CHRONOS_TOKEN takes precedence over it.\n\n"
+        "If the current directory contains a node's chronos-data directory, no options are\n"
+        "needed.",
     .examples =
         "  chronos login 10.0.0.1:7400\n"
         "  chronos login --token-file /var/lib/chronos/admin-token",
@@ -167,8 +169,8 @@ static int run_logout(void *values, char **rest, size_t rest_count) {
         return cli_error("%s: %s", path, strerror(-r));
     if (common->output == CLI_JSON)
         return cli_print_json(json_pack("{s:b}", "logged_out", r == 0));
-    puts(r == 0 ? "Logged out. The token is still good: chronos token revoke."
-                : "Nobody was logged in.");
+    puts(r == 0 ? "Logged out. The token remains valid until you run \"chronos token revoke\"."
+                : "Not logged in.");
     return EXIT_CODE_OK;
 }
 
@@ -176,7 +178,7 @@ static const struct arg_option logout_options[] = {CLI_OUTPUT_OPTION};
 
 const struct arg_command cmd_logout = {
     .name = "logout",
-    .summary = "forget what login has kept",
+    .summary = "delete the address and token saved by login",
     .examples = "  chronos logout",
     ARG_OPTIONS(logout_options, struct cli_common),
     .run = run_logout,

@@ -27,7 +27,8 @@ static int read_line(const char *option, const char *path, char out[LINE_BYTES_M
     if (f && f != stdin)
         (void) fclose(f);
     if (!ok)
-        return cli_usage("--%s %.256s: %s", option, path, f ? "is empty" : strerror(errno));
+        return cli_usage("--%s %.256s: %s", option, path,
+                         f ? "the input is empty" : strerror(errno));
     out[strcspn(out, "\r\n")] = '\0';
     return 0;
 }
@@ -55,13 +56,14 @@ static int take_address(const struct create_values *v, Chronos__V1__CreateNotifi
         if (!all[i].value)
             continue;
         if (value)
-            return cli_usage("give one of --webhook, --slack and --email");
+            return cli_usage("specify only one of --webhook, --slack and --email");
         option = all[i].option;
         value = all[i].value;
         req->format = all[i].format;
     }
     if (!value)
-        return cli_usage("where to? Give --webhook URL, --slack URL or --email ADDRESS");
+        return cli_usage(
+            "a destination is required: specify --webhook URL, --slack URL or --email ADDRESS");
     req->address = (char *) (uintptr_t) value; /* packing reads only */
     if (strcmp(value, "-") != 0)
         return 0;
@@ -79,19 +81,20 @@ static int take_secret(const char *file, char line[LINE_BYTES_MAX]) {
 static void print_created(const char *name, const char *secret, bool only_named) {
     if (only_named)
         printf(
-            "%s is told of what rules, queues and schedules name it for. Try it: chronos notify "
-            "test %s\n",
+            "Created notifier %s. It is used only where a rule, queue or schedule names it.\n"
+            "To test it: chronos notify test %s\n",
             name, name);
     else
         printf(
-            "%s is told of what breaks and is well again, and of that of all queues and schedules "
-            "until\nrules say otherwise: chronos notify rule --help. Try it: chronos notify test "
-            "%s\n",
+            "Created notifier %s. By default, it is notified of all failures and recoveries;\n"
+            "see \"chronos notify rule --help\". To test it: chronos notify test %s\n",
             name, name);
     if (secret[0])
         printf(
-            "\nMessages are signed (standardwebhooks.com) with this secret, which is shown only "
-            "now:\n%s\n",
+            "\n"
+            "Notifications are signed (see standardwebhooks.com) with this secret, shown only "
+            "once:\n"
+            "%s\n",
             secret);
 }
 
@@ -123,27 +126,31 @@ static int run_create(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_option create_options[] = {
     {"webhook", 0, ARG_STRING, "URL",
-     "post JSON there, signed; - reads the address from standard input", NULL, NULL, AT(webhook), 0,
-     0},
+     "post signed JSON to this URL; - reads the URL from standard input", NULL, NULL, AT(webhook),
+     0, 0},
     {"slack", 0, ARG_STRING, "URL",
-     "an incoming webhook of Slack, Mattermost or Discord (/slack); or -", NULL, NULL, AT(slack), 0,
-     0},
-    {"email", 0, ARG_STRING, "ADDRESS", "a mail; needs notify.smtp in the nodes' settings", NULL,
-     NULL, AT(email), 0, 0},
-    {"only-named", 0, ARG_FLAG, NULL, "tell it only what a rule, queue or schedule names it for",
-     NULL, NULL, AT(only_named), 0, 0},
-    {"secret-file", 0, ARG_STRING, "FILE", "your own whsec_... for a webhook (default: a new one)",
-     NULL, NULL, AT(secret_file), 0, 0},
+     "post to an incoming webhook of Slack, Mattermost or Discord (/slack); - as above", NULL, NULL,
+     AT(slack), 0, 0},
+    {"email", 0, ARG_STRING, "ADDRESS",
+     "send email to this address; requires the server setting notify.smtp", NULL, NULL, AT(email),
+     0, 0},
+    {"only-named", 0, ARG_FLAG, NULL,
+     "use the notifier only where a rule, queue or schedule names it", NULL, NULL, AT(only_named),
+     0, 0},
+    {"secret-file", 0, ARG_STRING, "FILE",
+     "read the webhook secret (whsec_...) from this file (default: generate one)", NULL, NULL,
+     AT(secret_file), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_command cmd_notify_create = {
     .name = "create",
-    .summary = "add somebody who gets messages",
+    .summary = "create a notifier: a webhook, chat channel or email address",
     .positional = "NAME",
     .details =
-        "What is broken is told once, after the last retry, and once more when it is well again.\n"
-        "Nodes connect to public addresses only, unless notify.allow_addresses says more.",
+        "A failure is reported once, after the last retry. The recovery is reported as well.\n\n"
+        "Nodes connect only to public addresses, unless the server setting\n"
+        "notify.allow_addresses allows others.",
     .examples =
         "  chronos notify create ops --webhook https://example.com/hooks/chronos\n"
         "  chronos notify create team --slack - < slack-address\n"
@@ -174,18 +181,19 @@ static void print_notifier(const void *m) {
     if (!n)
         return;
     text_field(COLUMNS, "notifier", n->name);
-    text_field(COLUMNS, "to", n->address);
-    printf("%-*s%s\n%-*s%s\n", COLUMNS, "format", format_text(n), COLUMNS, "state", state_text(n));
+    text_field(COLUMNS, "address", n->address);
+    printf("%-*s %s\n%-*s %s\n", COLUMNS, "format", format_text(n), COLUMNS, "state",
+           state_text(n));
     text_field(COLUMNS, "error", n->error);
-    printf("%-*s%" PRIu64 "\n%-*s%" PRIu64 "\n%-*s%" PRIu64 "\n", COLUMNS, "delivered",
+    printf("%-*s %" PRIu64 "\n%-*s %" PRIu64 "\n%-*s %" PRIu64 "\n", COLUMNS, "delivered",
            n->delivered, COLUMNS, "waiting", n->waiting, COLUMNS, "lost", n->lost);
     if (n->next_try_at_ms > 0)
-        printf("%-*s%s\n", COLUMNS, "next try", text_time(n->next_try_at_ms, at));
+        printf("%-*s %s\n", COLUMNS, "next retry", text_time(n->next_try_at_ms, at));
     if (n->delivered_at_ms > 0)
-        printf("%-*s%s\n", COLUMNS, "last delivered", text_time(n->delivered_at_ms, at));
+        printf("%-*s %s\n", COLUMNS, "last delivered", text_time(n->delivered_at_ms, at));
     if (n->only_named)
-        printf("%-*s%s\n", COLUMNS, "told", "only where it is named");
-    printf("%-*s%s\n", COLUMNS, "created", text_time(n->created_at_ms, at));
+        printf("%-*s %s\n", COLUMNS, "used", "only where a rule names it");
+    printf("%-*s %s\n", COLUMNS, "created", text_time(n->created_at_ms, at));
     text_field(COLUMNS, "created by", n->created_by);
 }
 
@@ -199,7 +207,7 @@ static int run_get(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_command cmd_notify_get = {
     .name = "get",
-    .summary = "show one, and what became of its messages",
+    .summary = "show a notifier and its delivery status",
     .positional = "NAME",
     .examples = "  chronos notify get ops",
     CLI_ONLY_COMMON_OPTIONS,
@@ -212,7 +220,7 @@ static const struct arg_command cmd_notify_get = {
 
 static const struct table_column columns[] = {
     {"NAME", TABLE_LEFT, false},       {"FORMAT", TABLE_LEFT, false},
-    {"TO", TABLE_LEFT, true},          {"STATE", TABLE_LEFT, false},
+    {"ADDRESS", TABLE_LEFT, true},     {"STATE", TABLE_LEFT, false},
     {"DELIVERED", TABLE_RIGHT, false}, {"WAITING", TABLE_RIGHT, false},
     {"LOST", TABLE_RIGHT, false},      {"ERROR", TABLE_LEFT, true},
 };
@@ -249,7 +257,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_command cmd_notify_list = {
     .name = "list",
-    .summary = "list who gets messages",
+    .summary = "list the notifiers",
     .examples = "  chronos notify list",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_list,
@@ -288,11 +296,11 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_command cmd_notify_delete = {
     .name = "delete",
-    .summary = "send somebody no more messages",
+    .summary = "delete notifiers",
     .positional = "NAME...",
     .details =
-        "What waits for it goes, too. When none is left of those that a rule names, all others\n"
-        "are told instead.",
+        "Undelivered notifications are discarded. If all notifiers that a rule names have\n"
+        "been deleted, the remaining notifiers are used instead.",
     .examples = "  chronos notify delete ops",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
@@ -314,8 +322,10 @@ static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, ui
     if (res->notifier && res->notifier->settled >= number && res->notifier->lost == lost) {
         r = EXIT_CODE_OK;
     } else if (res->notifier && res->notifier->error[0] && res->notifier->tries > 0) {
-        fprintf(stderr, "chronos notify test: %s; it is tried again: chronos notify get %s\n",
-                res->notifier->error, req->name);
+        fprintf(
+            stderr,
+            "chronos notify test: %s; delivery will be retried, see \"chronos notify get %s\"\n",
+            res->notifier->error, req->name);
         r = EXIT_CODE_FAILED;
     } else if (res->notifier && res->notifier->settled >= number) {
         fprintf(stderr, "chronos notify test: %s\n", res->notifier->error);
@@ -350,20 +360,21 @@ static int run_test(void *values, char **rest, size_t rest_count) {
     if (common->output == CLI_JSON)
         cli_print_json(json_pack("{s:s, s:b}", "name", rest[0], "delivered", r == EXIT_CODE_OK));
     else if (r == EXIT_CODE_OK)
-        printf("%s has taken the message\n", rest[0]);
+        printf("The test notification was delivered to %s.\n", rest[0]);
     if (r >= 0)
         return r;
-    fprintf(stderr, "chronos notify test: nothing is known after 30 s: chronos notify get %s\n",
+    fprintf(stderr, "chronos notify test: no result after 30 s; see \"chronos notify get %s\"\n",
             rest[0]);
     return EXIT_CODE_FAILED;
 }
 
 static const struct arg_command cmd_notify_test = {
     .name = "test",
-    .summary = "send somebody a message now, and wait for what becomes of it",
+    .summary = "send a test notification and wait for the result",
     .positional = "NAME",
     .details =
-        "It goes behind those that wait. A receiver that had switched itself off is on again.",
+        "The test is queued after any undelivered notifications. It also re-enables a\n"
+        "notifier that its receiver had disabled.",
     .examples = "  chronos notify test ops",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
@@ -401,17 +412,19 @@ static int run_secret(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option secret_options[] = {
-    {"secret-file", 0, ARG_STRING, "FILE", "your own whsec_... (default: a new one)", NULL, NULL,
+    {"secret-file", 0, ARG_STRING, "FILE",
+     "read the new secret (whsec_...) from this file (default: generate one)", NULL, NULL,
      offsetof(struct secret_values, secret_file), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_command cmd_notify_secret = {
     .name = "rotate-secret",
-    .summary = "sign a webhook's messages with a new secret, and print it",
+    .summary = "replace the signing secret of a webhook and print the new one",
     .positional = "NAME",
     .details =
-        "For a day they are signed with the old one, too, so that the receiver can change over.",
+        "For one day, notifications are signed with both secrets, so that you can update the\n"
+        "receiver.",
     .examples = "  chronos notify rotate-secret ops",
     ARG_OPTIONS(secret_options, struct secret_values),
     .rest_min = 1,
@@ -430,9 +443,9 @@ static void print_rule(const void *m) {
     const Chronos__V1__NotifyRule *rule = ((const Chronos__V1__ListNotifiersResponse *) m)->rule;
 
     if (rule->n_to == 0)
-        printf("%-*sall notifiers\n", COLUMNS, "told");
+        printf("%-*s all notifiers\n", COLUMNS, "notify");
     if (rule->n_when == 0)
-        printf("%-*sfailed, recovered\n", COLUMNS, "of");
+        printf("%-*s failed, recovered\n", COLUMNS, "events");
     notify_options_print(COLUMNS, rule);
 }
 
@@ -474,10 +487,18 @@ static const struct arg_option rule_options[] = {
 
 static const struct arg_command cmd_notify_rule = {
     .name = "rule",
-    .summary = "show or set who is told of what, in the whole cluster",
+    .summary = "show or set the cluster-wide notification rule",
     .details =
-        "A queue and a schedule may say their own: --notify-to and the like of queue set and\n"
-        "schedule create. What they leave out is taken from here.",
+        "The rule selects the events that are reported and the notifiers that receive them. A\n"
+        "queue or schedule can override each part with its --notify-* options, and inherits\n"
+        "the rest.\n\n"
+        "Events:\n"
+        "  failed     a job or a run of a schedule failed after all its retries\n"
+        "  recovered  a failing schedule completed, or a retry of a failed job did\n"
+        "  missed     a tick did not run\n"
+        "  late       a run missed its start or finish deadline\n"
+        "  long       a run exceeded --longer-than\n"
+        "  finished   a job or run finished, whatever its result",
     .examples =
         "  chronos notify rule --to ops --when failed --when recovered --when missed\n"
         "  chronos queue set billing --notify-to billing-team\n"
@@ -496,7 +517,7 @@ static const struct arg_alias aliases[] = {{"secret", &cmd_notify_secret}, {NULL
 
 const struct arg_command cmd_notify = {
     .name = "notify",
-    .summary = "tell people when something breaks, and when it is well again",
+    .summary = "manage notifications by webhook, chat and email",
     .examples =
         "  chronos notify create ops --webhook https://example.com/hooks/chronos\n"
         "  chronos notify test ops",

@@ -47,7 +47,8 @@ static int take_rights(const struct arg_list *allow, Chronos__V1__ExtraRight *ou
             int n = number_of(rights, p, len);
 
             if (n == 0)
-                return cli_usage("--allow %s: must be of shell, user, env", allow->items[i]);
+                return cli_usage("--allow %s: must be a list of shell, user and env",
+                                 allow->items[i]);
             given[n - 1] = true;
             p += len;
         }
@@ -68,8 +69,7 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     if (!v->role)
         return cli_usage(
-            "token create: --role is missing: viewer, submitter, operator, admin or "
-            "worker");
+            "token create: --role is required: viewer, submitter, operator, admin or worker");
     req.name = rest[0];
     req.role = (Chronos__V1__Role) number_of(roles, v->role, strlen(v->role));
     if (req.role == 0)
@@ -96,31 +96,34 @@ static int run_create(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct create_values, field)
 
 static const struct arg_option create_options[] = {
-    {"role", 'r', ARG_STRING, "ROLE", "viewer, submitter, operator, admin or worker", NULL, roles,
-     AT(role), 0, 0},
-    {"queue", 'q', ARG_LIST, "NAME", "only for jobs of this queue; repeatable", NULL, NULL,
+    {"role", 'r', ARG_STRING, "ROLE", "role of the token (required)", NULL, roles, AT(role), 0, 0},
+    {"queue", 'q', ARG_LIST, "NAME", "restrict the token to jobs in this queue", NULL, NULL,
      AT(queues), 0, 0},
     {"schedules", 0, ARG_LIST, "PATTERN",
-     "only for schedules named so, as in 'billing-*'; "
-     "repeatable",
-     NULL, NULL, AT(schedules), 0, 0},
-    {"ttl", 0, ARG_DURATION, "TIME", "how long it is good, as in 90d (default: until revoked)",
+     "restrict the token to schedules that match, such as 'billing-*'", NULL, NULL, AT(schedules),
+     0, 0},
+    {"ttl", 0, ARG_DURATION, "TIME", "lifetime of the token, such as 90d (default: until revoked)",
      NULL, NULL, AT(ttl_ms), 1, 3650ULL * 24 * 3600 * 1000},
     {"allow", 0, ARG_LIST, "RIGHT[,...]",
-     "user (run jobs as another user), env (see the values of variables), shell (use --shell; not "
-     "a security boundary)",
+     "extra permissions: user (run jobs as another user), env (see the values of variables), shell "
+     "(use --shell; not a security boundary)",
      NULL, NULL, AT(allow), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_command cmd_token_create = {
     .name = "create",
-    .summary = "make a token and print it, this once",
+    .summary = "create a token and print it",
     .positional = "NAME",
     .details =
-        "A viewer looks, a submitter has jobs and schedules, an operator pauses, drains and sets\n"
-        "limits, an admin does everything. A worker's token is for \"chronos worker\" alone. The\n"
-        "cluster keeps only a hash: a token that is lost is revoked, and another one made.",
+        "Roles:\n"
+        "  viewer     reads jobs, schedules and cluster status\n"
+        "  submitter  also submits jobs and manages schedules\n"
+        "  operator   also pauses, drains and sets limits\n"
+        "  admin      has all permissions\n"
+        "  worker     is only for running \"chronos worker\"\n\n"
+        "The token is shown only once, because the cluster stores only its hash. If you lose\n"
+        "a token, revoke it and create another.",
     .examples =
         "  chronos token create ci --role submitter --queue builds --ttl 90d\n"
         "  chronos token create billing --role operator --queue billing --schedules 'billing-*'\n"
@@ -134,10 +137,10 @@ static const struct arg_command cmd_token_create = {
 /* ---- list ------------------------------------------------------------------------------------ */
 
 static const struct table_column columns[] = {
-    {"NAME", TABLE_LEFT, false},       {"ID", TABLE_LEFT, false},
-    {"ROLE", TABLE_LEFT, false},       {"FOR", TABLE_LEFT, true},
-    {"ALLOWED", TABLE_LEFT, false},    {"CREATED", TABLE_LEFT, false},
-    {"CREATED BY", TABLE_LEFT, false}, {"GOOD", TABLE_LEFT, false},
+    {"NAME", TABLE_LEFT, false},        {"ID", TABLE_LEFT, false},
+    {"ROLE", TABLE_LEFT, false},        {"SCOPE", TABLE_LEFT, true},
+    {"PERMISSIONS", TABLE_LEFT, false}, {"CREATED", TABLE_LEFT, false},
+    {"CREATED BY", TABLE_LEFT, false},  {"EXPIRES", TABLE_LEFT, false},
 };
 
 /* "billing,ops billing-*", cut where there is no room. */
@@ -174,7 +177,7 @@ static const char *good_text(const Chronos__V1__Token *t, char out[64]) {
         (void) snprintf(out, 64, "%s %s", t->expires_at_ms > cli_now_ms() ? "until" : "expired",
                         text_time(t->expires_at_ms, at));
     else
-        return "until revoked";
+        return "never";
     return out;
 }
 
@@ -200,7 +203,9 @@ static void print_tokens(const void *m) {
     table_print(&t, stdout);
     table_done(&t);
     if (!res->closed)
-        fputs("The cluster is open: nobody is asked for a token.\n", stderr);
+        fputs(
+            "Authentication is disabled, so tokens are not checked. See \"chronos auth enable\".\n",
+            stderr);
 }
 
 static int run_list(void *values, char **rest, size_t rest_count) {
@@ -231,13 +236,13 @@ static int run_revoke(void *values, char **rest, size_t rest_count) {
     req.token = rest[0];
     r = cli_request(common, "token revoke", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
-        printf("%s %s\n", rest[0], res->changed ? "is revoked" : "was revoked already");
+        printf("%s %s\n", rest[0], res->changed ? "is revoked" : "was already revoked");
     return r;
 }
 
 static const struct arg_command cmd_token_revoke = {
     .name = "revoke",
-    .summary = "take a token no more, on any node, within a second",
+    .summary = "revoke a token; all nodes reject it within a second",
     .positional = "NAME|ID",
     .examples = "  chronos token revoke ci",
     CLI_ONLY_COMMON_OPTIONS,
@@ -253,8 +258,8 @@ static const struct arg_command *const children[] = {&cmd_token_create, &cmd_tok
 
 const struct arg_command cmd_token = {
     .name = "token",
-    .summary = "say who may do what",
-    .details = "Tokens count in a cluster that asks for them: chronos cluster close.",
+    .summary = "manage access tokens",
+    .details = "Tokens are checked only if authentication is enabled; see \"chronos auth enable\".",
     .examples =
         "  chronos token create ci --role submitter --queue builds\n"
         "  chronos token list",

@@ -19,19 +19,21 @@ static int run_lost(void *values, char **rest, size_t rest_count) {
     req.worker_id = rest[0];
     r = cli_request(common, "worker declare-lost", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
-        printf("Worker %s is lost, and %" PRIu64 " job%s with it.\n", req.worker_id, res->jobs,
+        printf("Worker %s was declared lost, with %" PRIu64 " job%s.\n", req.worker_id, res->jobs,
                res->jobs == 1 ? "" : "s");
     return r;
 }
 
 const struct arg_command cmd_worker_declare_lost = {
     .name = "declare-lost",
-    .summary = "say that an unreachable worker's host is off for good",
+    .summary = "declare that an unreachable worker will not come back",
     .positional = "WORKER",
     .details =
-        "Its jobs begin elsewhere at once; those that may begin only once fail. Say it only when\n"
-        "you know that nothing runs there any more: what does would run twice. Without it such\n"
-        "jobs are waited for until their time limit is over, and for ever when they have none.",
+        "The worker's jobs are requeued immediately; a job that has no attempts left fails.\n"
+        "Use this command only if you are sure that nothing runs on that host, because a job\n"
+        "that is still running there would run twice.\n\n"
+        "Without this command, a job on its last attempt waits for its worker until its time\n"
+        "limit expires, or indefinitely if it has none.",
     .examples = "  chronos worker declare-lost web1",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
@@ -60,16 +62,17 @@ static int run_forget(void *values, char **rest, size_t rest_count) {
     if (common->output == CLI_JSON)
         r = cli_print_message(res ? res : &done.base);
     else
-        printf("Worker %s is forgotten.\n", req.worker_id);
+        printf("Worker %s was removed from the list.\n", req.worker_id);
     return r;
 }
 
 const struct arg_command cmd_worker_forget = {
     .name = "forget",
-    .summary = "take a lost worker off the list for good",
+    .summary = "remove a lost worker from the list of workers",
     .positional = "WORKER",
     .details =
-        "Refused while the worker is in touch or has jobs. One that comes back registers as new.",
+        "The worker must be disconnected and have no jobs. If it reconnects later, it\n"
+        "registers as a new worker.",
     .examples = "  chronos worker forget web1",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,

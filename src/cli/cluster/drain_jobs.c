@@ -116,7 +116,7 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
 void drain_jobs_warn(struct drain_jobs *d, bool last) {
     static const struct table_column columns[] = {{"JOB", TABLE_LEFT, false},
                                                   {"WORKER", TABLE_LEFT, true},
-                                                  {"THEN", TABLE_LEFT, false},
+                                                  {"IF STOPPED", TABLE_LEFT, false},
                                                   {"COMMAND", TABLE_LEFT, true}};
     char left[32];
     struct table t;
@@ -129,12 +129,13 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
         n++;
         table_add(&t, NULL, "%s", j->id);
         table_add(&t, NULL, "%s", j->worker);
-        table_add(&t, NULL, "%s", j->once ? "fails: --max-attempts is 1" : "runs elsewhere");
+        table_add(&t, NULL, "%s", j->once ? "fails: --max-attempts is 1" : "requeued");
         table_add(&t, NULL, "%s", j->command);
     }
     if (n > 0) {
         fprintf(stderr,
-                last ? "Still running; ended in %s:\n" : "May outlast the drain; ended in %s:\n",
+                last ? "These jobs are still running and will be stopped in %s:\n"
+                     : "These jobs may outlast the drain and would be stopped in %s:\n",
                 text_elapsed(MAX(d->until_ms - cli_now_ms(), (int64_t) 0), left));
         table_print(&t, stderr);
         (void) fflush(stderr);
@@ -155,14 +156,15 @@ static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
         (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", cli_job_state_name(now->state),
                         result[0] ? ": " : "", result);
     else if (same && lost)
-        (void) snprintf(j->outcome, sizeof(j->outcome), "ended by the drain; failed: %s",
+        (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; failed: %s",
                         now->failure_message[0] ? now->failure_message : "--max-attempts is 1");
     else if (same && now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
         (void) snprintf(j->outcome, sizeof(j->outcome), "still running on %s", now->worker_id);
     else if (now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
-        (void) snprintf(j->outcome, sizeof(j->outcome), "ended by the drain; waits for a worker");
+        (void) snprintf(j->outcome, sizeof(j->outcome),
+                        "stopped by the drain; waiting for a worker");
     else
-        (void) snprintf(j->outcome, sizeof(j->outcome), "ended by the drain; begun again on %s: %s",
+        (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; restarted on %s: %s",
                         now->worker_id, cli_job_state_name(now->state));
 }
 
@@ -191,7 +193,7 @@ void drain_jobs_print(const struct drain_jobs *d) {
             printf("%s %s\n", j->id, j->outcome);
     }
     if (d->count > 0)
-        printf("%zu of %zu jobs ended by themselves.\n", alone, d->count);
+        printf("%zu of %zu jobs finished before the drain timeout.\n", alone, d->count);
 }
 
 json_t *drain_jobs_json(const struct drain_jobs *d) {

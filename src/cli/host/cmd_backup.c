@@ -38,9 +38,9 @@ static void print_text(const struct backup_reader *r) {
     printf("Records   %" PRIu64 " jobs, %" PRIu64 " workers, %" PRIu64 " idempotency keys, %" PRIu64
            " nodes, %" PRIu64 " others\n",
            r->counts.jobs, r->counts.workers, r->counts.keys, r->counts.nodes, r->counts.others);
-    printf("Data      digest %s (jobs, workers and keys: the same after a restore)\n",
+    printf("Data      digest %s (covers jobs, workers and keys; a restore preserves it)\n",
            record_digest_text(r->counts.data, data));
-    printf("Size      %" PRIu64 " bytes, every byte checked\n", r->offset);
+    printf("Size      %" PRIu64 " bytes, all verified\n", r->offset);
 }
 
 static json_t *to_json(const struct backup_reader *r) {
@@ -160,25 +160,27 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     if ((size_t) snprintf(partial, sizeof(partial), "%s.partial", rest[0]) >= sizeof(partial))
         return cli_usage("FILE: the path is too long");
     if (!v->force && access(rest[0], F_OK) == 0)
-        return cli_usage("%s exists already; choose another name, or --force to replace it",
+        return cli_usage("%s already exists; choose another name, or use --force to replace it",
                          rest[0]);
     return create_into(v, partial, rest[0]);
 }
 
 static const struct arg_option create_options[] = {
-    {"force", 0, ARG_FLAG, NULL, "replace FILE when it exists", NULL, NULL,
+    {"force", 0, ARG_FLAG, NULL, "replace FILE if it exists", NULL, NULL,
      offsetof(struct create_values, force), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_command cmd_create = {
     .name = "create",
-    .summary = "write the cluster's state to a file, while it runs",
+    .summary = "back up a running cluster to a file",
     .positional = "FILE",
     .details =
-        "The state as it is at one entry of the log, from any node. It is checked while it comes;\n"
-        "FILE appears only when it is whole and durable. It holds specifications and outputs of\n"
-        "jobs: its mode is 0600. Outputs in the workers' own files are not part of it.",
+        "The backup is a consistent snapshot of the replicated state, and any node can\n"
+        "provide it. FILE appears only after the backup has been verified and flushed to\n"
+        "disk.\n\n"
+        "The file has mode 0600 because it contains job specifications and output. Output\n"
+        "that is stored only on workers is not included.",
     .examples = "  chronos backup create /backups/chronos-$(date +%F).backup",
     ARG_OPTIONS(create_options, struct create_values),
     .rest_min = 1,
@@ -207,7 +209,7 @@ static int show_file(const struct cli_common *common, const char *path, bool det
     if (code == EXIT_CODE_OK && (details || common->output == CLI_JSON))
         print_backup(&r, common->output == CLI_JSON);
     else if (code == EXIT_CODE_OK)
-        printf("%s is whole: %" PRIu64 " records, %" PRIu64 " bytes.\n", path, r.counts.records,
+        printf("%s is intact: %" PRIu64 " records, %" PRIu64 " bytes.\n", path, r.counts.records,
                r.offset);
     backup_reader_end(&r);
     return code;
@@ -227,9 +229,10 @@ static const struct arg_option file_options[] = {CLI_OUTPUT_OPTION};
 
 static const struct arg_command cmd_verify = {
     .name = "verify",
-    .summary = "check every byte of a backup",
+    .summary = "verify the integrity of a backup",
     .positional = "FILE",
-    .details = "Exit code 0 when the file is whole, 1 with the offset of what is not.",
+    .details =
+        "Exits with 0 if the file is intact. Otherwise, prints the bad offset and exits with 1.",
     .examples = "  chronos backup verify /backups/chronos.backup",
     ARG_OPTIONS(file_options, struct cli_common),
     .rest_min = 1,
@@ -239,7 +242,7 @@ static const struct arg_command cmd_verify = {
 
 static const struct arg_command cmd_inspect_backup = {
     .name = "inspect",
-    .summary = "show where a backup is from and what it holds",
+    .summary = "show the origin and contents of a backup",
     .positional = "FILE",
     .examples = "  chronos backup inspect /backups/chronos.backup -o json",
     ARG_OPTIONS(file_options, struct cli_common),
@@ -253,7 +256,7 @@ static const struct arg_command *const children[] = {&cmd_create, &cmd_verify, &
 
 const struct arg_command cmd_backup = {
     .name = "backup",
-    .summary = "write, check and look at backups",
+    .summary = "create, verify and inspect backups",
     .examples = "  chronos backup create FILE\n  chronos backup verify FILE",
     .children = children,
 };

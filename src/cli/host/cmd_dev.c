@@ -70,26 +70,29 @@ static int run(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct dev_values, field)
 
 static const struct arg_option options[] = {
-    {"nodes", 'n', ARG_UINT, "N", "how many nodes; 1, 3, 5 or 7", "3", NULL, AT(nodes), 1,
+    {"nodes", 'n', ARG_UINT, "N", "number of nodes: 1, 3, 5 or 7", "3", NULL, AT(nodes), 1,
      DEV_NODES_MAX},
-    {"data", 'd', ARG_STRING, "DIR", "keep the data here (default: a temporary directory)", NULL,
-     NULL, AT(data), 0, 0},
-    {"base-port", 'p', ARG_UINT, "PORT", "node i uses PORT + 10 i, + 1 and + 2", "7400", NULL,
+    {"data", 'd', ARG_STRING, "DIR",
+     "keep the data in this directory (default: a temporary directory)", NULL, NULL, AT(data), 0,
+     0},
+    {"base-port", 'p', ARG_UINT, "PORT",
+     "client port of the first node; each further node adds 10, and peer ports add 2", "7400", NULL,
      AT(base_port), 1024, UINT16_MAX - LAST_PORT_OFFSET},
-    {"slots", 0, ARG_UINT, "N", "attempts at a time on each node; 0 = by processors", "0", NULL,
-     AT(slots), 0, 10000},
-    {"log-level", 0, ARG_CHOICE, NULL, "least level in the nodes' server.log", "info", levels,
-     AT(level), 0, 0},
+    {"slots", 0, ARG_UINT, "N", "concurrent jobs per node; 0 chooses by the number of CPUs", "0",
+     NULL, AT(slots), 0, 10000},
+    {"log-level", 0, ARG_CHOICE, NULL, "minimum level written to each node's server.log", "info",
+     levels, AT(level), 0, 0},
     CLI_OUTPUT_OPTION,
 };
 
 const struct arg_command cmd_dev = {
     .name = "dev",
-    .summary = "run a whole cluster on this machine",
+    .summary = "run a local cluster for development",
     .details =
-        "In the foreground, on loopback only. Ctrl-C stops all of it. A node that dies is\n"
-        "reported and not restarted. Each node writes its log to DIR/node<N>/server.log. Jobs run\n"
-        "as you do; when that is root, they may name any user (job submit --user).",
+        "The cluster runs in the foreground and listens only on loopback. Press Ctrl-C to\n"
+        "stop it. A node that exits is reported but not restarted. Each node logs to\n"
+        "DIR/node<N>/server.log.\n\n"
+        "Jobs run as your user. If you are root, a job can choose any user with --user.",
     .examples =
         "  chronos dev\n"
         "  chronos dev --nodes 5 --data ./dev-data\n"

@@ -57,8 +57,10 @@ static void slot_text(const struct meta_inspect_slot *s, size_t i, const char *w
            hex_encode(s->state.incarnation, 16, disk), s->state.term);
     if (s->state.vote > 0)
         printf(", vote for node %" PRIu64, s->state.vote);
-    printf(", generation %" PRIu64 "\n  log known durable up to entry %" PRIu64 "\n", s->generation,
-           s->state.synced_index);
+    printf(", generation %" PRIu64
+           "\n"
+           "  log is durable up to entry %" PRIu64 "\n",
+           s->generation, s->state.synced_index);
     if (s->state.log.seq > 0)
         printf("  and in segment %016" PRIx64 " up to offset %" PRIu32 "\n", s->state.log.seq,
                s->state.log.end);
@@ -89,7 +91,9 @@ static int run_meta(void *values, char **rest, size_t rest_count) {
         return code;
     rc = meta_inspect(&disk, slots, &why);
     if (rc == META_MISSING) {
-        errtext_set(&why, "holds no file meta: no data directory of a node, or one that lost it");
+        errtext_set(
+            &why,
+            "the file meta is missing; this is not a node's data directory, or the file was lost");
         rc = -ENOENT;
     }
     if (rc < 0)
@@ -106,7 +110,7 @@ static const struct arg_option meta_options[] = {INSPECT_OUTPUT_OPTION};
 
 static const struct arg_command cmd_meta = {
     .name = "meta",
-    .summary = "show term, vote and identity",
+    .summary = "show the node's identity, term and vote",
     .positional = "DIR",
     .examples = "  chronos inspect meta /var/lib/chronos",
     ARG_OPTIONS(meta_options, struct inspect_values),
@@ -120,7 +124,7 @@ static const struct arg_command *const children[] = {&cmd_inspect_wal, &cmd_insp
 
 const struct arg_command cmd_inspect = {
     .name = "inspect",
-    .summary = "read a stopped node's files, changing nothing",
+    .summary = "inspect the files of a stopped node, read-only",
     .examples = "  chronos inspect meta /var/lib/chronos\n  chronos inspect wal /var/lib/chronos",
     .children = children,
 };

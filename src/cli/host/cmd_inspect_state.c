@@ -51,7 +51,7 @@ static int read_head(struct kv *kv, struct state_view *s, struct errtext *why) {
     if (rc == 0) {
         s->head = chronos__internal__v1__state_meta__unpack(NULL, b.len, b.data);
         if (!s->head) {
-            errtext_set(why, "state: the head of the state cannot be decoded");
+            errtext_set(why, "state: could not decode the state header");
             rc = ERR_CORRUPT;
         }
     }
@@ -65,7 +65,7 @@ static int read_store(const char *path, struct state_view *s, struct errtext *wh
     int rc;
 
     if (stat(path, &st) < 0) {
-        errtext_set(why, "holds no state/: no data directory of a node");
+        errtext_set(why, "state/ is missing; this is not a node's data directory");
         return -ENOENT;
     }
     rc = kv_rocks_open_read_only(path, &kv, why);
@@ -142,7 +142,7 @@ static void print_text(const struct state_view *s) {
     char data[33], when[32];
 
     if (!s->head) {
-        printf("The state is empty: no entry is durable in it yet.\n");
+        printf("The state store is empty: no entry has been written to it yet.\n");
         return;
     }
     printf("Applied   entry %" PRIu64 " of term %" PRIu64 ", at %s\n", s->head->applied_index,
@@ -150,17 +150,17 @@ static void print_text(const struct state_view *s) {
     printf("Records   %" PRIu64 " jobs, %" PRIu64 " workers, %" PRIu64 " idempotency keys, %" PRIu64
            " nodes, %" PRIu64 " others\n",
            s->counts.jobs, s->counts.workers, s->counts.keys, s->counts.nodes, s->counts.others);
-    printf("Members   of entry %" PRIu64 ":\n", s->head->config_index);
+    printf("Members   as of entry %" PRIu64 ":\n", s->head->config_index);
     for (size_t i = 0; i < s->config.count; i++)
         printf("  node %" PRIu64 " at %s%s\n", s->config.members[i].id,
                s->config.members[i].address,
                s->config.members[i].flags & RAFT_MEMBER_VOTER ? "" : ", a learner");
     printf("Data      digest %s (jobs, workers and keys)\n",
            record_digest_text(s->counts.data, data));
-    printf("Whole     %s\n", s->whole ? "yes: the records' digest is the one the state carries"
-                                      : "NO: the records' digest is not the one the state carries");
+    printf("Intact    %s\n", s->whole ? "yes: the records match the stored digest"
+                                      : "NO: the records do not match the stored digest");
     if (s->local.quarantine.index != 0)
-        printf("Diverged  from the majority at entry %" PRIu64 "; the node awaits its repair\n",
+        printf("Diverged  from the majority at entry %" PRIu64 "; the node is waiting for repair\n",
                s->local.quarantine.index);
     if (s->local.repair.count != 0)
         printf("Repairs   %" PRIu64 "; the last was on %s, from node %" PRIu64 "\n",
@@ -197,11 +197,12 @@ static const struct arg_option state_options[] = {
 
 const struct arg_command cmd_inspect_state = {
     .name = "state",
-    .summary = "show what the state store holds, every record read",
+    .summary = "summarize and verify the state store",
     .positional = "DIR",
     .details =
-        "What is durable in it: the entries after it are in the log (\"chronos inspect wal\").\n"
-        "Exit code 1 when the records are not what the state says.",
+        "Reads every record of the state store. Later entries exist only in the log; see\n"
+        "\"chronos inspect wal\". The exit code is 1 if the records do not match the stored\n"
+        "digest.",
     .examples = "  chronos inspect state /var/lib/chronos -o json",
     ARG_OPTIONS(state_options, struct state_values),
     .rest_min = 1,

@@ -179,7 +179,7 @@ static void print_text(const struct wal_view *w) {
            w->last_index, w->last_term);
     json_array_foreach(w->bad_json, i, b) {
         printf("%s at %s, offset %lld: %s\n",
-               json_is_true(json_object_get(b, "torn")) ? "Torn end" : "DAMAGE",
+               json_is_true(json_object_get(b, "torn")) ? "Torn write" : "CORRUPTION",
                json_string_value(json_object_get(b, "segment")),
                (long long) json_integer_value(json_object_get(b, "offset")),
                json_string_value(json_object_get(b, "reason")));
@@ -229,18 +229,20 @@ static int run_wal(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option wal_options[] = {
-    {"first", 0, ARG_UINT, "INDEX", "records from this entry on (default: the last ones)", NULL,
+    {"first", 0, ARG_UINT, "INDEX", "first entry to show (default: show the newest records)", NULL,
      NULL, offsetof(struct inspect_values, first), 0, INT64_MAX},
-    {"limit", 'n', ARG_UINT, "N", "show at most this many records", "50", NULL,
+    {"limit", 'n', ARG_UINT, "N", "maximum number of records to show", "50", NULL,
      offsetof(struct inspect_values, limit), 1, 100000},
     INSPECT_OUTPUT_OPTION,
 };
 
 const struct arg_command cmd_inspect_wal = {
     .name = "wal",
-    .summary = "show segments and records of the log",
+    .summary = "show the segments and records of the write-ahead log",
     .positional = "DIR",
-    .details = "Exit code 1 when anything is damaged; a torn end is none. Payloads are not shown.",
+    .details =
+        "The exit code is 1 if the log is corrupt. A torn write at the end of the log does\n"
+        "not count as corruption. Payloads are omitted.",
     .examples =
         "  chronos inspect wal /var/lib/chronos\n"
         "  chronos inspect wal /var/lib/chronos --first 1000 --limit 20 -o json",

@@ -80,7 +80,8 @@ static int open_meta(struct recovery *r) {
         }
     }
     if (rc == 0 && !r->meta_found) {
-        errtext_set(&r->why, "the file meta cannot be read (offset 0 and offset 4096)");
+        errtext_set(&r->why,
+                    "could not read the file meta: both copies (offsets 0 and 4096) are invalid");
         rc = ERR_CORRUPT;
     }
     return rc;
@@ -94,7 +95,7 @@ static int open_state(struct recovery *r) {
 
     (void) snprintf(path, sizeof(path), "%.4000s/state", r->v->data_dir);
     if (stat(path, &st) < 0) {
-        errtext_set(&r->why, "it holds no state/: this is no data directory of a node");
+        errtext_set(&r->why, "state/ is missing; this is not a node's data directory");
         return -ENOENT;
     }
     rc = kv_rocks_open(path, &r->kv, &r->why);
@@ -156,7 +157,7 @@ static int see_bad(void *arg, const char *segment, uint32_t offset, bool torn, c
 
     if (torn)
         return 0;
-    errtext_set(&r->why, "%.64s: offset %u: %.200s: the log is damaged; recover from another node",
+    errtext_set(&r->why, "%.64s: offset %u: %.200s: the log is corrupt; recover from another node",
                 segment, offset, why);
     return ERR_CORRUPT;
 }
@@ -192,7 +193,9 @@ static int find_self(struct recovery *r) {
         int rc = raft_config_decode(bytes, &c, &r->why);
 
         if (rc < 0 || c.count != 1) {
-            errtext_set(&r->why, "the file meta is missing and the state does not say whose it is");
+            errtext_set(
+                &r->why,
+                "the file meta is missing, and the node id cannot be determined from the state");
             return ERR_CORRUPT;
         }
         r->n.node_id = c.members[0].id;
@@ -200,8 +203,8 @@ static int find_self(struct recovery *r) {
     find_addresses(r);
     if (!r->address[0]) {
         errtext_set(&r->why,
-                    "the state knows no peer address of node %" PRIu64
-                    "; give it with --peer-address HOST:PORT",
+                    "the peer address of node %" PRIu64
+                    " is unknown; specify --peer-address HOST:PORT",
                     r->n.node_id);
         return ERR_CONFIG;
     }
@@ -218,17 +221,17 @@ static void print_statement(const struct recovery *r) {
             r->last_index > 0 ? r->last_term : fsm_applied_term(r->fsm));
     fprintf(out,
             "  not known to be committed: %" PRIu64
-            " entries; they are kept, also when nobody was told so\n\n",
+            " entries; they are kept, even if they were never acknowledged\n\n",
             last - r->applied);
-    fprintf(
-        out,
-        "What may be LOST: everything that was acknowledged after entry %" PRIu64
-        " by a majority\n"
-        "without this node. Choose the node with the highest term, then index, of its last\n"
-        "entry (\"chronos inspect wal\" shows it on every node that still has its disk).\n\n"
-        "The node becomes the only member of a NEW cluster. All other nodes of the old one stay\n"
-        "outside for good: never start them beside it; empty their disks and let them join.\n\n",
-        last);
+    fprintf(out,
+            "DATA MAY BE LOST: any write after entry %" PRIu64
+            " that a majority acknowledged without\n"
+            "this node. Run \"chronos inspect wal\" on every surviving node, and recover the node\n"
+            "whose last entry has the highest term and, among those, the highest index.\n\n"
+            "This node becomes the only member of a NEW cluster. Never start the other nodes of\n"
+            "the old cluster again with their data. Empty their data directories and join them\n"
+            "to the new cluster.\n\n",
+            last);
 }
 
 static bool is_confirmed(const struct recovery *r) {
@@ -237,10 +240,10 @@ static bool is_confirmed(const struct recovery *r) {
     if (r->v->yes)
         return true;
     if (!isatty(STDIN_FILENO)) {
-        fprintf(stderr, "chronos: recover: nothing was changed; add --yes to do it\n");
+        fprintf(stderr, "chronos: recover: nothing was changed; add --yes to confirm\n");
         return false;
     }
-    fprintf(cli_prose(r->v->common.output), "Type yes to do it: ");
+    fprintf(cli_prose(r->v->common.output), "Type yes to continue: ");
     (void) fflush(stdout);
     if (fgets(line, sizeof(line), stdin) && strcmp(line, "yes\n") == 0)
         return true;
@@ -364,11 +367,12 @@ static void tell(const struct recovery *r) {
     }
     printf("Done: node %" PRIu64 " is the only member of cluster %s", r->n.node_id,
            hex_encode(r->n.cluster_id, 16, id));
-    printf(", with everything up to entry %" PRIu64
+    printf(", with all data up to entry %" PRIu64
            ".\n"
-           "Job ids and fencing tokens go on above %" PRIu64
-           ", so that none is given twice.\n"
-           "Start it as before. Grow it again with \"chronos server --join\" on empty disks.\n",
+           "New job ids and fencing tokens start above %" PRIu64
+           ", so none is reused.\n"
+           "Start the node as before. To add nodes, run \"chronos server --join\" with empty data\n"
+           "directories.\n",
            MAX(r->last_index, r->applied), r->n.index);
 }
 
@@ -381,10 +385,10 @@ static int run_recover(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 0);
     if (!v->force)
         return cli_usage(
-            "recover needs --force-new-cluster: it makes this node the only member of a new "
-            "cluster and gives the old cluster up");
+            "recover requires --force-new-cluster, which abandons the old cluster and makes this "
+            "node the only member of a new one");
     if (!v->data_dir || !v->data_dir[0])
-        return cli_usage("recover needs --data-dir DIR of a stopped node");
+        return cli_usage("recover requires --data-dir DIR, the data directory of a stopped node");
     rc = look(&r);
     if (rc == 0) {
         print_statement(&r);
@@ -411,22 +415,23 @@ static const struct arg_option recover_options[] = {
     {"data-dir", 0, ARG_STRING, "DIR", "data directory of the stopped node", NULL, NULL,
      offsetof(struct recover_values, data_dir), 0, 0},
     {"peer-address", 0, ARG_STRING, "HOST:PORT",
-     "where other nodes will reach it (default: as the old cluster knew it)", NULL, NULL,
-     offsetof(struct recover_values, peer_address), 0, 0},
+     "address at which other nodes will reach this node (default: its previous address)", NULL,
+     NULL, offsetof(struct recover_values, peer_address), 0, 0},
     {"clock-is-right", 0, ARG_FLAG, NULL,
-     "this machine's clock is right, although the node has seen a later time", NULL, NULL,
+     "trust this machine's clock even though the node has recorded a later time", NULL, NULL,
      offsetof(struct recover_values, clock_is_right), 0, 0},
-    {"yes", 0, ARG_FLAG, NULL, "do not ask", NULL, NULL, offsetof(struct recover_values, yes), 0,
-     0},
+    {"yes", 0, ARG_FLAG, NULL, "do not ask for confirmation", NULL, NULL,
+     offsetof(struct recover_values, yes), 0, 0},
     CLI_OUTPUT_OPTION,
 };
 
 const struct arg_command cmd_recover = {
     .name = "recover",
-    .summary = "last resort: a new cluster from one node of a lost one",
+    .summary = "create a new cluster from one node after permanent loss of quorum",
     .details =
-        "Only when a majority of the voters is lost for good. Says what may be lost and asks\n"
-        "first. A node whose disk is lost while a majority lives is \"cluster replace\"d instead.",
+        "This is a last resort for when a majority of the voters is permanently lost. The\n"
+        "command reports what may be lost and asks for confirmation. If the cluster still has\n"
+        "a quorum, use \"chronos cluster replace\" instead.",
     .examples = "  chronos recover --force-new-cluster --data-dir /var/lib/chronos",
     ARG_OPTIONS(recover_options, struct recover_values),
     .run = run_recover,

@@ -41,11 +41,13 @@ static int check_values(const struct restore_values *v) {
     const char *const names[] = {"--peer-address", "--client-address"};
 
     if (!v->data_dir || !v->data_dir[0])
-        return cli_usage("restore needs --data-dir DIR, the directory of the new node");
+        return cli_usage("restore requires --data-dir DIR, the data directory of the new node");
     if (v->node_id == 0)
-        return cli_usage("restore needs --node-id N, the id of the new cluster's first node");
+        return cli_usage("restore requires --node-id N, the id of the new cluster's first node");
     if (!v->peer_address)
-        return cli_usage("restore needs --peer-address HOST:PORT, where other nodes will reach it");
+        return cli_usage(
+            "restore requires --peer-address HOST:PORT, the address at which other nodes will "
+            "reach this node");
     for (size_t i = 0; i < ARRAY_LEN(addresses); i++) {
         struct errtext why;
 
@@ -70,7 +72,7 @@ static int check_empty(const char *dir) {
             strcmp(e->d_name, "lost+found") == 0)
             continue;
         fprintf(stderr,
-                "chronos: restore: %s is not empty (it holds \"%.64s\"); nothing was changed. "
+                "chronos: restore: %s is not empty (it contains \"%.64s\"); nothing was changed. "
                 "Choose an empty directory\n",
                 dir, e->d_name);
         code = EXIT_CODE_FAILED;
@@ -110,7 +112,8 @@ static int fill_state(struct kv *kv, const char *path, struct new_cluster *n,
     if (rc == 0)
         rc = cmd_backup_count(kv, ret);
     if (rc == 0 && (ret->data.low != r.counts.data.low || ret->data.high != r.counts.data.high)) {
-        errtext_set(why, "what was written reads back differently; look at the disk");
+        errtext_set(why,
+                    "the restored data does not match the backup when read back; check the disk");
         rc = ERR_CORRUPT;
     }
     backup_reader_end(&r);
@@ -179,18 +182,18 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
            is->jobs, is->workers, is->keys, up_to);
     printf("Data      digest %s in the backup\n", record_digest_text(was, a));
     printf("          digest %s in %s\n", record_digest_text(is->data, b), v->data_dir);
-    printf("Cluster   %s, new: nodes of the old one and this one refuse each other\n",
+    printf("Cluster   %s (new id; nodes of the old cluster cannot connect to it)\n",
            hex_encode(n->cluster_id, 16, id));
-    printf("Numbers   job ids and fencing tokens go on above %" PRIu64
-           ", so that none is given twice\n",
+    printf("Numbers   new job ids and fencing tokens start above %" PRIu64 ", so none is reused\n",
            n->index);
     if (n->paused || backup->state->work_paused)
-        printf("Work      paused: it begins with \"chronos cluster resume\"\n");
+        printf("Work      paused until you run \"chronos cluster resume\"\n");
     printf(
-        "\nStart it with\n"
+        "\n"
+        "Start the node with\n"
         "  chronos server --node.id %" PRIu64
         " --node.data_dir %s --node.peer_listen %s\n"
-        "and grow it with \"chronos server --join\" on the other machines.\n",
+        "and add nodes with \"chronos server --join\" on the other machines.\n",
         n->node_id, v->data_dir, n->peer_address);
 }
 
@@ -229,36 +232,36 @@ static int run_restore(void *values, char **rest, size_t rest_count) {
 static const struct arg_option restore_options[] = {
     {"data-dir", 0, ARG_STRING, "DIR", "data directory of the new node; must be empty or not exist",
      NULL, NULL, offsetof(struct restore_values, data_dir), 0, 0},
-    {"node-id", 0, ARG_UINT, "N", "id of the new node; ids of the old cluster are free again", NULL,
+    {"node-id", 0, ARG_UINT, "N", "id of the new node; ids of the old cluster may be reused", NULL,
      NULL, offsetof(struct restore_values, node_id), 1, CONFIG_NODE_ID_MAX},
-    {"peer-address", 0, ARG_STRING, "HOST:PORT", "where other nodes will reach it", NULL, NULL,
+    {"peer-address", 0, ARG_STRING, "HOST:PORT",
+     "address at which other nodes will reach this node", NULL, NULL,
      offsetof(struct restore_values, peer_address), 0, 0},
     {"client-address", 0, ARG_STRING, "HOST:PORT",
-     "where clients will reach it (default: it tells it itself)", NULL, NULL,
+     "address at which clients will reach this node (default: the one it advertises)", NULL, NULL,
      offsetof(struct restore_values, client_address), 0, 0},
     {"paused", 0, ARG_FLAG, NULL,
-     "assign no job and fire no schedule until \"chronos cluster resume\"", NULL, NULL,
+     "start no jobs and fire no schedules until \"chronos cluster resume\"", NULL, NULL,
      offsetof(struct restore_values, paused), 0, 0},
     {"certificates", 0, ARG_FLAG, NULL,
-     "the new cluster makes its own certificates, as one formed on an address for others", NULL,
-     NULL, offsetof(struct restore_values, certificates), 0, 0},
+     "create a CA, so that the new cluster issues its own TLS certificates", NULL, NULL,
+     offsetof(struct restore_values, certificates), 0, 0},
     {"clock-is-right", 0, ARG_FLAG, NULL,
-     "this machine's clock is right, although the backup has seen a later time", NULL, NULL,
+     "trust this machine's clock even though the backup has recorded a later time", NULL, NULL,
      offsetof(struct restore_values, clock_is_right), 0, 0},
     CLI_OUTPUT_OPTION_AT(offsetof(struct restore_values, output)),
 };
 
 const struct arg_command cmd_restore = {
     .name = "restore",
-    .summary = "make a new cluster from a backup",
+    .summary = "create a new cluster from a backup",
     .positional = "FILE",
     .details =
-        "The backup is checked whole before anything is written. The new cluster has one node and\n"
-        "an id of its own; jobs, workers and idempotency keys are as they were. Attempts that ran\n"
-        "when the backup was written count as on a worker that is lost: their jobs go on by their\n"
-        "retry rules once the workers' leases are over. With --paused nothing runs until you say "
-        "so:\n"
-        "for a drill, or to look first.",
+        "The whole backup is verified before anything is written. The new cluster has one\n"
+        "node and a new cluster id. Jobs, workers and idempotency keys are preserved.\n\n"
+        "Attempts that were running at the time of the backup are treated as lost once their\n"
+        "workers' leases expire, and their jobs are retried according to their settings. Use\n"
+        "--paused to rehearse a restore, or to inspect the cluster before anything runs.",
     .examples =
         "  chronos restore chronos.backup --data-dir /var/lib/chronos --node-id 1 \\\n"
         "      --peer-address 10.0.0.1:7402",

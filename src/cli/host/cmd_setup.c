@@ -42,7 +42,7 @@ struct setup_file {
 
 static int fail(const char *path, int error) {
     fprintf(stderr, "chronos setup: %s: %s%s\n", path, strerror(error),
-            error == EACCES || error == EPERM ? "; run it as root" : "");
+            error == EACCES || error == EPERM ? "; run the command as root" : "");
     return EXIT_CODE_FAILED;
 }
 
@@ -59,8 +59,8 @@ static int check_free(const struct setup_values *v, const struct setup_file *fil
         path_of(v, &files[i], "", path);
         if (access(path, F_OK) == 0) {
             fprintf(stderr,
-                    "chronos setup: %s is there already, and nothing was changed.\n"
-                    "--replace writes it anew and keeps this one as %s.old\n",
+                    "chronos setup: %s already exists; nothing was changed.\n"
+                    "Use --replace to overwrite it and keep the current file as %s.old\n",
                     path, path);
             return EXIT_CODE_FAILED;
         }
@@ -134,41 +134,39 @@ static int check(const struct setup_values *v, const char *token) {
 
     if (v->users[0] && !is_plain(v->users, "._-,*"))
         return cli_usage(
-            "setup: --users %.64s: names with commas between them, as in "
-            "--users backup,deploy; or '*' for all but root",
+            "setup: --users %.64s: must be a comma-separated list of names, such as backup,deploy, "
+            "or '*' for all users except root",
             v->users);
     if (token && join_token_parse(token, &t, &why) != 0)
-        return cli_usage("setup: the join token: %s", why.s);
+        return cli_usage("setup: invalid join token: %s", why.s);
     explicit_bzero(&t, sizeof(t));
     return 0;
 }
 
 static void fill_yaml(struct setup_file *f, const char *listen) {
     *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644};
-    (void) snprintf(
-        f->text, sizeof(f->text),
-        "# Settings of this node, written by \"chronos setup\". All there are, with their\n"
-        "# meaning: chronos server --help. After a change: systemctl restart chronos\n"
-        "node:\n"
-        "  data_dir: " NODE_DATA_DIR "\n%s%s%s",
-        listen[0] ? "  listen: \"" : "", listen, listen[0] ? "\"\n" : "");
+    (void) snprintf(f->text, sizeof(f->text),
+                    "# Settings of this node, written by \"chronos setup\". For all settings, see\n"
+                    "# \"chronos server --help\". After a change, run: systemctl restart chronos\n"
+                    "node:\n"
+                    "  data_dir: " NODE_DATA_DIR "\n%s%s%s",
+                    listen[0] ? "  listen: \"" : "", listen, listen[0] ? "\"\n" : "");
 }
 
 static void fill_server(struct setup_file *f, const char *how, const char *token) {
     *f = (struct setup_file){.name = "server.env", .mode = 0600};
-    (void) snprintf(
-        f->text, sizeof(f->text),
-        "# How this node comes into its cluster at its first start; later ones ignore it.\n"
-        "CHRONOS_SERVER_OPTIONS=\"%s%s\"\n",
-        how, token);
+    (void) snprintf(f->text, sizeof(f->text),
+                    "# How this node joins its cluster. Only the first start uses these options.\n"
+                    "CHRONOS_SERVER_OPTIONS=\"%s%s\"\n",
+                    how, token);
 }
 
 static void fill_worker(struct setup_file *f, const struct setup_values *v, const char *where) {
     *f = (struct setup_file){.name = "worker.env", .mode = 0600};
     (void) snprintf(
         f->text, sizeof(f->text),
-        "# Options of \"chronos worker\". After a change: systemctl restart chronos-worker\n"
-        "# --users: whom jobs may ask to run as. The others run as chronos-jobs.\n"
+        "# Options of \"chronos worker\". After a change, run: systemctl restart chronos-worker\n"
+        "# --users lists the users that jobs may run as. The default user is chronos-jobs.\n"
         "CHRONOS_WORKER_OPTIONS=\"%s%s%s\"\n",
         where, v->users[0] ? " --users " : "", v->users);
 }
@@ -181,9 +179,13 @@ static void say_next(const struct setup_values *v, const char *services, const c
             json_pack("{s:s, s:s, s:s}", "dir", v->dir, "services", services, "command", by_hand));
     if (access("/run/systemd/system", F_OK) == 0)
         fprintf(cli_prose(v->common.output),
-                "Start it, now and with the machine:\n  systemctl enable --now %s\n", services);
+                "To start Chronos now and at every boot, run:\n"
+                "  systemctl enable --now %s\n",
+                services);
     else
-        fprintf(cli_prose(v->common.output), "There is no systemd here. Start it with:\n  %s\n",
+        fprintf(cli_prose(v->common.output),
+                "This machine does not use systemd. To start Chronos, run:\n"
+                "  %s\n",
                 by_hand);
 }
 
@@ -203,15 +205,15 @@ static int run_first(void *values, char **rest, size_t rest_count) {
 
         if (count != 1)
             return cli_usage(
-                "setup first: this machine has %s%s. Say by which one the others reach "
-                "it, as in --address 10.0.0.1",
-                count == 0 ? "no address but its own loopback" : "several addresses: ", found);
+                "setup first: this machine has %s%s. Specify the address at which other machines "
+                "reach it, such as --address 10.0.0.1",
+                count == 0 ? "only a loopback address" : "several addresses: ", found);
         host = found;
     }
     if (!is_host(host))
         return cli_usage(
-            "setup first: --address %.128s: the address or name, without a port, by "
-            "which other machines reach this one",
+            "setup first: --address %.128s: must be an address or host name that other machines "
+            "can reach, without a port",
             host);
     (void) snprintf(listen, sizeof(listen), strchr(host, ':') ? "[%s]:%d" : "%s:%d", host,
                     CLIENT_PORT);
@@ -226,7 +228,8 @@ static int run_first(void *values, char **rest, size_t rest_count) {
     say_next(v, "chronos chronos-worker",
              "chronos server --bootstrap --config " CONFIG_DIR "/chronos.yaml");
     fprintf(cli_prose(v->common.output),
-            "Then let the others in:\n  chronos cluster join-token --uses 2\n");
+            "Then create a join token for the other nodes:\n"
+            "  chronos cluster join-token --uses 2\n");
     return 0;
 }
 
@@ -279,17 +282,17 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
 /* clang-format off */
 #define COMMON_OPTIONS                                                                             \
     {"users", 0, ARG_TEXT, "NAME[,NAME...]",                                                     \
-     "users that jobs may ask to run as (\"*\": all but root; default: none)", "", NULL,           \
+     "users that jobs may run as (\"*\": all except root; default: none)", "", NULL,           \
      AT(users), 0, 0},                                                                             \
-    {"replace", 0, ARG_FLAG, NULL, "write the files anew, and keep the old as FILE.old", NULL,     \
+    {"replace", 0, ARG_FLAG, NULL, "overwrite existing files, and keep each old one as FILE.old", NULL,     \
      NULL, AT(replace), 0, 0},                                                                     \
-    {"dir", 0, ARG_STRING, "DIR", "where the files go", CONFIG_DIR, NULL, AT(dir), 0, 0}
+    {"dir", 0, ARG_STRING, "DIR", "directory for the configuration files", CONFIG_DIR, NULL, AT(dir), 0, 0}
 /* clang-format on */
 
 static const struct arg_option first_options[] = {
     {"address", 0, ARG_STRING, "HOST",
-     "by which other machines reach this one (default: its only address)", NULL, NULL, AT(address),
-     0, 0},
+     "address at which other machines reach this one (default: its only address)", NULL, NULL,
+     AT(address), 0, 0},
     COMMON_OPTIONS,
     CLI_OUTPUT_OPTION,
 };
@@ -297,7 +300,7 @@ static const struct arg_option other_options[] = {COMMON_OPTIONS, CLI_OUTPUT_OPT
 
 static const struct arg_command first = {
     .name = "first",
-    .summary = "the first node of a new cluster",
+    .summary = "configure the first node of a new cluster",
     .examples =
         "  chronos setup first\n  chronos setup first --address 10.0.0.1 --users backup,deploy",
     ARG_OPTIONS(first_options, struct setup_values),
@@ -305,9 +308,9 @@ static const struct arg_command first = {
 };
 static const struct arg_command node = {
     .name = "node",
-    .summary = "another node of a cluster",
+    .summary = "configure a node that joins an existing cluster",
     .positional = "TOKEN",
-    .details = "TOKEN is what \"chronos cluster join-token\" prints on any node.",
+    .details = "To get TOKEN, run \"chronos cluster join-token\" on any node.",
     .examples = "  chronos setup node TOKEN",
     ARG_OPTIONS(other_options, struct setup_values),
     .rest_min = 1,
@@ -316,9 +319,9 @@ static const struct arg_command node = {
 };
 static const struct arg_command worker = {
     .name = "worker",
-    .summary = "a machine that only runs jobs",
+    .summary = "configure a machine that only runs jobs",
     .positional = "TOKEN",
-    .details = "TOKEN is what \"chronos cluster join-token --for worker\" prints on any node.",
+    .details = "To get TOKEN, run \"chronos cluster join-token --for worker\" on any node.",
     .examples = "  chronos setup worker TOKEN --users '*'",
     ARG_OPTIONS(other_options, struct setup_values),
     .rest_min = 1,
@@ -329,10 +332,10 @@ static const struct arg_command *const children[] = {&first, &node, &worker, NUL
 
 const struct arg_command cmd_setup = {
     .name = "setup",
-    .summary = "write the configuration of this machine's services",
-    .details = "For the services chronos and chronos-worker: it writes " CONFIG_DIR
-               ", starts nothing, and\n"
-               "says the next command.",
+    .summary = "configure the Chronos services on this machine",
+    .details = "Writes the configuration of the services chronos and chronos-worker to " CONFIG_DIR
+               ".\n"
+               "It does not start them, but prints the command that does.",
     .examples =
         "  chronos setup first            # on the first machine\n"
         "  chronos setup node TOKEN       # on the others",

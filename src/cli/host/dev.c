@@ -117,7 +117,9 @@ static void poll_stop(struct dev *d) {
     bool gone = true;
 
     if (!d->forced && since_ms(d->stop_ns) > DEV_STOP_MS) {
-        fprintf(stderr, "chronos dev: not stopped after 10 s; killing what is left\n");
+        fprintf(
+            stderr,
+            "chronos dev: the cluster did not stop within 10 s; killing the remaining processes\n");
         d->forced = true;
         kill_all(d, SIGKILL);
     }
@@ -135,7 +137,7 @@ static void on_node_end(struct dev *d, const struct local_node *n, pid_t pid, in
     if (d->state >= DEV_STOPPING)
         return;
     fprintf(stderr, "chronos dev: node %" PRIu64 " (pid %d) %s %d\n", n->id, pid,
-            WIFSIGNALED(status) ? "was killed by signal" : "ended with exit code",
+            WIFSIGNALED(status) ? "was killed by signal" : "exited with code",
             WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
     if (d->state != DEV_STARTING)
         return; /* the rest goes on: a minority may be missing */
@@ -157,7 +159,7 @@ static void on_signal(uv_signal_t *s, int signal) {
         return;
     }
     if (d->state == DEV_STOPPING && !d->forced) {
-        fprintf(stderr, "chronos dev: killing at once\n");
+        fprintf(stderr, "chronos dev: killing the cluster\n");
         d->forced = true;
         kill_all(d, SIGKILL);
         return;
@@ -223,16 +225,18 @@ static void print_ready(const struct dev *d, uint64_t leader_id) {
                n->peer_address, n->pid, local_node_worker(n), n->data_dir,
                n->id == leader_id ? "  (leader)" : "");
     }
-    printf("\nIn another terminal, for example:\n\n");
+    printf(
+        "\n"
+        "Try these commands in another terminal:\n\n");
     if (d->o->base_port != 7400)
         printf("  export CHRONOS_ADDRESS=%s\n", d->nodes[0].address);
     printf(
         "  chronos job submit --wait -- echo hello\n"
         "  chronos job submit --follow --shell 'for i in 1 2 3; do date; sleep 1; done'\n"
         "  chronos job list\n"
-        "  chronos cluster status\n"
-        "  kill -9 %d        # the leader: nothing that was acknowledged is lost\n"
-        "\nCtrl-C stops everything.\n",
+        "  chronos status\n"
+        "  kill -9 %d        # kill the leader; no acknowledged job is lost\n\n"
+        "Press Ctrl-C to stop the cluster.\n",
         d->nodes[leader_id >= 1 && leader_id <= d->o->nodes ? leader_id - 1 : 0].pid);
     (void) fflush(stdout);
 }
@@ -312,9 +316,10 @@ static int check_port(const char *address, struct errtext *why) {
         r = -errno;
     (void) close(fd);
     if (r < 0)
-        errtext_set(why,
-                    "%s: %s. Another cluster may run there; choose other ports with --base-port",
-                    address, strerror(-r));
+        errtext_set(
+            why,
+            "%s: %s. Another cluster may be using this port; choose other ports with --base-port",
+            address, strerror(-r));
     return r;
 }
 
@@ -381,7 +386,7 @@ int dev_run(const struct dev_options *o) {
     for (size_t i = 0; i < o->nodes; i++)
         name_node(&d, i);
     if (uv_loop_init(&d.loop) < 0) {
-        fprintf(stderr, "chronos dev: the event loop cannot be created\n");
+        fprintf(stderr, "chronos dev: could not create the event loop\n");
         return EXIT_CODE_FAILED;
     }
     open_handles(&d);

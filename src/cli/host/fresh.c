@@ -32,14 +32,14 @@ int fresh_clock_check(const struct new_cluster *n, const struct numbers_known *k
         return 0;
     if (r == NUMBERS_CLOCK_BEYOND)
         errtext_set(reterr,
-                    "this machine's clock shows %s, which cannot be: numbers of the new cluster "
-                    "follow the time; set the clock first",
+                    "this machine's clock shows %s, which is not a plausible time. Job ids of the "
+                    "new cluster are derived from the time; correct the clock first",
                     text_time_zoned(n->now.ms, now));
     else
         errtext_set(reterr,
-                    "this machine's clock shows %s, but %s has seen %s. Numbers of the new "
-                    "cluster follow the time, so that no job id and no fencing token is given "
-                    "twice: set the clock first, or add --clock-is-right if it is",
+                    "this machine's clock shows %s, but %s has recorded %s. Job ids and fencing "
+                    "tokens of the new cluster are derived from the time and must not repeat. "
+                    "Correct the clock, or add --clock-is-right if it is correct",
                     text_time_zoned(n->now.ms, now), what,
                     text_time_zoned(numbers_seen_ms(known), seen));
     return ERR_CONFIG;

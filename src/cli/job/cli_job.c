@@ -122,7 +122,7 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
 
     out[0] = '\0';
     if (j->starts_at_ms > 0)
-        (void) snprintf(out, bytes, "%s %s", j->failures > 0 ? "failed, again" : "starts",
+        (void) snprintf(out, bytes, "%s %s", j->failures > 0 ? "failed, retries" : "starts",
                         text_time(j->starts_at_ms, when));
     if (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED)
         (void) snprintf(out, bytes, "exit code 0");
@@ -152,7 +152,7 @@ int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse 
         return EXIT_CODE_OK;
     chronos__v1__get_job_response__free_unpacked(*ret, NULL);
     *ret = NULL;
-    e = (struct client_error){.code = RPC_INTERNAL, .message = "the node's answer holds no job"};
+    e = (struct client_error){.code = RPC_INTERNAL, .message = "the response contains no job"};
     return cli_job_fail(id, &e);
 }
 
@@ -163,8 +163,8 @@ static const char *cut_text(const Chronos__V1__Job *j) {
     if (!j->output_truncated || j->output_tail.len == j->output_bytes)
         return "";
     return j->spec && j->output_bytes <= j->spec->output_limit_bytes
-               ? "; its worker's disk did not take all"
-               : ", cut at the limit";
+               ? "; the worker could not write all of it to disk"
+               : ", truncated at the output limit";
 }
 
 static void print_tail(const Chronos__V1__Job *j) {
@@ -192,12 +192,12 @@ static void print_limits(const Chronos__V1__JobSpec *s) {
         n += (size_t) snprintf(text, sizeof(text), ", %s of memory",
                                units_print_size(s->memory_bytes, one));
     if (s->cpu_milli > 0)
-        n += (size_t) snprintf(text + n, sizeof(text) - n, ", %s processors",
+        n += (size_t) snprintf(text + n, sizeof(text) - n, ", %s CPUs",
                                units_print_milli(s->cpu_milli, one));
     if (s->tasks > 0)
         n += (size_t) snprintf(text + n, sizeof(text) - n, ", %" PRIu32 " tasks", s->tasks);
     if (n > 0 && s->limits_optional)
-        (void) snprintf(text + n, sizeof(text) - n, ", where the host can hold them");
+        (void) snprintf(text + n, sizeof(text) - n, ", if the host can enforce them");
     if (n > 0)
         text_field(LABEL_COLUMNS, "Limits", text + 2);
 }
@@ -231,7 +231,7 @@ static void print_spec(const Chronos__V1__JobSpec *s) {
     text_field(LABEL_COLUMNS, "Queue", s->queue);
     text_field(LABEL_COLUMNS, "User", s->user);
     text_field(LABEL_COLUMNS, "Directory", s->working_dir);
-    text_field(LABEL_COLUMNS, "Variables", s->env_file);
+    text_field(LABEL_COLUMNS, "Env file", s->env_file);
     print_limits(s);
     if (s->run_timeout_ms != 0)
         text_field(LABEL_COLUMNS, "Time limit",
@@ -244,7 +244,7 @@ static void print_run(const Chronos__V1__Job *j) {
     char text[512], when[32];
 
     text_field(LABEL_COLUMNS, "Created", text_time(j->created_at_ms, when));
-    text_field(LABEL_COLUMNS, "By", j->submitted_by);
+    text_field(LABEL_COLUMNS, "Created by", j->submitted_by);
     if (j->attempt > 0) {
         (void) snprintf(text, sizeof(text), "%u on %s, fencing token %" PRIu64, j->attempt,
                         j->worker_id, j->fencing_token);
@@ -257,15 +257,15 @@ static void print_run(const Chronos__V1__Job *j) {
     if (j->finished_at_ms > 0 && j->started_at_ms > 0)
         text_field(LABEL_COLUMNS, "Took", text_elapsed(j->finished_at_ms - j->started_at_ms, when));
     text_field(LABEL_COLUMNS, "Result", cli_job_result_text(j, text, sizeof(text)));
-    text_field(LABEL_COLUMNS, "Because", j->failure_message);
+    text_field(LABEL_COLUMNS, "Reason", j->failure_message);
     text_field(LABEL_COLUMNS, "Cancelled", j->cancelled_by);
-    text_field(LABEL_COLUMNS, "Runs again", j->retry_of);
-    text_field(LABEL_COLUMNS, "Again as", j->retried_as);
+    text_field(LABEL_COLUMNS, "Retry of", j->retry_of);
+    text_field(LABEL_COLUMNS, "Retried as", j->retried_as);
 }
 
 static const char *end_name(Chronos__V1__AttemptEnd end) {
-    static const char *const names[] = {"ended", "lost with its worker", "given back",
-                                        "could not start", "failed"};
+    static const char *const names[] = {"ended", "worker lost", "requeued", "could not start",
+                                        "failed"};
 
     return (size_t) end < ARRAY_LEN(names) ? names[end] : names[0];
 }
@@ -296,7 +296,7 @@ static void print_earlier(const Chronos__V1__Job *j) {
                         text_time(x->started_at_ms, when),
                         text_elapsed(x->finished_at_ms - x->started_at_ms, took),
                         end_text(x, end, sizeof(end)));
-        text_field(LABEL_COLUMNS, i == 0 ? "Earlier" : "", text);
+        text_field(LABEL_COLUMNS, i == 0 ? "Previous" : "", text);
     }
 }
 
@@ -314,7 +314,7 @@ int cli_job_print(const Chronos__V1__Job *j, uint32_t output) {
            colour ? "m" : "", cli_job_state_name(j->state), colour ? "\x1b[0m" : "",
            j->cancel_requested && !cli_job_state_is_terminal(j->state) ? " (being cancelled)" : "");
     if (j->unreachable_since_ms > 0)
-        printf("%-10s since %s; \"chronos why %s\" says what follows\n", "Unreached",
+        printf("%-10s unreachable since %s; see \"chronos why %s\"\n", "Worker",
                text_time(j->unreachable_since_ms, when), j->id);
     print_spec(j->spec);
     print_run(j);

@@ -73,7 +73,8 @@ static int watch_once(struct client *c, struct waiter *w) {
     if (w->reached || r == RPC_OUT_OF_RANGE)
         return 0; /* forgotten by the node: the job itself says where it stands */
     if (r == 0)
-        e = (struct client_error){.code = RPC_UNAVAILABLE, .message = "the node ended the watch"};
+        e = (struct client_error){.code = RPC_UNAVAILABLE,
+                                  .message = "the node closed the watch stream"};
     if (client_stream_retry(c, &e, w->moved, &h))
         return 0;
     if (w->progress)

@@ -39,7 +39,7 @@ static const struct arg_command *const children[] = {
 const struct arg_command cmd_job = {
     .name = "job",
     .summary = "submit, inspect and cancel jobs",
-    .details = "Each command takes --address with any nodes of the cluster, or CHRONOS_ADDRESS.",
+    .details = "To select the cluster, use --address, CHRONOS_ADDRESS or \"chronos login\".",
     .examples =
         "  chronos job submit --wait -- echo hello\n"
         "  chronos job list --state failed --since 1h\n"

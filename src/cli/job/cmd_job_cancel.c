@@ -170,8 +170,9 @@ static int cancel_matching(struct client *c, const struct cancel_values *v,
         return EXIT_CODE_OK;
     r = cli_fail("cancel", &e);
     if (e.code == RPC_UNIMPLEMENTED)
-        fputs("This node is too old to cancel by filter. Name an upgraded node with --address.\n",
-              stderr);
+        fputs(
+            "This node is too old to cancel by filter. Specify an upgraded node with --address.\n",
+            stderr);
     else if (!t.dry_run && t.pending + t.running > 0)
         fputs("Run the command again to cancel the remaining jobs.\n", stderr);
     return r;
@@ -209,7 +210,7 @@ static int run(void *values, char **rest, size_t rest_count) {
         return cancel_by_id(&v->filter.common, rest, rest_count);
     if (!has_filter)
         return cli_usage(
-            "give job ids or at least one filter; to cancel every job, give --state pending "
+            "specify job ids or at least one filter; to cancel every job, use --state pending "
             "--state running");
     return cancel_by_filter(v);
 }

@@ -30,9 +30,9 @@ struct listing {
 };
 
 static const struct table_column columns[] = {
-    {"ID", TABLE_LEFT, false},    {"STATE", TABLE_LEFT, false},  {"QUEUE", TABLE_LEFT, true},
-    {"TRY", TABLE_RIGHT, false},  {"WORKER", TABLE_LEFT, true},  {"CREATED", TABLE_LEFT, false},
-    {"TOOK", TABLE_RIGHT, false}, {"RESULT", TABLE_LEFT, false}, {"COMMAND", TABLE_LEFT, true},
+    {"ID", TABLE_LEFT, false},       {"STATE", TABLE_LEFT, false},  {"QUEUE", TABLE_LEFT, true},
+    {"ATTEMPT", TABLE_RIGHT, false}, {"WORKER", TABLE_LEFT, true},  {"CREATED", TABLE_LEFT, false},
+    {"TOOK", TABLE_RIGHT, false},    {"RESULT", TABLE_LEFT, false}, {"COMMAND", TABLE_LEFT, true},
 };
 
 /* How long it ran, or has been running. */
@@ -99,7 +99,7 @@ static void print_listing(struct listing *l) {
     table_print(&l->table, stdout);
     (void) fflush(stdout); /* the note comes after the table, whatever stdout is */
     if (l->token)
-        fprintf(stderr, "There are more; --limit N or --all shows them.\n");
+        fprintf(stderr, "More jobs match; use --limit N or --all to see them.\n");
 }
 
 /* The filters into the request. 0 or the exit code. */
@@ -121,7 +121,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 0);
     chronos__v1__list_jobs_request__init(&l.req);
     table_init(&l.table, columns, ARRAY_LEN(columns));
-    l.table.spare = "TRY,QUEUE,WORKER,TOOK";
+    l.table.spare = "ATTEMPT,QUEUE,WORKER,TOOK";
     arena_init(&l.texts, TEXTS_BYTES_MAX);
     r = fill(&l);
     if (r == 0)
@@ -149,12 +149,14 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&job_filter_all_options, NULL};
 
 static const struct arg_option options[] = {
-    {"limit", 'n', ARG_UINT, "N", "show at most this many", "50", NULL, AT(limit), 1, 1000000},
-    {"all", 0, ARG_FLAG, NULL, "show all, without a limit", NULL, NULL, AT(all), 0, 0},
-    {"oldest-first", 0, ARG_FLAG, NULL, "list the oldest first", NULL, NULL, AT(oldest_first), 0,
-     0},
-    {"stale", 0, ARG_FLAG, NULL, "show what the asked node knows, without asking the leader", NULL,
-     NULL, AT(stale), 0, 0},
+    {"limit", 'n', ARG_UINT, "N", "maximum number of jobs to show", "50", NULL, AT(limit), 1,
+     1000000},
+    {"all", 0, ARG_FLAG, NULL, "show all matching jobs", NULL, NULL, AT(all), 0, 0},
+    {"oldest-first", 0, ARG_FLAG, NULL, "list the oldest jobs first", NULL, NULL, AT(oldest_first),
+     0, 0},
+    {"stale", 0, ARG_FLAG, NULL,
+     "read from the contacted node without asking the leader; may be out of date", NULL, NULL,
+     AT(stale), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 

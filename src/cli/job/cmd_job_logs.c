@@ -39,16 +39,17 @@ static void write_out(struct copier *c, const uint8_t *data, size_t len) {
 
 /* Where something is missing the reader is told, and why. */
 static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsResponse *m) {
-    const char *why = m->tail_only
-                          ? ": the worker is out of reach or its disk did not take them; what "
-                            "follows is the end that is kept with the result"
-                          : "";
+    const char *why = m->tail_only ? ": the worker is unreachable or could not write them; only "
+                                     "the tail that is stored with the result follows"
+                                   : "";
 
     if (m->offset > c->offset && m->data.len > 0)
-        fprintf(stderr, "chronos: %" PRIu64 " bytes before this are not available%s\n",
+        fprintf(stderr, "chronos: the preceding %" PRIu64 " bytes are not available%s\n",
                 m->offset - c->offset, why);
     else if (m->tail_only && m->end && m->data.len == 0 && c->offset == 0)
-        fprintf(stderr, "chronos: the worker is out of reach, and nothing was kept elsewhere\n");
+        fprintf(stderr,
+                "chronos: no output is available: the worker is unreachable, and none is stored "
+                "with the result\n");
 }
 
 /* One line for the last @len bytes of @m. */
@@ -145,7 +146,8 @@ static int tell_rest(struct client *c, const char *id) {
         return r;
     if (!cli_job_state_is_terminal(reply->job->state))
         fprintf(stderr,
-                "chronos: this attempt has ended, the job goes on: \"chronos job logs -f %s\"\n",
+                "chronos: this attempt has finished, but the job has not; to follow the next "
+                "attempt, run \"chronos job logs -f %s\"\n",
                 reply->job->id);
     return EXIT_CODE_OK;
 }
@@ -197,17 +199,17 @@ static int run(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_option options[] = {
     CLI_COMMON_OPTIONS,
-    {"follow", 'f', ARG_FLAG, NULL, "stay until the attempt ends", NULL, NULL,
+    {"follow", 'f', ARG_FLAG, NULL, "keep printing output until the attempt finishes", NULL, NULL,
      offsetof(struct logs_values, follow), 0, 0},
-    {"attempt", 0, ARG_UINT, "N", "which attempt (default: the latest)", NULL, NULL,
-     offsetof(struct logs_values, attempt), 0, UINT32_MAX},
+    {"attempt", 0, ARG_UINT, "N", "attempt whose output is printed (default: the latest)", NULL,
+     NULL, offsetof(struct logs_values, attempt), 0, UINT32_MAX},
 };
 
 const struct arg_command cmd_job_logs = {
     .name = "logs",
     .summary = "print the output of a job, or of a schedule's last run",
     .positional = "JOB|SCHEDULE",
-    .details = "Raw bytes go to files and pipes; on a terminal control characters are escaped.",
+    .details = "Control characters are escaped on a terminal. Files and pipes get the raw bytes.",
     .examples =
         "  chronos job logs j21a\n"
         "  chronos job logs -f j21a\n"

@@ -111,7 +111,7 @@ static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJob
         printf("%s  was not retried: %s holds its unique key and has not finished\n", id,
                res->job_id);
     } else {
-        printf("%s  %s %s\n", id, res->existing ? "was run again before as" : "is run again as",
+        printf("%s  %s %s\n", id, res->existing ? "was already retried as" : "is retried as",
                res->job_id);
     }
 }
@@ -174,9 +174,9 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     if (o.jobs)
         cli_print_json(o.jobs); /* also what was done before a failure */
     else if (v->dry_run)
-        fprintf(stderr, "%zu job%s would be run again\n", count, count == 1 ? "" : "s");
+        fprintf(stderr, "%zu job%s would be retried\n", count, count == 1 ? "" : "s");
     else if (count == 0)
-        fprintf(stderr, "No job was found that failed and was not run again.\n");
+        fprintf(stderr, "No matching failed job is left to retry.\n");
     return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
 }
 
@@ -193,9 +193,10 @@ static int run(void *values, char **rest, size_t rest_count) {
     int r;
 
     if ((rest_count > 0) == v->failed)
-        return cli_usage("name the jobs, or give --failed with filters");
+        return cli_usage("specify either job ids or --failed");
     if (!v->failed && (has_filter(v) || v->dry_run))
-        return cli_usage("filters and --dry-run go with --failed, not with ids");
+        return cli_usage(
+            "filters and --dry-run require --failed and cannot be combined with job ids");
     r = cli_connect(&v->filter.common, &c);
     if (r == 0 && v->failed)
         r = find(c, v, &found);
@@ -210,10 +211,11 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&job_filter_options, NULL};
 
 static const struct arg_option options[] = {
-    {"failed", 'f', ARG_FLAG, NULL, "all failed jobs that the filters leave", NULL, NULL,
+    {"failed", 'f', ARG_FLAG, NULL, "retry all failed jobs that match the filters", NULL, NULL,
      AT(failed), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "only show which", NULL, NULL, AT(dry_run), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL, "do not wait for other open runs of the job's schedule",
+    {"dry-run", 0, ARG_FLAG, NULL, "list the matching jobs without retrying them", NULL, NULL,
+     AT(dry_run), 0, 0},
+    {"ignore-overlap", 0, ARG_FLAG, NULL, "do not wait for unfinished runs of the job's schedule",
      NULL, NULL, AT(ignore_overlap), 0, 0},
     {"skip-dependents", 0, ARG_FLAG, NULL,
      "do not run the dependent schedules that were skipped because of the failure", NULL, NULL,
@@ -223,13 +225,14 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_job_retry = {
     .name = "retry",
-    .summary = "run failed or cancelled jobs again, as new jobs",
+    .summary = "retry failed or cancelled jobs as new jobs",
     .positional = "[ID...]",
     .details =
-        "Each job is retried at most once, so the command is safe to repeat. The new job obeys "
-        "the same rules as a submitted one: unique key, dependencies and queue limits. If the job "
-        "was a run of a schedule, it waits for the schedule's other open runs. When it completes, "
-        "the dependent schedules that were skipped because of its failure run too.",
+        "Each job is retried at most once, so the command is safe to repeat. The new job\n"
+        "obeys the same rules as a submitted one: unique key, dependencies and queue limits.\n\n"
+        "If the job was a run of a schedule, it waits for the schedule's unfinished runs.\n"
+        "When it completes, the dependent schedules that were skipped because of its failure\n"
+        "run too.",
     .examples =
         "  chronos job retry j21a j21b\n"
         "  chronos job retry --failed --since 03:00 --label db=main --dry-run",

@@ -124,13 +124,13 @@ static int run(void *values, char **rest, size_t rest_count) {
     int r;
 
     if (v->follow && v->fields.common.output == CLI_JSON)
-        return cli_usage("--follow prints the job's output as it is; for JSON: --wait");
+        return cli_usage("--follow cannot be combined with --output json; use --wait instead");
     arena_init(&arena, ARENA_BYTES);
     r = field_options_apply(&v->fields, /* schedule= */ NULL, &spec, rest, rest_count, &arena);
     if (r == 0 && v->follow && spec.run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
-        r = cli_usage("--follow prints the output of one job; with --on each: --wait");
+        r = cli_usage("--follow cannot be combined with --on each; use --wait instead");
     if (r == 0 && spec.payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
-        r = cli_usage("what should run? chronos job submit -- COMMAND [ARGUMENT...]");
+        r = cli_usage("a command is required: chronos job submit -- COMMAND [ARGUMENT...]");
     if (r == 0) {
         req.spec = &spec;
         req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
@@ -143,21 +143,21 @@ static int run(void *values, char **rest, size_t rest_count) {
 static const struct arg_group *const groups[] = {&field_options_job, NULL};
 
 static const struct arg_option options[] = {
-    {"wait", 'w', ARG_FLAG, NULL, "wait for the end; exit 0 only when it completed", NULL, NULL,
-     offsetof(struct submit_values, wait), 0, 0},
-    {"follow", 'f', ARG_FLAG, NULL, "print its output while it runs; implies --wait", NULL, NULL,
-     offsetof(struct submit_values, follow), 0, 0},
+    {"wait", 'w', ARG_FLAG, NULL, "wait until the job finishes; exit with 0 only if it completed",
+     NULL, NULL, offsetof(struct submit_values, wait), 0, 0},
+    {"follow", 'f', ARG_FLAG, NULL, "print the job's output while it runs; implies --wait", NULL,
+     NULL, offsetof(struct submit_values, follow), 0, 0},
     {"idempotency-key", 0, ARG_STRING, "KEY",
-     "the same key submits the same job only once (default: random)", NULL, NULL,
+     "submitting again with the same key returns the same job (default: random)", NULL, NULL,
      offsetof(struct submit_values, key), 0, 0},
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 
 const struct arg_command cmd_job_submit = {
     .name = "submit",
-    .summary = "submit a command",
+    .summary = "submit a job",
     .positional = "-- COMMAND [ARGUMENT...]",
-    .details = "Prints the job's id once it is durable on a majority of the nodes.",
+    .details = "Prints the job id as soon as a majority of the nodes have stored the job on disk.",
     .examples =
         "  chronos job submit -- echo hello\n"
         "  chronos job submit --wait -- /usr/bin/make -C /srv/site\n"

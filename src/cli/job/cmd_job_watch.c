@@ -137,7 +137,7 @@ static int watch(struct client *c, struct watcher *w, const struct watch_values 
             return EXIT_CODE_OK;
         if (r == 0)
             e = (struct client_error){.code = RPC_UNAVAILABLE,
-                                      .message = "the node ended the watch"};
+                                      .message = "the node closed the watch stream"};
     } while (client_stream_retry(c, &e, w->moved, &h));
     if (w->index > 0)
         fprintf(stderr, "Resume with: --after %" PRIu64 "\n", w->index);
@@ -162,23 +162,23 @@ static int run(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option options[] = {
-    {"after", 0, ARG_UINT, "INDEX", "every transition after this Raft index (default: from now on)",
-     NULL, NULL, offsetof(struct watch_values, after), 0, INT64_MAX},
-    {"follow", 'f', ARG_FLAG, NULL, "go on when all the named jobs have ended", NULL, NULL,
+    {"after", 0, ARG_UINT, "INDEX", "start after this log index (default: start now)", NULL, NULL,
+     offsetof(struct watch_values, after), 0, INT64_MAX},
+    {"follow", 'f', ARG_FLAG, NULL, "keep running after all named jobs have finished", NULL, NULL,
      offsetof(struct watch_values, follow), 0, 0},
-    {"from-start", 0, ARG_FLAG, NULL, "everything the node remembers first", NULL, NULL,
-     offsetof(struct watch_values, from_start), 0, 0},
+    {"from-start", 0, ARG_FLAG, NULL, "start with the oldest event that the node retains", NULL,
+     NULL, offsetof(struct watch_values, from_start), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_job_watch = {
     .name = "watch",
-    .summary = "print every transition as it happens",
+    .summary = "print job state changes as they happen",
     .positional = "[ID...]",
     .details =
-        "With IDs it ends when all of them have ended, else it runs until interrupted. When a\n"
-        "node goes away it resumes at another one, without a gap. With -o json each line is one\n"
-        "event.",
+        "With ids, the command exits when all those jobs have finished. Otherwise it runs\n"
+        "until interrupted. If its node fails, it resumes on another node without missing an\n"
+        "event. With --output json, each line is one event.",
     .examples =
         "  chronos job watch\n"
         "  chronos job watch j21a\n"

@@ -41,8 +41,8 @@ static const char *size_text(uint64_t bytes, char out[UNITS_TEXT_BYTES_MAX]) {
 
 static const char *stay_text(int64_t ms, char out[UNITS_TEXT_BYTES_MAX]) {
     if (ms == 0)
-        return "as the cluster has it";
-    return ms < 0 ? "for ever" : units_print_duration((uint64_t) ms, out);
+        return "cluster default";
+    return ms < 0 ? "forever" : units_print_duration((uint64_t) ms, out);
 }
 
 static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
@@ -63,18 +63,18 @@ static void print_queue(const Chronos__V1__Queue *q) {
     text_field(COLUMNS, "queue", q->name);
     text_field(COLUMNS, "state", state_text(q, a));
     text_field(COLUMNS, "reason", q->pause_reason);
-    printf("%-*s%" PRIu64 " of %s\n", COLUMNS, "running", q->running,
-           s->max_running ? limit_text(s->max_running, b) : "any number");
-    printf("%-*s%" PRIu64 " of %s\n", COLUMNS, "waiting", q->pending,
-           s->max_pending ? limit_text(s->max_pending, b) : "any number");
-    printf("%-*s%s\n", COLUMNS, "running per key", limit_text(s->max_running_per_key, b));
-    printf("%-*s%s\n", COLUMNS, "rate", rate_text(s->rate, a));
-    printf("%-*s%s\n", COLUMNS, "order", s->fair ? "keys take turns" : "the oldest job first");
-    printf("%-*s%s\n", COLUMNS, "ended jobs stay", stay_text(s->remove_after_ms, a));
+    printf("%-*s %" PRIu64 " of %s\n", COLUMNS, "running", q->running,
+           s->max_running ? limit_text(s->max_running, b) : "unlimited");
+    printf("%-*s %" PRIu64 " of %s\n", COLUMNS, "waiting", q->pending,
+           s->max_pending ? limit_text(s->max_pending, b) : "unlimited");
+    printf("%-*s %s\n", COLUMNS, "running per key", limit_text(s->max_running_per_key, b));
+    printf("%-*s %s\n", COLUMNS, "rate", rate_text(s->rate, a));
+    printf("%-*s %s\n", COLUMNS, "order", s->fair ? "round-robin by key" : "oldest job first");
+    printf("%-*s %s\n", COLUMNS, "retention", stay_text(s->remove_after_ms, a));
     if (s->keep_jobs_max > 0)
-        printf("%-*sthe last %" PRIu64 "\n", COLUMNS, "of them", s->keep_jobs_max);
+        printf("%-*s %" PRIu64 "\n", COLUMNS, "max jobs kept", s->keep_jobs_max);
     if (s->keep_bytes_max > 0)
-        printf("%-*s%s\n", COLUMNS, "in at most", size_text(s->keep_bytes_max, a));
+        printf("%-*s %s\n", COLUMNS, "max size kept", size_text(s->keep_bytes_max, a));
     notify_options_print(COLUMNS, s->notify);
 }
 
@@ -113,7 +113,7 @@ static int parse_limit(const char *option, const char *text, uint64_t max, uint6
     *ret = strtoull(text, &end, 10);
     if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && *ret > 0 && *ret <= max)
         return 0;
-    return cli_usage("--%s: must be a number from 1 on, or none", option);
+    return cli_usage("--%s: must be a positive integer or none", option);
 }
 
 /* "100/1m" */
@@ -125,7 +125,7 @@ static int parse_rate(const char *text, Chronos__V1__Rate *ret) {
 
     if (text[0] < '0' || text[0] > '9' || *end != '/' || n == 0 || n > UINT32_MAX ||
         units_parse_duration(end + 1, &ms, &why) != 0 || ms == 0 || ms > INT64_MAX)
-        return cli_usage("--rate: must be starts/time such as 100/1m, or none");
+        return cli_usage("--rate: must be STARTS/TIME, such as 100/1m, or none");
     ret->starts = (uint32_t) n;
     ret->period_ms = (int64_t) ms;
     return 0;
@@ -141,14 +141,15 @@ static int fill_stay(const struct set_values *v, Chronos__V1__QueueSettings *s) 
         return r;
     if (v->keep_size_max && strcmp(v->keep_size_max, "none") != 0 &&
         units_parse_size(v->keep_size_max, &s->keep_bytes_max, &why) != 0)
-        return cli_usage("--keep-size-max: %s, or none", why.s);
+        return cli_usage("--keep-size-max: %s; use none for no limit", why.s);
     if (!v->remove_after || strcmp(v->remove_after, "default") == 0)
         return 0;
     s->remove_after_ms = -1;
     if (strcmp(v->remove_after, "none") == 0)
         return 0;
     if (units_parse_duration(v->remove_after, &ms, &why) != 0 || ms == 0 || ms > INT64_MAX)
-        return cli_usage("--remove-after: must be a time such as 2d, none (for ever) or default");
+        return cli_usage(
+            "--remove-after: must be a duration such as 2d, none (keep forever) or default");
     s->remove_after_ms = (int64_t) ms;
     return 0;
 }
@@ -220,7 +221,7 @@ static int run_set(void *values, char **rest, size_t rest_count) {
         if (all[i].given)
             fields[req.n_fields++] = (char *) (uintptr_t) all[i].name; /* packing reads only */
     if (req.n_fields == 0)
-        return cli_usage("what is to change? For instance --max-running 10");
+        return cli_usage("specify at least one setting, such as --max-running 10");
     r = cli_connect(&v->common, &c);
     if (r != 0)
         return r;
@@ -238,37 +239,41 @@ static int run_set(void *values, char **rest, size_t rest_count) {
 #define SET_AT(field) offsetof(struct set_values, field)
 
 static const struct arg_option set_options[] = {
-    {"max-running", 0, ARG_STRING, "N", "jobs that run at a time; none = any number", NULL, NULL,
-     SET_AT(max_running), 0, 0},
-    {"per-key", 0, ARG_STRING, "N", "the same for jobs with one --limit-key", NULL, NULL,
+    {"max-running", 0, ARG_STRING, "N",
+     "concurrency limit: maximum number of running jobs, or none", NULL, NULL, SET_AT(max_running),
+     0, 0},
+    {"per-key", 0, ARG_STRING, "N",
+     "maximum number of running jobs with the same --limit-key, or none", NULL, NULL,
      SET_AT(per_key), 0, 0},
-    {"rate", 0, ARG_STRING, "N/TIME", "jobs that start within any such time: 100/1m; or none", NULL,
-     NULL, SET_AT(rate), 0, 0},
-    {"fair", 0, ARG_SWITCH, NULL, "keys take turns, whoever submitted how much; or =false", NULL,
-     NULL, SET_AT(fair), 0, 0},
-    {"max-pending", 0, ARG_STRING, "N", "refuse submits while so many wait; or none", NULL, NULL,
+    {"rate", 0, ARG_STRING, "N/TIME",
+     "maximum number of starts in any such period, such as 100/1m, or none", NULL, NULL,
+     SET_AT(rate), 0, 0},
+    {"fair", 0, ARG_SWITCH, NULL,
+     "start jobs round-robin by --limit-key; --fair=false turns this off", NULL, NULL, SET_AT(fair),
+     0, 0},
+    {"max-pending", 0, ARG_STRING, "N",
+     "reject submissions while this many jobs are pending, or none", NULL, NULL,
      SET_AT(max_pending), 0, 0},
     {"remove-after", 0, ARG_STRING, "TIME",
-     "remove ended jobs after so long; none = never; default = as the cluster does", NULL, NULL,
+     "how long to keep finished jobs; none: forever; default: the cluster's setting", NULL, NULL,
      SET_AT(remove_after), 0, 0},
-    {"keep-jobs-max", 0, ARG_STRING, "N", "keep only the last so many that ended; or none", NULL,
+    {"keep-jobs-max", 0, ARG_STRING, "N", "maximum number of finished jobs to keep, or none", NULL,
      NULL, SET_AT(keep_jobs_max), 0, 0},
-    {"keep-size-max", 0, ARG_STRING, "SIZE", "nor more than take so much, like 1GiB; or none", NULL,
-     NULL, SET_AT(keep_size_max), 0, 0},
+    {"keep-size-max", 0, ARG_STRING, "SIZE",
+     "maximum total size of finished jobs, such as 1GiB, or none", NULL, NULL,
+     SET_AT(keep_size_max), 0, 0},
     NOTIFY_OPTIONS("notify-", SET_AT(notify)),
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_command cmd_queue_set = {
     .name = "set",
-    .summary = "limit what a queue starts and keeps",
+    .summary = "set the limits, retention and notifications of a queue",
     .positional = "NAME",
     .details =
-        "What is not named stays as it is. Jobs over a limit wait, and hold up no others; what "
-        "runs\n"
-        "goes on. The limits hold for the whole cluster. How long runs of schedules stay is said "
-        "with\n"
-        "their schedule.",
+        "Settings that you omit are unchanged. Limits apply to the whole cluster. A job that\n"
+        "would exceed a limit waits without blocking other jobs, and running jobs are not\n"
+        "affected. The retention of schedule runs is set on the schedule, not on the queue.",
     .examples =
         "  chronos queue set ceph --max-running 10 --rate 100/1m\n"
         "  chronos queue set mail --per-key 2 --fair --max-pending 100000\n"
@@ -297,7 +302,7 @@ static int parse_until(const char *text, int64_t *ret_ms) {
         return 0;
     }
     if (schedule_parse_instant(text, ret_ms, &why) != 0)
-        return cli_usage("--until: %s, or 2h (from now)", why.s);
+        return cli_usage("--until: %s, or a duration from now, such as 2h", why.s);
     return 0;
 }
 
@@ -337,18 +342,19 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option pause_options[] = {
-    {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
-     NULL, offsetof(struct pause_values, until), 0, 0},
-    {"reason", 0, ARG_TEXT, "TEXT", "shown to others", "", NULL,
+    {"until", 0, ARG_STRING, "TIME",
+     "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z", NULL, NULL,
+     offsetof(struct pause_values, until), 0, 0},
+    {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", "", NULL,
      offsetof(struct pause_values, reason), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_command cmd_queue_pause = {
     .name = "pause",
-    .summary = "start nothing of a queue for a while",
+    .summary = "stop starting the jobs of queues",
     .positional = "NAME...",
-    .details = "Submits are taken and wait. What runs goes on.",
+    .details = "Jobs can still be submitted, and wait. Running jobs continue.",
     .examples = "  chronos queue pause ceph --until 2h --reason 'disks are rebalanced'",
     ARG_OPTIONS(pause_options, struct pause_values),
     .rest_min = 1,
@@ -358,7 +364,7 @@ static const struct arg_command cmd_queue_pause = {
 
 static const struct arg_command cmd_queue_resume = {
     .name = "resume",
-    .summary = "lift the pause of a queue",
+    .summary = "resume paused queues",
     .positional = "NAME...",
     .examples = "  chronos queue resume ceph",
     CLI_ONLY_COMMON_OPTIONS,
@@ -396,10 +402,10 @@ static const struct arg_command cmd_queue_get = {
 
 static const struct table_column columns[] = {
     {"QUEUE", TABLE_LEFT, true},     {"STATE", TABLE_LEFT, false},
-    {"RUNNING", TABLE_RIGHT, false}, {"OF", TABLE_RIGHT, false},
-    {"WAITING", TABLE_RIGHT, false}, {"OF", TABLE_RIGHT, false},
+    {"RUNNING", TABLE_RIGHT, false}, {"LIMIT", TABLE_RIGHT, false},
+    {"WAITING", TABLE_RIGHT, false}, {"LIMIT", TABLE_RIGHT, false},
     {"PER KEY", TABLE_RIGHT, false}, {"RATE", TABLE_RIGHT, false},
-    {"TURNS", TABLE_LEFT, false},
+    {"FAIR", TABLE_LEFT, false},
 };
 
 static void add_row(struct table *t, const Chronos__V1__Queue *q) {
@@ -453,7 +459,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "TURNS,PER KEY,RATE";
+    t.spare = "FAIR,PER KEY,RATE";
     do
         r = list_page(c, common, &t, &token);
     while (r == 0 && token);
@@ -478,8 +484,8 @@ static const struct arg_command *const children[] = {
 
 const struct arg_command cmd_queue = {
     .name = "queue",
-    .summary = "limit how many jobs run at once, and pause them",
-    .details = "A queue is there with its first job: chronos job submit --queue NAME.",
+    .summary = "manage queues: concurrency limits, rate limits and pauses",
+    .details = "A queue is created implicitly by its first job: chronos job submit --queue NAME.",
     .examples =
         "  chronos queue set ceph --max-running 10\n"
         "  chronos queue list",

@@ -10,20 +10,23 @@
 #define AT(field) offsetof(struct job_filter, field)
 
 static const struct arg_option options[] = {
-    {"state", 's', ARG_LIST, "STATE", "pending, running, completed, failed or cancelled", NULL,
-     NULL, AT(states), 0, 0},
+    {"state", 's', ARG_LIST, "STATE",
+     "only jobs in this state: pending, running, completed, failed or cancelled", NULL, NULL,
+     AT(states), 0, 0},
     {"worker", 0, ARG_STRING, "ID", "only jobs whose current or last attempt is on this worker",
      NULL, NULL, AT(worker), 0, 0},
     {"label", 'l', ARG_LIST, "KEY=VALUE", "only jobs with this label", NULL, NULL, AT(labels), 0,
      0},
-    {"queue", 'q', ARG_STRING, "NAME", "only jobs of this queue", NULL, NULL, AT(queue), 0, 0},
+    {"queue", 'q', ARG_STRING, "NAME", "only jobs in this queue", NULL, NULL, AT(queue), 0, 0},
     {"schedule", 0, ARG_STRING, "NAME", "only runs of this schedule", NULL, NULL, AT(schedule), 0,
      0},
     {"contains", 0, ARG_STRING, "TEXT", "only jobs with this text in the command or name", NULL,
      NULL, AT(contains), 0, 0},
-    {"since", 0, ARG_STRING, "TIME", "only jobs created at or after: 15m (ago), 03:00, 2026-07-01",
-     NULL, NULL, AT(since), 0, 0},
-    {"until", 0, ARG_STRING, "TIME", "only jobs created before", NULL, NULL, AT(until), 0, 0},
+    {"since", 0, ARG_STRING, "TIME",
+     "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01", NULL, NULL,
+     AT(since), 0, 0},
+    {"until", 0, ARG_STRING, "TIME", "only jobs created before this time", NULL, NULL, AT(until), 0,
+     0},
 };
 
 static bool option_at(size_t i, struct arg_option *ret) {
@@ -37,8 +40,8 @@ static bool retry_option_at(size_t i, struct arg_option *ret) {
     return option_at(i + OPTIONS_NOT_FOR_RETRY, ret);
 }
 
-const struct arg_group job_filter_all_options = {"Which jobs", option_at};
-const struct arg_group job_filter_options = {"Which jobs", retry_option_at};
+const struct arg_group job_filter_all_options = {"Filters", option_at};
+const struct arg_group job_filter_options = {"Filters", retry_option_at};
 
 bool job_filter_is_given(const struct job_filter *f) {
     return f->states.count > 0 || f->worker || f->labels.count > 0 || f->queue || f->schedule ||
@@ -60,7 +63,7 @@ static char *text(const char *s) {
 static int fill_states(const struct arg_list *names, Chronos__V1__ListJobsRequest *req,
                        struct arena *arena) {
     if (names->count > STATES_MAX)
-        return cli_usage("--state: at most %d", STATES_MAX);
+        return cli_usage("--state: can be specified at most %d times", STATES_MAX);
     req->states = must_have(arena_alloc(arena, names->count * sizeof(*req->states)));
     req->n_states = names->count;
     for (size_t i = 0; i < names->count; i++)
@@ -106,6 +109,6 @@ int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) 
         return 0;
     e = (struct client_error){.code = RPC_FAILED_PRECONDITION};
     (void) snprintf(e.message, sizeof(e.message),
-                    "not all nodes of the cluster can search for labels yet; upgrade them first");
+                    "some nodes are too old to filter by label; upgrade them first");
     return cli_fail("list", &e);
 }

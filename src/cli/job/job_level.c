@@ -43,7 +43,7 @@ static int check(struct client *c, const char *whose, const char *field, uint32_
         return r;
     *reterr = (struct client_error){.code = RPC_FAILED_PRECONDITION};
     (void) snprintf(reterr->message, sizeof(reterr->message),
-                    "not all nodes of the cluster know a %s's %s yet; upgrade them first", whose,
+                    "some nodes are too old to support the %s field %s; upgrade them first", whose,
                     field);
     return RPC_FAILED_PRECONDITION;
 }

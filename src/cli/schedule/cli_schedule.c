@@ -22,7 +22,7 @@ int schedule_needs_level_2(struct client *c, const char *name, const char *featu
         return 0;
     e = (struct client_error){.code = RPC_FAILED_PRECONDITION};
     (void) snprintf(e.message, sizeof(e.message),
-                    "not all nodes of the cluster know %s yet; upgrade them first", feature);
+                    "some nodes are too old to support %s; upgrade them first", feature);
     return cli_fail(name, &e);
 }
 
@@ -32,8 +32,8 @@ static int check_response(Chronos__V1__ScheduleResponse **io, struct client_erro
         return 0;
     chronos__v1__schedule_response__free_unpacked(*io, NULL);
     *io = NULL;
-    *reterr = (struct client_error){.code = RPC_INTERNAL,
-                                    .message = "the node's answer holds no schedule"};
+    *reterr =
+        (struct client_error){.code = RPC_INTERNAL, .message = "the response contains no schedule"};
     return RPC_INTERNAL;
 }
 

@@ -65,6 +65,11 @@ int schedule_each(struct client *c, const struct schedule_filter *f,
 
 /* Its last run that was not cancelled has failed. */
 bool schedule_is_broken(const Chronos__V1__Schedule *s);
+/* Describes the failures of a failing schedule: "3 runs failed in a row since ...". Returns @out.
+ */
+#define SCHEDULE_FAILURES_BYTES 96
+const char *schedule_failures_text(const Chronos__V1__Schedule *s,
+                                   char out[SCHEDULE_FAILURES_BYTES]);
 /* "ok", "exit code 3", "running". Returns @out. */
 const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
 const char *schedule_run_colour(const Chronos__V1__RunOutcome *r);

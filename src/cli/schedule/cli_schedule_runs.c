@@ -36,26 +36,27 @@ const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]) {
     return "-";
 }
 
-/* "3 runs in a row since 2026-07-01 02:00:07". */
-static void print_broken(const Chronos__V1__Schedule *s, int columns) {
-    char text[128], when[32];
+const char *schedule_failures_text(const Chronos__V1__Schedule *s,
+                                   char out[SCHEDULE_FAILURES_BYTES]) {
+    char when[32];
 
-    if (!schedule_is_broken(s))
-        return;
-    (void) snprintf(text, sizeof(text), "%" PRIu64 " run%s failed in a row since %s",
-                    s->consecutive_failures, s->consecutive_failures == 1 ? "" : "s",
-                    text_time(s->broken_since_ms, when));
-    text_field(columns, "Broken", text);
+    (void) text_time(s->broken_since_ms, when);
+    if (s->consecutive_failures == 1)
+        (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "the last run failed at %s", when);
+    else
+        (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "%" PRIu64 " runs failed in a row since %s",
+                        s->consecutive_failures, when);
+    return out;
 }
 
 const char *schedule_late_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes) {
     const Chronos__V1__Promises *p = r->promises;
     const char *why = p && p->finish == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN
-                          ? "has not ended in time"
+                          ? "missed its finish deadline"
                       : p && p->length == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN
-                          ? "takes longer than it should"
-                      : r->state == STATE(RUNNING) ? "did not begin in time"
-                                                   : "has not begun in time";
+                          ? "is taking longer than expected"
+                      : r->state == STATE(RUNNING) ? "started late"
+                                                   : "missed its start deadline";
     char when[32];
 
     (void) snprintf(out, bytes, "the run of %s%s%.32s %s", text_time(r->tick_ms, when),
@@ -68,9 +69,12 @@ const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]) {
     if (p)
         (void) snprintf(
             out, 64, "%s%s%s",
-            p->start == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", began late" : "",
-            p->finish == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", ended late" : "",
-            p->length == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", took long" : "");
+            p->start == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", started late"
+                                                                             : "",
+            p->finish == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", finished late"
+                                                                              : "",
+            p->length == CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN ? ", ran too long"
+                                                                              : "");
     return out;
 }
 
@@ -82,7 +86,7 @@ static void print_recent(const Chronos__V1__Schedule *s, int columns) {
     for (size_t i = 0; i < s->n_recent_runs; i++)
         good += s->recent_runs[i]->state == STATE(COMPLETED);
     (void) snprintf(text, sizeof(text), "%zu of the last %zu completed%s%s", good, s->n_recent_runs,
-                    s->usual_duration_ms > 0 ? ", usually after " : "",
+                    s->usual_duration_ms > 0 ? ", typically in " : "",
                     s->usual_duration_ms > 0 ? text_elapsed(s->usual_duration_ms, usual) : "");
     text_field(columns, "Recent runs", text);
 }
@@ -91,9 +95,10 @@ void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
     char text[256], result[64], when[32], took[32];
     const Chronos__V1__RunOutcome *r = s->last_run;
 
-    print_broken(s, columns);
+    if (schedule_is_broken(s))
+        text_field(columns, "Failing", schedule_failures_text(s, text));
     if (s->missed > 0) {
-        (void) snprintf(text, sizeof(text), "%" PRIu64 " tick%s since the last run that completed",
+        (void) snprintf(text, sizeof(text), "%" PRIu64 " tick%s since the last successful run",
                         s->missed, s->missed == 1 ? "" : "s");
         text_field(columns, "Missed", text);
     }
@@ -110,8 +115,8 @@ void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
     if (r->jobs > 1) {
         (void) snprintf(text, sizeof(text), "%u of %u completed", r->jobs - r->jobs_not_completed,
                         r->jobs);
-        text_field(columns, "Its jobs", text);
+        text_field(columns, "Jobs in run", text);
     }
-    text_field(columns, "Last line", r->last_line);
+    text_field(columns, "Last output", r->last_line);
     print_recent(s, columns);
 }

@@ -60,37 +60,37 @@ const char *schedule_reason_text(Chronos__V1__TickReason r) {
     case CHRONOS__V1__TICK_REASON__TICK_REASON_ON_TIME:
         return "on time";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_FAILOVER:
-        return "late: leadership moved";
+        return "late: leader changed";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_CATCH_UP:
         return "late: caught up";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER:
-        return "by hand";
+        return "manual";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL:
         return "backfill";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_BUFFERED:
-        return "after an open run";
+        return "waited for the previous run";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_WINDOW:
         return "older than the catch-up window";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_MISSED:
-        return "late, and the policy runs none or only the newest";
+        return "late, skipped by the missed-tick policy";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_OVERLAP:
-        return "an earlier run was open";
+        return "the previous run had not finished";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED:
         return "paused";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_CAP:
-        return "too many at once";
+        return "too many ticks or active runs at once";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_EXPIRED:
-        return "max_runs is used up";
+        return "max_runs was reached";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_DELETED:
-        return "deleted or edited first";
+        return "the schedule was deleted or changed";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_WITHDRAWN:
         return "withdrawn: the cluster's clock was ahead";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_RAN_BEFORE:
-        return "ran before, while the cluster's clock was ahead";
+        return "already ran while the cluster's clock was ahead";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_FOLLOWED:
-        return "after what it follows";
+        return "upstream finished";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED:
-        return "what it follows did not run, or ended otherwise";
+        return "upstream did not run, or did not have the required result";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_UNSPECIFIED:
     case _CHRONOS__V1__TICK_REASON_IS_INT_SIZE:
         break;
@@ -127,10 +127,10 @@ static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
     if (o->after[0] == '\0')
         return schedule_reason_text(o->reason);
     if (o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED)
-        (void) snprintf(out, 256, "%.128s %s", o->after,
-                        o->job_id[0] ? "did not end as asked" : "did not run");
+        (void) snprintf(out, 256, "upstream %.128s %s", o->after,
+                        o->job_id[0] ? "did not have the required result" : "did not run");
     else
-        (void) snprintf(out, 256, "%s, while it waited for %.128s", schedule_reason_text(o->reason),
+        (void) snprintf(out, 256, "%s, while waiting for %.128s", schedule_reason_text(o->reason),
                         o->after);
     return out;
 }
@@ -227,7 +227,7 @@ static void print_state(const Chronos__V1__Schedule *s) {
     printf("%-14s %s%s%s%s%s\n", "State", colour ? "\x1b[" : "", colour ? colour : "",
            colour ? "m" : "", schedule_state(s), colour ? "\x1b[0m" : "");
     if (s->paused) {
-        text_field(LABEL_COLUMNS, "Because", s->pause_reason);
+        text_field(LABEL_COLUMNS, "Reason", s->pause_reason);
         if (s->paused_until_ms > 0)
             text_field(LABEL_COLUMNS, "Until", text_time(s->paused_until_ms, when));
     }
@@ -259,7 +259,7 @@ static void print_life(const Chronos__V1__Schedule *s) {
         text_field(LABEL_COLUMNS, "Last tick", text);
     }
     for (size_t i = 0; i < s->n_open_job_ids; i++)
-        text_field(LABEL_COLUMNS, i == 0 ? "Open runs" : "", s->open_job_ids[i]);
+        text_field(LABEL_COLUMNS, i == 0 ? "Active runs" : "", s->open_job_ids[i]);
     schedule_print_runs(s, LABEL_COLUMNS);
     (void) snprintf(text, sizeof(text), "%" PRIu64 " fired, %" PRIu64 " not run, %u waiting",
                     s->fired, s->skipped, s->buffered);
@@ -286,7 +286,8 @@ int schedule_print(const Chronos__V1__Schedule *s, uint32_t output) {
     text_field(LABEL_COLUMNS, "Description", s->spec->description);
     print_expressions(s->spec);
     print_fields(s->spec);
-    text_field(LABEL_COLUMNS, "Runs", cli_job_command_text(s->spec->job, command, sizeof(command)));
+    text_field(LABEL_COLUMNS, "Command",
+               cli_job_command_text(s->spec->job, command, sizeof(command)));
     print_job(s->spec->job);
     print_life(s);
     return EXIT_CODE_OK;

@@ -53,7 +53,7 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
     int worst = cli_connect(&v->common, &c);
 
     if (worst == 0 && v->version > 0 && rest_count > 1)
-        return cli_usage("--version is about one schedule; name one");
+        return cli_usage("--version can be used with only one schedule");
     for (size_t i = 0; c && i < rest_count; i++) {
         struct client_error e;
         int r = schedule_try_delete(c, rest[i], v->version, v->cancel, &e);
@@ -70,9 +70,9 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option delete_options[] = {
-    {"version", 0, ARG_UINT, "N", "only when this is its version", NULL, NULL,
+    {"version", 0, ARG_UINT, "N", "delete the schedule only if it has this version", NULL, NULL,
      offsetof(struct delete_values, version), 1, 0},
-    {"cancel-open-runs", 0, ARG_FLAG, NULL, "ask its open runs to stop", NULL, NULL,
+    {"cancel-open-runs", 0, ARG_FLAG, NULL, "also cancel its unfinished runs", NULL, NULL,
      offsetof(struct delete_values, cancel), 0, 0},
     CLI_COMMON_OPTIONS,
 };
@@ -81,7 +81,7 @@ const struct arg_command cmd_schedule_delete = {
     .name = "delete",
     .summary = "delete schedules",
     .positional = "NAME...",
-    .details = "Open runs go on unless asked otherwise.",
+    .details = "Unfinished runs continue unless you specify --cancel-open-runs.",
     .examples = "  chronos schedule delete report --cancel-open-runs",
     ARG_OPTIONS(delete_options, struct delete_values),
     .rest_min = 1,
@@ -146,7 +146,7 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
     int r;
 
     if (p->v->all + (count > 0) + (f.labels->count > 0) != 1)
-        return cli_usage("give one of: NAME..., --label, or --all for the whole cluster");
+        return cli_usage("specify exactly one of NAME..., --label and --all");
     r = cli_connect(&p->v->common, &p->client);
     if (r != 0)
         return r;
@@ -184,30 +184,33 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 #define PAUSE_AT(field) offsetof(struct pause_values, field)
 
 static const struct arg_option pause_options[] = {
-    {"until", 0, ARG_STRING, "TIME", "resume by itself: 2h (from now), 2026-07-01T12:00:00Z", NULL,
-     NULL, PAUSE_AT(until), 0, 0},
-    {"reason", 0, ARG_TEXT, "TEXT", "shown to others", NULL, NULL, PAUSE_AT(reason), 0, 0},
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
+    {"until", 0, ARG_STRING, "TIME",
+     "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z", NULL, NULL,
+     PAUSE_AT(until), 0, 0},
+    {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", NULL, NULL, PAUSE_AT(reason), 0,
+     0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "select all schedules with this label", NULL, NULL,
      PAUSE_AT(labels), 0, 0},
-    {"all", 0, ARG_FLAG, NULL, "all schedules of the cluster (the global pause)", NULL, NULL,
+    {"all", 0, ARG_FLAG, NULL, "pause all schedules of the cluster (the global pause)", NULL, NULL,
      PAUSE_AT(all), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 static const struct arg_option resume_options[] = {
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "each schedule with this label", NULL, NULL,
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "select all schedules with this label", NULL, NULL,
      PAUSE_AT(labels), 0, 0},
-    {"all", 0, ARG_FLAG, NULL, "lift the global pause", NULL, NULL, PAUSE_AT(all), 0, 0},
+    {"all", 0, ARG_FLAG, NULL, "end the global pause", NULL, NULL, PAUSE_AT(all), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_schedule_pause = {
     .name = "pause",
-    .summary = "stop schedules for a while",
+    .summary = "pause schedules",
     .positional = "[NAME...]",
     .details =
-        "Ticks while paused are recorded as not run. The global pause stands beside those of\n"
-        "single schedules: lifting one does not lift the other.",
+        "Ticks that are due during a pause are recorded as not run. The global pause is\n"
+        "independent of the pauses of individual schedules: ending one does not end the\n"
+        "other.",
     .examples =
         "  chronos schedule pause report --until 2h --reason 'database upgrade'\n"
         "  chronos schedule pause --all",
@@ -218,7 +221,7 @@ const struct arg_command cmd_schedule_pause = {
 
 const struct arg_command cmd_schedule_resume = {
     .name = "resume",
-    .summary = "lift a pause",
+    .summary = "resume paused schedules",
     .positional = "[NAME...]",
     .examples =
         "  chronos schedule resume report\n"
@@ -248,7 +251,7 @@ static int report_trigger(const char *name, const Chronos__V1__TriggerScheduleRe
     else if (!o)
         printf("%s: done\n", name);
     else if (o->waiting)
-        printf("%s waits for job %s to end\n", name, o->job_id);
+        printf("%s will run when job %s has finished\n", name, o->job_id);
     else if (o->fired)
         printf("%s\n", o->job_id);
     if (o && !o->fired && !o->waiting)
@@ -274,7 +277,7 @@ static int send_trigger(const struct cli_common *common,
     int r = cli_connect(common, &c);
 
     if (r == 0 && (req->n_env > 0 || req->n_args > 0))
-        r = schedule_needs_level_2(c, req->name, "variables and arguments of one run");
+        r = schedule_needs_level_2(c, req->name, "variables and arguments for a single run");
     if (r != 0)
         return r;
     if (cli_try(c, &req->base, &reply, &e) != 0)
@@ -305,12 +308,14 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option trigger_options[] = {
-    {"env", 'e', ARG_LIST, "NAME=VALUE", "environment variable, for this run alone", NULL, NULL,
-     offsetof(struct trigger_values, env), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL, "run beside an open run whatever the policy says", NULL,
-     NULL, offsetof(struct trigger_values, ignore_overlap), 0, 0},
-    {"idempotency-key", 0, ARG_STRING, "KEY", "the same key triggers only once (default: random)",
-     NULL, NULL, offsetof(struct trigger_values, key), 0, 0},
+    {"env", 'e', ARG_LIST, "NAME=VALUE", "set an environment variable for this run only", NULL,
+     NULL, offsetof(struct trigger_values, env), 0, 0},
+    {"ignore-overlap", 0, ARG_FLAG, NULL,
+     "ignore the overlap policy and run even if another run is unfinished", NULL, NULL,
+     offsetof(struct trigger_values, ignore_overlap), 0, 0},
+    {"idempotency-key", 0, ARG_STRING, "KEY",
+     "triggering again with the same key has no further effect (default: random)", NULL, NULL,
+     offsetof(struct trigger_values, key), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
@@ -319,8 +324,8 @@ const struct arg_command cmd_schedule_trigger = {
     .summary = "run a schedule once, now",
     .positional = "NAME [-- ARGUMENT...]",
     .details =
-        "Prints the job's id. Exit code 1 when the overlap policy kept it from running.\n"
-        "Arguments come behind those of the schedule's command, for this run alone.",
+        "Prints the job id. The exit code is 1 if the overlap policy prevented the run.\n"
+        "Arguments are appended to the schedule's command for this run only.",
     .examples =
         "  chronos schedule trigger report\n"
         "  chronos schedule trigger report -e MONTH=2026-11 -- --verbose",
@@ -355,8 +360,8 @@ static const struct arg_command *const children[] = {&cmd_schedule_create,
 
 const struct arg_command cmd_schedule = {
     .name = "schedule",
-    .summary = "run jobs by the clock",
-    .details = "describe, and preview with --cron, need no cluster.",
+    .summary = "manage jobs that run on a cron schedule",
+    .details = "The commands \"describe\" and \"preview --cron\" work without a cluster.",
     .examples =
         "  chronos schedule create report --cron '0 9 * * mon-fri' --tz Europe/Berlin -- report\n"
         "  chronos schedule preview --cron '30 2 * * *' --tz America/New_York -n 5\n"

@@ -51,9 +51,9 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
     (void) rest;
     ASSERT(rest_count == 0);
     if (v->files.count == 0)
-        return cli_usage("which file? chronos schedule apply -f FILE.yaml");
+        return cli_usage("a file is required: chronos schedule apply -f FILE.yaml");
     if (v->labels.count > 0 && !v->prune)
-        return cli_usage("--label says what --prune may delete; give it with --prune");
+        return cli_usage("--label requires --prune");
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (size_t i = 0; r == 0 && i < v->files.count; i++)
         r = read_yaml(v->files.items[i], &arena, &l);
@@ -66,25 +66,25 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option apply_options[] = {
-    {"file", 'f', ARG_LIST, "FILE", "YAML with schedules; - is standard input", NULL, NULL,
+    {"file", 'f', ARG_LIST, "FILE", "YAML file of schedules; - reads standard input", NULL, NULL,
      offsetof(struct apply_values, files), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "show the plan and change nothing", NULL, NULL,
+    {"dry-run", 0, ARG_FLAG, NULL, "show the plan without applying it", NULL, NULL,
      offsetof(struct apply_values, dry_run), 0, 0},
     {"prune", 0, ARG_FLAG, NULL, "delete the schedules that are not in the files", NULL, NULL,
      offsetof(struct apply_values, prune), 0, 0},
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --prune: only those with this label", NULL, NULL,
-     offsetof(struct apply_values, labels), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --prune, delete only schedules with this label",
+     NULL, NULL, offsetof(struct apply_values, labels), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_schedule_apply = {
     .name = "apply",
-    .summary = "make the cluster's schedules those of a file",
+    .summary = "create, update and delete schedules to match a YAML file",
     .details =
-        "Shows what is created (+), changed (~) and deleted (-), and the next runs that move, "
-        "then\n"
-        "does it. A schedule that someone else changes meanwhile is left alone (exit code 1).\n"
-        "`chronos schedule export` writes such files; docs/cli.md has the keys.",
+        "Prints a plan of the schedules to create (+), change (~) and delete (-), with their\n"
+        "next runs, and then applies it. If another client changes a schedule at the same\n"
+        "time, that schedule is skipped and the exit code is 1.\n\n"
+        "\"chronos schedule export\" writes files in this format.",
     .examples =
         "  chronos schedule apply -f schedules.yaml --dry-run\n"
         "  chronos schedule apply -f team.yaml --prune -l team=billing",
@@ -116,8 +116,7 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     if (pause == SCHEDULE_PAUSE_UNSAID)
         x->pauses_hidden = true;
     if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
-        fprintf(stderr, "chronos: %s: its pause has an end, which the file does not say\n",
-                spec->name);
+        fprintf(stderr, "chronos: %s: the end time of its pause is not exported\n", spec->name);
     if (masked_any(spec->job))
         x->values_masked = true;
     schedule_spec_strip(spec);
@@ -131,8 +130,8 @@ static void write_out(const struct export_values *v, struct export *x) {
 
     if (x->pauses_hidden)
         fprintf(stderr,
-                "chronos: the whole cluster is paused, so the file cannot say which schedules have "
-                "a pause of their own\n");
+                "chronos: the whole cluster is paused, so the pauses of individual schedules are "
+                "not exported\n");
     if (x->values_masked)
         fprintf(stderr,
                 "chronos: values of environment variables are exported as " MASKED_VALUE
@@ -151,8 +150,10 @@ static void write_out(const struct export_values *v, struct export *x) {
     if (v->crontab && left_out < x->list.count)
         fprintf(stderr, "chronos: " CRONTAB_ZONE_NOTE "\n");
     if (left_out > 0)
-        fprintf(stderr, "chronos: %zu of %zu schedules are left out: a crontab cannot say them\n",
-                left_out, x->list.count);
+        fprintf(
+            stderr,
+            "chronos: %zu of %zu schedules were omitted because a crontab cannot express them\n",
+            left_out, x->list.count);
 }
 
 /* One by name. */
@@ -173,11 +174,11 @@ static int run_export(void *values, char **rest, size_t rest_count) {
     int r = 0;
 
     if (v->common.output == CLI_JSON && v->crontab)
-        return cli_usage("give either --crontab or -o json, not both");
+        return cli_usage("--crontab cannot be combined with --output json");
     if (v->user_column && !v->crontab)
-        r = cli_usage("--user-column goes with --crontab");
+        r = cli_usage("--user-column requires --crontab");
     if (rest_count > 0 && v->labels.count > 0)
-        r = cli_usage("give either names or --label, not both");
+        r = cli_usage("schedule names cannot be combined with --label");
     if (r == 0)
         r = cli_connect(&v->common, &c);
     if (r != 0)
@@ -194,22 +195,22 @@ static int run_export(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option export_options[] = {
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "only those with this label", NULL, NULL,
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "only schedules with this label", NULL, NULL,
      offsetof(struct export_values, labels), 0, 0},
-    {"crontab", 0, ARG_FLAG, NULL, "as a crontab instead of YAML", NULL, NULL,
+    {"crontab", 0, ARG_FLAG, NULL, "write a crontab instead of YAML", NULL, NULL,
      offsetof(struct export_values, crontab), 0, 0},
-    {"user-column", 0, ARG_FLAG, NULL, "with --crontab: in the form of /etc/crontab", NULL, NULL,
-     offsetof(struct export_values, user_column), 0, 0},
+    {"user-column", 0, ARG_FLAG, NULL, "with --crontab, include a user column as in /etc/crontab",
+     NULL, NULL, offsetof(struct export_values, user_column), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_schedule_export = {
     .name = "export",
-    .summary = "write schedules as YAML that apply reads, or as a crontab",
+    .summary = "export schedules as YAML or as a crontab",
     .positional = "[NAME...]",
     .details =
-        "What is at its default is left out. A crontab cannot say everything: what is left out is\n"
-        "named in a comment there and counted on standard error.",
+        "Fields that have their default value are omitted. A schedule that a crontab cannot\n"
+        "express is replaced by a comment, and counted on standard error.",
     .examples =
         "  chronos schedule export > schedules.yaml\n"
         "  chronos schedule export --crontab -l team=billing",

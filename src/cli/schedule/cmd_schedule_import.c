@@ -124,7 +124,7 @@ static int read_all(struct import *m) {
     if (worst == 0 && schedule_list_check_names(&m->list, &m->arena, &why) != 0)
         worst = cli_usage("%s", why.s);
     if (worst != 0)
-        fprintf(stderr, "chronos: import: nothing was done\n");
+        fprintf(stderr, "chronos: import: nothing was changed\n");
     return worst;
 }
 
@@ -181,12 +181,11 @@ static int claim(struct import *m, size_t i) {
     if (r != 0)
         return r;
     if (strcmp(spec->name, earlier) == 0) /* a comment names it */
-        return owner != OWNER_OTHERS
-                   ? 0
-                   : cli_usage(
-                         "%s: the schedule %.128s is from another host or file; give this "
-                         "entry another name",
-                         m->list.places[i], spec->name);
+        return owner != OWNER_OTHERS ? 0
+                                     : cli_usage(
+                                           "%s: schedule %.128s was imported from another host or "
+                                           "file; give this entry a different name",
+                                           m->list.places[i], spec->name);
     if (owner != OWNER_NONE || bytesmap_get(&m->taken, key))
         return 0;
     r = find_owner(m, earlier, spec, &owner);
@@ -224,7 +223,7 @@ static int find_worker(struct import *m) {
     if (m->worker || !m->v->host)
         return 0;
     return cli_usage(
-        "import: no worker of host %.64s was found. Start one there, or say --worker ID or "
+        "import: no worker was found on host %.64s; start one there, or specify --worker ID or "
         "--anywhere",
         m->host);
 }
@@ -235,7 +234,8 @@ static void set_worker(struct import *m) {
     if (m->worker)
         fprintf(stderr, "The entries run on worker %s.\n", m->worker);
     else
-        fprintf(stderr, "The entries run on any worker, not only on %s. --worker ID names one.\n",
+        fprintf(stderr,
+                "The entries run on any worker, not only on %s. To choose one, use --worker ID.\n",
                 m->host);
     for (size_t i = 0; m->worker && i < m->list.count; i++)
         m->list.items[i]->job->host = (char *) (uintptr_t) m->worker;
@@ -330,7 +330,7 @@ static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored) {
     if (place) {
         _cleanup_(freep) char *other = text_line(file);
 
-        fprintf(stderr, "%s: looks like %s from %s; both run unless you delete one\n", place,
+        fprintf(stderr, "%s: resembles %s from %s; both will run unless you delete one\n", place,
                 stored->name, other);
     }
     return false;
@@ -344,7 +344,8 @@ static void print_specs(struct import *m) {
 
     set_worker(m);
     if (has_mail(l))
-        fprintf(stderr, "MAILTO is only a label in this file. Add notify_to for mails.\n");
+        fprintf(stderr,
+                "MAILTO is exported only as a label. To send email, add notify_to to the file.\n");
     for (size_t i = 0; i < l->count; i++) {
         schedule_spec_strip(l->items[i]);
         if (m->v->paused)
@@ -387,9 +388,9 @@ static int run_import(void *values, char **rest, size_t rest_count) {
     int r;
 
     if (!m.v->host && (gethostname(own, sizeof(own) - 1) < 0 || !own[0]))
-        return cli_usage("this machine has no name; say --host NAME");
+        return cli_usage("could not determine the host name; specify --host NAME");
     if (m.v->worker && m.v->anywhere)
-        return cli_usage("give either --worker with a worker's id, or --anywhere");
+        return cli_usage("--worker cannot be combined with --anywhere");
     m.worker = m.v->worker;
     m.host = m.v->host ? m.v->host : own;
     arena_init(&m.arena, SCHEDULE_ARENA_BYTES);
@@ -407,42 +408,46 @@ static int run_import(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct import_values, field)
 
 static const struct arg_option import_options[] = {
-    {"host", 0, ARG_STRING, "NAME", "whose crontabs these are (default: this machine)", NULL, NULL,
-     AT(host), 0, 0},
-    {"worker", 0, ARG_STRING, "ID", "run the entries on this worker (default: that of the host)",
+    {"host", 0, ARG_STRING, "NAME", "host that the crontabs belong to (default: this machine)",
+     NULL, NULL, AT(host), 0, 0},
+    {"worker", 0, ARG_STRING, "ID", "run the entries on this worker (default: the host's worker)",
      NULL, NULL, AT(worker), 0, 0},
     {"anywhere", 0, ARG_FLAG, NULL, "run the entries on any worker", NULL, NULL, AT(anywhere), 0,
      0},
-    {"paused", 0, ARG_FLAG, NULL, "create the schedules paused: cron still runs the entries", NULL,
-     NULL, AT(paused), 0, 0},
-    {"tz", 'z', ARG_STRING, "ZONE", "time zone until a CRON_TZ (default: this machine's)", NULL,
-     NULL, AT(time_zone), 0, 0},
+    {"paused", 0, ARG_FLAG, NULL,
+     "create the schedules paused, for use while cron still runs the entries", NULL, NULL,
+     AT(paused), 0, 0},
+    {"tz", 'z', ARG_STRING, "ZONE",
+     "time zone of entries that have no CRON_TZ (default: this machine's)", NULL, NULL,
+     AT(time_zone), 0, 0},
     {"user-column", 0, ARG_SWITCH, NULL,
-     "entries name a user (default: as the file's place and content say)", NULL, NULL,
+     "the entries have a user column (default: detect from path and content)", NULL, NULL,
      AT(user_column), 0, 0},
-    {"without-users", 0, ARG_FLAG, NULL, "run all as the workers do; the user is only a label",
-     NULL, NULL, AT(without_users), 0, 0},
-    {"prefix", 0, ARG_STRING, "TEXT", "begin the names with this", NULL, NULL, AT(prefix), 0, 0},
+    {"without-users", 0, ARG_FLAG, NULL,
+     "run jobs as the worker's default user, and record the user only as a label", NULL, NULL,
+     AT(without_users), 0, 0},
+    {"prefix", 0, ARG_STRING, "TEXT", "prefix for generated schedule names", NULL, NULL, AT(prefix),
+     0, 0},
     {"allow-empty", 0, ARG_FLAG, NULL, "let an empty file or directory delete its schedules", NULL,
      NULL, AT(allow_empty), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "show the plan and change nothing", NULL, NULL, AT(dry_run), 0,
+    {"dry-run", 0, ARG_FLAG, NULL, "show the plan without applying it", NULL, NULL, AT(dry_run), 0,
      0},
-    {"yaml", 0, ARG_FLAG, NULL, "print YAML for apply instead; needs no cluster", NULL, NULL,
+    {"yaml", 0, ARG_FLAG, NULL,
+     "print YAML for \"schedule apply\" instead of importing; needs no cluster", NULL, NULL,
      AT(yaml), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_schedule_import = {
     .name = "import",
-    .summary = "keep schedules in step with the crontabs of a host",
+    .summary = "import crontab entries as schedules",
     .positional = "FILE...",
     .details =
-        "Shows the plan, then carries it out. Importing a file again changes, adds and removes "
-        "what\n"
-        "has changed there, and nothing else. The schedules do as cron does: runs beside each "
-        "other,\n"
-        "nothing caught up, no time limit, one attempt, at home. FILE may be a directory; - is\n"
-        "standard input. A line `# chronos: NAME` above an entry names it.",
+        "Prints a plan and then applies it. Importing a file again updates, adds and deletes\n"
+        "the schedules of that file, and no others. FILE may be a directory, or - for\n"
+        "standard input. A comment `# chronos: NAME` above an entry names its schedule.\n\n"
+        "Imported schedules behave like cron: runs may overlap, missed ticks are skipped, and\n"
+        "each run has one attempt, has no time limit and starts in the home directory.",
     .examples =
         "  chronos schedule import /etc/crontab /etc/cron.d --dry-run\n"
         "  chronos schedule import /etc/crontab /etc/cron.d --paused\n"

@@ -124,7 +124,7 @@ static void print_listing(struct listing *l) {
     table_print(&l->table, stdout);
     (void) fflush(stdout);
     if (l->more)
-        fprintf(stderr, "There are more; --limit N or --all shows them.\n");
+        fprintf(stderr, "More schedules match; use --limit N or --all to see them.\n");
 }
 
 /* Accepts "broken", the former name of "failing". Returns 0 or the exit code. */
@@ -179,24 +179,27 @@ static int run_list(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct list_values, field)
 
 static const struct arg_option list_options[] = {
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "with this label", NULL, NULL, AT(labels), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "only schedules with this label", NULL, NULL, AT(labels),
+     0, 0},
     {"state", 's', ARG_STRING, NULL, "only schedules in this state", "any", state_names, AT(state),
      0, 0},
-    {"prefix", 0, ARG_TEXT, "TEXT", "only schedules whose name begins with this", NULL, NULL,
+    {"prefix", 0, ARG_TEXT, "TEXT", "only schedules whose name starts with this text", NULL, NULL,
      AT(prefix), 0, 0},
     {"next-before", 0, ARG_STRING, "TIME",
-     "only schedules that run before: 2h (from now), 2026-07-01T12:00:00Z", NULL, NULL,
-     AT(next_before), 0, 0},
-    {"limit", 'n', ARG_UINT, "N", "show at most this many", "100", NULL, AT(limit), 1, 10000000},
-    {"all", 0, ARG_FLAG, NULL, "show all, without a limit", NULL, NULL, AT(all), 0, 0},
-    {"stale", 0, ARG_FLAG, NULL, "show what the asked node knows, without asking the leader", NULL,
-     NULL, AT(stale), 0, 0},
+     "only schedules that run before this time, such as 2h (from now)", NULL, NULL, AT(next_before),
+     0, 0},
+    {"limit", 'n', ARG_UINT, "N", "maximum number of schedules to show", "100", NULL, AT(limit), 1,
+     10000000},
+    {"all", 0, ARG_FLAG, NULL, "show all matching schedules", NULL, NULL, AT(all), 0, 0},
+    {"stale", 0, ARG_FLAG, NULL,
+     "read from the contacted node without asking the leader; may be out of date", NULL, NULL,
+     AT(stale), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_schedule_list = {
     .name = "list",
-    .summary = "list schedules by name, those with failed or late runs first",
+    .summary = "list schedules, failing and late ones first",
     .examples =
         "  chronos schedule list --state failing\n"
         "  chronos schedule list -l team=billing --next-before 1h -o json",

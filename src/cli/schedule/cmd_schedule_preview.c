@@ -149,7 +149,7 @@ static void print_rows(const struct rows *rows, uint32_t output) {
     print_table(rows);
     if (rows->count < rows->max) {
         (void) fflush(stdout);
-        fprintf(stderr, "No run after that.\n");
+        fprintf(stderr, "There are no further runs.\n");
     }
 }
 
@@ -214,7 +214,7 @@ static int search(const struct timetable *t, const char *name, int64_t after_s, 
             break;
     }
     if (steps >= STEPS_MAX)
-        return cli_usage("--exclude: the exclusions cover every run of the next years");
+        return cli_usage("--exclude: the exclusions cover every run for the next several years");
     return 0;
 }
 
@@ -238,8 +238,8 @@ static int offline(const struct preview_values *v, const char *name, int64_t fro
         return cli_usage("%s", why.s);
     if (r == 0 && !name[0] && goes_by_name(&spec))
         fprintf(stderr,
-                "H stands for another time in each schedule: give the schedule's NAME, too, "
-                "for the times that it will have.\n");
+                "The value of H depends on the schedule's name. Specify NAME to see the actual "
+                "times.\n");
     return r == 0 ? search(t, name, after_s, rows) : r;
 }
 
@@ -292,7 +292,7 @@ static int preview_stored(const struct preview_values *v, char *name, int64_t fr
             break;
     }
     if (v->common.output == CLI_TABLE && strncmp(res->description, "after ", 6) == 0)
-        printf("It runs %s.\n", res->description);
+        printf("Runs %s.\n", res->description);
     else
         print_rows(&rows, v->common.output);
     free(rows.items);
@@ -305,16 +305,16 @@ static int run_preview(void *values, char **rest, size_t rest_count) {
     int r = v->from ? cli_time("from", v->from, /* ahead= */ true, &from_ms) : 0;
 
     if (r == 0 && v->labels.count > 0 && (!v->day || rest_count > 0))
-        r = cli_usage("--label goes with --day, in place of a NAME");
+        r = cli_usage("--label requires --day and cannot be combined with NAME");
     if (r == 0 && v->day && v->cron.count > 0)
-        r = cli_usage("--day shows stored schedules; with --cron say -n");
+        r = cli_usage("--day cannot be combined with --cron; use -n to see more runs");
     if (r == 0 && v->cron.count == 0 && rest_count == 0 && !v->day)
-        r = cli_usage("give the NAME of a schedule, --cron EXPR, or --day for all schedules");
+        r = cli_usage("specify a schedule NAME, --cron EXPR, or --day for all schedules");
     if (r == 0 && v->cron.count == 0 &&
         (v->exclude.count > 0 || v->time_zone || v->dst || v->day_match))
-        r = cli_usage("--exclude, --tz, --dst and --day-match go with --cron");
+        r = cli_usage("--exclude, --tz, --dst and --day-match require --cron");
     if (r == 0 && v->cron.count == 0 && v->count > SERVER_COUNT_MAX)
-        r = cli_usage("-n: at most %d of a stored schedule", SERVER_COUNT_MAX);
+        r = cli_usage("-n: must be at most %d for a stored schedule", SERVER_COUNT_MAX);
     if (r == 0 && v->day)
         return schedule_print_agenda(&v->common, rest_count > 0 ? rest[0] : NULL, &v->labels,
                                      from_ms);
@@ -330,21 +330,22 @@ static int run_preview(void *values, char **rest, size_t rest_count) {
 static const struct arg_option preview_options[] = {
     {"cron", 'c', ARG_LIST, "EXPR",
      "preview this expression instead of a schedule; needs no cluster", NULL, NULL, AT(cron), 0, 0},
-    {"exclude", 0, ARG_LIST, "EXPR", "leave out the minutes that this expression names", NULL, NULL,
+    {"exclude", 0, ARG_LIST, "EXPR", "skip the times that match this expression", NULL, NULL,
      AT(exclude), 0, 0},
     {"tz", 'z', ARG_STRING, "ZONE", "IANA time zone (default UTC)", NULL, NULL, AT(time_zone), 0,
      0},
-    {"dst", 0, ARG_STRING, NULL, "policy when clocks change (default once)", NULL,
+    {"dst", 0, ARG_STRING, NULL, "how to handle daylight saving time changes (default once)", NULL,
      schedule_dst_names, AT(dst), 0, 0},
-    {"day-match", 0, ARG_STRING, NULL, "how day of the month and weekday join (default or)", NULL,
+    {"day-match", 0, ARG_STRING, NULL,
+     "whether either or both of day of month and weekday must match (default or)", NULL,
      schedule_day_match_names, AT(day_match), 0, 0},
-    {"from", 0, ARG_STRING, "TIME", "show the runs after this instant (default: now)", NULL, NULL,
+    {"from", 0, ARG_STRING, "TIME", "show the runs after this time (default: now)", NULL, NULL,
      AT(from), 0, 0},
-    {"day", 0, ARG_FLAG, NULL, "all runs of 24 hours; without a NAME those of all schedules", NULL,
-     NULL, AT(day), 0, 0},
-    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --day: only schedules with this label", NULL, NULL,
+    {"day", 0, ARG_FLAG, NULL, "show all runs of the next 24 hours; without NAME, of all schedules",
+     NULL, NULL, AT(day), 0, 0},
+    {"label", 'l', ARG_LIST, "KEY=VALUE", "with --day, only schedules with this label", NULL, NULL,
      AT(labels), 0, 0},
-    {"count", 'n', ARG_UINT, "N", "so many runs", "10", NULL, AT(count), 1, COUNT_MAX},
+    {"count", 'n', ARG_UINT, "N", "number of runs to show", "10", NULL, AT(count), 1, COUNT_MAX},
     CLI_COMMON_OPTIONS,
 };
 
@@ -353,9 +354,10 @@ const struct arg_command cmd_schedule_preview = {
     .summary = "show the next runs, in UTC and local time",
     .positional = "[NAME]",
     .details =
-        "Notes tell of runs that a clock change has moved, and of instants at which nothing runs\n"
-        "because an hour is repeated. Zones are read from /usr/share/zoneinfo, or CHRONOS_TZDIR.\n"
-        "With --cron, NAME is that of a schedule to be created: H stands for another time in each.",
+        "The NOTE column marks runs that a daylight saving time change moves or suppresses.\n"
+        "Time zones are read from /usr/share/zoneinfo, or from CHRONOS_TZDIR.\n\n"
+        "With --cron, NAME is the name that the schedule will have. It determines the value\n"
+        "of H in the expression.",
     .examples =
         "  chronos schedule preview report -n 20\n"
         "  chronos schedule preview --day -l crontab.host=web1 --local\n"
@@ -417,16 +419,17 @@ static int run_describe(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option describe_options[] = {
-    {"day-match", 0, ARG_STRING, NULL, "how day of the month and weekday join (default or)", NULL,
+    {"day-match", 0, ARG_STRING, NULL,
+     "whether either or both of day of month and weekday must match (default or)", NULL,
      schedule_day_match_names, offsetof(struct describe_values, day_match), 0, 0},
     CLI_OUTPUT_OPTION,
 };
 
 const struct arg_command cmd_schedule_describe = {
     .name = "describe",
-    .summary = "say in English when an expression runs",
+    .summary = "explain a cron expression in English",
     .positional = "EXPR...",
-    .details = "Each expression is one argument: quote it.",
+    .details = "Quote each expression, so that it is a single argument.",
     .examples = "  chronos schedule describe '*/15 9-17 * * mon-fri'",
     ARG_OPTIONS(describe_options, struct describe_values),
     .rest_min = 1,

@@ -48,7 +48,7 @@ static int report(const Chronos__V1__Schedule *s, const char *done, uint32_t out
     else if (s->next_run_ms > 0)
         printf("%s %s, next run %s\n", s->spec->name, done, text_time(s->next_run_ms, when));
     else
-        printf("%s %s, no run to come\n", s->spec->name, done);
+        printf("%s %s, no run is scheduled\n", s->spec->name, done);
     return EXIT_CODE_OK;
 }
 
@@ -69,7 +69,7 @@ static void tell_limit(const struct put *p, const Chronos__V1__JobSpec *job) {
 
     if (p->spec->job->run_timeout_ms == 0 && job->run_timeout_ms > 0)
         (void) fprintf(
-            stderr, "each run is ended after %s: --timeout changes that, --no-timeout lifts it\n",
+            stderr, "each run has a time limit of %s; change it with --timeout or --no-timeout\n",
             units_print_duration((uint64_t) job->run_timeout_ms, text));
 }
 
@@ -99,10 +99,10 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     r = set_fields(&p, rest + 1, rest_count - 1);
     if (r == 0 && p.spec->n_cron == 0 && p.spec->n_after == 0)
         r = cli_usage(
-            "when should it run? --cron '0 9 * * mon-fri', --after OTHER, or --cron "
-            "@manual");
+            "specify when to run: --cron '0 9 * * mon-fri', --after SCHEDULE, or --cron @manual");
     if (r == 0 && p.spec->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
-        r = cli_usage("what should run? chronos schedule create NAME ... -- COMMAND [ARGUMENT...]");
+        r = cli_usage(
+            "a command is required: chronos schedule create NAME ... -- COMMAND [ARGUMENT...]");
     if (r == 0)
         r = send_create(&p);
     arena_done(&p.arena);
@@ -130,7 +130,8 @@ static int fetch(struct put *p, struct client *c, const char *name, uint64_t *re
 static int change(struct put *p, char **argv, size_t argc) {
     for (size_t i = 0; i < p->v->unset.count; i++) {
         if (!field_options_unset(p->spec, p->v->unset.items[i]))
-            return cli_usage("--unset %.64s: is no option of this command", p->v->unset.items[i]);
+            return cli_usage("--unset %.64s: not a field of a schedule or its job",
+                             p->v->unset.items[i]);
     }
     return set_fields(p, argv, argc);
 }
@@ -182,17 +183,19 @@ static const struct arg_group *const groups[] = {&field_options_schedule, &field
                                                  NULL};
 
 static const struct arg_option create_options[] = {
-    {"paused", 0, ARG_FLAG, NULL, "begin paused", NULL, NULL, offsetof(struct put_values, paused),
-     0, 0},
-    {"idempotency-key", 0, ARG_STRING, "KEY", "the same key creates it only once (default: random)",
-     NULL, NULL, offsetof(struct put_values, key), 0, 0},
+    {"paused", 0, ARG_FLAG, NULL, "create the schedule paused", NULL, NULL,
+     offsetof(struct put_values, paused), 0, 0},
+    {"idempotency-key", 0, ARG_STRING, "KEY",
+     "creating again with the same key has no further effect (default: random)", NULL, NULL,
+     offsetof(struct put_values, key), 0, 0},
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 
 static const struct arg_option update_options[] = {
-    {"version", 0, ARG_UINT, "N", "only when this is its version (default: as just read)", NULL,
-     NULL, offsetof(struct put_values, version), 1, 0},
-    {"unset", 0, ARG_LIST, "OPTION", "back to the default", NULL, NULL,
+    {"version", 0, ARG_UINT, "N",
+     "update the schedule only if it has this version (default: the current one)", NULL, NULL,
+     offsetof(struct put_values, version), 1, 0},
+    {"unset", 0, ARG_LIST, "OPTION", "reset this option to its default", NULL, NULL,
      offsetof(struct put_values, unset), 0, 0},
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
@@ -202,8 +205,9 @@ const struct arg_command cmd_schedule_create = {
     .summary = "create a schedule",
     .positional = "NAME -- COMMAND [ARGUMENT...]",
     .details =
-        "docs/semantics.md has the language of expressions. `schedule preview --cron` shows what\n"
-        "one will do, without creating anything.",
+        "A cron expression has five fields (minute, hour, day of month, month, weekday), or\n"
+        "is a shorthand such as @daily or '@every 90s'. To check an expression without\n"
+        "creating anything, use \"chronos schedule preview --cron\".",
     .examples =
         "  chronos schedule create report --cron '0 9 * * mon-fri' --tz Europe/Berlin -- report\n"
         "  chronos schedule create sync --cron '@every 90s' --overlap skip -s 'rsync -a /a /b'\n"
@@ -222,8 +226,9 @@ const struct arg_command cmd_schedule_update = {
     .summary = "change a schedule",
     .positional = "NAME [-- COMMAND [ARGUMENT...]]",
     .details =
-        "What is not given stays. A list that is given replaces the stored one. When someone else\n"
-        "changes the schedule at the same moment, nothing is done and the exit code is 1.",
+        "Fields that you omit are unchanged. A repeatable option replaces the whole stored\n"
+        "list. If another client changes the schedule at the same time, the update is not\n"
+        "applied and the exit code is 1.",
     .examples =
         "  chronos schedule update report --cron '0 10 * * mon-fri'\n"
         "  chronos schedule update report --unset spread --unset labels\n"

@@ -94,10 +94,11 @@ static int run_missed(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option ticks_options[] = {
-    {"limit", 'n', ARG_UINT, "N", "show at most this many", "100", NULL,
+    {"limit", 'n', ARG_UINT, "N", "maximum number of rows to show", "100", NULL,
      offsetof(struct ticks_values, limit), 1, 100000},
-    {"stale", 0, ARG_FLAG, NULL, "show what the asked node knows, without asking the leader", NULL,
-     NULL, offsetof(struct ticks_values, stale), 0, 0},
+    {"stale", 0, ARG_FLAG, NULL,
+     "read from the contacted node without asking the leader; may be out of date", NULL, NULL,
+     offsetof(struct ticks_values, stale), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
@@ -105,7 +106,7 @@ const struct arg_command cmd_schedule_history = {
     .name = "history",
     .summary = "show each tick with its outcome and job, newest first",
     .positional = "NAME",
-    .details = "A line may stand for several ticks that were not run for one reason.",
+    .details = "One row may cover several ticks that were skipped for the same reason.",
     .examples = "  chronos schedule history report -n 10",
     ARG_OPTIONS(ticks_options, struct ticks_values),
     .rest_min = 1,
@@ -141,7 +142,8 @@ struct backfill_values {
 
 static int parse_bound(const char *option, const char *text, int64_t *ret_ms) {
     if (!text)
-        return cli_usage("--%s is needed: a past instant, or 2h (ago)", option);
+        return cli_usage("--%s is required: a time in the past, such as 2026-07-01 or 2h (ago)",
+                         option);
     return cli_time(option, text, /* ahead= */ false, ret_ms);
 }
 
@@ -165,7 +167,8 @@ static void report_backfill(const struct backfill_values *v,
     table_done(&t);
     if (res->n_outcomes < res->ticks)
         fprintf(stderr,
-                "%" PRIu64 " ticks were run before; of the first the history knows no more\n",
+                "this key already backfilled %" PRIu64
+                " ticks; the earliest are no longer in the history\n",
                 res->ticks);
 }
 
@@ -224,7 +227,8 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     if (v->key && !with_key && !v->dry_run)
-        return cli_usage("--idempotency-key: some nodes of this cluster are too old for it");
+        return cli_usage(
+            "--idempotency-key: some nodes are too old to support it; upgrade them first");
     if (with_key)
         req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
     if (cli_try(c, &req.base, &reply, &e) != 0)
@@ -234,27 +238,30 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option backfill_options[] = {
-    {"from", 0, ARG_STRING, "TIME", "first instant of the range: 2026-07-01T00:00:00Z, 6h (ago)",
+    {"from", 0, ARG_STRING, "TIME", "start of the range, such as 2026-07-01T00:00:00Z or 6h (ago)",
      NULL, NULL, offsetof(struct backfill_values, from), 0, 0},
-    {"until", 0, ARG_STRING, "TIME", "end of the range, itself not in it", NULL, NULL,
+    {"until", 0, ARG_STRING, "TIME", "end of the range (exclusive)", NULL, NULL,
      offsetof(struct backfill_values, until), 0, 0},
-    {"ignore-overlap", 0, ARG_FLAG, NULL, "run them beside each other whatever the policy says",
-     NULL, NULL, offsetof(struct backfill_values, ignore_overlap), 0, 0},
-    {"only-missed", 0, ARG_FLAG, NULL, "only those that the history shows as not run", NULL, NULL,
-     offsetof(struct backfill_values, only_missed), 0, 0},
-    {"dry-run", 0, ARG_FLAG, NULL, "only count", NULL, NULL,
+    {"ignore-overlap", 0, ARG_FLAG, NULL,
+     "ignore the overlap policy and run the ticks concurrently", NULL, NULL,
+     offsetof(struct backfill_values, ignore_overlap), 0, 0},
+    {"only-missed", 0, ARG_FLAG, NULL, "run only the ticks that the history shows as not run", NULL,
+     NULL, offsetof(struct backfill_values, only_missed), 0, 0},
+    {"dry-run", 0, ARG_FLAG, NULL, "count the ticks without running them", NULL, NULL,
      offsetof(struct backfill_values, dry_run), 0, 0},
     {"idempotency-key", 0, ARG_STRING, "KEY",
-     "the same key with the same range runs only once (default: random)", NULL, NULL,
+     "repeating with the same key and range has no further effect (default: random)", NULL, NULL,
      offsetof(struct backfill_values, key), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_schedule_backfill = {
     .name = "backfill",
-    .summary = "run the ticks of a past range now",
+    .summary = "run the ticks of a past time range now",
     .positional = "NAME",
-    .details = "Oldest first, at most 1,000. The overlap policy holds unless told otherwise.",
+    .details =
+        "Runs at most 1,000 ticks, oldest first. The overlap policy applies unless you\n"
+        "specify --ignore-overlap.",
     .examples =
         "  chronos schedule backfill report --from 2026-07-01 --until 2026-07-04 --dry-run\n"
         "  chronos schedule backfill report --from 6h --until 1h --only-missed",

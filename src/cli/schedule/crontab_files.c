@@ -77,7 +77,7 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
         if (is_read_by_cron(e->d_name))
             add(f, full, must_have(arena_printf(arena, "%s/%s", identity, e->d_name)), arena);
         else
-            fprintf(stderr, "%s: left out: cron does not read files of such names\n", full);
+            fprintf(stderr, "%s: skipped because cron ignores files with such names\n", full);
     }
     (void) closedir(d);
     qsort(f->items + before, f->count - before, sizeof(*f->items), by_name);
@@ -203,16 +203,16 @@ int crontab_files_column(const struct crontab_file *f, const char *text, const c
             if (!strpbrk(next, "/$(") && !is_program(next)) {
                 if (!noted)
                     fprintf(stderr,
-                            "%s:%u: \"%.64s\" is read as the command; if it is a user, say "
-                            "--user-column\n",
+                            "%s:%u: \"%.64s\" was read as the command; if it is a user name, "
+                            "specify --user-column\n",
                             f->path, number, word);
                 noted = true;
                 continue;
             }
         }
         errtext_set(reterr,
-                    "%.256s:%u: is \"%.64s\" the user who runs the command, or the command? Say "
-                    "--user-column for a crontab like /etc/crontab, else --user-column=false",
+                    "%.256s:%u: \"%.64s\" could be a user name or the command; specify "
+                    "--user-column for a file like /etc/crontab, or --user-column=false",
                     f->path, number, word);
         return 1;
     }

@@ -65,10 +65,11 @@ static const char *create(const struct receivers *r, const char *address) {
     req.address = (char *) (uintptr_t) address; /* packing reads only */
     req.only_named = true;
     if (!r->dry_run && cli_try(r->client, &req.base, &res, &e) != 0) {
-        fprintf(stderr, "chronos: MAILTO %.256s: gets no messages: %s\n", address, e.message);
+        fprintf(stderr, "chronos: MAILTO %.256s: could not create a notifier: %s\n", address,
+                e.message);
         return "";
     }
-    fprintf(r->out, "+ notifier %s  mails %s when an entry breaks\n", req.name, address);
+    fprintf(r->out, "+ notifier %s  emails %s when an entry fails\n", req.name, address);
     return r->dry_run ? "" : req.name; /* only one that is there can be named */
 }
 
@@ -82,8 +83,7 @@ static const char *receiver(struct receivers *r, const char *address) {
     if (strchr(address, '@')) {
         name = n ? n->name : create(r, address);
     } else {
-        fprintf(stderr, "chronos: MAILTO %.256s: gets no messages: it is no mail address\n",
-                address);
+        fprintf(stderr, "chronos: MAILTO %.256s: not an email address; ignored\n", address);
         name = "";
     }
     must_do(bytesmap_put(&r->names, key, (void *) (uintptr_t) name));
@@ -108,7 +108,9 @@ static void take(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const cha
         if (name[0] && schedule_field_count(to, &spec->base) < FSM_NOTIFY_TO_MAX)
             must_do(schedule_field_set(to, &spec->base, name, r->arena, &why));
         else if (name[0])
-            fprintf(stderr, "chronos: MAILTO %.256s: gets no messages of %s: at most %d are told\n",
+            fprintf(stderr,
+                    "chronos: MAILTO %.256s: ignored for %s: a schedule can have at most %d "
+                    "notifiers\n",
                     address, spec->name, (int) FSM_NOTIFY_TO_MAX);
         p += len;
         p += strspn(p, BETWEEN);
@@ -120,15 +122,17 @@ static void take(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const cha
 /* False after saying why: nobody can be told. */
 static bool ask(struct client *c, Chronos__V1__ListNotifiersResponse **ret) {
     Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
-    struct client_error e = {.message = "not all nodes of the cluster know messages yet"};
+    struct client_error e = {.message = "some nodes are too old to support notifications"};
     uint32_t level = 0;
     int r = client_feature_level(c, &level, &e);
 
     if (r == 0 && level >= FSM_NOTICES_LEVEL)
         r = cli_try(c, &req.base, ret, &e);
     if (!*ret)
-        fprintf(stderr, "chronos: MAILTO: cannot be set up, so who is told stays as it is: %s\n",
-                e.message);
+        fprintf(
+            stderr,
+            "chronos: MAILTO: could not set up email, so notification settings are unchanged: %s\n",
+            e.message);
     return *ret;
 }
 

@@ -47,7 +47,8 @@ static int add_page(struct agenda *a, Chronos__V1__PreviewScheduleRequest *req, 
         must_do(buf_append(&a->runs, &run, sizeof(run)));
     }
     if (a->runs.len / sizeof(run) > RUNS_MAX)
-        return cli_usage("--day: the day has more than 1,000,000 runs; choose some with --label");
+        return cli_usage(
+            "--day: the day has more than 1,000,000 runs; narrow the selection with --label");
     return 0;
 }
 

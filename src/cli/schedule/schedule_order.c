@@ -33,14 +33,14 @@ static void tell_cycle(const struct schedule_list *l, const uint32_t *depths, si
         i = latest_before(l, depths, i);
         if (i == SIZE_MAX)
             break;
-        text = must_have(arena_printf(arena, "%s%s follows %s", text, steps > 0 ? ", which" : "",
+        text = must_have(arena_printf(arena, "%s%s runs after %s", text, steps > 0 ? ", which" : "",
                                       l->items[i]->name));
         if (i == first) {
-            errtext_set(reterr, "after: a circle: %.400s", text);
+            errtext_set(reterr, "after: dependency cycle: %.400s", text);
             return;
         }
     }
-    errtext_set(reterr, "after: more than %d schedules would hang together", DEPTH_MAX);
+    errtext_set(reterr, "after: a dependency chain has more than %d schedules", DEPTH_MAX);
 }
 
 int schedule_order(const struct schedule_list *l, struct arena *arena, uint32_t **ret_depths,

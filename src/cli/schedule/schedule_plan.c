@@ -190,7 +190,7 @@ static int check_followed(struct plan *p, const struct step *s) {
         if (schedule_list_find(&p->pruned, name) != SIZE_MAX)
             return cli_usage("%s: after: --prune would delete %.128s", s->label, name);
         if (schedule_try_get(p->client, name, &res, &e) == RPC_NOT_FOUND)
-            return cli_usage("%s: after: there is no schedule %.128s", s->label, name);
+            return cli_usage("%s: after: schedule %.128s does not exist", s->label, name);
     }
     return 0;
 }
@@ -225,8 +225,8 @@ static int make_plan(struct plan *p) {
         }
     }
     if (r == 0 && refused > 0) {
-        fprintf(stderr, "chronos: %zu of %zu schedules refused; nothing was done\n", refused,
-                p->wanted->count);
+        fprintf(stderr, "chronos: %zu of %zu schedules were rejected; nothing was changed\n",
+                refused, p->wanted->count);
         return EXIT_CODE_USAGE;
     }
     if (r == 0 && p->o->prune)
@@ -321,7 +321,7 @@ static void print_plan(const struct plan *p) {
     printf("%zu to create, %zu to change, %zu to delete, %zu unchanged%s\n",
            count_action(p, ACTION_CREATE), count_action(p, ACTION_UPDATE),
            count_action(p, ACTION_DELETE), count_action(p, ACTION_NONE),
-           p->o->dry_run ? " (dry run: nothing was done)" : "");
+           p->o->dry_run ? " (dry run: nothing was changed)" : "");
     (void) fflush(stdout);
 }
 
@@ -411,7 +411,7 @@ static void take_steps(struct plan *p) {
     for (uint32_t depth = deepest + 1; depth > 0; depth--)
         failed += take_level(p, depth - 1, /* deletes= */ true);
     if (failed > 0)
-        fprintf(stderr, "chronos: %zu of the changes failed; the others are done\n", failed);
+        fprintf(stderr, "chronos: %zu of the changes failed; the others were applied\n", failed);
 }
 
 int schedule_carry_out(const struct schedule_plan_options *o, const struct schedule_list *l,

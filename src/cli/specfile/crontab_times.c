@@ -22,7 +22,7 @@ static const char *add_chosen(const char *item, size_t field, struct buf *out) {
         hi = UINT32_MAX;
     if (hi == UINT32_MAX) {
         must_print(out, "%s", item);
-        return "a time of cron's choice is written 0~30";
+        return "a random range must have the form 0~30";
     }
     must_print(out, "H(%u-%u)", lo, hi);
     return NULL;
@@ -53,12 +53,12 @@ static const char *add_item(const char *item, size_t field, bool alone, struct b
     must_print(out, "%s", item);
     if (item[0] == '?' &&
         field <= HOUR) /* some crons choose one value for it, and others mean all */
-        return "cron has no ?; write * for all values";
+        return "cron does not support ?; use * for all values";
     if (!slash || item[0] == '*' || memchr(item, '-', (size_t) (slash - item)))
         return NULL;
     if (slash == item)
-        return "an entry begins with five fields: minute, hour, day, month and weekday";
-    return "cron takes a step behind * or a range only, such as 5-59/15";
+        return "an entry must start with five fields: minute, hour, day, month and weekday";
+    return "cron allows a step only after * or a range, such as 5-59/15";
 }
 
 const char *crontab_times(const char *const fields[5], struct arena *arena, struct buf *out) {

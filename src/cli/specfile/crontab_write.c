@@ -33,25 +33,25 @@ struct command {
 
 static const char *why_not(const Chronos__V1__ScheduleSpec *s) {
     if (s->n_after > 0)
-        return "it runs after others";
+        return "it depends on other schedules";
     if (s->n_exclude > 0)
         return "it has exclusions";
     if (s->start_ms != 0 || s->end_ms != 0)
-        return "it has a start or an end";
+        return "it has a start or end time";
     if (s->max_runs != 0)
-        return "it has a number of runs";
+        return "it has max_runs";
     if (s->job &&
         (s->job->env_file[0] || s->job->memory_bytes || s->job->cpu_milli || s->job->tasks))
-        return "its job has a file of variables or limits";
+        return "its job has an env_file or resource limits";
     if (s->spread_ms != 0 || s->jitter_ms != 0)
-        return "its starts are spread";
+        return "it has spread or jitter";
     if (s->dst != CHRONOS__V1__DST_POLICY__DST_POLICY_ONCE)
-        return "only dst: once can be written for cron";
+        return "cron supports only dst: once";
     if (s->day_match != CHRONOS__V1__DAY_MATCH__DAY_MATCH_OR)
-        return "day_match: and does not exist in cron";
+        return "cron does not support day_match: and";
     if (!s->job || (s->job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
                     s->job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND))
-        return "it runs nothing";
+        return "it has no command";
     return NULL;
 }
 
@@ -76,9 +76,9 @@ static const char *five_fields(const char *text, char out[CRON_TEXT_BYTES_MAX]) 
     struct cron c;
 
     if (cron_parse(text, "", /* and_days= */ false, &c, NULL) != 0)
-        return "an expression is not understood";
+        return "an expression is invalid";
     if (c.times.kind != CRON_CALENDAR)
-        return "an expression has not the five fields that cron knows";
+        return "an expression is not a five-field cron expression";
     if (c.fields != 5)
         return "an expression has seconds or years";
     for (size_t f = CRON_MINUTE; f <= CRON_WEEKDAY; f++) {
@@ -367,17 +367,17 @@ static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s, bool
     struct command c = {0};
 
     if (!why && s->job->user[0] && !w->user_column)
-        why = "it names a user, which only the form of /etc/crontab can (--user-column)";
+        why = "it specifies a user, which requires --user-column";
     for (size_t i = 0; !why && i < s->n_cron; i++)
         why = five_fields(s->cron[i], fields);
     if (!why) {
         c = command_of(w->arena, s->job);
         if (strpbrk(c.text, "\n\r") || has_line_break(s->job))
-            why = "it has more than one line";
+            why = "its command or a variable has more than one line";
         else if (!can_say_all(s, &c))
             why = "a variable has quotes that cron cannot read";
         else if (strlen(c.text) + (c.input ? strlen(c.input) : 0) > COMMAND_BYTES_MAX)
-            why = "its command is longer than cron takes";
+            why = "its command is too long for cron";
         else if (!variables_fit(w, s->job))
             why = "the crontab would have more than 256 variables";
         else if (!reads_back(s, &c, w->user_column))

@@ -27,8 +27,8 @@ static int load_zone(const char *name, struct tz **ret, struct errtext *reterr) 
     if (r == 0)
         return 0;
     errtext_set(reterr,
-                "a date without a time begins in the time zone %.64s, which this machine "
-                "does not know: write the time, too, as in 2026-07-01T00:00:00+02:00",
+                "a date without a time depends on the time zone %.64s, which is not installed on "
+                "this machine; specify the time and offset, such as 2026-07-01T00:00:00+02:00",
                 name);
     return 1;
 }

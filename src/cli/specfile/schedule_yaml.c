@@ -38,12 +38,12 @@ static int read_text(const struct reader *r, const struct schedule_field *f, Pro
     struct errtext why = {""};
 
     if (!text)
-        return refuse(r, n, f->key, "must be one value");
+        return refuse(r, n, f->key, "must be a single value");
     if (schedule_field_set(f, m, text, r->arena, &why) != 0)
         return refuse(r, n, f->key, why.s);
     if (!f->def || f->kind == SCHEDULE_TEXT || schedule_field_count(f, m) > 0)
         return 0;
-    errtext_set(&why, "zero would become the default, %s; write a larger value", f->def);
+    errtext_set(&why, "zero would select the default of %s; specify a larger value", f->def);
     return refuse(r, n, f->key, why.s);
 }
 
@@ -54,7 +54,7 @@ static int read_texts(const struct reader *r, const struct schedule_field *f, Pr
     if (n->type == YAML_SCALAR_NODE)
         return read_text(r, f, m, n);
     if (n->type != YAML_SEQUENCE_NODE)
-        return refuse(r, n, f->key, "must be one value or a list of them");
+        return refuse(r, n, f->key, "must be a single value or a list");
     for (const yaml_node_item_t *i = n->data.sequence.items.start;
          rc == 0 && i < n->data.sequence.items.top; i++)
         rc = read_text(r, f, m, node(r, *i));
@@ -75,13 +75,14 @@ static int read_map(const struct reader *r, const struct schedule_field *f, Prot
         struct slice name;
 
         if (!yaml_tree_text(key) || !yaml_tree_text(value))
-            return refuse(r, key, f->key, "names and values must be plain text");
+            return refuse(r, key, f->key, "names and values must be strings");
         if (yaml_tree_is_null(value))
-            return refuse(r, value, yaml_tree_text(key),
-                          "has no value; quotes make a text of it, and \"\" an empty one");
+            return refuse(
+                r, value, yaml_tree_text(key),
+                "has no value; quote it to make it a string, or use \"\" for an empty string");
         name = slice_of(key->data.scalar.value, key->data.scalar.length);
         if (bytesmap_get(&seen, name))
-            return refuse(r, key, yaml_tree_text(key), "given twice; keep one");
+            return refuse(r, key, yaml_tree_text(key), "duplicate key; remove one");
         must_do(bytesmap_put(&seen, name, m));
         schedule_field_add(f, m, yaml_tree_text(key), yaml_tree_text(value), r->arena);
     }
@@ -93,7 +94,9 @@ static int read_field(const struct reader *r, const struct schedule_field *f, Pr
     /* A home without quotes was released as one. */
     if (yaml_tree_is_null(n) &&
         !(strcmp(f->key, "working_dir") == 0 && strcmp(yaml_tree_text(n), "~") == 0))
-        return f->needs_value ? refuse(r, n, f->key, "has no value; leave the line out") : 0;
+        return f->needs_value
+                   ? refuse(r, n, f->key, "has no value; remove the line to use the default")
+                   : 0;
     if (f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS)
         return read_texts(r, f, m, n);
     if (f->kind == SCHEDULE_MAP)
@@ -114,9 +117,9 @@ static int read_command(const struct reader *r, Chronos__V1__JobSpec *job, const
 
     if (n->type != YAML_SEQUENCE_NODE)
         return refuse(r, n, "command",
-                      "must be a list: [/bin/echo, hello]; for a line of text use shell");
+                      "must be a list, such as [/bin/echo, hello]; for a command line, use shell");
     if (n->data.sequence.items.start == n->data.sequence.items.top)
-        return refuse(r, n, "command", "must name the program to run: [/bin/echo, hello]");
+        return refuse(r, n, "command", "must name the program to run, such as [/bin/echo, hello]");
     job->command = must_have(arena_zalloc(r->arena, sizeof(*job->command)));
     chronos__v1__command__init(job->command);
     job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND;
@@ -130,18 +133,18 @@ static int read_payload(const struct reader *r, Chronos__V1__JobSpec *job, const
     if (yaml_tree_is_null(n))
         return 0;
     if (job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
-        return refuse(r, at, key, "give one of command, shell and noop");
+        return refuse(r, at, key, "specify only one of command, shell and noop");
     if (strcmp(key, "command") == 0)
         return read_command(r, job, n);
     if (!text)
-        return refuse(r, n, key, "must be one value");
+        return refuse(r, n, key, "must be a single value");
     if (strcmp(key, "shell") == 0) {
         job->shell = must_have(arena_strdup(r->arena, text));
         job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
         return 0;
     }
     if (strcasecmp(text, "true") != 0)
-        return refuse(r, n, key, "must be true, or left out");
+        return refuse(r, n, key, "must be true or omitted");
     job->noop = must_have(arena_zalloc(r->arena, sizeof(*job->noop)));
     chronos__v1__noop__init(job->noop);
     job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP;
@@ -170,7 +173,7 @@ static int refuse_key(const struct reader *r, const yaml_node_t *at, const char 
     }
     ASSERT(n <= ARRAY_LEN(names)); /* the tables are constant */
     near = args_suggest(key, names, n);
-    errtext_set(&why, "unknown key of a %s%s%s%s", job ? "job" : "schedule",
+    errtext_set(&why, "unknown %s key%s%s%s", job ? "job" : "schedule",
                 near ? "; did you mean " : "", near ? near : "", near ? "?" : "");
     return refuse(r, at, key, why.s);
 }
@@ -179,7 +182,7 @@ static int read_job(const struct reader *r, Chronos__V1__JobSpec *job, const yam
     int rc = 0;
 
     if (n->type != YAML_MAPPING_NODE)
-        return refuse(r, n, "job", "must be a mapping, indented below it");
+        return refuse(r, n, "job", "must be a mapping; indent its keys below it");
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
          rc == 0 && p < n->data.mapping.pairs.top; p++) {
         const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
@@ -187,14 +190,15 @@ static int read_job(const struct reader *r, Chronos__V1__JobSpec *job, const yam
         const struct schedule_field *f;
 
         if (!key)
-            return refuse(r, at, "job", "a key must be plain text");
+            return refuse(r, at, "job", "a key must be a string");
         if (is_extension(key))
             continue;
         if (yaml_tree_is_repeated(&r->tree, n, p, key))
-            return refuse(r, at, key, "given twice; keep one");
+            return refuse(r, at, key, "duplicate key; remove one");
         f = schedule_field_find(schedule_job_fields, schedule_job_fields_count, key);
         if (f && f->submit_only)
-            return refuse(r, at, key, "is only for single jobs, not for those of a schedule");
+            return refuse(r, at, key,
+                          "is valid only for a single job, not for the job of a schedule");
         if (f)
             rc = read_field(r, f, &job->base, value);
         else if (is_payload(key))
@@ -214,7 +218,7 @@ static int read_pause(const struct reader *r, const yaml_node_t *n, enum schedul
     if (yaml_tree_is_null(n))
         return 0;
     if (!text || (strcasecmp(text, "true") != 0 && strcasecmp(text, "false") != 0))
-        return refuse(r, n, "paused", "is neither true nor false");
+        return refuse(r, n, "paused", "must be true or false");
     *ret = strcasecmp(text, "true") == 0 ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_OFF;
     return 0;
 }
@@ -227,11 +231,11 @@ static int read_pair(const struct reader *r, Chronos__V1__ScheduleSpec *spec,
     const struct schedule_field *f;
 
     if (!key)
-        return refuse(r, at, "schedule", "a key must be plain text");
+        return refuse(r, at, "schedule", "a key must be a string");
     if (is_extension(key))
         return 0;
     if (yaml_tree_is_repeated(&r->tree, mapping, p, key))
-        return refuse(r, at, key, "given twice; keep one");
+        return refuse(r, at, key, "duplicate key; remove one");
     f = schedule_field_find(schedule_fields, schedule_fields_count, key);
     if (f)
         return read_field(r, f, &spec->base, value);
@@ -263,7 +267,8 @@ static int read_schedule(const struct reader *r, const yaml_node_t *n, struct sc
     int rc = 0;
 
     if (n->type != YAML_MAPPING_NODE)
-        return refuse(r, n, "schedules", "each schedule is a mapping: - name: nightly");
+        return refuse(r, n, "schedules",
+                      "each schedule must be a mapping, such as - name: nightly");
     chronos__v1__schedule_spec__init(spec);
     spec->job = must_have(arena_zalloc(r->arena, sizeof(*spec->job)));
     chronos__v1__job_spec__init(spec->job);
@@ -273,13 +278,13 @@ static int read_schedule(const struct reader *r, const yaml_node_t *n, struct sc
     if (rc != 0)
         return rc;
     if (!spec->name[0])
-        return refuse(r, n, "name", "a schedule needs one");
+        return refuse(r, n, "name", "is required");
     if (spec->n_cron == 0 && spec->n_after == 0)
-        return refuse(
-            r, n, spec->name,
-            "has no cron and no after; write cron: \"@manual\" for one that is only triggered");
+        return refuse(r, n, spec->name,
+                      "needs cron or after; use cron: \"@manual\" for a schedule that is only "
+                      "triggered manually");
     if (spec->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
-        return refuse(r, n, spec->name, "has nothing to run: job needs command, shell or noop");
+        return refuse(r, n, spec->name, "has nothing to run; its job needs command, shell or noop");
     if (schedule_days_settle(spec, text_of(r, n, "start"), text_of(r, n, "end"), &why) != 0)
         return refuse(r, n, spec->name, why.s);
     schedule_list_add(l, spec, place, pause, r->arena);
@@ -291,10 +296,10 @@ static int read_list(const struct reader *r, const yaml_node_t *n, struct schedu
     int rc = 0;
 
     if (n->type != YAML_SEQUENCE_NODE)
-        return refuse(r, n, "schedules", "must be a list: - name: nightly");
+        return refuse(r, n, "schedules", "must be a list, such as - name: nightly");
     count = (size_t) (n->data.sequence.items.top - n->data.sequence.items.start);
     if (count > SCHEDULE_YAML_COUNT_MAX)
-        return refuse(r, n, "schedules", "at most 100,000 in one file");
+        return refuse(r, n, "schedules", "a file can contain at most 100,000 schedules");
     for (size_t i = 0; rc == 0 && i < count; i++)
         rc = read_schedule(r, node(r, n->data.sequence.items.start[i]), ret);
     return rc == 0 ? schedule_list_check_names(ret, r->arena, r->tree.reterr) : rc;
@@ -305,7 +310,8 @@ static int read_document(struct reader *r, struct schedule_list *ret) {
     const yaml_node_t *key, *list = NULL;
 
     if (!root || (root->type == YAML_SCALAR_NODE && root->data.scalar.length == 0)) {
-        errtext_set(r->tree.reterr, "%.128s: is empty; it begins with `schedules:`", r->tree.name);
+        errtext_set(r->tree.reterr, "%.128s: the file is empty; it must start with `schedules:`",
+                    r->tree.name);
         return 1;
     }
     if (root->type != YAML_MAPPING_NODE)
@@ -316,11 +322,11 @@ static int read_document(struct reader *r, struct schedule_list *ret) {
         if (is_extension(yaml_tree_text(key)))
             continue;
         if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
-            return refuse(
-                r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
-                "unknown key; the file has schedules, and keys of your own that begin with x-");
+            return refuse(r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
+                          "unknown key; the top level allows only schedules and custom keys that "
+                          "start with x-");
         if (list)
-            return refuse(r, key, "schedules", "given twice; keep one");
+            return refuse(r, key, "schedules", "duplicate key; remove one");
         list = node(r, p->value);
     }
     return list ? read_list(r, list, ret) : refuse(r, root, "schedules", "is missing");
@@ -334,7 +340,7 @@ int schedule_yaml_read(const char *name, const char *text, size_t len, struct ar
 
     ASSERT(text && ret);
     if (len > SCHEDULE_YAML_BYTES_MAX) {
-        errtext_set(reterr, "%.128s: is larger than 64MiB", name);
+        errtext_set(reterr, "%.128s: the file is larger than 64MiB", name);
         return 1;
     }
     rc = yaml_tree_load(&r.tree, name, text, len, /* plain= */ false, reterr);

@@ -108,7 +108,7 @@ static int set_number(const struct arg_option *opt, const char *text, void *valu
             errtext_set(reterr, "%.64s is out of range; %s to %s is allowed", text,
                         bound_text(opt, opt->min, lo), bound_text(opt, opt->max, hi));
         else
-            errtext_set(reterr, "%.64s is too small; at least %s", text,
+            errtext_set(reterr, "%.64s is too small; the minimum is %s", text,
                         bound_text(opt, opt->min, lo));
         return 1;
     }
@@ -280,7 +280,7 @@ static int parse_value(struct parse *p, const struct arg_option *opt, const char
     }
     r = args_set(opt, text, p->values, &why);
     if (r == 0 && text[0] == '~' && args_is_path(opt)) { /* a shell leaves --dir=~/x as it is */
-        errtext_set(&why, "~ means no home here; write the whole path");
+        errtext_set(&why, "~ is not expanded here; use the full path");
         r = 1;
     }
     if (r <= 0)

@@ -138,7 +138,7 @@ static void put_children(const struct arg_command *cmd, const char *path, int de
 }
 
 static void put_title(const char *path, const char *version, FILE *out) {
-    fputs(".\\\" Made from the program's own help.\n.TH ", out);
+    fputs(".\\\" Generated from the help texts of the program.\n.TH ", out);
     for (const char *p = path; *p; p++)
         fputc(*p == ' ' ? '-' : toupper((unsigned char) *p), out);
     fprintf(out, " 1 \"\" \"Chronos %s\" \"Chronos\"\n", version);

@@ -183,7 +183,7 @@ def test_client(c, dev):
         found = [j["id"] for j in dev.json("job", "list", *args)["jobs"]]
         c.equal(f"list {' '.join(args)}", found, wanted)
     code, _, err = dev.cli("job", "list", "-l", "k")
-    c.check("a label without a value is refused", code == 2 and "write NAME=VALUE" in err, (code, err))
+    c.check("a label without a value is refused", code == 2 and "must have the form NAME=VALUE" in err, (code, err))
     code, out, err = dev.cli("job", "list", "--state", "failed")
     c.check("list as a table, no colour into a pipe", code == 0 and "exit code 3" in out and
             "\x1b" not in out, out)

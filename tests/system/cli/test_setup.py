@@ -90,9 +90,9 @@ def test_unknown(c, w):
     """What cannot be known is asked for, and what is wrong is refused; nothing is written."""
     for words, says in ((("node", "chronos-join:x"), "no whole join token"),
                         (("node",), "missing argument: TOKEN"),
-                        (("first", "--address", "127.0.0.1"), "by which other machines reach"),
+                        (("first", "--address", "127.0.0.1"), "that other machines can reach"),
                         (("first", "--address", "10.0.0.1:7400"), "without a port"),
-                        (("first", "--users", "a b"), "with commas between them")):
+                        (("first", "--users", "a b"), "comma-separated list")):
         code, _, err = w.run(1, "chronos", "setup", *words)
         c.check(f"refused: {' '.join(words)}", code == 2 and says in err, (code, err))
     w.run(1, "ip", "addr", "add", "10.0.0.77/24", "dev", "eth0")

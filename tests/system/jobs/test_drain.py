@@ -112,7 +112,7 @@ def test_alone(c):
     begun = time.monotonic()
     code, out, err = w.cli("cluster", "drain", "1", "--wait", "--timeout", "10s", seconds=60)
     c.check("the only node is drained when its attempts have ended", code == 0 and
-            "Node 1 is drained" in out and "leads on" in err and time.monotonic() - begun < 10,
+            "Node 1 is drained" in out and "remains the leader" in err and time.monotonic() - begun < 10,
             (code, out, err, time.monotonic() - begun))
     c.equal("the job ended by itself", client.get(job).state, rpc.COMPLETED)
     w.stop()
@@ -131,13 +131,13 @@ def test_told(c):
     code, out, err = w.cli("cluster", "drain", "--worker", "node1", "--timeout", "18s", "--wait",
                            "-o", "json", seconds=90)
     c.equal("not all ended by themselves: exit code", code, 1)
-    parts = err.split("Still running; ended in ")
+    parts = err.split("These jobs are still running and will be stopped in ")
     c.require("they are named at once and again before they are ended",
-              len(parts) == 2 and parts[0].startswith("May outlast the drain; ended in "), err)
+              len(parts) == 2 and parts[0].startswith("These jobs may outlast the drain and would be stopped in "), err)
     for part in parts:
         named = sorted(n for n, j in jobs.items() if j in part and n != "by itself")
         c.equal("the two that can outlast it, or do", named, ["again", "once"])
-        c.check("with what becomes of them", "runs elsewhere" in part and "--max-attempts is 1" in part,
+        c.check("with what becomes of them", "requeued" in part and "--max-attempts is 1" in part,
                 part)
     c.check("one that ended is not named again", jobs["by itself"] not in parts[1], parts[1])
     said = json.loads(out)
@@ -147,7 +147,7 @@ def test_told(c):
                                     "limited": True})
     c.equal("and that not all did", said["all_ended_by_themselves"], False)
     outcome = {x["job_id"]: x["outcome"] for x in said["jobs"]}
-    c.check("and what became of them", "waits for a worker" in outcome[jobs["again"]] and
+    c.check("and what became of them", "waiting for a worker" in outcome[jobs["again"]] and
             "failed" in outcome[jobs["once"]] and "exit code 3" in outcome[jobs["by itself"]],
             outcome)
     w.stop()

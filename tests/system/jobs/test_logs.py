@@ -106,7 +106,7 @@ def test_earlier_attempts(c, w):
     code, _, err = w.cluster.cli("job", "logs", "--attempt", "1", silent)
     c.check("one that wrote nothing", code == 3 and "keeps no output of attempt 1" in err, err)
     code, out, _ = w.cluster.cli("job", "get", job_id)
-    c.check("job get", code == 0 and f"1 on {first.worker_id}" in out and "given back" in out, out)
+    c.check("job get", code == 0 and f"1 on {first.worker_id}" in out and "requeued" in out, out)
 
 
 def test_not_the_end(c, w):
@@ -125,7 +125,7 @@ def test_not_the_end(c, w):
             (code, out, err))
     pathlib.Path(f"{flag}-1").touch()
     _, err = p.communicate(timeout=20)
-    c.check("the job goes on", p.returncode == 0 and "the job goes on" in err, err)
+    c.check("the job goes on", p.returncode == 0 and "but the job has not" in err, err)
     pathlib.Path(f"{flag}-2").touch()
     c.equal("the second one ends it", w.wait(job_id).state, rpc.COMPLETED)
     job = w.wait(w.submit(rpc.shell("kill -9 $PPID; sleep 60", max_attempts=1)))
@@ -161,7 +161,7 @@ def test_full_disk(c, w):
             (b"the result is 42\n", True, True))
     code, out, err = w.cluster.cli("job", "logs", large)
     text = w.cluster.cli("job", "get", large)[1]
-    c.check("job get: it was the disk, not the limit", "disk did not take all" in text, text[:600])
+    c.check("job get: it was the disk, not the limit", "could not write all of it to disk" in text, text[:600])
     c.check("job logs names the gap", code == 0 and out.endswith("\n200000\n") and
             out.startswith("1\n2\n") and "are not available" in err, (code, out[-50:], err))
     process.kill()

@@ -91,7 +91,7 @@ def test_shown(c, w):
     listed = next(j for j in client.list() if j.id == job_id)
     c.equal("shown: in lists, too", listed.unreachable_since_ms, job.unreachable_since_ms)
     _, out, _ = w.cli("job", "get", job_id)
-    c.check("shown: by job get", "Unreached" in out, out)
+    c.check("shown: by job get", "Worker     unreachable since" in out, out)
     _, out, _ = w.cli("job", "list")
     c.check("shown: by job list", "worker unreachable" in out, out)
     _, out, _ = w.cli("why", job_id)

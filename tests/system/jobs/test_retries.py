@@ -61,7 +61,7 @@ def test_between_tries(c, w):
     c.check("why says when, and what failed", code == 0 and "is tried again at" in out and
             "exit code 4" in out, out)
     code, out, _ = w.cluster.cli("job", "list", "--state", "pending")
-    c.check("so does the list", code == 0 and "failed, again" in out, out)
+    c.check("so does the list", code == 0 and "failed, retries" in out, out)
     w.client.cancel(job_id)
     c.equal("a cancel ends it at once", w.client.get(job_id).state, rpc.CANCELLED)
 

@@ -68,7 +68,7 @@ def test_command_line(c):
             ("TICK_REASON_NOT_FOLLOWED", "verify", run["job_id"]))
     for args, text in ((("list",), "after backup"), (("get", "verify"), "after backup"),
                        (("preview", "verify"), "It runs after backup."),
-                       (("history", "alarm"), "verify did not end as asked"),
+                       (("history", "alarm"), "upstream verify did not have the required result"),
                        (("missed", "alarm"), run["job_id"])):
         out = w.cli("schedule", *args)
         c.check(f"schedule {args[0]} says so", text in out[1], out)
@@ -79,7 +79,7 @@ def test_command_line(c):
             (("create", "x", "--after", "bakcup", "--", "true"), "did you mean backup?"),
             (("create", "x", "--after", "backup", "--cron", "@daily", "--", "true"), "cron"),
             (("update", "backup", "--unset", "cron", "--after", "alarm"),
-             "it follows alarm, which follows verify, which follows backup"),
+             "it follows alarm, which runs after verify, which runs after backup"),
             (("delete", "backup"), "it is followed by verify"),
             (("backfill", "verify", "--from", "2026-01-01", "--until", "2026-01-02"), "backup")):
         out = w.cli("schedule", *args)
@@ -100,8 +100,8 @@ def test_files(c):
     c.equal("once", [t["fired"] for t in history(w, "a-report")], [True])
     circle = PIPELINE.replace('cron: "@manual"', "after: a-report")
     out = w.cli("schedule", "apply", "-f", "-", stdin=circle.encode())
-    c.check("a circle is refused in words", out[0] == 2 and "a circle: " in out[2] and
-            "which follows" in out[2], out)
+    c.check("a circle is refused in words", out[0] == 2 and "dependency cycle: " in out[2] and
+            "which runs after" in out[2], out)
     out = w.cli("schedule", "apply", "--prune", "-f", "-", stdin=b"schedules: []\n")
     c.check("and goes after them", out[0] == 0 and "3 to delete" in out[1], out)
     c.equal("all of them", json.loads(w.cli("schedule", "list", "-o", "json")[1])["schedules"], [])

@@ -184,7 +184,7 @@ def test_crontab(c, w):
     tab.write_text("MAILTO=<ann@>\n0 0 1 1 * echo lost; exit 9\n", encoding="utf-8")
     code, _, err = w.cluster.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))
     c.check("an address that cannot be had is named, and the earlier one stays", code == 0 and
-            "gets no messages" in err and
+            "could not create a notifier" in err and
             "notify_to: ann-example.com" in w.cli("schedule", "export", name), err)
     w.cli("schedule", "delete", name)
     w.cli("notify", "delete", "ann-example.com")

@@ -44,7 +44,7 @@ def test_broken(c):
             {"state": "JOB_STATE_FAILED", "exit_code": 3, "last_line": "\x1b[31mdisk | full"})
     c.equal("two in a row", seen["consecutive_failures"], 2)
     lines = w.cli("schedule", "list")[1].splitlines()
-    c.check("broken ones come first", lines[1].split()[:2] == ["backup", "broken"] and
+    c.check("broken ones come first", lines[1].split()[:2] == ["backup", "failing"] and
             lines[2].startswith("a-well"), lines)
     for args in (("schedule", "list"), ("schedule", "history", "backup"), ("schedule", "get", "backup")):
         out = w.cli(*args)[1]
@@ -74,12 +74,12 @@ def test_codes(c):
     w = Cluster(1)
     create(w, "long", "while [ ! -e go ]; do sleep 0.05; done", "--longer-than", "100ms")
     c.check("a multiple that promises nothing is refused",
-            "more than 1x" in create(w, "never", "true", "--longer-than", "0x")[2])
+            "greater than 1x" in create(w, "never", "true", "--longer-than", "0x")[2])
     c.equal("all is well", w.cli("check")[0], 0)
     w.cli("schedule", "trigger", "long")
     c.require("check: a warning for what takes too long",
               checks.wait_for(lambda: w.cli("check")[0] == 1, 20))
-    c.check("with its reason", "takes longer than it should" in w.cli("check")[1])
+    c.check("with its reason", "is taking longer than expected" in w.cli("check")[1])
     (pathlib.Path(w.directory) / "go").touch()
     c.require("and all is well again", checks.wait_for(lambda: w.cli("check")[0] == 0, 20))
     tick = json.loads(w.cli("schedule", "history", "long", "-o", "json")[1])["ticks"][0]

@@ -125,14 +125,14 @@ def test_bad_input(c):
     for args, text in ((["preview"], "NAME"), (["preview", "x", "--exclude", "* * * * *"], "--cron"),
                        (["preview", "--cron", "@daily", "--from", "yesterday"], "--from"),
                        (["preview", "--cron", "@daily", "--dst", "x"], "once, literal"),
-                       (["create", "x", "--", "ls"], "when should it run"),
-                       (["create", "x", "--cron", "@daily"], "what should run"),
+                       (["create", "x", "--", "ls"], "specify when to run"),
+                       (["create", "x", "--cron", "@daily"], "a command is required"),
                        (["create", "x", "-c", "@daily", "--spread", "1 day", "--", "ls"], "--spread"),
                        (["create", "x", "-c", "@daily", "-l", "x", "--", "ls"], "NAME=VALUE"),
                        (["create", "x", "-c", "@daily", "--overlap", "x", "--", "ls"], "buffer_one"),
                        (["pause"], "--all"), (["backfill", "x"], "--from"),
                        (["apply"], "-f FILE"), (["apply", "-f", "/nonexistent"], "No such file"),
-                       (["apply", "--file=~/x"], "~ means no home"),
+                       (["apply", "--file=~/x"], "~ is not expanded"),
                        (["export", "--user-column"], "--crontab")):
         code, _, err = cli("schedule", *args)
         c.check(f"schedule {' '.join(args)}: a usage error", code == 2 and text in err, (code, err))
@@ -425,7 +425,7 @@ def test_refused(c, world):
     code, _, err = world.cli("schedule", "import", "-", "--dry-run",
                              stdin=b"\xef\xbb\xbf0 1 * * * good\n\n0 2 * * * caf\xe9\n")
     c.check("import: a byte order mark does not matter, another encoding does", code == 2 and
-            "standard input:3: " in err and "UTF-8" in err and "nothing was done" in err, err)
+            "standard input:3: " in err and "UTF-8" in err and "nothing was changed" in err, err)
 
 
 CRONTAB = """# /etc/crontab: as Debian has it
@@ -531,7 +531,7 @@ def test_crontabs_of_hosts(c, world):
             "1 to create, 0 to change, 0 to delete, 0 unchanged")
     _, _, err = world.cli("schedule", "import", "-", "--host", "a", "--anywhere", "--dry-run",
                           stdin=b"0 3 * * * /opt/x --b\n")
-    c.check("a copy under another name is pointed out", f"from {tab}; both run" in err, err)
+    c.check("a copy under another name is pointed out", f"from {tab}; both will run" in err, err)
     more.unlink()
     c.equal("that is gone from its directory", imported("", "a", file=directory / "cron.d/other"),
             "0 to create, 0 to change, 1 to delete, 0 unchanged")

@@ -178,7 +178,7 @@ def test_drill(c):
         c.check(f"and why {what}", "all work is paused" in out, out)
     c.check("and the list of schedules", "paused" in w.cli("schedule", "list")[1])
     code, out, err = w.cli("cluster", "resume")
-    c.check("resume", code == 0 and "goes on" in out, out + err)
+    c.check("resume", code == 0 and "has resumed" in out, out + err)
     c.check("the job runs", checks.wait_for(
         lambda: client.get(job).state == rpc.COMPLETED, 10, 0.1), client.get(job))
     c.check("the schedule fires", checks.wait_for(

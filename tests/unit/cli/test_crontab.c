@@ -112,8 +112,9 @@ static void test_user_column(void **state) {
     assert_string_equal(r.l.items[0]->job->working_dir, "~");
     assert_int_equal(r.l.items[0]->n_labels, 0);
     assert_int_equal(buf_append(&r.notes, "", 1), 0);
-    assert_non_null(strstr((const char *) r.notes.data, "tab:1: root: jobs run as their users"));
-    assert_non_null(strstr((const char *) r.notes.data, "tab:2: @reboot: the entry is left out"));
+    assert_non_null(
+        strstr((const char *) r.notes.data, "tab:1: root: jobs run as their crontab user"));
+    assert_non_null(strstr((const char *) r.notes.data, "tab:2: @reboot: the entry was skipped"));
     done(&r);
 }
 
@@ -141,7 +142,7 @@ static void test_without_users(void **state) {
     read_well(text, true, &r);
     write_tab(&r, false, &out, &left_out);
     assert_int_equal(left_out, 1);
-    assert_non_null(strstr((const char *) out.data, "it names a user"));
+    assert_non_null(strstr((const char *) out.data, "it specifies a user"));
     buf_done(&out);
     done(&r);
 }
@@ -290,18 +291,18 @@ static void test_refusals(void **state) {
         const char *text, *want;
         bool user_column;
     } cases[] = {
-        {"0 */5 * * * * /opt/x --all\n", "cron has five", false},
-        {"0 0 3 * * 1-5 /opt/x\n", "cron has five", false},
-        {"? 4 * * * /opt/x\n", "cron has no ?", false},
-        {"0 4 * * * -q /opt/x\n", "only the option -n", false},
+        {"0 */5 * * * * /opt/x --all\n", "sixth time field", false},
+        {"0 0 3 * * 1-5 /opt/x\n", "sixth time field", false},
+        {"? 4 * * * /opt/x\n", "cron does not support ?", false},
+        {"0 4 * * * -q /opt/x\n", "-n is the only option", false},
         {"# old Mac\r0 4 * * * /opt/x\r", "carriage return", false},
-        {"1~x * * * * /opt/x\n", "tab:1: 1~x: a time of cron's choice", false},
-        {"5/15 * * * * /opt/x\n", "tab:1: 5/15: cron takes a step behind * or a range", false},
-        {"0 5 * * * /opt/x --all\n", "this is no user", true},
-        {"30 2 * * * echo caf\xe9\n", "tab:1: is not UTF-8", false},
+        {"1~x * * * * /opt/x\n", "tab:1: 1~x: a random range", false},
+        {"5/15 * * * * /opt/x\n", "tab:1: 5/15: cron allows a step only after * or a range", false},
+        {"0 5 * * * /opt/x --all\n", "not a valid user name", true},
+        {"30 2 * * * echo caf\xe9\n", "tab:1: the line is not valid UTF-8", false},
         {"\xff\xfe*\n", "is UTF-16", false},
-        {"x\n", "tab:1: an entry has five fields", false},
-        {"# c\n* * * *\n", "tab:2: an entry has five fields", false},
+        {"x\n", "tab:1: an entry needs five time fields", false},
+        {"# c\n* * * *\n", "tab:2: an entry needs five time fields", false},
         {"* * * * *\n", "the command is missing", false},
         {"* * * * * root\n", "a user and a command", true},
         {"61 * * * * x\n", "tab:1: 61 * * * *: column 1", false},
@@ -309,9 +310,9 @@ static void test_refusals(void **state) {
         {"@fortnightly x\n", "@fortnightly", false},
         {"* * * * * %in\n", "the command is empty", false},
         {"SHELL=bash\n", "SHELL: must be an absolute path", false},
-        {"CHRONOS_X=1\n", "are set by Chronos", false},
+        {"CHRONOS_X=1\n", "are reserved", false},
         {"* * * * * a\x01\n", "control character", false},
-        {"# chronos: n\n* * * * * a\n* * * * * b\n", "tab:3: n: an entry above has this name",
+        {"# chronos: n\n* * * * * a\n* * * * * b\n", "tab:3: n: an earlier entry has the same name",
          false},
     };
 
