@@ -3,6 +3,7 @@
 #pragma once
 
 #include "base/arena.h"
+#include "cli/specfile/schedule_text.h"
 #include "lib/args/args.h"
 
 #include "chronos/v1/notify.pb-c.h"
@@ -14,42 +15,19 @@ struct notify_options {
 
 /* Rows of a table of options, whose names begin with @prefix; @at: struct notify_options in the
  * values. */
+/* clang-format off */
 #define NOTIFY_OPTIONS(prefix, at)                                                                 \
-    {prefix "to",                                                                                  \
-     0,                                                                                            \
-     ARG_LIST,                                                                                     \
-     "NOTIFIER",                                                                                   \
-     "notifier to send to, none, or inherit",                                                      \
-     NULL,                                                                                         \
-     NULL,                                                                                         \
-     (at) + offsetof(struct notify_options, to),                                                   \
-     0,                                                                                            \
-     0},                                                                                           \
-        {prefix "when",                                                                            \
-         0,                                                                                        \
-         ARG_LIST,                                                                                 \
-         "EVENT",                                                                                  \
-         "broken, fixed, missed, late, long, finished; repeatable; none, inherit",                 \
-         NULL,                                                                                     \
-         NULL,                                                                                     \
-         (at) + offsetof(struct notify_options, when),                                             \
-         0,                                                                                        \
-         0},                                                                                       \
-        {prefix "after",                                                                           \
-         0,                                                                                        \
-         ARG_STRING,                                                                               \
-         "N",                                                                                      \
-         "report a failure only after this many consecutive failed runs, or inherit",              \
-         NULL,                                                                                     \
-         NULL,                                                                                     \
-         (at) + offsetof(struct notify_options, after),                                            \
-         0,                                                                                        \
-         0},                                                                                       \
-    {                                                                                              \
-        prefix "remind", 0, ARG_STRING, "TIME",                                                    \
-            "repeat the notification at this interval while failing, none, or inherit", NULL,      \
-            NULL, (at) + offsetof(struct notify_options, remind), 0, 0                             \
-    }
+    {prefix "to", 0, ARG_LIST, "NOTIFIER", "notifier to send to, none, or inherit", NULL, NULL,    \
+     (at) + offsetof(struct notify_options, to), 0, 0},                                            \
+    {prefix "when", 0, ARG_LIST, "EVENT", "event to report, or inherit", NULL,                     \
+     schedule_event_names, (at) + offsetof(struct notify_options, when), 0, 0},                    \
+    {prefix "after", 0, ARG_STRING, "N",                                                           \
+     "report a failure only after this many consecutive failed runs, or inherit", NULL, NULL,      \
+     (at) + offsetof(struct notify_options, after), 0, 0},                                         \
+    {prefix "remind", 0, ARG_STRING, "TIME",                                                       \
+     "repeat the notification at this interval while failing, none, or inherit", NULL, NULL,       \
+     (at) + offsetof(struct notify_options, remind), 0, 0}
+/* clang-format on */
 
 bool notify_options_given(const struct notify_options *o);
 /* Put what was given over a copy of *@rule, which may be NULL, in @arena. 0, or the exit code

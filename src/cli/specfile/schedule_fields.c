@@ -12,6 +12,14 @@ const char *const schedule_missed_names[] = {"once", "skip", "all", NULL};
 const char *const schedule_overlap_names[] = {
     "skip", "buffer_one", "buffer_all", "cancel_other", "terminate_other", "allow", NULL};
 const char *const schedule_unique_names[] = {"existing", "refuse", NULL};
+const char *const schedule_event_names[] = {"failed", "recovered", "missed", "late",
+                                            "long",   "finished",  "none",   NULL};
+
+const char *schedule_event_api_name(const char *name) {
+    if (strcmp(name, "failed") == 0)
+        return "broken";
+    return strcmp(name, "recovered") == 0 ? "fixed" : name;
+}
 
 #define SPEC(field) .offset = offsetof(Chronos__V1__ScheduleSpec, field)
 #define SPEC_MANY(field) SPEC(field), .count_offset = offsetof(Chronos__V1__ScheduleSpec, n_##field)
@@ -97,8 +105,8 @@ const struct schedule_field schedule_fields[] = {
     {"notify_to", SCHEDULE_TEXTS, TOLD_MANY(to),
      .flag = {"notify-to", 0, "NOTIFIER",
               "notifier for this schedule's events (default: inherited from the queue)"}},
-    {"notify_when", SCHEDULE_TEXTS, TOLD_MANY(when),
-     .flag = {"notify-when", 0, "EVENT", "broken, fixed, missed, late, long, finished or none"}},
+    {"notify_when", SCHEDULE_TEXTS, TOLD_MANY(when), .choices = schedule_event_names,
+     .flag = {"notify-when", 0, "EVENT", "event to report; see \"chronos notify rule --help\""}},
     {"notify_after", SCHEDULE_UINT32, TOLD(after),
      .flag = {"notify-after", 0, "N",
               "report a failure only after this many consecutive failed runs"}},

@@ -131,7 +131,7 @@ static const char *field_text(const struct schedule_field *f, const struct value
     if (!values->key && f->kind == SCHEDULE_BOOL)
         return "false";
     if (!values->key)
-        return f->choices ? f->choices[0] : f->def;
+        return f->kind == SCHEDULE_CHOICE ? f->choices[0] : f->def;
     buf_init(&b, JOINED_BYTES_MAX);
     for (const struct value *v = values; v->key; v++)
         must_print(&b, "%s%s", v == values ? "" : "; ", v->text);

@@ -277,6 +277,14 @@ static int parse(const struct schedule_field *f, const char *text, uint64_t *ret
     return r;
 }
 
+/* Returns the documented name of an event that is spelled as in the API, or else @name. */
+static const char *event_name(const char *name) {
+    for (size_t i = 0; schedule_event_names[i]; i++)
+        if (strcmp(schedule_event_api_name(schedule_event_names[i]), name) == 0)
+            return schedule_event_names[i];
+    return name;
+}
+
 int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, const char *text,
                        struct arena *arena, struct errtext *reterr) {
     ProtobufCMessage *holder;
@@ -288,6 +296,11 @@ int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, cons
     if (!text[0] && f->needs_value) {
         errtext_set(reterr, "is empty; leave it out for the default");
         return 1;
+    }
+    if (f->choices == schedule_event_names) {
+        if (parse_choice(f, event_name(text), &bits, reterr) != 0)
+            return 1;
+        text = schedule_event_api_name(f->choices[bits]);
     }
     if (f->kind == SCHEDULE_TEXT || f->kind == SCHEDULE_TEXTS) {
         text = must_have(arena_strdup(arena, text));
@@ -428,5 +441,5 @@ void schedule_field_print(const struct schedule_field *f, const ProtobufCMessage
         memcpy(bytes == sizeof(small) ? (void *) &small : &v, at, bytes);
         text = print_number(f, v + small, number);
     }
-    must_do(buf_append_str(out, text));
+    must_do(buf_append_str(out, f->choices == schedule_event_names ? event_name(text) : text));
 }

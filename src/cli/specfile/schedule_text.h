@@ -46,7 +46,7 @@ struct schedule_field {
     enum schedule_kind kind;
     size_t offset;                           /* in the message, or its part */
     size_t count_offset;                     /* TEXTS, NUMBERS, MAP */
-    const char *const *choices;              /* CHOICE: NULL-terminated */
+    const char *const *choices;              /* CHOICE, or TEXTS of events: NULL-terminated */
     const ProtobufCMessageDescriptor *entry; /* MAP */
     /* The field is in this part of the message, which is there when one of its fields is: */
     const ProtobufCMessageDescriptor *part; /* NULL = in the message itself */
@@ -73,6 +73,10 @@ extern const char *const schedule_day_match_names[];
 extern const char *const schedule_missed_names[];
 extern const char *const schedule_overlap_names[];
 extern const char *const schedule_unique_names[];
+extern const char *const schedule_event_names[];
+
+/* Returns the API's name of a notification event, which differs for "failed" and "recovered". */
+const char *schedule_event_api_name(const char *name);
 
 /* The field of that key, or NULL. */
 const struct schedule_field *schedule_field_find(const struct schedule_field *fields, size_t count,

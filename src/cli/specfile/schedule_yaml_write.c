@@ -188,14 +188,16 @@ static void put_field(json_t *to, const struct schedule_field *f, const Protobuf
     if (many && count > 0)
         to = put(to, f->key, f->kind == SCHEDULE_MAP ? json_object() : json_array());
     for (size_t i = 0; i < count; i++) {
-        const char *key = many ? NULL : f->key;
+        const char *key = many ? NULL : f->key, *text;
         struct buf value;
 
         buf_init(&value, VALUE_BYTES_MAX);
         schedule_field_print(f, m, i, &key, &value);
         must_do(buf_append(&value, "", 1));
-        put(to, key,
-            f->kind == SCHEDULE_BOOL ? json_true() : json_string((const char *) value.data));
+        text = (const char *) value.data;
+        if (f->choices == schedule_event_names) /* scripts expect the API's names in JSON */
+            text = schedule_event_api_name(text);
+        put(to, key, f->kind == SCHEDULE_BOOL ? json_true() : json_string(text));
         buf_done(&value);
     }
 }
