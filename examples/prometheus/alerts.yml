@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: "{{ $value }} worker(s) {{ $labels.state }}: jobs may be left there, and no new ones go there"
           description: >-
-            "chronos cluster status" says why. When a host will not come back: "chronos cluster declare-lost WORKER".
+            "chronos cluster status" says why. When a host will not come back: "chronos worker declare-lost WORKER".
 
       - alert: ChronosDiskLow
         expr: chronos_alarm{name="disk_full"} == 1

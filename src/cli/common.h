@@ -27,20 +27,20 @@ extern const char *const cli_output_names[];
 #define CLI_OUTPUT_OPTION CLI_OUTPUT_OPTION_AT(offsetof(struct cli_common, output))
 
 #define CLI_UTC_OPTION                                                                             \
-    {"utc", 0, ARG_FLAG, NULL, "show times in UTC, and print the zone even in a pipe", NULL, NULL,    \
-     offsetof(struct cli_common, utc), 0, 0}
+    {"utc", 0, ARG_FLAG, NULL, "show times in UTC, and print the zone even in a pipe", NULL,       \
+     NULL, offsetof(struct cli_common, utc), 0, 0}
 #define CLI_LOCAL_OPTION                                                                           \
-    {"local", 0, ARG_FLAG, NULL, "show times in this machine's time zone", NULL, NULL,                  \
+    {"local", 0, ARG_FLAG, NULL, "show times in this machine's time zone", NULL, NULL,             \
      offsetof(struct cli_common, local), 0, 0}
 
 /* The options of struct cli_common, at offset 0 of the values structure. `job submit` calls the
  * time limit otherwise: there --timeout is the job's. */
-#define CLI_CALL_OPTIONS(name, timeout)                                                                     \
+#define CLI_CALL_OPTIONS(name, timeout)                                                            \
     {"address", 'a', ARG_STRING, "HOST:PORT[,...]",                                                \
-     "addresses of one or more nodes (default: CHRONOS_ADDRESS or 127.0.0.1:7400)", NULL, NULL,          \
+     "addresses of one or more nodes (default: CHRONOS_ADDRESS or 127.0.0.1:7400)", NULL, NULL,    \
      offsetof(struct cli_common, address), 0, 0},                                                  \
-    {name, 0, ARG_DURATION, "TIME", "time limit for each request, including retries", timeout, NULL,  \
-     offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},                             \
+    {name, 0, ARG_DURATION, "TIME", "time limit for each request, including retries", timeout,     \
+     NULL, offsetof(struct cli_common, timeout_ms), 1, 24ULL * 3600 * 1000},                       \
     CLI_OUTPUT_OPTION
 #define CLI_COMMON_OPTIONS_TIMEOUT(name)                                                           \
     CLI_CALL_OPTIONS(name, "10s"), CLI_LOCAL_OPTION, CLI_UTC_OPTION

@@ -220,7 +220,7 @@ int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
         schedule_parse_instant(utc, ret_ms, &ignored) == 0)
         return 0;
     errtext_set(reterr,
-                "\"%.64s\" is not a time; write it like 15m (%s), 03:00, 2026-07-01 or "
+                "\"%.64s\" is not a time; use a form such as 15m (%s), 03:00, 2026-07-01 or "
                 "2026-07-01T12:00:00Z",
                 s, ahead ? "from now" : "ago");
     return 1;

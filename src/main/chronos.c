@@ -67,8 +67,8 @@ static const struct arg_command *worker_group(struct arg_command *out) {
     "Chronos runs jobs on a cluster of Linux hosts, immediately or on a cron schedule.\n"          \
     "Any node accepts any request, and acknowledged jobs survive the loss of a minority\n"         \
     "of the nodes.\n\n"                                                                            \
-    "Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable, 5\n"             \
-    "outcome unknown."
+    "Exit codes:\n"                                                                                \
+    "  0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable, 5 outcome unknown"
 
 /* What describes the very tree it stands in cannot go through a constant of it. */
 static bool describe(const struct arg_command *root, int argc, char **argv, int *ret_code) {

@@ -494,7 +494,7 @@ static const struct arg_command cmd_notify_rule = {
         "the rest.\n\n"
         "Events:\n"
         "  failed     a job or a run of a schedule failed after all its retries\n"
-        "  recovered  a failing schedule completed, or a retry of a failed job did\n"
+        "  recovered  a failing schedule or a retried job succeeded\n"
         "  missed     a tick did not run\n"
         "  late       a run missed its start or finish deadline\n"
         "  long       a run exceeded --longer-than\n"

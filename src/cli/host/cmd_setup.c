@@ -281,12 +281,13 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
 #define AT(field) offsetof(struct setup_values, field)
 /* clang-format off */
 #define COMMON_OPTIONS                                                                             \
-    {"users", 0, ARG_TEXT, "NAME[,NAME...]",                                                     \
-     "users that jobs may run as (\"*\": all except root; default: none)", "", NULL,           \
+    {"users", 0, ARG_TEXT, "NAME[,NAME...]",                                                       \
+     "users that jobs may run as (\"*\": all except root; default: none)", "", NULL,               \
      AT(users), 0, 0},                                                                             \
-    {"replace", 0, ARG_FLAG, NULL, "overwrite existing files, and keep each old one as FILE.old", NULL,     \
-     NULL, AT(replace), 0, 0},                                                                     \
-    {"dir", 0, ARG_STRING, "DIR", "directory for the configuration files", CONFIG_DIR, NULL, AT(dir), 0, 0}
+    {"replace", 0, ARG_FLAG, NULL, "overwrite existing files, and keep each old one as FILE.old",  \
+     NULL, NULL, AT(replace), 0, 0},                                                               \
+    {"dir", 0, ARG_STRING, "DIR", "directory for the configuration files", CONFIG_DIR, NULL,       \
+     AT(dir), 0, 0}
 /* clang-format on */
 
 static const struct arg_option first_options[] = {

@@ -110,7 +110,7 @@ static int set_variable(struct reader *r, const char *name, const char *value) {
     }
     r->full = r->variables_count == VARIABLES_MAX;
     if (r->full)
-        return refuse(r, name, "more than 256 variables");
+        return refuse(r, name, "a crontab can set at most 256 variables");
     r->variables[r->variables_count++] = (struct variable){.name = name, .value = value};
     return 0;
 }
@@ -128,16 +128,16 @@ static int assign(struct reader *r, const char *name, const char *value) {
     }
     if (strcmp(name, "MAILTO") == 0) {
         if (strlen(value) > LABEL_BYTES_MAX)
-            note(r, "MAILTO", "has more than 255 bytes and is left out: nobody gets mails by it");
+            note(r, "MAILTO", "is longer than 255 bytes and was ignored; no email is sent");
         r->mailto = value;
         if (value[0] && !strchr(value, '@'))
-            note(r, "MAILTO", "is no mail address: who is told is as the queue or cluster has it");
+            note(r, "MAILTO", "is not an email address and was ignored");
         return 0;
     }
     if (strncmp(name, "CHRONOS_", 8) == 0)
-        return refuse(r, name, "variables of this name are set by Chronos");
+        return refuse(r, name, "variables that start with CHRONOS_ are reserved");
     if (strcmp(name, "RANDOM_DELAY") == 0 || strcmp(name, "MAILFROM") == 0) {
-        note(r, name, "has no meaning here; it is left out");
+        note(r, name, "is not supported and was ignored");
         return 0;
     }
     return set_variable(r, name, value);
@@ -212,7 +212,9 @@ static int set_payload(struct reader *r, Chronos__V1__JobSpec *job, const char *
     if (!command[0])
         return refuse(r, "", "the command is empty");
     if (input)
-        note(r, "%", "ends the command, as in cron; the rest is its input. \\% is a percent sign");
+        note(r, "%",
+             "ends the command, as in cron, and the rest is its standard input; write \\% for a "
+             "literal percent sign");
     script = command;
     if (input)
         script = script_with_input(r, input, sh ? command : CRONTAB_OTHER_SHELL);
@@ -333,7 +335,7 @@ static char *make_name(struct reader *r, const char *user, const char *command) 
 /* ---- entries ----------------------------------------------------------------------------------
  */
 
-#define SIXTH_FIELD "a sixth field: cron has five, and no seconds"
+#define SIXTH_FIELD "unexpected sixth time field; a crontab has five fields and no seconds"
 
 static int take_fields(struct reader *r, const char **p, const char **ret) {
     const char *fields[5];
@@ -342,7 +344,7 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         if (!**p)
-            return refuse(r, "", "an entry has five fields and a command");
+            return refuse(r, "", "an entry needs five time fields and a command");
         fields[i] = take_word(r, p);
     }
     buf_init(&out, CRON_TEXT_BYTES_MAX * 4);
@@ -428,7 +430,7 @@ static int build(struct reader *r, const char *user, const char *command,
     set_environment(r, user, job);
     spec->name = r->given_name ? (char *) (uintptr_t) r->given_name : make_name(r, user, command);
     if (rc == 0 && strlen(spec->name) >= NAME_BYTES_MAX)
-        return refuse(r, spec->name, "the name has more than 128 bytes");
+        return refuse(r, spec->name, "the name is longer than 128 bytes");
     *ret = spec;
     return rc;
 }
@@ -455,7 +457,9 @@ static int find_merged(struct reader *r, Chronos__V1__ScheduleSpec *spec,
     arena_init(&scratch, 16 * CRONTAB_BYTES_MAX);
     differs = schedule_spec_changes(&above, spec, &scratch);
     arena_done(&scratch);
-    return differs ? refuse(r, spec->name, "an entry above has this name and another command") : 0;
+    return differs
+               ? refuse(r, spec->name, "an earlier entry has the same name but a different command")
+               : 0;
 }
 
 /* What stands between the times and the command. 1 = refused. */
@@ -464,16 +468,19 @@ static int take_user(struct reader *r, const char **p, const char **ret) {
     if (r->o->user_column)
         *ret = take_word(r, p);
     if (strchr(*ret, '/'))
-        return refuse(r, *ret, "this is no user; does this crontab have no user column?");
+        return refuse(r, *ret,
+                      "not a valid user name; if the crontab has no user column, specify "
+                      "--user-column=false");
     if (strncmp(*p, "-n", 2) == 0 &&
         isblank((unsigned char) (*p)[2])) /* cronie: no mail when all went well */
         *p = skip_space(*p + 3);
     if (!**p)
         return refuse(r, "",
-                      r->o->user_column ? "an entry of this form has a user and a command"
-                                        : "the command is missing");
+                      r->o->user_column
+                          ? "an entry needs a user and a command after the time fields"
+                          : "the command is missing");
     if (**p == '-')
-        return refuse(r, take_word(r, p), "only the option -n can stand before a command");
+        return refuse(r, take_word(r, p), "-n is the only option allowed before a command");
     if (**p == '*' || (**p != '%' && strspn(*p, "0123456789*?,-") == strcspn(*p, " \t%")))
         return refuse(r, "", SIXTH_FIELD);
     return 0;
@@ -490,16 +497,16 @@ static int read_entry(struct reader *r, const char *line) {
     if (rc != 0)
         return rc;
     if (strcmp(expression, "@reboot") == 0) {
-        note(r, "@reboot", "the entry is left out: Chronos starts nothing with a machine");
+        note(r, "@reboot", "the entry was skipped; Chronos does not run jobs at boot");
         return 0;
     }
     if (user[0] && !r->user_noted) {
         r->user_noted = true;
         note(r, user,
              r->o->users_as_labels
-                 ? "users are kept as the label " CRONTAB_USER_LABEL
+                 ? "users are recorded in the label " CRONTAB_USER_LABEL
                    "; jobs run as the worker's user"
-                 : "jobs run as their users on workers that allow these (worker.users)");
+                 : "jobs run as their crontab user, which the worker must allow (worker.users)");
     }
     rc = r->given_name ? check_given_name(r) : 0;
     if (rc == 0)
@@ -536,19 +543,22 @@ static int read_line(struct reader *r, const char *text) {
     }
     for (const char *p = line; *p; p++) {
         if (((unsigned char) *p < 0x20 && *p != '\t') || *p == 0x7f)
-            return refuse(r, "", "holds a control character");
+            return refuse(r, "", "the line contains a control character");
     }
     if (!is_utf8(line))
-        return refuse(r, "", "is not UTF-8; iconv -f latin1 -t utf-8 FILE makes it so");
+        return refuse(
+            r, "",
+            "the line is not valid UTF-8; convert the file with iconv -f latin1 -t utf-8 FILE");
     return split_assignment(r, line, &name, &value) ? assign(r, name, value) : read_entry(r, line);
 }
 
 /* A copy of the line at @text, without its end and the spaces before that, which say nothing. */
 static int read_raw_line(struct reader *r, const char *text, size_t len) {
     if (len > 1 && memchr(text, '\r', len - 1) && text[len - 2] != '\r')
-        return refuse(r, "", "holds a carriage return; lines must end with a line feed");
+        return refuse(r, "",
+                      "the line contains a carriage return; lines must end with a line feed");
     if (memchr(text, '\0', len))
-        return refuse(r, "", "holds a NUL byte; is the file UTF-16?");
+        return refuse(r, "", "the line contains a NUL byte; the file may be UTF-16");
     while (len > 0 && strchr(" \t\r", text[len - 1]) && (len < 2 || text[len - 2] != '\\'))
         len--;
     return read_line(r, must_have(arena_printf(r->arena, "%.*s", (int) len, text)));
@@ -595,11 +605,12 @@ int crontab_read(const char *text, size_t len, const struct crontab_options *o, 
 
     ASSERT(text && ret);
     if (len > CRONTAB_BYTES_MAX) {
-        errtext_set(reterr, "%.128s: is larger than 16MiB", o->name);
+        errtext_set(reterr, "%.128s: the file is larger than 16MiB", o->name);
         return 1;
     }
     if (len >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0)) {
-        errtext_set(reterr, "%.128s: is UTF-16; iconv -f utf-16 -t utf-8 FILE makes it UTF-8",
+        errtext_set(reterr,
+                    "%.128s: the file is UTF-16; convert it with iconv -f utf-16 -t utf-8 FILE",
                     o->name);
         return 1;
     }

@@ -142,7 +142,7 @@ const struct schedule_field schedule_job_fields[] = {
               "priority: queue the job as if it were submitted this much earlier; -1h: later"}},
     {"labels", SCHEDULE_MAP, JOB_MANY(labels),
      .entry = &chronos__v1__job_spec__labels_entry__descriptor,
-     .flag = {"label", 'l', "KEY=VALUE", "label"}, .schedule_flag = "job-label"},
+     .flag = {"label", 'l', "KEY=VALUE", "set a label on the job"}, .schedule_flag = "job-label"},
     {"run_timeout", SCHEDULE_LIMIT, JOB(run_timeout_ms), .def = "5m",
      .flag = {"timeout", 't', "TIME", "kill an attempt after this long, or none (default 5m)"}},
     {"kill_grace", SCHEDULE_DURATION, JOB(kill_grace_ms), .def = "10s",

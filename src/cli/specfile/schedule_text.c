@@ -89,7 +89,7 @@ int schedule_parse_instant(const char *text, int64_t *ret_ms, struct errtext *re
         ok = parse_clock(&p, &c, &ms) && parse_offset(&p, &offset_s);
     if (!ok || *p) {
         errtext_set(reterr,
-                    "\"%.64s\" is not an instant from 1970 on; write it like 2026-07-01, "
+                    "\"%.64s\" is not a valid time from 1970 on; use a form such as 2026-07-01, "
                     "2026-07-01T12:00:00Z or 2026-07-01T14:00:00+02:00",
                     text);
         return 1;
@@ -218,7 +218,9 @@ static int parse_length(const char *text, uint64_t *ret, struct errtext *reterr)
     times[len - 1] = '\0';
     r = units_parse_milli(times, &milli, reterr);
     if (r == 0 && milli <= 1000) {
-        errtext_set(reterr, "\"%s\": a multiple of the usual time is more than 1x, as 3x is", text);
+        errtext_set(reterr,
+                    "\"%s\": a multiple of the usual duration must be greater than 1x, such as 3x",
+                    text);
         return ERR_CONFIG;
     }
     if (r == 0)
@@ -294,7 +296,7 @@ int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, cons
 
     ASSERT(f->kind != SCHEDULE_MAP);
     if (!text[0] && f->needs_value) {
-        errtext_set(reterr, "is empty; leave it out for the default");
+        errtext_set(reterr, "is empty; omit it to use the default");
         return 1;
     }
     if (f->choices == schedule_event_names) {

@@ -474,7 +474,7 @@ int args_dispatch(const struct arg_command *root, int argc, char **argv) {
         const char *word = argc > 1 ? argv[1] : NULL;
         const struct arg_command *child;
 
-        if (cmd->run && (!word || word[0] == '-'))
+        if (cmd->run && (!word || word[0] == '\0' || word[0] == '-'))
             break;
         if (!word) {
             args_help(cmd, path, stderr);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #define HELP_COLUMN 34
+#define COMMAND_COLUMNS_MIN 12
 
 /* "-o, --output table|json" */
 static void option_left(const struct arg_option *o, char *out, size_t bytes) {
@@ -55,9 +56,13 @@ void args_help(const struct arg_command *cmd, const char *path, FILE *out) {
     if (cmd->details)
         fprintf(out, "\n%s\n", cmd->details);
     if (cmd->children) {
+        int width = COMMAND_COLUMNS_MIN;
+
+        for (size_t i = 0; cmd->children[i]; i++)
+            width = MAX(width, (int) strlen(cmd->children[i]->name));
         fprintf(out, "\nCommands:\n");
         for (size_t i = 0; cmd->children[i]; i++)
-            fprintf(out, "  %-16s %s\n", cmd->children[i]->name, cmd->children[i]->summary);
+            fprintf(out, "  %-*s %s\n", width, cmd->children[i]->name, cmd->children[i]->summary);
     }
     for (const struct arg_group *const *g = cmd->groups; g && *g; g++) {
         fprintf(out, "\n%s:\n", (*g)->title);

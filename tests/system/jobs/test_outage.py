@@ -107,7 +107,7 @@ def test_declared(c, w):
     client = w.nodes[0].client
     jobs = [j.id for j in client.list() if j.worker_id == "web1" and j.state == rpc.RUNNING]
     code, out, err = w.cli("cluster", "declare-lost", "web1")
-    c.check("declared: it says how many jobs that cost", code == 0 and "1 job with it" in out,
+    c.check("declared: it says how many jobs that cost", code == 0 and "with 1 job." in out,
             (code, out, err))
     job = client.get(jobs[0])
     c.check("declared: the job failed with its worker", job.state == rpc.FAILED and

@@ -67,7 +67,7 @@ def test_command_line(c):
             (missed["reason"], missed["after"], missed["job_id"]),
             ("TICK_REASON_NOT_FOLLOWED", "verify", run["job_id"]))
     for args, text in ((("list",), "after backup"), (("get", "verify"), "after backup"),
-                       (("preview", "verify"), "It runs after backup."),
+                       (("preview", "verify"), "Runs after backup."),
                        (("history", "alarm"), "upstream verify did not have the required result"),
                        (("missed", "alarm"), run["job_id"])):
         out = w.cli("schedule", *args)
@@ -79,7 +79,7 @@ def test_command_line(c):
             (("create", "x", "--after", "bakcup", "--", "true"), "did you mean backup?"),
             (("create", "x", "--after", "backup", "--cron", "@daily", "--", "true"), "cron"),
             (("update", "backup", "--unset", "cron", "--after", "alarm"),
-             "it follows alarm, which runs after verify, which runs after backup"),
+             "it follows alarm, which follows verify, which follows backup"),
             (("delete", "backup"), "it is followed by verify"),
             (("backfill", "verify", "--from", "2026-01-01", "--until", "2026-01-02"), "backup")):
         out = w.cli("schedule", *args)

@@ -148,7 +148,7 @@ def test_answers(c, w):
 
 def test_mail(c, w):
     w.create("night", "--email", "oncall@example.com")
-    c.check("a mail is sent", "has taken" in w.cli("notify", "test", "night"))
+    c.check("a mail is sent", "was delivered to night" in w.cli("notify", "test", "night"))
     w.cli("notify", "rule", "--to", "night")
     w.job("--name", "r\u00e4umen\u20ac", "--shell", "printf 'last\\n.\\nline'; exit 1")
     checks.wait_for(lambda: len(w.mails.mails) >= 2, 10)
@@ -167,7 +167,7 @@ def test_crontab(c, w):
     tab = pathlib.Path(w.cluster.directory, "crontab")
     tab.write_text("MAILTO=ann@example.com, root\n0 0 1 1 * echo lost; exit 9\n", encoding="utf-8")
     plan = w.cli("schedule", "import", "--host", "h", "--anywhere", "--dry-run", str(tab))
-    c.check("the plan says so", "notifier ann-example.com  mails ann@example.com" in plan, plan)
+    c.check("the plan says so", "notifier ann-example.com  emails ann@example.com" in plan, plan)
     c.check("and makes nobody", "ann" not in w.cli("notify", "list"))
     w.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))
     plan = w.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))

@@ -420,7 +420,7 @@ def test_refused(c, world):
             f"{path}:{line}: {text}" in err for line, text in (
                 (2, "r0: spec.job.memory_bytes:"), (3, "r1: spec.job.kill_grace_ms:"),
                 (5, "r3: spec.job.working_dir:"), (6, "past: spec.end_ms:"))) and
-            " r2:" not in err and "4 of 5 schedules refused" in err, (code, out, err))
+            " r2:" not in err and "4 of 5 schedules were rejected" in err, (code, out, err))
     c.equal("apply: the good one among them is not made", world.cli("schedule", "get", "r2")[0], 3)
     code, _, err = world.cli("schedule", "import", "-", "--dry-run",
                              stdin=b"\xef\xbb\xbf0 1 * * * good\n\n0 2 * * * caf\xe9\n")

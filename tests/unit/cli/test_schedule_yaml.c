@@ -217,6 +217,8 @@ static void fill_field(const struct schedule_field *f, ProtobufCMessage *m, stru
 
             if (f->kind == SCHEDULE_NUMBERS)
                 key = arena_printf(arena, "%u", (unsigned) rng_below(rng, 1U << 30));
+            if (f->choices == schedule_event_names)
+                key = arena_strdup(arena, f->choices[rng_below(rng, 7)]);
             if (f->kind == SCHEDULE_MAP)
                 schedule_field_put(f, m, key, random_text(rng, arena, 0), arena);
             else
@@ -503,13 +505,13 @@ static void test_refusals(void **state) {
          "an anchor (&) is given twice"},
         {"schedules: [{name: \"\\ud83d\\ude80\"}]\n", "write the character itself"},
         {"schedules:\n- <<: a\n", "f.yaml:2: <<: takes a mapping"},
-        {"schedules:\n- <<: {}\n  <<: {}\n", "f.yaml:3: <<: duplicate key"},
+        {"schedules:\n- <<: {}\n  <<: {}\n", "f.yaml:3: <<: given twice"},
         {"schedules:\xc2\xa0[]\n", "no-break space"},
         {"```yaml\n", "fence of Markdown"},
         {"x-a: &a {<<: *a}\n", "an alias cannot stand inside of its anchor"},
         {"schedules:\n- *a\n", "f.yaml:2: a: no anchor"},
         {"schedules:\n- job:\n    shell: ! grep x y\n", "f.yaml:3: !: a value that begins with !"},
-        {"schedules:\n- paused: later\n", "f.yaml:2: paused: is neither"},
+        {"schedules:\n- paused: later\n", "f.yaml:2: paused: must be true or false"},
         {"schedules:\n- job: {run_timeout: 0s}\n", "a longer time, or none"},
         {"schedules:\n- catchup_window: 0s\n", "zero would select the default of 1h"},
         {"schedules:\n- {name: a, cron: x, job: {shell: null}}\n", "has nothing to run"},
