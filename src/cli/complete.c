@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ANSWER_MS 1000 /* a person waits for it */
+#define ANSWER_MS 1000 /* short, because the user is waiting */
 #define JOBS_MAX 100
 #define SCHEDULES_MAX 1000
 #define HELP_BYTES 160
@@ -90,7 +90,7 @@ bool complete_script(const char *shell, FILE *out) {
     return false;
 }
 
-/* ---- names that the cluster knows ------------------------------------------------------------ */
+/* ---- names of objects in the cluster -------------------------------------------------------- */
 
 enum known {
     KNOWN_NOTHING,
@@ -127,7 +127,7 @@ static void name_jobs(struct naming *n) {
     }
 }
 
-/* Positive: enough. */
+/* Prints one schedule name. Returns a positive value to stop the listing. */
 static int on_schedule(void *arg, const Chronos__V1__Schedule *s) {
     struct naming *n = arg;
     char when[HELP_BYTES];
@@ -163,7 +163,7 @@ static void name_workers(struct naming *n) {
 
 static enum known known_of(const struct arg_completion *c) {
     static const struct {
-        const char *option; /* NULL: a place of commands in @group */
+        const char *option; /* NULL: a positional argument of a command in @group */
         const char *group, *what;
         enum known known;
     } rules[] = {
@@ -177,7 +177,7 @@ static enum known known_of(const struct arg_completion *c) {
     };
 
     if (strcmp(c->command->name, "create") == 0 && !c->is_value)
-        return KNOWN_NOTHING; /* its name is new */
+        return KNOWN_NOTHING; /* the name does not exist yet */
     for (size_t i = 0; i < ARRAY_LEN(rules); i++) {
         if (rules[i].option ? c->is_value && strcmp(c->option.name, rules[i].option) == 0
                             : !c->is_value && strcmp(c->group->name, rules[i].group) == 0 &&

@@ -1,4 +1,4 @@
-/* See cli/field_options.h. */
+/* Builds command options from the field tables, and applies their values to messages. */
 #include "cli/field_options.h"
 
 #include "cli/must.h"
@@ -8,8 +8,7 @@
 
 #define VALUE_BYTES_MAX ((size_t) 16 * 1024 * 1024)
 
-/* ---- options ----------------------------------------------------------------------------------
- */
+/* ---- options -------------------------------------------------------------------------------- */
 
 static const char *flag_name(const struct schedule_field *f, bool in_schedule) {
     return in_schedule && f->schedule_flag ? f->schedule_flag : f->flag.name;
@@ -23,7 +22,8 @@ static enum arg_kind kind_of(const struct schedule_field *f) {
     return f->flag.value_name && strcmp(f->flag.value_name, "TEXT") == 0 ? ARG_TEXT : ARG_STRING;
 }
 
-/* Option @i of those that the table's fields have; @offset of the table's values. */
+/* Fills *ret with option @i of a field table. @offset locates the table's values in struct
+ * field_options. Returns false if there is no such option. */
 static bool option_of(const struct schedule_field *fields, size_t count, size_t offset,
                       bool in_schedule, size_t i, struct arg_option *ret) {
     ASSERT(count <= FIELD_OPTIONS_MAX);
@@ -79,8 +79,7 @@ const struct arg_group field_options_job = {"Job options", option_of_submit};
 const struct arg_group field_options_schedule = {"Schedule options", option_of_schedule};
 const struct arg_group field_options_runs = {"Job options", option_of_runs};
 
-/* ---- values -----------------------------------------------------------------------------------
- */
+/* ---- values --------------------------------------------------------------------------------- */
 
 struct target {
     const struct schedule_field *fields;
@@ -104,7 +103,7 @@ int field_options_pair(const char *option, const struct schedule_field *f, Proto
     return 0;
 }
 
-/* 0, or the exit code after printing why; as all below. */
+/* Sets one value. Like the functions below, returns 0 or the exit code after printing the error. */
 static int set_one(const struct target *t, const struct schedule_field *f, const char *text) {
     struct errtext why = {""};
 

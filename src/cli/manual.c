@@ -11,7 +11,7 @@
 
 #define OTHERS_BYTES 4096
 
-/* "chronos(1), chronos-job(1)": all pages but that of @own. */
+/* Writes the SEE ALSO list, such as "chronos(1), chronos-job(1)", of all pages except @own. */
 static void name_others(const struct arg_command *root, const struct arg_command *own,
                         struct buf *out) {
     buf_clear(out);

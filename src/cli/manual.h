@@ -1,9 +1,9 @@
-/* The manual pages of a whole tree of commands: `chronos manual DIR`, for whoever packages it.
- * Thread: the caller's. */
+/* `chronos manual DIR`: generates the man pages from the command tree, for packaging. Thread: the
+ * caller's. */
 #pragma once
 
 #include "lib/args/args.h"
 
-/* Write chronos.1 and a page for each command of @root, with its subcommands, into the directory
- * @dir, which exists. Returns the exit code after printing what went wrong. */
+/* Writes chronos.1 and one page per top-level command, including its subcommands, to the existing
+ * directory @dir. Prints any error and returns the exit code. */
 int manual_write(const struct arg_command *root, const char *dir);

@@ -1,17 +1,16 @@
-/* What a command cannot do without.
+/* Helpers that terminate a command on an unrecoverable error.
  *
- * A command that a person has started has nothing left to try when memory runs out: it says so and
- * ends with EXIT_CODE_FAILED. So its code needs no way back for that case.
- * What it is not: for code that a server process calls while it runs. There a request fails, and
- * the node goes on. Thread: any. */
+ * If memory runs out, a command prints an error and exits with EXIT_CODE_FAILED, so its code needs
+ * no error path for that case. Do not use these helpers in code that a running server calls: there
+ * the request must fail and the node must continue. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
 
-/* @p; when it is NULL, the command ends: out of memory. */
+/* Returns @p. If @p is NULL, reports that memory ran out and exits. */
 void *must_have(void *p) __attribute__((returns_nonnull));
-/* For @r of a function that fails only when memory or a bound runs out, or standard output does not
- * take what is written: when it is negative, the command ends. */
+/* Reports the error and exits if @r is negative. Use it for functions that fail only if memory runs
+ * out, a size limit is exceeded or standard output cannot be written. */
 void must_do(int r);
-/* Append to a struct buf, as printf. */
+/* Appends formatted text to a struct buf, and exits on failure. */
 #define must_print(out, ...) must_do(buf_printf(out, __VA_ARGS__))

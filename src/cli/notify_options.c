@@ -13,7 +13,7 @@ bool notify_options_given(const struct notify_options *o) {
     return o->to.count > 0 || o->when.count > 0 || o->after || o->remind;
 }
 
-/* The values of one option take the place of those that are there. */
+/* Replaces field keys[@i] with @values, unless there are none. Returns 0 or the exit code. */
 static int take(const char *prefix, size_t i, char *const *values, size_t count,
                 Chronos__V1__ScheduleSpec *s, struct arena *arena) {
     const struct schedule_field *f = schedule_field_of(keys[i], /* job= */ false);
@@ -28,7 +28,8 @@ static int take(const char *prefix, size_t i, char *const *values, size_t count,
     return 0;
 }
 
-/* What was given is not changed: it may be of another allocator. */
+/* Copies @rule, which may be NULL, into @arena. The original must not be modified, because it may
+ * belong to another allocator. */
 static Chronos__V1__NotifyRule *copy_of(const Chronos__V1__NotifyRule *rule, struct arena *arena) {
     size_t len = rule ? chronos__v1__notify_rule__get_packed_size(rule) : 0;
     uint8_t *bytes = must_have(arena_alloc(arena, len + 1));
@@ -41,7 +42,7 @@ static Chronos__V1__NotifyRule *copy_of(const Chronos__V1__NotifyRule *rule, str
 
 int notify_options_take(const struct notify_options *o, const char *prefix, struct arena *arena,
                         Chronos__V1__NotifyRule **rule) {
-    /* The fields are those of schedules. */
+    /* Wrap the rule in a schedule, so that the schedule's field table can be used. */
     Chronos__V1__ScheduleSpec s = CHRONOS__V1__SCHEDULE_SPEC__INIT;
     char *after = (char *) (uintptr_t) o->after, *remind = (char *) (uintptr_t) o->remind;
     int r;
@@ -62,7 +63,7 @@ void notify_options_print(int columns, const Chronos__V1__NotifyRule *rule) {
     static const char *const labels[] = {"notify", "events", "after failures", "remind every"};
     Chronos__V1__ScheduleSpec s = CHRONOS__V1__SCHEDULE_SPEC__INIT;
 
-    s.notify = (Chronos__V1__NotifyRule *) (uintptr_t) rule; /* it is only read */
+    s.notify = (Chronos__V1__NotifyRule *) (uintptr_t) rule; /* not modified */
     for (size_t i = 0; rule && i < ARRAY_LEN(keys); i++)
         field_options_print(columns, labels[i], schedule_field_of(keys[i], /* job= */ false),
                             &s.base);

@@ -1,5 +1,5 @@
-/* Who is told of what, as options: of a queue and of the whole cluster. Those of a schedule are
- * rows of schedule_fields. Thread: the caller's. */
+/* The notification rule options of `queue set` and `notify rule`. The equivalent options of a
+ * schedule are rows of schedule_fields. Thread: the caller's. */
 #pragma once
 
 #include "base/arena.h"
@@ -13,8 +13,8 @@ struct notify_options {
     const char *after, *remind; /* NULL = not given */
 };
 
-/* Rows of a table of options, whose names begin with @prefix; @at: struct notify_options in the
- * values. */
+/* Expands to option table rows whose names start with @prefix. @at is the offset of the struct
+ * notify_options in the command's values. */
 /* clang-format off */
 #define NOTIFY_OPTIONS(prefix, at)                                                                 \
     {prefix "to", 0, ARG_LIST, "NOTIFIER", "notifier to send to, none, or inherit", NULL, NULL,    \
@@ -30,9 +30,9 @@ struct notify_options {
 /* clang-format on */
 
 bool notify_options_given(const struct notify_options *o);
-/* Put what was given over a copy of *@rule, which may be NULL, in @arena. 0, or the exit code
- * after printing why. @prefix as above. */
+/* Replaces *@rule, which may be NULL, with a copy in @arena that has the given options applied.
+ * @prefix is that of NOTIFY_OPTIONS. Returns 0, or the exit code after printing the error. */
 int notify_options_take(const struct notify_options *o, const char *prefix, struct arena *arena,
                         Chronos__V1__NotifyRule **rule) _must_check_;
-/* What @rule says, one field a line; nothing for what is inherited. */
+/* Prints the fields of @rule, one per line, and omits inherited fields. */
 void notify_options_print(int columns, const Chronos__V1__NotifyRule *rule);

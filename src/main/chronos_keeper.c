@@ -1,4 +1,4 @@
-/* The program that holds the attempts of workers; `chronos` carries it along. */
+/* The keeper program, which supervises one attempt for a worker. It is embedded in `chronos`. */
 #include "worker/keeper/keeper.h"
 
 int main(int argc, char **argv) {

@@ -38,12 +38,12 @@ void outage_end(void) {
 }
 
 struct progress {
-    uint64_t leader_ns; /* 0 = nobody has led yet */
-    uint64_t on_time;   /* ticks that were, of all nodes */
+    uint64_t leader_ns; /* 0 until a leader is seen */
+    uint64_t on_time;   /* on-time ticks, summed over all nodes */
     uint64_t turn_max_us;
 };
 
-/* Ask each node once. */
+/* Updates @p from the status of each node. Returns BENCH_*. */
 static int look(struct target *t, struct progress *p) {
     p->on_time = 0;
     for (size_t i = 0; i < t->count; i++) {
@@ -52,7 +52,7 @@ static int look(struct target *t, struct progress *p) {
         int r = target_status(t, i, STATUS_MS, &s, &why);
 
         if (r == BENCH_FAILED)
-            continue; /* not yet there */
+            continue; /* the node is still starting */
         if (r != BENCH_OK)
             return r;
         if (p->leader_ns == 0 && s->leader_id != 0)

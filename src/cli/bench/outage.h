@@ -1,15 +1,16 @@
-/* All nodes were off for weeks while schedules were due: how soon there is a leader, how soon all
- * of it is decided, and for how long that keeps a node from everything else. */
+/* Benchmarks recovery after all nodes were down for weeks while schedules were due: the time to
+ * elect a leader, the time until ticks are on time again, and the longest event-loop stall. */
 #pragma once
 
 #include "cli/bench/target.h"
 
-/* What the nodes are started with before outage_run(): a clock that stands weeks ago, by
- * libfaketime. False: it is not installed, and nothing was changed. */
+/* Sets the environment so that nodes started afterwards run weeks in the past, using libfaketime.
+ * Call it before starting the cluster for outage_run(). Returns false, and changes nothing, if the
+ * library is not installed. */
 bool outage_begin(void) _must_check_;
-/* What is started from now on has the right clock. */
+/* Restores the real clock for processes started afterwards. */
 void outage_end(void);
 
-/* Create @count schedules of every second, stop all nodes, start them with the right clock. Own
- * cluster only. BENCH_*. */
+/* Creates @count schedules that fire every second, stops all nodes and restarts them with the real
+ * clock. Requires the benchmark's own cluster. Returns BENCH_*. */
 int outage_run(struct target *t, uint64_t count, struct bench_result *ret) _must_check_;

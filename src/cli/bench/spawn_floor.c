@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/wait.h>
 
-/* By its id: the nodes are children of this process, too. */
+/* Waits for this pid only, because the nodes are also children of this process. */
 static void reap(pid_t *pid) {
     while (*pid > 0 && waitpid(*pid, NULL, 0) < 0 && errno == EINTR)
         continue;

@@ -1,10 +1,11 @@
-/* What the kernel allows: a bare loop that starts /bin/true with posix_spawn and reaps it. */
+/* Measures the kernel's limit on process starts, with a bare loop that spawns and reaps
+ * /bin/true. */
 #pragma once
 
 #include "cli/bench/bench.h"
 
-#define SPAWN_FLOOR_OPEN 96 /* processes that are not reaped yet */
+#define SPAWN_FLOOR_OPEN 96 /* maximum number of unreaped processes */
 
-/* Starts a second, over @ms. The loop of the benchmark stands still meanwhile. 0 or BENCH_FAILED.
- */
+/* Measures process starts per second for @ms, during which the benchmark's event loop is blocked.
+ * Returns 0 or BENCH_FAILED. */
 int spawn_floor_measure(uint64_t ms, double *ret_per_s) _must_check_;

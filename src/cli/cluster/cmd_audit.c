@@ -1,4 +1,4 @@
-/* `chronos audit`: who changed what, when, from where, and what came of it. */
+/* `chronos audit`: lists changes to the cluster with their time, caller, address and result. */
 #include "cli/cluster/cmd_audit.h"
 #include "cli/commands.h"
 #include "cli/common.h"
@@ -57,7 +57,7 @@ static void add_row(struct table *t, const Chronos__V1__AuditEntry *e) {
     table_add(t, e->refused[0] ? "33" : NULL, "%s", result_text(e, result, sizeof(result)));
 }
 
-/* While one follows, a line has to be whole by itself. */
+/* Prints one entry for --follow, which cannot align columns because later rows are unknown. */
 static void print_line(const Chronos__V1__AuditEntry *e) {
     char when[32], object[512], result[512], text[2048];
     _cleanup_(freep) char *line = NULL;
@@ -72,13 +72,13 @@ static void print_line(const Chronos__V1__AuditEntry *e) {
 
 void audit_print_json(json_t *j) {
     if (json_print(must_have(j), /* pretty= */ false, stdout) == -ENOMEM)
-        must_do(-ENOMEM); /* of an output that fails main() tells */
+        must_do(-ENOMEM); /* main() reports write errors */
     json_decref(j);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* All there is now, behind req->after_index, which moves on. 0 or the exit code. */
+/* Shows all entries after req->after_index and advances that index. Returns 0 or the exit code. */
 static int show_all(struct client *c, const struct audit_values *v,
                     Chronos__V1__ListAuditRequest *req, struct table *t) {
     char *token = NULL;
@@ -124,7 +124,7 @@ static int show_changes(struct client *c, const struct audit_values *v) {
     table_init(&t, columns, ARRAY_LEN(columns));
     t.spare = "ADDRESS";
     r = show_all(c, v, &req, &t);
-    while (r == 0 && v->follow && fflush(stdout) == 0) { /* until nobody reads any more */
+    while (r == 0 && v->follow && fflush(stdout) == 0) { /* until the reader closes the pipe */
         const struct timespec pause = {.tv_sec = POLL_S};
 
         (void) nanosleep(&pause, NULL);

@@ -1,11 +1,11 @@
-/* The two halves of `chronos audit`. Thread: the caller's. */
+/* Functions shared by the two source files of `chronos audit`. Thread: the caller's. */
 #pragma once
 
 #include "cli/common.h"
 
-/* Print the calls that the cluster's nodes have refused, as each of them has them in its file;
- * @c is asked who they are. Returns the exit code. */
+/* Prints the rejected requests that each node has recorded in its own file. @c is used to get the
+ * list of nodes. Returns the exit code. */
 int audit_show_refused(struct client *c, const struct cli_common *common);
 
-/* One object on a line of its own, for what collects them; @j is released. */
+/* Prints @j on a single line, for log collectors, and releases it. */
 void audit_print_json(json_t *j);

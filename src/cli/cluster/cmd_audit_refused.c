@@ -1,4 +1,4 @@
-/* `chronos audit --refused`: each node has a file of its own, so each of them is asked. */
+/* `chronos audit --refused`. Rejected requests are not replicated, so every node is queried. */
 #include "cli/cluster/cmd_audit.h"
 
 #include "cli/must.h"
@@ -16,11 +16,11 @@ struct refused {
     size_t count, cap;
 };
 
-/* One line of a node's file. */
+/* One line of a node's file of rejected requests. */
 struct call {
     json_t *fields; /* owned */
     json_int_t at_ms;
-    size_t place; /* as it came: what happened at one instant stays in order */
+    size_t place; /* arrival order; keeps the sort stable for equal times */
 };
 
 static const struct table_column columns[] = {
@@ -39,7 +39,7 @@ static int compare(const void *a, const void *b) {
 static void add(struct refused *all, const char *line, uint64_t node_id) {
     json_t *fields = json_loads(line, 0, NULL);
 
-    if (!json_is_object(fields)) { /* a line that a crash has cut */
+    if (!json_is_object(fields)) { /* a line truncated by a crash */
         json_decref(fields);
         return;
     }
@@ -52,8 +52,8 @@ static void add(struct refused *all, const char *line, uint64_t node_id) {
     all->count++;
 }
 
-/* What the nodes at @address have. A node that does not answer is told, and the others are shown.
- */
+/* Adds the rejected requests of the node at @address. Returns 0, or prints the error and returns
+ * the exit code; the caller continues with the other nodes. */
 static int ask(struct refused *all, const char *address) {
     struct cli_common common = *all->common;
     Chronos__V1__ListAuditRequest req = CHRONOS__V1__LIST_AUDIT_REQUEST__INIT;

@@ -1,9 +1,8 @@
-/* `chronos check`: is all well? One line and an exit code, as plugins of monitoring systems give
- * them.
+/* `chronos check`: a health check that follows the conventions of monitoring plugins.
  *
- * 0 fine, 1 warning, 2 critical, 3 unknown. That no node answers is critical: the service is away,
- * and that is what it is asked about. Unknown is only what cannot be judged: a wrong command line,
- * a name that no schedule has, a token that is not good. */
+ * The exit code is 0 (OK), 1 (warning), 2 (critical) or 3 (unknown). An unreachable cluster is
+ * critical, because availability is the subject of the check. Unknown means that the check itself
+ * could not be made: invalid arguments, an unknown schedule or an invalid token. */
 #include "cli/schedule/cli_schedule.h"
 #include "cli/commands.h"
 #include "cli/must.h"
@@ -20,12 +19,12 @@
 enum status { FINE, WARNING, CRITICAL, UNKNOWN, STATUSES };
 
 static const char *const status_names[STATUSES] = {"OK", "WARNING", "CRITICAL", "UNKNOWN"};
-/* The worst is told: what is certainly wrong goes before what nobody knows. */
+/* Ranks the statuses. A critical problem outranks an unknown one. */
 static const int weights[STATUSES] = {0, 1, 3, 2};
 
 struct problem {
     enum status status;
-    char *about; /* "schedule backup", "cluster"; owned, as is the text */
+    char *about; /* such as "schedule backup"; owned, as is text */
     char *text;
 };
 
@@ -33,15 +32,15 @@ struct check {
     struct client *client;
     struct problem *problems; /* owned */
     size_t count, cap;
-    /* For graphs; those of the cluster only when all of it was looked at. */
+    /* Performance data. The cluster-wide counters are valid only if whole is true. */
     bool whole;
     uint64_t schedules, broken, late, missed;
     uint64_t nodes, nodes_alive, workers, workers_alive, pending, running;
 };
 
-/* ---- what was found -------------------------------------------------------------------------- */
+/* ---- problems ------------------------------------------------------------------------------- */
 
-/* One line of plain text: a "|" would begin the numbers for graphs. */
+/* Returns @text as one owned line without "|", which starts the performance data. */
 static char *plain(const char *text) {
     char *line = text_line(text);
 
@@ -75,7 +74,7 @@ static void done(struct check *c) {
     c->client = client_free(c->client);
 }
 
-/* A call failed: is it the cluster's fault, or ours? */
+/* Records a failed call: unknown if our request was at fault, otherwise critical. */
 static void add_failure(struct check *c, const char *about, const struct client_error *e) {
     bool refused = e->code == RPC_UNAUTHENTICATED || e->code == RPC_PERMISSION_DENIED ||
                    e->code == RPC_INVALID_ARGUMENT || e->code == RPC_UNIMPLEMENTED;
@@ -138,7 +137,7 @@ static void look_at_name(struct check *c, const char *name) {
     }
 }
 
-/* Only those that are not well come over the wire, however many there are. */
+/* Checks all schedules. The node filters them, so only unhealthy ones are transferred. */
 static void look_at_all(struct check *c) {
     Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
@@ -197,7 +196,7 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
         c->nodes_alive += s->nodes[i]->is_alive != 0;
     if (s->leader_id == 0) {
         add(c, CRITICAL, "cluster", "no leader: a quorum of nodes is not reachable");
-        return; /* what a node alone says of the others is old */
+        return; /* without a leader, the node's view of the others is stale */
     }
     for (size_t i = 0; i < s->n_alarms; i++)
         add(c, alarm_status(s->alarms[i]), "cluster", "%s", s->alarms[i]);
@@ -207,7 +206,7 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
     look_at_workers(c, s);
 }
 
-/* False: it makes no sense to ask further. */
+/* Checks the cluster status. Returns false if further requests are pointless. */
 static bool ask_cluster(struct check *c) {
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
@@ -221,9 +220,9 @@ static bool ask_cluster(struct check *c) {
     return res->leader_id != 0;
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- output --------------------------------------------------------------------------------- */
 
-/* The first of the worst, or NULL. */
+/* Returns the first problem with the worst status, or NULL. */
 static const struct problem *worst(const struct check *c) {
     const struct problem *p = NULL;
 
@@ -277,7 +276,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     enum status status;
 
     if (cli_connect(common, &c.client) != 0)
-        return UNKNOWN; /* it was said why */
+        return UNKNOWN; /* cli_connect printed the error */
     if (rest_count == 0 && ask_cluster(&c))
         look_at_all(&c);
     for (size_t i = 0; i < rest_count; i++)

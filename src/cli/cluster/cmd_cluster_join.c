@@ -1,4 +1,4 @@
-/* `chronos cluster join-token`: let new machines in. */
+/* `chronos cluster join-token`: creates a token with which new machines can join. */
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/common.h"
@@ -14,14 +14,14 @@
 
 struct join_values {
     struct cli_common common;
-    uint32_t kind; /* in the order of kind_names */
+    uint32_t kind; /* index into kind_names */
     uint64_t ttl_ms;
     uint64_t uses;
 };
 
 static const char *const kind_names[] = {"node", "worker", NULL};
 
-/* The addresses that others can be told, one after the other. */
+/* Stores the cluster's addresses in @t as a comma-separated list, as many as fit. */
 static void take_addresses(const Chronos__V1__CreateJoinTokenResponse *res, struct join_token *t) {
     size_t len = 0;
 

@@ -1,4 +1,4 @@
-/* `chronos cluster pause, resume`: all work stops, and goes on. */
+/* `chronos cluster pause, resume`: pauses and resumes all jobs and schedules. */
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/common.h"
@@ -27,7 +27,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     (void) rest;
     ASSERT(rest_count == 0);
     req.on = true;
-    req.reason = (char *) (uintptr_t) v->reason; /* packing reads only */
+    req.reason = (char *) (uintptr_t) v->reason; /* packing does not modify it */
     return set(&v->common, "cluster pause", &req,
                "All work is paused: no jobs start and no schedules fire. Running jobs continue.",
                "All work was already paused.");

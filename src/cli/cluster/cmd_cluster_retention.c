@@ -14,7 +14,7 @@ struct retention_values {
     const char *ended, *failed, *runs, *last_runs, *max_jobs, *max_size;
 };
 
-/* One rule as it is given: "none" is -1, nothing is 0. */
+/* One retention option. In the request, -1 means no limit and 0 means unchanged. */
 struct rule {
     const char *option, *text;
     int (*parse)(const char *text, uint64_t *ret, struct errtext *reterr);

@@ -1,4 +1,4 @@
-/* `chronos login, logout`: the address and token of the commands that follow. */
+/* `chronos login, logout`: saves and deletes the address and token for later commands. */
 #include "cli/commands.h"
 #include "cli/common.h"
 #include "common/client/login.h"
@@ -18,7 +18,7 @@ struct login_values {
 
 /* ---- the token ------------------------------------------------------------------------------- */
 
-/* A line of standard input, which a terminal does not show. 0 or an exit code. */
+/* Reads a token from standard input, without echo on a terminal. Returns 0 or the exit code. */
 static int ask(char out[TOKEN_TEXT_BYTES]) {
     char line[TOKEN_TEXT_BYTES + 16] = "";
     struct termios old, quiet;
@@ -118,7 +118,7 @@ static int run_login(void *values, char **rest, size_t rest_count) {
     if (strlen(v->common.address) >= sizeof(l.address) || strpbrk(v->common.address, "\r\n"))
         return cli_usage("login: the address list is too long or contains a line break");
     r = take_token(v, l.token);
-    /* From here on as any command that finds it there. */
+    /* The client takes its token from the environment, as in any other command. */
     if (r == 0 && setenv("CHRONOS_TOKEN", l.token, 1) < 0)
         r = cli_fail_errno(-errno);
     if (r == 0)

@@ -1,4 +1,4 @@
-/* `chronos notify`: where messages go when something breaks, and who is told of what. */
+/* `chronos notify`: manages notifiers and the cluster-wide notification rule. */
 #include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/notify_options.h"
@@ -19,7 +19,7 @@
 #define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
 
-/* The first line of a file, or of standard input for "-". 0 or an exit code. */
+/* Reads the first line of a file, or of standard input for "-". Returns 0 or the exit code. */
 static int read_line(const char *option, const char *path, char out[LINE_BYTES_MAX]) {
     FILE *f = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
     bool ok = f && fgets(out, LINE_BYTES_MAX, f);
@@ -41,7 +41,8 @@ struct create_values {
     bool only_named;
 };
 
-/* The one address that was given. 0 or an exit code. */
+/* Sets the format and address in @req from the one destination option that must be given. Returns 0
+ * or the exit code. */
 static int take_address(const struct create_values *v, Chronos__V1__CreateNotifierRequest *req,
                         char line[LINE_BYTES_MAX]) {
     const struct {
@@ -64,14 +65,15 @@ static int take_address(const struct create_values *v, Chronos__V1__CreateNotifi
     if (!value)
         return cli_usage(
             "a destination is required: specify --webhook URL, --slack URL or --email ADDRESS");
-    req->address = (char *) (uintptr_t) value; /* packing reads only */
+    req->address = (char *) (uintptr_t) value; /* packing does not modify it */
     if (strcmp(value, "-") != 0)
         return 0;
     req->address = line;
     return read_line(option, "-", line);
 }
 
-/* Made here, so that a call whose answer was lost can be repeated. */
+/* Reads the secret from @file, or generates one. The client chooses the secret so that it can
+ * safely repeat a call whose response was lost. */
 static int take_secret(const char *file, char line[LINE_BYTES_MAX]) {
     if (file)
         return read_line("secret-file", file, line);
@@ -161,7 +163,7 @@ static const struct arg_command cmd_notify_create = {
     .run = run_create,
 };
 
-/* ---- one in words ---------------------------------------------------------------------------- */
+/* ---- get ------------------------------------------------------------------------------------ */
 
 static const char *format_text(const Chronos__V1__Notifier *n) {
     return n->format == FORMAT(WEBHOOK) ? "webhook"
@@ -272,7 +274,7 @@ static int delete_one(struct client *c, char *name, uint32_t output) {
     struct client_error e;
 
     req.name = name;
-    /* A second try does not find it when the first had worked. */
+    /* NOT_FOUND is a success if an earlier try, whose response was lost, may have deleted it. */
     if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail(name, &e);
     if (output == CLI_JSON)
@@ -310,7 +312,8 @@ static const struct arg_command cmd_notify_delete = {
 
 /* ---- test ------------------------------------------------------------------------------------ */
 
-/* What became of message @number. An exit code; -1: nothing is known yet. */
+/* Checks the delivery of notification @number. @lost is the notifier's count of lost notifications
+ * before the test. Returns the exit code, or -1 if there is no result yet. */
 static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, uint64_t number,
                 uint64_t lost) {
     _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *res = NULL;

@@ -1,4 +1,4 @@
-/* `chronos token`: who may do what in a cluster that asks for tokens. */
+/* `chronos token`: creates, lists and revokes access tokens. */
 #include "cli/commands.h"
 #include "cli/common.h"
 
@@ -9,7 +9,7 @@
 
 #define LIST_BYTES 256
 
-/* In the order of chronos.v1.Role and ExtraRight, from 1 on. */
+/* Names of the values of chronos.v1.Role and ExtraRight, starting at 1. */
 static const char *const roles[] = {"viewer", "submitter", "operator", "admin", "worker", NULL};
 static const char *const rights[] = {"shell", "user", "env", NULL};
 
@@ -29,7 +29,7 @@ struct create_values {
     uint64_t ttl_ms;
 };
 
-/* 0: there is no such name. */
+/* Returns the 1-based position of @word in @names, or 0 if it is not there. */
 static int number_of(const char *const *names, const char *word, size_t len) {
     for (int i = 0; names[i]; i++)
         if (strlen(names[i]) == len && strncmp(names[i], word, len) == 0)
@@ -37,7 +37,7 @@ static int number_of(const char *const *names, const char *word, size_t len) {
     return 0;
 }
 
-/* "shell,user", and again. 0 or a usage error. */
+/* Parses the --allow options, each a list such as "shell,user". Returns 0 or the exit code. */
 static int take_rights(const struct arg_list *allow, Chronos__V1__ExtraRight *out, size_t *count) {
     bool given[ARRAY_LEN(rights)] = {false};
 
@@ -79,7 +79,7 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     req.rights = extra;
-    req.queues = (char **) (uintptr_t) v->queues.items; /* packing reads only, here and below */
+    req.queues = (char **) (uintptr_t) v->queues.items; /* packing does not modify these */
     req.n_queues = v->queues.count;
     req.schedules = (char **) (uintptr_t) v->schedules.items;
     req.n_schedules = v->schedules.count;
@@ -143,7 +143,8 @@ static const struct table_column columns[] = {
     {"CREATED BY", TABLE_LEFT, false},  {"EXPIRES", TABLE_LEFT, false},
 };
 
-/* "billing,ops billing-*", cut where there is no room. */
+/* Formats the token's queues and schedule patterns, such as "billing,ops billing-*". Truncates a
+ * long list. */
 static const char *scope_text(const Chronos__V1__Token *t, char out[LIST_BYTES]) {
     size_t len = 0;
 

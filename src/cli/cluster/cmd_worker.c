@@ -55,7 +55,7 @@ static int run_forget(void *values, char **rest, size_t rest_count) {
         return r;
     req.worker_id = rest[0];
     r = cli_try(c, &req.base, &res, &e);
-    /* A try that was not answered has forgotten it: this one finds nobody. */
+    /* NOT_FOUND is a success if an earlier try, whose response was lost, may have removed it. */
     if (r != 0 && !(r == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail("worker forget", &e);
     r = EXIT_CODE_OK;

@@ -14,11 +14,11 @@ struct drain_job {
     char id[32];
     char command[COMMAND_BYTES];
     char worker[128];
-    uint64_t token;  /* of the attempt that the drain meets */
-    int64_t ends_ms; /* at the latest, by its own time limit; INT64_MAX: it has none */
-    bool once;       /* it may not begin again */
-    bool running;    /* when it was looked at last */
-    bool alone;      /* ended by itself; set by drain_jobs_settle, as the next one */
+    uint64_t token;  /* fencing token of the drained attempt */
+    int64_t ends_ms; /* when its time limit expires; INT64_MAX if it has none */
+    bool once;       /* max_attempts is 1, so it cannot be requeued */
+    bool running;    /* as of the last drain_jobs_look */
+    bool alone;      /* finished without being stopped; set by drain_jobs_settle */
     char outcome[256];
 };
 
@@ -40,7 +40,7 @@ static struct drain_job *find(const struct drain_jobs *d, const char *id) {
     return j;
 }
 
-/* ---- which run there ------------------------------------------------------------------------- */
+/* ---- running jobs --------------------------------------------------------------------------- */
 
 static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
     struct drain_job *j = find(d, job->id);
@@ -111,7 +111,7 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
     return r;
 }
 
-/* ---- naming them ----------------------------------------------------------------------------- */
+/* ---- warnings ------------------------------------------------------------------------------- */
 
 void drain_jobs_warn(struct drain_jobs *d, bool last) {
     static const struct table_column columns[] = {{"JOB", TABLE_LEFT, false},
@@ -143,7 +143,7 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
     table_done(&t);
 }
 
-/* ---- what became of them --------------------------------------------------------------------- */
+/* ---- outcomes ------------------------------------------------------------------------------- */
 
 static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
     char result[128];

@@ -1,5 +1,5 @@
-/* The jobs that a drain meets: which may outlast it, and what became of each. For `chronos cluster
- * drain --wait`. Thread: the caller's. */
+/* Tracks the jobs affected by `drain --wait`: which of them may outlast the drain, and the outcome
+ * of each. Thread: the caller's. */
 #pragma once
 
 #include "cli/common.h"
@@ -12,19 +12,21 @@ struct drain_jobs {
     struct client *client; /* borrowed */
     struct drain_job *first;
     size_t count;
-    int64_t until_ms; /* then the attempts are ended */
+    int64_t until_ms; /* when the remaining attempts are stopped */
 };
 
 void drain_jobs_done(struct drain_jobs *d);
 
-/* Take in what runs at the workers that @req means. Returns 0 or the exit code after printing why.
- */
+/* Records the jobs that are running on the workers selected by @req. Returns 0, or the exit code
+ * after printing the error. */
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) _must_check_;
-/* Name on standard error those that still run and that no time limit ends before the drain does. */
+/* Lists on standard error the running jobs whose time limit does not expire before the drain does.
+ * @last selects the wording of the final warning. */
 void drain_jobs_warn(struct drain_jobs *d, bool last);
-/* Look what became of each. *ret_alone: all ended by themselves. */
+/* Fetches the outcome of each job. Sets *ret_alone if the drain stopped none of them. Returns 0 or
+ * the exit code. */
 int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) _must_check_;
-/* One line for each that did not end by itself, and the number of those that did. */
+/* Prints a line for each job that the drain stopped, and the number of the other jobs. */
 void drain_jobs_print(const struct drain_jobs *d);
-/* NULL when memory is out. */
+/* Returns the jobs and their outcomes as a JSON array that the caller owns. */
 json_t *drain_jobs_json(const struct drain_jobs *d);

@@ -1,11 +1,10 @@
-/* `chronos setup`: the files from which the services of a machine start.
+/* `chronos setup`: writes the configuration files of a machine's services.
  *
  *   DIR/chronos.yaml  settings of the node
- *   DIR/server.env    how it comes into its cluster at its first start; has the join token
+ *   DIR/server.env    options for the node's first start, including the join token
  *   DIR/worker.env    options of the worker
  *
- * What can be known is not asked. What is there already is never replaced unless that was said, and
- * then kept beside the new one. */
+ * Existing files are overwritten only with --replace, which keeps each as FILE.old. */
 #include "base/address.h"
 #include "cli/commands.h"
 #include "cli/common.h"
@@ -51,7 +50,7 @@ static void path_of(const struct setup_values *v, const struct setup_file *f, co
     (void) snprintf(out, PATH_MAX, "%s/%s%s", v->dir, f->name, end);
 }
 
-/* 0, or the exit code when this machine is configured and nobody said that it may be anew. */
+/* Returns 0, or the exit code if one of the files exists and --replace was not given. */
 static int check_free(const struct setup_values *v, const struct setup_file *files, size_t count) {
     char path[PATH_MAX];
 
@@ -68,7 +67,8 @@ static int check_free(const struct setup_values *v, const struct setup_file *fil
     return 0;
 }
 
-/* Under another name first: a service never reads half a file. */
+/* Writes a temporary file and renames it, so that a service never reads a partial file. Returns 0
+ * or the exit code. */
 static int write_file(const struct setup_values *v, const struct setup_file *f) {
     char path[PATH_MAX], fresh[PATH_MAX], old[PATH_MAX];
     int fd, r;
@@ -105,9 +105,10 @@ static int write_files(const struct setup_values *v, const struct setup_file *fi
     return r;
 }
 
-/* ---- what stands in them --------------------------------------------------------------------- */
+/* ---- file contents -------------------------------------------------------------------------- */
 
-/* A word that systemd, a shell and YAML all leave alone. */
+/* Returns true if @text is not empty and has only letters, digits and characters from @more. Such
+ * text needs no escaping in systemd, shell or YAML files. */
 static bool is_plain(const char *text, const char *more) {
     for (const char *p = text; *p; p++) {
         bool letter =
@@ -119,7 +120,7 @@ static bool is_plain(const char *text, const char *more) {
     return text[0] != '\0';
 }
 
-/* An address or a name that others can mean this machine by, without a port. */
+/* Returns true if @text is a host name or address, without a port, that other machines can use. */
 static bool is_host(const char *text) {
     struct in6_addr ignored;
 

@@ -1,5 +1,5 @@
-/* `chronos job retry`: run jobs again that failed or were cancelled, named or found by a filter.
- * The node makes each of them once, so the same command can be given again. */
+/* `chronos job retry`: retries failed or cancelled jobs, selected by id or by filter. The cluster
+ * retries each job at most once, so the command is safe to repeat. */
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
@@ -11,7 +11,7 @@
 #define CALL_IDS_MAX 1000
 #define PAGE_SIZE 1000
 #define TEXTS_BYTES_MAX (1UL << 20)
-#define IDS_MAX 100000 /* named at the command line */
+#define IDS_MAX 100000 /* on the command line */
 
 struct retry_values {
     struct job_filter filter;
@@ -22,7 +22,7 @@ struct retry_values {
 };
 
 struct ids {
-    char **items; /* owned, as each of them */
+    char **items; /* the array and its strings are owned */
     size_t count, cap;
 };
 
@@ -37,7 +37,7 @@ static void ids_add(struct ids *l, const char *id) {
     l->items[l->count++] = must_have(strdup(id));
 }
 
-/* ---- which ----------------------------------------------------------------------------------- */
+/* ---- selection ------------------------------------------------------------------------------ */
 
 static void tell_plan(const Chronos__V1__Job *j) {
     char command[256], result[128];
@@ -56,7 +56,7 @@ static int fetch_page(struct client *c, const struct retry_values *v,
         return cli_fail("retry", &e);
     for (size_t i = 0; i < res->n_jobs; i++) {
         if (res->jobs[i]->retried_as[0])
-            continue; /* it has its new job */
+            continue; /* already retried */
         ids_add(ids, res->jobs[i]->id);
         if (v->dry_run && v->filter.common.output == CLI_TABLE)
             tell_plan(res->jobs[i]);
@@ -66,7 +66,8 @@ static int fetch_page(struct client *c, const struct retry_values *v,
     return 0;
 }
 
-/* All pages first: what is run again meanwhile would be found, too. Oldest first, as they came. */
+/* Collects the ids of all matching jobs, oldest first. All pages are read before any job is
+ * retried; otherwise a retry that fails quickly would match as well. */
 static int find(struct client *c, const struct retry_values *v, struct ids *ids) {
     Chronos__V1__JobState failed[] = {CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED};
     Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
@@ -92,11 +93,11 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
     return r;
 }
 
-/* ---- again ----------------------------------------------------------------------------------- */
+/* ---- retrying ------------------------------------------------------------------------------- */
 
 struct outcome {
     json_t *jobs;  /* owned; JSON only */
-    size_t failed; /* jobs that are not run again */
+    size_t failed; /* jobs that could not be retried */
 };
 
 static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJobResult *res) {
@@ -172,7 +173,7 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     for (size_t i = 0; v->dry_run && o.jobs && i < count; i++)
         cli_json_add(o.jobs, json_pack("{s:s}", "retry_of", ids[i]));
     if (o.jobs)
-        cli_print_json(o.jobs); /* also what was done before a failure */
+        cli_print_json(o.jobs); /* even after a failure, report the retries that succeeded */
     else if (v->dry_run)
         fprintf(stderr, "%zu job%s would be retried\n", count, count == 1 ? "" : "s");
     else if (count == 0)

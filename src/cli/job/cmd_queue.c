@@ -1,4 +1,4 @@
-/* `chronos queue`: limits of queues, and what is in them. */
+/* `chronos queue`: shows queues, sets their limits, and pauses and resumes them. */
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/common.h"
@@ -16,7 +16,7 @@
 #define PAGE_SIZE 1000
 #define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 
-/* ---- a queue in words ------------------------------------------------------------------------ */
+/* ---- formatting ----------------------------------------------------------------------------- */
 
 static const char *limit_text(uint64_t n, char out[32]) {
     if (n == 0)
@@ -80,7 +80,7 @@ static void print_queue(const Chronos__V1__Queue *q) {
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
-/* A change of one queue; its new state is the answer. */
+/* Sends a request that changes one queue, and prints the new state. Returns the exit code. */
 static int change(struct client *c, const char *name, const ProtobufCMessage *req,
                   uint32_t output) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetQueueResponse *res = NULL;
@@ -103,7 +103,7 @@ struct set_values {
     struct notify_options notify;
 };
 
-/* A number, or "none". NULL: leave it as it is. 0 or a usage error. */
+/* Parses a positive number. Stores 0 for "none" or NULL. Returns 0 or the exit code. */
 static int parse_limit(const char *option, const char *text, uint64_t max, uint64_t *ret) {
     char *end;
 
@@ -116,7 +116,7 @@ static int parse_limit(const char *option, const char *text, uint64_t max, uint6
     return cli_usage("--%s: must be a positive integer or none", option);
 }
 
-/* "100/1m" */
+/* Parses a rate such as "100/1m". Returns 0 or the exit code. */
 static int parse_rate(const char *text, Chronos__V1__Rate *ret) {
     struct errtext why;
     uint64_t ms = 0;
@@ -131,7 +131,7 @@ static int parse_rate(const char *text, Chronos__V1__Rate *ret) {
     return 0;
 }
 
-/* How long ended jobs stay. */
+/* Parses the retention options into @s. Returns 0 or the exit code. */
 static int fill_stay(const struct set_values *v, Chronos__V1__QueueSettings *s) {
     struct errtext why = {""};
     uint64_t ms = 0;
@@ -173,7 +173,8 @@ static int fill_settings(const struct set_values *v, Chronos__V1__QueueSettings 
     return r == 0 ? fill_stay(v, s) : r;
 }
 
-/* The rule as it is, with what was given over it. */
+/* Sets s->notify to the queue's current rule with the --notify-* options applied. Returns 0 or the
+ * exit code. */
 static int take_notify(struct client *c, const struct set_values *v, char *name,
                        struct arena *arena, Chronos__V1__QueueSettings *s) {
     Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
@@ -219,7 +220,8 @@ static int run_set(void *values, char **rest, size_t rest_count) {
         return r;
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
         if (all[i].given)
-            fields[req.n_fields++] = (char *) (uintptr_t) all[i].name; /* packing reads only */
+            fields[req.n_fields++] =
+                (char *) (uintptr_t) all[i].name; /* packing does not modify it */
     if (req.n_fields == 0)
         return cli_usage("specify at least one setting, such as --max-running 10");
     r = cli_connect(&v->common, &c);
@@ -292,7 +294,7 @@ struct pause_values {
     const char *until, *reason;
 };
 
-/* "2h" from now, or an instant. */
+/* Parses a duration from now, such as "2h", or an absolute time. Returns 0 or the exit code. */
 static int parse_until(const char *text, int64_t *ret_ms) {
     struct errtext why = {""};
     uint64_t ms = 0;
@@ -314,7 +316,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
 
     if (worst == 0)
         worst = cli_connect(&v->common, &c);
-    req.reason = (char *) (uintptr_t) v->reason; /* packing reads only */
+    req.reason = (char *) (uintptr_t) v->reason; /* packing does not modify it */
     for (size_t i = 0; c && i < rest_count; i++) {
         int r;
 
@@ -423,8 +425,8 @@ static void add_row(struct table *t, const Chronos__V1__Queue *q) {
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
 }
 
-/* One page into @t, or printed as JSON. *token: of the next one, owned; NULL when it was the last.
- */
+/* Adds one page to @t, or prints it as JSON. Replaces the owned *token with that of the next page,
+ * or with NULL after the last page. Returns 0 or the exit code. */
 static int list_page(struct client *c, const struct cli_common *common, struct table *t,
                      char **token) {
     Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;

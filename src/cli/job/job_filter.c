@@ -5,7 +5,7 @@
 #include "cli/must.h"
 
 #define STATES_MAX 5
-#define OPTIONS_NOT_FOR_RETRY 2 /* the first ones in the table */
+#define OPTIONS_NOT_FOR_RETRY 2 /* the first entries of options[] */
 
 #define AT(field) offsetof(struct job_filter, field)
 
@@ -57,7 +57,7 @@ static const struct schedule_field labels = {
 };
 
 static char *text(const char *s) {
-    return (char *) (uintptr_t) (s ? s : ""); /* packing reads only */
+    return (char *) (uintptr_t) (s ? s : ""); /* packing does not modify it */
 }
 
 static int fill_states(const struct arg_list *names, Chronos__V1__ListJobsRequest *req,
@@ -91,12 +91,12 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
         return 0;
     if (cli_time("until", f->until, /* ahead= */ false, &req->created_before_ms) != 0)
         return EXIT_CODE_USAGE;
-    if (req->created_before_ms == 0) /* in the request, 0 means that there is no bound */
+    if (req->created_before_ms == 0) /* in the request, 0 means no limit */
         req->created_before_ms = 1;
     return 0;
 }
 
-/* A node of an older release would leave the labels out, and find all jobs. */
+/* A node below feature level 2 would ignore the labels and return all jobs. */
 int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) {
     struct client_error e;
     uint32_t level = 0;

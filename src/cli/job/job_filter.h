@@ -1,4 +1,4 @@
-/* The filters that job list, cancel and retry share: options, and what they ask of a node. */
+/* The filter options shared by `job list`, `job cancel` and `job retry`. */
 #pragma once
 
 #include "base/arena.h"
@@ -6,9 +6,9 @@
 
 #include "chronos/v1/job_service.pb-c.h"
 
-/* First in the values of a command that has the group. */
+/* Must be the first member of the values of a command that uses these options. */
 struct job_filter {
-    struct cli_common common; /* whose options expect it to be first */
+    struct cli_common common; /* the common options require offset 0 */
     struct arg_list labels;
     const char *schedule;
     const char *queue;
@@ -24,8 +24,10 @@ extern const struct arg_group job_filter_options; /* without --state and --worke
 /* Returns true if at least one filter was given. */
 bool job_filter_is_given(const struct job_filter *f);
 
-/* Into the request, which borrows from @f and @arena. 0 or the exit code after printing why. */
+/* Copies the filters into @req, which then borrows from @f and @arena. Returns 0, or the exit code
+ * after printing the error. */
 int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *req,
                     struct arena *arena) _must_check_;
-/* Whether all nodes know what is asked. 0 or the exit code after printing why. */
+/* Checks that all nodes support the filters in @req. Returns 0, or the exit code after printing the
+ * error. */
 int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) _must_check_;

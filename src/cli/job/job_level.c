@@ -4,7 +4,8 @@
 
 #include <stdio.h>
 
-/* The one of @fields in @m that came with the highest feature level above *io_level; NULL: none. */
+/* Returns the key of the field set in @m that needs the highest feature level above *io_level, and
+ * raises *io_level to that level. Returns NULL if there is no such field. */
 static const char *newest_of(const struct schedule_field *fields, size_t count,
                              const ProtobufCMessage *m, uint32_t *io_level) {
     const char *key = NULL;
@@ -20,7 +21,8 @@ static const char *newest_of(const struct schedule_field *fields, size_t count,
     return key;
 }
 
-/* What the job asks for that not all may know. */
+/* Returns the name of the job's field that needs the highest feature level, or NULL if every level
+ * supports the job. */
 static const char *newest_field(const Chronos__V1__JobSpec *s, uint32_t *ret_level) {
     *ret_level = 0;
     if (s->working_dir[0] == '~') {
@@ -30,7 +32,7 @@ static const char *newest_field(const Chronos__V1__JobSpec *s, uint32_t *ret_lev
     return newest_of(schedule_job_fields, schedule_job_fields_count, &s->base, ret_level);
 }
 
-/* @field NULL: all know it. */
+/* Checks that the cluster has feature level @needed. A NULL @field needs no check. */
 static int check(struct client *c, const char *whose, const char *field, uint32_t needed,
                  struct client_error *reterr) {
     uint32_t level = 0;

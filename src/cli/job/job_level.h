@@ -1,18 +1,18 @@
-/* Whether all nodes of a cluster know what a job asks for.
+/* Checks that all nodes of a cluster support the fields of a job or schedule.
  *
- * A node of an older version leaves out the fields that it does not know and takes the job without
- * them: it would run as another user, or without its limits. So whoever sends such a job asks
- * first. Thread: the caller's. */
+ * An older node ignores unknown fields and accepts the job without them, so the job could run as
+ * the wrong user or without its limits. The client therefore checks before it sends the job.
+ * Thread: the caller's. */
 #pragma once
 
 #include "common/client/client.h"
 
 #include "chronos/v1/schedule.pb-c.h"
 
-/* 0; or a gRPC code with *reterr: the cluster's level is too low, or nobody told it. @spec may be
- * NULL. */
+/* Returns 0, or a gRPC code with *reterr filled if the cluster's feature level is too low or could
+ * not be read. @spec may be NULL. */
 int job_level_check(struct client *c, const Chronos__V1__JobSpec *spec,
                     struct client_error *reterr) _must_check_;
-/* The same for a schedule and its job. */
+/* Like job_level_check, for a schedule and its job. */
 int job_level_check_schedule(struct client *c, const Chronos__V1__ScheduleSpec *spec,
                              struct client_error *reterr) _must_check_;

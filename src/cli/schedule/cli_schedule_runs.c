@@ -1,4 +1,4 @@
-/* What became of a schedule's runs, in words; declared in cli_schedule.h. */
+/* Formats the outcomes of a schedule's runs. Declared in cli_schedule.h. */
 #include "cli/job/cli_job.h"
 #include "cli/schedule/cli_schedule.h"
 
@@ -78,7 +78,7 @@ const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]) {
     return out;
 }
 
-/* How many of the recent ones completed, and what is usual for them. */
+/* Prints how many recent runs completed, and their typical duration. */
 static void print_recent(const Chronos__V1__Schedule *s, int columns) {
     char text[128], usual[32];
     size_t good = 0;

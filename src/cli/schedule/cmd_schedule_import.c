@@ -1,8 +1,8 @@
-/* `chronos schedule import`: the crontabs of a host become schedules, and stay in step with them.
+/* `chronos schedule import`: synchronizes schedules with the crontabs of a host.
  *
- * Each schedule bears the labels of the host and the file that it is from. Importing a file again
- * changes, adds and removes what has changed there, and touches nothing else. What releases before
- * 0.3.0 imported has no such labels: where an entry would get its name, it is taken over. */
+ * Labels record the host and file that each schedule came from. Importing a file again updates,
+ * adds and deletes only the schedules of that file. Releases before 0.3.0 set no such labels; the
+ * import adopts an unlabelled schedule if it has the name that those releases gave the entry. */
 #include "cli/schedule/cli_schedule.h"
 
 #include "base/map.h"
@@ -38,16 +38,17 @@ struct import {
     struct crontab_files empty; /* the blank files and the directories without a crontab */
     struct arena arena;
     struct schedule_list list,
-        earlier;        /* the same entries, the latter with earlier releases' names */
-    const char *worker; /* where the entries run; NULL = anywhere */
+        earlier;        /* the same entries; earlier has the names used before 0.3.0 */
+    const char *worker; /* worker that runs the entries; NULL = any */
     struct client *client;
-    struct bytesmap likeness; /* of each entry -> its place */
-    struct bytesmap taken;    /* names of earlier releases that entries go on with */
+    struct bytesmap likeness; /* likeness_of() each entry -> its "FILE:LINE" */
+    struct bytesmap taken;    /* pre-0.3.0 names that entries have adopted */
 };
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* The machine's zone, which cron uses when nothing else is said: what /etc/localtime points to. */
+/* Returns the machine's time zone, which is cron's default, from the target of /etc/localtime.
+ * Returns "UTC" if that is not a link to a zone file. */
 static const char *local_zone(char *out, size_t bytes) {
     static const char mark[] = "/zoneinfo/";
     ssize_t n = readlink("/etc/localtime", out, bytes - 1);
@@ -66,7 +67,7 @@ static void print_lines(struct buf *b) {
     buf_done(b);
 }
 
-/* 0, or EXIT_CODE_USAGE after printing every line that is refused. */
+/* Parses one crontab. Returns 0, or EXIT_CODE_USAGE after printing every invalid line. */
 static int read_text(struct import *m, const struct crontab_file *f, const char *text, size_t len) {
     const struct import_values *v = m->v;
     struct schedule_list list = {0}, earlier = {0};
@@ -128,11 +129,17 @@ static int read_all(struct import *m) {
     return worst;
 }
 
-/* ---- whose it is ----------------------------------------------------------------------------- */
+/* ---- ownership ------------------------------------------------------------------------------ */
 
-enum owner { OWNER_NONE, OWNER_US, OWNER_NOBODY, OWNER_OTHERS }; /* NONE: no such schedule */
+enum owner {
+    OWNER_NONE,
+    OWNER_US,
+    OWNER_NOBODY,
+    OWNER_OTHERS
+}; /* NONE: no such schedule; NOBODY: no import labels */
 
-/* An entry keeps its worker and those who are told of it, unless the import finds others. */
+/* Carries over the worker and the notification rule of the stored schedule. The rule is dropped if
+ * it came from a MAILTO that has since been removed. */
 static void inherit(struct import *m, Chronos__V1__ScheduleSpec *spec,
                     const Chronos__V1__ScheduleSpec *stored) {
     const char *mailto = schedule_spec_label(spec, CRONTAB_MAILTO_LABEL);
@@ -143,7 +150,8 @@ static void inherit(struct import *m, Chronos__V1__ScheduleSpec *spec,
         spec->notify = schedule_spec_copy(stored, &m->arena)->notify;
 }
 
-/* Whose the schedule @name is. @spec inherits from one that it may replace. */
+/* Determines which import owns schedule @name. If @spec may replace that schedule, it inherits from
+ * it. Returns 0 or the exit code. */
 static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleSpec *spec,
                       enum owner *ret) {
     const char *file = schedule_spec_label(spec, CRONTAB_FILE_LABEL);
@@ -170,7 +178,8 @@ static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleS
     return 0;
 }
 
-/* See that entry @i has the name under which the cluster knows it. */
+/* Gives entry @i the name of its existing schedule, if that has a pre-0.3.0 name. Fails if another
+ * import owns the entry's explicit name. Returns 0 or the exit code. */
 static int claim(struct import *m, size_t i) {
     Chronos__V1__ScheduleSpec *spec = m->list.items[i];
     char *earlier = m->earlier.items[i]->name;
@@ -180,7 +189,7 @@ static int claim(struct import *m, size_t i) {
 
     if (r != 0)
         return r;
-    if (strcmp(spec->name, earlier) == 0) /* a comment names it */
+    if (strcmp(spec->name, earlier) == 0) /* named by a "# chronos:" comment */
         return owner != OWNER_OTHERS ? 0
                                      : cli_usage(
                                            "%s: schedule %.128s was imported from another host or "
@@ -196,10 +205,10 @@ static int claim(struct import *m, size_t i) {
     return r;
 }
 
-/* ---- where it runs --------------------------------------------------------------------------- */
+/* ---- worker selection ----------------------------------------------------------------------- */
 
 static bool is_of_host(const Chronos__V1__WorkerStatus *w, const char *host) {
-    static const char usual[] = "worker-"; /* and the machine's name: the id without --id */
+    static const char usual[] = "worker-"; /* the default worker id is this plus the host name */
 
     for (size_t i = 0; i < w->n_labels; i++)
         if (strcmp(w->labels[i]->key, "host") == 0)
@@ -208,7 +217,8 @@ static bool is_of_host(const Chronos__V1__WorkerStatus *w, const char *host) {
            (strncmp(w->id, usual, strlen(usual)) == 0 && strcmp(w->id + strlen(usual), host) == 0);
 }
 
-/* An entry works on the files of its host, so it runs on that host's worker. */
+/* Finds the worker of the crontab's host, because the entries use that host's files. Returns 0 or
+ * the exit code. */
 static int find_worker(struct import *m) {
     const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
@@ -248,7 +258,8 @@ static bool has_mail(const struct schedule_list *l) {
     return false;
 }
 
-/* Ask whether the node takes the entries. Their notifiers may not exist yet. */
+/* Validates the entries on the node, without their notifiers, which may not exist yet. Returns 0 or
+ * the exit code. */
 static int check_entries(struct import *m) {
     const struct schedule_plan_options o = {.common = &m->v->common, .check_only = true};
     struct schedule_list bare = {0};
@@ -285,7 +296,8 @@ static int check_empty_input(struct import *m, const struct arg_list *host_label
     return schedule_each(m->client, &f, reject_if_emptied, m);
 }
 
-/* What the definitions need from the cluster: names, a worker, and who is told. */
+/* Completes the definitions with names, a worker and notifiers from the cluster. Returns 0 or the
+ * exit code. */
 static int complete(struct import *m, const struct arg_list *host_label) {
     int r = cli_connect(&m->v->common, &m->client);
 
@@ -299,7 +311,8 @@ static int complete(struct import *m, const struct arg_list *host_label) {
         r = find_worker(m);
     if (r == 0)
         set_worker(m);
-    if (r == 0 && !m->v->dry_run && has_mail(&m->list)) /* a refused import makes no notifier */
+    if (r == 0 && !m->v->dry_run &&
+        has_mail(&m->list)) /* a rejected import must not create notifiers */
         r = check_entries(m);
     if (r == 0)
         crontab_mail_take(m->client, &m->list, m->v->dry_run, &m->arena,
@@ -308,7 +321,8 @@ static int complete(struct import *m, const struct arg_list *host_label) {
     return r;
 }
 
-/* Times and command up to its first option: what a copy of an entry most likely still has. */
+/* Returns a key for detecting copies of an entry: its times and its command up to the first long
+ * option. */
 static struct slice likeness_of(struct import *m, const Chronos__V1__ScheduleSpec *s) {
     char text[LIKENESS_BYTES];
     const char *command = s->job ? cli_job_command_text(s->job, text, sizeof(text)) : "";
@@ -319,7 +333,8 @@ static struct slice likeness_of(struct import *m, const Chronos__V1__ScheduleSpe
     return slice_of(key, option ? (size_t) (option - key) : strlen(key));
 }
 
-/* Another file's schedule stays. A file that was copied or renamed would run twice unnoticed. */
+/* Returns true if @stored came from one of the imported files. Otherwise warns if it resembles an
+ * imported entry, because a copied or renamed file would run its entries twice. */
 static bool may_prune(void *arg, const Chronos__V1__ScheduleSpec *stored) {
     struct import *m = arg;
     const char *file = schedule_spec_label(stored, CRONTAB_FILE_LABEL), *place;

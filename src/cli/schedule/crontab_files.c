@@ -17,7 +17,7 @@
 
 #define FILES_MAX 4096
 
-/* Where crons keep those of single users: the file's name is the user's. */
+/* Directories of per-user crontabs, in which each file is named after its user. */
 static const char *const spools[] = {"/var/spool/cron/crontabs/", "/var/spool/cron/tabs/",
                                      "/var/spool/cron/"};
 
@@ -39,7 +39,7 @@ static void add(struct crontab_files *f, const char *path, const char *identity,
 
     for (size_t i = 0; i < f->count; i++)
         if (strcmp(f->items[i].identity, identity) == 0)
-            return; /* it was named alone and with its directory */
+            return; /* given both directly and through its directory */
     if (f->count == FILES_MAX)
         must_do(ERR_LIMIT);
     item = &f->items[f->count++];
@@ -48,7 +48,7 @@ static void add(struct crontab_files *f, const char *path, const char *identity,
     item->user = user_of(item->identity);
 }
 
-/* run-parts(8), which cron follows for /etc/cron.d. */
+/* Returns true if cron reads a file of this name in /etc/cron.d; see run-parts(8). */
 static bool is_read_by_cron(const char *name) {
     for (const char *p = name; *p; p++)
         if (!isalnum((unsigned char) *p) && *p != '_' && *p != '-')
@@ -85,7 +85,7 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
     return 0;
 }
 
-/* What `crontab -l` prints belongs to who calls it. */
+/* Returns the identity of standard input, which is assumed to be the caller's `crontab -l`. */
 static const char *own_crontab(struct arena *arena) {
     const struct passwd *pw = getpwuid(geteuid());
 
@@ -156,7 +156,7 @@ static bool could_be_user(const char *word) {
     return !word[strspn(word, "abcdefghijklmnopqrstuvwxyz0123456789_-")] && word[0] != '-';
 }
 
-/* A word of the shell, a program of this machine, or one that other machines often have. */
+/* Returns true if @word is a shell keyword, a common program or a program on this machine. */
 static bool is_program(const char *word) {
     static const char *const known[] = {"cd",     "command", "eval",   "exec",   "export", "for",
                                         "if",     "set",     "source", "time",   "ulimit", "umask",
@@ -199,7 +199,7 @@ int crontab_files_column(const struct crontab_file *f, const char *text, const c
         if (strcmp(word, "root") != 0 && !getpwnam(word)) {
             if (!could_be_user(word) || is_program(word))
                 continue;
-            /* It may be a user of another machine. That is likely when a command follows. */
+            /* The word may be a user on another machine. That is likely if a command follows it. */
             if (!strpbrk(next, "/$(") && !is_program(next)) {
                 if (!noted)
                     fprintf(stderr,

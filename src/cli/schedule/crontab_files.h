@@ -1,8 +1,8 @@
-/* Which crontabs are read, and how: their files, whose they are, whether they have a user column.
+/* Finds the crontabs to import, their owners, and whether they have a user column.
  *
- * Place and content decide about the column, as cron does: /etc/crontab and /etc/cron.d have one,
- * those of single users have none. Elsewhere the sixth word of the entries tells; where it may be
- * both, a user and a program, somebody has to say it. Thread: any. */
+ * As in cron, /etc/crontab and the files in /etc/cron.d have a user column, and per-user crontabs
+ * do not. For other files the sixth word of the entries decides. If that word could be a user or a
+ * program, --user-column must be specified. Thread: any. */
 #pragma once
 
 #include "base/arena.h"
@@ -10,28 +10,29 @@
 
 struct crontab_file {
     const char *path;     /* "-" = standard input */
-    const char *identity; /* what the cluster knows it by: an absolute path */
-    const char *user;     /* whose it is; NULL = not told by its place */
+    const char *identity; /* name stored in the cluster; normally the absolute path */
+    const char *user;     /* owner; NULL if the path does not imply one */
 };
 
 struct crontab_files {
-    struct crontab_file *items; /* in the arena, as all below */
+    struct crontab_file *items; /* allocated in the arena, like all members */
     size_t count;
-    const char **directories; /* those that were given; what has gone from them is gone */
+    const char **directories; /* directories given; files removed from them are pruned */
     size_t directories_count;
 };
 
-/* @paths: files and directories. Of a directory those that cron reads, for whose names see
- * run-parts; the others are named on standard error. 0, or the exit code after printing why. */
+/* Expands @paths, which are files and directories. In a directory, files whose names cron ignores
+ * are skipped with a note on standard error. Returns 0, or the exit code after printing the
+ * error. */
 int crontab_files_find(char *const *paths, size_t count, struct arena *arena,
                        struct crontab_files *ret) _must_check_;
 
-/* Whether the entries of @text have a user column. @said: "true", "false", or NULL: nobody has said
- * it. 0; 1 = it may be so or so, *reterr has the line and how to say it. */
+/* Determines whether the entries in @text have a user column. @said is the value of --user-column:
+ * "true", "false" or NULL. Returns 0, or 1 with *reterr filled if the file is ambiguous. */
 int crontab_files_column(const struct crontab_file *f, const char *text, const char *said,
                          struct arena *arena, bool *ret, struct errtext *reterr) _must_check_;
 
-/* Whether @identity is one of these files, or was one in their directories. */
+/* Returns true if @identity is one of @files, or a path directly in one of their directories. */
 bool crontab_files_have(const struct crontab_files *files, const char *identity);
 
 /* Returns the directories of @files that contain no crontab. The result has no files, but it has

@@ -22,7 +22,7 @@ struct receivers {
     FILE *out;
     bool dry_run;
     const Chronos__V1__ListNotifiersResponse *there;
-    struct bytesmap names; /* by address: the notifier's name, "" = it cannot be had */
+    struct bytesmap names; /* address -> notifier name, or "" if unavailable */
 };
 
 static const Chronos__V1__Notifier *by_name(const struct receivers *r, const char *name) {
@@ -40,7 +40,8 @@ static const Chronos__V1__Notifier *by_address(const struct receivers *r, const 
     return NULL;
 }
 
-/* "ops-example.com" for ops@example.com; a number follows when others have the name. */
+/* Derives a notifier name, such as "ops-example.com" for ops@example.com. Appends a number if the
+ * name is taken. */
 static char *free_name(const struct receivers *r, const char *address) {
     char *name = NULL;
 
@@ -54,7 +55,7 @@ static char *free_name(const struct receivers *r, const char *address) {
     return name;
 }
 
-/* The new notifier's name, or "". */
+/* Creates an email notifier. Returns its name, or "" after a failure or in a dry run. */
 static const char *create(const struct receivers *r, const char *address) {
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
     _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
@@ -62,7 +63,7 @@ static const char *create(const struct receivers *r, const char *address) {
 
     req.name = free_name(r, address);
     req.format = EMAIL;
-    req.address = (char *) (uintptr_t) address; /* packing reads only */
+    req.address = (char *) (uintptr_t) address; /* packing does not modify it */
     req.only_named = true;
     if (!r->dry_run && cli_try(r->client, &req.base, &res, &e) != 0) {
         fprintf(stderr, "chronos: MAILTO %.256s: could not create a notifier: %s\n", address,
@@ -70,7 +71,7 @@ static const char *create(const struct receivers *r, const char *address) {
         return "";
     }
     fprintf(r->out, "+ notifier %s  emails %s when an entry fails\n", req.name, address);
-    return r->dry_run ? "" : req.name; /* only one that is there can be named */
+    return r->dry_run ? "" : req.name; /* a schedule can name only existing notifiers */
 }
 
 static const char *receiver(struct receivers *r, const char *address) {
@@ -116,10 +117,10 @@ static void take(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const cha
         p += strspn(p, BETWEEN);
     }
     if (!r->dry_run && schedule_field_count(to, &spec->base) == 0)
-        spec->notify = stored; /* the earlier receivers are better than none */
+        spec->notify = stored; /* keep the previous notifiers if none could be set up */
 }
 
-/* False after saying why: nobody can be told. */
+/* Fetches the existing notifiers. Returns false after printing the error. */
 static bool ask(struct client *c, Chronos__V1__ListNotifiersResponse **ret) {
     Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
     struct client_error e = {.message = "some nodes are too old to support notifications"};

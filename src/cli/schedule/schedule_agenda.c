@@ -1,5 +1,5 @@
-/* `chronos schedule preview --day`: the runs of many schedules in the order of time, as cron's log
- * has them. Paused schedules are shown too. Declared in cli_schedule.h. */
+/* `chronos schedule preview --day`: lists the runs of many schedules in chronological order,
+ * including paused schedules. Declared in cli_schedule.h. */
 #include "cli/job/cli_job.h"
 #include "cli/schedule/cli_schedule.h"
 #include "cli/must.h"
@@ -9,7 +9,7 @@
 
 #define DAY_MS (24 * 3600 * 1000LL)
 #define RUNS_MAX 1000000
-#define FIRST_PAGE 25 /* enough for all that run hourly or less */
+#define FIRST_PAGE 25 /* covers a day of an hourly schedule */
 #define PAGE 1000
 #define COMMAND_BYTES 1024
 
@@ -22,11 +22,12 @@ struct run {
 struct agenda {
     struct client *client;
     struct arena arena;
-    struct buf runs; /* of struct run */
+    struct buf runs; /* array of struct run */
     int64_t from_ms;
 };
 
-/* Add the runs after req->from_ms, which moves on. req->count becomes 0 at the end of the day. */
+/* Adds one page of runs after req->from_ms and advances that time. Sets req->count to 0 at the end
+ * of the day. Returns 0 or the exit code. */
 static int add_page(struct agenda *a, Chronos__V1__PreviewScheduleRequest *req, struct run run) {
     _cleanup_(cli_reply_freep) Chronos__V1__PreviewScheduleResponse *res = NULL;
     int r = cli_call(a->client, req->name, &req->base, &res);

@@ -1,11 +1,12 @@
-/* In which order schedules can be made that follow each other. See cli_schedule.h. */
+/* Orders schedules so that upstream schedules are created before their dependents. Declared in
+ * cli_schedule.h. */
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/must.h"
 
-#define DEPTH_MAX 100 /* no cluster has more that hang together */
+#define DEPTH_MAX 100 /* the cluster allows no longer dependency chain */
 
-/* Of those in the list that it follows the one that comes last; SIZE_MAX: it follows none. */
+/* Returns the index of the deepest upstream of schedule @i, or SIZE_MAX if @l contains none. */
 static size_t latest_before(const struct schedule_list *l, const uint32_t *depths, size_t i) {
     size_t latest = SIZE_MAX;
 
@@ -18,15 +19,15 @@ static size_t latest_before(const struct schedule_list *l, const uint32_t *depth
     return latest;
 }
 
-/* @i comes after more than there can be: whoever goes back from it comes round, or there are too
- * many. */
+/* Explains why schedule @i exceeds DEPTH_MAX: either its upstreams form a cycle, or the chain is
+ * too long. */
 static void tell_cycle(const struct schedule_list *l, const uint32_t *depths, size_t i,
                        struct arena *arena, struct errtext *reterr) {
     const char *text;
     size_t first;
 
     for (size_t steps = 0; steps < DEPTH_MAX && i != SIZE_MAX; steps++)
-        i = latest_before(l, depths, i); /* into the circle */
+        i = latest_before(l, depths, i); /* enter the cycle */
     first = i;
     text = i != SIZE_MAX ? l->items[i]->name : "";
     for (size_t steps = 0; steps < DEPTH_MAX && i != SIZE_MAX; steps++) {

@@ -9,8 +9,8 @@ enum { MINUTE, HOUR, DAY, MONTH, WEEKDAY };
 
 static const unsigned lowest[] = {0, 0, 1, 1, 0}, highest[] = {59, 23, 31, 12, 6};
 
-/* cronie's "0~30", "~30", "10~", "~": a time of its own choice. Ours keeps the one it has chosen.
- */
+/* Converts cronie's random ranges ("0~30", "~30", "10~", "~") to H(lo-hi), which picks a stable
+ * value. Returns NULL or an error message. */
 static const char *add_chosen(const char *item, size_t field, struct buf *out) {
     const char *wave = strchr(item, '~');
     unsigned lo = lowest[field], hi = highest[field];
@@ -28,17 +28,19 @@ static const char *add_chosen(const char *item, size_t field, struct buf *out) {
     return NULL;
 }
 
-/* A step that leaves its range fires at the range's beginning: each 60th minute is minute 0. */
+/* Returns true if the step exceeds the range. Cron then fires only at the start of the range: every
+ * 60th minute is minute 0. */
 static bool leaves_range(const char *item, const char *slash, size_t field) {
     unsigned lo = lowest[field], hi = highest[field], step = 0;
     int used = 0;
 
     if (item[0] != '*' && sscanf(item, "%u-%u/", &lo, &hi) != 2)
-        return false; /* names */
+        return false; /* the range uses names */
     return sscanf(slash, "/%u%n", &step, &used) == 1 && !slash[used] && hi >= lo && step > hi - lo;
 }
 
-/* @alone  the field does not decide how days of the month and of the week join, by its star */
+/* Appends one list item of a field. @alone means that removing a star from this field cannot change
+ * how day of month and weekday combine. Returns NULL or an error message. */
 static const char *add_item(const char *item, size_t field, bool alone, struct buf *out) {
     const char *slash = strchr(item, '/');
     unsigned lo = lowest[field];
@@ -51,8 +53,7 @@ static const char *add_item(const char *item, size_t field, bool alone, struct b
         return NULL;
     }
     must_print(out, "%s", item);
-    if (item[0] == '?' &&
-        field <= HOUR) /* some crons choose one value for it, and others mean all */
+    if (item[0] == '?' && field <= HOUR) /* some crons pick one value for ?, and others all */
         return "cron does not support ?; use * for all values";
     if (!slash || item[0] == '*' || memchr(item, '-', (size_t) (slash - item)))
         return NULL;

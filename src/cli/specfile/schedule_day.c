@@ -33,8 +33,8 @@ static int load_zone(const char *name, struct tz **ret, struct errtext *reterr) 
     return 1;
 }
 
-/* The instant at which clocks of the zone show @local, seconds as if it was UTC. Where a change of
- * the clocks leaves that time out, the instant of the change. */
+/* Returns the instant at which the zone's clocks show @local, which is in seconds as if it were
+ * UTC. If a clock change skips that time, returns the instant of the change. */
 static int64_t begin_of(const struct tz *z, int64_t local) {
     int64_t first = local - z->changes[tz_find(z, local)].offset;
     int64_t second = local - z->changes[tz_find(z, first)].offset;

@@ -1,5 +1,5 @@
-/* The fields of schedules and jobs at the command line: one row each. Its row gives a field its
- * option, its key in YAML, its line in `get` and its place in comparisons. See schedule_text.h. */
+/* The tables of schedule and job fields. A row defines the field's option, its YAML key, its line
+ * in `get` and how it is compared. See schedule_text.h. */
 #include "cli/specfile/schedule_text.h"
 
 #include <string.h>
@@ -26,22 +26,22 @@ const char *schedule_event_api_name(const char *name) {
 #define JOB(field) .offset = offsetof(Chronos__V1__JobSpec, field)
 #define JOB_MANY(field) JOB(field), .count_offset = offsetof(Chronos__V1__JobSpec, n_##field)
 
-/* A field of a part of the job, such as times of its retry: JOB_IN(retry, Retry, times) */
+/* A field of a submessage of the job. JOB_IN(retry, Retry, times) is retry.times. */
 #define JOB_IN(member, Type, field)                                                                \
     .part = &chronos__v1__##member##__descriptor,                                                  \
     .part_offset = offsetof(Chronos__V1__JobSpec, member),                                         \
     .offset = offsetof(Chronos__V1__##Type, field)
 
-/* A field of the rule that says who is told. */
+/* A field of the schedule's notification rule. */
 #define TOLD(field)                                                                                \
     .part = &chronos__v1__notify_rule__descriptor,                                                 \
     .part_offset = offsetof(Chronos__V1__ScheduleSpec, notify),                                    \
     .offset = offsetof(Chronos__V1__NotifyRule, field), .level = 3
 #define TOLD_MANY(field) TOLD(field), .count_offset = offsetof(Chronos__V1__NotifyRule, n_##field)
 
-/* In the order of an export and of --help. */
+/* The row order is the order in exports and in --help. */
 const struct schedule_field schedule_fields[] = {
-    {"name", SCHEDULE_TEXT, SPEC(name)}, /* given without an option */
+    {"name", SCHEDULE_TEXT, SPEC(name)}, /* a positional argument */
     {"description", SCHEDULE_TEXT, SPEC(description),
      .flag = {"description", 0, "TEXT", "description of the schedule"}},
     {"cron", SCHEDULE_TEXTS, SPEC_MANY(cron),

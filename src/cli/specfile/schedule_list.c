@@ -1,11 +1,12 @@
-/* Lists of definitions. Declared in schedule_yaml.h. */
+/* Lists of schedule definitions. Declared in schedule_yaml.h. */
 #include "cli/must.h"
 #include "cli/specfile/schedule_yaml.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* Room for one more behind @count items. The room is a power of two. */
+/* Returns an array with capacity for one item more than @count. The capacity is always a power of
+ * two. */
 static void *grow(void *items, size_t count, size_t item_bytes, struct arena *arena) {
     void *grown;
 
