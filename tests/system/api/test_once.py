@@ -377,7 +377,7 @@ def test_cut_always(c, w):
         done = happened(w, row, x, 1)
         c.check(f"{row.command}, never answered: done once, outcome unknown, exit code {UNCLEAR}",
                 cuts > 0 and done == 1 and code == UNCLEAR and "unknown" in text and
-                "To find out: chronos " in text, (cuts, done, code, text))
+                "To check, run: chronos " in text, (cuts, done, code, text))
 
 
 def test_not_sent_twice(c, w):
