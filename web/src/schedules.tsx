@@ -206,7 +206,7 @@ export function Schedules() {
   return (
     <>
       <Heading title="Schedules">
-        <FilterForm label="Name or label" placeholder="Name or label, such as team=billing" states={states} />
+        <FilterForm label="Name or label" placeholder="Name or label (key=value)" states={states} />
       </Heading>
       <Shown of={loaded}>
         {({ first, hasMoreUnwell, page }) => {
