@@ -14,6 +14,7 @@
 #include "core/fsm/jobs/job_state.h"
 #include "core/fsm/overlay.h"
 #include "core/fsm/record.h"
+#include "base/utf8.h"
 
 #include "base/map.h"
 #include "base/seqmap.h"
@@ -242,18 +243,6 @@ int apply_end(struct fsm *f, const struct apply *a, uint64_t term, int result,
 static inline int64_t age_ms(const struct fsm *f, const struct apply *a, int64_t at_ms,
                              int64_t steps_ms) {
     return (a->now_ms - f->clock_steps_ms) - (at_ms - steps_ms);
-}
-
-/* How much of @s fits into @max bytes without cutting a character of UTF-8. */
-static inline size_t utf8_cut(struct slice s, size_t max) {
-    size_t n = s.len;
-
-    if (n <= max)
-        return n;
-    n = max;
-    for (int i = 0; i < 3 && n > 0 && (s.data[n] & 0xc0) == 0x80; i++)
-        n--;
-    return n;
 }
 
 /* A text without zero bytes, at most @max long: what reads it back takes them for its end. */

@@ -1,6 +1,7 @@
 #include "lib/codec/json_read.h"
 
 #include "lib/codec/wire.h"
+#include "base/base64.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -146,40 +147,10 @@ static int name(struct reader *r, const ProtobufCFieldDescriptor *f, const json_
     return e == 0 ? put_varint(r->out, (uint64_t) (int64_t) v->value) : e;
 }
 
-static int digit_of(char c) {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const char *at = c != '\0' ? strchr(digits, c) : NULL;
-
-    return at ? (int) (at - digits) : -1;
-}
-
-/* RFC 4648, section 4. Returns the number of bytes, or -1. */
-static ssize_t unbase64(const char *text, size_t len, uint8_t *out) {
-    size_t n = 0;
-    uint32_t v = 0;
-
-    if (len % 4 != 0)
-        return -1;
-    while (len > 0 && text[len - 1] == '=' && len % 4 != 2)
-        len--;
-    if (len % 4 == 1)
-        return -1;
-    for (size_t i = 0; i < len; i++) {
-        int digit = digit_of(text[i]);
-
-        if (digit < 0)
-            return -1;
-        v = v << 6 | (uint32_t) digit;
-        if (i % 4 > 0)
-            out[n++] = (uint8_t) (v >> (6 - 2 * (i % 4)));
-    }
-    return (ssize_t) n;
-}
-
 static int bytes(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
     size_t len = json_string_length(j);
     uint8_t *out = malloc(len + 1);
-    ssize_t n = json_is_string(j) && out ? unbase64(json_string_value(j), len, out) : -1;
+    ssize_t n = json_is_string(j) && out ? base64_decode(json_string_value(j), len, out) : -1;
     int e = !out ? -ENOMEM : n < 0 ? refuse(r, "must be text in base64") : 0;
 
     if (e == 0)

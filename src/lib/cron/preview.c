@@ -19,11 +19,11 @@ void preview_local(const struct tz *zone, int64_t at_s, char out[PREVIEW_LOCAL_B
     const struct tz_change *change = zone ? &zone->changes[tz_find(zone, at_s)] : NULL;
     int offset = change ? change->offset : 0;
     int minutes = (offset < 0 ? -offset : offset) / 60;
-    struct civil c = civil_of(at_s + offset);
+    char local[CIVIL_TEXT_BYTES];
 
-    (void) snprintf(out, PREVIEW_LOCAL_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d%c%02d:%02d %s", c.year,
-                    c.month, c.day, c.hour, c.minute, c.second, offset < 0 ? '-' : '+',
-                    minutes / 60, minutes % 60, change ? change->abbrev : "UTC");
+    (void) snprintf(out, PREVIEW_LOCAL_BYTES, "%s%c%02d:%02d %s",
+                    civil_print(at_s + offset, "", local), offset < 0 ? '-' : '+', minutes / 60,
+                    minutes % 60, change ? change->abbrev : "UTC");
 }
 
 static void describe(const struct preview *p, int64_t tick_s, struct preview_instant *ret) {

@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "lib/codec/wire.h"
+#include "base/utf8.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,33 +19,9 @@ struct frame {
     const uint8_t *field_begin;
 };
 
-/* The length of the sequence at @p, 0 when it is none (RFC 3629 section 4). */
+/* Returns the length of the character at @p, or 0 if it is invalid or NUL. */
 static size_t utf8_sequence(const uint8_t *p, size_t left) {
-    uint8_t lo = 0x80, hi = 0xbf;
-    size_t n;
-
-    if (p[0] < 0x80)
-        return p[0] == 0 ? 0 : 1;
-    if (p[0] < 0xc2 || p[0] > 0xf4)
-        return 0;
-    n = p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : 4;
-    if (left < n)
-        return 0;
-    if (p[0] == 0xe0)
-        lo = 0xa0;
-    else if (p[0] == 0xed)
-        hi = 0x9f;
-    else if (p[0] == 0xf0)
-        lo = 0x90;
-    else if (p[0] == 0xf4)
-        hi = 0x8f;
-    if (p[1] < lo || p[1] > hi)
-        return 0;
-    for (size_t i = 2; i < n; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-    }
-    return n;
+    return p[0] < 0x80 ? (size_t) (p[0] != 0) : utf8_decode(p, left, NULL);
 }
 
 bool message_check_text(struct slice s) {

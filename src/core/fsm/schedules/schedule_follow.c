@@ -19,6 +19,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -120,15 +121,8 @@ bool follow_same_rule(struct slice spec, struct slice other) {
 static int note(struct fsm *f, struct follow_event e) {
     struct follow *x = &f->schedule_set->follow;
 
-    if (x->events_count == x->events_cap) {
-        size_t cap = x->events_cap ? x->events_cap * 2 : 16;
-        struct follow_event *bigger = realloc(x->events, cap * sizeof(*bigger));
-
-        if (!bigger)
-            return -ENOMEM;
-        x->events = bigger;
-        x->events_cap = cap;
-    }
+    if (ARRAY_RESERVE(x->events, x->events_cap, x->events_count + 1) < 0)
+        return -ENOMEM;
     x->events[x->events_count++] = e;
     return 0;
 }

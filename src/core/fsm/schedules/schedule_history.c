@@ -6,6 +6,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -14,15 +15,8 @@
 static int emit(struct fsm *f, const struct outcome *o, uint64_t ordinal) {
     const struct schedule_work *w = f->work;
 
-    if (f->output.ticks_count == f->ticks_cap) {
-        size_t cap = f->ticks_cap ? f->ticks_cap * 2 : 64;
-        struct fsm_tick *ticks = realloc(f->ticks, cap * sizeof(*ticks));
-
-        if (!ticks)
-            return -ENOMEM;
-        f->ticks = ticks;
-        f->ticks_cap = cap;
-    }
+    if (ARRAY_RESERVE(f->ticks, f->ticks_cap, f->output.ticks_count + 1) < 0)
+        return -ENOMEM;
     f->ticks[f->output.ticks_count++] = (struct fsm_tick){
         .schedule_seq = w->rec.seq,
         .generation = w->rec.generation,

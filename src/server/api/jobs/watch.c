@@ -13,6 +13,7 @@
 #include "base/chain.h"
 #include "lib/domain/job_id.h"
 #include "lib/codec/wire.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -76,14 +77,9 @@ static void watch_free(struct api_watch *w) {
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static int compare_seqs(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
-
-    return x < y ? -1 : x > y;
-}
-
 static bool wants(const struct api_watch *w, uint64_t seq) {
-    return !w->seqs || bsearch(&seq, w->seqs, w->seqs_count, sizeof(seq), compare_seqs) != NULL;
+    return !w->seqs ||
+           bsearch(&seq, w->seqs, w->seqs_count, sizeof(seq), array_compare_u64) != NULL;
 }
 
 static void end_out_of_range(struct api_watch *w, uint64_t oldest) {
@@ -301,7 +297,7 @@ static int take_ids(struct api_watch *w, const Chronos__V1__WatchJobsRequest *re
         }
     }
     w->seqs_count = req->n_job_ids;
-    qsort(w->seqs, w->seqs_count, sizeof(*w->seqs), compare_seqs);
+    qsort(w->seqs, w->seqs_count, sizeof(*w->seqs), array_compare_u64);
     return 0;
 }
 
