@@ -144,23 +144,6 @@ int raft_config_remove_learner(const struct raft_config *c, uint64_t id, struct 
     return 0;
 }
 
-int raft_config_set_address(const struct raft_config *c, uint64_t id, const char *address,
-                            struct raft_config *ret, struct errtext *reterr) {
-    struct raft_config to = *c;
-    struct raft_member *m = find(&to, id);
-    int rc;
-
-    ASSERT(ret);
-    if (!m) {
-        errtext_set(reterr, "node %llu is no member", ULL(id));
-        return ERR_CONFIG;
-    }
-    rc = address_set(m, address, reterr);
-    if (rc == 0)
-        *ret = to;
-    return rc;
-}
-
 int raft_config_set_promote(const struct raft_config *c, uint64_t id, bool promote,
                             uint64_t replaces, struct raft_config *ret, struct errtext *reterr) {
     struct raft_config to = *c;

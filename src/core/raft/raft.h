@@ -83,8 +83,8 @@ uint64_t raft_config_quorum_value(const struct raft_config *c, const uint64_t *v
 /* ---- changing a configuration (dissertation 4, section 6) -------------------------------------
  *
  * Pure functions: 0 with the changed configuration in *ret (which may be @c itself), or ERR_CONFIG
- * with the reason in words and *ret untouched. All but raft_config_leave_joint() and
- * raft_config_set_address() refuse a joint @c: one change at a time. */
+ * with the reason in words and *ret untouched. All but raft_config_leave_joint() refuse
+ * a joint @c: one change at a time. */
 
 /* A new member as a learner; @promote: with RAFT_MEMBER_PROMOTE and @replaces (0 = none). */
 int raft_config_add_learner(const struct raft_config *c, uint64_t id, const char *address,
@@ -93,8 +93,6 @@ int raft_config_add_learner(const struct raft_config *c, uint64_t id, const char
 /* A learner leaves. A voter must leave through a joint configuration. */
 int raft_config_remove_learner(const struct raft_config *c, uint64_t id, struct raft_config *ret,
                                struct errtext *reterr) _must_check_;
-int raft_config_set_address(const struct raft_config *c, uint64_t id, const char *address,
-                            struct raft_config *ret, struct errtext *reterr) _must_check_;
 /* Wish that a learner becomes a voter (@promote, in place of @replaces or 0), or take the wish
  * back. */
 int raft_config_set_promote(const struct raft_config *c, uint64_t id, bool promote,

@@ -230,8 +230,6 @@ static void dial(struct peer_link *l) {
     struct sockaddr_in in4;
     struct sockaddr_in6 in6;
 
-    if (!peer_net_has_cluster(l->net))
-        return; /* peer_net_set_cluster_id() comes back here */
     if (l->is_bulk && peer_link_is_idle(l)) {
         peer_link_close(l);
         return;

@@ -77,17 +77,11 @@ static bool is_zero(const uint8_t id[PEER_FRAME_CLUSTER_ID_BYTES]) {
     return memcmp(id, zero, sizeof(zero)) == 0;
 }
 
-bool peer_net_has_cluster(const struct peer_net *n) {
-    return !is_zero(n->o.cluster_id);
-}
-
 static bool cluster_ok(const struct peer_net *n, const struct peer_frame_hello *h,
                        struct errtext *why) {
     unsigned long long self = n->o.self_id;
 
-    if (!peer_net_has_cluster(n))
-        errtext_set(why, "node %llu has not joined a cluster yet", self);
-    else if (is_zero(h->cluster_id))
+    if (is_zero(h->cluster_id))
         errtext_set(why, "node %llu has not joined a cluster yet, node %llu has",
                     (unsigned long long) h->from, self);
     else if (memcmp(h->cluster_id, n->o.cluster_id, sizeof(h->cluster_id)) != 0)
@@ -322,17 +316,6 @@ void peer_net_close(struct peer_net *n, void (*on_closed)(void *arg), void *arg)
 }
 
 /* --- peers ---------------------------------------------------------------------------------- */
-
-void peer_net_set_cluster_id(struct peer_net *n, const uint8_t id[PEER_FRAME_CLUSTER_ID_BYTES]) {
-    struct u64map_slot *s;
-    size_t pos = 0;
-
-    ASSERT(!is_zero(id));
-    ASSERT(!peer_net_has_cluster(n) || memcmp(id, n->o.cluster_id, sizeof(n->o.cluster_id)) == 0);
-    memcpy(n->o.cluster_id, id, sizeof(n->o.cluster_id));
-    while ((s = u64map_next(&n->links, &pos)) != NULL)
-        peer_link_hurry((struct peer_link *) s->value);
-}
 
 void peer_net_set_disk(struct peer_net *n, const uint8_t disk[PEER_FRAME_DISK_BYTES]) {
     memcpy(n->o.disk, disk, sizeof(n->o.disk));

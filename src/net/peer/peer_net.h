@@ -70,8 +70,7 @@ enum peer_net_tls {
 /* Zero in a number means its default. */
 struct peer_net_options {
     uint64_t self_id; /* > 0 */
-    /* Connections of another one are refused. All zero: not known yet; then nobody is dialled and
-     * everybody is told to come again, until peer_net_set_cluster_id(). */
+    /* Not all zero. Connections from another cluster are rejected. */
     uint8_t cluster_id[PEER_FRAME_CLUSTER_ID_BYTES];
     uint8_t disk[PEER_FRAME_DISK_BYTES];     /* told to peers; zero = none yet */
     const char *peer_address;                /* told to peers; NULL = "" */
@@ -108,9 +107,6 @@ struct peer_net_options {
 int peer_net_new(uv_loop_t *loop, const struct peer_net_options *o, struct peer_net **ret,
                  struct errtext *reterr) _must_check_;
 
-/* The cluster this node belongs to, when it was not known at the start: connections begin. Not all
- * zero; once set it never changes (asserted). */
-void peer_net_set_cluster_id(struct peer_net *n, const uint8_t id[PEER_FRAME_CLUSTER_ID_BYTES]);
 /* What later handshakes say of this node's data directory. */
 void peer_net_set_disk(struct peer_net *n, const uint8_t disk[PEER_FRAME_DISK_BYTES]);
 

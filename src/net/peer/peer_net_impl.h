@@ -46,8 +46,6 @@ void peer_net_unref(struct peer_net *n);
 void peer_net_log_limited(struct peer_net *n, const char *msg, const char *fields_fmt, ...)
     _printf_(3, 4);
 void peer_net_fill_hello(const struct peer_net *n, uint64_t to, struct peer_frame_hello *ret);
-/* False until the cluster id is known. */
-bool peer_net_has_cluster(const struct peer_net *n);
 /* The one check of a HELLO or WELCOME: against our own identity, then by the owner. A sentence in
  * @why and *ret_final when refused. 0 with the protocol to speak, or positive 1. */
 int peer_net_check_hello(struct peer_net *n, const struct peer_frame_hello *h, bool incoming,

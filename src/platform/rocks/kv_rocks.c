@@ -592,10 +592,3 @@ void kv_rocks_last_error(struct kv *kv, struct errtext *ret) {
     *ret = k->last_error;
     (void) pthread_mutex_unlock(&k->lock);
 }
-
-uint64_t kv_rocks_memory_bytes(struct kv *kv) {
-    const struct kv_rocks *k = rocks_of(kv);
-
-    return property(k->store, "rocksdb.cur-size-all-mem-tables") +
-           rocksdb_cache_get_usage(k->config.cache);
-}

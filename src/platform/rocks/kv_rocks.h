@@ -34,6 +34,3 @@ int kv_rocks_open_read_only(const char *dir, struct kv **ret, struct errtext *re
 
 /* RocksDB's text of the last failed call, "" when none failed. For the log line of the stop. */
 void kv_rocks_last_error(struct kv *kv, struct errtext *ret);
-
-/* Bytes in memtables and block cache, for status and metrics. */
-uint64_t kv_rocks_memory_bytes(struct kv *kv);

@@ -151,7 +151,6 @@ static void test_contract(void **state) {
     assert_non_null(strstr(err.s, dir));
     kv_rocks_last_error(kv, &err);
     assert_string_equal(err.s, "");
-    assert_true(kv_rocks_memory_bytes(kv) > 0);
     kv->ops->close(kv);
     os_test_rmdir(dir);
 }
@@ -399,10 +398,9 @@ static void test_speed(void **state) {
         worst = MAX(worst, uv_hrtime() - t);
     }
     total = uv_hrtime() - t0;
-    print_message("%llu puts/s, worst batch %llu us, %llu KiB in memory\n",
+    print_message("%llu puts/s, worst batch %llu us\n",
                   (unsigned long long) (BATCH * BATCHES * 1000000000ULL / total),
-                  (unsigned long long) (worst / 1000),
-                  (unsigned long long) (kv_rocks_memory_bytes(kv) / 1024));
+                  (unsigned long long) (worst / 1000));
     assert_true(total < 20 * 1000000000ULL);
     kv->ops->close(kv);
     os_test_rmdir(dir);

@@ -385,7 +385,6 @@ static void test_threads(void **state) {
     for (uint64_t g = 2; g < 20; g++) {
         assert_int_equal(write_generation(b.kv, b.kv->ops->write, g, 500), 0);
         assert_true(generation(b.kv) == g);
-        assert_true(kv_rocks_memory_bytes(b.kv) > 0);
         (void) b.kv->ops->disk_bytes(b.kv);
     }
     assert_int_equal(pthread_join(thread, NULL), 0);

@@ -34,7 +34,7 @@ static int through_bytes(const struct raft_config *c) {
     return rc;
 }
 
-/* A fourth member comes, is moved, becomes a voter instead of the first, and a fifth one goes. */
+/* A fourth member comes, becomes a voter instead of the first, and a fifth one goes. */
 static int config_scenario(void *arg) {
     static const uint64_t voters[] = {2, 3, 4};
     struct raft_config c = three(), joint;
@@ -45,8 +45,6 @@ static int config_scenario(void *arg) {
         rc = raft_config_add_learner(&c, 5, "n5:1", false, 0, &c, NULL);
     if (rc == 0)
         rc = through_bytes(&c);
-    if (rc == 0)
-        rc = raft_config_set_address(&c, 4, "n4:2", &c, NULL);
     if (rc == 0)
         rc = raft_config_set_promote(&c, 4, true, 1, &c, NULL);
     if (rc == 0)

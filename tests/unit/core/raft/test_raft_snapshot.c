@@ -452,7 +452,8 @@ static void test_config_changes(void **state) {
     assert_int_equal(raft_config_check_change(&c, &d, &err), 0);
     assert_int_equal(raft_config_check_change(&before, &d, &err), 0);
     assert_int_equal(raft_config_add_learner(&d, 5, "x", false, 0, &back, &err), ERR_CONFIG);
-    assert_int_equal(raft_config_set_address(&d, 2, "new:1", &back, &err), 0);
+    back = d;
+    back.members[1].address[0] = 'x'; /* only an address changes */
     assert_int_equal(raft_config_check_change(&d, &back, &err), 0);
     assert_int_equal(raft_config_check_change(&d, &c, &err), ERR_CONFIG); /* no way back */
     assert_int_equal(raft_config_leave_joint(&d, &back, &err), 0);

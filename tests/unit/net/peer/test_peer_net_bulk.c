@@ -511,38 +511,12 @@ static void test_refusals(void **state) {
     stop_pair(&loop, &a, &b);
 }
 
-/* Goal: a node that does not know its cluster dials nobody and lets nobody in, until it is told.
- * Method: one such node and one that dials it. */
-static void test_cluster_later(void **state) {
-    struct side a = {0}, b = {0};
-    struct peer_net_options o = options(&a, 1);
-    uv_loop_t loop;
-
-    (void) state;
-    assert_int_equal(uv_loop_init(&loop), 0);
-    memset(o.cluster_id, 0, sizeof(o.cluster_id));
-    start(&loop, &a, &o);
-    start_plain(&loop, &b, 2);
-    join(&a, &b);
-    join(&b, &a);
-    os_test_run_until(&loop, is_refused, &b);
-    assert_string_equal(b.reason, "node 1 has not joined a cluster yet");
-    assert_false(b.refused_final);
-    assert_int_equal(peer_net_counters(b.net).incoming, 0);
-    assert_int_equal(a.hellos + b.hellos, 0);
-    peer_net_set_cluster_id(a.net, (const uint8_t *) CLUSTER);
-    os_test_run_until(&loop, is_up, &a);
-    os_test_run_until(&loop, is_up, &b);
-    stop_pair(&loop, &a, &b);
-}
-
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_beside),        cmocka_unit_test(test_full),
-        cmocka_unit_test(test_restart),       cmocka_unit_test(test_remove),
-        cmocka_unit_test(test_idle),          cmocka_unit_test(test_addresses),
-        cmocka_unit_test(test_hello_says),    cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_cluster_later),
+        cmocka_unit_test(test_beside),     cmocka_unit_test(test_full),
+        cmocka_unit_test(test_restart),    cmocka_unit_test(test_remove),
+        cmocka_unit_test(test_idle),       cmocka_unit_test(test_addresses),
+        cmocka_unit_test(test_hello_says), cmocka_unit_test(test_refusals),
     };
 
     return cmocka_run_group_tests_name("peer_net_bulk", tests, NULL, NULL);
