@@ -58,7 +58,7 @@ static void print_rules(const Chronos__V1__Retention *t) {
     print_time("Keep finished jobs", t->ended_ms);
     print_time("Keep failed jobs", t->failed_ms);
     print_time("Keep schedule runs", t->runs_ms);
-    print_count("Minimum runs kept", t->last_runs);
+    print_count("Always keep last runs", t->last_runs);
     print_count("Maximum finished jobs", t->max_jobs);
     printf("%-24s %s\n", "Maximum total size",
            t->max_bytes > 0 ? units_print_size((uint64_t) t->max_bytes, text) : "none");

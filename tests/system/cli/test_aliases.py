@@ -80,7 +80,8 @@ def test_status_and_workers(c, w):
 
     def state():
         return {x["id"]: x["state"] for x in document(w, "worker list")["workers"]}[worker]
-    c.equal("status shows the cluster", document(w, "status")["cluster_id"], document(w, "cluster status")["cluster_id"])
+    c.equal("status shows the cluster", document(w, "status")["cluster_id"],
+            document(w, "cluster status")["cluster_id"])
     c.equal("worker list prints one row per worker", [row.split()[0] for row in must(w, "worker list").splitlines()],
             ["WORKER", worker])
     for drain, undrain in (("worker drain", "worker undrain"), ("cluster drain --worker", "cluster undrain --worker")):
