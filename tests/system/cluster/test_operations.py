@@ -149,7 +149,7 @@ FILLED_IN = r"\.\.\.|\b(?:NAME|DIR|FILE|N)\b|\d[\d.]* (?:days|h|s)\b|ahead of|fo
 
 def test_tables(c):
     """The alarms in the text are those of the program."""
-    source = "".join(p.read_text(encoding="utf-8") for p in (ROOT / "src").rglob("*.c"))
+    source = "".join(p.read_text(encoding="utf-8") for p in (ROOT / "src").rglob("*.[ch]"))
     section = re.search(r"^## Alarms\n(.*?)^### ", TEXT, re.S | re.M).group(1)
     rows = re.findall(r"^\| `([^`]+)` \|", section, re.M)
     c.check("there are rows", len(rows) >= 3, rows)
