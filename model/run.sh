@@ -85,6 +85,9 @@ CONF_NOT_ROLLED_BACK      member-terms
 '
 failed=0
 slots=24 # log2 of the hash table
+# Compiling a verifier takes longer than a small search, so only --full optimizes much.
+search_level=-O1 mutation_level=-O0
+[ $full = 1 ] && search_level=-O2 mutation_level=-O1
 [ $full = 1 ] && configurations+=$larger && mutations+=$larger_mutations && slots=26
 
 bounds_of() { awk -v name="$1" '$1 == name { for (i = 2; i <= NF; i++) printf "-D%s ", $i }' <<<"$configurations$larger"; }
@@ -118,7 +121,7 @@ complain() {
 
 while read -r name bounds; do
     [ -z "$name" ] || { [ -n "$only" ] && [ "$only" != "$name" ]; } && continue
-    search "$name" -O2 $(bounds_of "$name")
+    search "$name" $search_level $(bounds_of "$name")
     report "$name"
     grep -q 'errors: 0' "$dir/$name/out" || complain "$name: $(grep -m1 '^pan:1:' "$dir/$name/out")"
     grep -qE 'reached -DMEMLIM|max search depth too small|Search not completed' "$dir/$name/out" &&
@@ -129,7 +132,7 @@ done <<<"$configurations"
 
 while read -r name by; do
     [ -z "$name" ] || { [ -n "$only" ] && [ "$only" != "$name" ]; } && continue
-    search "$name" -O1 "-D$name" $(bounds_of "$by")
+    search "$name" $mutation_level "-D$name" $(bounds_of "$by")
     if grep -q '^pan:1: assertion violated' "$dir/$name/out"; then
         printf '%-26s found by %-14s after %s steps\n' "$name" "$by" \
             "$(grep -m1 '^pan:1:' "$dir/$name/out" | sed 's/.*at depth \([0-9]*\).*/\1/')"
