@@ -3,7 +3,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-/* As store_digest() over key, a zero byte, value in one piece. */
+/* Computes the same digest as store_digest() does for the key, a zero byte and the value. */
 static struct record_digest digest_of(struct slice key, struct slice value) {
     static const uint8_t zero;
     XXH128_hash_t sum;
@@ -26,7 +26,7 @@ void record_digest_add(struct record_digest *d, struct slice key, struct slice v
     struct record_digest one = digest_of(key, value);
 
     ASSERT(sign == 1 || sign == -1);
-    if (sign < 0) /* its complement: the sum is modulo 2^128 */
+    if (sign < 0) /* negate it; the sum is modulo 2^128 */
         one = (struct record_digest){.low = 0 - one.low, .high = ~one.high + (one.low == 0)};
     record_digest_sum(d, one);
 }

@@ -1,5 +1,6 @@
-/* The digest of a set of records, in any order: the sum of the records' own (docs/formats.md).
- * For those who read or change a state that no state machine has open. Pure. */
+/* Computes the digest of a set of records, which is the sum of their individual digests and so does
+ * not depend on their order (docs/formats.md). For code that reads or changes a state without
+ * opening a state machine. Pure. */
 #pragma once
 
 #include "base/bytes.h"
@@ -8,6 +9,6 @@ struct record_digest {
     uint64_t low, high;
 };
 
-/* Add the digest of one record, or take it away. @sign +1 or -1. */
+/* Adds (@sign = 1) or subtracts (@sign = -1) the digest of one record. */
 void record_digest_add(struct record_digest *d, struct slice key, struct slice value, int sign);
 void record_digest_sum(struct record_digest *d, struct record_digest more);

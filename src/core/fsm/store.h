@@ -4,36 +4,38 @@
 
 #include "core/fsm/fsm_state.h"
 
-/* ---- store.c: records, overlay before kv -------------------- */
+/* ---- store.c --------------------------------------------------------------------------------- */
 
 enum { STORE_NOT_FOUND = 1 };
-/* The bytes of a record, borrowed until the next store call. 0, STORE_NOT_FOUND, negative. */
+/* Reads a record. The bytes are borrowed until the next store call. Returns 0, STORE_NOT_FOUND or a
+ * negative error. */
 int store_read(struct fsm *f, struct slice key, struct slice *ret) _must_check_;
-/* The record's entry in the overlay, fetched from the kv store when needed; e->exists tells whether
- * there is such a record. */
+/* Gets the record's overlay entry, loading it from the kv store if necessary. The entry's `exists`
+ * field is false if there is no such record. */
 int store_open(struct fsm *f, struct slice key, struct overlay_entry **ret) _must_check_;
-/* The same for a key that cannot exist yet: saves asking the kv store. */
+/* Like store_open(), for a key that is known not to exist. Skips the kv store lookup. */
 int store_create(struct fsm *f, struct slice key, struct overlay_entry **ret) _must_check_;
-/* New content, kept in the digest. @value must not point into the overlay. */
+/* Sets the record's value and updates the digest. @value must not point into the overlay. */
 int store_put(struct fsm *f, struct overlay_entry *e, struct slice value) _must_check_;
 void store_delete(struct fsm *f, struct overlay_entry *e);
-/* @r, which the store returned: damage is remembered. */
+/* Returns @r, a result of the kv store, and remembers it if it indicates corruption. */
 int store_seen(struct fsm *f, int r);
-/* As store_read, with the record's digest; borrowed until the next store_weigh(). The record goes
- * that was read so: it is not copied, or removing many would fill the overlay. */
+/* Like store_read(), but also computes the record's digest. The bytes are borrowed until the next
+ * store_weigh(). Pass both to store_drop() to delete the record without copying it into the
+ * overlay, which would otherwise fill up when many records are deleted. */
 int store_weigh(struct fsm *f, struct slice key, struct slice *ret,
                 fsm_u128 *ret_digest) _must_check_;
 int store_drop(struct fsm *f, struct slice key, struct slice value, fsm_u128 digest) _must_check_;
-/* Digest of one record, as it is summed up. @hashed: key, 0x00, value. */
+/* Returns the digest of one record. @hashed is its key, a zero byte and its value. */
 fsm_u128 store_digest(struct slice hashed);
-/* A record unpacked into @arena. 0, ERR_CORRUPT, -ENOMEM. */
+/* Unpacks a record into @arena. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int store_unpack(const ProtobufCMessageDescriptor *type, struct slice bytes, struct arena *arena,
                  ProtobufCMessage **ret) _must_check_;
-/* For readers outside: a record unpacked into @arena. 0, FSM_READ_NOT_FOUND, ERR_CORRUPT, negative.
- */
+/* Reads a record and unpacks it into @arena, for callers outside the state machine. Returns 0,
+ * FSM_READ_NOT_FOUND, ERR_CORRUPT or another negative error. */
 int store_read_record(struct fsm *f, struct slice key, const ProtobufCMessageDescriptor *type,
                       struct arena *arena, ProtobufCMessage **ret) _must_check_;
-/* Room for @n operations in f->ops. */
+/* Ensures that f->ops can hold @n operations. */
 int store_reserve_ops(struct fsm *f, size_t n) _must_check_;
-/* StateMeta as of now into @b. */
+/* Encodes the current StateMeta into @b. */
 int store_encode_meta(struct fsm *f, struct buf *b) _must_check_;

@@ -5,5 +5,5 @@
 
 /* ---- audit.c -------------------- */
 
-/* The same of a configuration that begins a change of members. */
+/* Writes the audit record of a Raft configuration that starts a membership change. */
 int audit_config(struct fsm *f, const struct apply *a) _must_check_;

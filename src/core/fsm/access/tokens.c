@@ -1,5 +1,5 @@
-/* The tokens of a cluster: memory, sorted by id, and their records.
- * Thread: the loop. */
+/* Maintains the cluster's access tokens: their records, and a list in memory sorted by id. Thread:
+ * the loop. */
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/store.h"
 
@@ -58,7 +58,8 @@ static const char *take_text(char **at, struct slice s) {
     return text;
 }
 
-/* One piece of memory, with its texts behind it. */
+/* Builds a token from @rec in one allocation, with its strings after the struct. Returns NULL if
+ * out of memory. */
 static struct fsm_token *token_of(const struct record_token *rec) {
     size_t texts = rec->id.len + rec->name.len + rec->queues.len + rec->schedules.len +
                    rec->created_by.len + 5;
@@ -96,7 +97,7 @@ static void forget(struct fsm *f, struct fsm_token *t) {
     free(t);
 }
 
-/* In the place of one with the same id. 0 or -ENOMEM. */
+/* Adds the token to memory, replacing any token with the same id. Returns 0 or -ENOMEM. */
 static int remember(struct fsm *f, const struct record_token *rec) {
     struct fsm_token *t = token_of(rec), *old = bytesmap_get(&f->tokens.by_id, rec->id), **at;
 
@@ -140,7 +141,8 @@ static int put(struct fsm *f, struct slice id, const struct record_shape *shape,
     return r;
 }
 
-/* The one that was revoked first goes. 0, 1 = none was, negative. */
+/* Deletes the token that was revoked first. Returns 0, 1 if no token is revoked, or a negative
+ * error. */
 static int make_room(struct fsm *f) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
     struct fsm_token *oldest = NULL;
@@ -167,7 +169,8 @@ int tokens_put(struct fsm *f, const struct record_token *rec) {
     if (f->tokens.by_id.count >= FSM_TOKENS_MAX && !fsm_token_find(f, rec->id))
         r = make_room(f);
     if (r == 0)
-        r = remember(f, rec); /* before the record is written: @rec may be a view of it */
+        /* Must precede the write, because @rec may point into the old record. */
+        r = remember(f, rec);
     return r == 0 ? put(f, rec->id, &record_shape_token, rec) : r;
 }
 

@@ -1,7 +1,8 @@
-/* PauseWork: no job is assigned and no schedule fires until it is lifted.
+/* PauseWork: stops all job assignments and schedule runs until work is resumed.
  *
- * Decided by apply, so that an assignment that was planned before the pause and comes after it is
- * void. What runs goes on: its end, its loss and its cancellation are recorded as ever. */
+ * The pause is enforced at apply time, so an assignment that was planned before the pause but comes
+ * after it in the log has no effect. Running jobs continue, and their results, losses and
+ * cancellations are recorded as usual. */
 #include "core/fsm/fsm_state.h"
 
 int apply_pause_work(struct fsm *f, struct apply *a, const void *item, struct slice raw,

@@ -5,16 +5,18 @@
 
 /* ---- nodes.c -------------------- */
 
-/* A node without record, sorted in. NULL: -ENOMEM. */
+/* Adds a node to the sorted list without writing a record. Returns NULL if out of memory. */
 struct fsm_node *nodes_new(struct fsm *f, uint64_t id) _must_check_;
 void nodes_free_all(struct fsm *f);
-/* Copies; at most FSM_ADDRESS_BYTES_MAX bytes, none of them zero (nodes_address_ok). */
+/* These setters copy @address. It must pass nodes_address_ok(): at most FSM_ADDRESS_BYTES_MAX
+ * bytes, none of them zero. */
 void nodes_set_peer_address(struct fsm_node *n, struct slice address);
 void nodes_set_client_address(struct fsm_node *n, struct slice address);
 bool nodes_address_ok(struct slice address);
 
 /* ---- fsm_config.c -------------------- */
 
-/* Unpack a RaftConfig into @arena. 0, ERR_PROTO, ERR_VERSION with a text, -ENOMEM. */
+/* Unpacks a RaftConfig into @arena. Returns 0, -ENOMEM, or ERR_PROTO or ERR_VERSION with a message
+ * in @reterr. */
 int config_unpack(struct slice bytes, struct arena *arena, Chronos__Internal__V1__RaftConfig **ret,
                   struct errtext *reterr) _must_check_;

@@ -6,5 +6,5 @@
 /* ---- nodes.c -------------------- */
 
 struct fsm_node *nodes_find(const struct fsm *f, uint64_t id);
-/* Write its record and say so in the output. */
+/* Writes the record of @n and reports the change in the apply output. */
 int nodes_put(struct fsm *f, const struct fsm_node *n) _must_check_;

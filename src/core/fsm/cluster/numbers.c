@@ -21,8 +21,8 @@ int numbers_begin(const struct numbers_known *known, struct wall now, bool sure,
     first = number_at(now.ms);
     if (!sure && (first <= known->greatest || now.ms < known->stamp_ms - NUMBERS_SKEW_MS))
         return NUMBERS_CLOCK_BEHIND;
-    /* The clock of an earlier restore was ahead. The sum still grows from each use of one backup to
-     * the next. */
+    /* An earlier restore used a clock that was ahead. The sum still increases each time the same
+     * backup is restored. */
     if (first <= known->greatest)
         first += known->greatest;
     if (first >= NUMBERS_MAX)

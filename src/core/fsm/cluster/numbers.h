@@ -1,38 +1,39 @@
-/* Where the numbers of a cluster begin that is made from an older state.
+/* Chooses the first sequence number for a cluster that is restored from an older state.
  *
- * Log indexes (they are fencing tokens and versions of schedules), jobs and schedules are numbered,
- * and a number that somebody has seen must never be given again. A state that is restored knows
- * only what was given before it was written. So its cluster goes on at a number that follows from
- * the time: no cluster gives numbers faster than NUMBERS_PER_MS, hence a later beginning lies above
- * all that any cluster of the same origin has given by then, whichever backup it came from and
- * however often one backup is used. Pure: the time is an argument. */
+ * Log indexes (which serve as fencing tokens and schedule versions), jobs and schedules are
+ * numbered, and a number must never be reused. A restored state knows only the numbers that were
+ * issued before it was written, so the new cluster starts at a number derived from the current
+ * time. No cluster issues more than NUMBERS_PER_MS numbers per millisecond. The starting number is
+ * therefore above every number that any related cluster has issued so far, regardless of which
+ * backup is restored or how often. Pure: the time is an argument. */
 #pragma once
 
 #include "base/defs.h"
 #include "base/time.h"
 
-#define NUMBERS_PER_MS 1024 /* 1,024,000 a second; the most that was measured is 200,000 */
-#define NUMBERS_FIRST_MS 1577836800000LL /* 2020-01-01: before any cluster */
-/* JSON readers hold integers exactly up to here. It is reached in 2298. */
+#define NUMBERS_PER_MS 1024 /* 1,024,000 per second; the highest measured rate is 200,000 */
+#define NUMBERS_FIRST_MS 1577836800000LL /* 2020-01-01, before any cluster existed */
+/* The limit up to which JSON parsers represent integers exactly. It is reached in 2298. */
 #define NUMBERS_MAX (1ULL << 53)
-/* Stamps come from other machines' clocks: so much later than here is no wonder. */
+/* Timestamps come from other machines' clocks, and may be this far ahead of the local clock. */
 #define NUMBERS_SKEW_MS 60000
 
-/* What a state tells of the past. */
+/* The latest number and time that a state has seen. */
 struct numbers_known {
-    uint64_t greatest; /* of any kind that it has given */
-    int64_t stamp_ms;  /* the newest that it carries */
+    uint64_t greatest; /* the highest number of any kind that it has issued */
+    int64_t stamp_ms;  /* its newest timestamp */
 };
 
 enum {
-    NUMBERS_CLOCK_BEHIND = 1, /* @now is before what the state has seen: numbers could repeat */
-    NUMBERS_CLOCK_BEYOND,     /* @now is no time at which this can run: before 2020, after 2298 */
+    NUMBERS_CLOCK_BEHIND = 1, /* @now is earlier than the state, so numbers could repeat */
+    NUMBERS_CLOCK_BEYOND,     /* @now is outside the supported range, 2020 to 2298 */
 };
 
-/* The first of the new numbers, of every kind. @sure: a person says that @now is right although the
- * state has seen a later time. 0, NUMBERS_CLOCK_BEHIND, NUMBERS_CLOCK_BEYOND. */
+/* Computes the first new number, which applies to all kinds of numbers. @sure means that the
+ * operator has confirmed @now even though the state has seen a later time. Returns 0,
+ * NUMBERS_CLOCK_BEHIND or NUMBERS_CLOCK_BEYOND. */
 int numbers_begin(const struct numbers_known *known, struct wall now, bool sure,
                   uint64_t *ret) _must_check_;
-/* The latest time that the state has seen: by its stamps, or by its numbers, when it was itself
- * made from an older one. */
+/* Returns the latest time that the state has seen. This is its newest timestamp or, if the state
+ * was itself restored, the time implied by its numbers, whichever is later. */
 int64_t numbers_seen_ms(const struct numbers_known *known);

@@ -1,10 +1,10 @@
-/* Searching the index of jobs.
+/* Searches the job index.
  *
- * What a search asks for are clauses that must all hold; each is one or more terms of which one
- * must hold. A cursor stands on a piece of the set of each term. The pieces are gone through
- * together: whoever is behind jumps to where the foremost is, so what is rare decides how much is
- * read. Where all have a piece, their bits are joined, and only jobs that are left are read. Jobs
- * that the index does not cover yet are scanned. Thread: the loop. */
+ * A query is a conjunction of clauses, and each clause is a disjunction of terms. Each term has a
+ * cursor over the pieces of its job set. The cursors advance together, each skipping ahead to the
+ * one that is furthest along, so the rarest clause determines how much is read. If every clause has
+ * the same piece, the bitmaps are intersected and only the remaining jobs are read. Jobs that the
+ * index does not cover yet are scanned. Thread: the loop. */
 #include "core/fsm/store.h"
 
 #define CLAUSES_MAX (4 + FIND_LABELS_MAX)
@@ -14,7 +14,7 @@
 struct cursor {
     struct kv_iter *it; /* owned */
     uint64_t term;
-    uint64_t piece; /* where it stands; PIECE_NONE: there are no more */
+    uint64_t piece; /* current piece, or PIECE_NONE at the end */
     bool begun;
 };
 
@@ -23,12 +23,12 @@ struct search {
     bool ascending;
     struct cursor cursors[CURSORS_MAX];
     size_t count;
-    size_t ends[CLAUSES_MAX]; /* of each clause, in cursors */
+    size_t ends[CLAUSES_MAX]; /* for each clause, the index after its last cursor */
     size_t clauses;
     size_t moves;
 };
 
-/* ---- the question ---------------------------------------------------------------------------- */
+/* ---- building the query ---------------------------------------------------------------------- */
 
 static void add_term(struct search *s, uint64_t term) {
     ASSERT(s->count < CURSORS_MAX);
@@ -67,7 +67,7 @@ static void add_query(struct search *s, const struct fsm_query *q) {
     }
 }
 
-/* ---- going through the pieces ---------------------------------------------------------------- */
+/* ---- iterating over pieces ------------------------------------------------------------------- */
 
 static bool is_before(const struct search *s, uint64_t a, uint64_t b) {
     return s->ascending ? a < b : a > b;
@@ -85,14 +85,14 @@ static void look(struct cursor *c) {
         c->piece = get_be64(key.data + 10);
 }
 
-/* To @piece, or the first behind it in the search's direction. */
+/* Advances @c to @piece or, if it lacks that piece, to the next one in the search direction. */
 static void move(struct search *s, struct cursor *c, uint64_t piece) {
     uint8_t key[INDEX_KEY_BYTES];
 
     if (c->begun && (c->piece == PIECE_NONE || !is_before(s, c->piece, piece)))
         return;
     s->moves++;
-    if (c->begun) { /* often it is the next one */
+    if (c->begun) { /* the adjacent piece is often the right one, which avoids a seek */
         if (s->ascending)
             c->it->ops->next(c->it);
         else
@@ -109,7 +109,7 @@ static void move(struct search *s, struct cursor *c, uint64_t piece) {
     look(c);
 }
 
-/* The first piece from @piece on that clause @n has. */
+/* Returns the first piece at or after @piece that clause @n has, or PIECE_NONE. */
 static uint64_t clause_piece(struct search *s, size_t n, uint64_t piece) {
     uint64_t first = PIECE_NONE;
 
@@ -123,8 +123,8 @@ static uint64_t clause_piece(struct search *s, size_t n, uint64_t piece) {
     return first;
 }
 
-/* The first piece from @piece on that all clauses have, or PIECE_NONE. False: the work of one call
- * is done, and *ret is where to go on. */
+/* Finds the first piece at or after @piece that all clauses have, or PIECE_NONE. Returns false if
+ * the work limit for one call was reached; *ret is then the piece at which to resume. */
 static bool next_piece(struct search *s, uint64_t piece, uint64_t *ret) {
     size_t agree = 0;
 
@@ -144,7 +144,7 @@ static bool next_piece(struct search *s, uint64_t piece, uint64_t *ret) {
     return true;
 }
 
-/* The jobs of @piece for which all clauses hold. */
+/* Computes the jobs of @piece that satisfy all clauses. Returns 0 or ERR_CORRUPT. */
 static int join(const struct search *s, uint64_t piece, struct index_set *ret) {
     memset(ret, 0xff, sizeof(*ret));
     for (size_t n = 0, i = 0; n < s->clauses; n++) {
@@ -170,9 +170,10 @@ struct visit {
     void *arg;
 };
 
-/* The place of the next member in @set from @place on; FIND_SET_JOBS: none. */
+/* Returns the position of the next member of @set, starting at @place, or FIND_SET_JOBS if there is
+ * none. */
 static size_t next_member(const struct index_set *set, size_t place, bool ascending) {
-    while (place < FIND_SET_JOBS) { /* downwards it ends by passing 0 */
+    while (place < FIND_SET_JOBS) { /* a descending search ends by wrapping below 0 */
         uint64_t word = set->word[place / 64];
 
         word = ascending ? word >> (place % 64) : word << (63 - place % 64);
@@ -184,7 +185,8 @@ static size_t next_member(const struct index_set *set, size_t place, bool ascend
     return FIND_SET_JOBS;
 }
 
-/* Those of @set from @seq on, which is in the same piece or beyond its edge. */
+/* Visits the jobs in @set, starting at @seq if it lies within @piece and otherwise at the edge of
+ * the piece. */
 static int visit_set(const struct search *s, const struct index_set *set, uint64_t piece,
                      uint64_t seq, const struct visit *v) {
     size_t place = s->ascending ? 0 : FIND_SET_JOBS - 1;
@@ -198,11 +200,11 @@ static int visit_set(const struct search *s, const struct index_set *set, uint64
         seq = piece * FIND_SET_JOBS + place;
         place = s->ascending ? place + 1 : place - 1;
         if (seq < s->f->index.from_seq)
-            continue; /* the scan's */
+            continue; /* scan() visits this job */
         arena_clear(v->arena);
         r = fsm_read_job_flat(s->f, seq, v->arena, &rec);
         if (r == FSM_READ_NOT_FOUND)
-            return ERR_CORRUPT; /* they are written together */
+            return ERR_CORRUPT; /* the index and the records are written atomically */
         if (r == 0)
             r = v->each(v->arg, seq, &rec);
         if (r != 0)
@@ -225,7 +227,7 @@ static uint64_t edge(const struct search *s, uint64_t piece) {
     return s->ascending ? piece * FIND_SET_JOBS : piece * FIND_SET_JOBS + FIND_SET_JOBS - 1;
 }
 
-/* What the index covers. */
+/* Searches the jobs that the index covers. */
 static int search(struct search *s, uint64_t *io_seq, const struct visit *v) {
     uint64_t piece = *io_seq / FIND_SET_JOBS;
     struct index_set set;
@@ -273,11 +275,11 @@ static void close_cursors(struct search *s) {
             s->cursors[i].it->ops->close(s->cursors[i].it);
 }
 
-/* ---- both ------------------------------------------------------------------------------------ */
+/* ---- combining the index with a scan --------------------------------------------------------- */
 
 struct until {
     const struct visit *v;
-    uint64_t end; /* upwards: the first that is the index's */
+    uint64_t end; /* in an ascending scan, the first job that the index covers */
     bool stopped, reached;
 };
 
@@ -294,7 +296,7 @@ static int each_scanned(void *arg, uint64_t seq, const struct record_job *rec) {
     return r;
 }
 
-/* What it does not cover. */
+/* Scans the jobs that the index does not cover. */
 static int scan(struct fsm *f, uint64_t from_seq, bool ascending, uint64_t end,
                 const struct visit *v) {
     struct until u = {.v = v, .end = end};
@@ -337,9 +339,10 @@ int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bo
     return scan(f, *io_seq, ascending, UINT64_MAX, &v);
 }
 
-/* ---- by time --------------------------------------------------------------------------------- */
+/* ---- searching by creation time -------------------------------------------------------------- */
 
-/* Halve what is left of [first, last): each look is at the first job from the middle on. */
+/* Does a binary search in [@first, @last) for the first job created at or after @ms. Job numbers
+ * have gaps, so each probe reads the first job at or after the midpoint. */
 static int bisect(struct kv_iter *it, int64_t ms, uint64_t first, uint64_t last, uint64_t *ret) {
     uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
 
@@ -354,7 +357,7 @@ static int bisect(struct kv_iter *it, int64_t ms, uint64_t first, uint64_t last,
             return it->ops->status(it);
         key = it->ops->valid(it) ? it->ops->key(it) : slice_of("", 0);
         if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j') {
-            last = middle; /* there is none */
+            last = middle; /* no job at or after the midpoint */
             continue;
         }
         seq = get_be64(key.data + 1);

@@ -1,33 +1,34 @@
-/* Finding jobs by what they are: state, queue, schedule, worker, labels.
+/* Finds jobs by state, queue, schedule, worker and labels.
  *
- * What it is: an index of jobs that this node keeps for itself, in its state store. It is in no
- * digest and in no snapshot. For each term - a state, a queue, a label ... - it has the set of jobs
- * that have it, in pieces of FIND_SET_JOBS, so that any combination of terms is an intersection of
- * sets: what is looked at grows with the number of pieces, not with the number of jobs.
- * What it is not: exact. Terms are hashes, so a search may show a job that does not match, and
- * never misses one that does: the caller looks at each record.
- * Invariant: the index is written in the same batch as the records, so it cannot differ from them
- * after a crash. A store that has none - of an older release, or from a snapshot - gets it by
- * fsm_index_step(), newest jobs first; what it does not cover yet is scanned.
- * Thread: the loop. */
+ * Each node keeps its own job index in its state store. The index is not part of the digest or of
+ * snapshots. For each term (a state, a queue, a label and so on) it stores the set of matching
+ * jobs, in pieces of FIND_SET_JOBS job numbers. A query intersects these sets, so its cost grows
+ * with the number of pieces and not with the number of jobs.
+ *
+ * Terms are hashes, so a search can return false positives, but it never misses a match. The caller
+ * must check each record.
+ *
+ * Invariant: the index is written in the same batch as the records, so the two agree after a crash.
+ * If a store has no index, because it comes from an older release or a snapshot, fsm_index_step()
+ * builds one, newest jobs first. Jobs that are not covered yet are scanned. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/fsm.h"
 #include "core/fsm/record.h"
 
 #define FIND_SET_JOBS 4096  /* jobs in one piece of a set */
-#define FIND_LABELS_MAX 8   /* in one search */
-#define FIND_MOVES_MAX 2000 /* steps within the index in one call: a few milliseconds */
+#define FIND_LABELS_MAX 8   /* per query */
+#define FIND_MOVES_MAX 2000 /* cursor moves per call, which take a few milliseconds */
 
 struct fsm_label {
     const char *key;
     const char *value;
 };
 
-/* All that is given must hold. */
+/* A job must match all of the conditions that are set. */
 struct fsm_query {
-    unsigned states;       /* a bit per state, any of them; 0 = all */
-    const char *worker_id; /* NULL or "": any, here and below */
+    unsigned states;       /* bit mask of acceptable states; 0 accepts all */
+    const char *worker_id; /* for these three strings, NULL or "" matches any */
     const char *queue;
     const char *schedule;
     const struct fsm_label *labels;
@@ -35,25 +36,27 @@ struct fsm_query {
 };
 
 enum fsm_find {
-    FSM_FIND_END = 0, /* there are no more */
-    FSM_FIND_STOPPED, /* @each said so */
-    FSM_FIND_MORE,    /* the work of one call is done: go on at *@io_seq */
+    FSM_FIND_END = 0, /* no more jobs */
+    FSM_FIND_STOPPED, /* @each stopped the search */
+    FSM_FIND_MORE,    /* the work limit was reached; resume at *@io_seq */
 };
 
-/* Visit the jobs that may match @q, by number, from *@io_seq (inclusive) upwards or downwards,
- * until @each returns non-zero (a negative result is returned). The arena is cleared before each
- * record. Does a write-back first. An enum fsm_find, or negative as fsm_scan_jobs(). */
+/* Calls @each for the jobs that may match @q, in ascending or descending order of job number,
+ * starting at *@io_seq (inclusive). Stops when @each returns nonzero. @arena is cleared before each
+ * record. Does a write-back first. Returns an enum fsm_find, a negative result of @each, or a
+ * negative error as for fsm_scan_jobs(). */
 int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bool ascending,
                   struct arena *arena, fsm_job_visitor *each, void *arg) _must_check_;
 
 enum { FSM_TIMES_UNSURE = 1 };
-/* The first job that was created at @ms or later; the next one's number when there is none. 0;
- * FSM_TIMES_UNSURE: the cluster's time was set, so creation times may run backwards along the
- * numbers; negative as fsm_scan_jobs(). */
+/* Finds the first job that was created at or after @ms. If there is none, *ret is the next job
+ * number. Returns 0 or a negative error as for fsm_scan_jobs(). Returns FSM_TIMES_UNSURE if the
+ * cluster's clock has been stepped, because creation times may then be out of order. */
 int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) _must_check_;
 
-/* Whether the index covers all jobs. */
+/* Returns true if the index covers all jobs. */
 bool fsm_index_complete(const struct fsm *f);
-/* Take a hundred older jobs into it, as one batch: about a millisecond. 0; -ENOSPC, -EDQUOT: the
- * disk is full, nothing has changed: later; other errors as fsm_write_back(). */
+/* Adds about 100 older jobs to the index in one batch, which takes about a millisecond. Returns 0
+ * on success. Returns -ENOSPC or -EDQUOT if the disk is full; nothing has changed, and the caller
+ * can retry later. Other errors are as for fsm_write_back(). */
 int fsm_index_step(struct fsm *f) _must_check_;

@@ -1,4 +1,4 @@
-/* Whether the index of jobs says what the records say. For tests and the simulator. */
+/* Verifies that the job index matches the job records. Used by tests and the simulator. */
 #include "core/fsm/fsm_state.h"
 
 static uint64_t members(const struct index_set *s) {
@@ -9,7 +9,7 @@ static uint64_t members(const struct index_set *s) {
     return n;
 }
 
-/* All members of all sets. */
+/* Returns the total number of members of all sets. */
 static uint64_t count_members(struct kv_iter *it) {
     uint64_t n = 0;
 
@@ -22,7 +22,7 @@ static uint64_t count_members(struct kv_iter *it) {
         if (key.len < INDEX_PREFIX_BYTES || memcmp(key.data, INDEX_PREFIX, INDEX_PREFIX_BYTES) != 0)
             break;
         if (key.len == INDEX_PREFIX_BYTES)
-            continue; /* what it covers */
+            continue; /* the index header */
         ASSERT(key.len == INDEX_KEY_BYTES);
         ok = index_set_decode(it->ops->value(it), &s);
         ASSERT(ok);
@@ -47,7 +47,7 @@ static void check_member(struct fsm *f, uint64_t term, uint64_t seq) {
     ASSERT(s.word[place / 64] >> (place % 64) & 1);
 }
 
-/* Each term of each record is a member, and there are no others. */
+/* Asserts that the index contains every term of every covered record, and nothing else. */
 void index_check(struct fsm *f) {
     uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
     struct kv_iter *it;
@@ -71,7 +71,7 @@ void index_check(struct fsm *f) {
 
             before.count = i;
             if (index_has(&before, t.term[i]))
-                continue; /* two labels with one hash */
+                continue; /* two labels have the same hash */
             check_member(f, t.term[i], get_be64(key.data + 1));
             n++;
         }

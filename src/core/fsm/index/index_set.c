@@ -1,7 +1,8 @@
-/* A piece of a set of jobs: up to FIND_SET_JOBS neighbours.
+/* Encodes one piece of a job set, which covers FIND_SET_JOBS consecutive job numbers.
  *
- * Stored as ascending places of 16 bits, little-endian, while that is shorter than a bit for each
- * job, and as those bits otherwise: 64-bit words, little-endian. The length tells which. Pure. */
+ * A piece is stored as an ascending array of 16-bit positions if that is shorter than a bitmap, and
+ * otherwise as a bitmap of 64-bit words. Both are little-endian. The length identifies the format.
+ * Pure. */
 #include "core/fsm/index/index_shared.h"
 
 bool index_set_decode(struct slice bytes, struct index_set *s) {

@@ -1,8 +1,8 @@
-/* The index of jobs (find.h), as the files of fsm/ see it.
+/* The interface of the job index (find.h) for the other files of fsm/.
  *
- * Keys: "lx": what the index covers; "lx" + term u64 + piece u64, both big-endian: a set. They
- * begin as the local record does, so every release leaves them at home when it sends a snapshot.
- * Thread: the loop. */
+ * The key "lx" holds the header, which records the jobs that the index covers. The key "lx" + term
+ * + piece (both 64-bit big-endian) holds one piece of a set. These keys start with the same byte as
+ * the local record, so every release omits them from snapshots. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/index/find.h"
@@ -12,15 +12,15 @@
 
 #include <string.h>
 
-#define INDEX_LABELS_MAX 8 /* of one job; those of a job with more are found through one term */
-/* Its state, queue, schedule, worker, labels, and that it has more of them. */
+/* Per job; a job with more labels also gets the term INDEX_MANY_LABELS. */
+#define INDEX_LABELS_MAX 8
+/* A job's terms are its state, queue, schedule, worker, labels and INDEX_MANY_LABELS. */
 #define INDEX_TERMS_MAX (4 + INDEX_LABELS_MAX + 1)
 #define INDEX_PREFIX "lx"
 #define INDEX_PREFIX_BYTES 2
 #define INDEX_KEY_BYTES 18
-#define INDEX_NONE                                                                                 \
-    UINT64_MAX /* nothing is covered: what an earlier index left is removed first                  \
-                */
+/* No job is covered, and the keys of any outdated index must be deleted first. */
+#define INDEX_NONE UINT64_MAX
 
 struct index_terms {
     size_t count;
@@ -33,21 +33,21 @@ enum index_kind {
     INDEX_SCHEDULE,
     INDEX_WORKER,
     INDEX_LABEL,
-    INDEX_MANY_LABELS, /* the job has more than INDEX_LABELS_MAX */
+    INDEX_MANY_LABELS, /* the job has more than INDEX_LABELS_MAX labels */
 };
 
 struct index_change;
 struct index_group;
 
 struct job_index {
-    uint64_t from_seq;  /* jobs from this one on are covered; <= 1: all; INDEX_NONE */
-    uint64_t known_seq; /* no job from this one on is in the store yet */
-    /* Of the batch being made; empty between calls. */
+    uint64_t from_seq;  /* first job covered; <= 1 if all are, INDEX_NONE if none is */
+    uint64_t known_seq; /* this and all later jobs are not in the kv store yet */
+    /* The batch being built. Empty between calls. */
     struct index_change *changes;
     size_t changes_count, changes_cap;
     struct index_group *groups;
     size_t groups_count, groups_cap;
-    uint32_t *slots; /* hash table: place in groups plus 1 */
+    uint32_t *slots; /* hash table; each entry is an index into groups, plus 1 */
     size_t slots_count;
     struct arena arena; /* keys and values of the batch */
     uint8_t head[17];
@@ -57,8 +57,8 @@ struct job_index {
 
 uint64_t index_term(enum index_kind kind, const void *text, size_t len);
 uint64_t index_label(struct slice key, struct slice value);
-/* What a job is found by, from its record. One that is malformed has none: whoever reads it says
- * what is wrong. */
+/* Computes a job's terms from its record. A malformed record has no terms; the error is reported
+ * when the record is read. */
 void index_terms(struct slice record, struct index_terms *ret);
 static inline bool index_has(const struct index_terms *t, uint64_t term) {
     for (size_t i = 0; i < t->count; i++)
@@ -76,9 +76,9 @@ struct index_set {
     uint64_t word[INDEX_SET_WORDS];
 };
 
-/* Add the members in @bytes to @s. False: malformed. */
+/* Adds the members encoded in @bytes to @s. Returns false if @bytes is malformed. */
 bool index_set_decode(struct slice bytes, struct index_set *s) _must_check_;
-/* The shorter form; returns its length, 0 for an empty set. */
+/* Encodes @s in the shorter format. Returns the length, which is 0 for an empty set. */
 size_t index_set_encode(const struct index_set *s, uint8_t ret[INDEX_SET_BYTES_MAX]);
 
 /* ---- job_index.c -------------------- */
@@ -88,18 +88,21 @@ struct overlay_entry;
 
 void index_init(struct job_index *x);
 void index_done(struct job_index *x);
-/* What the store says the index covers. @f has its scalars. */
+/* Reads the index header from the store. The StateMeta fields of @f must already be loaded. */
 int index_load(struct fsm *f) _must_check_;
-/* The record of a job as the store has it: remember its terms beside @e. 0 or -ENOMEM. */
+/* Saves in @e the terms of @value, the job's record as it is in the kv store. Returns 0 or
+ * -ENOMEM. */
 int index_note(struct fsm *f, struct overlay_entry *e, struct slice value) _must_check_;
-/* What the overlay changes in the index; index_ops_max() operations at most. */
+/* Computes the index changes for the records in the overlay. Writing them takes at most
+ * index_ops_max() operations. */
 int index_collect(struct fsm *f) _must_check_;
 size_t index_ops_max(const struct fsm *f);
-/* Add them at f->ops[*io_count], for a batch after which the store is at @applied_index. They live
- * until index_end(), which follows in any case. */
+/* Appends the index changes at f->ops[*io_count], for a batch that brings the store to
+ * @applied_index. The operations are valid until index_end(), which must be called even on
+ * failure. */
 int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) _must_check_;
 void index_end(struct fsm *f);
-/* Compare with the records: assertion on difference. */
+/* Asserts that the index matches the records. */
 void index_check(struct fsm *f);
 
 static inline struct slice index_key(uint64_t term, uint64_t piece, uint8_t out[INDEX_KEY_BYTES]) {

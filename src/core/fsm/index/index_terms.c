@@ -1,4 +1,4 @@
-/* What a job is found by: the hashes of its terms. Pure. */
+/* Computes the hashed terms under which a job is indexed. Pure. */
 #include "core/fsm/index/index_shared.h"
 
 #include "core/fsm/record.h"
@@ -6,7 +6,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-/* Field numbers of v1/job.proto: JobSpec, and an entry of a map. */
+/* Field numbers within a protobuf map entry. */
 enum { MAP_KEY = 1, MAP_VALUE = 2 };
 
 uint64_t index_term(enum index_kind kind, const void *text, size_t len) {
@@ -27,8 +27,8 @@ static void add_text(struct index_terms *t, enum index_kind kind, struct slice t
         add(t, index_term(kind, text.data, text.len));
 }
 
-/* Specifications come from checked requests; what cannot be read in one ends it, here as where
- * records are compared with a search. */
+/* Adds the terms for the labels in @spec. Specs come from validated requests. Parsing stops at the
+ * first malformed field, as it does when a record is matched against a query. */
 static void add_labels(struct index_terms *t, struct slice spec) {
     struct wire_reader r = wire_reader_of(spec);
     struct wire_field f, part;

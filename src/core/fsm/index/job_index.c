@@ -1,13 +1,13 @@
-/* Keeping the index of jobs: with each write-back, and in slices for what was stored before.
+/* Maintains the job index: updates it in each write-back, and builds it in steps for jobs that were
+ * stored earlier.
  *
- * Invariant, which index_check() compares: for every record in the store from `from_seq` on, the
- * sets in the store hold exactly its terms. So a write-back needs to know only what a record was
- * when it was last in the store, which store_open() notes, and what it becomes; and a slice needs
- * to know only the store.
+ * Invariant, verified by index_check(): for every stored record from `from_seq` on, the stored sets
+ * contain exactly its terms. A write-back therefore needs only the record's previously stored
+ * terms, which store_open() saves, and its new value. A build step needs only the store.
  *
- * "lx" says of which applied index the index is. An older release that ran on this store in between
- * has moved that of the records alone: then nothing of the index is right, and it is made anew.
- * Thread: the loop. */
+ * The header "lx" records the applied index at which the job index was written. If an older release
+ * has run on this store since then, it has advanced the records without updating the job index, and
+ * the job index is rebuilt. Thread: the loop. */
 #include "core/fsm/store.h"
 
 #include "base/array.h"
@@ -16,21 +16,21 @@
 #include <stdlib.h>
 
 #define HEAD_VERSION 1
-/* The work of one slice: whichever is reached first, but for the last record. */
+/* Limits for one build step. The step ends after the record that reaches any of them. */
 #define STEP_RECORDS 128
 #define STEP_BYTES (256UL * 1024)
 #define STEP_SETS 200
 #define STEP_DELETES 1024
-#define KEPT_MAX 65536UL /* tables that were grown by one large batch are not kept */
+#define KEPT_MAX 65536UL /* tables that grow beyond this size are freed after the batch */
 #define NO_CHANGE UINT32_MAX
 
 struct index_change {
-    uint32_t next; /* of the same piece, or NO_CHANGE */
+    uint32_t next; /* next change in the same piece, or NO_CHANGE */
     uint16_t place;
     bool add;
 };
 
-/* One piece of a set that changes. */
+/* The changes to one piece of a set. */
 struct index_group {
     uint64_t term, piece;
     uint32_t first;
@@ -61,16 +61,16 @@ bool fsm_index_complete(const struct fsm *f) {
     return f->index.from_seq <= 1;
 }
 
-/* ---- what a batch changes -------------------------------------------------------------------- */
+/* ---- collecting the changes of a batch ------------------------------------------------------- */
 
-/* Room for one more. */
+/* Ensures capacity for one more item. Returns 0 or -ENOMEM. */
 static int grow(void **items, size_t count, size_t *cap, size_t item_bytes) {
     if (count < *cap)
         return 0;
     return *cap * 2 < NO_CHANGE ? array_grow(items, cap, count + 1, item_bytes) : -ENOMEM;
 }
 
-/* Terms are hashes already. */
+/* Returns the hash table slot for @term and @piece. Terms are already hashes. */
 static size_t slot_of(const struct job_index *x, uint64_t term, uint64_t piece) {
     size_t mask = x->slots_count - 1;
     size_t at = (size_t) ((term ^ piece * 0x9e3779b97f4a7c15UL) >> 20) & mask;
@@ -127,7 +127,7 @@ static int change(struct job_index *x, uint64_t term, uint64_t seq, bool add) {
     return 0;
 }
 
-/* From the terms @was to those it has now. */
+/* Records the changes that turn the terms @was of job @seq into @now. */
 static int change_job(struct job_index *x, uint64_t seq, const struct index_terms *was,
                       const struct index_terms *now) {
     int r = 0;
@@ -167,7 +167,7 @@ int index_collect(struct fsm *f) {
             continue;
         seq = get_be64(key.data + 1);
         if (seq < x->from_seq)
-            continue; /* a slice will come to it */
+            continue; /* a build step will index it later */
         if (e->exists)
             index_terms(overlay_value(e), &now);
         r = change_job(x, seq, e->terms ? e->terms : &none, e->exists ? &now : &none);
@@ -175,13 +175,13 @@ int index_collect(struct fsm *f) {
     return r;
 }
 
-/* ---- writing it ------------------------------------------------------------------------------ */
+/* ---- writing a batch ------------------------------------------------------------------------- */
 
 size_t index_ops_max(const struct fsm *f) {
     return f->index.groups_count + 1;
 }
 
-/* The piece as the store has it. */
+/* Reads the stored piece for @g. */
 static int read_set(struct fsm *f, const struct index_group *g, struct index_set *s) {
     struct job_index *x = &f->index;
     uint8_t key[INDEX_KEY_BYTES];
@@ -189,7 +189,7 @@ static int read_set(struct fsm *f, const struct index_group *g, struct index_set
 
     memset(s, 0, sizeof(*s));
     if (g->piece > (x->known_seq - 1) / FIND_SET_JOBS)
-        return 0; /* none of its jobs was ever stored */
+        return 0; /* no job of this piece has been stored yet */
     buf_clear(&f->read);
     r = store_seen(f, f->kv->ops->get(f->kv, index_key(g->term, g->piece, key), &f->read));
     if (r != 0)
@@ -223,7 +223,7 @@ static int write_group(struct fsm *f, const struct index_group *g, struct kv_op 
     return 0;
 }
 
-/* What the index covers, at the end of the batch. */
+/* Returns the operation that writes the index header, which ends each batch. */
 static struct kv_op head_op(struct job_index *x, uint64_t applied_index) {
     struct kv_op op = {.key = slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES),
                        .value = slice_of(x->head, sizeof(x->head)),
@@ -240,7 +240,8 @@ int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
     int r;
 
     buf_clear(&f->read);
-    r = buf_reserve(&f->read, INDEX_SET_BYTES_MAX); /* once: the same memory whatever is read */
+    /* Reserve once, so that memory use does not depend on the data. */
+    r = buf_reserve(&f->read, INDEX_SET_BYTES_MAX);
     for (size_t i = 0; r == 0 && i < x->groups_count; i++)
         r = write_group(f, &x->groups[i], &f->ops[(*io_count)++]);
     f->ops[(*io_count)++] = head_op(x, applied_index);
@@ -258,7 +259,7 @@ void index_end(struct fsm *f) {
     arena_clear(&x->arena);
 }
 
-/* ---- what was stored before ------------------------------------------------------------------ */
+/* ---- indexing older jobs --------------------------------------------------------------------- */
 
 int index_load(struct fsm *f) {
     struct job_index *x = &f->index;
@@ -276,7 +277,7 @@ int index_load(struct fsm *f) {
     return 0;
 }
 
-/* Remove what an index left that was not kept. */
+/* Deletes some of the keys that remain from an outdated index. */
 static int step_delete(struct fsm *f, struct kv_iter *it, size_t *io_count) {
     struct job_index *x = &f->index;
 
@@ -301,12 +302,12 @@ static int step_delete(struct fsm *f, struct kv_iter *it, size_t *io_count) {
     return 0;
 }
 
-/* The jobs before those that are covered. */
+/* Indexes some of the jobs just before the covered range. */
 static int step_add(struct fsm *f, struct kv_iter *it) {
     static const struct index_terms none = {0};
     struct job_index *x = &f->index;
     uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
-    uint64_t from_seq = 1; /* unless there is more */
+    uint64_t from_seq = 1; /* stays 1 if no older job remains */
     size_t count = 0, bytes = 0;
     int r = 0;
 
@@ -363,7 +364,7 @@ int fsm_index_step(struct fsm *f) {
     if (r == 0)
         r = f->kv->ops->write(f->kv, f->ops, count);
     if (r < 0)
-        f->index.from_seq = before; /* a batch is written whole or not at all */
+        f->index.from_seq = before; /* the batch is atomic, so nothing was written */
     index_end(f);
     return store_seen(f, r);
 }

@@ -1,64 +1,69 @@
-/* Jobs that follow others: who waits for whom. See after.c. */
+/* The job dependency graph. A "leader" is an upstream job and a "follower" is a dependent job. See
+ * after.c. */
 #pragma once
 
 #include "core/fsm/fsm_state.h"
 
 struct after_follower {
-    size_t open; /* leaders that it has not heard of */
+    size_t open; /* upstream jobs whose outcome it has not received yet */
     int32_t when;
     size_t count;
     uint64_t leaders[];
 };
 
 struct after_leader {
-    int32_t state; /* once it has ended */
-    bool untold;   /* it has ended, and its followers have not heard of it */
+    int32_t state; /* set when the job has finished */
+    bool untold;   /* it has finished, but its dependents have not been processed */
     size_t count, cap;
     uint64_t *followers;
 };
 
-/* What a specification says of it, for a job that is being submitted as item @item. */
+/* The dependencies of a job that is being submitted. */
 struct after_wants {
     uint64_t leaders[FSM_AFTER_MAX];
     size_t count;
-    size_t followers; /* jobs that are to follow them */
+    size_t followers; /* number of new jobs that will have these dependencies */
     int32_t when;     /* Chronos__V1__DependencyRule */
-    size_t open;      /* that have not ended */
-    uint64_t decided; /* one that has not completed, when the rule asks for that; else 0 */
+    size_t open;      /* number of unfinished upstream jobs */
+    /* An upstream job that did not complete, if that matters to the rule; otherwise 0. */
+    uint64_t decided;
 };
 
-/* Read and check it, for so many jobs as @followers. *res is a refusal when it cannot be. 0 or
- * negative. */
+/* Reads and validates the dependencies in @spec, for @followers new jobs. If they are invalid, @res
+ * gets the reason. Returns 0 or a negative error. */
 int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
                struct after_wants *ret, struct fsm_result *res) _must_check_;
-/* The same for the retry of @old, whose slices must outlive reads of the store. The retry depends
- * on the newest retry of each job that @old depended on. It is refused if that rule cannot be met.
- */
+/* Like after_read(), for the retry of @old, whose slices must outlive reads of the store. The retry
+ * depends on the newest retry of each job that @old depended on. It is rejected if its rule cannot
+ * be met. */
 int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
                 struct after_wants *ret, struct fsm_result *res) _must_check_;
-/* Into the record of the new job. */
+/* Stores the dependencies @w in the new job's record. Returns 0 or -ENOMEM. */
 int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *rec) _must_check_;
-/* Remember who waits for whom; also for fsm_open. 0, ERR_CORRUPT, -ENOMEM. */
+/* Adds the job @seq to the dependency graph. Also used by fsm_open. Returns 0, ERR_CORRUPT or
+ * -ENOMEM. */
 int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) _must_check_;
-/* The pending job @seq waits no more. */
+/* Removes the pending job @seq from the graph, because it no longer waits. */
 void after_unlink(struct fsm *f, uint64_t seq);
-/* Job @seq ends, and its record is about to be written. */
+/* Queues the dependents of @seq for processing. Call this when the job finishes, before its record
+ * is written. */
 int after_ends(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_;
-/* A job of fsm_open that ended before its followers heard of it. */
+/* For fsm_open: registers a finished job whose dependents have not been processed yet. */
 int after_load_untold(struct fsm *f, uint64_t seq, int32_t state) _must_check_;
 
-/* The new job @seq is cancelled when its rule can never be met. */
+/* Cancels the new job @seq if its rule can never be met. */
 int after_judge(struct fsm *f, struct apply *a, uint64_t seq,
                 const struct after_wants *w) _must_check_;
 
-/* Each command begins with room, and ends when those have heard who can. */
+/* after_command() resets the budget of dependents at the start of a command. after_settle()
+ * processes the queued dependents at its end. */
 void after_command(struct fsm *f);
 int after_settle(struct fsm *f, struct apply *a) _must_check_;
-/* DueJobs: those that had no room before. */
+/* For DueJobs: queues the dependents that exceeded the budget of earlier commands. */
 int after_resume(struct fsm *f, struct apply *a) _must_check_;
 bool after_is_untold(const struct fsm *f, uint64_t seq);
-/* The least number of those; UINT64_MAX: there is none. Only between commands. */
+/* Returns the lowest number of an untold job, or UINT64_MAX. Call this only between commands. */
 uint64_t after_first_untold(const struct fsm *f);
 void after_free(struct fsm *f);
-/* The links of @seq are those of its record. */
+/* Returns true if the links of @seq in memory match its record. */
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec);

@@ -1,5 +1,5 @@
-/* SetRetention: how long ended jobs stay, from this entry on. What is not named stays as it is, so
- * that two operators who set different rules at once both get theirs. */
+/* SetRetention: changes how long finished jobs are kept. Rules that the command omits are left
+ * unchanged, so concurrent changes to different rules do not overwrite each other. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 static void take(int64_t *rule, int64_t value, struct fsm_result *res) {

@@ -1,11 +1,10 @@
-/* What a job's record keeps of the attempts that did not end it, and who could not start it.
+/* Maintains a job's list of earlier attempts, and the set of workers that could not start it.
  *
- * A start that fails because a program or a directory is not there, or may not be used, says
- * something about that worker's host first. So the job goes on to a worker that has not tried it,
- * and it fails when there is none, or when FSM_REFUSALS_MAX have tried: a mistyped name must not
- * wait for a host that might come. Nothing of the job has run then, so this holds for jobs that may
- * be started only once, too. From feature level 2 on.
- * Thread: the loop. */
+ * If a start fails because a program or directory is missing or inaccessible, the cause may be
+ * specific to that worker's host. This is called a refusal. The job moves to a worker that has not
+ * tried it. It fails if there is no such worker or if FSM_REFUSALS_MAX workers have tried, so that
+ * a mistyped name does not wait indefinitely. No part of the job has run at that point, so this
+ * also applies to jobs that may start only once. Requires feature level 2. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/workers/workers_shared.h"
@@ -54,8 +53,8 @@ static void drop(struct kept *k, size_t at) {
     memmove(&k->items[at], &k->items[at + 1], (k->count - at) * sizeof(k->items[0]));
 }
 
-/* A worker's earlier refusal goes when it refuses again; with a full list the oldest that is none.
- */
+/* Makes space for @next. A repeated refusal replaces the same worker's earlier one. If the list is
+ * full, the oldest entry that is not a refusal is dropped. */
 static void make_room(struct kept *k, const struct record_attempt *next) {
     for (size_t i = 0; i < k->count && next->end == REFUSED; i++) {
         const struct record_attempt *x = &k->items[i].rec;
@@ -127,7 +126,7 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
     return r;
 }
 
-/* ---- who could not start it -------------------- */
+/* ---- workers that could not start a job ------------------------------------------------------ */
 
 static bool has(const struct fsm_refusals *x, uint64_t id_hash) {
     for (size_t i = 0; x && i < x->count; i++)
@@ -189,7 +188,7 @@ int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) {
     if (r < 0)
         return r;
     fsm_able(f, &able);
-    /* Who cannot do what it wants would only say so. */
+    /* A worker that does not meet the job's requirements would only refuse it too. */
     *ret_go_on = j->refusals->count < FSM_REFUSALS_MAX &&
                  (j->wants ? fsm_somebody_can(f, j) : fsm_untried(&able, j));
     return 0;

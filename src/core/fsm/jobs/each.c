@@ -1,9 +1,9 @@
-/* RUN_ON_EACH: one job becomes as many as there are workers for it.
+/* RUN_ON_EACH: expands one submit into one job for each matching worker.
  *
- * Which ones is decided when the submit is applied: those that get new work and have what the job
- * asks for, by their ids. Each of the jobs has the same specification, but for one worker, which it
- * names as its host: so it goes nowhere else, also when it is tried again. When there is no such
- * worker it stays one job, which waits for the first that comes. Thread: the loop. */
+ * The workers are chosen when the submit is applied: all that accept new work and meet the job's
+ * requirements, in order of id. The jobs have the same spec, except that each names one worker as
+ * its host, so it stays on that worker even when it is retried. If no worker matches, a single job
+ * is created, which waits for the first matching worker. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "lib/codec/wire.h"
@@ -45,12 +45,12 @@ struct slice each_next(const struct fsm *f, struct each *e) {
     const struct fsm_worker *w = e->next;
     uint8_t *end;
 
-    if (!w) /* nobody fits */
+    if (!w) /* no worker matches */
         return e->spec;
     end =
         wire_put_bytes(e->room + e->spec.len, FIELD_JOB_SPEC_HOST, slice_of(w->id, strlen(w->id)));
     end = wire_put_varint(end, FIELD_JOB_SPEC_RUN_ON << 3 |
-                                   WIRE_VARINT); /* of two the last one counts */
+                                   WIRE_VARINT); /* if a field is repeated, the last value wins */
     *end++ = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
     ASSERT(end <= e->room + e->spec.len + ADDED_BYTES_MAX);
     e->next = from(f, w->next, &e->asks);

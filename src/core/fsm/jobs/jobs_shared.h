@@ -7,33 +7,36 @@ struct after_wants;
 
 /* ---- jobs.c -------------------- */
 
-/* Decode the record of @j, which has not ended. 0, ERR_CORRUPT (missing, malformed, or of another
- * state than @j has), errors of the store. */
+/* Decodes the record of the unfinished job @j. Returns 0, a store error, or ERR_CORRUPT if the
+ * record is missing, malformed or in a different state than @j. */
 int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct record_job *ret,
               struct overlay_entry **ret_entry) _must_check_;
 /* Follows the manual retries of *@seq to the newest one, and sets *@seq and *ret_state to it.
  * Returns 0, STORE_NOT_FOUND if a job of the chain has been removed, or a negative error. */
 int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
                       Chronos__V1__JobState *ret_state) _must_check_;
-/* Ask for its end: a pending one is cancelled at once. Asked before: nothing changes, unless it now
- * is to be killed at once. */
+/* Cancels @j at once if it is pending, and otherwise asks it to stop. A repeated request changes
+ * nothing, unless it adds @kill. */
 int jobs_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) _must_check_;
-/* Cancel the pending @j, which is no user's doing: @why goes into its record. */
+/* Cancels the pending job @j on behalf of the system, and stores @why in its record. */
 int jobs_cancel_because(struct fsm *f, struct apply *a, struct fsm_job *j,
                         const char *why) _must_check_;
-/* The caller has taken something from @rec that the pending @j waited for: write it. When nothing
- * is left @j is ready, and the scheduler wakes. No event. */
+/* Writes @rec after the caller has cleared one of the holds of the pending job @j. If no hold
+ * remains, @j becomes ready and the scheduler is woken. Emits no event. */
 int jobs_release(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                  struct overlay_entry *e) _must_check_;
-/* The running attempt of @j is lost with its worker: again, failed or cancelled.
- * @why: static text for a job that fails by it; NULL: the usual one. */
+/* Marks the running attempt of @j as lost with its worker. The job is requeued, fails or is
+ * cancelled. @why is a static failure message, or NULL for the default. */
 int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) _must_check_;
-/* The attempt of @j goes on, but is another worker's by name. No event. */
+/* Moves the running attempt of @j to the worker entry @to without interrupting it. Emits no
+ * event. */
 int jobs_move(struct fsm *f, struct apply *a, struct fsm_job *j,
               struct fsm_worker *to) _must_check_;
-/* The attempt of @j was never begun, and is now. No event. */
+/* Resets the start time of an attempt that its worker never started and will start now. Emits no
+ * event. */
 int jobs_start_anew(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
-/* The state of a job that is not in memory: 0 with the record, STORE_NOT_FOUND, negative. */
+/* Reads the record of a job that is not in memory. Returns 0, STORE_NOT_FOUND or a negative
+ * error. */
 int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq,
                     struct record_job *ret) _must_check_;
 
@@ -57,35 +60,36 @@ int admission_create(struct fsm *f, struct apply *a, const struct admission *x,
 
 /* ---- due.c -------------------- */
 
-/* The clock was set: instants of the calendar come earlier or later. */
+/* Adjusts the timers for calendar times after the clock was stepped by @by_ms. */
 void due_step(struct fsm *f, int64_t by_ms);
 
 /* ---- tally.c -------------------- */
 
-/* The row of a queue that is new in memory. NULL: -ENOMEM. */
+/* Returns the counters for a queue that is being added to memory, or NULL if out of memory. */
 struct fsm_tally *tally_enter(struct fsm *f, struct slice queue) _must_check_;
 void tally_leave(struct fsm *f, struct fsm_tally *t);
 
 /* ---- each.c -------------------- */
 
-/* The specifications that one submit stands for; see each_next(). */
+/* An iterator over the job specs that one submit expands to. See each_next(). */
 struct each {
-    struct slice spec;             /* as it was submitted */
-    struct fsm_job asks;           /* what it wants, no more */
-    const struct fsm_worker *next; /* NULL: nobody fits, or all had their turn */
-    size_t count;                  /* workers that fit */
+    struct slice spec;             /* as submitted */
+    struct fsm_job asks;           /* only its requirements are set */
+    const struct fsm_worker *next; /* NULL if no matching worker remains */
+    size_t count;                  /* number of matching workers */
     uint8_t *room;
 };
 
 /* ---- retention.c, retention_state.c -------------------- */
 
-/* The rules of a new cluster. */
+/* Sets the default retention rules of a new cluster. */
 void retention_begin(struct fsm *f);
-/* No age counts for a day from @now_ms on. */
+/* Suspends removal by age for one day from @now_ms, because the clock may be wrong. */
 void retention_unsure(struct fsm *f, int64_t now_ms);
-/* What the record of a job needs to tell later: that a key names it, ... */
+/* Records in @rec that an idempotency key refers to the job, so that it is kept as long as the
+ * key. */
 void retention_note_key(const struct fsm *f, const struct apply *a, struct record_job *rec);
-/* Takes note of a schedule's retention rules. Returns false if they are invalid. */
+/* Registers a schedule's retention rules. Returns false if they are invalid. */
 bool retention_learn(struct fsm *f, int64_t remove_after_ms, uint64_t runs_max,
                      uint64_t bytes_max) _must_check_;
 void retention_learn_queue(struct fsm *f, const struct fsm_queue_limits *l);
@@ -102,7 +106,8 @@ struct key_name {
  * allows it, otherwise as the client sent it. */
 struct slice keys_stored_name(const struct fsm *f, const struct key_name *k, bool scoped,
                               uint8_t out[RECORD_NAME_BYTES_MAX]);
-/* @rec->created_at_ms is now; @rec->job_seq is greater than that of every key before. */
+/* Stores an idempotency key. @rec->created_at_ms must be the current time, and @rec->job_seq must
+ * be greater than that of every earlier key. */
 int keys_remember(struct fsm *f, const struct apply *a, const struct key_name *k,
                   struct record_key *rec) _must_check_;
 /* Looks up the key of a command that creates something. *ret_code is FSM_OK if the key is unused

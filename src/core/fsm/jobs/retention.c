@@ -1,12 +1,13 @@
-/* When an ended job may go.
+/* Decides when a finished job may be removed.
  *
- * Each rule is decided from the job's own record and a few counters, so it costs the same whatever
- * is stored, and does not depend on the order in which jobs are named. The newest run of a schedule
- * has the schedule's count of runs, so which of them are the last hundred is a subtraction.
- * Ages are differences of stamps less the steps of the clock, and none counts for a day after such
- * a step: a clock that was wrong must not cost what nobody wanted to lose.
- * Never removed: what has not ended, what a remembered idempotency key names, what somebody waits
- * for. Thread: the loop. */
+ * Each rule is evaluated from the job's own record and a few counters. The cost therefore does not
+ * depend on the number of stored jobs, and the result does not depend on the order in which jobs
+ * are checked. For example, each run records its number within its schedule, so a subtraction shows
+ * whether it is among the last 100.
+ *
+ * Ages exclude clock steps, and no job is removed by age for a day after a step, so that a wrong
+ * clock cannot cause data loss. A job is never removed while it is unfinished, named by a stored
+ * idempotency key, or upstream of a waiting job. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
@@ -14,7 +15,7 @@
 
 #define NOW INT64_MIN
 #define NEVER INT64_MAX
-/* What depends on jobs that are still to come is looked at again after so long. */
+/* Bounds on the delay before rechecking a job whose removal depends on future jobs. */
 #define LOOK_AGAIN_MS_MIN (60UL * 1000)
 #define LOOK_AGAIN_MS_MAX (24UL * 3600 * 1000)
 
@@ -33,7 +34,7 @@ int64_t retention_later(int64_t at_ms, int64_t by_ms) {
     return __builtin_add_overflow(at_ms, by_ms, &sum) ? NEVER : sum;
 }
 
-/* The time that steps of the clock do not change. */
+/* Returns @now_ms minus the sum of clock steps. */
 static int64_t steady_ms(const struct fsm *f, int64_t now_ms) {
     return now_ms - f->clock_steps_ms;
 }
@@ -43,8 +44,7 @@ void retention_unsure(struct fsm *f, int64_t now_ms) {
         f->retention.unsure_ms = steady_ms(f, now_ms);
 }
 
-/* ---- what a job tells of itself ---------------------------------------------------------------
- */
+/* ---- retention data in job records ----------------------------------------------------------- */
 
 void retention_note_key(const struct fsm *f, const struct apply *a, struct record_job *rec) {
     if (f->feature_level >= 2)
@@ -54,7 +54,7 @@ void retention_note_key(const struct fsm *f, const struct apply *a, struct recor
 void retention_note_run(const struct fsm *f, struct record_schedule *s, struct record_job *rec) {
     if (f->feature_level < 2)
         return;
-    rec->run = s->fired + 1; /* it is counted when it is there */
+    rec->run = s->fired + 1; /* s->fired is incremented after the job is created */
     if (s->first_run == 0)
         s->first_run = rec->run;
 }
@@ -83,15 +83,14 @@ int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
     return MIN(r, 0);
 }
 
-/* ---- the rules --------------------------------------------------------------------------------
- */
+/* ---- the rules ------------------------------------------------------------------------------- */
 
 bool retention_rules_ok(const struct record_retention *r) {
     return r->ended_ms >= -1 && r->failed_ms >= -1 && r->runs_ms >= -1 && r->last_runs >= -1 &&
            r->max_jobs >= -1 && r->max_bytes >= -1;
 }
 
-/* Some jobs may go @ms after their end, or, with @bounded, at any time. */
+/* Notes that some jobs may be removed @ms after they finish or, if @bounded, at any time. */
 static void learn(struct fsm *f, int64_t ms, bool bounded) {
     if (ms > 0)
         f->shortest_stay_ms = MIN(f->shortest_stay_ms, ms);
@@ -124,7 +123,7 @@ bool fsm_retention_is_over(const struct fsm *f) {
            (t->max_bytes > 0 && f->retention.bytes > (uint64_t) t->max_bytes);
 }
 
-/* What @age_ms says of a job that has ended at @ended_ms. */
+/* Returns when a job that finished at @ended_ms exceeds the age limit @age_ms, or NEVER. */
 static int64_t by_age(const struct fsm *f, int64_t ended_ms, int64_t age_ms) {
     const struct retention *t = &f->retention;
     int64_t due = retention_later(ended_ms, age_ms);
@@ -135,18 +134,18 @@ static int64_t by_age(const struct fsm *f, int64_t ended_ms, int64_t age_ms) {
                              : MAX(due, retention_later(t->unsure_ms, FSM_RETENTION_UNSURE_MS));
 }
 
-/* A job among those that it is counted with: the runs of its schedule, or what ended in its queue.
- */
+/* A job's position among its peers (the runs of its schedule, or the finished jobs of its queue),
+ * and the limits that apply to them. */
 struct standing {
-    uint64_t newer;       /* that came after it */
-    uint64_t newer_bytes; /* that those take which have ended */
+    uint64_t newer;       /* number of newer peers */
+    uint64_t newer_bytes; /* size of the newer peers that have finished */
     int64_t age_ms;
-    uint64_t last;     /* so many of the newest go neither by age nor for the cluster's limits, */
-    uint64_t own_last; /* and so many not for those that follow either */
+    uint64_t last;     /* this many of the newest are exempt from age and cluster limits */
+    uint64_t own_last; /* this many are also exempt from max and bytes_max */
     uint64_t max, bytes_max;
 };
 
-/* When there will be @wanted newer ones, if they go on coming as they did since @ended_ms. */
+/* Estimates when there will be @wanted newer jobs, assuming the arrival rate since @ended_ms. */
 static int64_t until_newer(int64_t now_ms, int64_t ended_ms, uint64_t newer, uint64_t wanted) {
     uint64_t each_ms = (uint64_t) MAX(now_ms - ended_ms, 1) / (newer + 1);
     uint64_t left = MIN(wanted - newer, LOOK_AGAIN_MS_MAX);
@@ -155,14 +154,15 @@ static int64_t until_newer(int64_t now_ms, int64_t ended_ms, uint64_t newer, uin
                                   LOOK_AGAIN_MS_MAX);
 }
 
-/* By the limits of its schedule or queue itself. */
+/* Returns when the job may be removed, or should be rechecked, under the count and size limits of
+ * its schedule or queue. */
 static int64_t by_own(const struct standing *s, uint64_t bytes, int64_t ended_ms, int64_t now_ms) {
     int64_t due = NEVER;
 
     if ((s->max > 0 && s->newer >= s->max) ||
         (s->bytes_max > 0 && s->newer_bytes > 0 && s->newer_bytes + bytes > s->bytes_max))
         due = NOW;
-    else if (s->bytes_max > 0) /* when it is twice as old */
+    else if (s->bytes_max > 0) /* recheck when it is twice as old */
         due = until_newer(now_ms, ended_ms, 0, 1);
     if (s->max > s->newer)
         due = MIN(due, until_newer(now_ms, ended_ms, s->newer, s->max));
@@ -180,8 +180,8 @@ static int64_t by_standing(const struct fsm *f, const struct standing *s, uint64
     return MIN(due, by_own(s, bytes, ended_ms, now_ms));
 }
 
-/* Of a run without a number (it is older than they are) only those newer ones are known that have
- * one. */
+/* Returns the position of a run within schedule @s. If the run predates run numbers, only the
+ * numbered runs count as newer. */
 static struct standing among_runs(const struct fsm *f, const struct record_schedule *s,
                                   const struct record_job *rec) {
     const struct record_retention *all = &f->retention.rules;
@@ -200,7 +200,8 @@ static struct standing among_runs(const struct fsm *f, const struct record_sched
     return x;
 }
 
-/* What had ended before its queue counts is older than all that is counted. */
+/* Returns the position of a job within its queue. A job that finished before the queue started
+ * counting is older than all counted jobs. */
 static struct standing among_ended(const struct fsm *f, const struct record_job *rec) {
     const struct record_retention *all = &f->retention.rules;
     const struct fsm_queue *q = bytesmap_get(&f->queues, rec->queue);
@@ -222,7 +223,7 @@ static struct standing among_ended(const struct fsm *f, const struct record_job 
     return x;
 }
 
-/* The key that names it is remembered until then. */
+/* Returns when the idempotency key that refers to the job expires, or NOW if there is none. */
 static int64_t keyed_until(const struct fsm *f, const struct record_job *rec) {
     if (rec->keyed_ms != 0)
         return retention_later(rec->keyed_ms, FSM_IDEMPOTENCY_KEEP_MS);
@@ -232,7 +233,7 @@ static int64_t keyed_until(const struct fsm *f, const struct record_job *rec) {
 }
 
 bool retention_is_needed(const struct fsm *f, uint64_t seq) {
-    return fsm_after_needs(f, seq); /* a job that waits names it */
+    return fsm_after_needs(f, seq); /* a waiting job depends on it */
 }
 
 int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int64_t now_ms,
@@ -260,8 +261,7 @@ int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int
     return 0;
 }
 
-/* ---- looking in -------------------------------------------------------------------------------
- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 void fsm_retention(const struct fsm *f, struct fsm_retention *ret) {
     const struct record_retention *t = &f->retention.rules;

@@ -1,16 +1,15 @@
-/* Which jobs may go, for who proposes RemoveJobs.
+/* Finds removable jobs for the proposer of RemoveJobs.
  *
- * Jobs are looked at in the order of their numbers, which is nearly that of their ends, a few each
- * time. From the first one on that is too young for any rule, all are, so that a look ends there.
- * Thread: the loop. */
+ * Each call examines a few jobs in order of job number, which is the order of creation. If a job is
+ * too young for every rule, then so are all later jobs, and the scan stops. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
 
-#define LOOK_BYTES_MAX (1024UL * 1024) /* of records in one look, and one more */
-/* What has not ended, or is still to come, is looked at again not sooner. */
+#define LOOK_BYTES_MAX (1024UL * 1024) /* record bytes per call; the last record may exceed it */
+/* The minimum delay before rechecking unfinished jobs and jobs that do not exist yet. */
 #define SOON_MS (10LL * 1000)
 
-/* The shortest time after its creation in which any job may go by a rule; 0: at once. */
+/* Returns the minimum age at which any rule can remove a job, or 0 if there is no minimum. */
 static int64_t shortest_stay_ms(const struct fsm *f) {
     const struct record_retention *t = &f->retention.rules;
     int64_t ms = f->shortest_stay_ms;
@@ -22,7 +21,8 @@ static int64_t shortest_stay_ms(const struct fsm *f) {
     return MIN(ms, t->runs_ms > 0 ? t->runs_ms : INT64_MAX);
 }
 
-/* 0; 1: it is too young for any rule, and so is what follows; negative. */
+/* Examines one job. Returns 0, 1 if this and all later jobs are too young for every rule, or a
+ * negative error. */
 static int look_at(struct fsm *f, uint64_t seq, struct slice value, int64_t now_ms,
                    struct fsm_old_jobs *o) {
     int64_t steady = now_ms - f->clock_steps_ms, stay = shortest_stay_ms(f), created, due;
@@ -51,8 +51,8 @@ static int look_at(struct fsm *f, uint64_t seq, struct slice value, int64_t now_
     return 0;
 }
 
-/* Jobs in the order of their numbers: first those of the store, then those that came since it was
- * last written. */
+/* Iterates over jobs by number: first those in the kv store, then those created since the last
+ * write-back. */
 struct cursor {
     struct kv_iter *it;
     uint64_t new_seq;
@@ -70,7 +70,7 @@ static bool at_stored(const struct fsm *f, struct cursor *c, uint64_t *ret_seq,
         if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j')
             return false;
         if (e && !e->exists)
-            continue; /* removed, and not yet written back */
+            continue; /* removed, but not yet written back */
         *ret_seq = get_be64(key.data + 1);
         *ret_value = e ? overlay_value(e) : it->ops->value(it);
         return true;
@@ -78,7 +78,7 @@ static bool at_stored(const struct fsm *f, struct cursor *c, uint64_t *ret_seq,
     return false;
 }
 
-/* The next job's record as it is now. */
+/* Gets the current record of the job at the cursor. Returns false if there are no more jobs. */
 static bool at_job(const struct fsm *f, struct cursor *c, uint64_t *ret_seq,
                    struct slice *ret_value) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
@@ -121,7 +121,7 @@ static int look(struct fsm *f, struct cursor *c, uint64_t end_seq, int64_t now_m
         bytes += value.len;
         r = look_at(f, seq, value, now_ms, o);
     }
-    if (r == 0) /* those that are still to come */
+    if (r == 0) /* account for jobs that do not exist yet */
         o->due_ms = MIN(o->due_ms, retention_later(now_ms - f->clock_steps_ms,
                                                    MAX(shortest_stay_ms(f), SOON_MS)));
     return r < 0 ? r : c->it->ops->status(c->it);

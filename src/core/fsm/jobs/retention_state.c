@@ -1,10 +1,9 @@
-/* The rules for ended jobs as they are kept: in StateMeta, in the digest, and told to others.
- * Thread: the loop. */
+/* Encodes and decodes the retention state for StateMeta and for the digest. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #define FIELDS 11
 
-/* All of it, in the order of RetentionState. */
+/* Gets all fields, in the order of RetentionState. */
 static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
     const uint64_t all[FIELDS] = {
         (uint64_t) t->rules.ended_ms,

@@ -1,7 +1,8 @@
 /* See tally.h. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
-/* So few names come and go that whoever stores them is not hurt. */
+/* How long a queue must be idle before its row is reused. This limits the churn of label values in
+ * the monitoring system. */
 #define IDLE_MS (3600LL * 1000)
 #define SORT_RUNS 64
 
@@ -10,7 +11,7 @@ STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT < FSM_TA
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-/* The row that may go for a new queue; NULL: none. */
+/* Returns the row that has been idle the longest and can be reused, or NULL. */
 static struct fsm_tally *idle_row(struct fsm *f) {
     int64_t now_ms = f->last_now_ms - f->clock_steps_ms;
     struct fsm_tally *found = NULL;
@@ -61,7 +62,7 @@ void tally_begin(struct fsm *f) {
     f->tally.rest.is_rest = true;
 }
 
-/* ---- jobs that are ready --------------------------------------------------------------------- */
+/* ---- ready jobs ------------------------------------------------------------------------------ */
 
 int64_t tally_ready_ms(const struct record_job *rec) {
     return rec->ready_ms != 0 ? rec->ready_ms : rec->created_at_ms - rec->created_steps_ms;
@@ -96,7 +97,7 @@ void tally_remove_ready(struct fsm_job *j) {
     t->ready--;
 }
 
-/* Two lists in order become one; of equals those of @a come first. Only worker_next is kept. */
+/* Merges two sorted lists. On ties, jobs of @a come first. Only worker_next is updated. */
 static struct fsm_job *merge(struct fsm_job *a, struct fsm_job *b) {
     struct fsm_job *first = NULL, **at = &first;
 
@@ -112,7 +113,7 @@ static struct fsm_job *merge(struct fsm_job *a, struct fsm_job *b) {
 }
 
 static void sort(struct fsm_tally *t) {
-    struct fsm_job *runs[SORT_RUNS] = {0}; /* runs[i]: 2^i jobs in order, or none */
+    struct fsm_job *runs[SORT_RUNS] = {0}; /* runs[i] is a sorted list of 2^i jobs, or NULL */
     struct fsm_job *all = NULL;
 
     for (struct fsm_job *j = t->first, *next; j; j = next) {
@@ -143,7 +144,7 @@ void tally_loaded(struct fsm *f) {
     sort(&f->tally.rest);
 }
 
-/* ---- what happens ---------------------------------------------------------------------------- */
+/* ---- counting events ------------------------------------------------------------------------- */
 
 static void count_end(struct fsm_tally *t, const struct record_job *rec, Chronos__V1__JobState to) {
     size_t reason = (size_t) rec->failure_reason;
@@ -196,7 +197,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     count_end(t, rec, j->state);
 }
 
-/* ---- looking in ------------------------------------------------------------------------------ */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 void fsm_tally_term(struct fsm *f, uint64_t term) {
     f->tally.term = term;

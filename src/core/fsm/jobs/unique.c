@@ -14,7 +14,7 @@ static bool unique_of(struct slice spec, struct record_unique *ret) {
     struct record_job_spec s;
     size_t at;
 
-    /* Specifications come from checked requests; one that cannot be read is not unique. */
+    /* Specs come from validated requests. Treat an undecodable one as having no unique key. */
     if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0 || s.unique.len == 0 ||
         record_decode(&record_shape_unique, s.unique, ret, &at) < 0)
         return false;

@@ -1,8 +1,8 @@
-/* SettleNotices: what became of messages that the leader has sent.
+/* SettleNotices: records the outcome of the leader's attempts to deliver notifications.
  *
- * "2xx: delivered. 410: switch off. Else again, after growing pauses": standardwebhooks.com. Only
- * the oldest message of a notifier is ever sent, so a word about another one comes from a leader
- * that was late, and changes nothing. */
+ * The rules follow standardwebhooks.com: a 2xx status means delivered, 410 disables the notifier,
+ * and anything else is retried with increasing delays. Only the oldest notification of a notifier
+ * is ever sent, so an outcome for any other one comes from a previous leader and is ignored. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"
@@ -10,13 +10,13 @@
 #define SECOND 1000LL
 #define MINUTE (60 * SECOND)
 #define HOUR (60 * MINUTE)
-#define REFUSED_TRIES_MAX 3 /* of a message that the receiver does not take */
+#define REFUSED_TRIES_MAX 3 /* tries for a notification that the receiver rejects */
 #define WHY_BYTES_MAX 256
 
 static const int64_t pauses_ms[] = {5 * SECOND, 5 * MINUTE, 30 * MINUTE, 2 * HOUR,  5 * HOUR,
                                     10 * HOUR,  14 * HOUR,  20 * HOUR,   24 * HOUR, 24 * HOUR};
 
-/* When the oldest message of @rec was made, less the sum of clock steps. */
+/* Gets the creation time of the oldest notification of @rec, minus the sum of clock steps. */
 static int made_at(struct fsm *f, const struct record_notifier *rec, int64_t *ret_ms) {
     uint8_t key[NOTICE_KEY_BYTES];
     struct record_notice x;

@@ -1,7 +1,7 @@
-/* What happens becomes messages: to whom, and whether at all, is decided here.
+/* Turns events into notifications, and decides which notifiers receive them.
  *
- * Each event has one message for each notifier, and all of them have one id: the number of the
- * entry, and which event of it. Thread: the loop. */
+ * An event produces one notification for each selected notifier. They all share one id, which
+ * consists of the log index and the event's position within that entry. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -23,7 +23,7 @@ int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct ar
                              (ProtobufCMessage **) (void *) ret);
 }
 
-/* ---- queues of messages ---------------------------------------------------------------------- */
+/* ---- notification queues --------------------------------------------------------------------- */
 
 int notices_drop(struct fsm *f, struct record_notifier *rec) {
     uint8_t key[NOTICE_KEY_BYTES];
@@ -41,7 +41,7 @@ int notices_drop(struct fsm *f, struct record_notifier *rec) {
     return 0;
 }
 
-/* What f->notify.notice holds waits for @n. */
+/* Appends the notification encoded in f->notify.notice to the queue of @n. */
 static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
     const struct buf *notice = &f->notify.notice;
     int64_t now_ms = a->now_ms - f->clock_steps_ms;
@@ -61,7 +61,8 @@ static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
     if (r < 0)
         return r;
     rec.next++;
-    /* A receiver that was away for hours may be back, and this is news. */
+    /* Shorten a long backoff: the receiver may have recovered, and there is a new event to
+     * report. */
     rec.try_ms = MIN(rec.try_ms, MAX(rec.tried_ms + TRY_SOONER_MS, now_ms));
     return notifiers_put(f, n, &rec, e);
 }
@@ -82,7 +83,8 @@ int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct
 
 /* ---- rules ----------------------------------------------------------------------------------- */
 
-/* That of the queue, in the arena: the store lends it for a moment only. */
+/* Reads the rule of the queue @name. The rule is copied into the arena, because the record is only
+ * borrowed from the store. */
 static int queue_rule(struct fsm *f, struct apply *a, struct slice name, struct notify_rule *ret) {
     const struct fsm_queue *q = name.len > 0 ? bytesmap_get(&f->queues, name) : NULL;
     struct overlay_entry *e;
@@ -102,8 +104,9 @@ static int queue_rule(struct fsm *f, struct apply *a, struct slice name, struct 
     return notify_rule_read(slice_of(copy, rec.notify.len), ret) ? 0 : ERR_CORRUPT;
 }
 
-/* It is broken for so long that it is said again. @before_ms: the failure before this one. What is
- * counted from the first failure needs no state of its own. */
+/* Returns true if a schedule has been failing long enough for another reminder. @before_ms is the
+ * time of the previous failure. Reminder periods are counted from the first failure, so they need
+ * no stored state. */
 static bool is_reminder(const struct notify_rule *rule, const struct record_notice *x,
                         int64_t now_ms, int64_t before_ms) {
     int64_t since_ms = x->broken_since_ms, each_ms = rule->remind_ms;
@@ -112,7 +115,8 @@ static bool is_reminder(const struct notify_rule *rule, const struct record_noti
            (now_ms - since_ms) / each_ms > (before_ms - since_ms) / each_ms;
 }
 
-/* As which of @events it is told; 0: it is not. Of a schedule the failures in a row count. */
+/* Returns the first of @events that @rule asks for, or 0. For a schedule, BROKEN and FIXED also
+ * depend on the number of consecutive failures. */
 static unsigned pick(const struct notify_rule *rule, unsigned events,
                      const struct record_notice *x) {
     if (x->schedule.len > 0 && x->failures != rule->after)
@@ -130,7 +134,7 @@ struct slice notices_last_lines(struct slice output) {
     size_t begin = output.len, lines = 0;
 
     if (begin > 0 && output.data[begin - 1] == '\n')
-        begin--; /* it ends the last line */
+        begin--; /* the final newline does not start another line */
     while (begin > 0 && output.len - begin < FSM_NOTICE_OUTPUT_BYTES_MAX &&
            (output.data[begin - 1] != '\n' || ++lines < FSM_NOTICE_LINES))
         begin--;
@@ -162,7 +166,7 @@ int notices_add(struct fsm *f, struct apply *a, struct record_notice *x, unsigne
         return 0;
     x->output = notices_last_lines(x->output);
     r = encode(f, a, x);
-    /* Nobody may be named, or those that are may be gone: then all the others hear of it. */
+    /* If the rule names no active notifier, fall back to all notifiers that are not only_named. */
     for (int all = 0; r == 0 && !told && all < 2; all++)
         for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
             if (!n->off && (all ? !n->only_named : notify_rule_names(&rule, n->name))) {
@@ -174,7 +178,7 @@ int notices_add(struct fsm *f, struct apply *a, struct record_notice *x, unsigne
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-/* The job that this one runs again had failed, so it is known that something is broken. */
+/* Sets *ret to true if @rec is the manual retry of a failed job, whose failure is already known. */
 static int had_failed(struct fsm *f, struct apply *a, const struct record_job *rec, bool *ret) {
     struct record_job old;
     int r;
@@ -205,8 +209,7 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
     if (rec->state == (int32_t) S_COMPLETED && was_broken)
         events |= BIT(FIXED);
     if (record_decode(&record_shape_job_spec, rec->spec, &named, &at) < 0)
-        named =
-            (struct record_job_spec){0}; /* a specification may be anything; it has no name then */
+        named = (struct record_job_spec){0}; /* an undecodable spec has no name */
     x = (struct record_notice){.queue = rec->queue,
                                .job_seq = seq,
                                .job_name = named.name,

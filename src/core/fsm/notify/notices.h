@@ -1,9 +1,8 @@
-/* Who is told of what happens, and the messages that are still to be sent. Part of core/fsm/fsm.h;
- * include that.
+/* Notifiers and their unsent notifications. Part of core/fsm/fsm.h; include that instead.
  *
- * An event and its messages are made by the same entry, so neither is there without the other. Each
- * notifier has a queue of its own, of which the oldest message is sent until it is settled. Thread:
- * the loop. */
+ * An event and its notifications are created by the same log entry, so neither can exist without
+ * the other. Each notifier has its own queue. The oldest notification in it is retried until it is
+ * delivered or dropped. Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
@@ -15,12 +14,14 @@
 #define FSM_NOTIFIER_NAME_BYTES_MAX 64
 #define FSM_NOTIFIER_ADDRESS_BYTES_MAX 2048
 #define FSM_NOTIFIER_SECRET_BYTES_MAX 128
-#define FSM_NOTICES_MAX 200 /* that wait for one notifier; a new one pushes out the oldest */
+#define FSM_NOTICES_MAX 200 /* queued per notifier; at the limit, the oldest is dropped */
 #define FSM_NOTICES_LEVEL 3
-#define FSM_NOTICE_LINES 20 /* of output, and never more bytes than */
+#define FSM_NOTICE_LINES 20 /* lines of job output in a notification */
 #define FSM_NOTICE_OUTPUT_BYTES_MAX 6000
-#define FSM_NOTICE_KEEP_MS (3LL * 24 * 3600 * 1000)    /* then it is given up */
-#define FSM_NOTICE_SECRET_KEEP_MS (24LL * 3600 * 1000) /* an old secret signs for so long */
+/* An undelivered notification is dropped after this time. */
+#define FSM_NOTICE_KEEP_MS (3LL * 24 * 3600 * 1000)
+/* How long a replaced secret is still used. */
+#define FSM_NOTICE_SECRET_KEEP_MS (24LL * 3600 * 1000)
 #define FSM_NOTIFY_TO_MAX 8
 
 struct fsm;
@@ -34,7 +35,7 @@ enum fsm_notice_event {
     FSM_NOTICE_LONG,
     FSM_NOTICE_FINISHED,
     FSM_NOTICE_TEST,
-    FSM_NOTICE_STILL, /* broken: a reminder */
+    FSM_NOTICE_STILL, /* a reminder that a schedule is still failing */
 };
 
 /* SetNotifier.action */
@@ -54,27 +55,28 @@ enum fsm_notice_outcome {
     FSM_NOTICE_GONE,
 };
 
-/* What of a notifier is in memory. */
+/* The in-memory part of a notifier. */
 struct fsm_notifier {
     uint64_t number;
     const char *name;
-    uint64_t first, next;           /* of its notices: first = next: none waits */
-    int64_t try_ms;                 /* the first may be sent; less the sum of clock steps */
-    bool off;                       /* its receiver wants none any more */
-    bool failing;                   /* the last try was in vain */
-    bool only_named;                /* told only of what a rule names it for */
-    struct fsm_notifier *following; /* all, by name */
+    uint64_t first, next;           /* its queued notifications are [first, next) */
+    int64_t try_ms;                 /* when the first may be sent, minus the sum of clock steps */
+    bool off;                       /* disabled at the receiver's request */
+    bool failing;                   /* the last delivery attempt failed */
+    bool only_named;                /* used only by rules that name it */
+    struct fsm_notifier *following; /* list of all notifiers, sorted by name */
 };
 
-const struct fsm_notifier *fsm_notifier_first(const struct fsm *f); /* then ->following */
+const struct fsm_notifier *fsm_notifier_first(const struct fsm *f); /* iterate with ->following */
 const struct fsm_notifier *fsm_notifier_find(const struct fsm *f, const char *name);
-/* Records, unpacked into @arena. 0, FSM_READ_NOT_FOUND, ERR_CORRUPT, -ENOMEM, kv. */
+/* These functions unpack a record into @arena. They return 0, FSM_READ_NOT_FOUND, ERR_CORRUPT,
+ * -ENOMEM or a store error. */
 int fsm_read_notifier(struct fsm *f, uint64_t number, struct arena *arena,
                       Chronos__Internal__V1__NotifierRecord **ret) _must_check_;
 int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct arena *arena,
                     Chronos__Internal__V1__NoticeRecord **ret) _must_check_;
-/* The cluster's rule, an encoded chronos.v1.NotifyRule; empty: there is none. Borrowed until the
- * next apply. */
+/* Returns the cluster-wide rule as an encoded chronos.v1.NotifyRule, or an empty slice if there is
+ * none. Borrowed until the next apply. */
 struct slice fsm_notify_rule(const struct fsm *f);
-/* Whether @rule is one that can be kept: words that are known, at most so many. */
+/* Returns true if @rule is valid: its event names are known and it is within the size limits. */
 bool fsm_notify_rule_ok(struct slice rule);

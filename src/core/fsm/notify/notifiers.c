@@ -1,4 +1,4 @@
-/* Notifiers: memory, sorted by name, and their records. Thread: the loop. */
+/* Maintains the notifiers: their records, and a list in memory sorted by name. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"
@@ -68,7 +68,7 @@ static void view(struct fsm_notifier *n, const struct record_notifier *rec) {
     n->only_named = rec->only_named;
 }
 
-/* 0 or -ENOMEM. */
+/* Adds the notifier to the list in memory. Returns 0 or -ENOMEM. */
 static int remember(struct fsm *f, const struct record_notifier *rec) {
     struct fsm_notifier *n = calloc(1, sizeof(*n) + rec->name.len + 1), **at = &f->notify.first;
     char *name = n ? (char *) (n + 1) : NULL;

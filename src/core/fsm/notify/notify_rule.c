@@ -1,4 +1,4 @@
-/* Rules of who is told of what: read, and completed by those they inherit from. Pure. */
+/* Parses notification rules, and fills in unset fields from inherited rules and defaults. Pure. */
 #include "core/fsm/notify/notices_internal.h"
 
 #define REMIND_MS_MIN (60LL * 1000)
@@ -10,7 +10,7 @@ static const char *const event_names[] = {
     [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
 };
 
-/* The bit of a word of `when`; 0: it is none. */
+/* Returns the bit for an event name in `when`, or 0 if the name is unknown. */
 static unsigned event_bit(struct slice word) {
     for (unsigned i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_FINISHED; i++)
         if (slice_is(word, event_names[i]))

@@ -28,7 +28,8 @@ static bool queue_has_capacity(const struct fsm_queue *q) {
            (l->max_running == 0 || q->running + q->proposed < l->max_running);
 }
 
-/* Put @n where @at and @tie say, or out of @t. */
+/* If @may is true, puts @n into @t with the sort key (@at, @tie); otherwise removes it. *open
+ * tracks whether @n is in @t. */
 static void place(struct order_tree *t, struct order_node *n, bool *open, bool may, int64_t at,
                   uint64_t tie) {
     if (*open && may && n->at == at && n->tie == tie)
@@ -104,7 +105,7 @@ void lines_refresh_queue(struct fsm *f, struct fsm_queue *q) {
     struct bytesmap_slot *x;
     size_t pos = 0;
 
-    while (q->lanes.first) { /* what they are sorted by may be another thing now */
+    while (q->lanes.first) { /* remove all lanes, because their sort key may have changed */
         LANE_OF(q->lanes.first)->open = false;
         order_remove(&q->lanes, q->lanes.first);
     }
@@ -228,7 +229,7 @@ bool fsm_lines_return_earlier(struct fsm *f, size_t most) {
     return !t->first;
 }
 
-/* ---- looking in ------------------------------------------------------------------------------ */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 uint64_t fsm_ready_count(const struct fsm *f) {
     return f->counts[S_PENDING] - f->held;
@@ -277,7 +278,7 @@ size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max
     struct bytesmap_slot *x;
     size_t pos = 0, n;
 
-    /* In a fair queue the other keys have their turns beside it. */
+    /* In a fair queue, the other keys run in round-robin order and are not counted. */
     n = own->limits.fair ? before_in(j->lane, j, max) : before_in_queue(own, j, max);
     while (n < max && (x = bytesmap_next(&f->queues, &pos))) {
         const struct fsm_queue *q = x->value;

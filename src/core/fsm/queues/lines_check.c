@@ -1,4 +1,5 @@
-/* Recounting the queues and their lines, for fsm_check_invariants(). Thread: the loop. */
+/* Verifies the counters and ready trees of all queues, for fsm_check_invariants(). Thread: the
+ * loop. */
 #include "core/fsm/queues/queues_internal.h"
 
 #define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)

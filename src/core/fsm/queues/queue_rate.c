@@ -1,9 +1,9 @@
-/* How many jobs of a queue started within its period.
+/* Counts the job starts of a queue for its rate limit.
  *
- * The period is cut into 31 parts, and 32 of them are kept: so all that started within the period
- * is counted, wherever in a part it began, and never do more start in any period than the rate
- * says. The price: a start is remembered up to a thirtieth longer. Time is that of the entries,
- * less the steps of the clock. Pure. */
+ * The period is divided into 31 slots, and the last 32 slots are kept. The window therefore always
+ * covers a whole period, and the limit is never exceeded in any period. The cost is that a start is
+ * counted for up to about 3% longer than the period. Times are entry timestamps minus the sum of
+ * clock steps. Pure. */
 #include "core/fsm/queues/queues_internal.h"
 
 static int64_t width_ms(const struct fsm_queue_limits *l) {
@@ -12,10 +12,11 @@ static int64_t width_ms(const struct fsm_queue_limits *l) {
 }
 
 static uint32_t *part(struct fsm_queue_rate *r, int64_t slot) {
-    return &r->starts[(uint64_t) slot % FSM_QUEUE_RATE_SLOTS]; /* 32: right below 0 as well */
+    /* 32 is a power of two, so this also works for negative slots. */
+    return &r->starts[(uint64_t) slot % FSM_QUEUE_RATE_SLOTS];
 }
 
-/* What is too old goes. */
+/* Advances the window to @slot, and clears the slots that drop out of it. */
 static void move_to(struct fsm_queue_rate *r, int64_t slot) {
     if (slot - r->slot >= FSM_QUEUE_RATE_SLOTS) {
         memset(r->starts, 0, sizeof(r->starts));
@@ -45,7 +46,7 @@ uint64_t queue_rate_left(const struct fsm_queue *q, int64_t at_ms, int64_t *ret_
     used = sum(&r);
     if (used < q->limits.rate_starts)
         return q->limits.rate_starts - used;
-    slot = r.slot - FSM_QUEUE_RATE_SLOTS; /* ever older ones go, until there is room */
+    slot = r.slot - FSM_QUEUE_RATE_SLOTS; /* expire slots, oldest first, until a start is allowed */
     while (used >= q->limits.rate_starts)
         used -= *part(&r, ++slot);
     *ret_again_ms = (slot + FSM_QUEUE_RATE_SLOTS) * width;

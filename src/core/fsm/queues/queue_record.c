@@ -1,4 +1,5 @@
-/* The record of a queue with settings, and what of it is in memory. Thread: the loop. */
+/* Reads and writes the record of a queue that has settings, and keeps the copy in memory up to
+ * date. Thread: the loop. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"

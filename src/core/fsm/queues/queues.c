@@ -1,7 +1,7 @@
-/* Queues and their keys: which there are, what they have running, what they are allowed.
+/* Tracks the queues and their limit keys, counts their jobs and evaluates their limits.
  *
- * A queue is in memory while it has a record or a job that has not ended, a key while it has such a
- * job. See queues.h. Thread: the loop. */
+ * A queue is in memory while it has a record or an unfinished job. A key is in memory while it has
+ * an unfinished job. See queues.h. Thread: the loop. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 
@@ -84,7 +84,7 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     ASSERT(!j->lane);
     if (!q)
         return -ENOMEM;
-    /* Specifications come from checked requests; one that cannot be read names no key. */
+    /* Specs come from validated requests. Treat an undecodable one as having no limit key. */
     if (record_decode(&record_shape_job_spec, record_job_options(rec), &s, &at) < 0)
         s = (struct record_job_spec){0};
     s.limit_key = text_cut(s.limit_key, FSM_LIMIT_KEY_BYTES_MAX);
@@ -105,7 +105,7 @@ void queues_leave(struct fsm *f, struct fsm_job *j) {
     struct fsm_lane *l = j->lane;
     struct fsm_queue *q = l ? l->queue : NULL;
 
-    if (!l) /* memory ran out while it was made */
+    if (!l) /* an allocation failed while the job was being created */
         return;
     ASSERT(j->place == FSM_PLACE_NONE);
     ASSERT(l->jobs > 0 && q->jobs > 0);
@@ -176,7 +176,7 @@ enum fsm_queue_wait queues_open_at(const struct fsm *f, const struct fsm_queue *
     if (l->max_running > 0 && q->running + more >= l->max_running)
         return FSM_QUEUE_MAX_RUNNING;
     if (l->rate_starts > 0 && queue_rate_left(q, now_ms - f->clock_steps_ms, &again_ms) <= more) {
-        /* What is proposed may come to nothing: then there is room at once. */
+        /* A proposed assignment may be rejected, which frees capacity at once, so recheck soon. */
         *ret_until_ms = again_ms > 0 ? again_ms + f->clock_steps_ms : now_ms + 1;
         return FSM_QUEUE_RATE;
     }
@@ -194,7 +194,7 @@ enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j
     return w;
 }
 
-/* ---- looking in ------------------------------------------------------------------------------ */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name) {
     ASSERT(f);

@@ -22,13 +22,14 @@
 #include "base/map.h"
 #include "base/order.h"
 
-#define FSM_QUEUES_MAX 1000 /* with settings of their own */
+#define FSM_QUEUES_MAX 1000 /* queues that have settings */
 #define FSM_QUEUE_BYTES_MAX 128
 #define FSM_LIMIT_KEY_BYTES_MAX 128
 #define FSM_UNIQUE_KEY_BYTES_MAX 128
 #define FSM_HEAD_START_MS_MAX (3650LL * 24 * 3600 * 1000)
 #define FSM_OFFERS_LEVEL 3
-#define FSM_OFFERS_MAX 32 /* in one entry: each is compared with the jobs behind its own */
+/* Per entry; each offer is compared with the jobs that are newer than its own. */
+#define FSM_OFFERS_MAX 32
 #define FSM_QUEUE_RATE_SLOTS 32
 #define FSM_QUEUE_RATE_PERIOD_MS_MAX (24LL * 3600 * 1000)
 
@@ -36,33 +37,33 @@ struct fsm;
 struct fsm_job;
 struct fsm_requirement;
 
-/* What an operator has set; 0 = no limit. */
+/* The settings of a queue. 0 means no limit. */
 struct fsm_queue_limits {
     uint32_t max_running;
     uint32_t max_running_per_key;
     bool fair;
     uint64_t max_pending;
-    uint32_t rate_starts; /* in any rate_period_ms */
+    uint32_t rate_starts; /* maximum starts in any rate_period_ms */
     int64_t rate_period_ms;
     bool paused;
-    int64_t paused_until_ms; /* 0: until it is resumed */
-    /* Of jobs that have ended; see retention.h. */
-    int64_t remove_after_ms; /* 0: as the cluster has it; -1: never */
+    int64_t paused_until_ms; /* 0 means until it is resumed */
+    /* Retention of finished jobs; see retention.h. */
+    int64_t remove_after_ms; /* 0 uses the cluster's rule; -1 means never */
     uint64_t keep_jobs_max;
     uint64_t keep_bytes_max;
-    bool notifies; /* it has a NotifyRule, which is in its record */
+    bool notifies; /* the queue's record has a NotifyRule */
 };
 
-/* Jobs that have ended since a limit for them was set (retention.c). */
+/* Totals of the jobs that have finished since a retention limit was set (retention.c). */
 struct fsm_queue_ended {
-    uint64_t counted_index; /* those that ended after this entry; 0: none is counted */
+    uint64_t counted_index; /* counting started after this log index; 0 if it is off */
     uint64_t jobs;
     uint64_t bytes;
 };
 
-/* Starts of the last period, in equal parts of it (queue_rate.c). */
+/* The job starts of the last period, in equal time slots (queue_rate.c). */
 struct fsm_queue_rate {
-    int64_t slot; /* the newest part */
+    int64_t slot; /* the newest slot */
     uint32_t starts[FSM_QUEUE_RATE_SLOTS];
 };
 
@@ -79,72 +80,73 @@ struct fsm_group {
 /* The unfinished jobs of a queue that have the same limit key. */
 struct fsm_lane {
     struct order_node node;   /* in its queue's lanes while it is open */
-    struct order_tree groups; /* that have ready jobs and are not parked */
+    struct order_tree groups; /* the groups that have ready jobs and are not parked */
     struct fsm_group any;     /* the jobs without a requirement */
     struct fsm_queue *queue;
-    char *key;         /* owned; NULL: of jobs that name none, which no limit for keys is for */
-    uint64_t jobs;     /* that have not ended */
-    uint32_t running;  /* attempts */
-    uint32_t proposed; /* of the leader, not applied yet */
-    uint64_t turn;     /* when it was last given something, in no unit */
+    char *key;        /* owned; NULL for jobs without a key, which are exempt from per-key limits */
+    uint64_t jobs;    /* unfinished jobs */
+    uint32_t running; /* running attempts */
+    uint32_t proposed; /* assignments proposed but not yet applied */
+    uint64_t turn;     /* value of fsm.turns when the lane last started a job */
     bool open;
 };
 
 struct fsm_queue {
-    struct order_node node;  /* in the queues that may start something, while it is open */
-    struct order_tree lanes; /* that may */
+    struct order_node node;  /* in fsm.queues_open while the queue is open */
+    struct order_tree lanes; /* the open lanes */
     struct bytesmap keys;    /* key -> struct fsm_lane, owned */
     struct fsm_lane plain;   /* jobs without a key */
     char *name;              /* owned */
     struct fsm_tally *tally; /* never NULL */
-    struct fsm_queue *next;  /* with settings, by name */
+    struct fsm_queue *next;  /* list of the queues that have settings, sorted by name */
     uint64_t jobs, pending;
     uint32_t running, proposed;
     struct fsm_queue_limits limits;
     struct fsm_queue_rate rate;
     struct fsm_queue_ended ended;
-    int64_t closed_until_ms; /* the planner found it closed by time alone; 0: it is not */
+    /* When a timed pause or the rate limit lets it reopen; 0 if neither has closed it. */
+    int64_t closed_until_ms;
     bool open;
     bool kept; /* it has a record */
 };
 
-/* Where a job is that has not ended. */
+/* The location of an unfinished job. */
 enum fsm_place {
-    FSM_PLACE_NONE,     /* it runs, or something holds it */
+    FSM_PLACE_NONE,     /* running, or pending with a hold */
     FSM_PLACE_LINE,     /* ready, in its group */
     FSM_PLACE_PROPOSED, /* the planner has proposed an assignment that is not applied yet */
-    FSM_PLACE_EARLIER,  /* a worker of the cluster before a restore may still be running it */
+    FSM_PLACE_EARLIER,  /* a worker from before a restore may still be running it */
 };
 
 /* ---- for the leader's planner -------------------------------------------------------------- */
 
-/* Queues that time alone had closed may have opened: look again. @now_ms: no later than what the
- * next entry is stamped with. */
+/* Reopens the queues whose timed pause or rate limit has expired. @now_ms must not be later than
+ * the timestamp of the next log entry. */
 void fsm_lines_begin(struct fsm *f, int64_t now_ms);
-/* The job that is to start next; NULL: none may. */
+/* Returns the next job to start, or NULL if no job may start. */
 struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms);
-/* Take @j out of its line, to @to. */
+/* Moves the ready job @j out of its group to the place @to. */
 void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to);
-/* Job @seq, if it still is where PROPOSED put it, goes back into its line. */
+/* Returns the job @seq to its group, if it is still in FSM_PLACE_PROPOSED. */
 void fsm_lines_give_back(struct fsm *f, uint64_t seq);
 /* Returns up to @most EARLIER jobs to their groups, oldest first. Returns false if any remain. */
 bool fsm_lines_return_earlier(struct fsm *f, size_t most);
-/* When the first queue opens by time alone; INT64_MAX: none does. After fsm_lines_next(). */
+/* Returns the earliest time at which a closed queue reopens, or INT64_MAX. Call this after
+ * fsm_lines_next(). */
 int64_t fsm_lines_wake_ms(const struct fsm *f);
 
-/* ---- looking in ------------------------------------------------------------------------------ */
+/* ---- queries --------------------------------------------------------------------------------- */
 
-/* NULL: it has neither settings nor jobs that have not ended. */
+/* Returns the queue @name, or NULL if it has neither settings nor unfinished jobs. */
 const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name);
-/* Queues in the order of their names, from the first behind @after on. Returns how many there were
- * room for. Cost: as many as there are. */
+/* Stores in @ret up to @max queues whose names sort after @after, in name order, and returns their
+ * count. Examines every queue. */
 size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_queue **ret,
                        size_t max);
-/* Jobs that nothing holds, wherever the planner has put them. */
+/* Returns the number of pending jobs that have no hold, in any place. */
 uint64_t fsm_ready_count(const struct fsm *f);
-/* The ready job that is next, whatever the time says, and the one behind it in its line; NULL:
- * none.
- */
+/* fsm_ready_first() returns the next ready job, without checking time-based limits.
+ * fsm_ready_after() returns the job after @j in its group. Both return NULL if there is none. */
 const struct fsm_job *fsm_ready_first(const struct fsm *f);
 const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
 /* Counts the ready jobs that start before @j, up to @max. Jobs with another requirement are not
@@ -160,7 +162,7 @@ enum fsm_queue_wait {
     FSM_QUEUE_MAX_PER_KEY,
     FSM_QUEUE_RATE,
 };
-/* What of its queue keeps @j from starting at @now_ms. *ret_until_ms: when that ends by time alone,
- * 0 when it does not. */
+/* Returns the queue limit that prevents @j from starting at @now_ms, or FSM_QUEUE_OPEN.
+ * *ret_until_ms is the time at which that limit expires, or 0 if it is not time-based. */
 enum fsm_queue_wait fsm_queue_waits(const struct fsm *f, const struct fsm_job *j, int64_t now_ms,
                                     int64_t *ret_until_ms);

@@ -5,23 +5,25 @@
 
 /* ---- queues.c -------------------- */
 
-/* A copy with a zero behind it. NULL: -ENOMEM. */
+/* Returns a zero-terminated copy of @s, or NULL if out of memory. */
 char *queues_text(struct slice s) _must_check_;
-/* The queue of this name, made if need be. NULL: -ENOMEM. */
+/* Returns the queue @name, creating it if necessary. Returns NULL if out of memory. */
 struct fsm_queue *queues_of(struct fsm *f, struct slice name) _must_check_;
-/* It may have nothing left that it is in memory for. */
+/* Frees @q if it has neither jobs nor a record. */
 void queues_drop_idle(struct fsm *f, struct fsm_queue *q);
 void queues_free_all(struct fsm *f);
-/* What keeps @q closed at @now_ms, if @more had started than are applied; see fsm_queue_waits(). */
+/* Returns the limit that keeps @q closed at @now_ms, assuming @more starts in addition to the
+ * applied ones. See fsm_queue_waits(). */
 enum fsm_queue_wait queues_open_at(const struct fsm *f, const struct fsm_queue *q, int64_t now_ms,
                                    uint32_t more, int64_t *ret_until_ms);
 
-/* ---- queue_rate.c: @at_ms is less the sum of clock steps -------------------- */
+/* ---- queue_rate.c: @at_ms excludes the sum of clock steps ------------------------------------ */
 
-/* How many may start. 0: *ret_again_ms is when the next one may. */
+/* Returns how many more jobs may start. If that is 0, *ret_again_ms is when the next one may. */
 uint64_t queue_rate_left(const struct fsm_queue *q, int64_t at_ms, int64_t *ret_again_ms);
 void queue_rate_add(struct fsm_queue *q, int64_t at_ms);
-/* The limits are about to become @to: what has started counts for them as well. */
+/* Converts the rate window to the limits @to, before they take effect. Earlier starts count against
+ * the new limit too. */
 void queue_rate_change(struct fsm_queue *q, const struct fsm_queue_limits *to, int64_t at_ms);
 
 /* ---- queue_record.c -------------------- */
@@ -31,20 +33,20 @@ bool queue_limits_ok(const struct fsm_queue_limits *l);
 bool queue_limits_any(const struct fsm_queue_limits *l);
 int queue_record_put(struct fsm *f, const struct fsm_queue *q, struct record_queue *rec,
                      struct overlay_entry *e) _must_check_;
-/* It has a record now; it has none any more. */
+/* These functions add @q to, and remove it from, the list of queues that have a record. */
 void queue_keep(struct fsm *f, struct fsm_queue *q);
 void queue_unkeep(struct fsm *f, struct fsm_queue *q);
-/* For fsm_open: 0, ERR_CORRUPT, -ENOMEM. */
+/* Loads a queue's record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int queues_load(struct fsm *f, struct slice name, const struct record_queue *rec) _must_check_;
 bool queues_match(const struct fsm *f, struct slice name, const struct record_queue *rec);
 
 /* ---- lines.c -------------------- */
 
-/* @by 1: an attempt of @j began; -1: it is over. */
+/* Updates the running counts. @by is 1 when an attempt of @j starts, and -1 when it ends. */
 void lines_running(struct fsm *f, struct fsm_job *j, int by);
 /* Moves @g, which has ready jobs, to its lane's groups or to a parked tree of its requirement. */
 void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to);
-/* Recount; assertion on difference. Returns how many jobs are ready. */
+/* Recomputes the counters and asserts that they match. Returns the number of ready jobs. */
 uint64_t lines_check(const struct fsm *f);
 
 /* ---- requirements.c -------------------- */

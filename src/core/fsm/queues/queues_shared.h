@@ -5,31 +5,32 @@
 
 /* ---- queues.c -------------------- */
 
-/* A job that is new in memory: its queue and line, as its record says. 0 or -ENOMEM. */
+/* Attaches a job that is new in memory to its queue, lane and group. Returns 0 or -ENOMEM. */
 int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
 void queues_leave(struct fsm *f, struct fsm_job *j);
-/* The state of @j is another one. */
+/* Updates the queue's counters for a state change of @j. */
 void queues_count(struct fsm *f, struct fsm_job *j, Chronos__V1__JobState from,
                   Chronos__V1__JobState to);
 
 /* ---- queue_record.c -------------------- */
 
-/* The record of @q, all zero when there is none. */
+/* Reads the record of @q. If there is none, *ret is all zero. */
 int queue_record_open(struct fsm *f, struct apply *a, const struct fsm_queue *q,
                       struct record_queue *ret, struct overlay_entry **ret_entry) _must_check_;
-/* An attempt of @q starts: its rate remembers. */
+/* Counts the start of an attempt against the rate limit of @q. */
 int queues_started(struct fsm *f, struct apply *a, struct fsm_queue *q) _must_check_;
-/* @job of @q has ended: it gets its number among those that have, when they are counted. */
+/* Counts @job as finished in @q and stores its position in @job, if the queue counts finished
+ * jobs. */
 int queues_ended(struct fsm *f, struct apply *a, struct fsm_queue *q,
                  struct record_job *job) _must_check_;
 
 /* ---- lines.c -------------------- */
 
-/* The pending @j is ready. */
+/* Adds the pending job @j to the ready tree. */
 void lines_add(struct fsm *f, struct fsm_job *j);
-/* Wherever it is. */
+/* Removes @j from its current place, if it has one. */
 void lines_remove(struct fsm *f, struct fsm_job *j);
-/* Its limits are others, or the clock was set. */
+/* Reevaluates @q and its lanes after its limits have changed or the clock was stepped. */
 void lines_refresh_queue(struct fsm *f, struct fsm_queue *q);
 
 /* ---- requirements.c -------------------- */

@@ -1,8 +1,8 @@
-/* RewindSchedules, each item a schedule whose watermark lies in the future.
+/* RewindSchedules: moves back the watermark of each listed schedule if it lies in the future.
  *
- * While the clock was ahead ticks were decided that are still to come. Those that made a job, or
- * will, stay as they are; the others are decided again when they are due, so that each tick has one
- * outcome that counts. */
+ * While the clock was ahead, ticks were decided that are now in the future again. Ticks that
+ * created a job, or will create one, keep their outcome. The others are decided again when they are
+ * due, so each tick has exactly one effective outcome. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 int apply_rewind_schedules(struct fsm *f, struct apply *a, const void *item, struct slice raw,

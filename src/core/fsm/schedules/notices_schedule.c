@@ -1,4 +1,4 @@
-/* What becomes of a schedule's runs, as messages. Thread: the loop. */
+/* Creates notifications for changes in the health of a schedule. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -38,7 +38,8 @@ static int copy(struct fsm *f, struct slice *s) {
     return 0;
 }
 
-/* How its job ended; copies, for the store lends them for a moment. It may have been removed. */
+/* Adds the outcome of the run's job to @x, unless the job has been removed. The strings are copied,
+ * because the record is only borrowed from the store. */
 static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
     struct record_job_spec named = {0};
     struct record_job rec;
@@ -72,7 +73,7 @@ int notices_health(struct fsm *f, struct apply *a, const struct health_change *c
 
     if (!f->notify.first || events == 0)
         return 0;
-    /* A definition may be anything: it is checked by who takes it from a client. */
+    /* The API validates schedule specs, but the state machine must tolerate any bytes. */
     if (record_decode(&record_shape_schedule_spec, s->spec, &told, &at) < 0 ||
         !fsm_notify_rule_ok(told.notify))
         told = (struct record_schedule_spec){0};

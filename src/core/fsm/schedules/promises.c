@@ -1,14 +1,17 @@
-/* What a schedule promises of its runs: that they begin and end in time, and take no longer than
- * usual.
+/* Evaluates the deadlines ("promises") of a schedule's runs: start_within, finish_within and
+ * longer_than.
  *
- * Each tick that is to run has one outcome for each promise, kept or broken, in its line of the
- * history. A tick stands in the schedule's record from its decision until its run has ended, so
- * what never begins is judged too: at its deadline, by DueJobs, which the leader proposes when the
- * first one is due. What ends before is judged by its end. Deadlines count from the nominal instant
- * and its delay, and are kept less the sum of all steps of the clock, so that setting the clock
- * breaks no promise. A cancelled run has no outcome where none was due yet; ticks that were not to
- * run have none at all. Runs by hand are judged by their length only. An edit leaves alone what is
- * open. Thread: the loop. */
+ * Each tick that should run gets one outcome per deadline, kept or broken, in its history line. The
+ * tick is stored in the schedule's record from its decision until its run finishes, so a run that
+ * never starts is also detected. The leader proposes DueJobs when the earliest deadline expires. A
+ * run that finishes earlier is evaluated when it finishes.
+ *
+ * Deadlines are counted from the tick's nominal time plus its spread and jitter. They are stored
+ * minus the sum of clock steps, so setting the clock does not break them.
+ *
+ * A cancelled run has no outcome for deadlines that had not expired yet. Ticks that were not meant
+ * to run have no outcome at all. Manual runs are evaluated only for their duration. Editing a
+ * schedule does not affect open ticks. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
@@ -18,23 +21,23 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define NUMBERS 9 /* of a tick in the record */
+#define NUMBERS 9 /* varints per tick in the record */
 #define VARINT_BYTES_MAX 10
 #define LEVEL 3
 #define TICKS_MAX (FSM_SCHEDULE_OPEN_MAX + FSM_SCHEDULE_BUFFERED_MAX)
 
 struct promised {
     int64_t tick_s;
-    uint64_t ordinal; /* of its line */
-    uint64_t first;   /* job; 0: it waits for an open run to end */
+    uint64_t ordinal; /* number of its history line */
+    uint64_t first;   /* its first job; 0 while it waits for an open run to finish */
     uint64_t jobs;
-    int64_t start_by_ms, finish_by_ms; /* before it; 0: not promised, or it has its outcome */
-    int64_t long_ms;                   /* likewise: it may take so long */
-    int64_t long_by_ms;                /* when it will have taken longer; 0: it has not begun */
+    int64_t start_by_ms, finish_by_ms; /* exclusive; 0 if unset or already evaluated */
+    int64_t long_ms;                   /* maximum duration; 0 if unset or already evaluated */
+    int64_t long_by_ms;                /* when long_ms will be exceeded; 0 if it has not started */
     unsigned outcomes;
 };
 
-/* ---- what records hold ----------------------------------------------------------------------- */
+/* ---- record encoding ------------------------------------------------------------------------- */
 
 static int next_promised(struct wire_reader *r, struct promised *ret) {
     uint64_t n[NUMBERS];
@@ -65,7 +68,7 @@ static uint8_t *put_promised(uint8_t *p, const struct promised *x) {
     return wire_put_varint(p, x->outcomes);
 }
 
-/* The next instant at which something is to be judged; INT64_MAX: none. */
+/* Returns the earliest pending deadline of @x, or INT64_MAX. */
 static int64_t next_of(const struct promised *x) {
     int64_t at_ms = x->start_by_ms ? x->start_by_ms : INT64_MAX;
 
@@ -128,7 +131,7 @@ static struct record_schedule_spec wants_of(const struct record_schedule *rec) {
     return record_decode(&record_shape_schedule_spec, rec->spec, &x, &at) < 0 ? none : x;
 }
 
-/* ---- when the next one is due ---------------------------------------------------------------- */
+/* ---- the earliest deadline of each schedule -------------------------------------------------- */
 
 void promises_forget(struct fsm *f, uint64_t seq) {
     struct promise_due *d = f->schedule_set->promises.by_seq.count > 0
@@ -189,20 +192,21 @@ void promises_free(struct fsm *f) {
     f->schedule_set->promises.due = (struct order_tree){0};
 }
 
-/* ---- judging --------------------------------------------------------------------------------- */
+/* ---- evaluating deadlines -------------------------------------------------------------------- */
 
-/* How a run stands: instants less the sum of clock steps. */
+/* The progress of a run. Times exclude the sum of clock steps. */
 struct standing {
     int64_t now_ms;
-    int64_t began_ms; /* 0: it has not */
-    int32_t ended;    /* JobState; 0: it is open */
+    int64_t began_ms; /* 0 if it has not started */
+    int32_t ended;    /* its final JobState, or 0 if it is unfinished */
 };
 
 static void decide(struct promised *x, enum promise which, bool kept) {
     x->outcomes |= (unsigned) (kept ? PROMISE_KEPT : PROMISE_BROKEN) << 2 * which;
 }
 
-/* One that was cancelled before its deadline has neither kept nor broken it. */
+/* Evaluates the start deadline. A run that is cancelled before it starts and before the deadline
+ * gets no outcome. */
 static void judge_start(struct promised *x, const struct standing *s) {
     if (x->start_by_ms == 0)
         return;
@@ -267,7 +271,7 @@ static int tell(struct fsm *f, struct apply *a, const struct promised *x, const 
     return broken ? schedule_health_set(f, a, &c) : 0;
 }
 
-/* All of @x that can be judged by now. */
+/* Evaluates every deadline of @x that can be decided now, and reports newly broken ones. */
 static int judge(struct fsm *f, struct apply *a, struct promised *x, const struct standing *s) {
     unsigned before = x->outcomes, broken, length = PROMISE_BROKEN << 2 * PROMISE_LENGTH;
     int r = 0;
@@ -286,23 +290,24 @@ static int judge(struct fsm *f, struct apply *a, struct promised *x, const struc
 
 /* ---- the ticks of f->work -------------------------------------------------------------------- */
 
-/* What is to happen to those that stand in the record. */
+/* The context for updating the ticks stored in the record. */
 struct change {
     struct fsm *f;
     struct apply *a;
-    uint64_t ordinal, first, job; /* which of them is meant */
+    uint64_t ordinal, first, job; /* these select the tick to update */
     struct standing standing;
     struct promised with;
     bool found;
     unsigned outcomes;
 };
 
-/* Each through @each: 1 it stays, 0 it goes, negative. Then @more, unless it is NULL. */
+/* Calls @each for every tick and rewrites the list. @each returns 1 to keep the tick, 0 to drop it,
+ * or a negative error. Then appends @more, unless it is NULL. */
 static int change_all(struct change *c, int (*each)(struct change *c, struct promised *x),
                       const struct promised *more) {
     struct slice old = c->f->work->rec.promised;
     struct wire_reader r = wire_reader_of(old);
-    size_t most = old.len / NUMBERS + 1; /* each number of each may become ten bytes long */
+    size_t most = old.len / NUMBERS + 1; /* upper bound on the ticks, including @more */
     uint8_t *packed = arena_alloc(&c->f->arena, most * NUMBERS * VARINT_BYTES_MAX), *p = packed;
     struct promised x;
     int rc = 0, stays = 0;
@@ -326,7 +331,7 @@ static int stay(struct change *c, struct promised *x) {
     return 1;
 }
 
-/* ---- a tick is decided ----------------------------------------------------------------------- */
+/* ---- when a tick is decided ------------------------------------------------------------------ */
 
 unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
     struct record_schedule_spec w;
@@ -340,7 +345,8 @@ unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
            (w.finish_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_FINISH : 0U);
 }
 
-/* What takes longer is long; 0: nothing is, or nobody knows yet. */
+/* Returns the duration above which a run is too long, or 0 if there is no limit or the usual
+ * duration is not known yet. */
 static int64_t long_of(const struct fsm *f, const struct record_schedule_spec *w) {
     int64_t usual_ms;
 
@@ -362,7 +368,8 @@ static int start_waiting(struct change *c, struct promised *x) {
     return 1;
 }
 
-/* The jobs of a tick are the newest open ones. */
+/* Returns the number of jobs of the tick whose first job is @first. They are the newest open
+ * jobs. */
 static uint64_t count_jobs(const struct schedule_work *w, uint64_t first) {
     size_t n = 0;
 
@@ -387,7 +394,7 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
         c.with.jobs = count_jobs(f->work, o->job_seq);
         c.with.long_ms = long_of(f, &w);
     }
-    if (waited_in > 0) { /* with the deadlines that it had from the start */
+    if (waited_in > 0) { /* a buffered tick keeps its original deadlines */
         r = change_all(&c, start_waiting, NULL);
         if (r == 0 && ordinal != waited_in)
             r = history_note(f, a, ordinal, c.outcomes);
@@ -414,7 +421,7 @@ int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) {
     return f->work->rec.promised.len > 0 ? change_all(&c, drop_waiting, NULL) : 0;
 }
 
-/* ---- its run --------------------------------------------------------------------------------- */
+/* ---- when a run starts or finishes ----------------------------------------------------------- */
 
 static int begin_length(struct change *c, struct promised *x) {
     if (c->job - x->first < x->jobs && x->long_ms > 0 && x->long_by_ms == 0) {
@@ -466,9 +473,9 @@ int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
     return r;
 }
 
-/* ---- deadlines ------------------------------------------------------------------------------- */
+/* ---- when a deadline expires ----------------------------------------------------------------- */
 
-/* When the first of its jobs began; 0: none has. */
+/* Gets the time at which the first job of @x started, or 0 if none has. */
 static int read_began(struct fsm *f, const struct promised *x, int64_t *ret_ms) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;

@@ -1,14 +1,13 @@
-/* The run of a tick that is for each worker.
+/* Tracks the runs of a schedule that creates one job for each worker.
  *
- * It is as many jobs as there were workers, with numbers one behind the other. What follows the
- * schedule, and its rule for failures, take them for one run: it ends with the last of them, and
- * has completed when all of them have. Only ticks with more than one job are kept here.
- * Thread: the loop. */
+ * The jobs of such a tick have consecutive numbers. Dependent schedules and the failure policy
+ * treat them as one run, which finishes with its last job and has completed if all of its jobs
+ * have. Only ticks with more than one job are tracked here. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include <errno.h>
 
-#define NUMBERS 4 /* of a tick in the record */
+#define NUMBERS 4 /* varints per tick in the record */
 #define ENDED_NUMBERS 4
 #define VARINT_BYTES_MAX 10
 
@@ -16,13 +15,13 @@ struct each_tick {
     uint64_t first, count, left, bad;
 };
 
-/* What is known of those jobs of a tick that have ended; from feature level 3 on. */
+/* A summary of the finished jobs of a tick. Stored from feature level 3 on. */
 struct each_ended {
     uint64_t first, bad, failed;
     int64_t began_ms;
 };
 
-/* The next of @r. 0, WIRE_END, ERR_PROTO. */
+/* Reads the next tick. Returns 0, WIRE_END or ERR_PROTO. */
 static int next_tick(struct wire_reader *r, struct each_tick *ret) {
     uint64_t n[NUMBERS];
     int rc = numbers_next(r, n, NUMBERS);
@@ -64,7 +63,7 @@ int each_add(struct fsm *f, uint64_t first, uint64_t count) {
     return 0;
 }
 
-/* ---- those that have ended ------------------------------------------------------------------- */
+/* ---- finished jobs --------------------------------------------------------------------------- */
 
 static int next_ended(struct wire_reader *r, struct each_ended *ret) {
     uint64_t n[ENDED_NUMBERS];
@@ -96,7 +95,8 @@ int64_t each_began_ms(const struct fsm *f, uint64_t first) {
     return 0;
 }
 
-/* Nothing is noted before the first has ended, nor of those that did so at feature level 2. */
+/* Returns the summary for @t. If none is stored, because no job has finished yet or the jobs
+ * finished at feature level 2, it is derived from @t. */
 static struct each_ended find_ended(const struct fsm *f, const struct each_tick *t) {
     struct wire_reader r = wire_reader_of(f->work->rec.each_ended);
     struct each_ended e;
@@ -107,7 +107,7 @@ static struct each_ended find_ended(const struct fsm *f, const struct each_tick 
     return (struct each_ended){.first = t->first, .bad = t->bad > 0, .failed = t->bad};
 }
 
-/* @e is what is known from now on; with @drop nothing. */
+/* Stores the summary @e, replacing the previous one. If @drop is true, deletes it instead. */
 static int keep_ended(struct fsm *f, const struct each_ended *e, bool drop) {
     struct slice old = f->work->rec.each_ended;
     struct wire_reader r = wire_reader_of(old);
@@ -137,7 +137,8 @@ static int64_t earlier(int64_t a_ms, int64_t b_ms) {
     return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
 }
 
-/* What has completed has begun, also when that was at feature level 2. */
+/* Returns when the job started, or 0. A job that started at feature level 2 has no began_ms, but if
+ * it completed, it must have started. */
 static int64_t began_of(const struct fsm *f, const struct record_job *rec) {
     return rec->began_ms == 0 && rec->state == (int32_t) S_COMPLETED
                ? rec->started_at_ms - f->clock_steps_ms
@@ -180,7 +181,7 @@ int each_mended(struct fsm *f, uint64_t job_seq) {
 
 /* ---- the end of a run ------------------------------------------------------------------------ */
 
-/* One of the jobs of @t, which @ret is about. */
+/* Records that the job ret->last of tick @t has finished, and fills in @ret. */
 static int take_end(struct fsm *f, struct each_tick *t, const struct record_job *rec,
                     struct run_end *ret) {
     struct each_ended e = find_ended(f, t);

@@ -1,20 +1,22 @@
-/* When a schedule that follows others runs.
+/* Decides when a dependent schedule runs.
  *
- * It has no instants of its own: its ticks are those of the schedules before it. What becomes of
- * theirs is noted while a command is applied, and told at its end to those that follow; so the next
- * run is made by the very entry that ends the last one before it, and no failover can lose or
- * double it. What is not run is told on in the same way.
+ * A dependent schedule has no times of its own; it inherits the ticks of its upstream schedules.
+ * Their outcomes are collected while a command is applied and delivered to the dependents at the
+ * end of that command. The dependent run is thus created by the same log entry that finishes the
+ * last upstream run, so a failover can neither lose nor duplicate it. Skipped ticks propagate in
+ * the same way.
  *
- * After one schedule there is nothing to remember: the end of its run decides. After several
- * (a fan-in) a tick is open until all of them have had it and the rule is decided. A schedule has
- * its ticks by the clock in ascending order: one that is past a tick has none there, so the tick is
- * not common to all and is no tick of the follower. Backfilled ones come in any order and are held
- * until all have them. A span that one of them did not run is recorded as such and closed for the
- * others. Open ticks are bounded: the oldest that has no room is recorded as not run.
+ * With one upstream schedule, no state is needed, because the end of its run decides the tick. With
+ * several (a fan-in), a tick stays open until all of them have had it and the rule is decided.
+ * Clock-driven ticks arrive in ascending order, so if an upstream schedule passes a tick without
+ * having it, the tick is not shared by all and is dropped. Backfilled ticks arrive in any order and
+ * are held until all upstream schedules have them. If one upstream schedule skips a range of ticks,
+ * the range is recorded as skipped and closed for the others. The number of open ticks is limited;
+ * on overflow, the oldest is recorded as not run.
  *
- * A tick that none of them ran is not run, whatever the rule: there is nothing to follow.
+ * A tick that no upstream schedule ran is never run, regardless of the rule.
  *
- * If a manual retry completes a failed run, its tick is judged again by every dependent schedule
+ * If a manual retry completes a failed run, its tick is evaluated again by every dependent schedule
  * that skipped it, and then by their dependents. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
@@ -25,7 +27,7 @@
 #include <stdlib.h>
 
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
-#define NUMBERS 6 /* of an open tick in the record */
+#define NUMBERS 6 /* varints per open tick in the record */
 #define VARINT_BYTES_MAX 10
 #define BITS_MAX ((1U << FSM_SCHEDULE_AFTER_MAX) - 1)
 
@@ -33,11 +35,13 @@ STATIC_ASSERT(FSM_SCHEDULE_AFTER_MAX <= 16, "four bits say which of them decides
 
 struct open_tick {
     int64_t tick_s;
-    bool held; /* until all have it */
-    bool ran;  /* by one of them, to its end */
-    size_t by; /* whose outcome decides it, */
+    bool held; /* kept until all upstream schedules have it */
+    bool ran;  /* at least one upstream run has finished */
+    size_t by; /* index of the upstream schedule whose outcome decides it */
     uint64_t job_seq;
-    uint32_t had, over, bad; /* one bit for each of them */
+    /* Bit masks of the upstream schedules that have the tick, have finished it, and did not
+     * complete it. */
+    uint32_t had, over, bad;
 };
 
 struct open_ticks {
@@ -47,7 +51,7 @@ struct open_ticks {
 
 enum verdict { WAIT, RUN, NEVER };
 
-/* ---- what the records hold ------------------------------------------------------------------- */
+/* ---- record encoding ------------------------------------------------------------------------- */
 
 static bool read_open(struct slice packed, struct open_ticks *ret) {
     struct wire_reader numbers = wire_reader_of(packed);
@@ -116,7 +120,7 @@ bool follow_same_rule(struct slice spec, struct slice other) {
     return x.when == y.when && x.start_ms == y.start_ms && x.end_ms == y.end_ms;
 }
 
-/* ---- what is noted --------------------------------------------------------------------------- */
+/* ---- collecting events ----------------------------------------------------------------------- */
 
 static int note(struct fsm *f, struct follow_event e) {
     struct follow *x = &f->schedule_set->follow;
@@ -149,8 +153,8 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
                                          .count = o->count});
 }
 
-/* Reads the line of the run of f->work that the job @job_seq belongs to. A backfill can run a tick
- * more than once. Returns 0, STORE_NOT_FOUND or a negative error. */
+/* Reads the history line of the run of f->work that the job @job_seq belongs to. A backfill can run
+ * a tick more than once. Returns 0, STORE_NOT_FOUND or a negative error. */
 static int find_run(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t job_seq,
                     struct record_tick *ret, uint64_t *ret_ordinal) {
     struct record_schedule older = f->work->rec;
@@ -243,7 +247,8 @@ static enum verdict judge(const struct open_tick *x, size_t before_count, int32_
     return x->ran && when != (int32_t) RULE(ANY_FAILED) ? RUN : NEVER;
 }
 
-/* The first that did not complete decides; without one the last that ended. */
+/* Records the outcome of upstream schedule @which. The deciding one is the first that did not
+ * complete or, if all completed, the last to finish. */
 static void take_end(struct open_tick *x, size_t which, const struct follow_event *e) {
     uint32_t bit = 1U << which;
 
@@ -322,7 +327,7 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
     return r;
 }
 
-/* ---- after one schedule ---------------------------------------------------------------------- */
+/* ---- one upstream schedule ------------------------------------------------------------------- */
 
 static int after_one(struct fsm *f, struct apply *a, const struct schedule_links *l,
                      const struct follow_event *e, int32_t when) {
@@ -343,14 +348,14 @@ static int after_one(struct fsm *f, struct apply *a, const struct schedule_links
                    e->seq);
 }
 
-/* ---- after several --------------------------------------------------------------------------- */
+/* ---- several upstream schedules -------------------------------------------------------------- */
 
 static void take_out(struct open_ticks *o, size_t i) {
     o->count--;
     memmove(o->items + i, o->items + i + 1, (o->count - i) * sizeof(o->items[0]));
 }
 
-/* The first at @tick_s or after it. */
+/* Returns the index of the first open tick at or after @tick_s. */
 static size_t place_of(const struct open_ticks *o, int64_t tick_s) {
     size_t i = 0;
 
@@ -363,13 +368,15 @@ static bool has(const struct open_ticks *o, size_t i, int64_t tick_s) {
     return i < o->count && o->items[i].tick_s == tick_s;
 }
 
-/* By the clock; not by hand, nor because others had theirs. */
+/* Returns true if a tick was caused by the clock, and not by a manual run or an upstream
+ * schedule. */
 static bool by_clock(int32_t cause) {
     return !schedules_by_hand(cause) && cause != (int32_t) REASON(FOLLOWED) &&
            cause != (int32_t) REASON(NOT_FOLLOWED);
 }
 
-/* It has none before @tick_s any more: what waits for it there is common to fewer than all. */
+/* Upstream schedule @bit has reached @tick_s. Drops the earlier open ticks that it never had,
+ * unless they are held, because they can no longer be shared by all upstream schedules. */
 static void pass(struct open_ticks *o, uint32_t bit, int64_t tick_s) {
     for (size_t i = 0; i < o->count && o->items[i].tick_s < tick_s;) {
         if (o->items[i].held || (o->items[i].had & bit))
@@ -389,7 +396,8 @@ static int skip_one(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reas
                    by);
 }
 
-/* One line for a span that several of them did not run. */
+/* Closes a range of ticks that an upstream schedule skipped. If several upstream schedules skip
+ * overlapping ranges, only the first gets a history line for its range. */
 static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint32_t bit,
                       const struct follow_event *e) {
     struct record_schedule *rec = &f->work->rec;
@@ -420,7 +428,8 @@ static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint
     return r;
 }
 
-/* There is no room for it: what it still waits for is to blame. */
+/* Drops the oldest open tick on overflow. Its history line names an upstream schedule that it was
+ * still waiting for. */
 static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_links *l,
                        struct open_ticks *o) {
     const struct open_tick x = o->items[0];
@@ -433,7 +442,7 @@ static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_lin
     return skip_one(f, a, x.tick_s, REASON(CAP), l->before[which]);
 }
 
-/* Open the tick of @e, unless it is. */
+/* Opens the tick of @e, unless it is already open. */
 static int begin(struct fsm *f, struct apply *a, const struct schedule_links *l,
                  struct open_ticks *o, const struct follow_event *e) {
     const struct record_schedule *rec = &f->work->rec;
@@ -442,7 +451,7 @@ static int begin(struct fsm *f, struct apply *a, const struct schedule_links *l,
     if (has(o, i, e->tick_s))
         return 0;
     if (by_clock(e->cause) && e->tick_s >= rec->gap_first_s && e->tick_s <= rec->gap_last_s)
-        return 0; /* recorded */
+        return 0; /* already recorded as part of a skipped range */
     memmove(o->items + i + 1, o->items + i, (o->count - i) * sizeof(o->items[0]));
     o->items[i] = (struct open_tick){
         .tick_s = e->tick_s, .held = !by_clock(e->cause) && e->cause != (int32_t) REASON(TRIGGER)};
@@ -520,7 +529,7 @@ static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
     }
     if (e->last_tick_s * 1000 < rule.start_ms ||
         (rule.end_ms > 0 && e->tick_s * 1000 >= rule.end_ms))
-        return 0; /* it has no such tick */
+        return 0; /* outside this schedule's start and end */
     return l->before_count == 1 ? after_one(f, a, l, e, rule.when)
                                 : after_several(f, a, l, e, rule.when);
 }
@@ -530,19 +539,20 @@ static int tell(struct fsm *f, struct apply *a, uint64_t seq, const struct follo
     int r;
 
     if (l->before_count == 1 ? !e->ends && !e->withdrawn : e->withdrawn)
-        return 0; /* what was decided of a tick that several have had stands */
+        return 0; /* only a fan-in needs the start of a tick, and it ignores withdrawals */
     r = schedule_load(f, a, u64map_get(&f->schedules, seq));
     if (r == 0)
         r = hear(f, a, l, e);
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
 }
 
-/* What one hears may be something to tell to others. It ends, for there is no cycle. */
+/* Delivering an event can add further events. The loop terminates because there are no cycles. */
 int follow_settle(struct fsm *f, struct apply *a) {
     int r = 0;
 
     for (size_t i = 0; r == 0 && i < f->schedule_set->follow.events_count; i++) {
-        const struct follow_event e = f->schedule_set->follow.events[i]; /* the array may grow */
+        /* Copied, because the array may grow. */
+        const struct follow_event e = f->schedule_set->follow.events[i];
         const struct schedule_links *l = links_of(f, e.seq);
 
         for (size_t k = 0; r == 0 && l && k < l->after_count; k++)

@@ -1,6 +1,6 @@
-/* Schedules that follow schedules: who follows whom, and what is still to be told.
+/* Dependencies between schedules, and the events that are waiting to be delivered to dependents.
  *
- * See schedule_follow.c for the rules, schedule_links.c for the links. Thread: the loop. */
+ * See schedule_follow.c for the rules and schedule_links.c for the graph. Thread: the loop. */
 #pragma once
 
 #include "base/map.h"
@@ -10,27 +10,27 @@
 struct apply;
 struct outcome;
 
-/* Of one schedule that follows others or is followed. */
+/* The links of a schedule that has upstream or dependent schedules. */
 struct schedule_links {
-    uint64_t before[FSM_SCHEDULE_AFTER_MAX]; /* those that it follows, in the order of its record */
+    uint64_t before[FSM_SCHEDULE_AFTER_MAX]; /* upstream schedules, in record order */
     size_t before_count;
-    uint64_t *after; /* those that follow it; owned */
+    uint64_t *after; /* dependent schedules; owned */
     size_t after_count, after_cap;
 };
 
-/* What has become of a tick, or of a span of them, of a schedule that others follow. */
+/* An event for one tick, or a range of ticks, of a schedule that has dependents. */
 struct follow_event {
     uint64_t seq;
-    bool begins;    /* it has the tick */
-    bool ends;      /* it is over */
-    bool withdrawn; /* what was not run after tick_s is decided again */
-    bool joined;    /* it shares a line with the tick before */
+    bool begins;    /* the schedule has the tick */
+    bool ends;      /* the tick has finished or was skipped */
+    bool withdrawn; /* the skipped ticks after tick_s will be decided again */
+    bool joined;    /* shares a history line with the previous tick */
     bool completed;
     bool rerun; /* the tick runs, or has ended, a second time (schedule_rerun.c) */
     int32_t cause;
     int64_t tick_s, last_tick_s;
     uint64_t count;
-    uint64_t job_seq; /* 0: it was not run */
+    uint64_t job_seq; /* 0 if the tick was not run */
 };
 
 struct follow {
@@ -39,63 +39,67 @@ struct follow {
     size_t events_count, events_cap;
 };
 
-/* Whom a definition names. */
+/* The upstream schedules that a spec names. */
 struct follow_wants {
     uint64_t seqs[FSM_SCHEDULE_AFTER_MAX];
     size_t count;
-    struct slice packed; /* as in the record; in the arena of the apply */
+    struct slice packed; /* encoded as in the record; allocated in the apply's arena */
 };
 
 /* ---- schedule_links.c -------------------- */
 
-/* NULL: it follows none and is not followed. */
+/* Returns the links of @seq, or NULL if it has neither upstream nor dependent schedules. */
 const struct schedule_links *links_of(const struct fsm *f, uint64_t seq);
-/* @seq follows these from now on, and no others. 0 or -ENOMEM. */
+/* Replaces the upstream schedules of @seq. Returns 0 or -ENOMEM. */
 int links_set(struct fsm *f, uint64_t seq, const uint64_t *before, size_t count) _must_check_;
 void links_free(struct fsm *f);
-/* From the packed numbers of a record. False: malformed. */
+/* Decodes the upstream schedule numbers of a record. Returns false if they are malformed. */
 bool links_read(struct slice packed, uint64_t ret[FSM_SCHEDULE_AFTER_MAX], size_t *ret_count);
-/* Read whom @spec names, for the schedule @seq (0: it is new) of the name @name. *res is a refusal
- * when it cannot be. 0 or negative. */
+/* Resolves and validates the upstream schedules in @spec, for the schedule @name with number @seq
+ * (0 if it is new). If they are invalid, @res gets the reason. Returns 0 or a negative error. */
 int follow_read(struct fsm *f, struct apply *a, uint64_t seq, struct slice name, struct slice spec,
                 struct follow_wants *ret, struct fsm_result *res) _must_check_;
-/* Whether others follow it: *res is a refusal that names them. 0 or negative. */
+/* Rejects the deletion of @seq if it has dependents, and names them in @res. Returns 0 or a
+ * negative error. */
 int follow_check_delete(struct fsm *f, struct apply *a, uint64_t seq,
                         struct fsm_result *res) _must_check_;
-/* The name of a schedule that exists, in the arena. 0 or negative. */
+/* Copies the name of the existing schedule @seq into the arena. Returns 0 or a negative error. */
 int follow_name(struct fsm *f, struct apply *a, uint64_t seq, struct slice *ret) _must_check_;
 
-/* How the run of a tick ended. */
+/* The outcome of a tick's run. */
 struct run_end {
-    bool whole; /* no job of it is left */
+    bool whole; /* all jobs of the run have finished */
     bool completed;
-    uint64_t job_seq; /* whose end it is: of several the first that did not complete */
+    uint64_t job_seq; /* the deciding job: the first that did not complete, if there is one */
     /* For schedule_health.c. */
-    uint64_t last; /* job that ended */
+    uint64_t last; /* the job that just finished */
     uint64_t first, count;
-    uint64_t bad;      /* have not completed */
-    uint64_t failed;   /* the first that failed; 0: none */
-    int64_t began_ms;  /* the first of them, less the sum of clock steps; 0: none did */
-    unsigned promises; /* what became of them: promises.c */
+    uint64_t bad;      /* number of jobs that did not complete */
+    uint64_t failed;   /* the first job that failed, or 0 */
+    int64_t began_ms;  /* earliest job start, minus the sum of clock steps; 0 if none */
+    unsigned promises; /* deadline outcomes; see promises.c */
 };
 
 /* ---- schedule_follow.c -------------------- */
 
-/* Something has become of a tick of f->work, as its history tells. @again: of one that waited. */
+/* Queues an event for the dependents of f->work when a tick's outcome is added to its history.
+ * @again is true if the tick had been buffered. */
 int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again) _must_check_;
-/* The run of a tick of a schedule has ended, with the job of @rec. */
+/* Queues an event for the dependents when the job @rec finishes a schedule's run. */
 int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
 /* The retry @job_seq, whose record is @rec, has completed a run of f->work. */
 int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *rec,
                        uint64_t job_seq) _must_check_;
-/* What f->work did not run after @after_s is decided again. */
+/* Queues an event saying that the ticks that f->work skipped after @after_s will be decided
+ * again. */
 int follow_withdraw(struct fsm *f, int64_t after_s) _must_check_;
-/* The command ends: those that follow hear of it. */
+/* Delivers all queued events to the dependent schedules. Call this at the end of each command. */
 int follow_settle(struct fsm *f, struct apply *a) _must_check_;
-/* f->work, which is edited, waits for no tick any more. */
+/* Drops all open ticks of f->work, because it is being edited. */
 int follow_drop_open(struct fsm *f, struct apply *a) _must_check_;
-/* Whether two definitions follow in the same way, but for whom. */
+/* Returns true if two specs have the same `when` rule, start and end. The upstream schedules are
+ * not compared. */
 bool follow_same_rule(struct slice spec, struct slice other);
-/* Whether a record says something possible of its open ticks. */
+/* Returns true if the dependency fields and open ticks of @rec are valid. */
 bool follow_record_ok(const struct record_schedule *rec);

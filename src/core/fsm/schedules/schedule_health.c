@@ -1,10 +1,12 @@
-/* How the runs of a schedule ended, and whether it is well.
+/* Tracks the outcomes of a schedule's runs and derives its health.
  *
- * A run that failed with all its tries makes a schedule broken, until one completes. A run that was
- * cancelled says nothing. Runs by hand count like others. A job that runs a failed one again is no
- * run of its own: when it completes, the run that it repeats has completed, as if it had never
- * failed. A deleted schedule takes its health with it. Everything here begins at feature level 3;
- * runs that ended before are not known. Thread: the loop. */
+ * A schedule is failing ("broken") from the time a run fails with all of its tries until a run
+ * completes. Cancelled runs do not affect health. Manual runs count like any other. A manual retry
+ * is not a separate run: if it completes, the original run counts as completed, as if it had never
+ * failed. Deleting a schedule deletes its health.
+ *
+ * Health is tracked from feature level 3 on; runs that finished earlier are unknown. Thread: the
+ * loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -13,7 +15,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define NUMBERS 12 /* of a run in the record */
+#define NUMBERS 12 /* varints per run in the record */
 #define VARINT_BYTES_MAX 10
 #define LEVEL 3
 
@@ -22,7 +24,7 @@ struct runs {
     size_t count;
 };
 
-/* ---- what the record holds ------------------------------------------------------------------- */
+/* ---- record encoding ------------------------------------------------------------------------- */
 
 static struct fsm_run run_of(const uint64_t n[NUMBERS]) {
     return (struct fsm_run){
@@ -158,7 +160,7 @@ int fsm_schedule_next_trouble(struct fsm *f, size_t *pos, struct fsm_trouble *re
     return 0;
 }
 
-/* @s is in @m, or not. */
+/* Adds @s to @m if @is_in is true, and otherwise removes it. Returns 0 or -ENOMEM. */
 static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
     if (is_in)
         return u64map_put(m, s->seq, s);
@@ -184,7 +186,7 @@ int64_t health_failed_before(const struct fsm *f) {
     return 0;
 }
 
-/* ---- the one setter -------------------------------------------------------------------------- */
+/* ---- changing the health --------------------------------------------------------------------- */
 
 int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) {
     struct record_schedule *rec = &f->work->rec;
@@ -201,7 +203,7 @@ int schedule_health_set(struct fsm *f, struct apply *a, const struct health_chan
     return r;
 }
 
-/* ---- runs that end --------------------------------------------------------------------------- */
+/* ---- finished runs --------------------------------------------------------------------------- */
 
 struct slice fsm_last_line(struct slice output) {
     size_t end = output.len, begin;
@@ -233,7 +235,8 @@ static void take_facts(struct fsm_run *run, const struct record_job *rec) {
     run->term_signal = rec->term_signal;
 }
 
-/* Of several jobs the first that failed tells why; it may have been removed by now. */
+/* Takes the failure details of a run with several jobs from its deciding job, unless that job has
+ * been removed. */
 static int read_failed(struct fsm *f, struct apply *a, struct fsm_run *run) {
     struct record_job rec;
     int r = jobs_read_ended(f, a, run->job_seq, &rec);
@@ -255,7 +258,7 @@ static int add_run(struct fsm *f, const struct fsm_run *run) {
     return pack_runs(f, &runs);
 }
 
-/* How it stands once @run, the newest, has ended. */
+/* Returns the schedule's health after its newest run, @run, has finished. */
 static struct health_change change_by(const struct record_schedule *rec,
                                       const struct fsm_run *run) {
     struct health_change c = {.kind = HEALTH_ENDED,
@@ -307,9 +310,10 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     return r < 0 ? r : schedule_health_set(f, a, &c);
 }
 
-/* ---- runs that are run again ----------------------------------------------------------------- */
+/* ---- manual retries -------------------------------------------------------------------------- */
 
-/* The run that has job @seq; SIZE_MAX: it is too old. */
+/* Returns the index of the run that contains the job @seq, or SIZE_MAX if it is no longer
+ * stored. */
 static size_t find_run(const struct runs *runs, uint64_t seq) {
     size_t i = runs->count;
 
@@ -318,7 +322,7 @@ static size_t find_run(const struct runs *runs, uint64_t seq) {
     return i > 0 ? i - 1 : SIZE_MAX;
 }
 
-/* Those that failed behind the last that completed. @from has. */
+/* Counts the failed runs since the last completed one. The run at @from must have completed. */
 static void count_failures(const struct runs *runs, size_t from, struct health_change *c) {
     c->failures = 0;
     c->broken_since_ms = 0;
@@ -332,7 +336,7 @@ static void count_failures(const struct runs *runs, size_t from, struct health_c
     }
 }
 
-/* @run has completed after all, by the job @seq. */
+/* Marks the run at @at as completed by the retry @seq. */
 static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, uint64_t seq,
                 const struct record_job *rec) {
     struct record_schedule *s = &f->work->rec;
@@ -403,7 +407,8 @@ static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
     return schedule_health_set(f, a, &c);
 }
 
-/* An overlap is what the schedule asks for, unless it has promised to run. */
+/* An overlap skip is normally intended. It counts as missed only if the schedule has a start or
+ * finish deadline. */
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
     if (f->feature_level < LEVEL || (!is_missed(o->reason) && promises_not_run(f, o) == 0))
         return 0;

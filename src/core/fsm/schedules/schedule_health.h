@@ -1,64 +1,68 @@
-/* Whether schedules are well: how their runs ended, and what did not run. Part of core/fsm/fsm.h;
- * include that.
+/* The health of schedules: the outcomes of their runs, and their missed ticks. Part of
+ * core/fsm/fsm.h; include that instead.
  *
- * A run is what one tick made: a job with all its tries, or one on each worker. It counts once,
- * when the last of its jobs has ended. Thread: the loop. */
+ * A run consists of the jobs that one tick created: one job with all its tries, or one job on each
+ * worker. It is counted once, when its last job finishes. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/schedules/schedules.h"
 
-#define FSM_SCHEDULE_RUNS_MAX 20        /* that a schedule remembers; by them goes what is usual */
-#define FSM_SCHEDULE_RUNS_USUAL 3       /* so many must have completed to tell what is usual */
-#define FSM_SCHEDULE_LINE_BYTES_MAX 160 /* of the last line of output */
+#define FSM_SCHEDULE_RUNS_MAX 20  /* runs stored per schedule; they determine its usual duration */
+#define FSM_SCHEDULE_RUNS_USUAL 3 /* completed runs needed to compute the usual duration */
+#define FSM_SCHEDULE_LINE_BYTES_MAX 160 /* limit on the stored last line of output */
 
-/* What a schedule can promise of its runs, and what became of it: two bits each. */
+/* The deadlines that a schedule can set for its runs, and their outcomes. Each outcome is packed
+ * into two bits. */
 enum promise { PROMISE_START, PROMISE_FINISH, PROMISE_LENGTH, PROMISE_COUNT };
 enum promise_outcome { PROMISE_NONE, PROMISE_KEPT, PROMISE_BROKEN };
-#define PROMISES_BROKEN 0x2aU /* any of them */
+#define PROMISES_BROKEN 0x2aU /* mask of PROMISE_BROKEN for all deadlines */
 
 static inline enum promise_outcome fsm_promise(unsigned promises, enum promise which) {
     return (enum promise_outcome)(promises >> 2 * which & 3);
 }
 
 struct fsm_run {
-    uint64_t first_job; /* that the tick made; more than one are numbered behind it */
+    uint64_t first_job; /* the tick's first job; any others are numbered consecutively */
     uint32_t jobs;
-    uint32_t bad;     /* have not completed, nor did what ran them again */
-    uint64_t job_seq; /* tells how it ended: the first that failed, or the one that mended it */
+    uint32_t bad;     /* jobs that did not complete, even by a manual retry */
+    uint64_t job_seq; /* the deciding job: the first that failed, or the retry that completed it */
     int64_t tick_s;
     Chronos__V1__JobState state;
     Chronos__V1__FailureReason reason;
     int32_t exit_code;
     int32_t term_signal;
-    int64_t began_ms; /* 0 = it never did */
-    int64_t ended_ms; /* 0 = it has not */
+    int64_t began_ms; /* 0 if it never started */
+    int64_t ended_ms; /* 0 if it has not finished */
     unsigned promises;
 };
 
-/* The newest runs of @rec that have ended, oldest first. */
+/* Stores the most recent finished runs of @rec in @ret, oldest first, and returns their count. */
 size_t fsm_schedule_runs(const Chronos__Internal__V1__ScheduleRecord *rec,
                          struct fsm_run ret[FSM_SCHEDULE_RUNS_MAX]);
-/* The open ones of @rec that have broken a promise, at most @max. Neither state nor began_ms is
- * set; job_seq 0: it waits for another run to end. */
+/* Stores in @ret up to @max unfinished runs of @rec that have missed a deadline, and returns their
+ * count. state and began_ms are not set. job_seq is 0 if the run is waiting for another to
+ * finish. */
 size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struct fsm_run *ret,
                          size_t max);
-/* How long the runs usually take: the median of those that completed; 0: too few have. */
+/* Returns the median duration of the completed runs, or 0 if too few have completed. */
 int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count);
-/* The last line of @output with anything in it, cut to FSM_SCHEDULE_LINE_BYTES_MAX; borrowed. What
- * a progress bar has overwritten is none. */
+/* Returns the last non-blank line of @output, truncated to FSM_SCHEDULE_LINE_BYTES_MAX. The result
+ * points into @output. A carriage return also ends a line, so text overwritten by a progress bar is
+ * ignored. */
 struct slice fsm_last_line(struct slice output);
-/* One after the other those that are broken, alarmed, with missed ticks or late runs, in no order;
- * NULL: that was all. @pos begins with 0. Valid until the next apply. */
+/* Iterates, in no particular order, over the schedules that are failing or have an alarm, missed
+ * ticks or late runs. Start with *pos = 0. Returns NULL at the end. The result is valid until the
+ * next apply. */
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos);
-uint64_t fsm_schedules_unwell(const struct fsm *f); /* how many */
+uint64_t fsm_schedules_unwell(const struct fsm *f); /* returns their count */
 
-/* What metrics tell of a schedule that is broken or late. */
+/* The data that metrics report for a failing or late schedule. */
 struct fsm_trouble {
     char name[FSM_SCHEDULE_NAME_BYTES_MAX + 1];
-    int64_t broken_since_ms; /* 0: its last run has not failed */
-    bool late;               /* a run has not begun or ended in time, or takes too long */
+    int64_t broken_since_ms; /* 0 if the schedule is not failing */
+    bool late; /* a run has missed its start or finish deadline, or is taking too long */
 };
-/* One after the other those that are; missed ticks and alarms count for nothing here, so that they
- * are few also when all were off for long. @pos begins with 0. 0; FSM_READ_NOT_FOUND: that was all;
- * errors as of fsm_read_schedule(). */
+/* Iterates over the schedules that are failing or late. Missed ticks and alarms are excluded, so
+ * the set stays small even after a long outage. Start with *pos = 0. Returns 0, FSM_READ_NOT_FOUND
+ * at the end, or an error as for fsm_read_schedule(). */
 int fsm_schedule_next_trouble(struct fsm *f, size_t *pos, struct fsm_trouble *ret) _must_check_;

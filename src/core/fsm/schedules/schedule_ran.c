@@ -1,8 +1,10 @@
-/* Which ticks of a schedule made a job, kept so that none makes another when the clock is set back.
+/* Records which ticks of a schedule created a job, so that none runs twice if the clock is set
+ * back.
  *
- * Few pairs of seconds are enough: as a rule every tick runs, and one pair's end moves. When there
- * are too many the oldest two become one. What lies between them would then not run again, which is
- * the lesser evil, and matters only if the clock goes back as far. Thread: the loop. */
+ * The ticks are stored as a few ranges of seconds. Normally every tick runs, which just extends the
+ * last range. If there are too many ranges, the two oldest are merged. The ticks between them then
+ * count as having run, which is safer than running a tick twice and matters only if the clock goes
+ * back that far. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 bool ran_read(struct schedule_work *w, struct slice packed) {
@@ -34,7 +36,7 @@ void ran_pack(struct schedule_work *w) {
     w->rec.ran_s = slice_of(w->ran_packed, (size_t) (p - w->ran_packed));
 }
 
-/* How many begin at @tick_s or before. */
+/* Returns the number of ranges that start at or before @tick_s. */
 static size_t begun(const struct schedule_work *w, int64_t tick_s) {
     size_t n = 0;
 
@@ -49,7 +51,7 @@ bool ran_has(const struct schedule_work *w, int64_t tick_s) {
     return n > 0 && tick_s <= w->ran[n - 1].last_s;
 }
 
-/* The next ticks to be decided lie between pair @i and the one behind it. */
+/* Returns true if the next ticks to be decided lie between the ranges @i and @i + 1. */
 static bool now_follows(const struct schedule_work *w, size_t i) {
     return w->ran[i].last_s <= w->rec.watermark_s && w->rec.watermark_s < w->ran[i + 1].first_s;
 }
@@ -58,8 +60,9 @@ static void insert(struct schedule_work *w, size_t at, struct schedule_ran x) {
     if (w->ran_count == SCHEDULE_RAN_MAX) {
         size_t m = 0;
 
-        /* The two oldest that have neither @x nor now between them. Across now they would silence
-         * the schedule for as long as the clock was ahead. */
+        /* Merge the two oldest ranges that have neither @x nor the current time between them.
+         * Merging across the current time would suppress the schedule for as long as the clock was
+         * ahead. */
         while (m + 1 == at || now_follows(w, m))
             m++;
         ASSERT(m + 1 < w->ran_count);
@@ -77,8 +80,8 @@ void ran_add(struct schedule_work *w, int64_t before_s, int64_t tick_s) {
     size_t n = begun(w, tick_s);
 
     ASSERT(tick_s >= 0);
-    /* Pairs may have become one across this tick while it was decided: each tick that was dropped
-     * for it splits a pair. */
+    /* A merge may have covered this tick while it was being decided, because each tick that was
+     * dropped in its favor splits a range. */
     if (ran_has(w, tick_s))
         return;
     if (n > 0 && w->ran[n - 1].last_s == before_s)

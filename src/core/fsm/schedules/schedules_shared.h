@@ -8,8 +8,8 @@ struct admission;
 
 /* ---- schedule_run.c -------------------- */
 
-/* The run @rec of a schedule has ended: what waited for it may start. Nothing when the schedule is
- * gone. */
+/* Handles the end of the job @rec of a schedule's run, and starts any run that was waiting for it.
+ * Does nothing if the schedule has been deleted. */
 int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
 /* Admits @x, the retry of a run of the schedule @s, under that schedule's overlap policy
@@ -17,18 +17,18 @@ int schedules_run_ended(struct fsm *f, struct apply *a, const struct record_job 
 int schedules_admit_retry(struct fsm *f, struct apply *a, struct fsm_schedule *s,
                           struct admission *x, bool ignore_overlap,
                           struct fsm_result *res) _must_check_;
-/* @rec, the retry of a schedule's run, has finished (schedule_retry.c). */
+/* Handles the end of @rec, the manual retry of a schedule's run (schedule_retry.c). */
 int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                           uint64_t job_seq) _must_check_;
-/* An attempt of the run @rec has begun (promises.c). */
+/* Handles the start of an attempt of the run @rec (promises.c). */
 int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
 
 /* ---- promises.c -------------------- */
 
-/* Returns when the next deadline of a run must be judged, or INT64_MAX if there is none. */
+/* Returns the time of the earliest pending run deadline, or INT64_MAX if there is none. */
 int64_t promises_due_ms(const struct fsm *f);
-/* Judges the due deadlines of the schedule that has the earliest one. */
+/* Evaluates the expired deadlines of the schedule that has the earliest one. */
 int promises_judge_first(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_work.c -------------------- */

@@ -1,14 +1,14 @@
-/* What a job wants of its worker's host - a user, limits - and which workers have said that they
- * can.
+/* Matches a job's host requirements (a user, resource limits) against workers' capabilities.
  *
- * Both are words with a space between: "user:backup memory". They are read from the specification
- * and from the registration, so they are in no record of their own. A job goes to a worker that
- * can; while those are busy or away it waits. Once one of them could not start it after all - a
- * program is missing, say - only those that are here are tried. When no worker that is known can,
- * any one may say so: it refuses, and that ends the job with a reason.
+ * Both are lists of space-separated words, such as "user:backup memory". They are derived from the
+ * job spec and the worker's registration, and have no record of their own. A job is assigned to a
+ * capable worker, and waits while all such workers are busy or unreachable. After one of them has
+ * failed to start the job (for example, because a program is missing), only workers that are
+ * currently available are considered. If no known worker is capable, the job goes to any worker,
+ * which refuses it, and the job fails with that reason.
  *
- * A job may also ask something of the labels of its worker (require.h). Where no worker has them it
- * waits, for whoever starts one. Thread: the loop. */
+ * A job may also require worker labels (require.h). If no worker has them, the job waits until a
+ * matching worker joins. Thread: the loop. */
 #include "base/words.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "lib/domain/require.h"
@@ -18,13 +18,14 @@
 #include <stdlib.h>
 
 #define USER "user:"
-#define USER_BYTES_MAX 64 /* as the API has it */
+#define USER_BYTES_MAX 64 /* the same limit as in the API */
 #define WORDS_BYTES_MAX (USER_BYTES_MAX + 64)
 
-/* What fsm_job.wants has, line by line. */
+/* The lines of the string fsm_job.wants. */
 enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER };
 
-/* "user:backup memory": the words, with a space behind each. */
+/* Formats the requirements as words, each followed by a space, such as "user:backup memory ".
+ * Returns the length. */
 static size_t put_words(const struct record_job_spec *w, char *out, size_t room) {
     size_t n = 0;
 
@@ -46,12 +47,12 @@ int wants_load(struct fsm_job *j, struct slice spec) {
     char *out;
 
     ASSERT(!j->wants);
-    /* Specifications come from checked requests; one that cannot be read wants nothing. */
+    /* Specs come from validated requests. Treat an undecodable one as having no requirements. */
     if (record_decode(&record_shape_job_spec, spec, &w, &at) < 0)
         return 0;
     if (w.user.len + w.require.len + w.prefer.len + w.host.len == 0 && w.memory_bytes == 0 &&
         w.cpu_milli == 0 && w.tasks == 0)
-        return 0; /* most jobs */
+        return 0; /* the common case */
     room = WORDS_BYTES_MAX + w.require.len + w.prefer.len + w.host.len;
     out = malloc(room);
     if (!out)
@@ -73,7 +74,7 @@ int wants_load(struct fsm_job *j, struct slice spec) {
     return n == 0 || j->wants ? 0 : -ENOMEM;
 }
 
-/* The line @number of what @j wants, without its end; "" when there is none. */
+/* Returns line @number of j->wants without its newline, or an empty slice if there is none. */
 static struct slice line_of(const struct fsm_job *j, unsigned number) {
     const char *p = j->wants ? j->wants : "";
 
@@ -88,7 +89,7 @@ bool fsm_is_picky(const struct fsm_job *j) {
     return line_of(j, LINE_REQUIRE).len > 0;
 }
 
-/* A copy that ends where the line does. NULL: it is too long, or empty. */
+/* Copies a line of j->wants into @out as a string. Returns NULL if it is empty or too long. */
 static const char *copy_line(const struct fsm_job *j, unsigned number, char *out, size_t room) {
     struct slice s = line_of(j, number);
 

@@ -7,20 +7,20 @@
 
 struct fsm_worker *workers_find(const struct fsm *f, struct slice id);
 uint64_t workers_id_hash(struct slice id);
-/* Set what follows from its own draining and its node's. */
+/* Recomputes the drain state of @w from its own drain and its node's drain. */
 void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w);
-/* Write the record anew, with the facts it has. */
+/* Rewrites the record of @w from its current state in memory. */
 int workers_put_again(struct fsm *f, struct apply *a, const struct fsm_worker *w) _must_check_;
 
 /* ---- wants.c -------------------- */
 
-/* Read what a job wants from its specification. 0 or -ENOMEM. */
+/* Sets the requirements of @j from its spec. Returns 0 or -ENOMEM. */
 int wants_load(struct fsm_job *j, struct slice spec) _must_check_;
 
 /* ---- patience.c -------------------- */
 
-/* @rec is being assigned to @w by @s: fix what silence is borne for it. */
+/* Sets the lost-worker timeouts in @rec, which @s is assigning to @w. */
 void patience_fix(const struct fsm *f, const struct apply *a, const struct item_assign *s,
                   const struct fsm_worker *w, struct record_job *rec);
-/* Its attempt begins only now. */
+/* Recomputes the earliest time at which the attempt can be lost, because it starts only now. */
 void patience_renew(const struct fsm *f, const struct apply *a, struct record_job *rec);
