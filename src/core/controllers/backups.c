@@ -6,8 +6,8 @@
 #include <string.h>
 
 struct backups {
-    struct backup_known last; /* number 0: none is known */
-    char alarm[400];          /* "" = none */
+    struct backup_known last; /* its number is 0 if no backup is known */
+    char alarm[400];          /* "" if there is no alarm */
     Chronos__Internal__V1__BackupFacts facts;
 };
 
@@ -39,7 +39,7 @@ void backups_set_alarm(struct replica *r, const char *text) {
     (void) snprintf(bs->alarm, sizeof(bs->alarm), "%s", text);
 }
 
-/* ---- between nodes --------------------------------------------------------------------------- */
+/* ---- exchange with other nodes --------------------------------------------------------------- */
 
 static void tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts) {
     const struct backup_known *b = backups_last(r);
@@ -52,7 +52,7 @@ static void tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts) {
     f->at_ms = b->at_ms;
     f->node_id = b->node_id;
     f->bytes = b->bytes;
-    f->file = (char *) (uintptr_t) b->file; /* packing reads only */
+    f->file = (char *) (uintptr_t) b->file; /* packing does not modify it */
     facts->last_backup = f;
 }
 
@@ -68,7 +68,7 @@ static void heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *fac
     backups_note(r, &b);
 }
 
-/* ---- for people ------------------------------------------------------------------------------ */
+/* ---- status and alarm ------------------------------------------------------------------------ */
 
 static const char *alarm_of(const struct replica *r) {
     return backups_of(r)->alarm;
@@ -85,7 +85,7 @@ static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
     chronos__v1__backup_status__init(s->last_backup);
     s->last_backup->at_ms = b->at_ms;
     s->last_backup->node_id = b->node_id;
-    s->last_backup->file = (char *) (uintptr_t) b->file; /* packing reads only */
+    s->last_backup->file = (char *) (uintptr_t) b->file; /* packing does not modify it */
     s->last_backup->bytes = b->bytes;
     s->last_backup->number = b->number;
     return true;

@@ -1,23 +1,25 @@
-/* The newest backup that the cluster knows of, and what is wrong with backups here.
+/* Tracks the cluster's newest backup and this node's backup alarm.
  *
- * Nodes tell each other, so each can say when the last good one was written although the node that
- * has it is away. It is not in the log: a node that is started again hears it from the others, or
- * reads it from its own directory of backups. Thread: the loop's. */
+ * Nodes exchange this information, so any node can report the last successful backup even if the
+ * node that holds it is down. It is not stored in the log. A restarted node learns it from the
+ * other nodes or from its own backup directory. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 
 struct backup_known {
-    uint64_t number; /* greater than those of all backups before it; never 0 */
+    uint64_t number; /* greater than that of every earlier backup; never 0 */
     int64_t at_ms;
-    uint64_t node_id; /* that wrote it */
+    uint64_t node_id; /* the node that wrote it */
     uint64_t bytes;
-    char file[256]; /* its name in that node's directory */
+    char file[256]; /* file name in that node's backup directory */
 };
 
-/* A verified backup that this node wrote or found. The newest one is told to all nodes. */
+/* Records a verified backup that this node wrote or found. The newest is advertised to all
+ * nodes. */
 void backups_note(struct replica *r, const struct backup_known *b);
-/* The newest that any node told of; NULL when none did. Borrowed until the next turn. */
+/* Returns the newest backup that any node has reported, or NULL. Borrowed until the next event-loop
+ * iteration. */
 const struct backup_known *backups_last(const struct replica *r);
-/* What is wrong with backups here, in words, until the next call; "" = nothing. */
+/* Sets this node's backup alarm to @text. An empty string clears it. */
 void backups_set_alarm(struct replica *r, const char *text);

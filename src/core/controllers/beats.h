@@ -1,9 +1,10 @@
-/* Heartbeats of workers, on their way back. Thread: the loop's. */
+/* Acknowledgment of worker heartbeats. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 
-/* Leader: answer the beat @sequence of a worker whose stream ends at @node, once it is certain that
- * this node still leads. Nothing comes when it does not, or when the worker was lost meanwhile. */
+/* On the leader, queues the heartbeat @sequence of a worker connected to @node. It is acknowledged
+ * once this node has confirmed its leadership. No acknowledgment is sent if that fails or if the
+ * worker is lost in the meantime. */
 void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_t incarnation,
                 uint64_t sequence, bool draining);

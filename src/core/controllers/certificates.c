@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 struct certificates {
-    char alarm[400]; /* "" = none */
+    char alarm[400]; /* "" if there is no alarm */
 };
 
 static struct certificates *certificates_of(const struct replica *r) {

@@ -1,8 +1,8 @@
-/* The alarm for a certificate that ends soon and was not replaced. Who reads certificates is the
- * host (src/server/server_tls.c). Thread: the loop. */
+/* The alarm for a certificate that expires soon and has not been replaced. The host reads the
+ * certificates (src/server/server_tls.c). Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 
-/* What is wrong, in words; "" = nothing. Copied. */
+/* Sets the alarm to a copy of @text. An empty string clears it. */
 void certificates_set_alarm(struct replica *r, const char *text);

@@ -1,7 +1,7 @@
-/* Drains: what others may ask. Thread: the loop's. */
+/* The public interface of the drain controller. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 
-/* Of a drain that names none. */
+/* Returns the timeout for a drain that does not specify one. */
 int64_t drain_timeout_ms(const struct replica *r);

@@ -18,6 +18,6 @@ const struct replica_duty *const duties_all[] = {
     &notices_duty,
     &figures_duty,
     &certificates_duty,
-    /* The end. */
+    /* Terminator. */
     NULL,
 };

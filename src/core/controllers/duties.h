@@ -1,11 +1,11 @@
-/* What a node does with the replicated state: workers and their leases, placement, schedules,
- * backups. Each duty is a row of functions (core/node/duty.h) in a file of its own; this is their
- * table. Thread: the loop's. */
+/* The table of controllers ("duties"), which act on the replicated state: workers and their leases,
+ * placement, schedules, backups and so on. Each is a set of hooks (core/node/duty.h) defined in its
+ * own file. Thread: the loop. */
 #pragma once
 
 #include "core/node/duty.h"
 
-/* For replica_options.duties. Ends with NULL. */
+/* The value for replica_options.duties. NULL-terminated. */
 extern const struct replica_duty *const duties_all[];
 
 extern const struct replica_duty figures_duty;

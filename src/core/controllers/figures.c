@@ -1,9 +1,9 @@
-/* Counting what metrics tell: ticks here, jobs in core/fsm/jobs/tally.h, which is told here what
- * counts.
+/* Counts schedule ticks for metrics, and tells the job counters (core/fsm/jobs/tally.h) which term
+ * to count.
  *
- * An entry counts on the node that leads in its term when it is applied. What the leader had not
- * applied when it was lost counts nowhere: a few events, and never one twice.
- * Thread: the loop's. */
+ * An entry is counted by the leader of its term, when that node applies it. If the leader fails
+ * before applying an entry, no node counts it. A few events can thus be missed, but none is counted
+ * twice. Thread: the loop. */
 #include "core/controllers/figures.h"
 
 #include "core/controllers/duties.h"
@@ -23,7 +23,7 @@ const struct tick_figures *figures_of_ticks(const struct replica *r) {
 static void count(struct tick_figures *f, const struct fsm_tick *t, int64_t now_ms) {
     size_t reason = (size_t) t->reason < FIGURES_REASONS ? (size_t) t->reason : 0;
 
-    if (t->waiting) /* it comes again, with what became of it */
+    if (t->waiting) /* it is reported again with its final outcome */
         return;
     *(t->fired ? &f->fired[reason] : &f->not_run[reason]) += t->count;
     if (t->fired && (t->reason == REASON(ON_TIME) || t->reason == REASON(FAILOVER) ||

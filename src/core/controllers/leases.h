@@ -1,26 +1,30 @@
-/* Leases of workers, as the leader knows them. Thread: the loop's. */
+/* Worker leases, which are tracked on the leader. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 
-/* Leader: a beat of a worker, which has a lease here. */
+/* On the leader, records a worker's heartbeat. It is ignored unless the worker holds a lease. */
 void leases_beat(struct replica *r, const char *worker_id, uint64_t incarnation, bool draining,
                  const char *trouble);
-/* Leader: the worker, whose lease holds, is stopping. */
+/* On the leader, marks a worker as stopping. The worker must hold a lease. */
 void leases_drain(struct replica *r, const char *worker_id);
-/* Leader: the worker is registered, and its lease is not being ended. */
+/* Returns true if this node is the leader, the worker is registered, and its lease is not being
+ * revoked. */
 bool leases_hold(struct replica *r, const char *worker_id, uint64_t incarnation);
 bool leases_alive(struct replica *r, const struct fsm_worker *w);
-/* It said that it is stopping. */
+/* Returns true if the worker has reported that it is stopping. */
 bool leases_draining(struct replica *r, const struct fsm_worker *w);
-/* Why a worker gets no work although it is connected, in its own words; NULL = it gets work, or
- * this node does not lead and cannot know. */
+/* Returns a connected worker's own explanation of why it cannot start jobs. Returns NULL if it can,
+ * or if this node is not the leader. */
 const char *leases_trouble(struct replica *r, const struct fsm_worker *w);
-/* "live", "draining", "held_off", "awaited", "unreachable" or "lost", as the cluster's status has
- * it. Who drains by itself, or is held off, is known to the leader only. */
+/* Returns the worker's state as shown in the cluster status: "live", "draining", "held_off",
+ * "awaited", "unreachable" or "lost". Only the leader knows that a worker is held off or is
+ * draining on its own initiative. */
 const char *leases_state(struct replica *r, const struct fsm_worker *w);
-/* Leader of a restored cluster: jobs up to this number may still run at a worker of the cluster
- * before, which got them after the backup. 0: none does. */
+/* On the leader of a restored cluster, returns the highest job number that may still be running on
+ * a worker of the old cluster, assigned after the backup was taken. Returns 0 if no such job can be
+ * running. */
 uint64_t leases_jobs_before(const struct replica *r);
-/* How long the job still waits for that, at most; 0 = it does not, or this node does not lead. */
+/* Returns the maximum remaining time for which the job is held for that reason. Returns 0 if it is
+ * not held, or if this node is not the leader. */
 int64_t leases_job_held_ms(const struct replica *r, uint64_t job_seq);

@@ -1,29 +1,31 @@
-/* Output of attempts (GetJobLogs), from the worker that has it, wherever its stream ends.
- * Thread: the loop's. */
+/* Fetches the output of an attempt (GetJobLogs) from its worker, through whichever node the worker
+ * is connected to. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
 
-struct logs_stream; /* one that is open */
+struct logs_stream; /* an open output stream */
 struct worker_session;
 
 struct logs_chunk {
     uint64_t offset;
-    struct slice data; /* borrowed for the callback */
-    bool end;          /* the last call; the stream is gone after it */
-    const char *error; /* with end: NULL, or why the worker's copy cannot be had (use the tail) */
-    bool nothing_kept; /* with error: the worker says that the attempt has ended and left nothing */
+    struct slice data; /* valid only during the callback */
+    bool end;          /* the last call; the stream is freed afterwards */
+    /* With `end`: NULL, or why the worker's copy is unavailable (use the stored tail). */
+    const char *error;
+    /* With `error`: the worker reports that the attempt finished and left no output. */
+    bool nothing_kept;
 };
 typedef void (*logs_fn)(void *arg, const struct logs_chunk *chunk);
 
-/* Fetch an attempt's output. @done is called for each chunk, finally with end. 0, REPLICA_FULL,
- * REPLICA_REFUSED, -ENOMEM. */
+/* Starts fetching an attempt's output. @done is called for each chunk, and the last chunk has `end`
+ * set. Returns 0, REPLICA_FULL, REPLICA_REFUSED or -ENOMEM. */
 int logs_open(struct replica *r, const char *worker_id, uint64_t job_seq, uint32_t attempt,
               uint64_t fencing_token, uint64_t offset, bool follow, logs_fn done, void *arg,
               struct logs_stream **ret) _must_check_;
-/* No further callback. */
+/* Closes the stream. No further callbacks are made. */
 void logs_close(struct logs_stream *l);
 
 /* ---- for worker_session.c -------------------------------------------------------------------- */

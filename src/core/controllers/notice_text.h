@@ -1,4 +1,4 @@
-/* Messages as each kind of receiver wants them: docs/operations.md shows examples. Pure. */
+/* Formats a notification for each kind of receiver: webhook, Slack and email. Pure. */
 #pragma once
 
 #include "base/arena.h"
@@ -8,7 +8,8 @@
 
 #define NOTICE_BODY_BYTES_MAX ((size_t) 20 * 1000)
 
-/* What is sent for @x to @n at @now_ms, in @a. 0, -ENOMEM, ERR_LIMIT. */
+/* Builds the message that sends notification @x to notifier @n at @now_ms, allocating it in @a.
+ * Returns 0, -ENOMEM or ERR_LIMIT. */
 int notice_write(const Chronos__Internal__V1__NotifierRecord *n,
                  const Chronos__Internal__V1__NoticeRecord *x, int64_t now_ms, int64_t steps_ms,
                  struct arena *a, struct env_message *ret) _must_check_;

@@ -1,10 +1,10 @@
-/* Ended jobs that are old enough go.
+/* Removes finished jobs whose retention period has expired.
  *
- * The leader looks for them, a few in a turn and with pauses, and proposes RemoveJobs; what may go
- * is decided when that is applied. So that a store of millions is not read again and again, jobs
- * are taken in ranges of their numbers, each with the instant before which none of it can go: a job
- * is read when it is old for the first time, and each time one near it may go. A new leader begins
- * with one range, from which the young end is never read. Thread: the loop. */
+ * The leader scans a few jobs at a time, with pauses, and proposes RemoveJobs. The final decision
+ * is made when that entry is applied. To avoid rereading millions of jobs, job numbers are divided
+ * into ranges, each with the earliest time at which one of its jobs can be removed. A job is thus
+ * read when it first becomes old enough, and again whenever its range is due. A new leader starts
+ * with a single range, and never reads the jobs at its end that are too young. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
@@ -12,38 +12,39 @@
 #include <string.h>
 
 #define RANGES_MAX 4096
-#define RANGE_JOBS 1024 /* at first; twice as many whenever the ranges are full */
-#define PAUSE_MS 20     /* between two looks: what they cost in a second stays small */
+#define RANGE_JOBS 1024 /* initial range size; doubles whenever the table is full */
+#define PAUSE_MS 20     /* pause between scans, which limits their CPU use */
 #define LOOK_AGAIN_MS (3600 * 1000LL)
-#define OVER_MS 1000 /* jobs beyond the permitted number go together, so often */
+#define OVER_MS 1000 /* interval for batching removals while over a limit */
 
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
 struct range {
-    uint64_t first_seq; /* up to that of the next one */
-    int64_t due_ms;     /* by the cluster's time */
+    uint64_t first_seq; /* the range ends where the next one starts */
+    int64_t due_ms;     /* in cluster time */
 };
 
 struct retention {
-    struct range ranges[RANGES_MAX]; /* ascending; the first begins at 1, the last has no end */
-    size_t count;                    /* 0: nothing is known */
+    /* ascending; the first starts at 1 and the last is unbounded. */
+    struct range ranges[RANGES_MAX];
+    size_t count; /* 0 before initialization */
     size_t range_jobs;
-    struct mono next_at; /* MONO_NEVER: there is nothing to do until something is applied */
+    struct mono next_at; /* MONO_NEVER if there is nothing to do until an entry is applied */
 
-    /* The range that is being looked at. */
+    /* The range being scanned. */
     bool looking;
     size_t at;
     uint64_t from_seq;
     size_t looked_at;
     int64_t due_ms;
 
-    /* While there are too many: ranges are looked at from the front, whatever is due. When all that
-     * is left must stay, again after an hour. */
+    /* While a count or size limit is exceeded, ranges are scanned from the start, whether or not
+     * they are due. If all remaining jobs must be kept, the scan is repeated after an hour. */
     size_t over_at;
     struct mono over_next_at;
 
     bool proposing;
-    uint64_t proposed_seq; /* one of those that are proposed; all are of one range */
+    uint64_t proposed_seq; /* one of the proposed jobs, which are all in one range */
 };
 
 static struct retention *retention_of(const struct replica *r) {
@@ -60,7 +61,7 @@ static int begin(struct replica *r) {
     return 0;
 }
 
-/* Leadership was won or lost. */
+/* Restarts the scan, for example after a leadership change. */
 static void led(struct replica *r) {
     (void) begin(r);
     replica_want_turn(r);
@@ -78,14 +79,13 @@ static void applied(struct replica *r, const struct fsm_output *out) {
         t->next_at = mono_min(t->next_at, mono_add_ms(replica_turn_at(r), OVER_MS));
 }
 
-/* ---- ranges -----------------------------------------------------------------------------------
- */
+/* ---- ranges ---------------------------------------------------------------------------------- */
 
 static uint64_t end_of(const struct retention *t, size_t i) {
     return i + 1 < t->count ? t->ranges[i + 1].first_seq : UINT64_MAX;
 }
 
-/* Two by two. */
+/* Halves the number of ranges by merging adjacent pairs. */
 static void merge(struct retention *t) {
     ASSERT(t->count == RANGES_MAX);
     for (size_t i = 0; i < RANGES_MAX / 2; i++)
@@ -96,7 +96,7 @@ static void merge(struct retention *t) {
     t->range_jobs *= 2;
 }
 
-/* The last range is as long as it may be: another one follows. */
+/* Closes the last range, which has reached its maximum size, and starts a new one at @next_seq. */
 static void split(struct retention *t, uint64_t next_seq) {
     t->ranges[t->at].due_ms = t->due_ms;
     if (t->count == RANGES_MAX)
@@ -110,7 +110,7 @@ static void finish(struct retention *t) {
     t->looking = false;
     if (t->looked_at > 0 || t->at == 0 || t->at + 1 == t->count)
         return;
-    /* Nothing is left in it: it becomes a part of the one before. */
+    /* The range is empty, so merge it into the previous one. */
     memmove(t->ranges + t->at, t->ranges + t->at + 1,
             (t->count - t->at - 1) * sizeof(t->ranges[0]));
     t->count--;
@@ -128,7 +128,8 @@ static bool start(struct retention *t, size_t i) {
     return true;
 }
 
-/* False: no range is due; *ret_ms says when the next one is. */
+/* Starts scanning the first range that is due. If none is, returns false and stores the earliest
+ * due time in *ret_ms. */
 static bool pick_due(struct retention *t, int64_t now_ms, int64_t *ret_ms) {
     size_t i = 0;
 
@@ -138,7 +139,8 @@ static bool pick_due(struct retention *t, int64_t now_ms, int64_t *ret_ms) {
     return start(t, i);
 }
 
-/* False: all were looked at. */
+/* Starts scanning the next range while over a limit. Returns false if all ranges have been
+ * scanned. */
 static bool pick_over(struct replica *r) {
     struct retention *t = retention_of(r);
 
@@ -151,10 +153,10 @@ static bool pick_over(struct replica *r) {
     return false;
 }
 
-/* ---- removing ---------------------------------------------------------------------------------
- */
+/* ---- removing -------------------------------------------------------------------------------- */
 
-/* Not all that were proposed are gone: their range is looked at again. */
+/* Schedules another scan of the range of the last proposal, because some of its jobs were not
+ * removed. */
 static void look_again(struct retention *t, int64_t due_ms) {
     size_t i = 0;
 
@@ -201,7 +203,8 @@ static int propose(struct replica *r, const struct fsm_old_jobs *o) {
                                      done, r);
 }
 
-/* One look at the range. False: the store cannot be read, or memory is out; later again. */
+/* Scans the next few jobs of the current range. Returns false if the store cannot be read or the
+ * proposal fails; the caller retries later. */
 static bool look(struct replica *r, int64_t now_ms) {
     struct retention *t = retention_of(r);
     struct fsm_old_jobs o;
@@ -246,7 +249,7 @@ static void turn(struct replica *r) {
             t->next_at = mono_add_ms(now, OVER_MS);
         return;
     }
-    /* The cluster's time may be another one by then: it is asked now and again. */
+    /* Limit the sleep, because the cluster time may change in the meantime. */
     t->next_at =
         mono_add_ms(now, due_ms < now_ms + LOOK_AGAIN_MS ? (uint64_t) MAX(due_ms - now_ms, PAUSE_MS)
                                                          : LOOK_AGAIN_MS);
@@ -258,8 +261,7 @@ static struct mono deadline(const struct replica *r) {
     return replica_leads(r) && !t->proposing ? t->next_at : MONO_NEVER;
 }
 
-/* ---- for people -------------------------------------------------------------------------------
- */
+/* ---- status ---------------------------------------------------------------------------------- */
 
 static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
     struct fsm_retention t;

@@ -1,8 +1,9 @@
-/* Schedules that a clock ahead left behind: their watermark lies in the future, so they would not
- * fire until that has come.
+/* Rewinds the schedules whose watermark lies in the future because the clock was ahead. Otherwise
+ * they would not fire until that time.
  *
- * The leader looks for them in slices and proposes RewindSchedules, a few at a time. What is
- * applied is done for good; a new leader looks again and finds the rest. Thread: the loop. */
+ * The leader scans the schedules in slices and proposes RewindSchedules for a few at a time.
+ * Applied rewinds are durable, so a new leader scans again and finds only the remainder. Thread:
+ * the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/controllers/ticks_internal.h"
@@ -11,22 +12,22 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define SLICE 4096   /* schedules looked at in one turn */
-#define ITEMS_MAX 16 /* each may change all lines of its history */
+#define SLICE 4096   /* schedules examined per event-loop iteration */
+#define ITEMS_MAX 16 /* per command; each may rewrite a schedule's whole history */
 #define IN_FLIGHT_MAX 4
 
 struct rewinds {
-    bool looking;     /* there may be some */
-    bool found;       /* in the present round: another one follows */
-    size_t at;        /* how far the round is; 0 = it begins */
-    size_t in_flight; /* commands */
+    bool looking;     /* some schedules may need a rewind */
+    bool found;       /* this pass found some, so another pass follows */
+    size_t at;        /* position in the current pass; 0 at its start */
+    size_t in_flight; /* number of proposed commands */
 };
 
 static struct rewinds *rewinds_of(const struct replica *r) {
     return replica_duty_state(r, &rewinds_duty);
 }
 
-/* The time was set back, or leadership changed. A leader looks at all schedules. */
+/* Restarts the scan after a clock step or a leadership change. Only the leader scans. */
 static void look(struct replica *r) {
     struct rewinds *w = rewinds_of(r);
 
@@ -43,14 +44,14 @@ static void applied(struct replica *r, const struct fsm_output *out) {
 
 struct rewind_arg {
     struct replica *replica;
-    uint64_t plan; /* the ticker decides nothing of these schedules meanwhile */
+    uint64_t plan; /* keeps the ticker from deciding ticks of these schedules */
 };
 
 static void done(void *arg, const struct replica_proposed *res) {
     struct rewind_arg *a = arg;
     struct replica *r = a->replica;
 
-    (void) res; /* whatever was not done is found by the next round */
+    (void) res; /* the next pass finds any schedule that was not rewound */
     ticker_plan_done(ticks_of(r)->ticker, a->plan, replica_wall(r), NULL, NULL);
     rewinds_of(r)->in_flight--;
     replica_want_turn(r);
@@ -96,19 +97,19 @@ static void turn(struct replica *r) {
 
     if (!w->looking || !replica_leads(r) || fsm_feature_level(replica_fsm(r)) < 2 ||
         replica_wall_steps(r) || w->in_flight >= IN_FLIGHT_MAX ||
-        ticks_of(r)->load_from != TICKS_LOADED) /* the ticker does not know all of them yet */
+        ticks_of(r)->load_from != TICKS_LOADED) /* the ticker is still loading schedules */
         return;
     if (w->at == 0 && w->found && w->in_flight > 0)
-        return; /* the next round looks at what these come to */
+        return; /* the next pass must see the results of these proposals */
     if (w->at == 0)
         w->found = false;
     if (ticker_ahead(ticks_of(r)->ticker, replica_wall(r).ms / 1000, &w->at, SLICE, seqs, ITEMS_MAX,
                      &count, &plan) < 0)
-        return; /* without memory: later */
+        return; /* out of memory; retry later */
     w->found = w->found || count > 0;
     w->looking = w->at > 0 || w->found;
     if ((count == 0 || propose(r, seqs, count, plan) == 0) && w->looking)
-        replica_want_turn(r); /* without memory: later, in the next round */
+        replica_want_turn(r); /* if the proposal failed, the next pass retries it */
 }
 
 const struct replica_duty rewinds_duty = {

@@ -1,4 +1,5 @@
-/* The leader's scheduler loop, for the other duties and the tests. Thread: the loop's. */
+/* The interface of the leader's scheduler loop, for other controllers and tests. Thread: the
+ * loop. */
 #pragma once
 
 #include "core/node/replica.h"
@@ -6,13 +7,14 @@
 
 struct scheduler {
     struct sched *sched;
-    bool dirty; /* something changed that may change the next plan */
+    bool dirty; /* an event may have changed the next plan */
     size_t plans_in_flight;
-    struct mono wake_at;      /* when time alone may change it */
-    uint64_t seen_index;      /* the log was searched for submits up to here */
-    uint64_t unoffered_index; /* a submit up to here has no offer */
+    struct mono wake_at;      /* when a time-based limit may change it */
+    uint64_t seen_index;      /* the log has been searched for submits up to this index */
+    uint64_t unoffered_index; /* a submit at or before this index has no offer */
 };
 
 struct scheduler *scheduler_of(const struct replica *r);
-/* A worker takes work that did not before: plan at the end of this turn. */
+/* Requests a scheduling pass at the end of this event-loop iteration, for example because a worker
+ * accepts work again. */
 void scheduler_wake(struct replica *r);

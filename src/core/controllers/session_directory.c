@@ -1,7 +1,7 @@
-/* Telling the state machine whose data directory a connected worker has, when it registered before
- * the cluster's feature level allowed that. Until then a second worker of its id would take its
- * place. Its registration is proposed once more: the same hello again changes nothing but this.
- * Thread: the loop. */
+/* Records the data directory id of a connected worker that registered before the cluster's feature
+ * level supported it. Until it is recorded, a second worker with the same id would replace this
+ * one. The registration is proposed again; repeating the same hello changes nothing else. Thread:
+ * the loop. */
 #include "core/controllers/session_internal.h"
 
 #include "core/fsm/command.h"
@@ -11,7 +11,7 @@ static void told(void *arg, const struct replica_proposed *res) {
 
     s->proposals_in_flight--;
     if (res->status != REPLICA_OK)
-        s->directory_told = false; /* at the next turn again */
+        s->directory_told = false; /* retry in the next iteration */
     worker_session_unref(s);
 }
 
@@ -52,7 +52,7 @@ void session_directory_flush(struct worker_session *s) {
         return;
     w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
     if (!w || w->incarnation != s->incarnation || w->hello != s->hello)
-        return; /* another one's by now: the session ends */
+        return; /* a newer registration replaced this one, so the session will end */
     s->directory_told = true;
     if (w->directory != 0)
         return;

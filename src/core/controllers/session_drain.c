@@ -1,4 +1,4 @@
-/* A worker is told when an operator drains it, or its node. Thread: the loop. */
+/* Notifies a worker when an operator drains it or its node. Thread: the loop. */
 #include "core/controllers/session_internal.h"
 
 void session_drain_tell(struct worker_session *s) {

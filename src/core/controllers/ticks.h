@@ -1,11 +1,11 @@
-/* Schedules fire: what others may ask of it. Thread: the loop's. */
+/* The public interface of the controller that fires schedules. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
 #include "lib/cron/zones.h"
 
-/* The time zones as this node reads them; zones_find() and timetable_new() take them. What they
- * lend is valid until the next turn. */
+/* Returns this node's time zone cache, for zones_find() and timetable_new(). Data borrowed from it
+ * is valid until the next event-loop iteration. */
 struct zones *ticks_zones(const struct replica *r);
-/* What looking for due ticks has cost so far, in searches. */
+/* Returns the total work spent on finding due ticks, as a number of searches. */
 uint64_t ticks_steps(const struct replica *r);

@@ -1,28 +1,28 @@
-/* What the files of controllers/ about schedules share. */
+/* Declarations shared by the schedule-related files of controllers/. */
 #pragma once
 
 #include "base/histogram.h"
 #include "core/controllers/ticks.h"
 #include "core/scheduler/ticker.h"
 
-#define TICKS_PLANS_MAX 16 /* in flight */
+#define TICKS_PLANS_MAX 16 /* maximum number of plans in flight */
 #define TICKS_LOADED UINT64_MAX
 
 struct ticks {
     struct zones *zones;
     struct ticker *ticker;
-    struct arena arena; /* of one definition, or of one plan */
-    /* Schedules from this number on are still to be read from the state; TICKS_LOADED = none. */
+    struct arena arena; /* scratch space for one definition or one plan */
+    /* The next schedule number to load from the state, or TICKS_LOADED if all are loaded. */
     uint64_t load_from;
-    struct mono zones_at; /* when the zones' files are looked at again */
-    /* Both times as they were read together last. */
+    struct mono zones_at; /* when to recheck the time zone files */
+    /* The last simultaneous reading of the monotonic clock and the cluster time. */
     struct mono mono;
     struct wall wall;           /* cluster time */
-    struct histogram *lateness; /* TICKER_CAUSES of them, in ms; of what this node decided */
+    struct histogram *lateness; /* TICKER_CAUSES histograms, in ms, of ticks decided here */
     size_t plans_in_flight;
     size_t alarms_in_flight;
 };
 
 struct ticks *ticks_of(const struct replica *r);
-/* All schedules are to be read from the state, anew: in slices, turn by turn. */
+/* Starts reloading all schedules from the state, one slice per event-loop iteration. */
 void ticks_load(struct replica *r);

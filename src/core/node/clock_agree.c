@@ -1,7 +1,8 @@
-/* What several clocks agree on. */
+/* Finds the time on which a majority of clocks agree. See clock_agree.h. */
 #include "core/node/clock_agree.h"
 
-/* Several times a turn, for a handful of clocks: qsort() is much slower at that size. */
+/* Sorts by insertion. This runs several times per event-loop iteration on a few values, for which
+ * qsort() is much slower. */
 static void sort(int64_t *clocks, size_t count) {
     for (size_t i = 1; i < count; i++) {
         int64_t clock = clocks[i];
@@ -27,7 +28,7 @@ struct clock_agreement clocks_agree(int64_t *clocks, size_t count, bool has_own,
         while (end < count && clocks[end] - clocks[first] <= CLOCKS_APART_MS)
             end++;
         own = has_own && clocks[first] <= own_ms && own_ms <= clocks[end - 1];
-        /* Of two groups that are as large the node believes the one with its own clock. */
+        /* If two groups have the same size, prefer the one that contains the local clock. */
         if (end - first < majority || end - first < best_size ||
             (end - first == best_size && (best.own || !own)))
             continue;

@@ -1,7 +1,8 @@
-/* Cluster time, the part of a replica that tells "now"; for the files of node/ only.
+/* The cluster time, which a replica uses as the current time. Private to node/.
  *
- * It is an offset and the monotonic clock. The offset is what the clocks of most voters say, so
- * that one wrong clock, also the leader's own, moves nothing. See docs/adr/0030-cluster-time.md. */
+ * It is the monotonic clock plus an offset. The offset follows the wall clocks of a majority of
+ * voters, so a single wrong clock has no effect, even on the leader. See
+ * docs/adr/0030-cluster-time.md. */
 #pragma once
 
 #include "core/node/clock_agree.h"
@@ -11,48 +12,50 @@
 struct replica;
 struct peer;
 
-#define CLOCK_STEP_MS CLOCKS_APART_MS /* a larger difference is no drift: it is a step */
+#define CLOCK_STEP_MS CLOCKS_APART_MS /* a larger difference is a step, not drift */
 
 struct cluster_clock {
-    struct mono mono; /* when the own clocks were read last, */
-    int64_t own_ms;   /* and how far the wall clock was ahead of the monotonic one */
+    struct mono mono; /* when the local clocks were last read */
+    int64_t own_ms;   /* local wall clock minus monotonic clock, at that time */
     bool own_read;
-    int64_t offset_ms; /* cluster time less the monotonic clock */
-    int64_t told_ms;   /* the latest time that was told: only a step goes behind it */
-    bool settled;      /* the time is agreed or chosen: from here on a difference is a step */
-    struct clock_agreement agreement; /* as of the last look */
-    int64_t wanted_ms;                /* the step that the log must tell of first; 0 = none */
-    uint64_t step_index, step_term;   /* a leader's last StepClock, perhaps not applied yet */
-    int64_t unapplied_ms;  /* what of offset_ms comes from steps that are not applied yet */
-    uint64_t old_index;    /* the log's end at the start: how old these entries are is not known */
-    struct mono odd_since; /* the own clock is not among those that agree; MONO_NEVER = it is */
-    struct mono hand_over_at; /* leadership is not given away again before */
-    char alarm[96];           /* the own clock was set; "" = not lately */
+    int64_t offset_ms;                /* cluster time minus monotonic clock */
+    int64_t told_ms;                  /* latest time returned; only a step can go below it */
+    bool settled;                     /* a time was agreed or chosen; later jumps are steps */
+    struct clock_agreement agreement; /* result of the last comparison */
+    int64_t wanted_ms;                /* a step that must be logged first; 0 if none */
+    uint64_t step_index, step_term;   /* the leader's last StepClock, possibly unapplied */
+    int64_t unapplied_ms;             /* the part of offset_ms that comes from unapplied steps */
+    uint64_t old_index;       /* last log index at startup; entries up to it have unknown age */
+    struct mono odd_since;    /* since when the local clock disagrees, or MONO_NEVER */
+    struct mono hand_over_at; /* earliest time for another leadership transfer */
+    char alarm[96];           /* set if the local clock was stepped recently, otherwise "" */
     struct mono alarm_till;
 };
 
 void cluster_clock_init(struct replica *r);
-/* The state jumped over entries: what they said of the time is unknown. */
+/* Resets the clock state after a snapshot has skipped entries, whose clock steps are unknown. */
 void cluster_clock_forget(struct replica *r);
-/* @p's wall clock as a message said that has just come; 0 = it did not say. */
+/* Records the wall clock in a message just received from @p. @wall_ms is 0 if the message had
+ * none. */
 void cluster_clock_heard(struct replica *r, struct peer *p, uint64_t wall_ms);
-/* This node's wall clock as it is, for others to compare with theirs. */
+/* Returns this node's unadjusted wall clock, which is sent to its peers. */
 uint64_t cluster_clock_own(const struct replica *r);
-/* Now. What is stamped, decided or compared with a stamp is so by this. */
+/* Returns the cluster time. All timestamps, and all comparisons with them, must use it. */
 struct wall cluster_clock_now(struct replica *r);
-/* A leader's StepClock is in the log and not applied yet. */
+/* Returns true if this leader has a StepClock entry in its log that is not applied yet. */
 bool cluster_clock_steps(const struct replica *r);
-/* The node was elected. It stamps before it has applied its log, so its time becomes that of the
- * log's end. */
+/* Called when this node is elected. A leader stamps entries before it has applied its whole log, so
+ * this sets its time to match the end of the log. */
 void cluster_clock_led(struct replica *r);
-/* Entry @index was applied, which set the time: follow it. */
+/* Adjusts the cluster time after the StepClock entry @index was applied. */
 void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms);
-/* What a leader does about clocks: a step goes into the log before anything is stamped with the new
- * time, and leadership away from a node whose clock is off. */
+/* Does the leader's periodic clock work. Appends a StepClock entry before anything is stamped with
+ * a new time, and transfers leadership if the local clock is wrong. */
 void cluster_clock_turn(struct replica *r);
 #define CLOCK_AMOUNT_BYTES 48
-/* "1500 ms", "100 s", "3 days 2 h"; without a sign. */
+/* Formats the absolute value of @ms, for example as "1500 ms", "100 s" or "3 days 2 h". */
 void cluster_clock_amount(int64_t ms, char ret[CLOCK_AMOUNT_BYTES]);
-/* The clock of node @id is off by *ret_off_ms, more than CLOCK_STEP_MS, from those that agree; from
- * the middle one when no majority does. */
+/* Returns true if the clock of node @id is off by more than CLOCK_STEP_MS, and stores the
+ * difference in *ret_off_ms. The reference is the agreed time, or the median if no majority
+ * agrees. */
 bool cluster_clock_is_off(const struct replica *r, uint64_t id, int64_t *ret_off_ms);

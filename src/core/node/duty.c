@@ -1,12 +1,12 @@
-/* The rows of duties that a replica was given, called one after the other. See duty.h.
- * Thread: the loop's. */
+/* Calls the hooks of a replica's controllers ("duties") in table order. See duty.h. Thread: the
+ * loop. */
 #include "core/node/replica_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
-/* Where the state of @duty is, or would be. Every duty asks several times for each turn and entry.
- */
+/* Returns the slot that holds the state of @duty, or the free slot for it. This is a hash table
+ * because each controller looks up its state several times per iteration and per entry. */
 static size_t slot_of(const struct replica *r, const struct replica_duty *duty) {
     size_t i = (uintptr_t) duty / sizeof(*duty) % DUTY_SLOTS;
 
@@ -144,7 +144,7 @@ bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
     return true;
 }
 
-/* ---- what duties see ------------------------------------------------------------------------- */
+/* ---- the replica interface for controllers --------------------------------------------------- */
 
 const struct env *replica_env(const struct replica *r) {
     return &r->env;

@@ -1,10 +1,12 @@
-/* What is built on a replica: duties, each of them one row of functions.
+/* The interface between a replica and its controllers, called "duties" in the code.
  *
- * A replica keeps a log and the state that follows from it, and knows nothing of what the state is
- * for. What a node does about it - workers, placement, schedules, backups - are duties. They live
- * in src/core/controllers; whoever opens a replica gives it their table, and the replica calls the
- * functions of each row, in the order of the table, at the moments that stand beside them. A duty
- * sees the replica through replica.h and this header, and never its inside. Thread: the loop's. */
+ * A replica maintains the log and the state machine, but does not act on the state. Controllers do
+ * that: they manage workers, placement, schedules, backups and so on. They are in
+ * src/core/controllers. The caller that opens a replica passes a table of controllers, and the
+ * replica calls their hooks in table order. A controller accesses the replica only through
+ * replica.h and this header.
+ *
+ * A "turn" is one iteration of the event loop. Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
@@ -13,89 +15,97 @@
 #include "chronos/internal/v1/peer.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
 
-/* Each function may be NULL. */
+/* The hooks of one controller. Any of them may be NULL. */
 struct replica_duty {
-    size_t state_bytes; /* what replica_duty_state() gives, zero at first */
-    /* So many bytes at the start of the state are independent of leadership. On a node that is not
-     * the leader, the rest must be as init left it once all proposals and reads have been answered.
-     * Tests check this byte by byte. */
+    size_t state_bytes; /* size of replica_duty_state(), which is initially zero-filled */
+    /* The number of bytes at the start of the state that are independent of leadership. On a node
+     * that is not the leader, the rest must be as init left it once all proposals and reads have
+     * completed. Tests check this byte by byte. */
     size_t kept_bytes;
-    /* Before the state is there. 0, or negative: the replica does not open. */
+    /* Called before the state machine is opened. Returns 0, or a negative error, which prevents the
+     * replica from opening. */
     int (*init)(struct replica *r);
-    void (*free)(struct replica *r); /* also after an init that failed */
+    void (*free)(struct replica *r); /* also called if init failed */
 
     /* ---- time ---- */
-    /* Once a turn, with all that is due, before anything is applied. */
+    /* Called once per turn, with the other timers, before any entry is applied. */
     void (*begin)(struct replica *r);
-    /* Behind what was applied; again in a turn when that made more to apply. */
+    /* Called after entries are applied. It can be called again in the same turn if there is new
+     * work. */
     void (*turn)(struct replica *r);
-    /* When the next turn must be at the latest. */
+    /* Returns the latest time by which the next turn must run. */
     struct mono (*deadline)(const struct replica *r);
 
-    /* ---- what happened ---- */
-    void (*applied)(struct replica *r, const struct fsm_output *out); /* one entry */
-    void (*led)(struct replica *r);    /* leadership was won or lost; replica_leads() comes later */
-    void (*jumped)(struct replica *r); /* a snapshot took the place of the whole state */
+    /* ---- events ---- */
+    void (*applied)(struct replica *r, const struct fsm_output *out); /* called for each entry */
+    void (*led)(struct replica *r); /* leadership won or lost; replica_leads() is true only later */
+    void (*jumped)(struct replica *r); /* a snapshot replaced the whole state */
 
     /* ---- other nodes ---- */
-    /* A message of node @from that has more than Raft's: each takes its own fields. Sent with
-     * replica_tell_peer(). */
+    /* Receives a message from node @from that has non-Raft fields. Each controller reads its own
+     * fields, which were sent with replica_tell_peer(). */
     void (*message)(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerMessage *m);
-    /* A call of node @from, answered with peer_calls_reply(). False: it is for somebody else. */
+    /* Handles a call from node @from, and responds with peer_calls_reply(). Returns false if the
+     * call is meant for another controller. */
     bool (*call)(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerCall *call);
     void (*link_down)(struct replica *r, uint64_t peer);
 
-    /* ---- what nodes know of each other ---- */
-    /* Add to what the others are told every second; what is lent must last until the next call. */
+    /* ---- node status ---- */
+    /* Adds to the facts that are sent to the other nodes every second. Borrowed data must stay
+     * valid until the next call. */
     void (*tell)(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
     void (*heard)(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
-    /* What is wrong here, in words; "" = nothing. */
+    /* Returns the controller's alarm message, or "" if there is none. */
     const char *(*alarm)(const struct replica *r);
-    /* Add to the cluster's status, in @a or lent until it is packed. False: memory is out. */
+    /* Adds to the cluster status. Data must be allocated in @a or stay valid until the response is
+     * packed. Returns false if out of memory. */
     bool (*status)(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
 };
 
-/* ---- what duties see and do, beside replica.h -------------------------------------------------
- */
+/* ---- functions for controllers, in addition to replica.h ------------------------------------- */
 
-/* The state that belongs to a row of the replica's table. */
+/* Returns the private state of @duty, which must be in the replica's table. */
 void *replica_duty_state(const struct replica *r, const struct replica_duty *duty);
 const struct env *replica_env(const struct replica *r);
 const struct replica_options *replica_settings(const struct replica *r);
-/* As duties were told last. */
+/* Returns true if this node was the leader when the `led` hooks were last called. */
 bool replica_is_leader(const struct replica *r);
-/* Leader, and its term's first entry is applied: only then REPLICA_OWN_TERM may be proposed. */
+/* Returns true if this node is the leader, has applied the first entry of its term and is not
+ * quarantined. Only then may it propose with REPLICA_OWN_TERM. */
 bool replica_leads(const struct replica *r);
-/* The instant of the turn in progress. */
+/* Returns the time of the current turn. */
 struct mono replica_turn_at(const struct replica *r);
-/* Something came from outside of a turn: it is now, and a turn will follow. */
+/* Updates the current time and requests a turn. Call this from callbacks that run outside a
+ * turn. */
 void replica_wake(struct replica *r);
-/* There is more to do than this turn does. */
+/* Requests another turn, because work remains. */
 void replica_want_turn(struct replica *r);
-/* Stop for good: the host sees it after the turn. The first reason wins. */
+/* Stops the replica permanently. The host sees the failure after the turn. Only the first reason is
+ * kept. */
 void replica_fail(struct replica *r, int err, const char *fmt, ...) _printf_(3, 4);
-/* replica_wall(), and when it was so. */
+/* Returns replica_wall(), and stores the corresponding monotonic time in *ret_at. */
 struct wall replica_wall_at(struct replica *r, struct mono *ret_at);
-/* The time of the cluster was set by an entry that is not applied yet. */
+/* Returns true if an entry that steps the cluster time is not applied yet. */
 bool replica_wall_steps(const struct replica *r);
-/* This node's own clock: nothing is decided by it that others decide as well. */
+/* Returns this node's own wall clock. Do not use it for decisions that other nodes also make. */
 uint64_t replica_own_wall_ms(const struct replica *r);
-/* This node's disk is nearly full: nothing that can wait goes into the log. */
+/* Returns true if this node's disk is nearly full, so deferrable entries should not be proposed. */
 bool replica_is_low(const struct replica *r);
-/* Proposals of this node, unanswered. */
+/* Returns the number of this node's outstanding proposals. */
 size_t replica_proposals_count(const struct replica *r);
-/* Leader: all that was proposed so far goes into the log now, before what is proposed from now on.
- * False: some of it had no room. */
+/* On the leader, appends all queued proposals to the log now, ahead of any later ones. Returns
+ * false if some did not fit. */
 bool replica_offer_proposals(struct replica *r);
-/* Where a walk over the entries that are not applied yet begins. It is not always the one after the
- * applied index: while a snapshot is installed, the log begins behind that snapshot. After a
- * restore the two are 10^14 apart, and a walk between them would never end. */
+/* Returns the index at which to start iterating over unapplied entries. This is not always the
+ * applied index plus one: while a snapshot is being installed, the log starts after that snapshot.
+ * After a restore the two are 10^14 apart, so iterating over the gap would never finish. */
 uint64_t replica_first_unapplied(const struct replica *r);
-/* The command of an entry, which must be in memory; empty when it is none. Borrowed until it is
- * applied. */
+/* Returns the command in entry @index, which must be in memory, or an empty slice if the entry is
+ * not a command. Borrowed until the entry is applied. */
 struct slice replica_command_at(const struct replica *r, uint64_t index);
-/* Who should lead when this node should not: live, caught up, not drained, with a right clock if
- * one has it; 0 = nobody. */
+/* Returns the best node to take over leadership, or 0 if there is none. The node is live, caught up
+ * and not drained, and has a correct clock if any candidate does. */
 uint64_t replica_successor(struct replica *r);
-/* One field of the message that goes to node @to at the end of the turn. It may be lost. */
+/* Adds a field to the message that is sent to node @to at the end of the turn. Delivery is not
+ * guaranteed. */
 void replica_tell_peer(struct replica *r, uint64_t to, uint32_t field, const ProtobufCMessage *m);

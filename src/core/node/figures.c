@@ -5,7 +5,8 @@
 
 STATIC_ASSERT(REPLICA_ALARMS_MAX == ALARMS_MAX, "whoever shows them has room for all");
 
-/* Entries up to @last_index were appended in this step. Those that find no room are not timed. */
+/* Starts timing the commit of the entries just appended, up to @last_index. If too many batches are
+ * in flight, this one is not timed. */
 void figures_appended(struct replica *r, uint64_t last_index) {
     struct figures *f = &r->figures;
 
@@ -27,7 +28,8 @@ void figures_committed(struct replica *r, uint64_t index) {
 }
 
 void figures_role(struct replica *r) {
-    /* Alone, or with quick peers, it has won within one step. */
+    /* A node that is alone or has fast peers can become leader without being seen as a
+     * candidate. */
     bool stands = raft_role(r->raft) == RAFT_CANDIDATE || raft_role(r->raft) == RAFT_LEADER;
 
     if (stands && raft_term(r->raft) != r->figures.stood_in)
@@ -35,10 +37,11 @@ void figures_role(struct replica *r) {
     if (stands)
         r->figures.stood_in = raft_term(r->raft);
     if (raft_role(r->raft) != RAFT_LEADER)
-        r->figures.count = 0; /* whoever leads now may replace them */
+        r->figures.count = 0; /* a new leader may overwrite the entries being timed */
 }
 
-/* Members that this node has heard of lately; a leader hears of each by its heartbeats. */
+/* Counts the members, and those that were in contact recently. A leader hears from each member
+ * through heartbeats. */
 static void count_nodes(const struct replica *r, struct replica_figures *ret) {
     const struct raft_config *c = raft_config_latest(r->raft);
 

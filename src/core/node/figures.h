@@ -1,5 +1,5 @@
-/* What a replica knows of itself that metrics show. Counted as it happens; looking costs nothing.
- * Thread: the loop. */
+/* A replica's own metrics. They are updated as events occur, so reading them is cheap. Thread: the
+ * loop. */
 #pragma once
 
 #include "base/buckets.h"
@@ -7,22 +7,23 @@
 struct replica;
 
 struct replica_figures {
-    /* As leader: from taking entries until a majority and its own disk have them. buckets_short */
+    /* On the leader, the time from appending entries until they are durable on a majority and
+     * locally. Uses buckets_short. */
     struct buckets commit;
-    struct buckets sync; /* of the log, each time it was made durable; buckets_short */
-    uint64_t elections;  /* this node stood for */
-    uint64_t turns_us;   /* the longest turn of the loop so far */
-    uint64_t disk_free_bytes, disk_total_bytes; /* 0, 0: not known yet */
+    struct buckets sync;                        /* duration of each log sync; uses buckets_short */
+    uint64_t elections;                         /* elections in which this node was a candidate */
+    uint64_t turns_us;                          /* the longest event-loop iteration so far */
+    uint64_t disk_free_bytes, disk_total_bytes; /* both 0 if not known yet */
     uint64_t log_bytes, state_bytes;            /* on this node's disk */
-    uint64_t nodes_up, nodes;                   /* members that answer, this one included */
-    uint64_t verified_index; /* newest index at which the state matched the majority's */
-    uint64_t repairs;        /* of a diverged state, in the life of the data directory */
-    int64_t repaired_ms;     /* time of the most recent repair */
+    uint64_t nodes_up, nodes; /* reachable members (including this one) and all members */
+    uint64_t verified_index;  /* newest index at which the state matched the majority's */
+    uint64_t repairs;         /* repairs of a diverged state since the data directory was created */
+    int64_t repaired_ms;      /* time of the most recent repair */
 };
 
 void replica_figures(const struct replica *r, struct replica_figures *ret);
 
 #define REPLICA_ALARMS_MAX 6
-/* What is wrong here, as the cluster's status tells it: each begins with a word and a colon.
- * Borrowed until the next turn. */
+/* Stores this node's alarms in @ret, as the cluster status shows them, and returns their count.
+ * Each starts with the alarm's name and a colon. Borrowed until the next event-loop iteration. */
 size_t replica_alarms(const struct replica *r, const char *ret[REPLICA_ALARMS_MAX]);

@@ -1,4 +1,4 @@
-/* Small remote calls between nodes. Thread: the loop's. */
+/* Small remote procedure calls between nodes. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"
@@ -12,13 +12,15 @@ enum peer_call_kind {
     PEER_CALL_REMOVED = 6   /* body RemovedCall */
 };
 
-/* @code: canonical gRPC code; @more: further replies follow. The last call has more = false. */
+/* Receives a reply. @code is a canonical gRPC status code. @more is true if further replies
+ * follow. */
 typedef void (*peer_call_fn)(void *arg, uint32_t code, struct slice body, bool more);
 
-/* 0 with *ret_id: @done will be called. REPLICA_REFUSED: the node cannot be asked; -ENOMEM. */
+/* Starts a call to @peer. Returns 0 and sets *ret_id if @done will be called. Otherwise returns
+ * REPLICA_REFUSED if the node cannot be called, or -ENOMEM. */
 int peer_call_start(struct replica *r, uint64_t peer, enum peer_call_kind kind, struct slice body,
                     struct mono deadline, peer_call_fn done, void *arg,
                     uint64_t *ret_id) _must_check_;
-void peer_call_forget(struct replica *r, uint64_t id); /* no further callback */
+void peer_call_forget(struct replica *r, uint64_t id); /* cancels further callbacks */
 void peer_calls_reply(struct replica *r, uint64_t to, uint64_t id, uint32_t code,
                       const char *message, struct slice body, bool more);

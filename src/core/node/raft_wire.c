@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#define HEAD_BYTES_MAX (FIELD_RAFT_MESSAGE_ENTRIES * 11) /* a tag and a number each */
+#define HEAD_BYTES_MAX (FIELD_RAFT_MESSAGE_ENTRIES * 11) /* one tag and one varint per field */
 #define F(s, m, k) WIRE_FIELD(s, m, WIRE_KIND_##k)
 
 STATIC_ASSERT(sizeof(enum raft_message_type) == sizeof(uint32_t), "it is read and written as one");
@@ -42,7 +42,7 @@ static const struct wire_desc entry_fields[] = {
     [FIELD_LOG_ENTRY_DATA] = F(log_entry, data, BYTES),
 };
 
-/* Of a field with a tag of one byte; a zero is left out. */
+/* Returns the encoded size of a varint field with a one-byte tag. A zero value is omitted. */
 static size_t number_bytes(uint64_t v) {
     return v == 0 ? 0 : 1 + wire_varint_bytes(v);
 }
@@ -78,8 +78,9 @@ void raft_wire_put(const struct raft_message *m, uint8_t *out) {
     }
 }
 
-/* The entries of an append must continue its prev without a gap and with terms in order; raft
- * counts on it (it acknowledges prev + n). */
+/* Decodes an entry and appends it to @m. Returns false if it is invalid or memory is exhausted. The
+ * entries must follow log_index without gaps and have nondecreasing terms, because Raft
+ * acknowledges log_index plus the number of entries. */
 static bool add_entry(struct raft_message *m, struct slice bytes) {
     struct raft_entry *next = &m->entries[m->entries_count];
     uint64_t term = m->entries_count > 0 ? next[-1].term : m->log_term;

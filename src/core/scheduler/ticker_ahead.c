@@ -1,9 +1,10 @@
-/* Schedules that are ahead of the time. */
+/* Finds the schedules whose watermark lies in the future, so that they can be rewound. */
 #include "core/scheduler/ticker_internal.h"
 
 #include <errno.h>
 
-/* Whatever plan it was in: that comes first in the log, and this one ends later. */
+/* Moves @e into the rewind plan @p. It may still be in another plan, but that one precedes @p in
+ * the log and so finishes first. */
 static void hold(struct ticker *t, struct entry *e, struct plan *p) {
     heap_remove(&t->heap, e);
     e->plan = (uint32_t) p->id;
