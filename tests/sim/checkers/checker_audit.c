@@ -1,6 +1,6 @@
-/* Checker of the audit trail: a change that somebody asked for, and was told of, has one record on
- * every node, at its own entry. That the records are the same everywhere is the digest's matter.
- * Thread: one. */
+/* Checks the audit trail: each acknowledged change by a client has exactly one record on every
+ * node, at the index of its log entry. The state digest verifies that the records are identical on
+ * all nodes. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@ void checker_audit_done(struct world *w, const struct replica_proposed *res) {
         a->index[a->count++ % ARRAY_LEN(a->index)] = res->index;
 }
 
-/* How many records there are of the entry @index: 0, 1, or more. */
+/* Returns the number of audit records for the log entry @index, counting no further than 2. */
 static unsigned records_of(struct world *w, struct fsm *f, uint64_t index) {
     uint64_t first, last, at = 0;
     unsigned count = 0;

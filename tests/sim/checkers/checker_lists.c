@@ -1,8 +1,7 @@
-/* Checker of searches: what a node finds by state and worker is what the model of jobs has.
+/* Checks that a node's job searches by state and worker return the same jobs as the job model.
  *
- * A search writes back first, which is something that happens to a node; so only the worlds
- * with retention rules are searched, and what is asked for is drawn from chance of its own. Thread:
- * one. */
+ * A search triggers a write-back, which changes the node's behavior. Searches therefore run only in
+ * worlds with retention rules, and the queries use a separate random stream. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include "core/fsm/index/find.h"
@@ -15,9 +14,9 @@ struct search {
     struct world *w;
     struct sim_node *n;
     unsigned states;
-    const struct jm_worker *worker; /* NULL: any */
+    const struct jm_worker *worker; /* NULL matches any worker */
     bool ascending;
-    uint64_t next; /* no job that is wanted was passed over before it */
+    uint64_t next; /* no matching job before this one was missed */
 };
 
 static bool wanted(const struct search *s, uint64_t seq) {
@@ -27,7 +26,8 @@ static bool wanted(const struct search *s, uint64_t seq) {
            (!s->worker || (j->worker && strcmp(j->worker->id, s->worker->id) == 0));
 }
 
-/* Up to @seq, exclusive, or to the end. */
+/* Advances to @seq (exclusive), or to the end if @seq is 0. Fails the run and returns false if a
+ * matching job is skipped. */
 static bool pass(struct search *s, uint64_t seq) {
     uint64_t last = s->w->checker.model->jobs->next_seq;
 
@@ -47,7 +47,8 @@ static int each(void *arg, uint64_t seq, const struct record_job *rec) {
     (void) rec; /* compared with the model elsewhere */
     if (!pass(s, seq))
         return 1;
-    /* What is not in the index yet is shown as it is, and left to the caller. */
+    /* Jobs that are not indexed yet are returned unfiltered, so extra results are allowed until the
+     * index is complete. */
     if (!wanted(s, seq) && fsm_index_complete(replica_fsm(s->n->replica)))
         sim_fail(s->w, "node %u: a search for states %x on worker %s shows job %llu",
                  s->n->slot + 1, s->states, s->worker ? s->worker->id : "any",

@@ -1,8 +1,9 @@
-/* Numbers that the world outside remembers: ids of jobs and fencing tokens. None is given twice,
- * whatever is restored (docs/semantics.md, fencing tokens).
+/* Checks that job ids and fencing tokens, which external systems remember, are never reused, even
+ * after a restore.
  *
- * A restored cluster is another one: its log begins elsewhere, and of what the old one did only the
- * backup's part is true. So nothing else of the checkers applies to it. Thread: one. */
+ * A restored cluster is a different cluster: its log starts at another index, and it has only the
+ * history that is in the backup. The other checkers therefore do not apply to it.
+ * Single-threaded. */
 #include "sim/checkers/checker_numbers.h"
 
 #include <string.h>
@@ -21,7 +22,8 @@ void checker_numbers_begin(struct world *w) {
     w->numbers_before = w->numbers;
 }
 
-/* A backup remembers workers that nobody may have started again. */
+/* Checks that the assigned worker has registered since the restore. A backup can list workers that
+ * no longer run. */
 static void check_came(struct world *w, const struct sim_node *n, const struct replica_event *e) {
     for (const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica)); k; k = k->next)
         if (strcmp(k->id, e->worker_id) == 0 && k->registered_index <= w->restored_index)

@@ -1,6 +1,7 @@
-/* Who may have a job by its labels, and which jobs wait in vain: no worker has what they ask for,
- * or they follow one of those. Such a job is nobody's duty; any other one must come to its end.
- * Labels are read by the model of jobs, not by the state machine. Thread: one. */
+/* Determines which workers may run a job by their labels, and which jobs are unschedulable, because
+ * no worker has their labels or because they depend on such a job. An unschedulable job may stay
+ * pending; every other job must finish. Labels are evaluated by the job model, not by the state
+ * machine. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j) {
@@ -10,7 +11,8 @@ bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j) {
     return !require || jm_labels_hold(require, k->labels, k->id);
 }
 
-/* One that asks for nothing waits for whoever comes, also when all workers were forgotten. */
+/* Returns true if no worker has the labels that @j requires. A job without required labels can run
+ * on any future worker, so it does not count even if all workers were forgotten. */
 static bool nobody_may_have(const struct fsm *f, const struct fsm_job *j) {
     if (!fsm_is_picky(j))
         return false;
@@ -25,11 +27,11 @@ bool checker_in_vain(const struct fsm *f, uint64_t seq) {
     uint64_t first;
 
     if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
-        j->due_pos > 0) /* something happens to it by time */
+        j->due_pos > 0) /* it has a pending timer */
         return false;
     if (j->holds == FSM_HOLD_OVERLAP) /* the open run that blocks it is examined as well */
         return true;
-    if (j->holds == FSM_HOLD_AFTER) /* whom it follows is looked at as well */
+    if (j->holds == FSM_HOLD_AFTER) /* its upstream job is examined as well */
         return fsm_after_open(f, seq, &first) > 0 && fsm_job_find(f, first);
     return j->holds == 0 && nobody_may_have(f, j);
 }

@@ -1,18 +1,19 @@
-/* Checkers of jobs whose worker is out of reach: what may not run again is not given up while there
- * may be a result (docs/semantics.md, Leases). Looked at from the workers' side, by what they have.
- * Thread: one. */
+/* Checks the handling of jobs on unreachable workers: a job that cannot be attempted again must not
+ * be declared lost while it could still produce a result. The check uses the attempts that the
+ * simulated workers actually hold. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include "core/fsm/command.h"
 
-#define SLACK_NS (2 * NS_PER_S) /* of clocks that differ, and of the way to who tells */
+#define SLACK_NS (2 * NS_PER_S) /* allows for clock differences and message delays */
 
-/* The time limit of any job, with its grace and the margin behind it: sim_client_limits(). */
+/* Returns an upper bound on any job's time limit, including its kill grace and the margin. */
 static uint64_t life_ns(const struct world *w) {
     return 2 * w->lease_ns + (uint64_t) FSM_LIMIT_MARGIN_MS * NS_PER_MS + 2 * NS_PER_S;
 }
 
-/* Clocks that are set make the time between two stamps another. */
+/* Returns true if the attempt's time limit may have expired. After a clock fault or step,
+ * timestamps no longer measure elapsed time, so this is assumed. */
 static bool is_over(const struct world *w, const struct job_ghost *g) {
     return w->now_ns + SLACK_NS >= g->assigned_at + life_ns(w) ||
            w->result->stats[SIM_STAT_CLOCK_FAULTS] + w->result->stats[SIM_STAT_CLOCK_STEPS] > 0;
@@ -29,8 +30,8 @@ static const struct sim_attempt *find(const struct world *w, uint64_t seq, uint6
     return NULL;
 }
 
-/* It was assigned to a worker that keeps a journal, after the cluster had learned what that is; and
- * the journal is still there. */
+/* Returns true if the attempt was assigned to a worker that keeps a journal, at a feature level
+ * that supports this, and no journal has been lost. */
 static bool is_known(const struct world *w, uint64_t seq, uint64_t token) {
     const struct jm_job *j = job_model_find(w->checker.model->jobs, seq);
 
@@ -55,8 +56,8 @@ void checker_note_declaration(struct world *w, uint64_t key, struct slice comman
     chronos__internal__v1__lose_worker__free_unpacked(lose, NULL);
 }
 
-/* An operator's word ends all attempts that the worker has by then, also those that the operator
- * has not seen. */
+/* Returns true if entry @index is an operator's declare-lost. That ends all of the worker's
+ * attempts, including any that the operator had not seen. */
 static bool is_declaration(const struct world *w, uint64_t index) {
     const struct checker *c = &w->checker;
 

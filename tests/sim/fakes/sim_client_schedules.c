@@ -1,5 +1,5 @@
-/* Clients' calls about schedules, and what they were told; workload/schedules.c says what they ask.
- */
+/* Sends the simulated clients' schedule calls and checks the responses. workload/schedules.c
+ * generates the requests. */
 #include "sim/checkers/checker_model.h"
 
 #include <string.h>
@@ -10,7 +10,8 @@ static void schedule_done(void *arg, const struct replica_proposed *res) {
 
     w->clients[c->client].in_flight--;
     if (res->status == REPLICA_OK) {
-        if (res->output->kind != SIM_BODY(PROCESS_TICKS)) /* its effect is compared in the state */
+        /* ProcessTicks is checked through the state instead. */
+        if (res->output->kind != SIM_BODY(PROCESS_TICKS))
             checker_model_answered(w, res);
         sim_call_answered(c, res->index);
         if (c->history != 0 && res->output->results_count == 1)
@@ -21,7 +22,7 @@ static void schedule_done(void *arg, const struct replica_proposed *res) {
     sim_call_end(c);
 }
 
-/* Which version there is, by a linearizable read. */
+/* Records the schedule version that a linearizable read returned. */
 static void show_done(void *arg, enum replica_status status, uint64_t index) {
     struct sim_call *c = arg;
     struct world *w = c->world;
@@ -54,7 +55,7 @@ void sim_client_show_schedule(struct sim_client *cl, struct sim_node *n) {
     struct sim_call *c = sim_call_begin(cl, n, &deadline);
     struct history_op *op;
 
-    c->job_seq = rng_below(&w->rng, w->schedules); /* its name */
+    c->job_seq = rng_below(&w->rng, w->schedules); /* selects the schedule name */
     c->history = checker_history_call(w, cl->slot, HISTORY_SHOW);
     op = checker_history_op(w, c->history);
     if (op)

@@ -1,18 +1,19 @@
-/* What time does to a cluster: an outage of all of it from a second to a year, and wall clocks that
- * are seconds to years off for a moment.
+/* Time faults: outages of the whole cluster that last from a second to a year, and wall clocks that
+ * are briefly wrong by seconds to years.
  *
- * Nobody lives through the long part of an outage, so it costs no events: the world's wall clock
- * begins later afterwards. Thread: one. */
+ * No process runs during the long part of an outage, so it needs no events; the world's wall clock
+ * is simply advanced. Single-threaded. */
 #include "sim/sim_internal.h"
 
 #define S_MS 1000LL
 #define DAY_MS (24 * 3600 * S_MS)
 #define YEAR_MS (365 * DAY_MS)
-#define DOUBLINGS 24   /* of a second, until half a year */
-#define KEPT_MS DAY_MS /* what an idempotency key lives */
+#define DOUBLINGS 24   /* doublings of one second, up to half a year */
+#define KEPT_MS DAY_MS /* the lifetime of an idempotency key */
 #define UNSURE_MS (3600 * S_MS)
 
-/* From a second up to a year, and each magnitude as often as another. */
+/* Returns a random duration from a second to a year, with each order of magnitude equally
+ * likely. */
 static int64_t draw_ms(struct world *w) {
     int64_t ms = S_MS << rng_below(&w->rng, DOUBLINGS + 1);
 
@@ -24,11 +25,11 @@ static int64_t draw_ms(struct world *w) {
 int64_t faults_draw_outage_ms(struct world *w) {
     int64_t ms = draw_ms(w);
 
-    /* Whether a key lives on must be certain. */
+    /* Avoid durations near the key lifetime, so that it is certain whether a key has expired. */
     return ms > KEPT_MS - UNSURE_MS && ms < KEPT_MS + UNSURE_MS ? KEPT_MS + UNSURE_MS : ms;
 }
 
-/* The power goes in the whole building, or only all nodes end. */
+/* Stops all nodes, by a power loss or by process crashes, and sometimes all workers too. */
 void faults_outage_begins(struct world *w) {
     bool power = rng_chance(&w->rng, 700), workers = rng_chance(&w->rng, 500);
 
@@ -49,7 +50,7 @@ void faults_outage_lasts(struct world *w, int64_t ms) {
         w->ops[i].aged = w->ops[i].keyed;
 }
 
-/* ---- clocks that are far off ----------------------------------------------------------------- */
+/* ---- large clock errors ---------------------------------------------------------------------- */
 
 int64_t faults_draw_leap_ms(struct world *w) {
     int64_t ms = draw_ms(w) * (rng_chance(&w->rng, 50) ? 20 : 1);

@@ -1,5 +1,6 @@
-/* The scenario of restores: a backup, life that goes on, the loss of all nodes, and one new node
- * made of the backup by production's code, for the clients and workers that are still there. */
+/* The restore scenario. A backup is taken, the cluster keeps running, and then all nodes are lost.
+ * The production code restores one new node from the backup, which serves the surviving clients and
+ * workers. */
 #include "sim/checkers/checker_model.h"
 #include "sim/checkers/checker_numbers.h"
 #include "sim/faults/topology_internal.h"
@@ -10,12 +11,12 @@
 
 #define ROUNDS_MAX 3
 #define RECORDS_AT_ONCE 64
-#define WORK_NS (40 * NS_PER_S) /* until a job has ended: leases of before are over by then */
+#define WORK_NS (40 * NS_PER_S) /* time for a job to finish, including the expiry of old leases */
 
 /* ---- backups --------------------------------------------------------------------------------- */
 
-/* All records of @from as they are now, in a store of their own; NULL: there are none, or memory.
- */
+/* Copies all records of @from into a new store. Returns NULL if there are none or if out of
+ * memory. */
 static struct sim_kv *copy_records(struct world *w, struct kv *from) {
     struct sim_kv *to = NULL;
     struct kv_iter *it = NULL;
@@ -40,11 +41,12 @@ static struct sim_kv *copy_records(struct world *w, struct kv *from) {
 
 /* ---- a new cluster --------------------------------------------------------------------------- */
 
-/* What clients were told by the old cluster binds the new one only as far as the backup has it. */
+/* Discards the expectations from the old cluster's responses. The new cluster honors only those
+ * that are in the backup. */
 static void forget(struct world *w) {
     w->checker.model->lost = true;
     w->checker.model->recording = false;
-    w->keys_before += w->ops_count; /* the backup knows their keys */
+    w->keys_before += w->ops_count; /* the backup has their keys, so do not reuse them */
     w->ops_count = 0;
     w->asked.count = 0;
     for (unsigned i = 1; i < w->nodes_count; i++)
@@ -84,7 +86,7 @@ static void restore(struct world *w, struct sim_kv *backup) {
     n->kv = state;
     rc = new_cluster_state(sim_kv_interface(n->kv), &c, &why);
     if (rc ==
-        ERR_CONFIG) { /* clocks were ahead for a while: the operator says that this one is right */
+        ERR_CONFIG) { /* the clocks were ahead earlier, so the operator confirms the current time */
         c.sure = true;
         rc = new_cluster_state(sim_kv_interface(n->kv), &c, &why);
     }
@@ -107,7 +109,7 @@ static void restore(struct world *w, struct sim_kv *backup) {
 
 /* ---- the scenario ---------------------------------------------------------------------------- */
 
-/* Somebody's new job has been given and has ended. */
+/* Returns true if a job submitted after the restore has finished. */
 static bool works(const struct world *w) {
     for (unsigned i = w->ops_count; i > 0; i--) {
         const struct sim_op *op = &w->ops[i - 1];
@@ -116,7 +118,7 @@ static bool works(const struct world *w) {
                                       : NULL;
 
         if (op->state == OP_ACKED && !j)
-            return true; /* only those that have not ended are kept in memory */
+            return true; /* only unfinished jobs are kept in memory */
     }
     return false;
 }

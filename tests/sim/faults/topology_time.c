@@ -1,30 +1,32 @@
-/* Scenarios of time: what was off for long goes on, and what a wrong clock did is over with it. */
+/* Time scenarios: a cluster resumes after a long outage, and recovers once a wrong clock is
+ * corrected. */
 #include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 #include "sim/faults/topology_internal.h"
 
 #define LEADER_TIMEOUTS 7 /* 2 s */
 #define HOLD_TIMEOUTS 30
-#define HEARD_TIMEOUTS 2 /* until all have heard others' clocks, and a hand-over has ended */
-#define OFF_TIMEOUTS 10  /* of an outage that workers live through: their leases end in it */
+#define HEARD_TIMEOUTS 2 /* time to exchange clock readings and transfer leadership */
+#define OFF_TIMEOUTS 10  /* simulated part of an outage, in which workers' leases expire */
 #define STARTED_AHEAD_MS (20LL * 3600 * 1000)
-#define BENT_MS 600000           /* more than clocks were off before the scenario */
-#define GO_ON_NS (25 * NS_PER_S) /* ticks of the first 15 s are looked at */
+#define BENT_MS 600000           /* exceeds any clock error from before the scenario */
+#define GO_ON_NS (25 * NS_PER_S) /* the ticks of the first 15 s are checked */
 
-/* Clients that keep schedules, most of them with ticks in every minute. */
+/* Configures clients that maintain schedules, most of which tick every minute. */
 void topology_time_draw(struct world *w) {
     w->schedules = (unsigned) rng_range(&w->rng, 2, 5);
     w->schedule_permille = 400;
-    w->rolling = false; /* before feature level 2 the time cannot be set back */
+    w->rolling = false; /* the time cannot be stepped back below feature level 2 */
 }
 
-/* What clocks did before is not what this is about. */
+/* Also disables earlier clock faults, which would interfere with this scenario. */
 void topology_outage_draw(struct world *w) {
     topology_time_draw(w);
     faults_spare_clocks(w);
 }
 
-/* Nodes and clocks are right since @since_ms, and know it. */
+/* Checks that the cluster has a stable leader and that schedules fire. All nodes and clocks have
+ * been healthy since @since_ms. */
 static void must_go_on(struct world *w, int64_t since_ms) {
     uint64_t until = w->now_ns + GO_ON_NS;
 
@@ -39,7 +41,8 @@ static void must_go_on(struct world *w, int64_t since_ms) {
         checker_schedules_go_on(w, since_ms);
 }
 
-/* A leader stands within 2 s of the start and stays, whatever has become due meanwhile. */
+/* After an outage, a leader must be elected within 2 s and stay in place, however much work has
+ * become due. */
 void topology_outage(struct world *w) {
     int64_t ms = faults_draw_outage_ms(w);
 
@@ -52,7 +55,7 @@ void topology_outage(struct world *w) {
     must_go_on(w, sim_now_ms(w));
 }
 
-/* One node, mostly the one that leads, or some, or all; running, or set while it is off. */
+/* Chooses the nodes whose clocks are set wrong: the leader, a random subset, or all. */
 static uint64_t draw_victims(struct world *w, const struct sim_node *leader) {
     uint64_t some = rng_next(&w->rng);
 
@@ -61,7 +64,8 @@ static uint64_t draw_victims(struct world *w, const struct sim_node *leader) {
     return rng_chance(&w->rng, 400) ? EVERYBODY : some;
 }
 
-/* What most clocks say is the time, whoever leads. */
+/* Checks that a minority of wrong clocks has not moved the cluster time, even if it includes the
+ * leader. */
 static void most_decide(struct world *w, uint64_t victims) {
     const struct schedule_model *m = w->checker.schedules;
     int64_t off_ms = m->now_ms - sim_now_ms(w);
@@ -82,7 +86,7 @@ void topology_wrong_clocks(struct world *w) {
     bool stopped = rng_chance(&w->rng, 200), told = rng_chance(&w->rng, 700);
     int64_t off_ms = faults_draw_leap_ms(w), since_ms;
 
-    if (stopped) /* nobody can tell it from an outage: keys get as much older by it */
+    if (stopped) /* indistinguishable from an outage, so stay below the key lifetime */
         off_ms %= STARTED_AHEAD_MS;
     if (victims & NODE_BIT(l->slot) && off_ms > 3600000)
         sim_count(w, SIM_STAT_CLOCKS_AHEAD);

@@ -1,6 +1,6 @@
-/* The model of jobs: who may come in. See job_model.h.
+/* Job model: access tokens and authentication. See job_model.h.
  *
- * Written apart from fsm/: a plain list of all tokens that were ever made. */
+ * This is independent of fsm/, and keeps a plain list of all tokens ever created. */
 #include "sim/models/job_model.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@ static bool is_good(const struct job_model *m, const struct jm_token *t) {
     return !t->revoked && (t->ends_ms == 0 || steady_ms(m) < t->ends_ms);
 }
 
-/* Of an admin for everything, for ever. */
+/* Returns true for an unscoped, unrevoked admin token without an expiry. */
 static bool is_lasting(const struct jm_token *t) {
     return t->role == ADMIN && !t->scoped && t->ends_ms == 0 && !t->revoked;
 }

@@ -1,8 +1,8 @@
-/* The model of jobs: those that follow others. See job_model.h.
+/* Job model: dependencies between jobs. See job_model.h.
  *
- * What a rule says is found anew from the states of the jobs it is about, each time that one of
- * them has ended and this is told. A command tells no more than so many followers; the rest comes
- * with the next DueJobs, and until then its leaders count as not ended. */
+ * A rule is reevaluated from the states of its upstream jobs ("leaders") each time the end of one
+ * of them is processed. One command processes a limited number of dependents ("followers"). The
+ * rest are left for the next DueJobs, and their upstream jobs count as unfinished until then. */
 #include "sim/models/job_model.h"
 
 #include "lib/domain/job_id.h"
@@ -62,8 +62,8 @@ bool jm_is_followed(const struct job_model *m, const struct jm_job *j) {
 
 /* ---- a new job ------------------------------------------------------------------------------- */
 
-/* Returns the jobs that "j1h" or "#2" names. An earlier item of the call may have made several.
- * The number is 0 if it names none. */
+/* Returns the jobs that @text ("j1h" or "#2") refers to. An earlier item of the call may have
+ * created several. The job number is 0 if @text is invalid. */
 static struct jm_result leaders_of(const struct job_model *m, const char *text) {
     size_t first = m->outputs[m->index].first_result, place;
     const struct jm_result none = {0}, *r;
@@ -124,7 +124,7 @@ static void stop_waiting(struct job_model *m, struct jm_job *j) {
     j->follows = false;
 }
 
-/* What @j follows has changed. */
+/* Reevaluates the rule of @j after one of its upstream jobs has finished. */
 static void decide(struct job_model *m, struct jm_job *j) {
     enum verdict v = verdict_of(m, j->leaders);
 
@@ -165,7 +165,7 @@ void jm_follow_judge(struct job_model *m, struct jm_job *j) {
         decide(m, j);
 }
 
-/* ---- ends ------------------------------------------------------------------------------------ */
+/* ---- when a job finishes --------------------------------------------------------------------- */
 
 static void tell_later(struct job_model *m, struct jm_job *j, size_t followers) {
     m->followers_room -= followers;

@@ -1,6 +1,7 @@
-/* The model of jobs: what they ask of the labels of their worker. See job_model.h.
+/* Job model: the labels and capabilities that a job requires of its worker. See job_model.h.
  *
- * "gpu=true, zone in (a,b), !spot", term by term, on copies that are cut where they are read. */
+ * A selector such as "gpu=true, zone in (a,b), !spot" is evaluated term by term, by splitting a
+ * copy of it in place. */
 #include "sim/models/job_model.h"
 
 #include <stdio.h>
@@ -15,7 +16,7 @@ static char *trim(char *s) {
     return s + strspn(s, " ");
 }
 
-/* NULL: it has no such label. */
+/* Returns the value of the worker's label @key, or NULL if it has none. */
 static const char *value_of(const char *labels, const char *worker, const char *key) {
     if (strcmp(key, "worker") == 0)
         return worker;
@@ -26,7 +27,7 @@ static const char *value_of(const char *labels, const char *worker, const char *
     return labels && *labels ? labels + strlen(labels) + 1 : NULL;
 }
 
-/* Whether @value is one of "a, b". */
+/* Returns true if @value is in the comma-separated @list. */
 static bool is_one_of(char *list, const char *value) {
     char *rest = list, *one;
 
@@ -67,7 +68,7 @@ bool jm_labels_hold(const char *require, const char *labels, const char *worker)
         bool more;
 
         end = term + strcspn(term, ",(");
-        if (*end == '(') /* commas in brackets separate values */
+        if (*end == '(') /* commas inside parentheses separate values, not terms */
             end += strcspn(end, ")") + strcspn(end + strcspn(end, ")"), ",");
         more = *end == ',';
         *end = '\0';
@@ -122,7 +123,7 @@ bool jm_refused_by(const struct jm_job *j, const struct jm_worker *w) {
     return false;
 }
 
-/* A job waits for a capable worker that is away, but only until its first refusal. */
+/* A job waits for a capable worker that is unavailable, but only until its first refusal. */
 bool jm_has_candidate(const struct job_model *m, const struct jm_job *j) {
     for (const struct jm_worker *w = m->workers; w; w = w->next)
         if ((j->refusals == 0 ? !w->old_process : jm_takes_work(m, w)) && !jm_refused_by(j, w) &&

@@ -1,13 +1,13 @@
-/* The model of jobs: what happens by time alone, and after a failure. See job_model.h.
+/* Job model: timers and automatic retries. See job_model.h.
  *
- * Instants are those of the log's clock; when that is set all are moved that do not belong to the
- * calendar. Whose turn it is when DueJobs comes is found by looking at every job. */
+ * Times use the log's clock. A clock step shifts all of them except calendar times. DueJobs finds
+ * the next expired timer by examining every job. */
 #include "sim/models/job_model.h"
 
 #include "base/rand.h"
 
 #define REASON_IS(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
-#define DUE_MAX 256 /* by one entry */
+#define DUE_MAX 256 /* timers processed per entry */
 #define AGAIN_LATER 75
 
 static bool is_live(const struct jm_job *j) {
@@ -18,7 +18,7 @@ bool jm_is_held(const struct jm_job *j) {
     return j->starts_ms != 0 || j->follows || j->awaits_overlap;
 }
 
-/* From here on it waits for a worker. */
+/* Starts the timeouts of a job that now waits for a worker. */
 static void may_start(const struct job_model *m, struct jm_job *j) {
     if (m->level < 2)
         return;
@@ -77,7 +77,7 @@ static int64_t wait_of(const struct jm_job *j) {
     return ms + ms * tenth / 10000;
 }
 
-/* J15: tries are bounded, and only what the command itself did is tried again. */
+/* J15: the number of tries is bounded, and only failures of the command itself are retried. */
 bool jm_again(const struct job_model *m, struct jm_job *j, int reason, int32_t exit_code) {
     bool final = exit_code != AGAIN_LATER && exit_code > 0 && exit_code < 256 &&
                  (j->spec.times.final[exit_code / 64] >> exit_code % 64 & 1);
@@ -101,7 +101,7 @@ bool jm_again(const struct job_model *m, struct jm_job *j, int reason, int32_t e
 
 /* ---- DueJobs --------------------------------------------------------------------------------- */
 
-/* INT64_MAX: nothing happens to it by time. */
+/* Returns the time of the job's earliest timer, or INT64_MAX if it has none. */
 static int64_t next_of(const struct jm_job *j) {
     int64_t ms = INT64_MAX;
 
@@ -121,7 +121,7 @@ static void happens(struct job_model *m, struct jm_job *j) {
             jm_move(m, j, JM_STATE(FAILED), false);
             return;
         }
-        j->over = j->cancel = true; /* asked to end */
+        j->over = j->cancel = true; /* ask it to stop */
         jm_move(m, j, JM_STATE(RUNNING), false);
     } else if (j->starts_ms != 0) {
         j->starts_ms = 0;

@@ -1,4 +1,4 @@
-/* The model of jobs: workers, and what their silences and returns mean for what they run. See
+/* Job model: workers, and the effect of their loss and registration on their attempts. See
  * job_model.h. */
 #include "sim/models/job_model.h"
 
@@ -8,11 +8,13 @@
 #include <string.h>
 
 #define SLOTS_MAX 10000
-#define MARGIN_MS 30000LL /* what may lie between an assignment and the start of its time limit */
+#define MARGIN_MS 30000LL /* allowed delay between an assignment and the start of its time limit   \
+                           */
 
-/* ---- patience -------------------------------------------------------------------------------- */
+/* ---- lost-worker timeouts -------------------------------------------------------------------- */
 
-/* From when on nothing of an attempt that begins now can live, by a clock that nobody sets. */
+/* Returns when an attempt that starts now must be over, minus the sum of clock steps, or -1 if it
+ * has no time limit. */
 static int64_t end_of(const struct job_model *m, const struct jm_job *j) {
     if (j->spec.limits.run_ms < 0)
         return -1;
@@ -35,7 +37,8 @@ void jm_bear(const struct job_model *m, struct jm_job *j,
     j->borne_ms = MAX(j->borne_ms, x->lease_ms);
 }
 
-/* Whether a silence of so long costs the worker this job. */
+/* Returns true if the attempt of @j is lost after its worker has been unreachable for
+ * @silent_ms. */
 static bool costs(const struct job_model *m, const struct jm_job *j, int64_t silent_ms) {
     if (silent_ms < j->borne_ms)
         return false;
@@ -59,7 +62,7 @@ static void lose(struct job_model *m, struct jm_job *j) {
     }
 }
 
-/* The next job after @seq that runs on @w; NULL: none. */
+/* Returns the next job after @seq that is running on @w, or NULL. */
 static struct jm_job *next_on(struct job_model *m, const struct jm_worker *w, uint64_t seq) {
     const struct jm_job *first;
 
@@ -125,7 +128,7 @@ static void hand_over(struct jm_job *j, struct jm_worker *to) {
     j->worker = to;
 }
 
-/* The process that was under the id of @w until now, under a name of its own. */
+/* Creates a superseded entry, named "ID~N", for the process that has had the id of @w so far. */
 static struct jm_worker *old_of(struct job_model *m, const struct jm_worker *w) {
     char id[FSM_WORKER_NAME_BYTES_MAX + 1];
     struct jm_worker *old, *next;
@@ -146,7 +149,8 @@ static struct jm_worker *old_of(struct job_model *m, const struct jm_worker *w) 
     return old;
 }
 
-/* @x comes from another host: what the one before may still run is not its own. */
+/* Handles a registration from another host. Attempts that the previous process may still be running
+ * move to its superseded entry. */
 static void leave_to_old(struct job_model *m, struct jm_worker *w,
                          const Chronos__Internal__V1__RegisterWorkerItem *x) {
     struct jm_worker *old = NULL;
@@ -162,7 +166,7 @@ static void leave_to_old(struct job_model *m, struct jm_worker *w,
     }
 }
 
-/* The process whose name that was has its id again. */
+/* If a superseded process regains its id, moves its attempts back to @w. */
 static void take_from_old(struct job_model *m, struct jm_worker *w,
                           const Chronos__Internal__V1__RegisterWorkerItem *x) {
     size_t len = strlen(w->id);
@@ -190,8 +194,9 @@ void jm_forget_workers(struct job_model *m) {
     }
 }
 
-/* It has what it names. What it says is gone is lost, and what it never knew of it gets again; but
- * one that does not say so has lost all else. */
+/* Reconciles the attempts of @w with its registration. The worker keeps those that it lists as
+ * held, and loses those that it lists as gone. Attempts that it never received are delivered again.
+ * A worker that does not report gone attempts loses all that it does not hold. */
 static void settle(struct job_model *m, const struct jm_worker *w,
                    const Chronos__Internal__V1__RegisterWorkerItem *x) {
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
@@ -206,7 +211,7 @@ static void settle(struct job_model *m, const struct jm_worker *w,
     }
 }
 
-/* Takes the facts that a registration has only from feature level 2 on. */
+/* Stores the fields that a registration has only from feature level 2 on. */
 static void describe(struct job_model *m, struct jm_worker *w,
                      const Chronos__Internal__V1__RegisterWorkerItem *x) {
     w->directory = x->directory;
@@ -217,13 +222,15 @@ static void describe(struct job_model *m, struct jm_worker *w,
     m->workers_changed_index = m->index;
 }
 
-/* FSM_OK when @x counts, and is the newest. */
+/* Returns FSM_OK if @x is valid and not outdated. *ret_again is set if it repeats the current
+ * registration. */
 static int order(struct job_model *m, struct jm_worker *w,
                  const Chronos__Internal__V1__RegisterWorkerItem *x, bool *ret_again) {
     if (w->directory && !x->directory && w->incarnation == x->incarnation)
-        return FSM_STALE; /* its node did not know yet that this is told */
+        return FSM_STALE; /* its node did not yet know that the directory is recorded */
     if (w->hello && x->hello && w->incarnation == x->incarnation) {
-        if (x->hello == w->hello && !w->directory) /* told when all know what it is */
+        /* Repeated after the upgrade to add the new fields. */
+        if (x->hello == w->hello && !w->directory)
             describe(m, w, x);
         *ret_again = x->hello == w->hello;
         return x->hello < w->hello ? FSM_STALE : FSM_OK;
@@ -232,7 +239,7 @@ static int order(struct job_model *m, struct jm_worker *w,
         return FSM_STALE;
     if (m->level >= 3 && x->applied_index && !x->directory &&
         x->applied_index < m->rules.level_index)
-        return FSM_STALE; /* its node left out what is gone */
+        return FSM_STALE; /* its node omitted the list of gone attempts */
     if (w->lost || x->incarnation == w->incarnation || !x->directory || !w->directory)
         return FSM_OK;
     if (x->directory != w->directory) /* two hosts with one id */

@@ -1,10 +1,10 @@
-/* What a clock that was ahead leaves of a schedule, and how RewindSchedules puts it right, in the
- * model (docs/semantics.md, "A wrong clock"). See schedule_model.h. */
+/* Schedule model: the state left by a clock that was ahead, and how RewindSchedules corrects it.
+ * See schedule_model.h. */
 #include "sim/models/schedule_model.h"
 
 #include <string.h>
 
-/* ---- which ticks ran: at most eight stretches, newest first -------------------- */
+/* ---- ticks that ran: at most eight ranges, newest first -------------------------------------- */
 
 bool model_has_run(const struct model_schedule *s, int64_t tick_s) {
     for (size_t i = 0; i < s->ran_count; i++)
@@ -18,8 +18,9 @@ static void drop(struct model_schedule *s, size_t i) {
     memmove(s->ran + i, s->ran + i + 1, (s->ran_count - i) * sizeof(s->ran[0]));
 }
 
-/* There is room for one too many. Then two become one: the oldest two beside each other but for
- * @x, so that nothing is taken for run between what ran of late and what ran ahead of it. */
+/* Inserts the range @x; the array has space for one extra. On overflow, merges the two oldest
+ * adjacent ranges that do not include @x and do not straddle the watermark, so that upcoming ticks
+ * are not marked as run. */
 static void put(struct model_schedule *s, struct model_ran x) {
     size_t at = 0, older, newer;
 
@@ -87,7 +88,7 @@ void model_withdraw_line(struct schedule_model *m, struct model_schedule *s, str
     l->news = true;
 }
 
-/* ---- back to now -------------------- */
+/* ---- rewinding ------------------------------------------------------------------------------- */
 
 void model_rewind(struct schedule_model *m, struct model_schedule *s) {
     int64_t now_s = m->now_ms / 1000, to_s = now_s;

@@ -1,8 +1,8 @@
-/* Schedules that follow schedules, in the model. See schedule_model.h.
+/* Schedule model: dependencies between schedules. See schedule_model.h.
  *
- * A tick of such a schedule is what has become of it with each of those before it; what follows
- * from that is found anew from all of it, each time that one of them tells. All is told when a
- * command is over, in the order in which it happened. */
+ * A dependent schedule's tick stores its outcome in each upstream schedule. The verdict is
+ * recomputed from all of them on every upstream event. Events are delivered at the end of a
+ * command, in the order in which they occurred. */
 #include "sim/models/schedule_model.h"
 
 #include "core/fsm/schedules/schedules.h"
@@ -34,7 +34,7 @@ static size_t place_among(const struct model_schedule *s, uint64_t seq) {
     return i;
 }
 
-/* Over however many others. */
+/* Returns true if the schedule @from depends on @to, directly or indirectly. */
 static bool leads_to(struct schedule_model *m, uint64_t from, uint64_t to) {
     bool more = true;
 
@@ -81,7 +81,7 @@ bool model_is_followed(const struct schedule_model *m, uint64_t seq) {
     return false;
 }
 
-/* ---- what is told ---------------------------------------------------------------------------- */
+/* ---- upstream events ------------------------------------------------------------------------- */
 
 void model_follow_note(struct schedule_model *m, struct model_news n) {
     if (!model_is_followed(m, n.seq))
@@ -108,7 +108,7 @@ static bool is_common(const struct model_schedule *s, const struct model_open *o
     return true;
 }
 
-/* What is decided of a tick by what has become of it before. */
+/* Returns the verdict for a tick, given its upstream outcomes. */
 static enum model_verdict verdict_of(const struct model_schedule *s, const struct model_open *o) {
     size_t over = 0, good = 0, ran = 0;
 
@@ -159,7 +159,7 @@ static void take(struct model_open *o, size_t i, const struct model_news *n) {
 
     for (size_t k = 0; k < MODEL_BEFORE_MAX; k++)
         bad = bad || o->was[k] == MODEL_BAD || o->was[k] == MODEL_NONE;
-    if (!bad) { /* the first that is not good is to blame, else the last */
+    if (!bad) { /* the first that did not complete decides, otherwise the last */
         o->by = n->seq;
         o->job_seq = n->job_seq;
     }
@@ -194,7 +194,7 @@ static void reconsider(struct schedule_model *m, struct model_schedule *s,
     m->revising = false;
 }
 
-/* ---- after one ------------------------------------------------------------------------------- */
+/* ---- one upstream schedule ------------------------------------------------------------------- */
 
 static void withdraw(struct schedule_model *m, struct model_schedule *s,
                      const struct model_news *n) {
@@ -229,7 +229,7 @@ static void hear_one(struct schedule_model *m, struct model_schedule *s,
     model_add_line(m, s, l);
 }
 
-/* ---- after several --------------------------------------------------------------------------- */
+/* ---- several upstream schedules -------------------------------------------------------------- */
 
 static void drop(struct model_schedule *s, size_t i) {
     s->ticks_count--;
@@ -243,7 +243,8 @@ static struct model_open *open_at(struct model_schedule *s, int64_t tick_s) {
     return NULL;
 }
 
-/* The first of those before that has not told all of @o. */
+/* Returns an upstream schedule that @o is still waiting for, preferring one that does not have the
+ * tick yet. */
 static uint64_t missing(const struct model_schedule *s, const struct model_open *o) {
     for (int was = MODEL_NOT_YET; was <= MODEL_HAS; was++)
         for (size_t i = 0; i < s->before_count; i++)
@@ -275,7 +276,8 @@ static void open_tick(struct schedule_model *m, struct model_schedule *s,
     drop(s, 0);
 }
 
-/* A span that one of them did not run: in one line, unless there is one of it. */
+/* Closes a range of ticks that an upstream schedule skipped. The range gets one history line,
+ * unless it overlaps the range recorded before. */
 static void close_span(struct schedule_model *m, struct model_schedule *s, size_t which,
                        const struct model_news *n) {
     bool known = n->tick_s <= s->gap_to_s && s->gap_from_s <= n->last_tick_s;
@@ -315,7 +317,7 @@ static void hear_several(struct schedule_model *m, struct model_schedule *s,
     for (size_t i = 0; n->begins && by_clock(n->cause) && i < s->ticks_count;) {
         if (s->ticks[i].tick_s < n->tick_s && !s->ticks[i].held &&
             s->ticks[i].was[which] == MODEL_NOT_YET)
-            drop(s, i); /* not common to all */
+            drop(s, i); /* not shared by all upstream schedules */
         else
             i++;
     }
@@ -359,7 +361,7 @@ static void hear(struct schedule_model *m, struct model_schedule *s, const struc
         withdraw(m, s, n);
     else if (n->last_tick_s * 1000 < s->rule.start_ms ||
              (s->rule.end_ms != 0 && n->tick_s * 1000 >= s->rule.end_ms))
-        return; /* none of its ticks */
+        return; /* outside this schedule's start and end */
     else if (s->before_count == 1)
         hear_one(m, s, n);
     else
@@ -368,7 +370,7 @@ static void hear(struct schedule_model *m, struct model_schedule *s, const struc
 
 void model_follow_settle(struct schedule_model *m) {
     for (size_t i = 0; i < m->news_count && !m->world->failed && !m->world->no_memory; i++) {
-        const struct model_news n = m->news[i]; /* there may be more of them */
+        const struct model_news n = m->news[i]; /* copied, because the array may grow */
 
         for (struct model_schedule *s = m->first; s; s = s->next)
             if (place_among(s, n.seq) < s->before_count)

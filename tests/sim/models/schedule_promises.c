@@ -1,8 +1,8 @@
-/* What schedules promise of their runs, in the model. See schedule_model.h.
+/* Schedule model: the deadlines ("promises") of runs. See schedule_model.h.
  *
- * A line of the history knows its deadlines and what its run did; what a node has in it must follow
- * from that. When the first try began is known only roughly: an attempt that its worker had never
- * started, and starts later, makes no transition. */
+ * Each history line stores its deadlines and the progress of its run, and a node's outcomes must be
+ * consistent with them. The start of the first try is known only approximately, because no
+ * transition occurs when a worker belatedly starts an attempt that it had never started. */
 #include "sim/models/schedule_model.h"
 
 #include "sim/checkers/checker_model.h"
@@ -30,7 +30,7 @@ void model_promise_line(const struct schedule_model *m, const struct model_sched
     if (m->level < LEVEL || by_hand(l->cause))
         return;
     if (l->fired && l->waited)
-        return; /* it keeps the deadlines that it had from the start */
+        return; /* a buffered tick keeps its original deadlines */
     l->delayed = l->fired && s->rule.delay_max_ms > 0;
     if (l->fired && !l->delayed) {
         l->start_by_ms = p->start_ms > 0 ? from_ms + p->start_ms + 1 : 0;
@@ -79,8 +79,8 @@ void checker_promises(struct schedule_model *m, struct sim_node *n, const struct
     bool ok = true;
 
     if (m->level < LEVEL || l->delayed)
-        return; /* by how much a start is delayed is not known here */
-    for (unsigned i = 0; i < PROMISE_COUNT; i++) /* decided once */
+        return;                                  /* the model does not compute spread and jitter */
+    for (unsigned i = 0; i < PROMISE_COUNT; i++) /* an outcome never changes once it is set */
         ok = ok &&
              (fsm_promise(l->seen, (enum promise) i) == PROMISE_NONE ||
               fsm_promise(l->seen, (enum promise) i) == fsm_promise(promises, (enum promise) i));
