@@ -73,7 +73,7 @@ static bool is_host(const char *host, size_t len) {
 
 static void explain(const char *text, struct errtext *reterr) {
     errtext_set(reterr,
-                "\"%.128s\" is not HOST:PORT; write it like 127.0.0.1:7400 or [::1]:7400 "
+                "\"%.128s\" is not HOST:PORT; use a form such as 127.0.0.1:7400 or [::1]:7400, "
                 "with a port from 1 to 65535",
                 text);
 }

@@ -23,9 +23,9 @@ const char *err_name(int err) {
     case ERR_VERSION:
         return "unsupported version";
     case ERR_FOREIGN:
-        return "data of another cluster or node";
+        return "data belongs to another cluster or node";
     case ERR_PROTO:
-        return "malformed bytes";
+        return "malformed data";
     case ERR_LIMIT:
         return "limit reached";
     case ERR_CLOSED:

@@ -37,10 +37,10 @@ static const struct unit size_units[] = {
     {"B", 1},
 };
 
-#define DURATION_HINT "write it like 150ms, 5s or 1h30m (units d, h, m, s, ms)"
+#define DURATION_HINT "use a form such as 150ms, 5s or 1h30m (units: d, h, m, s, ms)"
 #define SIZE_HINT                                                                                  \
-    "write it like 64KiB, 10MB or 4096 (units B, KiB, MiB, GiB, TiB, KB, MB, GB, TB; K, M, G, T "  \
-    "are KiB ...)"
+    "use a form such as 64KiB, 10MB or 4096 (units: B, KiB, MiB, GiB, TiB, KB, MB, GB, TB; K, M, " \
+    "G and T are binary)"
 
 static bool is_digit(char c) {
     return c >= '0' && c <= '9';
@@ -76,7 +76,7 @@ int units_parse_uint(const char *text, uint64_t *ret, struct errtext *reterr) {
         return r;
     }
     if (r > 0 || *p != '\0') {
-        errtext_set(reterr, "\"%.64s\" is not a whole number; write decimal digits only", text);
+        errtext_set(reterr, "\"%.64s\" is not a whole number; use decimal digits only", text);
         return UNITS_E_SYNTAX;
     }
     *ret = v;
@@ -221,7 +221,9 @@ int units_parse_limit(const char *text, int64_t *ret_ms, struct errtext *reterr)
     }
     r = units_parse_duration(text, &ms, reterr);
     if (r == 0 && (ms == 0 || ms > INT64_MAX)) {
-        errtext_set(reterr, "%.64s would end it at once: write a longer time, or none", text);
+        errtext_set(reterr,
+                    "a time limit of %.64s would expire immediately; use a longer time, or none",
+                    text);
         r = UNITS_E_RANGE;
     }
     if (r == 0)

@@ -27,19 +27,19 @@ int url_check(const char *url, struct errtext *reterr) {
     size_t len = authority ? strcspn(authority, "/?#") : 0;
 
     if (!authority)
-        errtext_set(reterr, "must begin with https:// or http://");
+        errtext_set(reterr, "must start with https:// or http://");
     else if (strlen(url) > URL_BYTES_MAX)
         errtext_set(reterr, "is longer than %d bytes", URL_BYTES_MAX);
     else if (!is_plain(url))
         errtext_set(reterr,
-                    "has a space, a control character or a letter beyond ASCII; write those "
-                    "as %%20 and the like");
+                    "contains a space, a control character or a non-ASCII character; "
+                    "percent-encode it, as in %%20");
     else if (memchr(authority, '@', len))
         errtext_set(reterr,
-                    "has a user or password before the host, which is not sent; leave it "
-                    "out: messages are signed");
+                    "must not contain a user or password; notifications are authenticated by "
+                    "their signature");
     else if (len == 0 || authority[0] == ':')
-        errtext_set(reterr, "names no host");
+        errtext_set(reterr, "has no host");
     else if (memchr(authority, '\\', len))
         errtext_set(reterr, "has a backslash in its host");
     else
@@ -59,12 +59,12 @@ int url_check_mail(const char *address, struct errtext *reterr) {
     const char *at = strchr(address, '@');
 
     if (!at || at == address || !at[1] || strchr(at + 1, '@'))
-        errtext_set(reterr, "must be one address such as ops@example.com");
+        errtext_set(reterr, "must be one email address, such as ops@example.com");
     else if (strlen(address) > MAIL_BYTES_MAX)
         errtext_set(reterr, "is longer than %d bytes", MAIL_BYTES_MAX);
     else if (!is_plain(address) || strpbrk(address, "<>(),;:\\\"[]"))
         errtext_set(reterr,
-                    "must be one plain address such as ops@example.com, without a name, "
+                    "must be one email address, such as ops@example.com, without a name, "
                     "spaces, brackets or commas");
     else
         return 0;

@@ -148,7 +148,7 @@ static void look_again(struct attempt *a) {
 }
 
 static void lose_keeper(struct attempt *a) {
-    log_warn(a->env->log, "the keeper process of a job was killed; ending the job's processes",
+    log_warn(a->env->log, "a job's keeper process was killed; killing the job's processes",
              "job=%s attempt=%" PRIu32 " pid=%d", a->ref.job_id, a->ref.attempt,
              (int) a->keeper.pid);
     close_channel(a);
@@ -173,7 +173,7 @@ static bool is_workers_fault(const struct keeper_state *s) {
 /* Nothing was started. */
 static void explain_start(struct attempt *a) {
     const struct keeper_state *s = &a->said;
-    const char *step = s->step == SPAWN_STEP_NONE ? "make its directory"
+    const char *step = s->step == SPAWN_STEP_NONE ? "create its directory"
                                                   : spawn_step_to_string((enum spawn_step) s->step);
 
     (void) snprintf(a->message, sizeof(a->message), "could not start %.64s in %.120s: %s: %s",
@@ -198,18 +198,17 @@ static void explain_reason(struct attempt *a) {
 static void explain_memory(struct attempt *a) {
     char limit[UNITS_TEXT_BYTES_MAX];
 
-    (void) snprintf(a->message, sizeof(a->message),
-                    "needed more memory than its limit of %s (--memory)",
+    (void) snprintf(a->message, sizeof(a->message), "exceeded its memory limit of %s (--memory)",
                     units_print_size(a->said.memory_bytes, limit));
 }
 
 static void explain_timeout(struct attempt *a) {
     char limit[UNITS_TEXT_BYTES_MAX];
 
-    (void) snprintf(a->message, sizeof(a->message),
-                    "ran longer than its time limit of %s (--timeout, run_timeout: \"none\" lifts "
-                    "it)",
-                    units_print_duration(a->said.run_timeout_ms, limit));
+    (void) snprintf(
+        a->message, sizeof(a->message),
+        "exceeded its time limit of %s (set with --timeout or run_timeout; \"none\" disables it)",
+        units_print_duration(a->said.run_timeout_ms, limit));
 }
 
 static void take_end(struct attempt *a, const uint8_t *tail, size_t bytes) {
@@ -246,9 +245,9 @@ static void take_news(struct attempt *a, const uint8_t *message, size_t bytes) {
         a->env->on_runs(a->env->arg, a);
         break;
     case KEEPER_TROUBLE:
-        log_warn(a->env->log, "cannot keep output", "job=%s error=\"%s\"", a->ref.job_id,
+        log_warn(a->env->log, "cannot store job output", "job=%s error=\"%s\"", a->ref.job_id,
                  err_name(s.error));
-        (void) snprintf(why, sizeof(why), "cannot keep the output of jobs: %s", err_name(s.error));
+        (void) snprintf(why, sizeof(why), "cannot store job output: %s", err_name(s.error));
         a->env->on_trouble(a->env->arg, why);
         break;
     case KEEPER_ENDED:
@@ -314,8 +313,8 @@ static void kill_remains(struct attempt *a) {
         return;
     }
     if (r < 0)
-        log_warn(a->env->log, "cannot look through the processes", "job=%s error=\"%s\"",
-                 a->ref.job_id, err_name(r));
+        log_warn(a->env->log, "cannot list processes", "job=%s error=\"%s\"", a->ref.job_id,
+                 err_name(r));
     look_again(a);
 }
 
@@ -425,7 +424,8 @@ int attempt_start(struct attempt *a, struct mono contact) {
     if (r < 0) {
         a->no_keeper = true;
         (void) snprintf(a->message, sizeof(a->message), "cannot start jobs%s: %s",
-                        r == -ENOENT ? ", its data directory is not whole" : "", err_name(r));
+                        r == -ENOENT ? ", files are missing from the worker's data directory" : "",
+                        err_name(r));
         a->env->on_trouble(a->env->arg, a->message);
         move(a, ATTEMPT_NOT_STARTED);
         return ATTEMPT_E_START;
@@ -510,7 +510,7 @@ static void report_cause(const struct attempt *a, Chronos__V1__AttemptReport *re
         ret->message = (char *) (uintptr_t) a->message; /* only read */
         break;
     case KEEPER_CAUSE_SILENCE:
-        report_released(ret, "the worker had no contact to the cluster for too long");
+        report_released(ret, "the worker lost contact with the cluster for too long");
         break;
     case KEEPER_CAUSE_RELEASED:
         report_released(ret, "the worker is stopping");
@@ -537,7 +537,7 @@ void attempt_report(const struct attempt *a, Chronos__V1__AttemptReport *ret) {
         ret->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
         ret->message = (char *) (uintptr_t) a->message; /* only read */
     } else if (!told && ret->started && a->cause != KEEPER_CAUSE_CANCELLED) {
-        report_released(ret, "its keeper, the process that watches over it, was killed");
+        report_released(ret, "its keeper, the process that supervises the job, was killed");
     } else {
         report_cause(a, ret);
         ret->exit_code = told ? MAX(s->exit_code, 0) : 0;

@@ -73,16 +73,15 @@ int certificate_take(const char *data_dir, const char *worker_id, const struct j
         if (!is_there(dir))
             return 0;
         errtext_set(reterr,
-                    "the certificate in %.300s has expired, for this worker was off for months; "
-                    "come in again: --join with a new token (chronos cluster join-token --for "
-                    "worker)",
+                    "the worker's certificate in %.300s has expired; rejoin with --join and a new "
+                    "token (chronos cluster join-token --for worker)",
                     dir);
         return ERR_CONFIG;
     }
     if (r == PKI_DIR_NONE) {
         if (mkdir(data_dir, 0700) < 0 && errno != EEXIST) {
             r = -errno;
-            errtext_set(reterr, "cannot make %.300s: %s", data_dir, strerror(-r));
+            errtext_set(reterr, "cannot create %.300s: %s", data_dir, strerror(-r));
             return r;
         }
         r = join_with_token(token, dir, &self, reterr);
@@ -109,8 +108,7 @@ static int read_own(struct certificate *c, struct errtext *why) {
 }
 
 static void failed(struct certificate *c, const char *why) {
-    log_warn(c->log, "the certificate was not renewed; tried again in a minute", "reason=\"%s\"",
-             why);
+    log_warn(c->log, "certificate renewal failed; retrying in one minute", "reason=\"%s\"", why);
     c->renew_at.ms = clock_wall().ms + AGAIN_MS;
 }
 

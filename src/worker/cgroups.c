@@ -20,8 +20,8 @@
 static const struct {
     const char *name, *limit, *word;
 } controllers[CGROUPS_CONTROLLERS] = {{"memory", "memory limit", "memory"},
-                                      {"cpu", "processor limit", "cpus"},
-                                      {"pids", "limit of tasks", "tasks"}};
+                                      {"cpu", "CPU limit", "cpus"},
+                                      {"pids", "task limit", "tasks"}};
 
 /* ---- finding the base cgroup -------------------- */
 
@@ -76,7 +76,7 @@ static void find_own(struct cgroups *c) {
     size_t len, leaf = strlen(OWN_LEAF);
 
     if (!mount || !read_own(own, sizeof(own))) {
-        errtext_set(&c->why, "this worker's host has no control groups of version 2");
+        errtext_set(&c->why, "this worker's host does not support cgroup v2");
         return;
     }
     len = strlen(own);
@@ -88,8 +88,8 @@ static void find_own(struct cgroups *c) {
     if (is_delegated(c->base))
         return;
     errtext_set(&c->why,
-                "this worker may make no control groups: its own, %.200s, is not delegated to it "
-                "(Delegate=yes in its service, or the setting worker.cgroup)",
+                "this worker cannot create cgroups, because its own cgroup %.200s is not "
+                "delegated; set Delegate=yes in its service, or set worker.cgroup",
                 c->base);
     c->base[0] = '\0';
 }
@@ -99,13 +99,13 @@ void cgroups_init(struct cgroups *c, const char *dir, bool keep_jobs, const char
     if (dir[0] && is_cgroup2(dir)) {
         (void) snprintf(c->base, sizeof(c->base), "%s", dir);
     } else if (dir[0]) {
-        errtext_set(&c->why, "worker.cgroup %.200s of this worker is no control group of version 2",
+        errtext_set(&c->why, "worker.cgroup %.200s of this worker is not a cgroup v2 directory",
                     dir);
     } else if (keep_jobs && access("/run/systemd/system", F_OK) == 0) {
         /* systemd cannot restart a service whose cgroup has child cgroups with limits. */
-        errtext_set(&c->why,
-                    "with keep_jobs this worker needs a control group outside of its "
-                    "service: the setting worker.cgroup");
+        errtext_set(
+            &c->why,
+            "with keep_jobs, this worker needs a cgroup outside its service; set worker.cgroup");
     } else {
         find_own(c);
     }
@@ -198,8 +198,10 @@ int cgroups_place(struct cgroups *c, struct cgroup_limits *limits, bool optional
     lacks = missing(c, limits);
     if (lacks >= 0 && !optional) {
         if (c->base[0])
-            errtext_set(reterr, "%s: this worker's host gives no controller \"%s\" to %.200s",
-                        controllers[lacks].limit, controllers[lacks].name, c->base);
+            errtext_set(
+                reterr,
+                "%s: the cgroup controller \"%s\" is not available in %.200s on this worker's host",
+                controllers[lacks].limit, controllers[lacks].name, c->base);
         else
             errtext_set(reterr, "%s: %.300s", controllers[lacks].limit, c->why.s);
         return CGROUPS_E_REFUSED;

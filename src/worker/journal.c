@@ -389,7 +389,8 @@ int journal_open(int dir_fd, const char *boot_id, void (*on_seen)(void *arg, con
     if (r == 0)
         r = compact(j);
     if (r < 0) {
-        errtext_set(reterr, "the worker's journal: %s", r == -ENOMEM ? "no memory" : err_name(r));
+        errtext_set(reterr, "the worker's journal: %s",
+                    r == -ENOMEM ? "out of memory" : err_name(r));
         return r;
     }
     j->on_seen = NULL;

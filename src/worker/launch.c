@@ -131,7 +131,7 @@ static int copy_argv(struct launch *l, const Chronos__V1__JobSpec *spec, struct 
     }
     if (n == 0 || n > ARGV_COUNT_MAX || spec->n_env > ENV_COUNT_MAX) {
         errtext_set(reterr,
-                    "this worker's version does not know the job's payload, or it is empty");
+                    "the job's payload is empty, or this worker's version does not support it");
         return LAUNCH_E_INVALID;
     }
     l->argv = arena_zalloc(&l->arena, (n + 1) * sizeof(*l->argv));
@@ -168,7 +168,7 @@ static int set_cwd(struct launch *l, const struct launch_base *base, const struc
         l->cwd = arena_printf(&l->arena, "%s/%s", base->work_path, name);
         l->own_cwd = true;
     } else {
-        errtext_set(reterr, "working_dir \"%.200s\" is neither absolute nor in the home, as ~ is",
+        errtext_set(reterr, "working_dir \"%.200s\" must be an absolute path, ~, or start with ~/",
                     spec->working_dir);
         return LAUNCH_E_INVALID;
     }
@@ -198,7 +198,7 @@ static int set_host_things(struct launch *l, const struct launch_base *base, con
     int r;
 
     if (spec->env_file[0] != '\0' && spec->env_file[0] != '/') {
-        errtext_set(reterr, "env_file \"%.200s\" is not absolute", spec->env_file);
+        errtext_set(reterr, "env_file \"%.200s\" is not an absolute path", spec->env_file);
         return LAUNCH_E_INVALID;
     }
     l->limits = (struct cgroup_limits){

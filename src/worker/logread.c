@@ -117,7 +117,7 @@ static bool step(struct logread *l, struct logread_request *q, uint8_t *chunk, b
         return false;
     }
     if (q->fd < 0 && n < 0)
-        send_end(l, q->id, q->offset, "no output of this attempt is kept on this worker", true);
+        send_end(l, q->id, q->offset, "this worker has no output for this attempt", true);
     else
         finish(l, q->id, q->offset, n < 0 ? "the worker cannot read the output" : NULL);
     *ret_over = true;
@@ -189,12 +189,13 @@ void logread_request(struct logread *l, const Chronos__V1__NodeLogRequest *m) {
         return;
     }
     if (ref_from_pb(m->attempt, &ref) != 0) {
-        finish(l, m->request_id, m->offset, "the request names no attempt");
+        finish(l, m->request_id, m->offset, "the request does not specify an attempt");
         return;
     }
     q = l->count < LOGREAD_COUNT_MAX ? calloc(1, sizeof(*q)) : NULL;
     if (!q) {
-        finish(l, m->request_id, m->offset, "the worker serves too many log requests; try again");
+        finish(l, m->request_id, m->offset,
+               "the worker is serving too many log requests; try again");
         return;
     }
     q->ref = ref;

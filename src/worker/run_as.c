@@ -30,15 +30,15 @@ int run_as_check(const struct run_as_rules *r, struct errtext *reterr) {
 
         if (!is_name(p, n) && !(n == 1 && *p == '*')) {
             errtext_set(reterr,
-                        "users \"%.200s\": names separated by commas, as in backup,deploy; * for "
-                        "everybody but root",
+                        "users \"%.200s\": expected user names separated by commas, such as "
+                        "backup,deploy, or * for all users except root",
                         r->users);
             return ERR_CONFIG;
         }
         p += n + (p[n] == ',');
     }
     if (r->default_user[0] && !is_name(r->default_user, strlen(r->default_user))) {
-        errtext_set(reterr, "default user \"%.100s\": the name of one user, as in jobs",
+        errtext_set(reterr, "default user \"%.100s\": expected a single user name",
                     r->default_user);
         return ERR_CONFIG;
     }
@@ -77,7 +77,7 @@ static int refuse_unknown(const char *name, int error, struct errtext *reterr) {
     if (error == 0 || error == ENOENT || error == ESRCH || error == EBADF || error == EPERM)
         errtext_set(reterr, "user \"%.64s\": there is no such user on this worker's host", name);
     else
-        errtext_set(reterr, "user \"%.64s\": this worker's host cannot look it up: %s", name,
+        errtext_set(reterr, "user \"%.64s\": the lookup failed on this worker's host: %s", name,
                     err_name(-error));
     return RUN_AS_E_REFUSED;
 }
@@ -132,14 +132,14 @@ static bool is_allowed(const struct run_as_rules *r, const char *name, uid_t uid
 static int refuse(const struct run_as_rules *r, const char *name, struct errtext *reterr) {
     if (geteuid() != 0)
         errtext_set(reterr,
-                    "user \"%.64s\": this worker does not run as root, so it has its own user only",
+                    "user \"%.64s\": this worker does not run as root, so it can run jobs only as "
+                    "its own user",
                     name);
     else
-        errtext_set(
-            reterr,
-            "user \"%.64s\": this worker runs no jobs as that user; its setting worker.users "
-            "(--users) allows %.200s",
-            name, r->users[0] ? r->users : "nobody");
+        errtext_set(reterr,
+                    "user \"%.64s\": this worker may not run jobs as that user; its setting "
+                    "worker.users (--users) allows %.200s",
+                    name, r->users[0] ? r->users : "nobody");
     return RUN_AS_E_REFUSED;
 }
 

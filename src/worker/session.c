@@ -115,10 +115,11 @@ static void leave(struct session *s, const char *why) {
 
     ASSERT(s->state != SESSION_STOPPING);
     if (active)
-        log_info(s->log, "lost the node", "node=%s why=\"%s\"", s->addresses[s->address_index],
-                 why);
+        log_info(s->log, "lost the connection to the node", "node=%s why=\"%s\"",
+                 s->addresses[s->address_index], why);
     else
-        log_debug(s->log, "no session", "node=%s why=\"%s\"", s->addresses[s->address_index], why);
+        log_debug(s->log, "cannot establish a session", "node=%s why=\"%s\"",
+                  s->addresses[s->address_index], why);
     set_state(s, SESSION_BACKOFF);
     lease_drop_pending(&s->lease);
     if (s->taken == 0)
@@ -167,7 +168,7 @@ int session_send_pb(struct session *s, const Chronos__V1__WorkerMessage *m) {
         return 1;
     b = session_pack(m);
     if (!b) {
-        leave(s, "no memory");
+        leave(s, "out of memory");
         return 1;
     }
     return session_send(s, b);
@@ -252,7 +253,7 @@ static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
         w->heartbeat_interval_ms ? w->heartbeat_interval_ms : SESSION_HEARTBEAT_MS_DEFAULT;
 
     if (s->state != SESSION_HELLO_SENT) {
-        leave(s, "a second welcome");
+        leave(s, "the node sent a second welcome message");
         return;
     }
     s->heartbeat_ms = MIN(MAX(hb, (uint64_t) HEARTBEAT_MS_MIN), (uint64_t) HEARTBEAT_MS_MAX);
@@ -274,7 +275,7 @@ static void dispatch(struct session *s, const Chronos__V1__NodeMessage *m) {
     if (m->body_case == CHRONOS__V1__NODE_MESSAGE__BODY_WELCOME) {
         take_welcome(s, m->welcome);
     } else if (s->state != SESSION_ACTIVE) {
-        leave(s, "the node sent a message before it had answered the registration");
+        leave(s, "the node sent a message before confirming the registration");
     } else if (m->body_case == CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK) {
         uint64_t sequence = m->heartbeat_ack->sequence;
 
@@ -314,7 +315,7 @@ static void on_end(void *arg, struct rpc_stream *stream, const struct rpc_result
         s->taken = 0;
     }
     if (s->state == SESSION_HELLO_SENT && res->code != RPC_UNAVAILABLE)
-        log_warn(s->log, "the node refused the session", "node=%s code=%d message=\"%s\"",
+        log_warn(s->log, "the node rejected the session", "node=%s code=%d message=\"%s\"",
                  s->addresses[s->address_index], (int) res->code, res->message);
     if (s->state == SESSION_HELLO_SENT || s->state == SESSION_ACTIVE)
         leave(s, res->message);
@@ -379,7 +380,7 @@ static void guard_active(struct session *s) {
     uint64_t quiet_ms = mono_diff_ns(clock_boot(), s->heard) / NS_PER_MS;
 
     if (quiet_ms >= silence_ms(s))
-        leave(s, "the node is silent");
+        leave(s, "the node stopped responding");
     else
         arm(s, silence_ms(s) - quiet_ms);
 }
@@ -389,7 +390,7 @@ static void on_guard(uv_timer_t *t) {
 
     switch (s->state) {
     case SESSION_HELLO_SENT:
-        leave(s, "the node did not answer the registration in time");
+        leave(s, "the node did not confirm the registration in time");
         break;
     case SESSION_ACTIVE:
         guard_active(s);

@@ -32,20 +32,22 @@ static bool id_valid(const char *id) {
 
 static int check_options(const struct worker_options *o, struct errtext *reterr) {
     if (!id_valid(o->id)) {
-        errtext_set(reterr, "worker id \"%.100s\": 1 to 64 characters of [A-Za-z0-9._-]", o->id);
+        errtext_set(reterr, "worker id \"%.100s\": must be 1 to 64 characters of [A-Za-z0-9._-]",
+                    o->id);
         return ERR_CONFIG;
     }
     if (o->slots < 1 || o->slots > WORKER_SLOTS_MAX) {
-        errtext_set(reterr, "slots %" PRIu32 ": from 1 to %d", o->slots, WORKER_SLOTS_MAX);
+        errtext_set(reterr, "slots %" PRIu32 ": must be from 1 to %d", o->slots, WORKER_SLOTS_MAX);
         return ERR_CONFIG;
     }
     if (o->nodes_count < 1 || o->nodes_count > SESSION_ADDRESSES_MAX) {
-        errtext_set(reterr, "%zu node addresses: from 1 to %d", o->nodes_count,
+        errtext_set(reterr, "%zu node addresses: must be from 1 to %d", o->nodes_count,
                     SESSION_ADDRESSES_MAX);
         return ERR_CONFIG;
     }
     if (o->labels_count > WORKER_LABELS_MAX) {
-        errtext_set(reterr, "%zu labels: at most %d", o->labels_count, WORKER_LABELS_MAX);
+        errtext_set(reterr, "%zu labels: at most %d are allowed", o->labels_count,
+                    WORKER_LABELS_MAX);
         return ERR_CONFIG;
     }
     return run_as_check(&o->users, reterr);
@@ -170,13 +172,13 @@ static int kill_orphans(struct worker *w, struct legacy *l, struct errtext *rete
     }
     killed = orphans_kill(w->instance, sessions, n, has_keeper, l, &left);
     if (killed < 0 || left > 0) {
-        errtext_set(reterr, "%zu processes of an earlier worker cannot be killed: %s", left,
-                    killed < 0 ? err_name(killed) : "they do not end");
+        errtext_set(reterr, "cannot kill %zu processes of a previous worker: %s", left,
+                    killed < 0 ? err_name(killed) : "they did not exit");
         return killed < 0 ? killed : -EBUSY;
     }
     if (killed > 0)
-        log_warn(w->log, "killed processes of jobs that an earlier worker had left unattended",
-                 "processes=%d", killed);
+        log_warn(w->log, "killed orphaned job processes of a previous worker", "processes=%d",
+                 killed);
     return 0;
 }
 
@@ -214,8 +216,7 @@ static int adopt_all(struct worker *w, struct legacy *l, struct errtext *reterr)
         cgroups_tidy(&w->cgroups, is_alive, l);
     }
     if (r == 0 && w->first)
-        log_info(w->log, "goes on with the jobs of an earlier worker", "attempts=%zu",
-                 w->by_ref.count);
+        log_info(w->log, "adopted the jobs of a previous worker", "attempts=%zu", w->by_ref.count);
     return r;
 }
 
@@ -236,7 +237,7 @@ static int open_keepers(struct worker *w, struct errtext *reterr) {
     w->keepers_open = true;
     r = keepers_open(&w->keepers, w->data_fd, path, w->instance);
     if (r < 0)
-        errtext_set(reterr, "cannot prepare the program that holds jobs: %s", err_name(r));
+        errtext_set(reterr, "cannot install the keeper program: %s", err_name(r));
     return r;
 }
 
@@ -247,8 +248,8 @@ static int open_state(struct worker *w, struct errtext *reterr) {
     if (r == 0)
         r = journal_open(w->data_fd, boot_id, on_seen, w, &w->journal, reterr);
     if (r == 0 && journal_torn_bytes(w->journal) > 0)
-        log_warn(w->log, "the journal ends in a record cut short by a crash; it is ignored",
-                 "bytes=%" PRIu64, journal_torn_bytes(w->journal));
+        log_warn(w->log, "ignored a truncated record at the end of the journal", "bytes=%" PRIu64,
+                 journal_torn_bytes(w->journal));
     if (r == 0) {
         w->knows_all = journal_is_complete(w->journal);
         r = open_keepers(w, reterr);
@@ -300,7 +301,7 @@ static void enter_releasing(struct worker *w) {
 static void leave(struct worker *w) {
     struct held *next;
 
-    log_info(w->log, "leaving; jobs go on and wait for the next worker", "attempts=%zu",
+    log_info(w->log, "exiting; jobs keep running until the next worker adopts them", "attempts=%zu",
              w->by_ref.count);
     w->leaving = true;
     w->phase = WORKER_RELEASING;
@@ -333,19 +334,18 @@ static void on_phase(uv_timer_t *t) {
     struct worker *w = (struct worker *) t->data;
 
     if (w->phase == WORKER_RUNNING) {
-        log_warn(w->log, "drain time is over: jobs that still run go to other workers",
+        log_warn(w->log, "drain timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
         w->drained = true;
         worker_stop_all(w, KEEPER_CAUSE_RELEASED, WORKER_RELEASE_GRACE_MS);
     } else if (w->phase == WORKER_DRAINING) {
-        log_warn(w->log, "time to stop is over: jobs that still run go to other workers",
+        log_warn(w->log, "shutdown timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
         enter_releasing(w);
     } else if (w->phase == WORKER_FLUSHING) {
         if (reports_count(&w->reports) > 0)
             log_warn(w->log,
-                     "stops before the cluster has confirmed all results; the next start sends "
-                     "them again",
+                     "stopping with unconfirmed results; they will be resent at the next start",
                      "reports=%zu", reports_count(&w->reports));
         finish(w);
     }
@@ -358,8 +358,8 @@ void worker_drain(struct worker *w, bool on, int64_t timeout_ms) {
         return; /* it stops anyway, and the timer belongs to that */
     if (!on && !w->drained && !uv_is_active((uv_handle_t *) &w->phase_timer))
         return;
-    log_info(w->log, on ? "drained by an operator" : "drain lifted", "attempts=%zu timeout_ms=%lld",
-             w->by_ref.count, (long long) timeout_ms);
+    log_info(w->log, on ? "drained by an operator" : "drain cancelled",
+             "attempts=%zu timeout_ms=%lld", w->by_ref.count, (long long) timeout_ms);
     (void) uv_timer_stop(&w->phase_timer);
     w->drained = false;
     if (on)
@@ -399,7 +399,7 @@ static void on_parent(uv_poll_t *p, int status, int events) {
     if (read(w->o.parent_fd, &byte, 1) > 0 || errno == EAGAIN)
         return;
     (void) uv_poll_stop(p);
-    log_warn(w->log, "the process that started this worker has ended", "stopping=%s",
+    log_warn(w->log, "the parent process exited", "stopping=%s",
              w->o.die_with_parent ? "true" : "false");
     if (w->o.die_with_parent)
         worker_stop(w);
@@ -409,7 +409,7 @@ static void on_hold_off(void *arg) {
     struct worker *w = (struct worker *) arg;
 
     if (!hold_off_holds(&w->hold_off))
-        log_info(w->log, "takes work again", "worker=%s", w->id);
+        log_info(w->log, "accepting jobs again", "worker=%s", w->id);
     session_tell(w->session);
 }
 
@@ -435,7 +435,7 @@ static int open_handles(struct worker *w, struct errtext *reterr) {
             r = uv_poll_start(&w->parent, UV_READABLE | UV_DISCONNECT, on_parent);
         }
         if (r < 0)
-            errtext_set(reterr, "parent descriptor %d is no pipe or socket: %s", w->o.parent_fd,
+            errtext_set(reterr, "parent descriptor %d is not a pipe or socket: %s", w->o.parent_fd,
                         err_name(r));
     }
     return r;
@@ -507,8 +507,7 @@ static void warn_unknown_users(const struct worker *w) {
             (void) snprintf(name, sizeof(name), "%.*s", (int) n, p);
             if (strcmp(name, "*") != 0 &&
                 run_as_find(&w->o.users, name, &arena, &found, &why) == RUN_AS_E_REFUSED)
-                log_warn(w->log, "jobs cannot run as a user of the settings", "reason=\"%s\"",
-                         why.s);
+                log_warn(w->log, "jobs cannot run as a configured user", "reason=\"%s\"", why.s);
             arena_done(&arena);
             p += n + (p[n] == ',');
         }

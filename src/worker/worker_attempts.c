@@ -35,7 +35,7 @@ static void keep_report(struct worker *w, const struct ref *ref, Chronos__V1__At
         r = reports_add(&w->reports, ref, packed, journal);
     worker_unsettle(w);
     if (r < 0) {
-        log_error(w->log, "cannot keep a report", "job=%s attempt=%" PRIu32 " error=\"%s\"",
+        log_error(w->log, "cannot store a report", "job=%s attempt=%" PRIu32 " error=\"%s\"",
                   ref->job_id, ref->attempt, err_name(r));
         session_abandon(w->session, "a report was lost");
     }
@@ -157,7 +157,7 @@ static void assign_process(struct worker *w, const struct ref *ref,
     int r;
 
     if (w->by_ref.count >= w->o.slots) {
-        log_error(w->log, "gave a job back: all slots are in use", "job=%s slots=%" PRIu32,
+        log_error(w->log, "released a job: all slots are in use", "job=%s slots=%" PRIu32,
                   ref->job_id, w->o.slots);
         report_released(w, ref, "the worker has no free slot");
         return;
@@ -181,17 +181,16 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
     struct ref ref;
 
     if (ref_from_pb(a->attempt, &ref) != 0 || !a->spec) {
-        log_warn(w->log, "ignored an assignment that names no job: the node sent it malformed",
-                 "%s", "");
+        log_warn(w->log, "ignored a malformed assignment from the node", "%s", "");
         return;
     }
     if (known(w, &ref)) {
-        log_debug(w->log, "assignment known already", "job=%s attempt=%" PRIu32, ref.job_id,
+        log_debug(w->log, "ignored a duplicate assignment", "job=%s attempt=%" PRIu32, ref.job_id,
                   ref.attempt);
         return;
     }
     if (is_cut_off(w)) { /* the node may be behind: a hello brings what still holds */
-        session_abandon(w->session, "it assigns jobs, but the leader does not answer");
+        session_abandon(w->session, "the node assigns jobs, but the leader does not respond");
         return;
     }
     if (w->phase != WORKER_RUNNING)
@@ -213,7 +212,7 @@ static void start_one(struct worker *w, struct held *h) {
     int r;
 
     if (is_cut_off(w)) {
-        report_released(w, ref, "the worker lost its contact to the cluster before it could begin");
+        report_released(w, ref, "the worker lost contact with the cluster before the job started");
         worker_held_free(w, h);
         worker_advance(w);
         return;
@@ -304,7 +303,7 @@ void worker_on_ended(void *arg, struct attempt *a) {
     if (r == 0 && (said->type != KEEPER_ENDED || said->flags & KEEPER_FLAG_DIRECTORY_LEFT))
         r = sweep_remove(&w->sweep, w->work_fd, name);
     if (r < 0)
-        log_warn(w->log, "cannot remove the private directory or output of an ended job",
+        log_warn(w->log, "cannot remove the private directory or output of a finished job",
                  "job=%s error=\"%s\"", ref.job_id, err_name(r));
     worker_held_free(w, h);
     logread_wake(&w->logread, &ref);
@@ -315,7 +314,7 @@ void worker_on_trouble(void *arg, const char *why) {
     struct worker *w = (struct worker *) arg;
 
     if (!hold_off_holds(&w->hold_off))
-        log_error(w->log, "takes no jobs until the cause is mended", "why=\"%s\"", why);
+        log_error(w->log, "not accepting jobs until the problem is fixed", "why=\"%s\"", why);
     hold_off_begin(&w->hold_off, why);
 }
 

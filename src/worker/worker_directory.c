@@ -169,7 +169,8 @@ int worker_open_directory(struct worker *w, struct errtext *reterr) {
     if (w->lock_fd < 0 || flock(w->lock_fd, LOCK_EX | LOCK_NB) < 0) {
         r = -errno;
         errtext_set(reterr, "data directory %s: %s", w->o.data_dir,
-                    r == -EWOULDBLOCK ? "another worker uses it; give each its own" : err_name(r));
+                    r == -EWOULDBLOCK ? "another worker is using it; each worker needs its own"
+                                      : err_name(r));
         return r;
     }
     r = count_start(w);

@@ -61,7 +61,7 @@ static int add_nodes(struct main_options *o, char *list, struct errtext *e) {
 
     for (char *a = strtok_r(list, ",", &save); a; a = strtok_r(NULL, ",", &save)) {
         if (address_check(a, NULL) != 0 || strlen(a) >= SESSION_ADDRESS_BYTES_MAX) {
-            errtext_set(e, "--node %s: an address is HOST:PORT, as in 10.0.0.1:7400", a);
+            errtext_set(e, "--node %s: expected HOST:PORT, for example 10.0.0.1:7400", a);
             return EXIT_CODE_USAGE;
         }
         if (o->w.nodes_count == SESSION_ADDRESSES_MAX) {
@@ -89,9 +89,10 @@ static int take_token(struct main_options *o, const struct worker_values *v, str
 /* As the worker that a server starts itself. */
 static int take_beside(struct main_options *o, const struct worker_values *v, struct errtext *e) {
     if (!node_dir_address(v->beside, o->beside, sizeof(o->beside))) {
-        errtext_set(e,
-                    "--beside %.300s: no node has served there yet, or this user may not read it",
-                    v->beside);
+        errtext_set(
+            e,
+            "--beside %.300s: no node has run in this directory yet, or this user cannot read it",
+            v->beside);
         return EXIT_CODE_FAILED;
     }
     node_dir_use_certificates(v->beside);
@@ -106,8 +107,10 @@ static int add_label(struct main_options *o, char *text, struct errtext *e) {
 
     if (!eq || eq == text || eq - text > LABEL_KEY_BYTES_MAX ||
         strlen(eq + 1) > LABEL_VALUE_BYTES_MAX) {
-        errtext_set(e, "--label %s: KEY=VALUE, as in zone=a, with at most %d and %d bytes", text,
-                    LABEL_KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX);
+        errtext_set(e,
+                    "--label %s: expected KEY=VALUE, for example zone=a, with a key of at most %d "
+                    "bytes and a value of at most %d",
+                    text, LABEL_KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX);
         return EXIT_CODE_USAGE;
     }
     if (o->w.labels_count == WORKER_LABELS_MAX) {
@@ -123,7 +126,7 @@ static int set_parent(struct main_options *o, const struct worker_values *v, str
     uint64_t fd = STDIN_FILENO;
 
     if (v->parent_fd && (units_parse_uint(v->parent_fd, &fd, NULL) != 0 || fd > 65535)) {
-        errtext_set(e, "--parent-fd %s: a number from 0 to 65535", v->parent_fd);
+        errtext_set(e, "--parent-fd %s: expected a number from 0 to 65535", v->parent_fd);
         return EXIT_CODE_USAGE;
     }
     o->w.parent_fd = v->parent_fd || v->die_with_parent ? (int) fd : -1;
@@ -168,9 +171,9 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
         r = add_label(o, (char *) (uintptr_t) v->labels.items[i], e);
     if (r == 0 && o->w.nodes_count == 0) {
         errtext_set(e,
-                    "--node is missing: the address of at least one node, as in "
-                    "--node 10.0.0.1:7400; or --join with a join token. For the service, \"chronos "
-                    "setup\" writes it down");
+                    "--node is missing; give the address of at least one node, such as --node "
+                    "10.0.0.1:7400, or use --join with a join token. \"chronos setup\" configures "
+                    "this for the system service");
         r = EXIT_CODE_USAGE;
     }
     return r == 0 ? set_parent(o, v, e) : r;
@@ -216,7 +219,7 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
     (void) uv_signal_init(&m->loop, &m->interrupt);
     if (uv_signal_start(&m->term, on_signal, SIGTERM) < 0 ||
         uv_signal_start(&m->interrupt, on_signal, SIGINT) < 0) {
-        errtext_set(e, "cannot listen to signals");
+        errtext_set(e, "cannot install signal handlers");
         return EXIT_CODE_FAILED;
     }
     if (certificate_watch(&m->loop, o->log, o->data_dir, on_node, m, &m->certificate) < 0)

@@ -220,7 +220,7 @@ void worker_flush(struct worker *w) {
         if (r == 1)
             return;
         if (r < 0) {
-            session_abandon(w->session, "no memory");
+            session_abandon(w->session, "out of memory");
             return;
         }
         /* 1: the stream is full, or over. Either way on_writable or the next welcome goes on. */
@@ -247,7 +247,7 @@ static void cb_lost(void *arg) {
 static void cb_taken(void *arg, const char *node) {
     struct worker *w = (struct worker *) arg;
 
-    log_error(w->log, "another worker process is connected under this id; ids must be unique",
+    log_error(w->log, "another worker is connected with this id; worker ids must be unique",
               "worker=%s node=%s", w->id, node);
 }
 

@@ -101,24 +101,23 @@ int backup_dir_check(const char *dir, const char *data_dir, struct errtext *rete
     struct stat st;
 
     if (!realpath(dir, path) || stat(path, &st) < 0) {
-        errtext_set(reterr, "%.256s: %s; create the directory, or mount what it is on", dir,
+        errtext_set(reterr, "%.256s: %s; create the directory or mount its file system", dir,
                     strerror(errno));
         return ERR_CONFIG;
     }
     if (!S_ISDIR(st.st_mode)) {
-        errtext_set(reterr, "%.256s is no directory; name one", dir);
+        errtext_set(reterr, "%.256s is not a directory", dir);
         return ERR_CONFIG;
     }
     if (realpath(data_dir, data) && is_inside(path, data)) {
-        errtext_set(
-            reterr,
-            "%.256s is inside node.data_dir, and would be lost with it; name a directory on "
-            "another disk",
-            dir);
+        errtext_set(reterr,
+                    "%.256s is inside node.data_dir and would be lost with it; use a directory on "
+                    "another disk",
+                    dir);
         return ERR_CONFIG;
     }
     if (access(path, R_OK | W_OK | X_OK) < 0) {
-        errtext_set(reterr, "%.256s: %s; the node's user must be able to write there", dir,
+        errtext_set(reterr, "%.256s: %s; the user that runs the node needs write access", dir,
                     strerror(errno));
         return ERR_CONFIG;
     }

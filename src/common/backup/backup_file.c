@@ -91,13 +91,14 @@ static int corrupt(const struct backup_reader *r, const char *why, struct errtex
 static int take_header(struct backup_reader *r, const struct snapshot_block *b,
                        struct errtext *reterr) {
     if (b->kind != SNAPSHOT_BLOCK_HEADER || b->sequence != 0)
-        return corrupt(r, "the file does not begin with a header", reterr);
+        return corrupt(r, "the file does not start with a backup header", reterr);
     r->header =
         chronos__internal__v1__snapshot_header__unpack(NULL, b->payload.len, b->payload.data);
     if (!r->header)
         return corrupt(r, "the header cannot be decoded", reterr);
     if (r->header->version != 1) {
-        errtext_set(reterr, "the backup is of version %u; this program knows 1",
+        errtext_set(reterr,
+                    "the backup has format version %u; this program supports only version 1",
                     r->header->version);
         return ERR_VERSION;
     }
@@ -114,9 +115,9 @@ static int take_record(struct backup_reader *r, const struct kv_op *op, struct e
     ASSERT(!r->state);
     r->state = chronos__internal__v1__state_meta__unpack(NULL, op->value.len, op->value.data);
     if (!r->state)
-        return corrupt(r, "the head of the state cannot be decoded", reterr);
+        return corrupt(r, "the state header cannot be decoded", reterr);
     if (r->state->applied_index != r->header->index)
-        return corrupt(r, "the state is of another index than the header", reterr);
+        return corrupt(r, "the state and the backup header have different indexes", reterr);
     return 0;
 }
 
@@ -130,7 +131,7 @@ static int take_block(struct backup_reader *r, const struct snapshot_block *b,
     if (!r->header)
         return take_header(r, b, reterr);
     if (r->chunks->done)
-        return corrupt(r, "bytes behind the end of the backup", reterr);
+        return corrupt(r, "unexpected data after the end of the backup", reterr);
     rc = snapshot_reader_take(r->chunks, b, &ops, &count, &why);
     if (rc == ERR_CORRUPT)
         return corrupt(r, why.s, reterr);
@@ -200,16 +201,18 @@ int backup_reader_finish(struct backup_reader *r, struct errtext *reterr) {
     if (!r->header && r->rest.len == 0 && r->offset == 0)
         return corrupt(r, "the file is empty", reterr);
     if (r->rest.len > 0)
-        return corrupt(r, "the file ends in the middle of a block: it is cut off", reterr);
+        return corrupt(r, "the file is truncated in the middle of a block", reterr);
     if (!r->chunks->done)
-        return corrupt(r, "the last block is missing: the file is cut off", reterr);
+        return corrupt(r, "the file is truncated: the last block is missing", reterr);
     if (!r->state)
-        return corrupt(r, "the head of the state is missing", reterr);
+        return corrupt(r, "the state header is missing", reterr);
     want = (struct record_digest){.low = r->state->digest_low, .high = r->state->digest_high};
     if (want.low != r->counts.state.low || want.high != r->counts.state.high) {
         char a[33], b[33];
 
-        errtext_set(reterr, "the records' digest is %s but the state says %s: it was written wrong",
+        errtext_set(reterr,
+                    "the records have digest %s, but the state header has %s: the backup was "
+                    "written incorrectly",
                     record_digest_text(r->counts.state, a), record_digest_text(want, b));
         return ERR_CORRUPT;
     }

@@ -19,8 +19,9 @@ int backup_times_init(struct backup_times *t, const char *text, struct errtext *
     if (rc < 0)
         return rc;
     if (c.times.kind == CRON_AT || c.times.kind == CRON_MANUAL) {
-        errtext_set(reterr,
-                    "\"%.128s\" does not come again and again; write @every 6h or 0 3 * * *", text);
+        errtext_set(
+            reterr,
+            "\"%.128s\" is not a recurring schedule; use one such as @every 6h or 0 3 * * *", text);
         backup_times_done(t);
         return ERR_CONFIG;
     }

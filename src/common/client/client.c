@@ -84,7 +84,7 @@ static int add_addresses(struct client *c, const char *addresses, struct errtext
             return r;
         r = add_node(c, one, &index);
         if (r == ERR_LIMIT)
-            errtext_set(reterr, "at most %d addresses", CLIENT_NODES_MAX);
+            errtext_set(reterr, "at most %d addresses are allowed", CLIENT_NODES_MAX);
         else if (r < 0)
             errtext_set(reterr, "%s: %s", one, err_name(r));
         if (r < 0)
@@ -112,7 +112,7 @@ int client_new(const char *addresses, uint64_t timeout_ms, struct client **ret,
     c->retry.rng = rng_seed(seed);
     c->stream_retry.rng = rng_seed(~seed);
     if (uv_loop_init(&c->loop) < 0) {
-        errtext_set(reterr, "the event loop cannot be created");
+        errtext_set(reterr, "cannot create the event loop");
         return -ENOMEM;
     }
     c->loop_open = true;
@@ -192,7 +192,7 @@ static void on_unary(void *arg, const struct rpc_result *res) {
     o->reply = protobuf_c_message_unpack(o->descriptor, NULL, res->reply.len, res->reply.data);
     if (!o->reply)
         *o->error = (struct client_error){.code = RPC_INTERNAL,
-                                          .message = "the node's answer cannot be decoded"};
+                                          .message = "cannot decode the node's response"};
 }
 
 static struct bytes *pack(const ProtobufCMessage *m) {
@@ -294,7 +294,7 @@ static void try_once(struct client *c, const char *path, struct bytes *request, 
                   /* wait_ready= */ false, on_unary, o) < 0) {
         *o->error = (struct client_error){.code = RPC_RESOURCE_EXHAUSTED,
                                           .reason = RPC_REASON_NO_MEMORY,
-                                          .message = "this program is out of memory"};
+                                          .message = "the client is out of memory"};
         return;
     }
     while (!o->done)
@@ -435,7 +435,7 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
         return 0;
     if (st.malformed)
         *reterr = (struct client_error){.code = RPC_INTERNAL,
-                                        .message = "the node's answer cannot be decoded"};
+                                        .message = "cannot decode the node's response"};
     return (int) reterr->code;
 }
 

@@ -90,14 +90,13 @@ static int check_refusal(struct joining *j, size_t at, struct errtext *reterr) {
     if (at == 0)
         j->strangers = 0;
     if (is_final(j)) {
-        errtext_set(reterr, "the cluster does not let this machine in: %.360s", j->message);
+        errtext_set(reterr, "the cluster rejected the join request: %.360s", j->message);
         return ERR_FOREIGN;
     }
     j->strangers += rpc_client_met_stranger(j->client);
     if (j->strangers < j->channels_count)
         return 0;
-    errtext_set(reterr, "the token is of another cluster than the one that answers: %.360s",
-                j->message);
+    errtext_set(reterr, "the join token belongs to a different cluster: %.360s", j->message);
     return ERR_FOREIGN;
 }
 
@@ -119,7 +118,7 @@ static int ask_all(struct joining *j, struct errtext *reterr) {
             return -ECANCELED;
         }
         if (now >= deadline) {
-            errtext_set(reterr, "the cluster did not let this machine in within %d s; last: %.300s",
+            errtext_set(reterr, "could not join the cluster within %d s; last error: %.300s",
                         DEADLINE_MS / 1000, j->message);
             return -ETIMEDOUT;
         }
@@ -143,7 +142,9 @@ static int make_request(struct joining *j, const struct join_token *t, struct er
     if (r < 0)
         return r;
     if (cert_new_request(key, &signing) < 0) {
-        errtext_set(reterr, "%.300s/" PKI_KEY " is no key; remove it and try again", j->dir);
+        errtext_set(reterr,
+                    "%.300s/" PKI_KEY " is not a valid private key; remove it and try again",
+                    j->dir);
         return ERR_CONFIG;
     }
     req.secret =
@@ -169,7 +170,7 @@ static int open_channels(struct joining *j, const char *addresses, struct errtex
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) MIN(len, sizeof(one) - 1), p);
         if (rpc_channel_new(j->client, one, 0, &j->channels[j->channels_count]) < 0) {
-            errtext_set(reterr, "the join token names %.200s, which is no address", one);
+            errtext_set(reterr, "the join token contains the invalid address %.200s", one);
             return ERR_CONFIG;
         }
         j->channels_count++;

@@ -58,7 +58,7 @@ const struct arg_option config_options[] = {
      "heartbeat and election timeouts: lan 50ms and 150ms, wan 500ms and 1s", "lan", profile_names,
      AT(cluster.profile), 0, 0},
     {"cluster.raft.heartbeat_timeout", 0, ARG_DURATION, "TIME",
-     "interval of the leader's heartbeats (default by profile)", NULL, NULL,
+     "interval between the leader's heartbeats (default: set by the profile)", NULL, NULL,
      AT(cluster.heartbeat_timeout_ms), 5, 60 * SECOND},
     {"cluster.raft.election_timeout", 0, ARG_DURATION, "TIME",
      "minimum wait before an election; the maximum is twice this (default by profile)", NULL, NULL,
@@ -207,7 +207,7 @@ const struct arg_option config_options[] = {
      AT(tls.peers), 0, 0},
 
     {"security.insecure_bind", 0, ARG_FLAG, NULL,
-     "allow addresses other than loopback without TLS and authentication", "false", NULL,
+     "allow listening on non-loopback addresses without TLS and authentication", "false", NULL,
      AT(security.insecure_bind), 0, 0},
     {"security.debug", 0, ARG_FLAG, NULL,
      "allow debuggers of the same user to attach to a server that holds keys", "false", NULL,
@@ -301,7 +301,7 @@ static int parse_member_flag(struct config *c, const char *text, struct errtext 
     *m = (struct config_member){.client_address = ""};
     if (!equals) {
         errtext_set(reterr,
-                    "--member %.64s: write ID=PEER_ADDRESS[,CLIENT_ADDRESS], for example "
+                    "--member %.64s: expected ID=PEER_ADDRESS[,CLIENT_ADDRESS], for example "
                     "1=127.0.0.1:7402,127.0.0.1:7400",
                     text);
         return 1;
@@ -313,7 +313,7 @@ static int parse_member_flag(struct config *c, const char *text, struct errtext 
     id[equals - text] = '\0';
     if (args_set(&(struct arg_option){.kind = ARG_UINT, .min = 1, .max = CONFIG_NODE_ID_MAX}, id,
                  &m->id, &ignored) != 0) {
-        errtext_set(reterr, "--member %.64s: the id is a whole number from 1 to %d", text,
+        errtext_set(reterr, "--member %.64s: the id must be a whole number from 1 to %d", text,
                     CONFIG_NODE_ID_MAX);
         return 1;
     }
@@ -332,7 +332,7 @@ static int parse_label_flag(struct config *c, const char *text, struct errtext *
     char *key;
 
     if (!equals || equals == text) {
-        errtext_set(reterr, "--worker.labels %.64s: write KEY=VALUE, for example zone=a", text);
+        errtext_set(reterr, "--worker.labels %.64s: expected KEY=VALUE, for example zone=a", text);
         return 1;
     }
     if (c->worker.labels_count >= CONFIG_LABELS_MAX) {
@@ -390,8 +390,11 @@ static int read_file(const char *path, char **ret, size_t *ret_len, struct errte
     n = files_read_text(path, text, CONFIG_FILE_BYTES_MAX + 2);
     if (n < 0 || (size_t) n > CONFIG_FILE_BYTES_MAX) {
         errtext_set(reterr, "%.256s: %s%s", path,
-                    n < 0 ? strerror((int) -n) : "larger than 1MiB; is it a configuration?",
-                    n == -ENOENT ? "; \"chronos setup\" writes that of a service" : "");
+                    n < 0 ? strerror((int) -n)
+                          : "the file is larger than 1MiB; check that it is a configuration file",
+                    n == -ENOENT
+                        ? "; \"chronos setup\" creates the configuration for the system service"
+                        : "");
         return 1;
     }
     *ret = TAKE_PTR(text);

@@ -52,8 +52,8 @@ static int check_join(const struct config *c, struct errtext *reterr) {
         return 0;
     if (c->bootstrap) {
         errtext_set(reterr,
-                    "--bootstrap and --join: give one; a node either forms a cluster or "
-                    "joins one that exists");
+                    "--bootstrap and --join cannot be combined: a node either creates a cluster or "
+                    "joins one");
         return 1;
     }
     for (;;) {
@@ -71,8 +71,8 @@ static int check_join(const struct config *c, struct errtext *reterr) {
     }
     if (address_is_wildcard(c->node.advertise_peer) || address_is_wildcard(c->node.advertise)) {
         errtext_set(reterr,
-                    "--join: the others cannot reach this node at %.128s; set "
-                    "node.advertise_peer and node.advertise to addresses they can reach",
+                    "--join: other nodes cannot reach this node at %.128s; set node.advertise_peer "
+                    "and node.advertise to reachable addresses",
                     address_is_wildcard(c->node.advertise_peer) ? c->node.advertise_peer
                                                                 : c->node.advertise);
         return 1;
@@ -95,11 +95,10 @@ static int check_listen(const struct config *c, const char *setting, const char 
         return 0;
     errtext_set(
         &why,
-        "%.128s is not a loopback address, and without TLS and authentication anyone who "
-        "reaches it can run commands here; let one node form the cluster alone, which makes "
-        "certificates, and the others join it by a token (chronos cluster join-token); or "
-        "listen on 127.0.0.1, or set security.insecure_bind to true if the network is "
-        "closed",
+        "%.128s is not a loopback address, and without TLS and authentication anyone who can reach "
+        "it can run commands on this host. Bootstrap a single node, which creates certificates, "
+        "and add the others with a join token (chronos cluster join-token). Alternatively, listen "
+        "on 127.0.0.1, or set security.insecure_bind to true on a trusted network",
         address);
     return refuse(c, setting, reterr, why.s);
 }
@@ -113,13 +112,13 @@ static int check_tls(struct config *c, struct errtext *reterr) {
     }
     if (!c->tls.cert != !c->tls.key)
         return refuse(c, c->tls.cert ? "tls.cert" : "tls.key", reterr,
-                      "tls.cert and tls.key are needed together");
+                      "tls.cert and tls.key must be set together");
     if (c->tls.ca && !c->tls.cert)
         return refuse(c, "tls.ca", reterr,
-                      "needs tls.cert and tls.key beside it: without them the node speaks no TLS");
+                      "requires tls.cert and tls.key; without them the node does not use TLS");
     if (c->tls.peers != CONFIG_TLS_PEERS_OFF && !c->tls.ca)
         return refuse(c, "tls.peers", reterr,
-                      "needs tls.ca: nodes check each other's certificates against it");
+                      "requires tls.ca, which nodes use to verify each other's certificates");
     return 0;
 }
 
@@ -128,8 +127,8 @@ static int check_own_name(const struct config *c, struct errtext *reterr) {
     if (!c->tls.own || !c->bootstrap || !address_is_wildcard(c->node.advertise))
         return 0;
     return refuse(c, "node.advertise", reterr,
-                  "is missing beside a node.listen that is every address of this host: the node's "
-                  "certificate names the one at which others reach it");
+                  "is required if node.listen is a wildcard address, because the node's "
+                  "certificate must contain the address that others connect to");
 }
 
 static int check_ports(const struct config *c, struct errtext *reterr) {
@@ -150,8 +149,8 @@ static int check_ports(const struct config *c, struct errtext *reterr) {
         return refuse(c, "node.listen", reterr, why.s);
     if (client.port == peer.port && strcmp(client.host, peer.host) == 0) {
         errtext_set(&why,
-                    "%.128s is node.listen's address already; clients and peers need one "
-                    "port each, for example 7400 and 7402",
+                    "%.128s is already used by node.listen; clients and peers need separate ports, "
+                    "for example 7400 and 7402",
                     c->node.peer_listen);
         return refuse(c, "node.peer_listen", reterr, why.s);
     }
@@ -175,18 +174,19 @@ static int check_pair(const struct config *c, const struct config_member *a,
     struct errtext why;
 
     if (a->id == b->id)
-        return refuse_member(c, b, reterr, "this id is given twice; each member has its own");
+        return refuse_member(c, b, reterr, "this id is given twice; member ids must be unique");
     if (strcmp(a->address, b->client_address) == 0 || strcmp(a->client_address, b->address) == 0)
         return refuse_member(c, b, reterr,
-                             "one of its addresses is used for another purpose by an earlier "
-                             "member; each port is used once");
+                             "one of its addresses is already used by an earlier member; all "
+                             "addresses must be unique");
     if (strcmp(a->address, b->address) == 0) {
-        errtext_set(&why, "has the address %.128s of member %" PRIu64 "; each has its own",
+        errtext_set(&why, "has the address %.128s of member %" PRIu64 "; addresses must be unique",
                     b->address, a->id);
         return refuse_member(c, b, reterr, why.s);
     }
     if (b->client_address[0] && strcmp(a->client_address, b->client_address) == 0) {
-        errtext_set(&why, "has the client address %.128s of member %" PRIu64 "; each has its own",
+        errtext_set(&why,
+                    "has the client address %.128s of member %" PRIu64 "; addresses must be unique",
                     b->client_address, a->id);
         return refuse_member(c, b, reterr, why.s);
     }
@@ -202,7 +202,7 @@ static int check_members(const struct config *c, struct errtext *reterr) {
         if (r == 0 && m->client_address[0])
             r = address_check(m->client_address, &why);
         if (r == 0 && strcmp(m->address, m->client_address) == 0) {
-            errtext_set(&why, "address and client_address are the same; they are two ports");
+            errtext_set(&why, "address and client_address are the same; use two different ports");
             r = 1;
         }
         if (r != 0)
@@ -275,8 +275,8 @@ static int take_token(struct config *c, struct errtext *reterr) {
     }
     if (c->tls.cert) {
         errtext_set(reterr,
-                    "--join: a join token brings certificates; take tls.cert, tls.key and "
-                    "tls.ca away, or join with --join HOST:PORT");
+                    "--join: a join token provides its own certificates; remove tls.cert, tls.key "
+                    "and tls.ca, or use --join HOST:PORT");
         return 1;
     }
     c->join_token = t;
@@ -415,18 +415,19 @@ static int check_sizes(const struct config *c, struct errtext *reterr) {
         return refuse(c, "wal.segment_bytes", reterr, why.s);
     }
     if (c->limits.uncommitted_bytes < c->limits.message_bytes) {
-        errtext_set(&why, "%s could not hold one message of limits.message_bytes %s; use more",
+        errtext_set(&why,
+                    "%s is too small for one message of limits.message_bytes (%s); increase it",
                     units_print_size(c->limits.uncommitted_bytes, a),
                     units_print_size(c->limits.message_bytes, b));
         return refuse(c, "limits.uncommitted_bytes", reterr, why.s);
     }
     if (c->cluster.log_bytes_max < c->cluster.log_bytes_kept + 2 * c->wal.segment_bytes) {
         /* Else every entry would be a reason for the next snapshot. */
-        errtext_set(&why,
-                    "%s leaves no room above cluster.raft.log_bytes_kept and two segments; use at "
-                    "least %s",
-                    units_print_size(c->cluster.log_bytes_max, a),
-                    units_print_size(c->cluster.log_bytes_kept + 2 * c->wal.segment_bytes, b));
+        errtext_set(
+            &why,
+            "%s is too small for cluster.raft.log_bytes_kept plus two segments; use at least %s",
+            units_print_size(c->cluster.log_bytes_max, a),
+            units_print_size(c->cluster.log_bytes_kept + 2 * c->wal.segment_bytes, b));
         return refuse(c, "cluster.raft.log_bytes_max", reterr, why.s);
     }
     return 0;
@@ -436,7 +437,7 @@ static int check_words(const struct config *c, struct errtext *reterr) {
     size_t len = strlen(c->cluster.name);
 
     if (c->node.data_dir[0] == '\0')
-        return refuse(c, "node.data_dir", reterr, "is empty; name a directory");
+        return refuse(c, "node.data_dir", reterr, "is empty; specify a directory");
     if (len == 0 || len > 64 ||
         strspn(c->cluster.name,
                "abcdefghijklmnopqrstuvwxyz"
@@ -448,7 +449,7 @@ static int check_words(const struct config *c, struct errtext *reterr) {
 
         if (l->key[0] == '\0' || strlen(l->key) > 63 || strlen(l->value) > 255)
             return refuse(c, "worker.labels", reterr,
-                          "a key has 1 to 63 bytes, a value at most 255");
+                          "a key must have 1 to 63 bytes, and a value at most 255");
         for (size_t j = 0; j < i; j++) {
             if (strcmp(c->worker.labels[j].key, l->key) == 0)
                 return refuse(c, "worker.labels", reterr, "a label is given twice; keep one");
@@ -471,10 +472,10 @@ static int check_backup(struct config *c, struct errtext *reterr) {
         return 0;
     if (!c->backup.schedule)
         return refuse(c, "backup.schedule", reterr,
-                      "is missing beside backup.dir; write when, for example @every 6h");
+                      "is required if backup.dir is set, for example @every 6h");
     if (!c->backup.dir)
         return refuse(c, "backup.dir", reterr,
-                      "is missing beside backup.schedule; name a directory on another disk");
+                      "is required if backup.schedule is set; use a directory on another disk");
     r = backup_times_init(&times, c->backup.schedule, &why);
     if (r == -ENOMEM)
         return r;
@@ -489,19 +490,21 @@ static int check_mail(struct config *c, struct errtext *reterr) {
     struct errtext why = {""};
 
     if (!smtp && (c->notify.smtp_user || c->notify.smtp_password_file || c->notify.mail_from))
-        return refuse(c, "notify.smtp", reterr, "is missing; name the mail server");
+        return refuse(c, "notify.smtp", reterr, "is missing; specify the mail server");
     if (!smtp)
         return 0;
     if (strncmp(smtp, "smtp://", 7) != 0 && strncmp(smtp, "smtps://", 8) != 0)
-        return refuse(c, "notify.smtp", reterr,
-                      "must begin with smtp:// or smtps://, like smtp://mail.example.com:587");
+        return refuse(
+            c, "notify.smtp", reterr,
+            "must start with smtp:// or smtps://, for example smtp://mail.example.com:587");
     if (!c->notify.mail_from)
-        return refuse(c, "notify.mail_from", reterr, "is missing; name the sender of mails");
+        return refuse(c, "notify.mail_from", reterr,
+                      "is missing; specify the sender address for email");
     if (url_check_mail(c->notify.mail_from, &why) != 0)
         return refuse(c, "notify.mail_from", reterr, why.s);
     if (!c->notify.smtp_user != !c->notify.smtp_password_file)
         return refuse(c, "notify.smtp_user", reterr,
-                      "goes with notify.smtp_password_file; give both or none");
+                      "must be set together with notify.smtp_password_file");
     if (!c->notify.smtp_password_file || access(c->notify.smtp_password_file, R_OK) == 0)
         return 0;
     errtext_set(&why, "%.200s: %s", c->notify.smtp_password_file, strerror(errno));
@@ -546,7 +549,7 @@ static int check_paths(const struct config *c, struct errtext *reterr) {
             continue;
         memcpy(&path, (const char *) c + o->offset, sizeof(path));
         if (path && path[0] == '~')
-            return refuse(c, o->name, reterr, "~ means no home here; write the whole path");
+            return refuse(c, o->name, reterr, "~ is not expanded here; use the full path");
     }
     return 0;
 }
@@ -604,9 +607,9 @@ const char *config_even_size_warning(size_t members_count, char out[512]) {
     out[0] = '\0';
     if (members_count % 2 == 0)
         (void) snprintf(out, 512,
-                        "%zu members need a majority of %zu and survive the loss of %zu, no more "
-                        "than %zu members do; the extra node adds cost and one more way to lose "
-                        "the majority. Use an odd number: 1, 3, 5 or 7.",
+                        "%zu members need a majority of %zu and tolerate the loss of %zu, the same "
+                        "as %zu members; the extra node adds cost and one more way to lose the "
+                        "quorum. Use an odd number: 1, 3, 5 or 7.",
                         members_count, majority, members_count - majority, members_count - 1);
     return out;
 }

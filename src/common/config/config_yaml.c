@@ -51,7 +51,7 @@ static int refuse_unknown(const struct reader *r, const yaml_node_t *at, const c
     if (near)
         errtext_set(&why, "unknown key; did you mean %s?", near);
     else
-        errtext_set(&why, "unknown key; \"chronos server --print-config\" shows all of them");
+        errtext_set(&why, "unknown key; \"chronos server --print-config\" lists all settings");
     return refuse(r, at, name, why.s);
 }
 
@@ -65,7 +65,7 @@ static int take_text(const struct reader *r, const yaml_node_t *n, const char *n
                       n->type == YAML_SEQUENCE_NODE ? "must be one value, not a list"
                                                     : "must be one value, not a mapping");
     if (!text)
-        return refuse(r, n, name, "the value holds a NUL character");
+        return refuse(r, n, name, "the value contains a NUL character");
     *ret = arena_strdup(&r->c->arena, text);
     return *ret ? 0 : -ENOMEM;
 }
@@ -87,7 +87,7 @@ static int read_setting(const struct reader *r, size_t i, const yaml_node_t *at,
         return rc;
     if (o->kind == ARG_STRING && n->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
         (!*text || yaml_tree_is_null(n)))
-        return refuse(r, n, o->name, "has no value; write the value or remove the line");
+        return refuse(r, n, o->name, "has no value; add a value or remove the line");
     rc = args_set(o, text, r->c, &why);
     return rc > 0 ? refuse(r, n, o->name, why.s) : rc;
 }
@@ -105,7 +105,7 @@ static int read_member_pair(const struct reader *r, const yaml_node_t *at, const
     if (!key || (strcmp(key, "id") != 0 && strcmp(key, "address") != 0 &&
                  strcmp(key, "client_address") != 0))
         return refuse(r, at, key ? key : "a key",
-                      "unknown key of a member; a member has id, address and client_address");
+                      "unknown member key; expected id, address or client_address");
     rc = take_text(r, n, key, &text);
     if (rc != 0)
         return rc;
@@ -125,7 +125,7 @@ static int read_member(const struct reader *r, const yaml_node_t *n, struct conf
 
     if (n->type != YAML_MAPPING_NODE)
         return refuse(r, n, "cluster.members",
-                      "each member is a mapping: - {id: 1, address: \"host:7402\"}");
+                      "each member must be a mapping: - {id: 1, address: \"host:7402\"}");
     *m = (struct config_member){.client_address = "", .line = yaml_tree_line(n)};
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
          rc == 0 && p < n->data.mapping.pairs.top; p++) {
@@ -149,7 +149,7 @@ static int read_members(const struct reader *r, const yaml_node_t *at, const yam
     if (n->type != YAML_SEQUENCE_NODE)
         return refuse(r, n, "cluster.members", "must be a list: - {id: 1, address: \"host:7402\"}");
     if (n->data.sequence.items.start == n->data.sequence.items.top)
-        return refuse(r, n, "cluster.members", "is empty; name at least this node");
+        return refuse(r, n, "cluster.members", "is empty; list at least this node");
     c->members_line = yaml_tree_line(at);
     c->cluster.members_count = 0;
     for (const yaml_node_item_t *i = n->data.sequence.items.start;
@@ -249,7 +249,7 @@ int config_read(struct config *c, const char *name, const char *text, size_t len
     if (root && root->type == YAML_SEQUENCE_NODE)
         rc = refuse(&r, root, "the file", "must be a mapping of sections, not a list");
     else if (root && root->type == YAML_SCALAR_NODE && root->data.scalar.length > 0)
-        rc = refuse(&r, root, "the file", "must be a mapping of sections, as `node:`");
+        rc = refuse(&r, root, "the file", "must be a mapping of sections, such as `node:`");
     else if (root && root->type == YAML_MAPPING_NODE)
         rc = read_section(&r, root, "");
     yaml_tree_done(&r.tree);

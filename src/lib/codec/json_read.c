@@ -151,7 +151,7 @@ static int bytes(struct reader *r, const ProtobufCFieldDescriptor *f, const json
     size_t len = json_string_length(j);
     uint8_t *out = malloc(len + 1);
     ssize_t n = json_is_string(j) && out ? base64_decode(json_string_value(j), len, out) : -1;
-    int e = !out ? -ENOMEM : n < 0 ? refuse(r, "must be text in base64") : 0;
+    int e = !out ? -ENOMEM : n < 0 ? refuse(r, "must be a base64 string") : 0;
 
     if (e == 0)
         e = put_text(r, f, out, (size_t) n);
@@ -185,7 +185,7 @@ static int value(struct reader *r, const ProtobufCFieldDescriptor *f, const json
         return name(r, f, j);
     case PROTOBUF_C_TYPE_STRING:
         if (!json_is_string(j))
-            return refuse(r, "must be text");
+            return refuse(r, "must be a string");
         return put_text(r, f, json_string_value(j), json_string_length(j));
     case PROTOBUF_C_TYPE_BYTES:
         return bytes(r, f, j);
@@ -255,7 +255,7 @@ static int map(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t
 
 static int field(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
     if (json_is_null(j))
-        return refuse(r, "must have a value; leave out what is not to be set");
+        return refuse(r, "must not be null; omit the field instead");
     if (json_is_map(f))
         return map(r, f, j);
     return f->label == PROTOBUF_C_LABEL_REPEATED ? array(r, f, j) : value(r, f, j);
@@ -266,13 +266,13 @@ static int field(struct reader *r, const ProtobufCFieldDescriptor *f, const json
 static int refuse_name(struct reader *r, const ProtobufCMessageDescriptor *d, const char *key) {
     char what[400];
     size_t len =
-        (size_t) snprintf(what, sizeof(what), "is no field of %s, which has ", d->short_name);
+        (size_t) snprintf(what, sizeof(what), "is not a field of %s, which has ", d->short_name);
     size_t before = enter(r, "%s%.60s", r->path_len > 0 ? "." : "", key);
 
     for (unsigned i = 0; i < d->n_fields && len < sizeof(what); i++)
         len += (size_t) snprintf(what + len, sizeof(what) - len, "%s%s", i > 0 ? ", " : "",
                                  d->fields[i].name);
-    (void) refuse(r, d->n_fields > 0 ? what : "is not known here: the request has no fields");
+    (void) refuse(r, d->n_fields > 0 ? what : "is not allowed: the request has no fields");
     leave(r, before);
     return ERR_PROTO;
 }

@@ -177,7 +177,7 @@ int peer_frame_decode_hello(struct slice in, struct peer_frame_hello *ret, struc
     }
     len = p[HELLO_FIXED_BYTES - 1];
     if (len > PEER_FRAME_SOFTWARE_BYTES_MAX || len > in.len - HELLO_FIXED_BYTES) {
-        errtext_set(reterr, "software text of %zu bytes at offset %u does not fit", len,
+        errtext_set(reterr, "software version of %zu bytes at offset %u does not fit", len,
                     HELLO_FIXED_BYTES - 1);
         return ERR_PROTO;
     }

@@ -203,7 +203,7 @@ static void put_month_days(struct out *o, const struct cron_times *t) {
             continue;
         put_and(o, n++);
         if (i > 0)
-            put(o, "the day %u day%s before the last of the month", i, i > 1 ? "s" : "");
+            put(o, "%u day%s before the last day of the month", i, i > 1 ? "s" : "");
         else
             put(o, "the last day of the month");
     }
@@ -316,7 +316,7 @@ void cron_describe(const struct cron *c, char *out, size_t out_bytes) {
         if (t->phase_s > 0) {
             put(&o, ", ");
             put_duration(&o, t->phase_s);
-            put(&o, " after each multiple of it");
+            put(&o, " after each multiple of the interval");
         }
         break;
     case CRON_AT:

@@ -28,7 +28,7 @@ static int refuse_value(const struct text *t, size_t at, enum cron_field f) {
                             : "";
 
     errtext_set(t->reterr,
-                "column %zu: the %s is %u-%u%s, '*', a range a-b, a list a,b or a step /n%s",
+                "column %zu: the %s must be %u-%u%s, '*', a range a-b, a list a,b or a step /n%s",
                 at + 1, i->name, i->min, i->max, names, places);
     return ERR_CONFIG;
 }
@@ -86,7 +86,7 @@ static int read_range_end(struct text *t, enum cron_field f, struct cron_item *i
     if (f == CRON_WEEKDAY && it->hi == 0 && it->lo > 0)
         it->hi = 7;
     if (it->hi < it->lo)
-        return refuse(t, begin, "a range runs upwards: its end is below its beginning");
+        return refuse(t, begin, "the end of a range must not be less than its start");
     it->range = true;
     return 0;
 }
@@ -107,10 +107,10 @@ static int read_hashed(struct text *t, enum cron_field f, struct cron_item *it) 
     if (rc < 0)
         return rc;
     if (!take_char(t, '-'))
-        return refuse(t, t->at, "H takes a range in brackets: H(0-29)");
+        return refuse(t, t->at, "H takes a range in parentheses, such as H(0-29)");
     rc = read_range_end(t, f, it);
     if (rc == 0 && !take_char(t, ')'))
-        rc = refuse(t, t->at, "')' is missing after H's range");
+        rc = refuse(t, t->at, "expected ')' after the range of H");
     return rc;
 }
 
@@ -121,11 +121,11 @@ static int read_step(struct text *t, enum cron_field f, struct cron_item *it) {
     if (!it->star && !it->range && !it->hashed)
         it->hi = cron_field_info[f].max; /* "5/15": from 5 on */
     if (read_digits(t, 9999, &n) || n == 0)
-        return refuse(t, begin, "a step is a number from 1");
+        return refuse(t, begin, "a step must be a number of at least 1");
     if (n > it->hi - it->lo && n > 1) {
         errtext_set(t->reterr,
-                    "column %zu: step %lld is longer than its range %u-%u and would fire once in "
-                    "it; use @every for other intervals",
+                    "column %zu: step %lld is longer than its range %u-%u and would match only "
+                    "once; use @every for such intervals",
                     begin + 1, (long long) n, it->lo, it->hi);
         return ERR_CONFIG;
     }
@@ -143,7 +143,7 @@ static int read_from_last(struct text *t, struct cron_item *it) {
         size_t begin = t->at;
 
         if (read_digits(t, 30, &n) || n == 0)
-            return refuse(t, begin, "L-1 to L-30: so many days before the last");
+            return refuse(t, begin, "expected L-1 to L-30, the number of days before the last day");
         it->lo = it->hi = (uint16_t) n;
     }
     return 0;
@@ -160,7 +160,9 @@ static int read_place(struct text *t, enum cron_field f, struct cron_item *it) {
         it->place = CRON_PLACE_LAST;
     } else if (f == CRON_WEEKDAY && take_char(t, '#')) {
         if (read_digits(t, 5, &n) || n == 0)
-            return refuse(t, begin, "after '#': 1 to 5, the first to the fifth of the month");
+            return refuse(
+                t, begin,
+                "expected 1 to 5 after '#', for the first to the fifth such weekday of the month");
         it->place = CRON_PLACE_NTH;
         it->hi = (uint16_t) n;
     }
@@ -203,7 +205,7 @@ static int read_field(struct text *t, enum cron_field f, struct cron *c) {
         int rc;
 
         if (*count == CRON_ITEMS_MAX)
-            return refuse(t, t->at, "more than 64 members in one list");
+            return refuse(t, t->at, "a list can have at most 64 items");
         rc = read_item(t, f, &c->items[f][*count]);
         if (rc < 0)
             return rc;
@@ -315,9 +317,9 @@ int cron_parse_fields(struct text *t, struct cron *c) {
 
     if (n < 5 || n > 7) {
         errtext_set(t->reterr,
-                    "column %zu: %zu fields; write 5 (minute hour day month weekday), 6 (second "
-                    "first) or 7 (second .. year), or @hourly, @daily, @weekly, @monthly, @yearly, "
-                    "@every, @at, @manual",
+                    "column %zu: found %zu fields; use 5 (minute hour day month weekday), 6 "
+                    "(second first) or 7 (second first, year last), or @hourly, @daily, @weekly, "
+                    "@monthly, @yearly, @every, @at, @manual",
                     t->at + 1, n);
         return ERR_CONFIG;
     }
@@ -353,7 +355,7 @@ int cron_parse(const char *text, const char *id, bool and_days, struct cron *ret
     *ret = (struct cron){.times.and_days = and_days};
     t.len = strnlen(text, CRON_TEXT_BYTES_MAX);
     if (t.len == CRON_TEXT_BYTES_MAX) {
-        errtext_set(reterr, "column %u: an expression has at most %u characters",
+        errtext_set(reterr, "column %u: an expression can have at most %u characters",
                     CRON_TEXT_BYTES_MAX, CRON_TEXT_BYTES_MAX - 1);
         return ERR_CONFIG;
     }

@@ -18,18 +18,19 @@ static int read_duration(struct text *t, int64_t *ret) {
         int64_t n = 0;
 
         if (read_digits(t, CRON_EVERY_MAX_S, &n))
-            return refuse(t, begin, "an interval is at most 366d");
+            return refuse(t, begin, "the interval must be at most 366d");
         while (unit < ARRAY_LEN(units) && units[unit].unit != peek(t))
             unit++;
         if (unit == ARRAY_LEN(units))
-            return refuse(t, t->at, "a unit d, h, m or s, the larger first (1h30m)");
+            return refuse(t, t->at,
+                          "expected a unit d, h, m or s, with larger units first (1h30m)");
         total += n * units[unit++].seconds;
         t->at++;
         if (total > CRON_EVERY_MAX_S)
-            return refuse(t, begin, "an interval is at most 366d");
+            return refuse(t, begin, "the interval must be at most 366d");
     }
     if (t->at == begin)
-        return refuse(t, begin, "an interval like 90s, 15m or 1h30m");
+        return refuse(t, begin, "expected an interval such as 90s, 15m or 1h30m");
     *ret = total;
     return 0;
 }
@@ -42,14 +43,14 @@ static int parse_every(struct text *t, struct cron *c) {
     if (rc < 0)
         return rc;
     if (c->times.every_s < CRON_EVERY_MIN_S)
-        return refuse(t, begin, "an interval is at least 1s");
+        return refuse(t, begin, "the interval must be at least 1s");
     if (take_char(t, '/')) {
         begin = t->at;
         rc = read_duration(t, &c->times.phase_s);
         if (rc < 0)
             return rc;
         if (c->times.phase_s >= c->times.every_s)
-            return refuse(t, begin, "the phase is shorter than the interval");
+            return refuse(t, begin, "the phase must be shorter than the interval");
     }
     return 0;
 }
@@ -80,7 +81,8 @@ static int read_offset(struct text *t, int64_t *ret) {
 }
 
 static int parse_at(struct text *t, struct cron *c) {
-    static const char want[] = "a time like 2026-11-21T09:00:00Z or 2026-11-21T09:00:00+01:00";
+    static const char want[] =
+        "expected a time such as 2026-11-21T09:00:00Z or 2026-11-21T09:00:00+01:00";
     int64_t year, month, day, hour, minute, second, offset = 0;
     struct civil d;
 
@@ -96,9 +98,9 @@ static int parse_at(struct text *t, struct cron *c) {
         !take_char(t, ':') || read_fixed(t, 2, 0, 59, &second))
         return refuse(t, t->at, want);
     if (peek(t) == '.')
-        return refuse(t, t->at, "whole seconds: a tick has no fraction");
+        return refuse(t, t->at, "fractional seconds are not supported");
     if (read_offset(t, &offset))
-        return refuse(t, t->at, "Z or an offset like +01:00");
+        return refuse(t, t->at, "expected Z or an offset such as +01:00");
     d = (struct civil){.year = (int32_t) year,
                        .month = (uint8_t) month,
                        .day = (uint8_t) day,
@@ -137,8 +139,8 @@ static int parse_alias(struct text *t, struct cron *c, size_t word_len) {
         return cron_parse_fields(&fields, c);
     }
     return refuse(t, t->at,
-                  "after '@': yearly, annually, monthly, weekly, daily, midnight, hourly, every "
-                  "INTERVAL[/PHASE], at TIME or manual");
+                  "after '@', expected yearly, annually, monthly, weekly, daily, midnight, hourly, "
+                  "every INTERVAL[/PHASE], at TIME or manual");
 }
 
 int cron_parse_at_form(struct text *t, struct cron *c) {
@@ -162,6 +164,6 @@ int cron_parse_at_form(struct text *t, struct cron *c) {
     }
     skip_spaces(t);
     if (rc == 0 && t->at < t->len)
-        rc = refuse(t, t->at, "nothing more is expected here");
+        rc = refuse(t, t->at, "unexpected text after the expression");
     return rc;
 }

@@ -99,7 +99,7 @@ int timetable_new(const Chronos__V1__ScheduleSpec *spec, struct zones *zones,
     ASSERT(ret);
     if ((spec->n_cron < 1 && spec->n_after == 0) || spec->n_cron > TIMETABLE_EXPRESSIONS_MAX ||
         spec->n_exclude > TIMETABLE_EXPRESSIONS_MAX) {
-        errtext_set(reterr, "cron: 1 to %d expressions, exclude: at most %d",
+        errtext_set(reterr, "cron: must have 1 to %d expressions, and exclude at most %d",
                     TIMETABLE_EXPRESSIONS_MAX, TIMETABLE_EXPRESSIONS_MAX);
         return ERR_CONFIG;
     }

@@ -33,7 +33,7 @@ static int header_read(struct slice data, size_t at, struct tzif_header *h,
         return ERR_PROTO;
     }
     if (memcmp(p, "TZif", 4) != 0) {
-        errtext_set(reterr, "offset %zu: not a TZif file (it should begin with \"TZif\")", at);
+        errtext_set(reterr, "offset %zu: not a TZif file (it must start with \"TZif\")", at);
         return ERR_PROTO;
     }
     h->version = p[4] == 0 ? 1 : (uint8_t) (p[4] - '0');
@@ -51,7 +51,7 @@ static int header_read(struct slice data, size_t at, struct tzif_header *h,
         h->charcnt > TZ_FILE_BYTES_MAX || h->leapcnt > TZ_FILE_BYTES_MAX ||
         (h->isutcnt != 0 && h->isutcnt != h->typecnt) ||
         (h->isstdcnt != 0 && h->isstdcnt != h->typecnt)) {
-        errtext_set(reterr, "offset %zu: counts that no zone has", at + 20);
+        errtext_set(reterr, "offset %zu: invalid counts in the header", at + 20);
         return ERR_PROTO;
     }
     return 0;
@@ -83,7 +83,8 @@ static int type_read(const struct tzif_block *b, size_t type, struct tz_change *
     }
     len = strnlen((const char *) b->chars + abbrev, b->h->charcnt - abbrev);
     if (len == b->h->charcnt - abbrev || len >= sizeof(ret->abbrev)) {
-        errtext_set(reterr, "offset %zu: the name of local time type %zu has no end", b->at, type);
+        errtext_set(reterr, "offset %zu: the name of local time type %zu is not terminated", b->at,
+                    type);
         return ERR_PROTO;
     }
     memcpy(ret->abbrev, b->chars + abbrev, len + 1);
@@ -124,8 +125,8 @@ static int block_read(struct tz *z, size_t *cap, const struct tzif_block *b,
     for (size_t i = 0; rc == 0 && i < b->h->timecnt; i++) {
         c.at = get_time(b->times + i * b->time_bytes, b->time_bytes);
         if (b->kinds[i] >= b->h->typecnt || (i > 0 && c.at <= before)) {
-            errtext_set(reterr, "offset %zu: change %zu is out of order or of no known type", b->at,
-                        i);
+            errtext_set(reterr, "offset %zu: transition %zu is out of order or has an unknown type",
+                        b->at, i);
             return ERR_PROTO;
         }
         before = c.at;
@@ -147,7 +148,7 @@ static int footer_read(struct tz *z, size_t *cap, struct slice data, size_t at, 
     at++;
     end = memchr(data.data + at, '\n', data.len - at);
     if (!end) {
-        errtext_set(reterr, "offset %zu: the footer has no end", at);
+        errtext_set(reterr, "offset %zu: the footer is not terminated", at);
         return ERR_PROTO;
     }
     if (end == data.data + at)
@@ -207,7 +208,7 @@ int tz_parse(struct slice data, struct tz **ret, struct errtext *reterr) {
     if (!z)
         return -ENOMEM;
     if (data.len > TZ_FILE_BYTES_MAX) {
-        errtext_set(reterr, "the file has %zu bytes, no zone has more than %u", data.len,
+        errtext_set(reterr, "the file has %zu bytes; the limit for a time zone is %u", data.len,
                     TZ_FILE_BYTES_MAX);
         return ERR_PROTO;
     }

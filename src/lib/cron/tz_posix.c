@@ -156,7 +156,7 @@ static int read_rule(struct posix_text *t, struct posix_rule *r) {
     if (rc == 0)
         rc = read_date(t, &r->end);
     if (rc == 0 && t->at < t->len)
-        rc = bad(t, "the end");
+        rc = bad(t, "the end of the rule");
     return rc;
 }
 
@@ -216,7 +216,7 @@ int tz_posix_append(struct tz *z, size_t *cap, struct slice rule, int64_t after,
             rc = append_after(z, cap, start < end ? r.std : r.dst, MAX(start, end), after);
     }
     if (rc == ERR_PROTO)
-        errtext_set(reterr, "rule \"%.*s\": a change comes after the next year's",
+        errtext_set(reterr, "rule \"%.*s\": a transition comes after one of the following year",
                     (int) MIN(t.len, 100), t.s);
     return rc;
 }

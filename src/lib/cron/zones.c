@@ -96,8 +96,7 @@ static int zone_new(struct zones *z, const char *name, struct zone **ret) {
     if (zone->nameable)
         rc = zone_load(z, zone);
     else
-        errtext_set(&zone->error, "\"%.64s\" is not the name of a time zone (like Europe/Berlin)",
-                    name);
+        errtext_set(&zone->error, "\"%.64s\" is not a time zone name such as Europe/Berlin", name);
     if (rc < 0)
         return (void) zone_free(zone), rc;
     *ret = zone;

@@ -48,10 +48,10 @@ static int read_list(struct require_reader *r, struct require_term *ret, struct 
     size_t from = r->at, n = strcspn(r->s + from, "()");
 
     if (r->s[from + n] != ')')
-        return wrong(r, "')' is missing behind the values", reterr);
+        return wrong(r, "expected ')' after the values", reterr);
     ret->values = text_to(r, from, from + n);
     if (ret->values.len == 0)
-        return wrong(r, "a value, or several with commas between them", reterr);
+        return wrong(r, "expected one or more values, separated by commas", reterr);
     r->at = from + n + 1;
     return 0;
 }
@@ -62,7 +62,7 @@ static int read_value(struct require_reader *r, struct require_term *ret, struct
 
     ret->values = text_to(r, from, from + n);
     if (ret->values.len == 0 || r->s[from + n] == '(' || r->s[from + n] == ')')
-        return wrong(r, "a value without commas and brackets", reterr);
+        return wrong(r, "expected a value without commas or parentheses", reterr);
     r->at = from + n;
     return 0;
 }
@@ -82,10 +82,10 @@ static int read_rest(struct require_reader *r, struct require_term *ret, struct 
     if (take_word(r, "in") || (!negated && take_word(r, "notin") && (negated = true))) {
         ret->kind = negated ? REQUIRE_NOT_IN : REQUIRE_IN;
         if (!take(r, "("))
-            return wrong(r, "the values in brackets: zone in (a,b)", reterr);
+            return wrong(r, "expected values in parentheses, such as zone in (a,b)", reterr);
         return read_list(r, ret, reterr);
     }
-    return negated ? wrong(r, "after 'not': in (a,b)", reterr) : 0;
+    return negated ? wrong(r, "expected in (a,b) after 'not'", reterr) : 0;
 }
 
 int require_next(struct require_reader *r, struct require_term *ret, struct errtext *reterr) {
@@ -95,13 +95,15 @@ int require_next(struct require_reader *r, struct require_term *ret, struct errt
     *ret = (struct require_term){.kind = REQUIRE_HAS};
     skip_spaces(r);
     if (r->s[r->at] == '\0')
-        return r->at == 0 || r->s[r->at - 1] != ',' ? 1 : wrong(r, "a label behind ','", reterr);
+        return r->at == 0 || r->s[r->at - 1] != ','
+                   ? 1
+                   : wrong(r, "expected a label after ','", reterr);
     from = r->at;
     if (take(r, "!"))
         ret->kind = REQUIRE_HAS_NOT;
     ret->key = slice_of(r->s + r->at, strspn(r->s + r->at, KEY_CHARS));
     if (ret->key.len == 0)
-        return wrong(r, "the name of a label: letters, digits and -._/", reterr);
+        return wrong(r, "expected a label name of letters, digits and -._/", reterr);
     r->at += ret->key.len;
     skip_spaces(r);
     if (ret->kind == REQUIRE_HAS)
@@ -114,7 +116,10 @@ int require_next(struct require_reader *r, struct require_term *ret, struct errt
         return 0;
     return take(r, ",")
                ? 0
-               : wrong(r, "',' before the next label; or =, !=, in (a,b), not in (a,b)", reterr);
+               : wrong(
+                     r,
+                     "expected ',' before the next label, or one of =, !=, in (a,b), not in (a,b)",
+                     reterr);
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */

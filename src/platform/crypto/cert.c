@@ -73,7 +73,7 @@ static X509 *read_cert(const char *text) {
 
 static int no_text(struct errtext *e, const char *what) {
     ERR_clear_error();
-    errtext_set(e, "this is no %s", what);
+    errtext_set(e, "not a valid %s", what);
     return ERR_PROTO;
 }
 
@@ -165,9 +165,9 @@ static int read_request(const char *text, X509_REQ **ret, struct errtext *reterr
     EVP_PKEY *k = q ? X509_REQ_get0_pubkey(q) : NULL;
 
     if (!k || X509_REQ_verify(q, k) != 1)
-        return no_text(reterr, "request for a certificate");
+        return no_text(reterr, "certificate request");
     if (EVP_PKEY_get_security_bits(k) < 112)
-        return no_text(reterr, "request with a key of today's strength");
+        return no_text(reterr, "certificate request: the key is too weak");
     *ret = TAKE_PTR(q);
     return 0;
 }

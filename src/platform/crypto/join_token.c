@@ -31,8 +31,8 @@ int join_token_parse(const char *text, struct join_token *ret, struct errtext *r
         addresses[-1] != '@' || !decode(hash, t.authority) || !decode(secret, t.secret) ||
         strlen(addresses) >= sizeof(t.addresses)) {
         errtext_set(reterr,
-                    "this is no whole join token; copy all of what \"chronos cluster "
-                    "join-token\" printed");
+                    "the join token is incomplete or invalid; copy the whole token that \"chronos "
+                    "cluster join-token\" printed");
         return ERR_PROTO;
     }
     (void) snprintf(t.addresses, sizeof(t.addresses), "%s", addresses);

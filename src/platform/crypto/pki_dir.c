@@ -46,7 +46,8 @@ int pki_dir_read(const char *dir, const char *name, char **ret, struct errtext *
         return errno == ENOENT ? PKI_DIR_NONE : fail(reterr, errno, "cannot read", path);
     if (is_key(name) && fstat(fd, &st) == 0 && (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
         (void) close(fd);
-        errtext_set(reterr, "%.300s: others can read it; chmod 600", path);
+        errtext_set(reterr, "%.300s: other users can access this private key; run chmod 600 on it",
+                    path);
         return ERR_CONFIG;
     }
     r = read_all(fd, ret);
@@ -60,7 +61,7 @@ int pki_dir_write(const char *dir, const char *name, const char *text, struct er
 
     ASSERT(text);
     if (mkdir(dir, 0700) < 0 && errno != EEXIST)
-        return fail(reterr, errno, "cannot make", dir);
+        return fail(reterr, errno, "cannot create", dir);
     (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
     r = files_replace(path, text);
     if (r == 0)
@@ -76,7 +77,7 @@ int pki_dir_key(const char *dir, char **ret, struct errtext *reterr) {
         return r;
     r = cert_new_key(&key);
     if (r < 0)
-        errtext_set(reterr, "no key could be made: out of memory");
+        errtext_set(reterr, "cannot generate a private key: out of memory");
     else
         r = pki_dir_write(dir, PKI_KEY, key, reterr);
     if (r < 0)
@@ -94,7 +95,7 @@ int pki_dir_make_authority(const char *dir, const char *name, struct wall now,
     if (r == 0)
         r = cert_new_authority(key, name, now, &cert);
     if (r < 0) {
-        errtext_set(reterr, "no authority could be made: out of memory");
+        errtext_set(reterr, "cannot create the CA: out of memory");
         return r;
     }
     r = pki_dir_write(dir, PKI_CA_KEY, key, reterr);

@@ -41,12 +41,12 @@ int sender_sign_check(const char *secrets, struct errtext *reterr) {
     while (*secrets) {
         if (next_secret(secrets, secret, &secrets) == 0) {
             errtext_set(reterr,
-                        "must be whsec_ and 24 to 64 random bytes in base64; for example "
+                        "must be whsec_ followed by 24 to 64 random bytes in base64, for example "
                         "whsec_$(openssl rand -base64 32)");
             return 1;
         }
         if (++count > SENDER_SECRETS_MAX) {
-            errtext_set(reterr, "at most %d secrets are in use at a time", SENDER_SECRETS_MAX);
+            errtext_set(reterr, "at most %d secrets can be in use at a time", SENDER_SECRETS_MAX);
             return 1;
         }
     }

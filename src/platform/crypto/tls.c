@@ -67,7 +67,7 @@ static const char *last_reason(void) {
     if (ERR_GET_LIB(e) == ERR_LIB_SYS)
         reason = strerror((int) ERR_GET_REASON(e));
     ERR_clear_error();
-    return reason ? reason : "no reason is known";
+    return reason ? reason : "unknown error";
 }
 
 static int refuse(struct errtext *e, const char *what, const char *file) {
@@ -79,7 +79,9 @@ static int load_key(SSL_CTX *ssl, const char *file, struct errtext *e) {
     struct stat st;
 
     if (stat(file, &st) == 0 && (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
-        errtext_set(e, "tls.key %.200s: others can read it; chmod 600", file);
+        errtext_set(e,
+                    "tls.key %.200s: other users can access this private key; run chmod 600 on it",
+                    file);
         return ERR_CONFIG;
     }
     if (SSL_CTX_use_PrivateKey_file(ssl, file, SSL_FILETYPE_PEM) != 1 ||
@@ -363,7 +365,7 @@ static int fail(struct tls *t, struct errtext *e) {
     long verified = SSL_get_verify_result(t->ssl);
 
     if (verified != X509_V_OK)
-        errtext_set(e, "TLS: the certificate of the other side is refused: %s",
+        errtext_set(e, "TLS: the peer's certificate was rejected: %s",
                     X509_verify_cert_error_string(verified));
     else
         errtext_set(e, "TLS: %s", last_reason());

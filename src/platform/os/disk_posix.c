@@ -365,7 +365,8 @@ static int open_dir(const char *dir, int *ret_fd, struct errtext *reterr) {
         return r;
     }
     if (st.st_mode & S_IWOTH) {
-        errtext_set(reterr, "data directory %s is writable by every user (mode %04o): chmod 700 it",
+        errtext_set(reterr,
+                    "data directory %s is writable by every user (mode %04o); run chmod 700 on it",
                     dir, (unsigned) (st.st_mode & 07777));
         return -EACCES;
     }

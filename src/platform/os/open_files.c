@@ -22,8 +22,8 @@ int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct err
     }
     if (files.rlim_cur < FILES_OWN + CONNECTIONS_MIN) {
         errtext_set(reterr,
-                    "at most %llu open files are allowed; a node needs %u, of which %u are for "
-                    "clients (ulimit -n, LimitNOFILE of systemd)",
+                    "the open file limit is %llu, but a node needs at least %u, including %u for "
+                    "clients; raise it with ulimit -n or systemd's LimitNOFILE",
                     (unsigned long long) files.rlim_cur, FILES_OWN + CONNECTIONS_MIN,
                     CONNECTIONS_MIN);
         return ERR_LIMIT;

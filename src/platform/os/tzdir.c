@@ -18,7 +18,7 @@ int tzdir_init(struct tzdir *d, const char *path, struct errtext *reterr) {
     if (!path || !path[0])
         path = TZDIR_DEFAULT;
     if (strlen(path) >= sizeof(d->path)) {
-        errtext_set(reterr, "CHRONOS_TZDIR: at most %zu bytes", sizeof(d->path) - 1);
+        errtext_set(reterr, "CHRONOS_TZDIR: must be at most %zu bytes", sizeof(d->path) - 1);
         return ERR_CONFIG;
     }
     (void) snprintf(d->path, sizeof(d->path), "%s", path);
@@ -83,7 +83,8 @@ static int load_fd(int fd, const char *path, struct bytes **ret, uint64_t *ret_s
         return -errno;
     *ret_stamp = stamp_of(&st);
     if (!S_ISREG(st.st_mode) || st.st_size == 0 || st.st_size > (off_t) TZDIR_FILE_BYTES_MAX) {
-        errtext_set(reterr, "%s: a zone is a file of 1 to %u bytes", path, TZDIR_FILE_BYTES_MAX);
+        errtext_set(reterr, "%s: a time zone must be a regular file of 1 to %u bytes", path,
+                    TZDIR_FILE_BYTES_MAX);
         return ERR_LIMIT;
     }
     rc = read_all(fd, (size_t) st.st_size, ret);
@@ -99,7 +100,7 @@ static int load(void *ctx, const char *name, struct bytes **ret, uint64_t *ret_s
 
     *ret_stamp = 0;
     if (rc < 0) {
-        errtext_set(reterr, "not a name below the directory of time zones");
+        errtext_set(reterr, "not a valid name within the time zone directory");
         return rc;
     }
     /* O_NONBLOCK: whatever lies there, a pipe too, must not stop the caller. */

@@ -53,9 +53,10 @@ static int set(const char *path, const char *file, const char *value, const char
     int r = cgroup_write(path, file, value);
 
     if (r == -ENOENT)
-        errtext_set(reterr, "%s: this host has no such limit for control groups (%s)", what, file);
+        errtext_set(reterr, "%s: this host's cgroups do not support it (%s is missing)", what,
+                    file);
     else if (r < 0)
-        errtext_set(reterr, "%s: the host refuses it: %s", what, err_name(r));
+        errtext_set(reterr, "%s: the kernel rejected it: %s", what, err_name(r));
     return r;
 }
 
@@ -87,11 +88,11 @@ static int set_limits(const char *path, const struct cgroup_limits *l, struct er
     if (r == 0 && l->cpu_milli > 0) {
         (void) snprintf(value, sizeof(value), "%" PRIu64 " %u",
                         (uint64_t) l->cpu_milli * CPU_PERIOD_US / 1000, CPU_PERIOD_US);
-        r = set(path, "cpu.max", value, "processor limit", reterr);
+        r = set(path, "cpu.max", value, "CPU limit", reterr);
     }
     if (r == 0 && l->tasks > 0) {
         (void) snprintf(value, sizeof(value), "%" PRIu32, l->tasks);
-        r = set(path, "pids.max", value, "limit of tasks", reterr);
+        r = set(path, "pids.max", value, "task limit", reterr);
     }
     return r;
 }
@@ -103,14 +104,14 @@ int cgroup_make(const char *path, const struct cgroup_limits *l, struct errtext 
     reterr->s[0] = '\0';
     if (mkdir(path, 0755) < 0 && errno != EEXIST) {
         r = -errno;
-        errtext_set(reterr, "control group %.200s: %s", path, err_name(r));
+        errtext_set(reterr, "cgroup %.200s: %s", path, err_name(r));
         return r;
     }
     r = set_limits(path, l, reterr);
     if (r < 0)
         (void) rmdir(path);
     if (r < 0 && reterr->s[0] == '\0')
-        errtext_set(reterr, "control group %.200s: %s", path, err_name(r));
+        errtext_set(reterr, "cgroup %.200s: %s", path, err_name(r));
     return r;
 }
 

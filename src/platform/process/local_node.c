@@ -62,7 +62,7 @@ int local_node_start(struct local_node *n, const struct local_node_words *w,
         r = sibling_start(w->args, n->data_dir, LOG_NAME, &n->pid);
     if (r == 0)
         return 0;
-    errtext_set(reterr, "node %" PRIu64 " in %.300s cannot be started: %s", n->id, n->data_dir,
+    errtext_set(reterr, "cannot start node %" PRIu64 " in %.300s: %s", n->id, n->data_dir,
                 strerror(-r));
     return 1;
 }

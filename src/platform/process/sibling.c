@@ -153,5 +153,5 @@ void sibling_print_log(const char *dir, const char *name) {
     len = fread(text, 1, sizeof(text), f);
     (void) fclose(f);
     if (len > 0)
-        (void) fprintf(stderr, "--- the end of %s:\n%.*s---\n", path, (int) len, text);
+        (void) fprintf(stderr, "--- last lines of %s:\n%.*s---\n", path, (int) len, text);
 }

@@ -45,16 +45,16 @@ static const char *const step_names[] = {
     [SPAWN_STEP_PREPARE] = "prepare",
     [SPAWN_STEP_CLONE] = "clone",
     [SPAWN_STEP_SESSION] = "setsid",
-    [SPAWN_STEP_STDIO] = "standard input and output",
+    [SPAWN_STEP_STDIO] = "redirect standard input and output",
     [SPAWN_STEP_CLOSE_FDS] = "close descriptors",
     [SPAWN_STEP_CWD] = "change directory",
     [SPAWN_STEP_RLIMIT] = "set limits",
     [SPAWN_STEP_PRIVILEGES] = "drop privileges",
-    [SPAWN_STEP_PARENT_GONE] = "parent ended",
+    [SPAWN_STEP_PARENT_GONE] = "parent exited",
     [SPAWN_STEP_SIGNALS] = "reset signals",
     [SPAWN_STEP_EXEC] = "execute",
-    [SPAWN_STEP_USER] = "become the job's user",
-    [SPAWN_STEP_CGROUP] = "join the control group",
+    [SPAWN_STEP_USER] = "switch to the job's user",
+    [SPAWN_STEP_CGROUP] = "join the cgroup",
 };
 
 const char *spawn_step_to_string(enum spawn_step step) {

@@ -168,11 +168,11 @@ static int read_pointer(struct kv_dir *d, struct errtext *reterr) {
         return (int) n;
     }
     if (n != (ssize_t) KV_DIR_POINTER_BYTES)
-        return corrupt(d, reterr, "does not have 24 bytes");
+        return corrupt(d, reterr, "is not 24 bytes long");
     if (memcmp(p, MAGIC, 8) != 0)
-        return corrupt(d, reterr, "has a bad magic at offset 0");
+        return corrupt(d, reterr, "has a bad magic number at offset 0");
     if (get_le32(p + 12) != pointer_crc(p))
-        return corrupt(d, reterr, "has a checksum at offset 12 that does not match");
+        return corrupt(d, reterr, "has a bad checksum at offset 12");
     if (get_le32(p + 8) > KV_DIR_POINTER_VERSION) {
         errtext_set(reterr, "%s/" KV_DIR_POINTER_NAME " has version %u, newer than %u", d->path,
                     get_le32(p + 8), KV_DIR_POINTER_VERSION);
@@ -180,7 +180,7 @@ static int read_pointer(struct kv_dir *d, struct errtext *reterr) {
     }
     d->current = get_le64(p + 16);
     if (get_le32(p + 8) == 0 || d->current == 0 || parse_number("999999999999999999") < d->current)
-        return corrupt(d, reterr, "names no store");
+        return corrupt(d, reterr, "does not name a store");
     return 0;
 }
 
@@ -292,13 +292,13 @@ static int settle(struct kv_dir *d, struct errtext *reterr) {
     }
     if (seen.flat) {
         errtext_set(reterr,
-                    "the files of a store lie directly in %s, an old layout that is not read any "
-                    "more: start with an empty data directory",
+                    "%s uses an old layout of the state store that is no longer supported; start "
+                    "with an empty data directory",
                     d->path);
         return ERR_CORRUPT;
     }
     if (found == POINTER_MISSING && (seen.stores || d->read_only))
-        return corrupt(d, reterr, "is missing: it names which of the stores is the present one");
+        return corrupt(d, reterr, "is missing, so the current store is unknown");
     if (found == POINTER_MISSING)
         return begin(d, reterr);
     if (!seen.current)

@@ -91,10 +91,9 @@ static int fail_write(struct kv_rocks *k, char *text) {
         k->asked_room_s = now.tv_sec;
         if (rocks_take_room(k->dir.path, HEALED_BYTES) == 0) {
             r = -EIO;
-            errtext_set(
-                &k->last_error,
-                "the disk quota was used up; it has room again, but the store takes no more "
-                "writes until the node is started again");
+            errtext_set(&k->last_error,
+                        "the disk quota was exceeded; space is available again, but the store "
+                        "rejects writes until the node is restarted");
         }
     }
     (void) pthread_mutex_unlock(&k->lock);
@@ -187,7 +186,7 @@ static int store_flush(struct kv_rocks *k, struct store *s) {
     if (k->dir.read_only)
         return -EROFS;
     if (rocks_take_room(k->dir.path, bytes) == -EDQUOT) {
-        set_last_error(k, "the disk quota is used up");
+        set_last_error(k, "the disk quota is exceeded");
         return -EDQUOT;
     }
     rocksdb_flush(s->db, k->config.flush, &err);
@@ -410,7 +409,7 @@ static int op_stage_begin(struct kv *kv) {
     op_stage_drop(kv);
     r = kv_dir_make_store(&k->dir, number);
     if (r < 0)
-        errtext_set(&why, "cannot make the directory of store %llu in %s: %s",
+        errtext_set(&why, "cannot create the directory of store %llu in %s: %s",
                     (unsigned long long) number, k->dir.path, err_name(r));
     if (r == 0)
         r = store_open(k, number, ROCKS_STAGE, &k->stage, &why);
@@ -451,7 +450,7 @@ static int op_stage_commit(struct kv *kv) {
     if (r < 0) {
         struct errtext why;
 
-        errtext_set(&why, "cannot make store %llu the current one of %s: %s",
+        errtext_set(&why, "cannot switch to store %llu in %s: %s",
                     (unsigned long long) k->stage->number, k->dir.path, err_name(r));
         set_last_error(k, why.s);
         return r;

@@ -122,7 +122,7 @@ static int finish_options(struct rocks_config *c, const rocksdb_options_t *base,
                                     c->options, &err);
     if (!err)
         return 0;
-    errtext_set(reterr, "RocksDB refuses its options: %s", err);
+    errtext_set(reterr, "RocksDB rejected its options: %s", err);
     rocksdb_free(err);
     return -ENOTSUP;
 }
@@ -216,11 +216,10 @@ static int check_room(const char *dir, struct errtext *reterr) {
     }
     bytes = (uint64_t) st.f_bavail * st.f_frsize;
     if (bytes >= OPEN_BYTES && rocks_take_room(at, OPEN_BYTES) == -EDQUOT) {
-        errtext_set(
-            reterr,
-            "cannot open the state store %s: no space: its disk quota is used up, %lu bytes "
-            "needed",
-            dir, OPEN_BYTES);
+        errtext_set(reterr,
+                    "cannot open the state store %s: no space: the disk quota is exceeded, %lu "
+                    "bytes needed",
+                    dir, OPEN_BYTES);
         return -EDQUOT;
     }
     if (bytes >= OPEN_BYTES)
@@ -272,7 +271,7 @@ int rocks_stage_finish(rocksdb_t *db, struct errtext *reterr) {
     if (!err)
         return 0;
     r = rocks_error_of(err);
-    errtext_set(reterr, "cannot give the received state store its write buffers: %s", err);
+    errtext_set(reterr, "cannot configure the write buffers of the received state store: %s", err);
     rocksdb_free(err);
     return r;
 }

@@ -57,7 +57,7 @@ static int take_quoted(struct reader *r, char quote) {
         }
         *r->out++ = c;
     }
-    return refuse(r, begin, "a quote is opened and not closed");
+    return refuse(r, begin, "unterminated quote");
 }
 
 static int take_value(struct reader *r) {
@@ -109,14 +109,14 @@ static int take_name(struct reader *r) {
     while (!at_line_end(r) && *r->p != '=')
         r->p++;
     if (at_line_end(r))
-        return refuse(r, r->line, "there is no \"=\"; write NAME=VALUE");
+        return refuse(r, r->line, "missing \"=\"; expected NAME=VALUE");
     len = (size_t) (r->p - begin);
     while (len > 0 && is_space(begin[len - 1]))
         len--;
     if (!is_name(begin, len))
-        return refuse(r, r->line, "what stands before \"=\" is no name, [A-Za-z_][A-Za-z0-9_]*");
+        return refuse(r, r->line, "invalid variable name; it must match [A-Za-z_][A-Za-z0-9_]*");
     if (strncmp(begin, "CHRONOS_", 8) == 0 || strncmp(begin, "LD_", 3) == 0)
-        return refuse(r, r->line, "names that begin with CHRONOS_ or LD_ cannot be set");
+        return refuse(r, r->line, "names that start with CHRONOS_ or LD_ cannot be set");
     memcpy(r->out, begin, len);
     r->out += len;
     *r->out++ = '=';
@@ -158,7 +158,7 @@ int env_file_parse(const char *text, size_t len, struct env_file *ret, struct er
     if (nul) {
         for (const char *p = text; p < nul; p++)
             r.line += *p == '\n';
-        return refuse(&r, r.line, "there is a NUL byte; the file must be text");
+        return refuse(&r, r.line, "contains a NUL byte; the file must be text");
     }
     ret->memory = calloc(1, len + 1);
     if (!ret->memory)

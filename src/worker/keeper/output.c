@@ -128,7 +128,7 @@ static int keep(struct output *o, const uint8_t *data, size_t len) {
         r = write_all(o, data, len);
     o->kept += o->stored - before;
     if (r < 0)
-        mark_cut(o, "the worker's disk refused more");
+        mark_cut(o, "the worker could not write more output");
     return r;
 }
 

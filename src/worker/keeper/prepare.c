@@ -59,7 +59,7 @@ static int read_text(int fd, char **ret, size_t *ret_len, struct errtext *reterr
         return -errno;
     if (!S_ISREG(st.st_mode) || st.st_size > (off_t) ENV_FILE_BYTES_MAX) {
         errtext_set(reterr, "it is %s",
-                    S_ISREG(st.st_mode) ? "larger than 1 MiB" : "no regular file");
+                    S_ISREG(st.st_mode) ? "larger than 1 MiB" : "not a regular file");
         return ENV_FILE_E_REFUSED;
     }
     *ret = malloc((size_t) st.st_size + 1);

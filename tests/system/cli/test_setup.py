@@ -88,7 +88,7 @@ def written():
 
 def test_unknown(c, w):
     """What cannot be known is asked for, and what is wrong is refused; nothing is written."""
-    for words, says in ((("node", "chronos-join:x"), "no whole join token"),
+    for words, says in ((("node", "chronos-join:x"), "join token is incomplete"),
                         (("node",), "missing argument: TOKEN"),
                         (("first", "--address", "127.0.0.1"), "that other machines can reach"),
                         (("first", "--address", "10.0.0.1:7400"), "without a port"),

@@ -130,7 +130,7 @@ def test_not_the_end(c, w):
     c.equal("the second one ends it", w.wait(job_id).state, rpc.COMPLETED)
     job = w.wait(w.submit(rpc.shell("kill -9 $PPID; sleep 60", max_attempts=1)))
     c.equal("why a last attempt that was given back is lost", job.failure_message,
-            "its keeper, the process that watches over it, was killed, and the job may be started "
+            "its keeper, the process that supervises the job, was killed, and the job may be started "
             "only once")
 
 

@@ -318,7 +318,7 @@ def test_two_with_one_id(c):
         second = processes.start(
             [BIN, "worker", "--node", node.address, "--id", node.worker_id, "--data-dir",
              os.path.join(w.cluster.directory, "second")], stdout=log, stderr=log)
-    text = "another worker process is connected under this id; ids must be unique"
+    text = "another worker is connected with this id; worker ids must be unique"
     c.check("one id twice: the second says why", checks.wait_for(
         lambda: pathlib.Path(log_path).read_text(encoding="utf-8").count(text) >= 2, 5))
     c.check("one id twice: its error names the id", f"worker={node.worker_id}" in

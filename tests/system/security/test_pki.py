@@ -153,9 +153,9 @@ def test_bad_tokens(c, w):
     secret, addresses = rest.split("@")
     other = ("B" if authority[0] == "A" else "A") + authority[1:]
     cases = {
-        "another cluster's": (f"{prefix}:{other}:{rest}", "of another cluster"),
+        "another cluster's": (f"{prefix}:{other}:{rest}", "belongs to a different cluster"),
         "an invented": (f"{prefix}:{authority}:{'A' * 43}@{addresses}", "no such join token"),
-        "half a": (token[:60], "no whole join token"),
+        "half a": (token[:60], "join token is incomplete"),
     }
     for what, (text, words) in cases.items():
         code, out, err = join(w, text)
@@ -254,7 +254,7 @@ def test_renewal(c, w):
     c.equal("without an election", w.status().get("term"), term)
     news = {i: w.log(i)[n:] for i, n in before.items()}
     c.check("and without a lost connection",
-            not any("peer lost" in text or "lost the node" in text for text in news.values()), news)
+            not any("peer lost" in text or "lost the connection" in text for text in news.values()), news)
     # The first ones are over by now: whoever comes back shows the new one.
     w.clock.set(95 * DAY)
     c.equal("a node stops", w.stop(3), 0)
@@ -271,7 +271,7 @@ def test_long_away(c, w):
     w.clock.set(200 * DAY)
     w.start(WORKER, "chronos", "worker", "--node", "10.0.0.2:7400")
     c.check("it is told what to do", w.ends(WORKER) not in (0, None) and
-            "come in again" in w.log(WORKER), w.log(WORKER)[-600:])
+            "rejoin with --join" in w.log(WORKER), w.log(WORKER)[-600:])
     code, out, err = w.run(1, "chronos", "cluster", "join-token", "--for", "worker")
     c.require("a new token", code == 0, err)
     w.start(WORKER, "chronos", "worker", "--join", out.strip())

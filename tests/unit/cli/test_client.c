@@ -336,7 +336,7 @@ static void test_garbage(void **state) {
     server_start(&s, SCRIPT_GARBAGE, NULL);
     c = connect_to(s.address, 10000);
     assert_int_equal(submit(c, true, &e), RPC_INTERNAL);
-    assert_non_null(strstr(e.message, "cannot be decoded"));
+    assert_non_null(strstr(e.message, "cannot decode"));
     (void) client_free(c);
     server_stop(&s);
 }

@@ -155,8 +155,8 @@ static void test_disagreement(void **state) {
         uint64_t index, digest_off;
         const char *says;
     } cases[] = {
-        {78, 0, "another index"},
-        {77, 1, "written wrong"},
+        {78, 0, "different indexes"},
+        {77, 1, "written incorrectly"},
     };
     struct rng rng = rng_seed(3);
 

@@ -154,7 +154,7 @@ static void test_refusals(void **state) {
         {"node: {id: [1]}\n", "t.yaml:1: node.id: must be one value, not a list"},
         {"node: {id: {a: 1}}\n", "t.yaml:1: node.id: must be one value, not a mapping"},
         {"node: {data_dir: }\n", "node.data_dir: has no value"},
-        {"node: {data_dir: ~/x}\n", "t.yaml:1: node.data_dir: ~ means no home here"},
+        {"node: {data_dir: ~/x}\n", "t.yaml:1: node.data_dir: ~ is not expanded here"},
         {"node:\n\tid: 2\n", "t.yaml:2: not YAML: indent with spaces"},
         {"node: {id: &x 1}\n", "anchors"},
         {"node: {id: *x}\n", "t.yaml:1:"},
@@ -178,10 +178,10 @@ static void test_refusals(void **state) {
          "127.0.0.1:1}\n",
          "t.yaml:4: cluster.members: member 2: has the address 127.0.0.1:1 of member 1"},
         {"cluster:\n  members: [{id: 1}]\n", "a member needs id and address"},
-        {"cluster:\n  members: [{id: 1, addr: x}]\n", "a member has id, address"},
+        {"cluster:\n  members: [{id: 1, addr: x}]\n", "expected id, address"},
         {"cluster: {members: []}\n", "cluster.members: is empty"},
         {"cluster: {members: 3}\n", "cluster.members: must be a list"},
-        {"cluster: {members: [3]}\n", "each member is a mapping"},
+        {"cluster: {members: [3]}\n", "each member must be a mapping"},
         {"cluster: {members: {id: 3}}\n", "must be a list"},
         {"node: {listen: 7400}\n", "\"7400\" is not HOST:PORT"},
         {"node: {listen: \"a;b:7400\"}\n", "is not HOST:PORT"},
@@ -191,8 +191,8 @@ static void test_refusals(void **state) {
         {"node: {listen: \"127.0.0.1:70000\"}\n", "a port from 1 to 65535"},
         {"node: {listen: \"0.0.0.0:7400\"}\n", "t.yaml:1: node.listen: 0.0.0.0:7400 is not a loop"},
         {"node: {peer_listen: \"10.1.1.1:7402\"}\n", "set security.insecure_bind"},
-        {"node: {listen: \"127.0.0.1:7402\"}\n", "clients and peers need one port each"},
-        {"limits: {uncommitted_bytes: 1MiB}\n", "could not hold one message"},
+        {"node: {listen: \"127.0.0.1:7402\"}\n", "clients and peers need separate ports"},
+        {"limits: {uncommitted_bytes: 1MiB}\n", "too small for one message"},
         {"cluster: {name: \"a b\"}\n", "cluster.name: must be 1 to 64"},
         {"worker: {labels: {a: 1, a: 2}}\n", "this label is given twice"},
         {"worker: {labels: [a]}\n", "worker.labels: must be a mapping"},
@@ -264,7 +264,7 @@ static void test_own_certificates(void **state) {
     (void) snprintf(half, sizeof(half), "%.60s", token);
     c.join = half;
     assert_int_equal(config_finish(&c, &why), 1);
-    assert_non_null(strstr(why.s, "no whole join token"));
+    assert_non_null(strstr(why.s, "join token is incomplete"));
     config_done(&c);
 
     config_init(&c);
@@ -366,7 +366,7 @@ static void test_join(void **state) {
         {"", "127.0.0.1:7400,[::1]:7410", NULL, false},
         {"", "nonsense", "--join: \"nonsense\" is not HOST:PORT", false},
         {"", "127.0.0.1:7400,", "--join: \"\" is not HOST:PORT", false},
-        {"", "127.0.0.1:7400", "--bootstrap and --join: give one", true},
+        {"", "127.0.0.1:7400", "--bootstrap and --join cannot be combined", true},
         {"node: {peer_listen: \"0.0.0.0:7402\"}\nsecurity: {insecure_bind: true}\n",
          "127.0.0.1:7400", "cannot reach this node at 0.0.0.0:7402", false},
         {"node: {peer_listen: \"0.0.0.0:7402\", advertise_peer: \"a:1\"}\n"

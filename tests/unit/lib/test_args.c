@@ -172,7 +172,7 @@ static void test_refusals(void **state) {
         {"--count=11", "1 to 10 is allowed"},
         {"--count=0", "1 to 10 is allowed"},
         {"--count=x", "decimal digits"},
-        {"--timeout=5", "units d, h, m, s"},
+        {"--timeout=5", "units: d, h, m, s"},
         {"--limit=2MiB", "0B to 1MiB is allowed"},
         {"--colour=blue", "red, green"},
         {"--wait=maybe", "neither true nor false"},

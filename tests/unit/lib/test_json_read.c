@@ -85,17 +85,19 @@ static void test_bad(void **state) {
     } rows[] = {
         {"[]", "the request must be an object"},
         {"{\"spce\": {}}",
-         "spce: is no field of SubmitJobRequest, which has spec, idempotency_key"},
-        {"{\"spec\": {\"shel\": \"\"}}", "spec.shel: is no field of JobSpec, which has command, "},
+         "spce: is not a field of SubmitJobRequest, which has spec, idempotency_key"},
+        {"{\"spec\": {\"shel\": \"\"}}",
+         "spec.shel: is not a field of JobSpec, which has command, "},
         {"{\"spec\": 1}", "spec: must be an object"},
-        {"{\"spec\": {\"shell\": 1}}", "spec.shell: must be text"},
-        {"{\"spec\": {\"shell\": null}}", "spec.shell: must have a value"},
+        {"{\"spec\": {\"shell\": 1}}", "spec.shell: must be a string"},
+        {"{\"spec\": {\"shell\": null}}", "spec.shell: must not be null"},
         {"{\"spec\": {\"shell\": \"a\", \"noop\": {}}}",
          "spec.shell: cannot be given together with noop"},
         {"{\"spec\": {\"command\": {\"argv\": \"a\"}}}", "spec.command.argv: must be an array"},
-        {"{\"spec\": {\"command\": {\"argv\": [\"a\", 2]}}}", "spec.command.argv[1]: must be text"},
+        {"{\"spec\": {\"command\": {\"argv\": [\"a\", 2]}}}",
+         "spec.command.argv[1]: must be a string"},
         {"{\"spec\": {\"env\": []}}", "spec.env: must be an object"},
-        {"{\"spec\": {\"env\": {\"A\": 1}}}", "spec.env[\"A\"]: must be text"},
+        {"{\"spec\": {\"env\": {\"A\": 1}}}", "spec.env[\"A\"]: must be a string"},
         {"{\"spec\": {\"max_attempts\": -1}}",
          "spec.max_attempts: must be a whole number from 0 to 4294967295"},
         {"{\"spec\": {\"max_attempts\": 4294967296}}", "spec.max_attempts: must be a whole number"},
@@ -130,7 +132,7 @@ static void test_bytes(void **state) {
         (void) snprintf(text, sizeof(text), "{\"disk\": \"%s\"}", bad[i]);
         if (through(&chronos__v1__add_node_request__descriptor, text, &e))
             fail_msg("%s was taken", bad[i]);
-        assert_string_equal(e.s, "disk: must be text in base64");
+        assert_string_equal(e.s, "disk: must be a base64 string");
     }
 }
 

@@ -48,18 +48,18 @@ static void test_holds(void **state) {
 
 static void test_mistakes(void **state) {
     static const char *const cases[][2] = {
-        {"=x", "column 1: the name of a label"},
-        {"gpu=", "column 5: a value"},
-        {"gpu=true zone=a", "column 10: ',' before"},
-        {"gpu=true,", "column 10: a label behind ','"},
-        {"gpu true", "column 5: ',' before the next label"},
-        {"zone in a", "column 9: the values in brackets"},
-        {"zone in (a", "column 10: ')' is missing"},
-        {"zone in ()", "column 10: a value"},
-        {"zone not a", "column 10: after 'not'"},
-        {"zone=(a)", "column 6: a value without"},
-        {"!", "column 2: the name of a label"},
-        {"!gpu=true", "column 5: ','"},
+        {"=x", "column 1: expected a label name"},
+        {"gpu=", "column 5: expected a value"},
+        {"gpu=true zone=a", "column 10: expected ',' before"},
+        {"gpu=true,", "column 10: expected a label after ','"},
+        {"gpu true", "column 5: expected ',' before the next label"},
+        {"zone in a", "column 9: expected values in parentheses"},
+        {"zone in (a", "column 10: expected ')'"},
+        {"zone in ()", "column 10: expected one or more values"},
+        {"zone not a", "column 10: expected in (a,b) after 'not'"},
+        {"zone=(a)", "column 6: expected a value without"},
+        {"!", "column 2: expected a label name"},
+        {"!gpu=true", "column 5: expected ','"},
     };
 
     (void) state;

@@ -230,7 +230,7 @@ static void test_full_quota_ends(void **state) {
     assert_int_equal(rc, -EIO);
     kv_rocks_last_error(kv, &said);
     assert_non_null(strstr(said.s, "quota"));
-    assert_non_null(strstr(said.s, "started again"));
+    assert_non_null(strstr(said.s, "is restarted"));
     reopens(kv, dir);
     os_test_rmdir(dir);
 }

@@ -191,7 +191,7 @@ static void test_rules(void **state) {
     assert_int_equal(chmod(f.key, 0640), 0);
     server.key = f.key;
     assert_false(meets(&nobody, &server, "127.0.0.1", &why));
-    assert_non_null(strstr(why.s, "others can read it"));
+    assert_non_null(strstr(why.s, "other users can access"));
     server.cert = f.key;
     assert_false(meets(&nobody, &server, "127.0.0.1", &why));
     assert_non_null(strstr(why.s, f.key));

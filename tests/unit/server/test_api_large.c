@@ -252,7 +252,7 @@ static void test_large_json(void **state) {
 
     expect(w, "POST /v1/jobs", "Idempotency-Key: k\r\n", body, "200", "\"existing\":false");
     expect(w, "POST /v1/jobs", "Idempotency-Key: k\r\n", body, "200", "\"existing\":true");
-    expect(w, "POST /v1/jobs", "", bad, "400", "spec.command.argv[1]: must be text");
+    expect(w, "POST /v1/jobs", "", bad, "400", "spec.command.argv[1]: must be a string");
     expect(w, "GET /v1/jobs", "", "", "200", "\"0123456789\",\"0123456789\"]");
     assert_in_range(allocations[true], 0, FEW_ALLOCATIONS);
     assert_in_range(largest_unpack[true], 0, KIB);

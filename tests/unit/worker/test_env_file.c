@@ -66,16 +66,16 @@ static void test_refused(void **state) {
         const char *text;
         const char *why;
     } cases[] = {
-        {"A=1\nsecret\n", "line 2: there is no \"=\""},
-        {"A=\"x\ny\"\nsecret\n", "line 3: there is no \"=\""},
-        {"=secret\n", "line 1: what stands before"},
-        {"export A=secret\n", "line 1: what stands before"},
-        {"1A=secret\n", "line 1: what stands before"},
-        {"A-B=secret\n", "line 1: what stands before"},
-        {"\nLD_PRELOAD=secret\n", "line 2: names that begin with"},
-        {"CHRONOS_JOB_ID=secret\n", "line 1: names that begin with"},
-        {"A=1\n\nB='secret\nC=2\n", "line 3: a quote is opened"},
-        {"A=\"secret\\\"\n", "line 1: a quote is opened"},
+        {"A=1\nsecret\n", "line 2: missing \"=\""},
+        {"A=\"x\ny\"\nsecret\n", "line 3: missing \"=\""},
+        {"=secret\n", "line 1: invalid variable name"},
+        {"export A=secret\n", "line 1: invalid variable name"},
+        {"1A=secret\n", "line 1: invalid variable name"},
+        {"A-B=secret\n", "line 1: invalid variable name"},
+        {"\nLD_PRELOAD=secret\n", "line 2: names that start with"},
+        {"CHRONOS_JOB_ID=secret\n", "line 1: names that start with"},
+        {"A=1\n\nB='secret\nC=2\n", "line 3: unterminated quote"},
+        {"A=\"secret\\\"\n", "line 1: unterminated quote"},
     };
     static const char nul[] = "A=1\nB=sec\0ret\n";
     struct env_file f;
@@ -91,7 +91,7 @@ static void test_refused(void **state) {
         assert_null(f.memory);
     }
     assert_int_equal(env_file_parse(nul, sizeof(nul) - 1, &f, &e), ENV_FILE_E_REFUSED);
-    assert_int_equal(strncmp(e.s, "line 2: there is a NUL", 22), 0);
+    assert_int_equal(strncmp(e.s, "line 2: contains a NUL", 22), 0);
 }
 
 /* Goal: the bound on variables holds, and random bytes never leave the buffer. Method: one too

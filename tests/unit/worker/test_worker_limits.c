@@ -82,13 +82,13 @@ static void test_no_groups(void **state) {
     node_spec_shell(&spec, "echo ran");
     spec.memory_bytes = 64 << 20;
     expect_refused(&n, "j1", &spec,
-                   "memory limit: worker.cgroup /tmp of this worker is no control");
+                   "memory limit: worker.cgroup /tmp of this worker is not a cgroup");
     spec.memory_bytes = 0;
     spec.cpu_milli = 500;
-    expect_refused(&n, "j2", &spec, "processor limit: ");
+    expect_refused(&n, "j2", &spec, "CPU limit: ");
     spec.cpu_milli = 0;
     spec.tasks = 5;
-    expect_refused(&n, "j3", &spec, "limit of tasks: ");
+    expect_refused(&n, "j3", &spec, "task limit: ");
     spec.limits_optional = true;
     node_assign(&n, "j4", 1, 7, &spec);
     assert_string_equal(node_wait_report(&n, "j4")->tail, "ran\n");
@@ -145,13 +145,13 @@ static void try_memory(struct node *n, const char *base) {
     spec.memory_bytes = 32 << 20;
     if (!gives(base, "memory")) {
         print_message("SKIPPED: this machine has no memory limit for groups of version 2\n");
-        expect_refused(n, "j1", &spec, "memory limit: this worker's host gives no controller");
+        expect_refused(n, "j1", &spec, "memory limit: the cgroup controller");
         return;
     }
     node_assign(n, "j1", 1, 7, &spec);
     r = node_wait_report(n, "j1");
     assert_int_equal(r->reason, BY_MEMORY);
-    assert_string_equal(r->message, "needed more memory than its limit of 32MiB (--memory)");
+    assert_string_equal(r->message, "exceeded its memory limit of 32MiB (--memory)");
     node_spec_shell(&spec, "echo $((1 + 1))");
     spec.memory_bytes = 32 << 20;
     node_assign(n, "j2", 1, 7, &spec);
@@ -165,7 +165,7 @@ static void try_cpu(struct node *n, const char *base) {
     spec.cpu_milli = 250;
     if (!gives(base, "cpu")) {
         print_message("SKIPPED: this machine has no processor limit for groups of version 2\n");
-        expect_refused(n, "j3", &spec, "processor limit: this worker's host gives no controller");
+        expect_refused(n, "j3", &spec, "CPU limit: the cgroup controller");
         return;
     }
     node_assign(n, "j3", 1, 7, &spec);
@@ -180,7 +180,7 @@ static void try_tasks(struct node *n, const char *base) {
     spec.tasks = 4;
     if (!gives(base, "pids")) {
         print_message("SKIPPED: this machine has no limit of tasks for groups of version 2\n");
-        expect_refused(n, "j4", &spec, "limit of tasks: this worker's host gives no controller");
+        expect_refused(n, "j4", &spec, "task limit: the cgroup controller");
         return;
     }
     node_assign(n, "j4", 1, 7, &spec);
@@ -241,7 +241,7 @@ static void test_values(void **state) {
     (void) state;
     assert_non_null(mkdtemp(dir));
     assert_true(cgroup_make(dir, &all, &e) < 0);
-    assert_non_null(strstr(e.s, "memory limit: this host has no such limit"));
+    assert_non_null(strstr(e.s, "memory limit: this host's cgroups do not support it"));
     assert_int_equal(mkdir(dir, 0700), 0); /* a group that could not be set up is taken back */
     for (size_t i = 0; i < ARRAY_LEN(files); i++)
         make_file(dir, files[i][0], "");

@@ -240,10 +240,10 @@ static void test_env_file(void **state) {
     write_file(path, "PASSWORD=x\nhunter2\n", 0644);
     r = run_with_file(&n, "j3", "", path);
     assert_int_equal(r->reason, BY_START);
-    assert_non_null(strstr(r->message, "line 2: there is no \"=\""));
+    assert_non_null(strstr(r->message, "line 2: missing \"=\""));
     assert_null(strstr(r->message, "hunter2"));
     r = run_with_file(&n, "j4", "", "/dev/null");
-    assert_non_null(strstr(r->message, "no regular file"));
+    assert_non_null(strstr(r->message, "not a regular file"));
     if (geteuid() == 0) {
         write_file(path, "PASSWORD=y\n", 0600);
         r = run_with_file(&n, "j5", "daemon", path);
