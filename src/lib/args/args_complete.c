@@ -2,9 +2,9 @@
 
 #include <string.h>
 
-/* ---- where the word stands ------------------------------------------------------------------- */
+/* ---- position of the word -------------------------------------------------------------------- */
 
-/* The option that "--name", "--name=value" or "-n" names. */
+/* Finds the option for "--name", "--name=value" or "-n". Returns false if there is none. */
 static bool find_option(const struct arg_command *cmd, const char *word, struct arg_option *ret) {
     size_t len = strncmp(word, "--", 2) == 0 ? strcspn(word + 2, "=") : 0;
 
@@ -16,8 +16,8 @@ static bool find_option(const struct arg_command *cmd, const char *word, struct 
     return false;
 }
 
-/* The name of place @index in "NAME [-- ARGUMENT...]": the last one stands for all that follow when
- * it ends with dots. */
+/* Copies the name of positional argument @index from a synopsis such as "NAME [-- ARGUMENT...]". A
+ * name that ends in "..." also applies to all later arguments. */
 static void name_place(const char *positional, size_t index, char *out, size_t bytes) {
     const char *p = positional ? positional : "";
 
@@ -39,7 +39,7 @@ static void name_place(const char *positional, size_t index, char *out, size_t b
     }
 }
 
-/* Walk the words of a command up to the one that is being typed. */
+/* Scans a command's arguments up to the word that is being completed. */
 static void look(struct arg_completion *c, const char *const *words, size_t count) {
     size_t places = 0;
 
@@ -52,7 +52,7 @@ static void look(struct arg_completion *c, const char *const *words, size_t coun
         }
         if (word[0] != '-' || word[1] == '\0') {
             places++;
-            /* What follows belongs to the job. */
+            /* The remaining words are the job's command line. */
             c->is_command_line = c->command->rest_after_first;
             if (c->is_command_line)
                 return;
@@ -61,7 +61,8 @@ static void look(struct arg_completion *c, const char *const *words, size_t coun
         if (!find_option(c->command, word, &c->option) || args_takes_no_value(&c->option) ||
             strchr(word, '='))
             continue;
-        if (i + 2 < count && strcmp(words[i + 1], "=") == 0) /* bash makes three words of it */
+        /* Bash splits --name=value into 3 words. */
+        if (i + 2 < count && strcmp(words[i + 1], "=") == 0)
             i++;
         if (i + 2 == count || (i + 3 == count && strcmp(words[i + 1], "=") == 0)) {
             c->is_value = true;
@@ -72,7 +73,7 @@ static void look(struct arg_completion *c, const char *const *words, size_t coun
     name_place(c->command->positional, places, c->what, sizeof(c->what));
 }
 
-/* "--name=val" as one word. */
+/* Handles "--name=val" given as one word. */
 static void split(struct arg_completion *c) {
     const char *equals = strchr(c->typed, '=');
     size_t len = equals ? (size_t) (equals - c->typed) + 1 : 0;
@@ -107,7 +108,7 @@ bool args_complete(const struct arg_command *root, const char *const *words, siz
     if (!ret->is_value && !ret->is_command_line)
         split(ret);
     if (ret->is_value) {
-        if (strcmp(ret->typed, "=") == 0) /* bash: "--name=" and nothing yet */
+        if (strcmp(ret->typed, "=") == 0) /* bash: "--name=" without a value yet */
             ret->typed = "";
         (void) snprintf(ret->what, sizeof(ret->what), "%s",
                         ret->option.value_name ? ret->option.value_name : "");
@@ -116,7 +117,7 @@ bool args_complete(const struct arg_command *root, const char *const *words, siz
     return true;
 }
 
-/* ---- the words ------------------------------------------------------------------------------- */
+/* ---- candidates ------------------------------------------------------------------------------ */
 
 void args_complete_word(const struct arg_completion *c, const char *word, const char *help,
                         FILE *out) {
@@ -145,7 +146,7 @@ void args_complete_print(const struct arg_completion *c, FILE *out) {
     }
     for (size_t i = 0; c->offers_children && c->command->children[i]; i++)
         args_complete_word(c, c->command->children[i]->name, c->command->children[i]->summary, out);
-    /* Where something else belongs, options are asked for by their first dash. */
+    /* If a positional argument or subcommand is expected, offer options only after a dash. */
     if (c->typed[0] == '-' || (!c->offers_children && c->what[0] == '\0'))
         print_options(c, out);
 }

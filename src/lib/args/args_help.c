@@ -6,7 +6,7 @@
 #define HELP_COLUMN 34
 #define COMMAND_COLUMNS_MIN 12
 
-/* "-o, --output table|json" */
+/* Formats the left column of an option, such as "-o, --output table|json". */
 static void option_left(const struct arg_option *o, char *out, size_t bytes) {
     char choices[128] = "";
     const char *value = o->value_name ? o->value_name : "";

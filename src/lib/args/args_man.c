@@ -6,7 +6,8 @@
 #define PATH_BYTES 128
 #define DEPTH_MAX 4
 
-/* Text as text: a backslash, a dash or a dot at a line's beginning would mean something to man. */
+/* Writes @s and escapes the roff syntax in it: backslashes, dashes, and a dot or apostrophe at the
+ * start of a line. */
 static void put(const char *s, FILE *out) {
     bool begins = true;
 
@@ -27,14 +28,14 @@ static void section(const char *name, FILE *out) {
     fprintf(out, ".SH %s\n", name);
 }
 
-/* The summary as a sentence. */
+/* Writes the summary as a sentence. */
 static void put_summary(const struct arg_command *cmd, FILE *out) {
     fputc(toupper((unsigned char) cmd->summary[0]), out);
     put(cmd->summary + 1, out);
     fputs(".\n", out);
 }
 
-/* Paragraphs; lines that are indented stay as they are. */
+/* Writes paragraphs of text. Indented lines are not reflowed. */
 static void put_details(const char *text, FILE *out) {
     char line[1024];
     bool is_example = false;
@@ -104,7 +105,7 @@ static void put_usage(const struct arg_command *cmd, const char *path, FILE *out
     fputc('\n', out);
 }
 
-/* What stands in both kinds of places: the head of a page, and a subcommand's part of it. */
+/* Writes the options and examples of a command or subcommand. */
 static void put_command(const struct arg_command *cmd, FILE *out) {
     struct arg_option o;
 
@@ -117,7 +118,7 @@ static void put_command(const struct arg_command *cmd, FILE *out) {
     }
 }
 
-/* Depth is bounded by the tables, which are constant. */
+/* Writes the subcommands recursively. The constant tables bound the depth. */
 static void put_children(const struct arg_command *cmd, const char *path, int depth, FILE *out) {
     ASSERT(depth < DEPTH_MAX);
     for (size_t i = 0; cmd->children && cmd->children[i]; i++) {

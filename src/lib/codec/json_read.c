@@ -17,14 +17,14 @@
 struct reader {
     struct buf *out;
     struct errtext *reterr;
-    char path[PATH_BYTES_MAX]; /* of the value that is being read */
+    char path[PATH_BYTES_MAX]; /* the path of the current value */
     size_t path_len;
     unsigned depth;
 };
 
 static int message(struct reader *r, const json_t *j, const ProtobufCMessageDescriptor *d);
 
-/* ---- where, and what is wrong there ---------------------------------------------------------- */
+/* ---- paths and errors ------------------------------------------------------------------------ */
 
 _printf_(2, 3) static size_t enter(struct reader *r, const char *fmt, ...) {
     size_t before = r->path_len;
@@ -73,7 +73,7 @@ static int put_text(struct reader *r, const ProtobufCFieldDescriptor *f, const v
     return e == 0 ? buf_append(r->out, data, len) : e;
 }
 
-/* What was appended from @at on gets its length before it. */
+/* Inserts a length prefix before the bytes that were appended since offset @at. */
 static int put_length(struct buf *b, size_t at) {
     uint8_t length[VARINT_BYTES_MAX];
     size_t len = b->len - at, n = (size_t) (wire_put_varint(length, len) - length);
@@ -103,7 +103,8 @@ static int whole(struct reader *r, const ProtobufCFieldDescriptor *f, const json
     return e == 0 ? put_varint(r->out, (uint64_t) json_integer_value(j)) : e;
 }
 
-/* What is beyond JSON's integers is written as text by json_from_message(). */
+/* Reads a uint64. Also accepts a string, because json_from_message() writes values above INT64_MAX
+ * as strings. */
 static int big(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
     const char *text = json_string_value(j);
     unsigned long long v;
@@ -168,7 +169,7 @@ static int nested(struct reader *r, const ProtobufCFieldDescriptor *f, const jso
     return e == 0 ? put_length(r->out, at) : e;
 }
 
-/* Our schemas have no numbers with a fraction or a fixed length. */
+/* Reads one value. The schemas use no floating-point or fixed-width types. */
 static int value(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
     switch (f->type) {
     case PROTOBUF_C_TYPE_INT32:
@@ -204,7 +205,7 @@ static int value(struct reader *r, const ProtobufCFieldDescriptor *f, const json
     return refuse(r, "cannot be given as JSON");
 }
 
-/* ---- several values -------------------------------------------------------------------------- */
+/* ---- arrays and maps ------------------------------------------------------------------------- */
 
 bool json_is_map(const ProtobufCFieldDescriptor *f) {
     const ProtobufCMessageDescriptor *d = f->descriptor;
@@ -234,7 +235,7 @@ static int array(struct reader *r, const ProtobufCFieldDescriptor *f, const json
 static int map(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
     const ProtobufCMessageDescriptor *d = f->descriptor;
     int e = json_is_object(j) ? 0 : refuse(r, "must be an object");
-    json_t *object = (json_t *) (uintptr_t) j; /* iterators do not take a constant one */
+    json_t *object = (json_t *) (uintptr_t) j; /* jansson's iterators need a non-const object */
 
     for (void *i = json_object_iter(object); e == 0 && i; i = json_object_iter_next(object, i)) {
         const char *key = json_object_iter_key(i);
@@ -277,7 +278,7 @@ static int refuse_name(struct reader *r, const ProtobufCMessageDescriptor *d, co
     return ERR_PROTO;
 }
 
-/* Of a choice only one may be given. */
+/* Rejects @f if another field of the same oneof is also set. */
 static int check_choice(struct reader *r, const ProtobufCMessageDescriptor *d, const json_t *j,
                         const ProtobufCFieldDescriptor *f) {
     char what[160];
@@ -296,7 +297,7 @@ static int check_choice(struct reader *r, const ProtobufCMessageDescriptor *d, c
     return 0;
 }
 
-/* The depth is the schema's: no message of ours contains itself. */
+/* Reads a message. The recursion is bounded, because no message in the schemas contains itself. */
 static int message(struct reader *r, const json_t *j, const ProtobufCMessageDescriptor *d) {
     int e = json_is_object(j) ? 0 : refuse(r, "must be an object");
     json_t *object = (json_t *) (uintptr_t) j;
@@ -354,7 +355,7 @@ static json_t *number_of(const char *text) {
 
     errno = 0;
     v = strtoll(text, &end, 10);
-    /* strtoll() would also take spaces and a plus. */
+    /* strtoll() would also accept leading spaces and a plus sign. */
     if (errno != 0 || *end != '\0' || (text[0] != '-' && (text[0] < '0' || text[0] > '9')))
         return json_string(text);
     return json_integer(v);
@@ -370,7 +371,7 @@ json_t *json_of_text(const ProtobufCFieldDescriptor *f, const char *text) {
     case PROTOBUF_C_TYPE_BOOL:
         if (strcmp(text, "false") == 0)
             return json_false();
-        /* "?follow" */
+        /* A parameter without a value, as in "?follow", means true. */
         return strcmp(text, "true") == 0 || text[0] == '\0' ? json_true() : json_string(text);
     case PROTOBUF_C_TYPE_SINT32:
     case PROTOBUF_C_TYPE_SFIXED32:

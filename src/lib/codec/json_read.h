@@ -1,10 +1,9 @@
-/* JSON as the bytes of a protobuf message, by the message's descriptor: the other way of
- * json_from_message().
+/* Converts JSON to a serialized protobuf message, using the message's descriptor. It is the inverse
+ * of json_from_message().
  *
- * What it is: strict. A field that the message does not have, a value of another type or out of
- * range, two of a choice, are refused with the path of the field and what would be right.
- * What it is not: it knows no method. The result is to be checked as any message of a client.
- * Pure. Thread: any. */
+ * The conversion is strict. Unknown fields, values of the wrong type or range, and two fields of
+ * one oneof are rejected with the field's path. The result must still be validated like any client
+ * request. Pure. Thread: any. */
 #pragma once
 
 #include "base/buf.h"
@@ -22,14 +21,15 @@ struct json_size {
  * the result is still an upper bound for the values that a parser creates before it fails. */
 struct json_size json_measure(struct slice text);
 
-/* Append @j, an object, to @out as a message of the type @d.
- * 0; ERR_PROTO: it is none, and @reterr is "spec.env: must be an object"; -ENOMEM, ERR_LIMIT. */
+/* Appends the object @j to @out as a message of type @d. Returns 0, -ENOMEM, ERR_LIMIT, or
+ * ERR_PROTO with a message such as "spec.env: must be an object" in *reterr. */
 int json_to_message(const json_t *j, const ProtobufCMessageDescriptor *d, struct buf *out,
                     struct errtext *reterr) _must_check_;
 
-/* The value that @text, from a URL or header, means for @f: an element's when @f is repeated. A new
- * reference. What means nothing stays text, for json_to_message() to refuse. NULL: no memory. */
+/* Converts @text from a URL or header to a JSON value for @f, or for one element if @f is repeated.
+ * Invalid text stays a string, so that json_to_message() rejects it. Returns a new reference, or
+ * NULL if out of memory. */
 json_t *json_of_text(const ProtobufCFieldDescriptor *f, const char *text) _must_check_;
 
-/* map<string, ...>, which JSON has as an object. */
+/* Returns true if @f is a map<string, ...>, which JSON represents as an object. */
 bool json_is_map(const ProtobufCFieldDescriptor *f);
