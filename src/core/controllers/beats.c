@@ -11,6 +11,7 @@
 #include "core/controllers/duties.h"
 #include "core/controllers/leases.h"
 #include "core/controllers/worker_session.h"
+#include "base/array.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -98,15 +99,8 @@ void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_
 
     if (b->count == BEATS_MAX)
         return;
-    if (b->count == b->cap) {
-        size_t cap = b->cap ? b->cap * 2 : 16;
-        struct beat *bigger = realloc(b->items, cap * sizeof(*bigger));
-
-        if (!bigger)
-            return;
-        b->items = bigger;
-        b->cap = cap;
-    }
+    if (ARRAY_RESERVE(b->items, b->cap, b->count + 1) < 0)
+        return;
     b->items[b->count] = (struct beat){
         .node = node, .incarnation = incarnation, .sequence = sequence, .draining = draining};
     (void) snprintf(b->items[b->count++].worker_id, sizeof(b->items->worker_id), "%s", worker_id);

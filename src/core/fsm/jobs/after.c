@@ -14,6 +14,8 @@
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
+#include "base/array.h"
+#include "base/heap.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -28,58 +30,34 @@ static bool completed(int32_t state) {
 /* ---- numbers in arrays ----------------------------------------------------------------------- */
 
 static int push(uint64_t **items, size_t *count, size_t *cap, uint64_t seq) {
-    if (*count == *cap) {
-        size_t more = *cap ? *cap * 2 : 4;
-        uint64_t *bigger = realloc(*items, more * sizeof(*bigger));
-
-        if (!bigger)
-            return -ENOMEM;
-        *items = bigger;
-        *cap = more;
-    }
+    if (ARRAY_RESERVE(*items, *cap, *count + 1) < 0)
+        return -ENOMEM;
     (*items)[(*count)++] = seq;
     return 0;
 }
 
-static void swap(uint64_t *a, uint64_t *b) {
-    uint64_t was = *a;
-
-    *a = *b;
-    *b = was;
+static bool is_older(uint64_t a, uint64_t b) {
+    return a < b;
 }
+
+static void put_untold(struct after *x, size_t i, uint64_t seq) {
+    x->untold[i] = seq;
+}
+
+DEFINE_HEAP(heap, uint64_t, is_older, put_untold);
 
 static int push_untold(struct after *x, uint64_t seq) {
     int r = push(&x->untold, &x->untold_count, &x->untold_cap, seq);
 
-    for (size_t i = x->untold_count - 1; r == 0 && i > 0; i = (i - 1) / 2) {
-        if (x->untold[(i - 1) / 2] < x->untold[i])
-            break;
-        swap(&x->untold[(i - 1) / 2], &x->untold[i]);
-    }
+    if (r == 0)
+        heap_sift(x, x->untold, x->untold_count, x->untold_count - 1, seq);
     return r;
 }
 
 static void pop_untold(struct after *x) {
-    size_t i = 0;
-
     ASSERT(x->untold_count > 0);
-    x->untold[0] = x->untold[--x->untold_count];
-    for (;;) {
-        size_t least = i;
-
-        for (size_t child = 2 * i + 1; child < MIN(2 * i + 3, x->untold_count); child++)
-            least = x->untold[child] < x->untold[least] ? child : least;
-        if (least == i)
-            return;
-        swap(&x->untold[i], &x->untold[least]);
-        i = least;
-    }
-}
-
-static int by_number(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
-
-    return x < y ? -1 : x > y;
+    x->untold_count--;
+    heap_down(x, x->untold, x->untold_count, 0, x->untold[x->untold_count]);
 }
 
 /* The next of the jobs in a record. 0; 1: there is none left; ERR_CORRUPT. */
@@ -482,7 +460,7 @@ static int tell(struct fsm *f, struct apply *a, uint64_t leader) {
         return -ENOMEM;
     if (n > 0)
         memcpy(followers, l->followers, n * sizeof(*followers));
-    qsort(followers, n, sizeof(*followers), by_number);
+    qsort(followers, n, sizeof(*followers), array_compare_u64);
     l->untold = false;
     for (size_t i = 0; i < n && r == 0; i++)
         r = tell_one(f, a, followers[i], leader, ok);
