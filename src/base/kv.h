@@ -1,11 +1,11 @@
 /* An ordered key-value store with atomic batches: where the state machine's records live.
  *
- * platform/rocks/kv_rocks.c is RocksDB with its own WAL off; core/storage/kv_mem.c is memory with
- * separate durable and volatile planes, for the simulator and tests. Durability contract: after a
- * crash the store holds the effect of an exact prefix of the written batches. kv_flush() makes all
- * written so far durable. The applied index is written in the same batch as the data it covers, so
- * a prefix knows where to replay from. Keys sort by memcmp. Returns: 0, positive KV_NOT_FOUND from
- * get, negative = fatal (stop the node). */
+ * platform/rocks/kv_rocks.c is RocksDB with its own WAL off; tests/sim/fakes/kv_mem.c is memory
+ * with separate durable and volatile planes, for the simulator and tests. Durability contract:
+ * after a crash the store holds the effect of an exact prefix of the written batches. kv_flush()
+ * makes all written so far durable. The applied index is written in the same batch as the data it
+ * covers, so a prefix knows where to replay from. Keys sort by memcmp. Returns: 0, positive
+ * KV_NOT_FOUND from get, negative = fatal (stop the node). */
 #pragma once
 
 #include "base/buf.h"

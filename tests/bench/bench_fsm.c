@@ -3,7 +3,7 @@
  * [lives] [batch] [overlay KiB] */
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -8,7 +8,7 @@
 
 #include "base/crc32c.h"
 #include "common/backup/backup_file.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 #include "core/storage/snapshot_format.h"
 
 #include <stdlib.h>

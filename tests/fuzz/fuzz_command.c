@@ -6,7 +6,7 @@
 
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include "base/codec.h"
 

@@ -8,7 +8,7 @@
 
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
 #include "sim/checkers/reopen.h"
 
 #include "core/fsm/fsm_state.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include <errno.h>
 

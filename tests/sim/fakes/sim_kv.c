@@ -1,7 +1,7 @@
 /* See sim_kv.h: each function hands on to the store below unless the power is gone. */
 #include "sim/fakes/sim_kv.h"
 
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
 #include "common/backup/backup_file.h"
 
 #include "base/rand.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 #include "core/storage/snapshot_format.h"
 
 #include <setjmp.h>

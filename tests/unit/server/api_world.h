@@ -13,7 +13,7 @@
 #include "platform/os/disk_posix.h"
 #include "platform/os/disk_queue.h"
 #include "net/rpc/rpc_client.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 #include "grpc/health/v1/health.pb-c.h"

@@ -4,7 +4,7 @@
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
 #include "unit/core/fsm/log_commands.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include "chronos/v1/notify.pb-c.h"
 

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "unit/core/fsm/log_commands.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 

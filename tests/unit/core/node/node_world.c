@@ -15,7 +15,7 @@
 #include "base/rand.h"
 #include "core/controllers/duties.h"
 #include "unit/core/fsm/log_commands.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 

@@ -16,7 +16,7 @@
 
 #include "core/fsm/fsm_state.h"
 #include "core/node/replica_internal.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #define DAY_MS 86400000LL
 #define SLACK_MS 1100 /* clocks that agree may be a second apart, and a message takes a while */

@@ -13,7 +13,7 @@
 
 #include "unit/core/fsm/log_commands.h"
 #include "core/node/replica_internal.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

@@ -13,7 +13,7 @@
 
 #include "core/node/replica_internal.h"
 #include "unit/core/node/node_snapshot_fixture.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 /* Goal: the log is cut behind a durable state, and a start after a power cut has everything.
  * Method: 2 MB of jobs through segments of 64 KiB, a crash that keeps nothing unsynced. */

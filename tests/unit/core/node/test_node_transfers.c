@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "core/node/replica_internal.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #define BIG_JOBS 300U
 #define BIG_BYTES 32768U /* 300 of them: more than two windows */

@@ -9,7 +9,7 @@
 
 #include "base/rand.h"
 #include "unit/base/nth_memory.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #define KEYS 300U
 

@@ -12,7 +12,7 @@
 #include "base/crc32c.h"
 #include "base/rand.h"
 #include "unit/base/nth_memory.h"
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 #include "core/storage/snapshot_format.h"
 
 #define HOME 0x02

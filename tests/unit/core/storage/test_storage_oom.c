@@ -12,7 +12,7 @@
 #include "unit/base/nth_memory.h"
 #include "sim/fakes/sim_disk.h"
 #include "core/storage/io.h"
-#include "core/storage/kv_table.h"
+#include "sim/fakes/kv_table.h"
 #include "core/storage/meta.h"
 #include "core/storage/wal.h"
 #include "core/storage/wal_format.h"

@@ -1,4 +1,5 @@
-/* An ordered map of byte strings in memory: the skip list under core/storage/kv_mem.c (Pugh 1990).
+/* An ordered map of byte strings in memory: the skip list under tests/sim/fakes/kv_mem.c (Pugh
+ * 1990).
  *
  * What it is not: durable or transactional; kv_mem.c adds both planes. Counted: whoever holds a
  * reference sees it as it is, so a writer that shares one copies it first (kv_table_copy shares

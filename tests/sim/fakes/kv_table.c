@@ -1,4 +1,4 @@
-#include "core/storage/kv_table.h"
+#include "sim/fakes/kv_table.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,13 +3,13 @@
  *
  * A table that an iterator looks at is never changed: the writer copies it first.
  * Invariant: undo holds, per unflushed batch, what each of its operations replaced, in order. */
-#include "core/storage/kv_mem.h"
+#include "sim/fakes/kv_mem.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "core/storage/kv_table.h"
+#include "sim/fakes/kv_table.h"
 
 #define KV_BATCHES_MAX (1U << 24)
 
