@@ -77,4 +77,7 @@ MUTANTS = [
     # Drains are short, and the leader's own must last while one that could take over is near.
     ("member-drained-leader-leads-on", "src/core/controllers/drain.c", "    if (!replica_leads(r) || !self || !self->draining) {", "    if (true) {",
      {"by": ["test_node_drain"]}),
+    ("disk-binding-counts-only-when-applied", "src/core/node/identity.c",
+     "cmd->set_node->disk.len == 16;", "cmd->set_node->disk.len == 17;",
+     {"says": "test_binding_not_applied", "by": ["test_node_peers"]}),
 ]

@@ -101,5 +101,5 @@ MUTANTS = [
      {"says": "test_leader_cut_off", "by": ["test_node_beats"]}),
     ("worker-hello-of-a-node-behind-the-level", "src/core/fsm/workers/apply_register_worker.c",
      "is_cut_short(f, s) || ", "",
-     {"says": "worker worker1 is not as it must be", "sim": ["--seed", "951031876"]}),
+     {"says": "test_hello_from_before_the_upgrade", "by": ["test_fsm_workers"]}),
 ]

@@ -251,11 +251,60 @@ static void test_usual(void **state) {
     done(&b);
 }
 
+/* Goal: a tick that waited and did not run keeps a line of its own. It may have broken a promise
+ * while it waited, so later ticks with the same reason must not join it. */
+static void test_waiting_tick_keeps_its_line(void **state) {
+    struct put_args p = {.name = "s", .overlap = P_(BUFFER_ONE), .start_within_ms = 10 * MINUTE_MS};
+    struct bench b;
+    uint64_t job;
+
+    (void) state;
+    begin(&b, &p);
+    job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
+    (void) steps_run_job(&b.x, job);
+    (void) steps_tick(&b.x, b.seq, TICK_S + 60);
+    assert_int_equal(steps_pause(&b.x, "s", true, 0), FSM_OK);
+    steps_end_job(&b.x, job, SUCCESS);
+    (void) steps_tick(&b.x, b.seq, TICK_S + 120);
+    assert_int_equal(line(&b, 0)->reason, R_(PAUSED));
+    assert_int_equal(line(&b, 0)->count, 1);
+    assert_int_equal(line(&b, 1)->reason, R_(PAUSED));
+    done(&b);
+}
+
+/* Goal: if the history drops the line of a waiting tick, its new line shows the broken promise. */
+static void test_waiting_tick_outlives_its_line(void **state) {
+    struct put_args p = {.name = "s", .overlap = P_(BUFFER_ONE), .start_within_ms = MINUTE_MS};
+    struct bench b;
+    uint64_t job;
+
+    (void) state;
+    begin(&b, &p);
+    job = steps_tick(&b.x, b.seq, TICK_S)->job_seq;
+    (void) steps_run_job(&b.x, job);
+    (void) steps_tick(&b.x, b.seq, TICK_S + 1);
+    wait_until(&b, 2 * MINUTE_MS);
+    for (int64_t i = 0; i < 60; i++) { /* two lines each */
+        (void) steps_tick(&b.x, b.seq, TICK_S + 200 + i);
+        assert_int_equal(fixture_do(&b.x, cmd_run_schedule("s", R_(TRIGGER), NULL, 0, false, "", "",
+                                                           b.x.now_ms)),
+                         FSM_OK);
+    }
+    steps_end_job(&b.x, job, SUCCESS);
+    assert_int_equal(line(&b, 0)->tick_s, TICK_S + 1);
+    assert_promises(&b, 0, BROKEN, NONE, NONE);
+    done(&b);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_outcomes), cmocka_unit_test(test_never_begun),
-        cmocka_unit_test(test_not_run),  cmocka_unit_test(test_moments),
+        cmocka_unit_test(test_outcomes),
+        cmocka_unit_test(test_never_begun),
+        cmocka_unit_test(test_not_run),
+        cmocka_unit_test(test_moments),
         cmocka_unit_test(test_usual),
+        cmocka_unit_test(test_waiting_tick_keeps_its_line),
+        cmocka_unit_test(test_waiting_tick_outlives_its_line),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

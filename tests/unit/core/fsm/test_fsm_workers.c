@@ -199,12 +199,32 @@ static void test_workers_bounded(void **state) {
     fixture_done(&x);
 }
 
+/* Goal: a node that has not yet applied feature level 2 omits the attempts that a worker reports as
+ * gone. Such a hello is ignored; otherwise a job that may start only once would run twice. */
+static void test_hello_from_before_the_upgrade(void **state) {
+    struct fixture x;
+    uint64_t seen;
+
+    (void) state;
+    fixture_world(&x, 4, 4, 3);
+    assert_int_equal(fixture_assign(&x, 1, "w1", 7), FSM_OK);
+    seen = fsm_applied_index(x.f);
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(3, x.now_ms)), FSM_OK);
+    assert_int_equal(fixture_do(&x, cmd_hello("w1", 8, 4, 1, 1, seen, NULL, 0, x.now_ms)),
+                     FSM_STALE);
+    assert_int_equal(fsm_worker_find(x.f, "w1")->running, 1);
+    seen = fsm_applied_index(x.f);
+    assert_int_equal(fixture_do(&x, cmd_hello("w1", 8, 4, 1, 2, seen, NULL, 0, x.now_ms)), FSM_OK);
+    fixture_done(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_register_held),
         cmocka_unit_test(test_register_order),
         cmocka_unit_test(test_register_directories),
         cmocka_unit_test(test_workers_bounded),
+        cmocka_unit_test(test_hello_from_before_the_upgrade),
     };
 
     return cmocka_run_group_tests_name("fsm_workers", tests, NULL, NULL);

@@ -1,5 +1,5 @@
 /* Bytes from peers, and the cluster's status. */
-#include "unit/core/node/node_world.h"
+#include "unit/core/node/cluster_world.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "core/node/replica_internal.h"
+#include "unit/core/fsm/log_commands.h"
 
 #include "base/rand.h"
 
@@ -170,11 +171,48 @@ static void test_late_answers(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: an entry that binds an id to a disk counts before it is applied. Otherwise a new leader
+ * replicates to an erased disk, whose vote can then discard committed entries. Method: the entries
+ * cannot be applied because the disk stalls. One stranger connects before them and one after. */
+static void test_binding_not_applied(void **state) {
+    struct node_world *c = cluster_new(1);
+    struct replica *r = c->nodes[0].replica;
+    struct replica_hello h = {.node_id = 7, .disk = {2}, .peer_address = "n7:7"};
+    struct answer answers[2];
+    struct errtext why = {0};
+    uint8_t disk[16] = {1};
+    bool final;
+
+    (void) state;
+    assert_int_equal(replica_check_hello(r, &h, &final, &why), 0);
+    c->nodes[0].hold_disk = true;
+    for (unsigned i = 0; i < 2; i++) {
+        Chronos__Internal__V1__SetNode body = CHRONOS__INTERNAL__V1__SET_NODE__INIT;
+
+        body.node_id = 7 + i;
+        body.disk = (ProtobufCBinaryData){.data = disk, .len = sizeof(disk)};
+        assert_int_equal(node_world_propose(c, 0, COMMAND(SET_NODE, body, 0), REPLICA_INTERNAL,
+                                            MONO_NEVER, &answers[i]),
+                         0);
+    }
+    node_world_settle(c);
+    assert_int_equal(answers[0].count, 0);
+    assert_true(identity_is_stranger(r, 7));
+    h.node_id = 8;
+    assert_int_equal(replica_check_hello(r, &h, &final, &why), ERR_FOREIGN);
+    h.disk[0] = 1;
+    assert_int_equal(replica_check_hello(r, &h, &final, &why), 0);
+    c->nodes[0].hold_disk = false;
+    node_world_settle(c);
+    cluster_free(c);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_late_answers),
         cmocka_unit_test(test_malformed),
         cmocka_unit_test(test_status_is_the_same_everywhere),
+        cmocka_unit_test(test_binding_not_applied),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
