@@ -106,18 +106,21 @@ struct sim_duty {
 };
 
 #define SIM_NOTIFIERS 2
+#define SIM_LETTERS 8 /* under way from one node, including those to deleted notifiers */
 
 /* A message on its way to a receiver; done NULL: none. */
 struct sim_letter {
     env_sent_fn done;
     void *arg;
-    bool fails;
+    uint64_t address_hash;
+    enum env_sent_code answer;
 };
 
 /* What a receiver of messages remembers. */
 struct sim_receiver {
-    struct u64map by_id, by_event;
-    uint64_t newest; /* id */
+    struct u64map by_id;
+    struct sim_received *messages; /* owned; in the order of their first arrival */
+    size_t count, cap;
 };
 
 struct sim_node {
@@ -145,7 +148,7 @@ struct sim_node {
     uint64_t wake_at;         /* ns of the wake-up that is armed */
     uint64_t wake_gen;
     struct sim_queue disk_jobs, bulk_jobs;
-    struct sim_letter letters[SIM_NOTIFIERS];
+    struct sim_letter letters[SIM_LETTERS];
     bool fresh;             /* not of the first configuration: starts with join */
     bool wiped;             /* its disk was erased: what it was is forgotten */
     bool gone;              /* stopped for good */
@@ -317,8 +320,10 @@ struct world {
     uint32_t features;          /* bits of enum sim_feature */
     bool all_features;
     bool records_history;
+    bool no_history;     /* the scenario makes calls that a history does not record */
     uint64_t batch_keys; /* keyed items of batches so far */
     struct sim_receiver receivers[SIM_NOTIFIERS];
+    uint64_t notifier_changes, join_tokens; /* counters for unique addresses and secrets */
     struct checker checker;
     struct conformance *conformance; /* owned */
     struct sim_asked asked;

@@ -38,6 +38,9 @@ static const char *const names[] = {
     [SIM_STAT_WORKERS_STOPPED] = "workers that stop in good order",
     [SIM_STAT_NOTICES] = "messages received",
     [SIM_STAT_NOTICES_REPEATED] = "messages received again",
+    [SIM_STAT_NOTICES_BY_NAME] = "messages to a notifier that a rule names",
+    [SIM_STAT_NOTICES_OF_SCHEDULES] = "messages about schedules",
+    [SIM_STAT_JOINS_ADMITTED] = "machines admitted by a join token",
     [SIM_STAT_UNIQUE_CONFLICTS] = "submits whose unique key was held",
     [SIM_STAT_UNIQUE_IN_OTHER_SCOPE] = "unique keys held only in another scope",
     [SIM_STAT_SCOPED_KEYS] = "scoped idempotency keys",
@@ -56,6 +59,7 @@ static const char *const names[] = {
     [SIM_STAT_RERUNS_OF_FAN_INS] = "reruns after several upstream schedules",
     [SIM_STAT_QUEUES_SET] = "limits of queues set",
     [SIM_STAT_QUEUES_CLOSED] = "jobs that wait for a limit, beside a free worker",
+    [SIM_STAT_BACKLOGS_PASSED] = "searches for a runnable job behind a backlog",
     [SIM_STAT_STREAMS_FULL] = "streams to workers full",
     [SIM_STAT_STREAMS_ENDED_FULL] = "streams that ended while full",
     [SIM_STAT_ELECTIONS] = "elections",
@@ -132,6 +136,7 @@ static const char *const names[] = {
     [SIM_STAT_PLAYED_ISOLATED] = "scenarios isolated",
     [SIM_STAT_PLAYED_CROWD] = "scenarios crowd",
     [SIM_STAT_PLAYED_WORKLOAD] = "scenarios workload",
+    [SIM_STAT_PLAYED_BACKLOG] = "scenarios backlog",
     [SIM_STAT_PLAYED_RESTORE] = "scenarios restore",
     [SIM_STAT_RESTORES] = "clusters restored",
     [SIM_STAT_PLAYED_OUTAGE] = "scenarios outage",
@@ -223,11 +228,15 @@ static const char *const names[] = {
     [SIM_STAT_PLANS_OF_NEW_LEADERS] = "first plans of new leaders",
     [SIM_STAT_SCHEDULES_CREATED] = "schedules created",
     [SIM_STAT_SCHEDULES_EDITED] = "schedules edited",
+    [SIM_STAT_HANDOVERS_KEEPING] = "edits that keep a due tick",
+    [SIM_STAT_HANDOVERS_DROPPING] = "edits that drop a due tick",
+    [SIM_STAT_ALARMS_CLEARED] = "schedule alarms that the leader cleared",
     [SIM_STAT_SCHEDULES_DELETED] = "schedules deleted",
     [SIM_STAT_PAUSES_ON_FAILURE] = "pauses after a failure",
     [SIM_STAT_RULES_SET] = "rules for ended jobs set",
     [SIM_STAT_JOBS_REMOVED] = "old jobs removed",
     [SIM_STAT_REMOVALS_REFUSED] = "removals refused",
+    [SIM_STAT_REMOVALS_BY_SIZE] = "jobs removed by a size limit of a queue or schedule",
     [SIM_STAT_WORKERS_FORGOTTEN] = "lost workers forgotten",
     [SIM_STAT_ACCESS_CHANGED] = "changes of who may come in",
     [SIM_STAT_ACCESS_REFUSED] = "changes of who may come in, refused",
@@ -295,7 +304,6 @@ static const struct {
     {SIM_STAT_DAMAGE_TAILS_LOST, SIM_STAT_INFORMATIVE},    /* the atlas allows it, no more */
     {SIM_STAT_PLANS_REFUSED, SIM_STAT_INFORMATIVE}, /* a clock set back between plan and stamp */
     {SIM_STAT_QUORUMS_LOST, SIM_STAT_INFORMATIVE},  /* nothing is promised to them */
-    {SIM_STAT_WORKERS_FORGOTTEN, SIM_STAT_INFORMATIVE}, /* few are lost for long */
     {SIM_STAT_META_TORN, SIM_STAT_INFORMATIVE}, /* what a slot says is in one sector, torn never */
     {SIM_STAT_MODELS_LOST, SIM_STAT_INFORMATIVE},     /* what could not be compared: the fewer the
                                                          better */

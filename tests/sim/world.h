@@ -21,12 +21,17 @@
 #define SIM_CLIENTS_MAX 8
 #define SIM_OPS_MAX 4096
 
+struct ProtobufCMessage;
+
 struct sim_options {
     uint64_t seed;
     unsigned nodes;      /* 0 = drawn: 3 or 5, sometimes 1, 2, 4, 7 */
     uint64_t events_max; /* of the safety phase */
     unsigned topology;   /* 1 + its place in the table of topology.h; 0 = drawn, mostly none */
     bool trace;          /* one line per transition on stdout */
+    /* If not NULL, called with each LogCommand that the cluster has committed and accepted. */
+    void (*observe)(void *arg, const struct ProtobufCMessage *command);
+    void *observe_arg;
 };
 
 /* What a run did, counted so that one can see whether the drawn worlds are worth running. */
@@ -67,6 +72,9 @@ enum sim_stat {
     SIM_STAT_WORKERS_STOPPED,  /* in good order */
     SIM_STAT_NOTICES,          /* messages to receivers */
     SIM_STAT_NOTICES_REPEATED, /* that had them before */
+    SIM_STAT_NOTICES_BY_NAME,
+    SIM_STAT_NOTICES_OF_SCHEDULES,
+    SIM_STAT_JOINS_ADMITTED,
     SIM_STAT_UNIQUE_CONFLICTS,
     SIM_STAT_UNIQUE_IN_OTHER_SCOPE,
     SIM_STAT_SCOPED_KEYS,
@@ -85,7 +93,8 @@ enum sim_stat {
     SIM_STAT_RERUNS_OF_FAN_INS,
     SIM_STAT_QUEUES_SET,
     SIM_STAT_QUEUES_CLOSED, /* a job waits for its queue, beside a worker with room */
-    SIM_STAT_STREAMS_FULL,  /* to workers */
+    SIM_STAT_BACKLOGS_PASSED,
+    SIM_STAT_STREAMS_FULL, /* to workers */
     SIM_STAT_STREAMS_ENDED_FULL,
     SIM_STAT_ELECTIONS,
     SIM_STAT_CONTESTED, /* terms with two candidates */
@@ -152,6 +161,7 @@ enum sim_stat {
     SIM_STAT_PLAYED_ISOLATED,
     SIM_STAT_PLAYED_CROWD,
     SIM_STAT_PLAYED_WORKLOAD,
+    SIM_STAT_PLAYED_BACKLOG,
     SIM_STAT_PLAYED_RESTORE,
     SIM_STAT_PLAYED_OUTAGE,
     SIM_STAT_PLAYED_CLOCKS,
@@ -243,11 +253,15 @@ enum sim_stat {
     SIM_STAT_PLANS_OF_NEW_LEADERS,
     SIM_STAT_SCHEDULES_CREATED,
     SIM_STAT_SCHEDULES_EDITED,
+    SIM_STAT_HANDOVERS_KEEPING,
+    SIM_STAT_HANDOVERS_DROPPING,
+    SIM_STAT_ALARMS_CLEARED,
     SIM_STAT_SCHEDULES_DELETED,
     SIM_STAT_PAUSES_ON_FAILURE,
     SIM_STAT_RULES_SET, /* for ended jobs */
     SIM_STAT_JOBS_REMOVED,
     SIM_STAT_REMOVALS_REFUSED, /* the rules were others, or enough were gone */
+    SIM_STAT_REMOVALS_BY_SIZE,
     SIM_STAT_WORKERS_FORGOTTEN,
     SIM_STAT_ACCESS_CHANGED, /* tokens made and revoked, the cluster closed and opened */
     SIM_STAT_ACCESS_REFUSED,

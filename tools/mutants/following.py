@@ -1,6 +1,6 @@
 """Bugs of schedules that follow schedules."""
 
-SEEN = "schedule s[0-9]+: |makes no run|made although nobody asked"
+SEEN = "schedule s[0-9]+: |tells [0-9]+ transitions|goes from"
 
 MUTANTS = [
     ("follow-links-lost-with-a-restart", "src/core/fsm/fsm_open.c",

@@ -483,7 +483,7 @@ void checker_node(struct world *w, struct sim_node *n) {
     check_backlog(w, n);
     if (applied != n->seen_applied) {
         check_digest(w, n);
-        checker_model_advance(w, applied);
+        checker_model_advance(w, n);
         checker_jobs(w, n);
         checker_schedules(w, n, false);
         checker_model_node(w, n);

@@ -15,10 +15,10 @@
 #include "chronos/internal/v1/peer.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
 
+#define BACKLOG_JOBS 500
 #define NEGLECTED_NS (NS_PER_S)
 #define HAND_OVER_NS (3 * NS_PER_S) /* tried every half second */
 #define NEAR_NS (200 * NS_PER_MS)
-#define LOOKED_AT_MAX 30                 /* jobs that wait for a limit: each is counted anew */
 #define LEASE_SLACK_NS (300 * NS_PER_MS) /* it is looked at again after 100 ms, perhaps */
 
 /* ---- which workers it believes in ------------------------------------------------------------ */
@@ -73,33 +73,15 @@ static bool has_room(const struct sim_node *n, const struct fsm_worker *k) {
            wk->welcomed;
 }
 
-/* It does not have the labels, or could not start @j and somebody else has not tried. */
-static bool is_wrong_for(const struct sim_node *n, const struct fsm_worker *k,
-                         const struct fsm_job *j) {
+/* Returns true if one of @workers, a set of bits, has a free slot and suits @j. */
+static bool any_has_room(const struct sim_node *n, const struct jm_job *j, uint64_t workers) {
     const struct job_model *m = n->world->checker.model->jobs;
-
-    return !jm_suits(m, job_model_worker(m, k->id), job_model_find(m, j->seq));
-}
-
-/* One of @workers, a bit for each, may have @j now. */
-static bool any_has_room(const struct sim_node *n, const struct fsm_job *j, uint64_t workers) {
     const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica));
 
     while (k && (!has_room(n, k) || !(workers >> checker_worker_slot(k->id) & 1) ||
-                 is_wrong_for(n, k, j)))
+                 !jm_suits(m, job_model_worker(m, k->id), j)))
         k = k->next;
     return k != NULL;
-}
-
-/* The leader believes so, too. (To ask it wakes it, so not at every turn.) */
-static bool alive_has_room(const struct sim_node *n, uint64_t seq) {
-    const struct fsm_job *j;
-    struct believed b;
-
-    if (!believed_by(n, &b))
-        return false;
-    j = fsm_job_find(replica_fsm(n->replica), seq);
-    return j && any_has_room(n, j, b.alive);
 }
 
 static bool any_worker_has_room(const struct sim_node *n) {
@@ -110,43 +92,61 @@ static bool any_worker_has_room(const struct sim_node *n) {
     return k != NULL;
 }
 
-/* The first that waits and could start, as the model of jobs has it. In a restored cluster a job
- * that the backup has may run at a worker of the old one, as long as a silence is borne. */
-static const struct fsm_job *first_to_give(struct world *w, const struct sim_node *n,
+/* Returns true if whatever keeps @a from starting also applies to @b. */
+static bool are_alike(const struct jm_job *a, const struct jm_job *b) {
+    const struct jm_wants *x = &a->spec.wants, *y = &b->spec.wants;
+
+    return a->queue_hash == b->queue_hash && a->spec.place.key_hash == b->spec.place.key_hash &&
+           a->refusals + b->refusals == 0 && strcmp(x->host, y->host) == 0 &&
+           strcmp(x->require, y->require) == 0 && strcmp(x->user, y->user) == 0 &&
+           x->memory == y->memory && x->cpus == y->cpus && x->tasks == y->tasks;
+}
+
+/* Returns the oldest job that the model allows to start now, however many others are ahead of it.
+ * A restored cluster holds back the jobs of its backup for a while, because they may still be
+ * running on the workers of the old cluster. */
+static const struct jm_job *first_runnable(struct world *w, const struct sim_node *n,
                                            uint64_t now) {
     const struct job_model *m = checker_model_at(w, replica_applied(n->replica));
     bool held = w->restored && now < n->leads_at + w->lost_after_ns;
+    const struct jm_job *j, *blocked = NULL;
     int64_t now_ms = replica_wall(n->replica).ms;
-    unsigned closed = 0;
+    size_t passed = 0;
+    bool closed = false;
 
     if (!m || m->work_paused || !any_worker_has_room(n))
         return NULL;
-    for (const struct jm_job *j = m ? m->waiting : NULL; j && closed < LOOKED_AT_MAX; j = j->next) {
-        const struct fsm_job *x = fsm_job_find(replica_fsm(n->replica), j->seq);
-
-        if (!x || (held && j->seq <= w->restored_index) || !any_has_room(n, x, UINT64_MAX))
+    for (j = m->waiting; j; j = j->next, passed++) {
+        if ((held && j->seq <= w->restored_index) || (blocked && are_alike(blocked, j)))
+            continue;
+        blocked = j;
+        if (!any_has_room(n, j, UINT64_MAX))
             continue;
         if (!jm_queue_closed(m, j, now_ms))
-            return x;
-        closed++;
+            break;
+        closed = true;
     }
-    if (closed > 0)
+    if (closed)
         sim_count(w, SIM_STAT_QUEUES_CLOSED);
-    return NULL;
+    if (passed > BACKLOG_JOBS)
+        sim_count(w, SIM_STAT_BACKLOGS_PASSED);
+    return j;
 }
 
+/* J18: a runnable job starts within two seconds if a suitable worker has a free slot. The leader
+ * must also consider that worker alive. Asking it wakes it, so that is not done in every turn. */
 static void check_waiting(struct world *w, struct sim_node *n, uint64_t now) {
-    const struct fsm_job *j = first_to_give(w, n, now);
-    uint64_t seq = j ? j->seq : 0;
+    const struct jm_job *j = first_runnable(w, n, now);
+    struct believed b;
 
-    if (!neglected(&n->waits, seq, now))
+    if (!neglected(&n->waits, j ? j->seq : 0, now) || !j)
         return;
     n->waits.since = now;
-    if (!alive_has_room(n, seq)) {
+    if (!believed_by(n, &b) || !any_has_room(n, j, b.alive))
         n->waits.seen = 0;
-    } else if (n->waits.seen++ > 0)
+    else if (n->waits.seen++ > 0)
         sim_fail(w, "leader %u leaves job %llu waiting beside a free worker", n->slot + 1,
-                 (unsigned long long) seq);
+                 (unsigned long long) j->seq);
 }
 
 /* The shortest silence that has to cost @k something: itself, or then a job that may run again. */

@@ -16,6 +16,21 @@
 #define SAMPLE_JOBS 12
 #define ARENA_BYTES (64UL << 20)
 
+/* Reads the size of a finished job from the node that has just applied its end. */
+static uint64_t weigh(void *arg, uint64_t seq) {
+    struct checker_model *c = arg;
+    Chronos__Internal__V1__JobRecord *rec = NULL;
+
+    if (fsm_read_job(replica_fsm(c->applier->replica), seq, &c->arena, &rec) != 0) {
+        c->lost = true;
+        return 0;
+    }
+    if (c->jobs->level >= 2 && rec->bytes <= rec->spec.len + rec->output_tail.len)
+        sim_fail(c->world, "job %llu counts for only %llu bytes", (unsigned long long) seq,
+                 (unsigned long long) rec->bytes);
+    return rec->bytes;
+}
+
 struct checker_model *checker_model_new(struct world *w) {
     struct checker_model *c = calloc(1, sizeof(*c));
 
@@ -29,6 +44,8 @@ struct checker_model *checker_model_new(struct world *w) {
     c->jobs = job_model_new(w->node_options.fsm.idempotency_max);
     if (!c->jobs)
         return checker_model_free(c);
+    c->jobs->weigh = sim_has(w, SIM_RETENTION) && sim_has(w, SIM_SIZE_LIMITS) ? weigh : NULL;
+    c->jobs->weigh_arg = c;
     c->jobs->schedules = w->checker.schedules;
     w->checker.schedules->job_model = c->jobs;
     return c;
@@ -110,6 +127,16 @@ static void count_removed(struct world *w, uint64_t index) {
                                                                     : SIM_STAT_REMOVALS_REFUSED);
 }
 
+/* Returns false if every item of the entry was rejected. */
+static bool was_accepted(const struct job_model *m, uint64_t index) {
+    const struct jm_output *o = job_model_output(m, index);
+
+    for (size_t i = 0; i < o->results; i++)
+        if (m->results[o->first_result + i].code == FSM_OK)
+            return true;
+    return o->results == 0;
+}
+
 /* One more entry. */
 static void advance(struct world *w) {
     struct checker_model *c = w->checker.model;
@@ -139,6 +166,8 @@ static void advance(struct world *w) {
         ok = job_model_apply(c->jobs, index, command);
         if (ok)
             count_removed(w, index);
+        if (ok && command && w->o.observe && was_accepted(c->jobs, index))
+            w->o.observe(w->o.observe_arg, &command->base);
     }
     bytes_unref(b);
     if (c->jobs->no_memory)
@@ -147,8 +176,9 @@ static void advance(struct world *w) {
         sim_fail(w, "entry %llu: %s", (unsigned long long) index, c->jobs->wrong);
 }
 
-void checker_model_advance(struct world *w, uint64_t index) {
-    while (!blind(w) && w->checker.model->jobs->index < index)
+void checker_model_advance(struct world *w, const struct sim_node *n) {
+    w->checker.model->applier = n;
+    while (!blind(w) && w->checker.model->jobs->index < replica_applied(n->replica))
         advance(w);
     answers_check(w);
 }
@@ -166,7 +196,7 @@ bool checker_model_stepped(const struct world *w, uint64_t after, uint64_t upto)
 /* ---- answers --------------------------------------------------------------------------------- */
 
 static bool same_result(const struct jm_result *a, const struct jm_result *b) {
-    if (a->code != b->code || a->schedule_seq != b->schedule_seq)
+    if (a->code != b->code || a->schedule_seq != b->schedule_seq || a->node_id != b->node_id)
         return false;
     return a->code == FSM_KEY_CONFLICT ||
            (a->seq == b->seq && a->more == b->more && a->unique_held == b->unique_held);
@@ -267,6 +297,7 @@ void checker_model_answered(struct world *w, const struct replica_proposed *res)
                                                           .seq = r->job_seq,
                                                           .more = r->more_jobs,
                                                           .schedule_seq = r->schedule_seq,
+                                                          .node_id = r->node_id,
                                                           .unique_held = r->unique_held}});
     }
 }

@@ -34,6 +34,7 @@ struct checker_answer {
 struct checker_model {
     struct world *world;
     struct job_model *jobs;
+    const struct sim_node *applier; /* the node that the model is catching up with */
     bool lost;                      /* no node has shown an entry, or the cluster was restored */
     struct u64map entries;          /* index and term -> struct bytes: not applied yet */
     struct checker_answer *answers; /* owned: to come */
@@ -53,8 +54,8 @@ struct checker_model *checker_model_free(struct checker_model *c);
 
 /* An entry as some node has it in its log. */
 void checker_model_entry(struct world *w, const struct raft_entry *e);
-/* A node has applied the entries up to @index. The models follow it. */
-void checker_model_advance(struct world *w, uint64_t index);
+/* The models apply the entries that @n has applied. */
+void checker_model_advance(struct world *w, const struct sim_node *n);
 /* Returns true if an entry after @after, up to @upto, steps the clock, or if that is unknown. */
 bool checker_model_stepped(const struct world *w, uint64_t after, uint64_t upto);
 /* The model, when it stands at @index; NULL: it does not. */

@@ -156,6 +156,30 @@ void checker_ticks(struct schedule_model *m, const struct model_schedule *s,
         wrong(m, s, item->watermark_s, "more late runs at once than the policy has");
 }
 
+/* Each due tick of the old definition is either dropped and counted, or kept for the new one. The
+ * new definition fires nothing of the past that the old one did not have. */
+void checker_handover(struct schedule_model *m, const struct model_schedule *s,
+                      const struct rule *after, const Chronos__Internal__V1__ScheduleHandover *h) {
+    int64_t now_s = h->at_ms / 1000;
+    uint64_t due =
+        model_finished(s) || model_follows(s) ? 0 : rule_count(&s->rule, h->from_s + 1, now_s);
+    uint64_t kept = 0;
+
+    for (int64_t at = h->watermark_s + 1; at <= now_s; at++) {
+        if (!rule_is_tick(after, at))
+            continue;
+        if (!rule_is_tick(&s->rule, at))
+            wrong(m, s, at, "an edit adds a tick in the past");
+        kept++;
+    }
+    if (kept + h->count != due)
+        wrong(m, s, now_s, "an edit does not account for every due tick exactly once");
+    if (kept > 0)
+        sim_count(m->world, SIM_STAT_HANDOVERS_KEEPING);
+    if (h->count > 0)
+        sim_count(m->world, SIM_STAT_HANDOVERS_DROPPING);
+}
+
 /* ---- what nodes hold ------------------------------------------------------------------------- */
 
 static void differs(struct world *w, const struct sim_node *n, const struct model_schedule *s,
@@ -223,6 +247,8 @@ static void check_view(struct schedule_model *m, struct sim_node *n, const struc
         differs(w, n, s, "waiting ticks", v->buffered, s->waits_count);
     if (v->broken != (s->failures > 0))
         differs(w, n, s, "broken", v->broken, s->failures > 0);
+    if (v->alarmed != s->alarmed)
+        differs(w, n, s, "alarm", v->alarmed, s->alarmed);
     if (v->runs_left != left(s))
         differs(w, n, s, "runs left", v->runs_left, left(s));
     if (fsm_schedule_paused(f, v, m->now_ms) != paused && !pause_is_unsure(m, &s->pause))
@@ -303,6 +329,8 @@ bool checker_schedules_settled(struct world *w, uint64_t applied) {
     for (struct model_schedule *s = m->first; s; s = s->next) {
         int64_t due_s = (now_ms - LATE_MS - s->rule.delay_max_ms) / 1000;
 
+        if (s->alarmed) /* the leader must clear it */
+            return false;
         if (model_finished(s))
             continue;
         s->clear_s = MAX(s->clear_s, s->watermark_s);

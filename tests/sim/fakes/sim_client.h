@@ -83,4 +83,5 @@ void sim_client_show_schedule(struct sim_client *cl, struct sim_node *n);
  * their histories. */
 void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned count,
                             const char *host);
-void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first);
+void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first,
+                            unsigned end);

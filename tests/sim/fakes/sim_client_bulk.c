@@ -85,13 +85,14 @@ void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned 
         call(cl, n, &cmd, first, count);
 }
 
-void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first) {
+void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first,
+                            unsigned end) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
     struct world *w = cl->world;
     struct many *m = calloc(1, sizeof(*m));
 
-    for (unsigned i = w->ops_count; m && i > first && body.n_items < MANY_MAX; i--) {
+    for (unsigned i = end; m && i > first && body.n_items < MANY_MAX; i--) {
         const struct sim_op *op = &w->ops[i - 1];
 
         if (op->state != OP_ACKED)

@@ -1,91 +1,110 @@
-/* An operator who wants to be told, and who receives the messages: in some worlds there are
- * notifiers, and their receivers fail now and then, or take a message and lose the answer.
+/* The receivers of notifications. They sometimes fail, lose their answer, reject a message or ask
+ * for no more messages.
  *
- * Checked is what a receiver relies on. One event has one id, whoever sends it and how often; new
- * messages come in the order of their events; and when all is healed each job that failed has been
- * told of. What failed is known from the model of jobs. Chance has a stream of its own. Thread:
- * one.
- */
+ * At the end, each receiver must have got exactly the messages that the model expects, in order,
+ * except for as many as its notifier has counted as lost. Thread: one. */
 #include "sim/checkers/checker_model.h"
 
 #include "lib/domain/job_id.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define FAILS_PERMILLE 200
 #define LOST_ANSWER_PERMILLE 300 /* of those that fail: the message was taken all the same */
+#define REFUSED_PERMILLE 20
+#define GONE_PERMILLE 10
 
-static const char *const names[SIM_NOTIFIERS] = {"ops", "team"};
+STATIC_ASSERT(SIM_NOTIFIERS == JM_NOTIFIERS, "each notifier has one receiver");
+
+struct sim_received {
+    uint64_t id;
+    struct jm_message message;
+};
 
 void sim_notices_done(struct world *w) {
     for (unsigned i = 0; i < SIM_NOTIFIERS; i++) {
         u64map_done(&w->receivers[i].by_id);
-        u64map_done(&w->receivers[i].by_event);
+        free(w->receivers[i].messages);
     }
 }
 
 /* ---- the receivers --------------------------------------------------------------------------- */
 
-/* The job that the message is about, with what became of it; 0: it is a test. */
-static uint64_t event_key(const char *body) {
-    static const char type[] = "\"type\": \"job.", job[] = "\"job_id\": \"";
-    const char *t = strstr(body, type), *j = strstr(body, job);
-    char id[JOB_ID_BYTES_MAX] = "";
-    uint64_t seq = 0;
+/* Copies the string value of the JSON member @name. Returns false if there is none. */
+static bool read_member(struct slice body, const char *name, char ret[32]) {
+    char start[32];
+    size_t len = (size_t) snprintf(start, sizeof(start), "\"%s\": \"", name), n = 0;
+    const char *at = memmem(body.data, body.len, start, len);
 
-    if (!t || !j)
-        return 0;
-    (void) snprintf(id, sizeof(id), "%.*s", (int) strcspn(j + sizeof(job) - 1, "\""),
-                    j + sizeof(job) - 1);
-    return job_id_parse(id, &seq) == 0 ? seq << 8 | (uint8_t) t[sizeof(type) - 1] : 0;
+    for (; at && n < 31 && at[len + n] != '"'; n++)
+        ret[n] = at[len + n];
+    ret[n] = '\0';
+    return at != NULL;
+}
+
+static struct jm_message read_message(struct slice body, uint64_t index) {
+    struct jm_message x = {.index = index};
+    char text[32];
+
+    if (read_member(body, "type", text))
+        x.event = jm_event_of(strchr(text, '.') ? strchr(text, '.') + 1 : text);
+    if (read_member(body, "schedule", text))
+        x.subject = jm_text_hash(text);
+    else if (read_member(body, "job_id", text) && job_id_parse(text, &x.subject) != 0)
+        x.event = 0;
+    return x;
 }
 
 static void receive(struct world *w, struct sim_receiver *r, const struct env_message *m) {
-    char *body = calloc(1, m->body.len + 1);
-    unsigned long long index = 0;
-    unsigned ordinal = 0;
-    uint64_t id, event;
+    char *rest = NULL, name[32];
+    uint64_t index = strtoull(m->id + strlen("msg_"), &rest, 10);
+    uint64_t id = index << 16 | (strtoull(rest + 1, NULL, 10) + 1);
+    bool repeated = u64map_get(&r->by_id, id) != NULL;
 
-    if (!body) {
-        w->no_memory = true;
-        return;
-    }
-    memcpy(body, m->body.data, m->body.len);
-    event = event_key(body);
-    if (sscanf(m->id, "msg_%llu_%u", &index, &ordinal) != 2 || index == 0)
-        sim_fail(w, "a message has the id %s", m->id);
-    id = index << 16 | (ordinal + 1);
-    sim_count(w, u64map_get(&r->by_id, id) ? SIM_STAT_NOTICES_REPEATED : SIM_STAT_NOTICES);
-    if (!u64map_get(&r->by_id, id) && id <= r->newest)
-        sim_fail(w, "message %s comes behind one of a later event", m->id);
-    r->newest = MAX(r->newest, id);
-    if (!checker_remember(w, &r->by_id, id, job_model_hash(body, m->body.len)))
+    sim_count(w, repeated ? SIM_STAT_NOTICES_REPEATED : SIM_STAT_NOTICES);
+    if (!checker_remember(w, &r->by_id, id, job_model_hash(m->body.data, m->body.len)))
         sim_fail(w, "the id %s has two messages", m->id);
-    if (event != 0 && !checker_remember(w, &r->by_event, event, id << 1))
-        sim_fail(w, "job %llu has the message %s and another one", (unsigned long long) event >> 8,
-                 m->id);
-    free(body);
+    if (repeated)
+        return;
+    if (read_member(m->body, "schedule", name))
+        sim_count(w, SIM_STAT_NOTICES_OF_SCHEDULES);
+    r->messages =
+        jm_room(w->checker.model->jobs, r->messages, r->count, &r->cap, sizeof(*r->messages));
+    if (r->count < r->cap)
+        r->messages[r->count++] =
+            (struct sim_received){.id = id, .message = read_message(m->body, index)};
+}
+
+static enum env_sent_code draw_answer(struct world *w) {
+    if (w->healing)
+        return ENV_SENT_OK;
+    if (rng_chance(&w->rng, FAILS_PERMILLE))
+        return ENV_SENT_FAILED;
+    if (rng_chance(&w->rng, REFUSED_PERMILLE))
+        return ENV_SENT_REFUSED;
+    return rng_chance(&w->rng, GONE_PERMILLE) ? ENV_SENT_GONE : ENV_SENT_OK;
 }
 
 static int send(void *ctx, const struct env_message *m, env_sent_fn done, void *arg) {
     struct sim_node *n = ctx;
     struct world *w = n->world;
-    unsigned to = strstr(m->url, names[0]) ? 0 : 1, i = 0;
-    bool fails = !w->healing && rng_chance(&w->rng, FAILS_PERMILLE);
+    const struct sim_letter letter = {
+        .done = done, .arg = arg, .address_hash = jm_text_hash(m->url), .answer = draw_answer(w)};
+    unsigned free_slot = SIM_LETTERS;
 
-    while (i < SIM_NOTIFIERS && n->letters[i].done)
-        i++;
-    if (i == SIM_NOTIFIERS) {
-        sim_fail(w, "node %u sends more than one message to a notifier at a time", n->slot + 1);
-        return -ENOMEM;
+    for (unsigned i = 0; i < SIM_LETTERS; i++) {
+        if (!n->letters[i].done)
+            free_slot = i;
+        else if (n->letters[i].address_hash == letter.address_hash)
+            sim_fail(w, "node %u sends more than one message to a notifier at a time", n->slot + 1);
     }
-    if (!fails || rng_chance(&w->rng, LOST_ANSWER_PERMILLE))
-        receive(w, &w->receivers[to], m);
-    n->letters[i] = (struct sim_letter){.done = done, .arg = arg, .fails = fails};
-    sim_push(w, rng_range(&w->rng, NS_PER_MS, 100 * NS_PER_MS), SIM_SENT, n->slot, i, n->life,
-             NULL);
+    ASSERT(free_slot < SIM_LETTERS);
+    if (letter.answer == ENV_SENT_OK || rng_chance(&w->rng, LOST_ANSWER_PERMILLE))
+        receive(w, &w->receivers[strstr(m->url, jm_notifier_names[0]) ? 0 : 1], m);
+    n->letters[free_slot] = letter;
+    sim_push(w, rng_range(&w->rng, NS_PER_MS, 100 * NS_PER_MS), SIM_SENT, n->slot, free_slot,
+             n->life, NULL);
     return 0;
 }
 
@@ -96,10 +115,11 @@ void sim_notices_env(struct sim_node *n, struct env *env) {
 
 void sim_notices_sent(struct sim_node *n, unsigned letter) {
     struct sim_letter l = n->letters[letter];
-    const struct env_sent res = {.code = l.fails ? ENV_SENT_FAILED : ENV_SENT_OK,
-                                 .why = "as the simulator wants it"};
+    struct env_sent res = {.code = l.answer, .why = "simulated failure"};
 
     ASSERT(l.done);
+    if (l.answer == ENV_SENT_FAILED && rng_chance(&n->world->rng, 300))
+        res.retry_after_ms = 10000;
     n->letters[letter] = (struct sim_letter){0};
     l.done(l.arg, &res);
     sim_node_turn(n);
@@ -115,40 +135,63 @@ bool sim_notices_settled(const struct sim_node *n) {
     return !x;
 }
 
-/* A run of a schedule, also one that is run again, is told with its schedule. */
-static bool is_plain(const struct job_model *m, const struct jm_job *j) {
-    while (j && j->schedule_seq == 0 && j->retry_of > 0)
-        j = job_model_find(m, j->retry_of);
-    return j && j->schedule_seq == 0;
+static void fail_message(struct world *w, unsigned to, const struct jm_message *x,
+                         const char *what) {
+    sim_fail(w, "notifier %s: the message of entry %llu with event %d about %llu %s",
+             jm_notifier_names[to], (unsigned long long) x->index, x->event,
+             (unsigned long long) x->subject, what);
 }
 
-/* It failed, and what it ran again had not. */
-static bool breaks(const struct job_model *m, const struct jm_job *j) {
-    const struct jm_job *old = j->retry_of > 0 ? job_model_find(m, j->retry_of) : NULL;
+/* Marks the expected message that equals @x in @matched. Returns false if none is left. */
+static bool match(const struct jm_notifier *expected, const struct jm_message *x, bool *matched) {
+    for (size_t i = 0; i < expected->due_count; i++) {
+        const struct jm_message *y = &expected->due[i];
 
-    return j->state == JM_STATE(FAILED) && !(old && old->state == JM_STATE(FAILED));
+        if (y->index == x->index && y->event == x->event && y->subject == x->subject &&
+            !matched[i]) {
+            matched[i] = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Messages of a deleted notifier may be missing. A former leader may send a lost message late. */
+static void check_receiver(struct world *w, unsigned to, const struct jm_notifier *expected,
+                           uint64_t lost) {
+    const struct sim_receiver *r = &w->receivers[to];
+    uint64_t since = expected->created_index ? expected->created_index : UINT64_MAX, newest = 0;
+    bool *matched = sim_alloc(w, expected->due_count);
+
+    for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++) {
+        const struct jm_message *m = &x->message;
+
+        if (!match(expected, m, matched) &&
+            !u64map_get(&expected->permitted, jm_message_key(m->index, m->event, m->subject)))
+            fail_message(w, to, m, "was sent although no rule asks for it");
+        if (x->id < newest && m->index > since && lost == 0)
+            fail_message(w, to, m, "came after a later one");
+        newest = MAX(newest, x->id);
+    }
+    for (size_t i = 0, missing = 0; i < expected->due_count; i++)
+        if (!matched[i] && expected->due[i].index > since && ++missing > lost)
+            fail_message(w, to, &expected->due[i], "was never delivered");
 }
 
 void sim_notices_final(struct world *w, struct sim_node *n) {
     const struct job_model *m = checker_model_at(w, replica_applied(n->replica));
     struct fsm *f = replica_fsm(n->replica);
 
-    for (unsigned i = 0; i < SIM_NOTIFIERS && m; i++) {
-        const struct fsm_notifier *x = fsm_notifier_find(f, names[i]);
-        Chronos__Internal__V1__NotifierRecord *rec;
-        struct u64map_slot *s;
-        size_t pos = 0;
+    for (unsigned i = 0; i < SIM_NOTIFIERS && m && !m->notify_unknown; i++) {
+        const struct fsm_notifier *x = fsm_notifier_find(f, jm_notifier_names[i]);
+        Chronos__Internal__V1__NotifierRecord *rec = NULL;
 
         arena_clear(&w->arena);
-        if (!x || fsm_read_notifier(f, x->number, &w->arena, &rec) != 0 || rec->lost > 0)
-            continue; /* its queue was full: some are lost, and counted */
-        while ((s = u64map_next((struct u64map *) (uintptr_t) &m->jobs, &pos)) && !w->failed) {
-            const struct jm_job *j = s->value;
-
-            if (j->ended_index > x->number && breaks(m, j) && is_plain(m, j) &&
-                !u64map_get(&w->receivers[i].by_event, j->seq << 8 | 'b'))
-                sim_fail(w, "job %llu has failed, and %s was not told", (unsigned long long) j->seq,
-                         names[i]);
-        }
+        if ((x ? x->number : 0) != m->notifiers[i].created_index ||
+            (x && x->off != m->notifiers[i].off))
+            sim_fail(w, "node %u: notifier %s differs from the model", n->slot + 1,
+                     jm_notifier_names[i]);
+        else if (!x || fsm_read_notifier(f, x->number, &w->arena, &rec) == 0)
+            check_receiver(w, i, &m->notifiers[i], rec ? rec->lost : 0);
     }
 }

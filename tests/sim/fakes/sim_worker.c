@@ -7,6 +7,7 @@
 
 #define HELD_MAX 256
 #define CODE_ALREADY_EXISTS 6
+#define REPORTS_MAX 4 /* in one message */
 #define KILL_SIGNAL 9
 
 void sim_worker_wake_in(struct sim_worker *wk, uint64_t ns) {
@@ -401,35 +402,56 @@ void sim_worker_receive(struct sim_worker *wk, struct bytes *message) {
     chronos__v1__node_message__free_unpacked(m, NULL);
 }
 
-static void report(struct sim_worker *wk, struct sim_attempt *a) {
-    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
-    Chronos__V1__WorkerReports list = CHRONOS__V1__WORKER_REPORTS__INIT;
-    Chronos__V1__AttemptReport r = CHRONOS__V1__ATTEMPT_REPORT__INIT, *reports[] = {&r};
+struct report {
+    Chronos__V1__AttemptReport body;
     Chronos__V1__AttemptRef ref;
     char id[JOB_ID_BYTES_MAX];
-    uint8_t output[] = "error: no input\n";
+};
 
-    ref_fill(&ref, id, a);
-    r.attempt = &ref;
-    r.outcome = (Chronos__V1__AttemptOutcome) a->outcome;
-    r.reason = (Chronos__V1__FailureReason) a->reason;
-    r.exit_code = a->exit_code;
+static Chronos__V1__AttemptReport *fill_report(struct report *x, const struct sim_attempt *a) {
+    const char *output = "error: no input\n";
+    Chronos__V1__AttemptReport *r = &x->body;
+
+    chronos__v1__attempt_report__init(r);
+    ref_fill(&x->ref, x->id, a);
+    r->attempt = &x->ref;
+    r->outcome = (Chronos__V1__AttemptOutcome) a->outcome;
+    r->reason = (Chronos__V1__FailureReason) a->reason;
+    r->exit_code = a->exit_code;
     if (a->reason != 0 && !a->refused) {
-        r.term_signal = a->exit_code == 0 ? KILL_SIGNAL : 0;
-        r.message = sim_text("it failed");
-        r.output_tail = (ProtobufCBinaryData){.data = output, .len = sizeof(output) - 1};
-        r.output_truncated = a->seq % 2 == 0;
-        r.output_bytes = r.output_truncated ? 1UL << 21 : r.output_tail.len;
+        r->term_signal = a->exit_code == 0 ? KILL_SIGNAL : 0;
+        r->message = sim_text("it failed");
+        r->output_tail =
+            (ProtobufCBinaryData){.data = (uint8_t *) sim_text(output), .len = strlen(output)};
+        r->output_truncated = a->seq % 2 == 0;
+        r->output_bytes = r->output_truncated ? 1UL << 21 : r->output_tail.len;
     }
-    r.started = a->started;
-    list.reports = reports;
-    list.n_reports = 1;
-    record_report(wk, a);
+    r->started = a->started;
+    return r;
+}
+
+/* Reports several finished attempts in one message, each once for each stream. Returns false if
+ * none is left. */
+static bool report_some(struct sim_worker *wk) {
+    Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
+    Chronos__V1__WorkerReports list = CHRONOS__V1__WORKER_REPORTS__INIT;
+    Chronos__V1__AttemptReport *pointers[REPORTS_MAX];
+    struct report reports[REPORTS_MAX];
+
+    for (struct sim_attempt *a = wk->attempts; a && list.n_reports < REPORTS_MAX; a = a->next) {
+        if (!a->ended || a->gone || a->reported_on == wk->session_gen + 1)
+            continue;
+        pointers[list.n_reports] = fill_report(&reports[list.n_reports], a);
+        list.n_reports++;
+        record_report(wk, a);
+        a->reported_on = wk->session_gen + 1;
+    }
+    list.reports = pointers;
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_REPORTS;
     m.reports = &list;
-    send_to_node(wk, &m);
-    a->reported_on =
-        wk->session_gen + 1; /* again only on a new stream: the node answers or ends it */
+    if (list.n_reports > 0)
+        send_to_node(wk, &m);
+    return list.n_reports > 0;
 }
 
 /* A real worker leaves after one and a half heartbeats. This one waits longer, so that worlds also
@@ -467,9 +489,8 @@ void sim_worker_wake(struct sim_worker *wk) {
     }
     if (!wk->welcomed)
         return;
-    for (struct sim_attempt *a = wk->attempts; a; a = a->next)
-        if (a->ended && !a->gone && a->reported_on != wk->session_gen + 1)
-            report(wk, a);
+    while (report_some(wk))
+        continue;
     if (w->now_ns >= wk->next_beat) {
         Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
         Chronos__V1__WorkerHeartbeat b = CHRONOS__V1__WORKER_HEARTBEAT__INIT;

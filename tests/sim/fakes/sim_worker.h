@@ -116,6 +116,8 @@ void sim_worker_begin(struct sim_worker *wk);
 void sim_worker_kill(struct sim_worker *wk);
 /* It lives and reaches nobody for a while, now and then for longer than a silence is borne. */
 void sim_worker_cut(struct sim_worker *wk);
+/* Its host is lost with its disk, and the replacement stays out of reach for a while. */
+void sim_worker_destroy(struct sim_worker *wk);
 /* It ends in good order, and starts again. */
 void sim_worker_stop(struct sim_worker *wk);
 void sim_worker_free(struct sim_worker *wk);

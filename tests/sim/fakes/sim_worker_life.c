@@ -211,6 +211,12 @@ void sim_worker_kill(struct sim_worker *wk) {
     start_again(wk, wk->tells_gone && dice < 40);
 }
 
+void sim_worker_destroy(struct sim_worker *wk) {
+    if (wk->up && wk->tells_gone)
+        set_up_anew(wk);
+    sim_worker_cut(wk);
+}
+
 void sim_worker_free(struct sim_worker *wk) {
     if (wk->session)
         sim_worker_leave(wk);

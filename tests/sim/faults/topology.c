@@ -518,6 +518,11 @@ static const struct entry entries[] = {
      topology_workload,
      topology_workload_draw,
      SIM_STAT_PLAYED_WORKLOAD},
+    {{"backlog", "hundreds of jobs wait for a busy or absent host, and other jobs must start"},
+     {1, 3},
+     topology_backlog,
+     topology_backlog_draw,
+     SIM_STAT_PLAYED_BACKLOG},
     {{"quick-restart", "3 nodes; the follower that a leader's lease rests on restarts at once"},
      {3, 3},
      quick_restart,
@@ -533,7 +538,7 @@ static const struct entry entries[] = {
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is
  * another story for few seeds. */
 #define OWN_FIRST 13
-#define OWN_LAST 17      /* later ones are played by --scenario only, and change no seed's story */
+#define OWN_LAST 18      /* later ones are played by --scenario only, and change no seed's story */
 #define OWN_PERMILLE 130 /* of ordinary worlds */
 
 /* 0: none. */

@@ -30,6 +30,8 @@ void topology_divergence(struct world *w);
 void topology_divergence_draw(struct world *w);
 
 /* topology_load.c */
+void topology_backlog(struct world *w);
+void topology_backlog_draw(struct world *w);
 void topology_crowd(struct world *w);
 void topology_crowd_draw(struct world *w);
 void topology_workload(struct world *w);

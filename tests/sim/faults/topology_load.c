@@ -5,6 +5,7 @@
 #define ROUNDS 3
 #define JOBS 700 /* of a round: twice as many transitions */
 #define SETTLE_TIMEOUTS 20
+#define BACKLOG_TIMEOUTS 30
 #define WORKLOAD_TIMEOUTS 90
 
 void topology_crowd_draw(struct world *w) {
@@ -29,13 +30,43 @@ void topology_crowd(struct world *w) {
         sim_node_turn(n);
         topology_wait(w, 2);
         if (n->up && !w->failed)
-            sim_client_cancel_many(cl, n, first);
+            sim_client_cancel_many(cl, n, first, w->ops_count);
         sim_node_turn(n);
         topology_wait(w, 2);
     }
     c->asleep = false;
     w->idle = false;
     topology_hold(w, SETTLE_TIMEOUTS);
+}
+
+void topology_backlog_draw(struct world *w) {
+    topology_crowd_draw(w);
+    w->no_history = true;
+    w->workers_count = (unsigned) rng_range(&w->rng, 2, 4);
+    w->long_permille = MIN(w->long_permille, 10U);
+}
+
+/* The clients go on submitting behind the backlog. check_waiting() demands that their jobs start.
+ */
+void topology_backlog(struct world *w) {
+    struct sim_client *cl = &w->clients[0];
+    struct sim_node *n = topology_leader(w);
+    unsigned first = w->ops_count, end;
+
+    if (!n || sim_level(n) < 2)
+        return;
+    w->busy = true;
+    sim_client_submit_many(cl, n, JOBS, rng_chance(&w->rng, 500) ? w->workers[0].id : "worker9");
+    end = w->ops_count;
+    sim_node_turn(n);
+    topology_wait(w, BACKLOG_TIMEOUTS);
+    w->busy = false;
+    n = topology_leader(w);
+    if (!n)
+        return;
+    sim_client_cancel_many(cl, n, first, end);
+    sim_node_turn(n);
+    topology_wait(w, 2);
 }
 
 /* Few clients and enough workers, so that runs and retries do not wait behind a backlog. */

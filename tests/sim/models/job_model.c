@@ -53,6 +53,7 @@ struct job_model *job_model_free(struct job_model *m) {
     free_workers(m->workers);
     free_workers(m->former);
     jm_free_queues(m);
+    jm_free_notifiers(m);
     while (m->keys_first) {
         struct jm_key *k = m->keys_first;
 
@@ -150,7 +151,7 @@ static void set_level(struct job_model *m, const Chronos__Internal__V1__SetFeatu
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static void *room(struct job_model *m, void *array, size_t count, size_t *cap, size_t item_bytes) {
+void *jm_room(struct job_model *m, void *array, size_t count, size_t *cap, size_t item_bytes) {
     size_t bigger = MAX(*cap * 2, (size_t) 64);
     void *grown;
 
@@ -168,7 +169,7 @@ static void *room(struct job_model *m, void *array, size_t count, size_t *cap, s
 }
 
 static void answer(struct job_model *m, struct jm_result r) {
-    m->results = room(m, m->results, m->results_count, &m->results_cap, sizeof(*m->results));
+    m->results = jm_room(m, m->results, m->results_count, &m->results_cap, sizeof(*m->results));
     if (!m->no_memory)
         m->results[m->results_count++] = r;
 }
@@ -265,11 +266,17 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
         answer(m, jm_set_access(m, c->set_access));
         break;
     case BODY(SET_NOTIFIER):
-        answer(m, (struct jm_result){.code = FSM_OK});
+        answer(m, (struct jm_result){.code = jm_set_notifier(m, c->set_notifier)});
         break;
-    case BODY(PUT_JOIN_TOKEN): /* jobs know nothing of these */
-    case BODY(USE_JOIN_TOKEN):
     case BODY(SETTLE_NOTICES):
+        jm_settle_notices(m, c->settle_notices);
+        break;
+    case BODY(PUT_JOIN_TOKEN):
+        answer(m, (struct jm_result){.code = jm_put_join_token(m, c->put_join_token)});
+        break;
+    case BODY(USE_JOIN_TOKEN):
+        answer(m, jm_use_join_token(m, c->use_join_token));
+        break;
     case BODY(_NOT_SET):
     case _CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY__CASE_IS_INT_SIZE:
         break;
@@ -278,7 +285,7 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
 
 static struct jm_output *begin(struct job_model *m, uint64_t index) {
     ASSERT(index == m->index + 1);
-    m->outputs = room(m, m->outputs, index, &m->outputs_cap, sizeof(*m->outputs));
+    m->outputs = jm_room(m, m->outputs, index, &m->outputs_cap, sizeof(*m->outputs));
     if (m->no_memory)
         return NULL;
     m->index = index;
@@ -334,7 +341,7 @@ bool job_model_config(struct job_model *m, uint64_t index, const uint64_t *ids, 
         struct jm_node *n = find_node(m, ids[i]);
 
         if (!n) {
-            m->nodes = room(m, m->nodes, m->nodes_count, &m->nodes_cap, sizeof(*m->nodes));
+            m->nodes = jm_room(m, m->nodes, m->nodes_count, &m->nodes_cap, sizeof(*m->nodes));
             if (m->no_memory)
                 return false;
             n = &m->nodes[m->nodes_count++];

@@ -13,9 +13,11 @@
 #include "base/bytes.h"
 #include "base/map.h"
 #include "core/fsm/fsm.h" /* numbers and codes; no code of it is called */
+#include "core/fsm/notify/notices.h"
 #include "sim/world.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
+#include "chronos/v1/notify.pb-c.h"
 
 #define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define JM_ADMISSION_LEVEL 4 /* retries obey all admission rules, and keys can be scoped */
@@ -79,6 +81,45 @@ struct jm_spec {
     bool unique_rejects;  /* a conflict is an error */
 };
 
+#define JM_NOTIFIERS 2
+#define JM_EVENT(x) (1U << FSM_NOTICE_##x)
+
+/* A NotifyRule. A field that is 0 is inherited. */
+struct jm_rule {
+    unsigned to;   /* one bit for each notifier, one for unknown names and one for "none" */
+    unsigned when; /* JM_EVENT() bits; bit 0 is "none" */
+    uint32_t after;
+    int64_t remind_ms;
+};
+
+struct jm_message {
+    uint64_t index; /* of the entry that caused it */
+    int event;
+    uint64_t subject; /* the number of a job, or the hash of a schedule's name */
+};
+
+/* The state of one notifier name. Its messages outlive a deletion. */
+struct jm_notifier {
+    uint64_t created_index; /* 0 if it does not exist */
+    bool only_named, signs, off;
+    uint64_t queued;        /* messages since its creation */
+    struct jm_message *due; /* owned; the messages that it must be sent */
+    size_t due_count, due_cap;
+    struct u64map permitted; /* by jm_message_key(); further messages that it may be sent */
+};
+
+#define JM_JOIN_USES_MAX 3
+
+struct jm_join_token {
+    uint64_t hash;
+    uint32_t kind, uses;
+    int64_t ends_ms; /* less the steps of the clock */
+    struct {
+        uint64_t key, node_id;
+    } joined[JM_JOIN_USES_MAX];
+    size_t joined_count;
+};
+
 /* What an operator has set, and when attempts began that count for the rate. */
 struct jm_queue {
     struct jm_queue *next;
@@ -89,7 +130,9 @@ struct jm_queue {
     bool fair, paused;
     int64_t paused_until_ms;
     uint64_t changed_index;
-    int64_t stay_ms;        /* of its ended jobs; 0: as the cluster has it, -1: for ever */
+    int64_t stay_ms; /* of its ended jobs; 0: as the cluster has it, -1: for ever */
+    struct jm_rule notify;
+    uint64_t bytes_max;
     uint64_t keep_max;      /* of the last that have ended, counted ... */
     uint64_t counted_index; /* ... behind this entry; 0: no limit is set */
     int64_t *began_ms;      /* owned; less the steps of the clock */
@@ -144,6 +187,7 @@ struct jm_job {
     int64_t made_ms, ended_ms;  /* as if the clock had never been set */
     uint64_t ended_no;          /* by which jobs are ordered by their ends */
     uint64_t ended_index;
+    uint64_t bytes;             /* that it counts for after its end; 0 without job_model.weigh */
     int64_t keyed_ms;           /* when a key last named it, by the same clock; 0: none tells */
     bool removed;               /* it is no longer there */
     struct jm_job *prev, *next; /* the waiting ones, by number */
@@ -191,6 +235,7 @@ struct jm_result {
     uint64_t seq;
     uint64_t more; /* jobs that the same submit made, numbered behind seq */
     uint64_t schedule_seq;
+    uint64_t node_id; /* that a join token has assigned */
     bool unique_held; /* seq is another job that holds the unique key */
 };
 
@@ -205,13 +250,13 @@ struct jm_output {
 /* How long the runs of a schedule are kept. */
 struct jm_definition {
     int64_t stay_ms; /* of its runs; 0: as the cluster has it, -1: for ever */
-    uint64_t keep, keep_max;
+    uint64_t keep, keep_max, bytes_max;
     bool dropped;
 };
 
 /* How long ended jobs stay: 0 and -1 = for ever. */
 struct jm_rules {
-    int64_t ended_ms, failed_ms, runs_ms, last_runs, max_jobs;
+    int64_t ended_ms, failed_ms, runs_ms, last_runs, max_jobs, max_bytes;
     int64_t unsure_ms;    /* ages count a day later; 0: always */
     uint64_t level_index; /* jobs up to here do not tell whether they have keys */
 };
@@ -270,6 +315,15 @@ struct job_model {
     int access; /* 0: nobody has said it, 1: open, 2: only with a token */
     struct jm_token tokens[16];
     size_t tokens_count;
+    struct jm_join_token joins[FSM_JOIN_TOKENS_MAX];
+    size_t joins_count;
+    struct jm_rule notify; /* of the cluster */
+    struct jm_notifier notifiers[JM_NOTIFIERS];
+    bool notify_unknown; /* the model cannot tell whether a notifier is switched off */
+    /* Returns the size of a finished job, which depends on texts that the model does not know. */
+    uint64_t (*weigh)(void *arg, uint64_t seq);
+    void *weigh_arg;
+    uint64_t ended_bytes; /* of the finished jobs that have not been removed */
     size_t keys_count;
     struct u64map definitions; /* struct jm_definition, owned, by schedule */
     struct u64map reports;     /* job_model_report_key() -> which answers it had */
@@ -307,6 +361,8 @@ const struct jm_worker *job_model_worker(const struct job_model *m, const char *
 bool job_model_drains(const struct job_model *m, const struct jm_worker *w, int64_t *ret_until_ms);
 uint64_t job_model_hash(const void *data, size_t len);
 uint64_t jm_text_hash(const char *s);
+/* Returns @items, or a larger copy with room for the element @count. */
+void *jm_room(struct job_model *m, void *items, size_t count, size_t *cap, size_t size);
 
 enum { JM_REPORT_TAKEN = 1, JM_REPORT_STALE = 2 };
 /* Which answers reports of @outcome for an attempt have had so far: JM_REPORT_ bits. */
@@ -455,3 +511,31 @@ void jm_gone(struct job_model *m, struct jm_job *j);
 struct jm_result jm_set_access(struct job_model *m, const Chronos__Internal__V1__SetAccess *x);
 /* What @f says otherwise, in words; NULL: nothing. */
 const char *job_model_access_differs(const struct job_model *m, const struct fsm *f);
+
+/* ---- job_model_joins.c -------------------- */
+
+int jm_put_join_token(struct job_model *m, const Chronos__Internal__V1__PutJoinToken *x);
+struct jm_result jm_use_join_token(struct job_model *m,
+                                   const Chronos__Internal__V1__UseJoinToken *x);
+
+/* ---- job_model_notify.c -------------------- */
+
+extern const char *const jm_notifier_names[JM_NOTIFIERS];
+
+/* Returns the enum fsm_notice_event that @word names, or 0. */
+int jm_event_of(const char *word);
+uint64_t jm_message_key(uint64_t index, int event, uint64_t subject);
+/* @x may be NULL. */
+struct jm_rule jm_rule_of(const Chronos__V1__NotifyRule *x);
+struct jm_rule jm_rule_read(ProtobufCBinaryData encoded);
+/* Completes @own from the rules of the queue and the cluster, and from the defaults. */
+struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash);
+/* Expects one message, for the first of the JM_EVENT() bits in @events that @rule asks for. */
+void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject);
+/* Allows the current entry to cause messages for @event, if @rule asks for them. */
+void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event, uint64_t subject);
+/* @j does not belong to a schedule. */
+void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
+int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifier *x);
+void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleNotices *x);
+void jm_free_notifiers(struct job_model *m);

@@ -80,10 +80,16 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
     }
     if (names(x, 14))
         q->stay_ms = x->remove_after_ms;
-    if (names(x, 15)) {
+    if (names(x, 15))
         q->keep_max = x->keep_jobs_max;
-        q->counted_index = q->keep_max == 0 ? 0 : q->counted_index ? q->counted_index : m->index;
-    }
+    if (names(x, 16))
+        q->bytes_max = x->keep_bytes_max;
+    if (q->keep_max == 0 && q->bytes_max == 0)
+        q->counted_index = 0;
+    else if (q->counted_index == 0)
+        q->counted_index = m->index;
+    if (names(x, 30))
+        q->notify = jm_rule_read(x->notify);
     q->changed_index = m->index;
     m->stats[SIM_STAT_QUEUES_SET]++;
     return (struct jm_result){.code = FSM_OK};

@@ -21,9 +21,10 @@ void jm_begin_rules(struct job_model *m, const Chronos__Internal__V1__SetFeature
 }
 
 struct jm_result jm_set_rules(struct job_model *m, const Chronos__Internal__V1__SetRetention *x) {
-    const int64_t given[] = {x->ended_ms, x->failed_ms, x->runs_ms, x->last_runs, x->max_jobs};
-    int64_t *const rules[] = {&m->rules.ended_ms, &m->rules.failed_ms, &m->rules.runs_ms,
-                              &m->rules.last_runs, &m->rules.max_jobs};
+    const int64_t given[] = {x->ended_ms,  x->failed_ms, x->runs_ms,
+                             x->last_runs, x->max_jobs,  x->max_bytes};
+    int64_t *const rules[] = {&m->rules.ended_ms,  &m->rules.failed_ms, &m->rules.runs_ms,
+                              &m->rules.last_runs, &m->rules.max_jobs,  &m->rules.max_bytes};
 
     for (size_t i = 0; i < ARRAY_LEN(given); i++)
         if (given[i] != 0)
@@ -80,11 +81,33 @@ static uint64_t count_newer(struct job_model *m, const struct jm_job *j, uint64_
     return newer;
 }
 
+/* Returns true if @j and the jobs that finished after it exceed @bytes_max. Those are the runs of
+ * its schedule, or the other jobs of its queue that finished after the entry @index. */
+static bool is_too_large(struct job_model *m, const struct jm_job *j, uint64_t index,
+                         uint64_t bytes_max) {
+    struct u64map_slot *x;
+    uint64_t newer = 0;
+    size_t pos = 0;
+
+    while (bytes_max > 0 && (x = u64map_next(&m->jobs, &pos))) {
+        const struct jm_job *o = x->value;
+
+        if (o->schedule_seq == j->schedule_seq && o->ended_no > j->ended_no &&
+            o->ended_index > index && (j->schedule_seq != 0 || o->queue_hash == j->queue_hash))
+            newer += o->bytes;
+    }
+    if (newer == 0 || newer + j->bytes <= bytes_max) /* the newest job always stays */
+        return false;
+    m->stats[SIM_STAT_REMOVALS_BY_SIZE]++;
+    return true;
+}
+
 static bool is_too_many(const struct job_model *m) {
     uint64_t ended = m->counts[JM_STATE(COMPLETED)] + m->counts[JM_STATE(FAILED)] +
                      m->counts[JM_STATE(CANCELLED)];
 
-    return m->rules.max_jobs > 0 && ended > (uint64_t) m->rules.max_jobs;
+    return (m->rules.max_jobs > 0 && ended > (uint64_t) m->rules.max_jobs) ||
+           (m->rules.max_bytes > 0 && m->ended_bytes > (uint64_t) m->rules.max_bytes);
 }
 
 static bool is_old(const struct job_model *m, const struct jm_job *j, int64_t stay_ms) {
@@ -98,7 +121,8 @@ static bool may_run_go(struct job_model *m, const struct jm_job *j, const struct
     uint64_t newer = count_newer(m, j, 0);
     uint64_t last = d->keep > 0 ? d->keep : (uint64_t) MAX(m->rules.last_runs, (int64_t) 0);
 
-    if (d->keep_max > 0 && newer >= d->keep_max && newer >= d->keep)
+    if (newer >= d->keep &&
+        ((d->keep_max > 0 && newer >= d->keep_max) || is_too_large(m, j, 0, d->bytes_max)))
         return true;
     return newer >= last &&
            (is_too_many(m) || is_old(m, j, d->stay_ms != 0 ? d->stay_ms : m->rules.runs_ms));
@@ -113,6 +137,8 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
         return d && !d->dropped ? may_run_go(m, j, d)
                                 : is_too_many(m) || is_old(m, j, m->rules.runs_ms);
     if (q && q->keep_max > 0 && count_newer(m, j, q->counted_index) >= q->keep_max)
+        return true;
+    if (q && is_too_large(m, j, q->counted_index, q->bytes_max))
         return true;
     return is_too_many(m) || is_old(m, j, q && q->stay_ms != 0 ? q->stay_ms : stay_ms);
 }

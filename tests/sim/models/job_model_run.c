@@ -144,6 +144,10 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
         j->ended_ms = m->now_ms - m->steps_ms;
         j->ended_no = ++m->ended_count;
         j->ended_index = m->index;
+        j->bytes = m->weigh ? m->weigh(m->weigh_arg, j->seq) : 0;
+        m->ended_bytes += j->bytes;
+        if (j->schedule_seq == 0 && j->repeated_run == 0)
+            jm_notify_job_ended(m, j);
     }
     note_version(m, j);
     tell(m, j, from);
@@ -153,6 +157,7 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
 
 void jm_gone(struct job_model *m, struct jm_job *j) {
     j->removed = true;
+    m->ended_bytes -= j->bytes;
     note_version(m, j);
 }
 

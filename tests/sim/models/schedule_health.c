@@ -25,7 +25,51 @@ static void recount(struct model_schedule *s) {
     }
 }
 
+/* ---- messages -------------------------------------------------------------------------------- */
+
+static struct jm_rule rule_of(const struct schedule_model *m, const struct model_schedule *s) {
+    return jm_rule_for(m->job_model, s->notify, s->queue_hash);
+}
+
+/* Returns true if the newest run is the first one to fail in a new period of @remind_ms. */
+static bool is_reminder(const struct model_schedule *s, int64_t remind_ms) {
+    for (size_t i = 1; i < s->runs_count && remind_ms > 0; i++)
+        if (s->runs[i].state == S_FAILED)
+            return (s->runs[0].ended_ms - s->broken_since_ms) / remind_ms >
+                   (s->runs[i].ended_ms - s->broken_since_ms) / remind_ms;
+    return false;
+}
+
+/* A run has finished, or a retry has completed one. @failures is the count before that. */
+static void notify_run(struct schedule_model *m, const struct model_schedule *s,
+                       uint64_t failures) {
+    const struct jm_rule rule = rule_of(m, s);
+    unsigned events = JM_EVENT(FINISHED);
+
+    if (s->failures == failures + 1 &&
+        (s->failures == rule.after || (s->failures > rule.after && is_reminder(s, rule.remind_ms))))
+        events |= JM_EVENT(BROKEN);
+    if (s->failures == 0 && failures >= rule.after)
+        events |= JM_EVENT(FIXED);
+    jm_notify(m->job_model, &rule, events, jm_text_hash(s->name));
+}
+
+/* The model knows whether a promise is broken, but not which entry notices it. */
+void model_health_permit(struct schedule_model *m) {
+    for (const struct model_schedule *s = m->first; s && sim_has(m->world, SIM_NOTIFICATIONS);
+         s = s->next) {
+        const struct jm_rule rule = rule_of(m, s);
+
+        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_LATE, jm_text_hash(s->name));
+        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_LONG, jm_text_hash(s->name));
+    }
+}
+
+/* ---- runs and ticks -------------------------------------------------------------------------- */
+
 static void add_run(struct schedule_model *m, struct model_schedule *s, struct model_run run) {
+    uint64_t failures = s->failures;
+
     memmove(s->runs + 1, s->runs, sizeof(s->runs) - sizeof(s->runs[0]));
     s->runs[0] = run;
     s->runs_count = MIN(s->runs_count + 1, (size_t) FSM_SCHEDULE_RUNS_MAX);
@@ -37,6 +81,7 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
         s->missed = 0;
         recount(s);
     }
+    notify_run(m, s, failures);
 }
 
 void model_health_job(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
@@ -73,6 +118,8 @@ bool model_is_recent(const struct model_schedule *s, uint64_t first) {
 
 void model_health_mended(struct schedule_model *m, struct model_schedule *s,
                          struct model_job *first) {
+    uint64_t failures = s->failures;
+
     if (first->not_completed == 0)
         return;
     first->failed = --first->not_completed > 0 && first->failed;
@@ -88,6 +135,7 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
                                   .state = S_COMPLETED};
         s->missed = i == 0 ? 0 : s->missed;
         recount(s);
+        notify_run(m, s, failures);
     }
     s->news = true;
 }
@@ -111,6 +159,11 @@ void model_health_line(const struct schedule_model *m, struct model_schedule *s,
         return;
     s->missed = withdrawn ? s->missed - MIN(s->missed, l->count) : s->missed + l->count;
     s->news = true;
+    if (!withdrawn) {
+        const struct jm_rule rule = rule_of(m, s);
+
+        jm_notify(m->job_model, &rule, JM_EVENT(MISSED), jm_text_hash(s->name));
+    }
 }
 
 /* ---- what nodes hold ------------------------------------------------------------------------- */

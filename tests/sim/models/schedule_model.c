@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
+#define HANDOVER_MS_MAX 5000
 #define ODD_NS (10 * NS_PER_S) /* longer than a plan waits */
 
 struct schedule_model *schedule_model_new(struct world *w) {
@@ -82,8 +83,10 @@ static void define_retention(struct schedule_model *m, const struct model_schedu
             return;
         }
     }
-    *d = (struct jm_definition){
-        .stay_ms = spec->remove_after_ms, .keep = spec->keep_runs, .keep_max = spec->keep_runs_max};
+    *d = (struct jm_definition){.stay_ms = spec->remove_after_ms,
+                                .keep = spec->keep_runs,
+                                .keep_max = spec->keep_runs_max,
+                                .bytes_max = spec->keep_bytes_max};
 }
 
 static void define(struct schedule_model *m, struct model_schedule *s,
@@ -113,6 +116,8 @@ static void define(struct schedule_model *m, struct model_schedule *s,
     s->pause_on_failure = p->pause_on_failure;
     s->promises = (struct model_promises){.start_ms = spec->start_within_ms,
                                           .finish_ms = spec->finish_within_ms};
+    s->notify = jm_rule_of(spec->notify);
+    model_health_permit(m);
     s->max_runs = p->max_runs;
     s->version++;
     memcpy(s->before, b->seqs, sizeof(s->before));
@@ -182,6 +187,31 @@ static bool follows_anew(struct schedule_model *m, const struct model_schedule *
              spec->start_ms != s->rule.start_ms || spec->end_ms != s->rule.end_ms));
 }
 
+/* A handover is valid only for the watermark that it was computed from, and for a short time. */
+static bool is_current(const struct schedule_model *m, const struct model_schedule *s,
+                       const Chronos__Internal__V1__ScheduleHandover *h) {
+    return h->from_s == s->watermark_s && h->at_ms <= m->now_ms &&
+           m->now_ms - h->at_ms <= HANDOVER_MS_MAX;
+}
+
+static void begin_generation(struct schedule_model *m, struct model_schedule *s,
+                             const Chronos__Internal__V1__PutSchedule *p) {
+    const Chronos__Internal__V1__ScheduleHandover *h = p->handover;
+    struct rule after;
+
+    if (h && !s->torn && rule_read(spec_of(m, p), &after))
+        checker_handover(m, s, &after, h);
+    if (!h || !h->keep_waiting)
+        model_drop_waits(m, s, TICK_REASON(DELETED));
+    model_follow_drop(m, s);
+    if (h && h->count > 0)
+        model_skip_range(m, s, h->first_s, h->last_s, h->count, TICK_REASON(DELETED));
+    if (!h || !h->keep_waiting)
+        s->ran_count = 0;
+    s->generation++;
+    s->watermark_s = h ? h->watermark_s : MAX(s->watermark_s, m->now_ms / 1000);
+}
+
 static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedule *p,
                uint64_t *ret_seq) {
     struct model_before follows;
@@ -196,7 +226,8 @@ static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedul
     if (!s)
         return FSM_NOT_FOUND;
     *ret_seq = s->seq;
-    if (p->version != 0 && p->version != s->version)
+    if ((p->version != 0 && p->version != s->version) ||
+        (p->handover && !is_current(m, s, p->handover)))
         return FSM_VERSION_MISMATCH;
     code = model_follow_read(m, s, p->name, spec_of(m, p), &follows);
     if (code != FSM_OK)
@@ -205,13 +236,8 @@ static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedul
     model_touch(m, &s->pause);
     s->mixed = !anew;
     before = s->rule;
-    if (anew) {
-        model_drop_waits(m, s, TICK_REASON(DELETED));
-        model_follow_drop(m, s);
-        s->generation++;
-        s->ran_count = 0;
-        s->watermark_s = MAX(s->watermark_s, m->now_ms / 1000);
-    }
+    if (anew)
+        begin_generation(m, s, p);
     define(m, s, p, &follows);
     s->torn = !anew && (s->torn || !rule_same_ticks(&before, &s->rule));
     model_settle(m, s);
@@ -364,6 +390,23 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     return FSM_OK;
 }
 
+/* Every node knows every time zone, so a leader has no reason to raise an alarm. */
+static struct jm_result set_alarm(struct schedule_model *m,
+                                  const Chronos__Internal__V1__SetScheduleAlarm *x) {
+    struct model_schedule *s = schedule_model_find(m, x->schedule_seq);
+
+    if (x->text[0] && strcmp(x->text, SIM_STALE_ALARM) != 0)
+        sim_fail(m->world, "entry %llu: alarm on schedule %llu: %s", (unsigned long long) m->index,
+                 (unsigned long long) x->schedule_seq, x->text);
+    if (s && s->alarmed != (x->text[0] != '\0')) {
+        model_touch(m, &s->pause);
+        s->alarmed = !s->alarmed;
+        if (!s->alarmed)
+            sim_count(m->world, SIM_STAT_ALARMS_CLEARED);
+    }
+    return (struct jm_result){.code = s ? FSM_OK : FSM_NOT_FOUND, .schedule_seq = x->schedule_seq};
+}
+
 /* ---- entries --------------------------------------------------------------------------------- */
 
 /* Waits and ages are times less the sum of steps. That must not go back, or they grow by it. */
@@ -405,6 +448,7 @@ void schedule_model_begin(struct schedule_model *m, const Chronos__Internal__V1_
         step_clock(m, c->step_clock->by_ms);
     if (c->body_case == BODY(PAUSE_WORK))
         set_pause(m, &m->work, c->pause_work->on, 0);
+    model_health_permit(m);
 }
 
 struct jm_result schedule_model_command(struct schedule_model *m,
@@ -419,9 +463,7 @@ struct jm_result schedule_model_command(struct schedule_model *m,
         for (size_t i = 0; i < c->rewind_schedules->n_items; i++)
             model_rewind(m, schedule_model_find(m, c->rewind_schedules->items[i]->schedule_seq));
     else if (c->body_case == BODY(SET_SCHEDULE_ALARM))
-        sim_fail(m->world, "entry %llu: alarm on schedule %llu: %s", (unsigned long long) m->index,
-                 (unsigned long long) c->set_schedule_alarm->schedule_seq,
-                 c->set_schedule_alarm->text);
+        r = set_alarm(m, c->set_schedule_alarm);
     else if (c->body_case == BODY(PUT_SCHEDULE))
         r.code = put(m, c->put_schedule, &r.schedule_seq);
     else if (c->body_case == BODY(DELETE_SCHEDULE))

@@ -30,6 +30,9 @@ struct rule_expression {
     unsigned second_step;
     bool any_minute, any_hour;
     unsigned minute_lo, minute_hi, hour_lo, hour_hi;
+    bool any_day, any_weekday;
+    unsigned day_lo, day_hi, weekday_lo, weekday_hi;
+    bool both_days; /* the day and the weekday must both match */
 };
 
 struct rule {
@@ -56,6 +59,8 @@ int64_t rule_next(const struct rule *r, int64_t after_s, int64_t to_s);
 bool rule_same_ticks(const struct rule *a, const struct rule *b);
 /* Of central Europe, in seconds, by its rule since 1996. */
 int64_t rule_central_europe_offset(int64_t at_s);
+
+#define SIM_STALE_ALARM "time_zone: unknown to a former leader"
 
 /* ---- schedule_model.c -------------------- */
 
@@ -178,6 +183,8 @@ struct model_schedule {
     int64_t gap_from_s, gap_to_s;
     bool reached; /* in a search */
     struct model_promises promises;
+    struct jm_rule notify;
+    bool alarmed;
     struct model_run runs[FSM_SCHEDULE_RUNS_MAX]; /* newest first */
     size_t runs_count;
     uint64_t failures, missed;
@@ -287,6 +294,8 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
 bool model_is_recent(const struct model_schedule *s, uint64_t first);
 void model_health_line(const struct schedule_model *m, struct model_schedule *s,
                        const struct model_line *l, bool withdrawn);
+/* Allows the current entry to cause the messages about promises that the rules ask for. */
+void model_health_permit(struct schedule_model *m);
 void checker_health(struct schedule_model *m, struct sim_node *n, struct model_schedule *s);
 /* schedule_promises.c: what is promised of runs. */
 void model_promise_line(const struct schedule_model *m, const struct model_schedule *s,
@@ -315,3 +324,6 @@ void model_touch(struct schedule_model *m, struct model_pause *p);
 /* What the leader decided, against the oracle: before it is applied to the model. */
 void checker_ticks(struct schedule_model *m, const struct model_schedule *s,
                    const Chronos__Internal__V1__ScheduleTicks *item);
+/* Checks the ticks that an edit keeps and drops. @after is the new definition of @s. */
+void checker_handover(struct schedule_model *m, const struct model_schedule *s,
+                      const struct rule *after, const Chronos__Internal__V1__ScheduleHandover *h);

@@ -14,7 +14,7 @@ static bool read_field(const char *text, bool *ret_any, unsigned *ret_lo, unsign
 }
 
 static bool read_expression(const char *text, struct rule_expression *x) {
-    char minute[16] = "", hour[16] = "";
+    char minute[16] = "", hour[16] = "", day[16] = "", weekday[16] = "";
     long long every = 0, phase = 0;
 
     *x = (struct rule_expression){0};
@@ -28,7 +28,10 @@ static bool read_expression(const char *text, struct rule_expression *x) {
         x->phase_s = phase;
         return every > 0;
     }
-    return sscanf(text, "*/%u %15s %15s * * *", &x->second_step, minute, hour) == 3 &&
+    return sscanf(text, "*/%u %15s %15s %15s * %15s", &x->second_step, minute, hour, day,
+                  weekday) == 5 &&
+           read_field(day, &x->any_day, &x->day_lo, &x->day_hi) &&
+           read_field(weekday, &x->any_weekday, &x->weekday_lo, &x->weekday_hi) &&
            read_field(minute, &x->any_minute, &x->minute_lo, &x->minute_hi) &&
            read_field(hour, &x->any_hour, &x->hour_lo, &x->hour_hi);
 }
@@ -45,9 +48,11 @@ bool rule_read(const Chronos__V1__ScheduleSpec *spec, struct rule *ret) {
     if ((spec->n_cron == 0) != (spec->n_after > 0) || spec->n_cron > RULE_EXPRESSIONS_MAX ||
         spec->n_exclude > 1)
         return false;
-    for (size_t i = 0; i < spec->n_cron; i++)
+    for (size_t i = 0; i < spec->n_cron; i++) {
         if (!read_expression(spec->cron[i], &ret->expressions[i]))
             return false;
+        ret->expressions[i].both_days = spec->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND;
+    }
     return spec->n_exclude == 0 ||
            sscanf(spec->exclude[0], "*/%u * * * *", &ret->exclude_step) == 1;
 }
@@ -84,12 +89,34 @@ static int64_t offset_at(const struct rule *r, int64_t at_s) {
     return r->central_europe ? rule_central_europe_offset(at_s) : 0;
 }
 
+/* @day counts from 1970. */
+static unsigned day_of_month(int64_t day) {
+    static const int lengths[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    int64_t year = 1970;
+
+    while (day >= days_of_year(year))
+        day -= days_of_year(year++);
+    for (int month = 0; day >= lengths[month] + (month == 1 && leap(year)); month++)
+        day -= lengths[month] + (month == 1 && leap(year));
+    return (unsigned) day + 1;
+}
+
+static bool names_day(const struct rule_expression *x, int64_t local_s) {
+    unsigned weekday = (unsigned) ((local_s / DAY_S + 4) % 7);
+    unsigned day = x->any_day ? 0 : day_of_month(local_s / DAY_S);
+    bool by_day = x->any_day || (day >= x->day_lo && day <= x->day_hi);
+    bool by_weekday = x->any_weekday || (weekday >= x->weekday_lo && weekday <= x->weekday_hi);
+
+    return x->both_days || x->any_day || x->any_weekday ? by_day && by_weekday
+                                                        : by_day || by_weekday;
+}
+
 static bool names(const struct rule_expression *x, int64_t local_s) {
     unsigned s = (unsigned) (local_s % DAY_S), hour = s / 3600, minute = s / 60 % 60;
 
     return s % 60 % x->second_step == 0 &&
            (x->any_minute || (minute >= x->minute_lo && minute <= x->minute_hi)) &&
-           (x->any_hour || (hour >= x->hour_lo && hour <= x->hour_hi));
+           (x->any_hour || (hour >= x->hour_lo && hour <= x->hour_hi)) && names_day(x, local_s);
 }
 
 /* Some time that the clock jumped over just now. */
@@ -146,7 +173,9 @@ bool rule_same_ticks(const struct rule *a, const struct rule *b) {
                x->phase_s == y->phase_s && x->second_step == y->second_step &&
                x->any_minute == y->any_minute && x->any_hour == y->any_hour &&
                x->minute_lo == y->minute_lo && x->minute_hi == y->minute_hi &&
-               x->hour_lo == y->hour_lo && x->hour_hi == y->hour_hi;
+               x->hour_lo == y->hour_lo && x->hour_hi == y->hour_hi && x->day_lo == y->day_lo &&
+               x->day_hi == y->day_hi && x->weekday_lo == y->weekday_lo &&
+               x->weekday_hi == y->weekday_hi && x->both_days == y->both_days;
     }
     return same;
 }
@@ -177,7 +206,8 @@ static unsigned sort_of_hour(const struct rule *r, int64_t at_s) {
                 return HOUR_SORTS;
             odd = (unsigned) x->every_s;
         }
-        if (x->any_hour || (hour >= x->hour_lo && hour <= x->hour_hi))
+        if ((x->any_hour || (hour >= x->hour_lo && hour <= x->hour_hi)) &&
+            names_day(x, at_s + offset))
             bits |= 1U << i;
     }
     return bits * ODD_INTERVAL_S + (odd ? (unsigned) (at_s % odd) : 0);

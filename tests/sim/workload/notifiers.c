@@ -1,19 +1,57 @@
-/* An actor that manages notifiers. sim_notices.c simulates their receivers. */
+/* An actor that manages notifiers and notification rules. sim_notices.c simulates the receivers. */
+#include "sim/models/job_model.h"
 #include "sim/sim_internal.h"
 
 #include "chronos/v1/notify_service.pb-c.h"
 
-static const char *const names[SIM_NOTIFIERS] = {"ops", "team"};
+/* Returns a random subset of the @count @words, or sometimes only "none". */
+static size_t draw_words(struct world *w, const char *const *words, size_t count, char ***ret) {
+    size_t n = 0;
+
+    *ret = sim_alloc(w, count * sizeof(char *));
+    if (rng_chance(&w->rng, 400))
+        return 0;
+    if (rng_chance(&w->rng, 100)) {
+        (*ret)[0] = sim_text("none");
+        return 1;
+    }
+    for (size_t i = 0; i < count; i++)
+        if (rng_chance(&w->rng, 500))
+            (*ret)[n++] = sim_text(words[i]);
+    return n;
+}
+
+Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w) {
+    static const char *const events[] = {"broken", "fixed", "missed", "late", "long", "finished"};
+    static const int64_t reminders_ms[] = {0, -1, 60000};
+    const char *const names[] = {jm_notifier_names[0], jm_notifier_names[1], "deleted"};
+    Chronos__V1__NotifyRule *rule = sim_new(w, &chronos__v1__notify_rule__descriptor);
+
+    rule->n_to = draw_words(w, names, ARRAY_LEN(names), &rule->to);
+    rule->n_when = draw_words(w, events, ARRAY_LEN(events), &rule->when);
+    rule->after = (uint32_t) rng_below(&w->rng, 4);
+    rule->remind_ms = reminders_ms[rng_below(&w->rng, ARRAY_LEN(reminders_ms))];
+    return rule;
+}
 
 static void set(struct sim_node *n, const char *name, enum fsm_notifier_action action) {
     Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
     Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
+    struct world *w = n->world;
+    unsigned long long unique = w->notifier_changes++;
 
     rec.format = CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_WEBHOOK;
-    rec.address = body.name = sim_text(name);
+    rec.address = sim_format(w, "%s/%llu", name, unique);
+    if (action == FSM_NOTIFIER_SECRET || rng_chance(&w->rng, 700))
+        rec.secret = sim_format(w, "whsec_%llu", unique);
+    rec.only_named = rng_chance(&w->rng, 250);
+    body.name = sim_text(name);
     body.action = action;
-    body.notifier = sim_pack(n->world, &rec.base);
+    if (action == FSM_NOTIFIER_CREATE || action == FSM_NOTIFIER_SECRET)
+        body.notifier = sim_pack(w, &rec.base);
+    if (action == FSM_NOTIFIER_RULE)
+        body.rule = sim_pack(w, &sim_notify_rule_draw(w)->base);
     command.body_case = SIM_BODY(SET_NOTIFIER);
     command.set_notifier = &body;
     sim_propose(n, &command, 0);
@@ -28,10 +66,23 @@ void sim_notifiers_wake(struct sim_node *n) {
 }
 
 void sim_notifier_change(struct sim_node *n) {
-    const char *name = SIM_PICK(&n->world->rng, names);
+    static const enum fsm_notifier_action rare[] = {FSM_NOTIFIER_CREATE, FSM_NOTIFIER_DELETE,
+                                                    FSM_NOTIFIER_TEST, FSM_NOTIFIER_SECRET};
+    Chronos__V1__QueueSettings settings = CHRONOS__V1__QUEUE_SETTINGS__INIT;
+    struct rng *rng = &n->world->rng;
+    const char *name = SIM_PICK(rng, jm_notifier_names);
+    uint64_t dice = rng_below(rng, 100);
 
-    if (fsm_notifier_find(replica_fsm(n->replica), name))
-        sim_notifiers_wake(n);
-    else
+    if (dice < 15) {
+        set(n, name, rare[rng_below(rng, ARRAY_LEN(rare))]);
+    } else if (!fsm_notifier_find(replica_fsm(n->replica), name)) {
         set(n, name, FSM_NOTIFIER_CREATE);
+    } else if (dice < 35) {
+        set(n, "", FSM_NOTIFIER_RULE);
+    } else if (dice < 55) {
+        settings.notify = rng_chance(rng, 800) ? sim_notify_rule_draw(n->world) : NULL;
+        sim_queue_set(n, &settings, SIM_QUEUE_FIELD(30));
+    } else {
+        sim_notifiers_wake(n);
+    }
 }

@@ -1,4 +1,4 @@
-/* An actor that sets short retention rules and forgets lost workers. The nodes remove the jobs. */
+/* An actor that sets short retention rules. The nodes remove the jobs. */
 #include "sim/sim_internal.h"
 
 #include "server/api/validate/validate_job.h"
@@ -14,6 +14,8 @@ static void set_cluster_rules(struct sim_node *n) {
     body.runs_ms = (int64_t) rng_range(rng, 1, 3000);
     body.last_runs = rng_chance(rng, 300) ? -1 : (int64_t) rng_range(rng, 1, 5);
     body.max_jobs = rng_chance(rng, 600) ? -1 : (int64_t) rng_range(rng, 1, 30);
+    if (sim_has(n->world, SIM_SIZE_LIMITS))
+        body.max_bytes = rng_chance(rng, 600) ? -1 : (int64_t) rng_range(rng, 1, 20000);
     command.body_case = SIM_BODY(SET_RETENTION);
     command.set_retention = &body;
     sim_propose(n, &command, 0);
@@ -27,38 +29,14 @@ static void set_queue_rules(struct sim_node *n) {
                                    ? (int64_t) rng_below(rng, 2) - 1
                                    : (int64_t) rng_range(rng, VALIDATE_KEEP_MS_MIN, 3000);
     settings.keep_jobs_max = rng_below(rng, 4);
-    sim_queue_set(n, &settings, SIM_QUEUE_FIELD(rng_range(rng, 14, 15)));
-}
-
-/* Returns a lost worker if there is one. Forgetting any other is rejected. */
-static const char *draw_worker(struct sim_node *n) {
-    struct world *w = n->world;
-
-    for (const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica)); k; k = k->next)
-        if (k->lost && k->running == 0 && !k->apart)
-            return k->id;
-    return w->workers[rng_below(&w->rng, w->workers_count)].id;
-}
-
-static void forget_worker(struct sim_node *n) {
-    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    Chronos__Internal__V1__ForgetWorkers body = CHRONOS__INTERNAL__V1__FORGET_WORKERS__INIT;
-    Chronos__Internal__V1__ForgetWorkersItem *item =
-        sim_new(n->world, &chronos__internal__v1__forget_workers_item__descriptor);
-
-    item->worker_id = sim_text(draw_worker(n));
-    body.items = &item;
-    body.n_items = 1;
-    command.body_case = SIM_BODY(FORGET_WORKERS);
-    command.forget_workers = &body;
-    sim_propose(n, &command, 0);
+    if (sim_has(n->world, SIM_SIZE_LIMITS))
+        settings.keep_bytes_max = rng_below(rng, 4) * 700;
+    sim_queue_set(n, &settings, SIM_QUEUE_FIELD(rng_range(rng, 14, 16)));
 }
 
 void sim_retention_change(struct sim_node *n) {
-    if (rng_chance(&n->world->rng, 400))
+    if (rng_chance(&n->world->rng, 550))
         set_cluster_rules(n);
-    else if (rng_chance(&n->world->rng, 500))
-        set_queue_rules(n);
     else
-        forget_worker(n);
+        set_queue_rules(n);
 }

@@ -18,10 +18,12 @@ static char *draw_calendar(struct world *w) {
     static const char *const seconds[] = {"*/1", "*/2", "*/5"};
     static const char *const minutes[] = {"*", "0-59", "0-29", "0-59"};
     static const char *const hours[] = {"*", "2-2", "1-3", "0-23"};
+    static const char *const days[] = {"* * *",      "* * *",       "* * *",    "* * *",
+                                       "1-27 * 0-3", "14-31 * 1-6", "1-27 * *", "* * 0-2"};
     const char *second = SIM_PICK(&w->rng, seconds), *minute = SIM_PICK(&w->rng, minutes);
-    const char *hour = SIM_PICK(&w->rng, hours);
+    const char *hour = SIM_PICK(&w->rng, hours), *day = SIM_PICK(&w->rng, days);
 
-    return sim_format(w, "%s %s %s * * *", second, minute, hour);
+    return sim_format(w, "%s %s %s %s", second, minute, hour, day);
 }
 
 static void draw_expressions(struct world *w, Chronos__V1__ScheduleSpec *spec) {
@@ -68,6 +70,7 @@ void sim_schedule_timing_draw(struct world *w, unsigned number, Chronos__V1__Sch
 
     spec->time_zone = SIM_PICK(rng, zones);
     spec->dst = (Chronos__V1__DstPolicy) rng_below(rng, 3);
+    spec->day_match = (Chronos__V1__DayMatch) rng_below(rng, 2);
     spec->start_ms =
         rng_chance(rng, 100) ? sim_now_ms(w) + (int64_t) rng_below(rng, 6000) - 2000 : 0;
     spec->end_ms = rng_chance(rng, 100) ? sim_now_ms(w) + (int64_t) rng_range(rng, 5000, 60000) : 0;
@@ -124,16 +127,21 @@ static void draw_retention(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) 
                                 : (int64_t) rng_range(rng, VALIDATE_KEEP_MS_MIN, 3000);
     spec->keep_runs = rng_below(rng, 4);
     spec->keep_runs_max = rng_chance(rng, 500) ? 0 : spec->keep_runs + rng_below(rng, 3);
+    if (sim_has(n->world, SIM_SIZE_LIMITS))
+        spec->keep_bytes_max = rng_below(rng, 4) * 700;
+}
+
+static void draw_notify(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
+    spec->notify = rng_chance(&n->world->rng, 600) ? sim_notify_rule_draw(n->world) : NULL;
 }
 
 static const struct {
     enum sim_feature feature;
     void (*draw)(struct sim_node *n, Chronos__V1__ScheduleSpec *spec);
 } traits[] = {
-    {SIM_ALWAYS, draw_policies},
-    {SIM_OPAQUE_FIELDS, draw_metadata},
-    {SIM_PROMISES, draw_promises},
-    {SIM_RETENTION, draw_retention},
+    {SIM_ALWAYS, draw_policies},      {SIM_OPAQUE_FIELDS, draw_metadata},
+    {SIM_PROMISES, draw_promises},    {SIM_RETENTION, draw_retention},
+    {SIM_NOTIFICATIONS, draw_notify},
 };
 
 void sim_schedule_policies_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {

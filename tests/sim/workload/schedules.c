@@ -3,6 +3,7 @@
 
 #include "core/controllers/ticks.h"
 #include "core/fsm/command.h"
+#include "core/scheduler/handover.h"
 #include "server/api/validate/validate_schedule.h"
 
 #include <string.h>
@@ -65,20 +66,26 @@ static void draw_key(struct draft *d, char kind, char **ret_key, ProtobufCBinary
 
 /* ---- definitions ----------------------------------------------------------------------------- */
 
+/* Returns false if @spec is invalid. Fills in its defaults. */
+static bool compile(struct draft *d, Chronos__V1__ScheduleSpec *spec, struct timetable **ret) {
+    const struct validate_schedule options = {.zones = ticks_zones(d->node->replica),
+                                              .now_s = sim_now_ms(d->world) / 1000,
+                                              .with_job = true,
+                                              .with_name = true};
+
+    return validate_schedule(spec, &options, &d->world->arena, ret, NULL) == 0;
+}
+
 /* Validates @spec and builds the command as the API does. Returns NULL if the API would reject it.
  */
 static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
                                                   Chronos__V1__ScheduleSpec *spec) {
     struct world *w = d->world;
-    const struct validate_schedule options = {.zones = ticks_zones(d->node->replica),
-                                              .now_s = sim_now_ms(w) / 1000,
-                                              .with_job = true,
-                                              .with_name = true};
     _cleanup_(timetable_unrefp) struct timetable *timetable = NULL;
     Chronos__Internal__V1__PutSchedule *put;
     struct schedule_packed packed;
 
-    if (validate_schedule(spec, &options, &w->arena, &timetable, NULL) != 0 ||
+    if (!compile(d, spec, &timetable) ||
         validate_schedule_level(spec, sim_level(d->node), NULL) != 0 ||
         validate_schedule_pack(spec, &w->arena, &packed, NULL) != 0)
         return NULL;
@@ -112,6 +119,43 @@ static bool draft_create(struct draft *d) {
     return true;
 }
 
+static bool have_same_ticks(const struct timetable *a, const struct timetable *b) {
+    struct slice x = timetable_bytes(a), y = timetable_bytes(b);
+
+    return x.len == y.len && memcmp(x.data, y.data, x.len) == 0;
+}
+
+/* Decides the due ticks of @rec as the API does when an edit starts a new generation. Returns NULL
+ * if that is not possible; the edit then looks like one of an old release. */
+static Chronos__Internal__V1__ScheduleHandover *
+hand_over(struct draft *d, const Chronos__Internal__V1__ScheduleRecord *rec,
+          Chronos__V1__ScheduleSpec *spec) {
+    const struct fsm *f = replica_fsm(d->node->replica);
+    const struct fsm_schedule *s = fsm_schedule_by_seq(f, rec->seq);
+    Chronos__V1__ScheduleSpec *old =
+        validate_schedule_unpack(slice(rec->spec), slice(rec->job), &d->world->arena);
+    _cleanup_(timetable_unrefp) struct timetable *before = NULL, *after = NULL;
+    Chronos__Internal__V1__ScheduleHandover *h =
+        sim_new(d->world, &chronos__internal__v1__schedule_handover__descriptor);
+    struct handover x;
+
+    h->at_ms = MAX(replica_wall(d->node->replica).ms, fsm_last_now_ms(f));
+    x = (struct handover){.watermark_s = MAX(s->watermark_s, h->at_ms / 1000)};
+    if (!old || !compile(d, old, &before) || !compile(d, spec, &after))
+        return NULL;
+    if (old->n_after == 0 && s->runs_left > 0 &&
+        handover_of(before, after, timetable_name_hash(rec->name), s->watermark_s, h->at_ms, &x) !=
+            0)
+        return NULL;
+    h->keep_waiting = have_same_ticks(before, after);
+    h->from_s = s->watermark_s;
+    h->watermark_s = x.watermark_s;
+    h->first_s = x.first_s;
+    h->last_s = x.last_s;
+    h->count = x.count;
+    return h;
+}
+
 /* Changes a part of the definition that the node has. The version guards the other part. */
 static bool draft_edit(struct draft *d) {
     const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
@@ -130,8 +174,10 @@ static bool draft_edit(struct draft *d) {
     put = put_of(d, spec);
     if (!put)
         return false;
-    put->new_generation = new_timing;
-    put->version = new_timing && rng_chance(&w->rng, 300) ? 0 : rec->version;
+    put->new_generation = new_timing || rng_chance(&w->rng, 200);
+    if (put->new_generation && !w->records_history && rng_chance(&w->rng, 700))
+        put->handover = hand_over(d, rec, spec);
+    put->version = new_timing && !put->handover && rng_chance(&w->rng, 300) ? 0 : rec->version;
     return true;
 }
 
@@ -256,6 +302,19 @@ static bool draft_old_plan(struct draft *d) {
     return item->n_ticks > 0;
 }
 
+/* Imitates the alarm of a former leader that did not know the time zone. */
+static bool draft_stale_alarm(struct draft *d) {
+    const struct model_schedule *s = model_by_name(d->world->checker.schedules, d->name);
+    Chronos__Internal__V1__SetScheduleAlarm *alarm =
+        sim_new(d->world, &chronos__internal__v1__set_schedule_alarm__descriptor);
+
+    alarm->schedule_seq = s ? s->seq : 0;
+    alarm->text = sim_text(SIM_STALE_ALARM);
+    d->command.body_case = SIM_BODY(SET_SCHEDULE_ALARM);
+    d->command.set_schedule_alarm = alarm;
+    return s && !d->world->records_history;
+}
+
 /* ---- the choice ------------------------------------------------------------------------------ */
 
 static void aim_at(struct draft *d, unsigned number) {
@@ -279,6 +338,8 @@ static bool draft_any(struct draft *d) {
     aim_at(d, (unsigned) rng_below(&w->rng, w->schedules));
     if (rng_chance(&w->rng, 80))
         return draft_old_plan(d);
+    if (rng_chance(&w->rng, 30))
+        return draft_stale_alarm(d);
     if (dice < 40)
         return sim_has(w, SIM_PIPELINES) ? draft_run(d) : draft_create(d);
     if (dice < 60)

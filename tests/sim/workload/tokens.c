@@ -1,5 +1,6 @@
-/* An actor that creates and revokes tokens, and turns authentication on and off. The simulated
+/* Actors that manage API tokens and join tokens, and turn authentication on and off. The simulated
  * clients do not authenticate; the point is that all nodes agree on the tokens. */
+#include "sim/models/job_model.h"
 #include "sim/sim_internal.h"
 
 #define IDS 12  /* few enough that some are used twice */
@@ -14,6 +15,7 @@ static Chronos__Internal__V1__TokenRecord *draw_token(struct world *w) {
     token->name = sim_format(w, "n%u", (unsigned) rng_below(rng, NAMES));
     token->role =
         rng_chance(rng, 500) ? FSM_ROLE_ADMIN : (uint32_t) rng_range(rng, FSM_ROLE_VIEWER, 5);
+    token->rights = (uint32_t) rng_below(rng, 2) << 1;
     token->queues = sim_text(rng_chance(rng, 200) ? "q1 q2" : "");
     token->schedules = sim_text(rng_chance(rng, 150) ? "s1" : "");
     token->secret.len = FSM_TOKEN_SECRET_BYTES;
@@ -36,5 +38,39 @@ void sim_token_change(struct sim_node *n) {
     }
     command.body_case = SIM_BODY(SET_ACCESS);
     command.set_access = &body;
+    sim_propose(n, &command, 0);
+}
+
+/* ---- join tokens ----------------------------------------------------------------------------- */
+
+static ProtobufCBinaryData numbered(struct world *w, size_t bytes, uint64_t number) {
+    ProtobufCBinaryData b = {.len = bytes, .data = sim_alloc(w, bytes)};
+
+    memcpy(b.data, &number, sizeof(number));
+    return b;
+}
+
+/* Most commands are about one of the newest tokens. Its number determines its kind. */
+void sim_join_token_change(struct sim_node *n) {
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__PutJoinToken put = CHRONOS__INTERNAL__V1__PUT_JOIN_TOKEN__INIT;
+    Chronos__Internal__V1__UseJoinToken use = CHRONOS__INTERNAL__V1__USE_JOIN_TOKEN__INIT;
+    struct world *w = n->world;
+    bool creates = rng_chance(&w->rng, 400);
+    uint64_t number = creates && rng_chance(&w->rng, 900) ? ++w->join_tokens
+                                                          : w->join_tokens - rng_below(&w->rng, 2);
+
+    put.hash = use.hash = numbered(w, FSM_JOIN_HASH_BYTES, number);
+    put.kind = use.kind = (number + rng_chance(&w->rng, 100)) % 2 ? FSM_JOIN_NODE : FSM_JOIN_WORKER;
+    put.ttl_ms = rng_chance(&w->rng, 500) ? 3600 * 1000 : (int64_t) rng_range(&w->rng, 1, 3000);
+    put.uses = (uint32_t) rng_below(&w->rng, JM_JOIN_USES_MAX + 1);
+    use.key = numbered(w, FSM_JOIN_KEY_BYTES, rng_below(&w->rng, JM_JOIN_USES_MAX + 1));
+    use.node_id =
+        use.kind == FSM_JOIN_NODE && rng_chance(&w->rng, 300) ? rng_range(&w->rng, 20, 30) : 0;
+    command.body_case = creates ? SIM_BODY(PUT_JOIN_TOKEN) : SIM_BODY(USE_JOIN_TOKEN);
+    if (creates)
+        command.put_join_token = &put;
+    else
+        command.use_join_token = &use;
     sim_propose(n, &command, 0);
 }

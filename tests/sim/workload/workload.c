@@ -32,7 +32,9 @@ static const struct {
     [SIM_PROMISES] = {330, 0},
     [SIM_NOTIFICATIONS] = {170, NO_SCENARIO},
     [SIM_RETENTION] = {250, 0},
+    [SIM_SIZE_LIMITS] = {400, NO_SCENARIO},
     [SIM_TOKENS] = {250, 0},
+    [SIM_WORKER_ADMIN] = {150, NO_SCENARIO},
 };
 
 /* An actor is a client that repeatedly sends one kind of command to a random node. */
@@ -49,7 +51,9 @@ static const struct {
     {SIM_WORK_PAUSES, 2, 2000, sim_work_toggle, sim_work_resume},
     {SIM_RETENTION, 2, 3000, sim_retention_change, NULL},
     {SIM_TOKENS, 3, 2500, sim_token_change, NULL},
-    {SIM_NOTIFICATIONS, 3, 2000, sim_notifier_change, sim_notifiers_wake},
+    {SIM_TOKENS, 3, 1000, sim_join_token_change, NULL},
+    {SIM_NOTIFICATIONS, 3, 1200, sim_notifier_change, sim_notifiers_wake},
+    {SIM_WORKER_ADMIN, 2, 1000, sim_workers_manage, sim_workers_undrain},
 };
 
 void sim_workload_draw(struct world *w) {
@@ -57,7 +61,8 @@ void sim_workload_draw(struct world *w) {
 
     if (w->topology == 0 && rng_chance(&w->rng, ALL_FEATURES_PERMILLE))
         w->all_features = true;
-    w->records_history = !w->all_features && rng_chance(&w->rng, HISTORY_PERMILLE);
+    w->records_history =
+        !w->all_features && !w->no_history && rng_chance(&w->rng, HISTORY_PERMILLE);
     excluded = (w->records_history ? NO_HISTORY : 0U) | (w->topology != 0 ? NO_SCENARIO : 0U);
     for (unsigned i = 0; i < SIM_FEATURES; i++)
         if (w->all_features ||
@@ -94,7 +99,8 @@ void sim_workload_act(struct world *w, unsigned i) {
         return;
     arena_clear(&w->arena);
     act(n);
-    sim_node_turn(n);
+    if (n->up)
+        sim_node_turn(n);
 }
 
 /* ---- helpers --------------------------------------------------------------------------------- */

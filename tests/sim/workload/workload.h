@@ -31,7 +31,9 @@ enum sim_feature {
     SIM_PROMISES,
     SIM_NOTIFICATIONS,
     SIM_RETENTION,
+    SIM_SIZE_LIMITS, /* retention by bytes, in worlds that have SIM_RETENTION */
     SIM_TOKENS,
+    SIM_WORKER_ADMIN,
     SIM_FEATURES
 };
 
@@ -106,15 +108,22 @@ char *sim_queue_draw(struct rng *rng);
 /* Sets the @fields of a random queue. */
 void sim_queue_set(struct sim_node *n, const Chronos__V1__QueueSettings *settings, uint32_t fields);
 
+/* ---- notifiers.c -------------------- */
+
+Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w);
+
 /* ---- the actors, which workload.c calls periodically with a running node -------------------- */
 
-void sim_batch_submit(struct sim_node *n);     /* batches.c */
-void sim_jobs_retry(struct sim_node *n);       /* retries.c */
-void sim_queue_change(struct sim_node *n);     /* queues.c */
-void sim_queues_lift(struct sim_node *n);      /* queues.c */
-void sim_work_toggle(struct sim_node *n);      /* queues.c */
-void sim_work_resume(struct sim_node *n);      /* queues.c */
-void sim_retention_change(struct sim_node *n); /* retention.c */
-void sim_token_change(struct sim_node *n);     /* tokens.c */
-void sim_notifier_change(struct sim_node *n);  /* notifiers.c */
-void sim_notifiers_wake(struct sim_node *n);   /* notifiers.c */
+void sim_batch_submit(struct sim_node *n);      /* batches.c */
+void sim_jobs_retry(struct sim_node *n);        /* retries.c */
+void sim_queue_change(struct sim_node *n);      /* queues.c */
+void sim_queues_lift(struct sim_node *n);       /* queues.c */
+void sim_work_toggle(struct sim_node *n);       /* queues.c */
+void sim_work_resume(struct sim_node *n);       /* queues.c */
+void sim_retention_change(struct sim_node *n);  /* retention.c */
+void sim_token_change(struct sim_node *n);      /* tokens.c */
+void sim_join_token_change(struct sim_node *n); /* tokens.c */
+void sim_notifier_change(struct sim_node *n);   /* notifiers.c */
+void sim_notifiers_wake(struct sim_node *n);    /* notifiers.c */
+void sim_workers_manage(struct sim_node *n);    /* workers.c */
+void sim_workers_undrain(struct sim_node *n);   /* workers.c */

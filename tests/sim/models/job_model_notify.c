@@ -1,0 +1,203 @@
+/* The model of notifications (docs/operations.md, "Messages"): which notifier must be sent which
+ * message. sim_notices.c compares that with what the receivers got. */
+#include "sim/models/job_model.h"
+
+#include "chronos/internal/v1/notify.pb-c.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define NOBODY (1U << (JM_NOTIFIERS + 1)) /* in jm_rule.to */
+
+const char *const jm_notifier_names[JM_NOTIFIERS] = {"ops", "team"};
+
+/* Returns JM_NOTIFIERS if @name is not one of the notifiers. */
+static unsigned number_of(const char *name) {
+    unsigned i = 0;
+
+    while (i < JM_NOTIFIERS && strcmp(jm_notifier_names[i], name) != 0)
+        i++;
+    return i;
+}
+
+int jm_event_of(const char *word) {
+    static const char *const words[] = {
+        [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
+        [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
+        [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
+        [FSM_NOTICE_TEST] = "test"};
+
+    for (int i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_TEST; i++)
+        if (strcmp(words[i], word) == 0)
+            return i;
+    return 0;
+}
+
+/* ---- rules ----------------------------------------------------------------------------------- */
+
+struct jm_rule jm_rule_of(const Chronos__V1__NotifyRule *x) {
+    struct jm_rule rule = {0};
+
+    if (!x)
+        return rule;
+    for (size_t i = 0; i < x->n_to; i++)
+        rule.to |= strcmp(x->to[i], "none") == 0 ? NOBODY : 1U << number_of(x->to[i]);
+    for (size_t i = 0; i < x->n_when; i++)
+        rule.when |= 1U << jm_event_of(x->when[i]);
+    rule.after = x->after;
+    rule.remind_ms = x->remind_ms;
+    return rule;
+}
+
+struct jm_rule jm_rule_read(ProtobufCBinaryData encoded) {
+    Chronos__V1__NotifyRule *x = chronos__v1__notify_rule__unpack(NULL, encoded.len, encoded.data);
+    struct jm_rule rule = jm_rule_of(x);
+
+    chronos__v1__notify_rule__free_unpacked(x, NULL);
+    return rule;
+}
+
+static struct jm_rule inherit(struct jm_rule own, struct jm_rule wider) {
+    return (struct jm_rule){.to = own.to ? own.to : wider.to,
+                            .when = own.when ? own.when : wider.when,
+                            .after = own.after ? own.after : wider.after,
+                            .remind_ms = own.remind_ms ? own.remind_ms : wider.remind_ms};
+}
+
+struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash) {
+    const struct jm_rule standard = {.when = JM_EVENT(BROKEN) | JM_EVENT(FIXED), .after = 1};
+    const struct jm_queue *q = jm_find_queue(m, queue_hash);
+
+    return inherit(inherit(q ? inherit(own, q->notify) : own, m->notify), standard);
+}
+
+/* Returns one bit for each notifier that gets the messages of @rule. */
+static unsigned recipients(const struct job_model *m, const struct jm_rule *rule) {
+    unsigned active = 0, general = 0;
+
+    for (unsigned i = 0; i < JM_NOTIFIERS; i++) {
+        if (m->notifiers[i].created_index == 0 || m->notifiers[i].off)
+            continue;
+        active |= 1U << i;
+        general |= m->notifiers[i].only_named ? 0 : 1U << i;
+    }
+    if (rule->to & NOBODY)
+        return 0;
+    return rule->to & active ? rule->to & active : general;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+uint64_t jm_message_key(uint64_t index, int event, uint64_t subject) {
+    const uint64_t parts[] = {index, (uint64_t) event, subject};
+
+    return job_model_hash(parts, sizeof(parts));
+}
+
+static void expect(struct job_model *m, struct jm_notifier *n, int event, uint64_t subject) {
+    n->due = jm_room(m, n->due, n->due_count, &n->due_cap, sizeof(*n->due));
+    if (m->no_memory)
+        return;
+    n->due[n->due_count++] =
+        (struct jm_message){.index = m->index, .event = event, .subject = subject};
+    n->queued++;
+}
+
+void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject) {
+    unsigned wanted = events & rule->when, to = recipients(m, rule);
+
+    for (unsigned i = 0; i < JM_NOTIFIERS && wanted != 0; i++) {
+        if (!(to & 1U << i))
+            continue;
+        expect(m, &m->notifiers[i], __builtin_ctz(wanted), subject);
+        m->stats[SIM_STAT_NOTICES_BY_NAME] += rule->to >> i & 1;
+    }
+}
+
+void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event,
+                      uint64_t subject) {
+    unsigned to = rule->when & 1U << event ? recipients(m, rule) : 0;
+
+    for (unsigned i = 0; i < JM_NOTIFIERS; i++)
+        if (to & 1U << i &&
+            u64map_put(&m->notifiers[i].permitted, jm_message_key(m->index, event, subject), m) < 0)
+            m->no_memory = true;
+}
+
+void jm_notify_job_ended(struct job_model *m, const struct jm_job *j) {
+    const struct jm_rule rule = jm_rule_for(m, (struct jm_rule){0}, j->queue_hash);
+    const struct jm_job *old = j->retry_of != 0 ? job_model_find(m, j->retry_of) : NULL;
+    bool was_broken = old && !old->removed && old->state == JM_STATE(FAILED);
+    unsigned events = JM_EVENT(FINISHED);
+
+    if (j->state == JM_STATE(FAILED) && !was_broken)
+        events |= JM_EVENT(BROKEN);
+    if (j->state == JM_STATE(COMPLETED) && was_broken)
+        events |= JM_EVENT(FIXED);
+    jm_notify(m, &rule, events, j->seq);
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static int create(struct job_model *m, struct jm_notifier *n, ProtobufCBinaryData encoded) {
+    Chronos__Internal__V1__NotifierRecord *rec;
+
+    if (n->created_index != 0) /* the generator never repeats an address */
+        return FSM_NAME_TAKEN;
+    rec = chronos__internal__v1__notifier_record__unpack(NULL, encoded.len, encoded.data);
+    if (!rec) {
+        m->no_memory = true;
+        return FSM_OK;
+    }
+    n->created_index = m->index;
+    n->queued = 0;
+    n->off = false;
+    n->only_named = rec->only_named;
+    n->signs = rec->secret[0] != '\0';
+    chronos__internal__v1__notifier_record__free_unpacked(rec, NULL);
+    return FSM_OK;
+}
+
+int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifier *x) {
+    struct jm_notifier *n;
+
+    if (x->action == FSM_NOTIFIER_RULE) {
+        m->notify = jm_rule_read(x->rule);
+        return FSM_OK;
+    }
+    ASSERT(number_of(x->name) < JM_NOTIFIERS);
+    n = &m->notifiers[number_of(x->name)];
+    if (x->action == FSM_NOTIFIER_CREATE)
+        return create(m, n, x->notifier);
+    if (n->created_index == 0)
+        return FSM_NOT_FOUND;
+    if (x->action == FSM_NOTIFIER_SECRET)
+        return n->signs ? FSM_OK : FSM_REFUSED;
+    if (x->action == FSM_NOTIFIER_DELETE) {
+        n->created_index = 0;
+    } else {
+        n->off = false;
+        expect(m, n, FSM_NOTICE_TEST, 0);
+    }
+    return FSM_OK;
+}
+
+/* The answer about a message is ignored if a full queue has dropped that message. The model cannot
+ * tell exactly when that happens, because it does not count the messages about promises. */
+void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleNotices *x) {
+    for (size_t i = 0; i < x->n_items; i++)
+        for (struct jm_notifier *n = m->notifiers; n < m->notifiers + JM_NOTIFIERS; n++) {
+            if (n->created_index != x->items[i]->notifier ||
+                x->items[i]->outcome != FSM_NOTICE_GONE)
+                continue;
+            n->off = true;
+            m->notify_unknown |= n->queued >= x->items[i]->notice + FSM_NOTICES_MAX / 2;
+        }
+}
+
+void jm_free_notifiers(struct job_model *m) {
+    for (unsigned i = 0; i < JM_NOTIFIERS; i++) {
+        free(m->notifiers[i].due);
+        u64map_done(&m->notifiers[i].permitted);
+    }
+}
