@@ -1,4 +1,4 @@
-/* A state store of the simulated world: core/storage/kv_mem.h behind a table that can lose its
+/* A state store of the simulated world: kv_mem.h behind a table that can lose its
  * power in the middle of an install. Deterministic. Not thread-safe. */
 #pragma once
 
