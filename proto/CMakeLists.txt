@@ -1,58 +1,54 @@
-# Schemas -> protobuf-c sources, and one FileDescriptorSet that the server's reflection serves.
+# Everything that is generated from the schemas: the protobuf-c sources, the descriptors that the server's
+# reflection serves, and the tables of tools/generate.
 pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
+find_program(PROTOC protoc REQUIRED)
 find_program(PROTOC_C protoc-c REQUIRED)
 file(GLOB_RECURSE protos CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.proto)
+set(out ${CMAKE_CURRENT_BINARY_DIR})
 set(sources)
-foreach(p ${protos})
-  string(REGEX REPLACE "\\.proto$" ".pb-c.c" c ${CMAKE_CURRENT_BINARY_DIR}/${p})
-  string(REGEX REPLACE "\\.proto$" ".pb-c.h" h ${CMAKE_CURRENT_BINARY_DIR}/${p})
-  add_custom_command(OUTPUT ${c} ${h}
-    COMMAND ${PROTOC_C} --c_out=${CMAKE_CURRENT_BINARY_DIR} -I ${CMAKE_CURRENT_SOURCE_DIR} ${p}
-    DEPENDS ${protos} WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-  list(APPEND sources ${c} ${h})
+
+# This descriptor set has no comments, so editing a comment does not recompile the program.
+add_custom_command(OUTPUT ${out}/schema.pb
+  COMMAND ${PROTOC} -I. -o ${out}/schema.pb.new ${protos}
+  COMMAND ${CMAKE_COMMAND} -E copy_if_different ${out}/schema.pb.new ${out}/schema.pb
+  DEPENDS ${protos} WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+foreach(proto ${protos})
+  string(REGEX REPLACE "\\.proto$" ".pb-c" stem ${out}/${proto})
+  add_custom_command(OUTPUT ${stem}.c ${stem}.h
+    COMMAND ${PROTOC_C} --c_out=${out} --descriptor_set_in=${out}/schema.pb ${proto}
+    DEPENDS ${out}/schema.pb)
+  list(APPEND sources ${stem}.c ${stem}.h)
 endforeach()
 
-# What the server's reflection serves: the public schemas with everything they import.
-find_program(PROTOC protoc REQUIRED)
 set(public_protos ${protos})
 list(FILTER public_protos EXCLUDE REGEX "/internal/")
-set(descriptors ${CMAKE_CURRENT_BINARY_DIR}/proto_descriptors)
-add_custom_command(OUTPUT ${descriptors}.pb
-  COMMAND ${PROTOC} --include_imports --descriptor_set_out=${descriptors}.pb -I ${CMAKE_CURRENT_SOURCE_DIR} ${public_protos}
-  DEPENDS ${protos} WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-add_custom_command(OUTPUT ${descriptors}.c ${descriptors}.h
-  COMMAND ${CMAKE_COMMAND} -DINPUT=${descriptors}.pb -DOUTPUT=${descriptors}.c -DSYMBOL=proto_descriptors
-    -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS ${descriptors}.pb ${CMAKE_SOURCE_DIR}/cmake/embed.cmake)
-list(APPEND sources ${descriptors}.c ${descriptors}.h)
+add_custom_command(OUTPUT ${out}/public.pb
+  COMMAND ${PROTOC} --include_imports --descriptor_set_in=${out}/schema.pb -o ${out}/public.pb ${public_protos}
+  DEPENDS ${out}/schema.pb)
 
-# The same with their comments, which describe /openapi.json.
-set(comments ${CMAKE_CURRENT_BINARY_DIR}/proto_comments)
-add_custom_command(OUTPUT ${comments}.pb
-  COMMAND ${PROTOC} --include_source_info --descriptor_set_out=${comments}.pb -I ${CMAKE_CURRENT_SOURCE_DIR} ${public_protos}
-  DEPENDS ${protos} WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-add_custom_command(OUTPUT ${comments}.c ${comments}.h
-  COMMAND ${CMAKE_COMMAND} -DINPUT=${comments}.pb -DOUTPUT=${comments}.c -DSYMBOL=proto_comments
-    -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS ${comments}.pb ${CMAKE_SOURCE_DIR}/cmake/embed.cmake)
-list(APPEND sources ${comments}.c ${comments}.h)
-
-# C tables that are derived from the schemas (tools/generate). The generators need the system's Python,
-# for which the protobuf module is installed.
+# The generator needs the system's Python, for which the protobuf module is installed.
 find_program(SYSTEM_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)
 find_program(SYSTEM_PYTHON python3 REQUIRED)
 file(GLOB generators CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/generate/*.py)
-set(schema ${CMAKE_CURRENT_BINARY_DIR}/schema.pb)
-add_custom_command(OUTPUT ${schema}
-  COMMAND ${PROTOC} --include_imports --include_source_info --descriptor_set_out=${schema} -I ${CMAKE_CURRENT_SOURCE_DIR} ${protos}
-  DEPENDS ${protos} WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-set(generated ${CMAKE_CURRENT_BINARY_DIR}/chronos/generated)
-set(records ${generated}/field_numbers.h ${generated}/records.h ${generated}/record_shapes.h)
-add_custom_command(OUTPUT ${records}
-  COMMAND ${SYSTEM_PYTHON} -B ${CMAKE_SOURCE_DIR}/tools/generate/records.py ${schema} ${generated}
-  DEPENDS ${schema} ${generators})
-list(APPEND sources ${records})
+set(generated api_handlers.h call_rule_table.h command_functions.h command_table.h field_numbers.h method_table.h
+  openapi.json record_shapes.h records.h route_table.h rule_names.h rule_tables.h schema_limits.h spec_option_tables.h)
+list(TRANSFORM generated PREPEND ${out}/chronos/generated/)
+add_custom_command(OUTPUT ${generated}
+  COMMAND ${SYSTEM_PYTHON} -B ${CMAKE_SOURCE_DIR}/tools/generate/generate.py ${generated}
+  DEPENDS ${protos} ${generators})
+list(APPEND sources ${generated})
+
+# Makes the bytes of a file available as the array SYMBOL, declared in SYMBOL.h.
+macro(embed file symbol)
+  add_custom_command(OUTPUT ${out}/${symbol}.c ${out}/${symbol}.h
+    COMMAND ${CMAKE_COMMAND} -DINPUT=${file} -DOUTPUT=${out}/${symbol}.c -DSYMBOL=${symbol}
+      -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
+    DEPENDS ${file} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake)
+  list(APPEND sources ${out}/${symbol}.c ${out}/${symbol}.h)
+endmacro()
+embed(${out}/public.pb proto_descriptors)
+embed(${out}/chronos/generated/openapi.json openapi_document)
 
 add_library(chronos_proto STATIC ${sources})
-target_include_directories(chronos_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
+target_include_directories(chronos_proto SYSTEM PUBLIC ${out})
 target_link_libraries(chronos_proto PUBLIC PkgConfig::PROTOBUF_C PRIVATE chronos_options)

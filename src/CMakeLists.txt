@@ -30,6 +30,8 @@ add_executable(chronos-keeper main/chronos_keeper.c ${keeper_sources} platform/o
   base/array.c base/defs.c base/err.c lib/domain/lease.c)
 set_target_properties(chronos-keeper PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 target_link_libraries(chronos-keeper PRIVATE chronos_warnings chronos_options)
+target_include_directories(chronos-keeper SYSTEM PRIVATE ${CMAKE_BINARY_DIR}/proto) # generated constants only
+add_dependencies(chronos-keeper chronos_proto)
 target_compile_options(chronos-keeper PRIVATE -ffunction-sections)
 target_link_options(chronos-keeper PRIVATE -Wl,--gc-sections)
 if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)
@@ -49,7 +51,8 @@ set_source_files_properties(core/node/replica.c worker/worker_session.c cli/cmd_
 set(dashboard ${CMAKE_BINARY_DIR}/dashboard)
 set(dashboard_files ${dashboard}/index.html.gz ${dashboard}/app.js.gz ${dashboard}/app.css.gz ${dashboard}/icon.svg.gz)
 file(GLOB dashboard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/* ${CMAKE_SOURCE_DIR}/web/*.js
-  ${CMAKE_SOURCE_DIR}/web/*.sh ${CMAKE_SOURCE_DIR}/web/package-lock.json)
+  ${CMAKE_SOURCE_DIR}/web/*.sh ${CMAKE_SOURCE_DIR}/web/package-lock.json
+  ${CMAKE_SOURCE_DIR}/proto/chronos/v1/*.proto)
 add_custom_command(OUTPUT ${dashboard_files} COMMAND ${CMAKE_SOURCE_DIR}/web/build.sh ${dashboard}
   DEPENDS ${dashboard_sources} COMMENT "Making the dashboard" VERBATIM)
 add_custom_target(dashboard DEPENDS ${dashboard_files})

@@ -2,7 +2,7 @@ import js from '@eslint/js';
 import ts from 'typescript-eslint';
 
 export default ts.config(
-  { ignores: ['node_modules'] },
+  { ignores: ['node_modules', 'generated'] },
   js.configs.recommended,
   {
     files: ['src/**/*.{ts,tsx}'],

@@ -16,13 +16,14 @@
 #include "worker/run_as.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
+#include "chronos/generated/schema_limits.h"
 
 #define LAUNCH_PATH "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #define LAUNCH_ENV_MARK "CHRONOS_ATTEMPT_KEY"
 #define LAUNCH_BYTES_MAX (8U << 20)
 
-#define LAUNCH_RUN_TIMEOUT_MS_DEFAULT (5 * 60 * 1000)
-#define LAUNCH_KILL_GRACE_MS_DEFAULT 10000
+#define LAUNCH_RUN_TIMEOUT_MS_DEFAULT SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT
+#define LAUNCH_KILL_GRACE_MS_DEFAULT SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT
 #define LAUNCH_NO_TIMEOUT KEEPER_NEVER
 
 struct launch {

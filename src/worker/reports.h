@@ -11,9 +11,11 @@
 #include "base/map.h"
 #include "worker/ref.h"
 
+#include "chronos/generated/schema_limits.h"
+
 /* Messages stay well below gRPC's 4 MiB. */
 #define REPORTS_MESSAGE_BYTES_MAX (1U << 20)
-#define REPORTS_TAIL_BYTES_MAX 65536
+#define REPORTS_TAIL_BYTES_MAX SCHEMA_ATTEMPT_REPORT_OUTPUT_TAIL_BYTES_MAX
 /* What one packed report may have: its tail, its message, its numbers. */
 #define REPORTS_ONE_BYTES_MAX (REPORTS_TAIL_BYTES_MAX + 4096)
 /* Above this sum new reports carry short tails; the output itself stays on the worker's disk. */

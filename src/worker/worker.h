@@ -17,11 +17,13 @@
 #include "base/log.h"
 #include "worker/run_as.h"
 
+#include "chronos/generated/schema_limits.h"
+
 #include <uv.h>
 
-#define WORKER_ID_BYTES_MAX 64
-#define WORKER_SLOTS_MAX 10000
-#define WORKER_LABELS_MAX 32
+#define WORKER_ID_BYTES_MAX SCHEMA_WORKER_HELLO_WORKER_ID_BYTES_MAX
+#define WORKER_SLOTS_MAX SCHEMA_WORKER_HELLO_SLOTS_MAX
+#define WORKER_LABELS_MAX SCHEMA_WORKER_HELLO_LABELS_ITEMS_MAX
 
 struct worker_label {
     const char *key;

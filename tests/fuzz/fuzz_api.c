@@ -31,7 +31,7 @@ static void fuzz_submit(struct arena *arena, struct slice in) {
     if (message_check(&chronos__v1__submit_job_request__descriptor, in, &e) != 0)
         return;
     req = chronos__v1__submit_job_request__unpack(arena_pb(arena), in.len, in.data);
-    if (!req || validate_job_key(req->idempotency_key, &e) != 0 ||
+    if (!req || field_rules_check(&rules_submit_job_request, &req->base, "", &e) != 0 ||
         validate_job(req->spec, arena, &item.spec_bytes, &e) != 0)
         return;
     item.spec = req->spec;
@@ -51,7 +51,7 @@ static void fuzz_list(struct arena *arena, struct slice in) {
     if (message_check(&chronos__v1__list_jobs_request__descriptor, in, &e) != 0)
         return;
     req = chronos__v1__list_jobs_request__unpack(arena_pb(arena), in.len, in.data);
-    if (!req)
+    if (!req || field_rules_check(&rules_list_jobs_request, &req->base, "", &e) != 0)
         return;
     if (job_filter_init(&f, req, &e) == 0) {
         const struct record_job rec = {.spec = in}; /* any bytes as a specification */

@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
 """The documentation agrees with what it documents, as far as a program can tell.
 
-Goal: no dead link, no setting that the operator's page does not explain, no public field without a
-word about it. Method: every relative link and #anchor of the Markdown files must exist, also every
+Goal: no dead link, no setting that the operator's page does not explain.
+Method: every relative link and #anchor of the Markdown files must exist, also every
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
 must stand in the table of docs/operations.md with their defaults, and no others; examples/ and
 docs/ configurations must be accepted by the program when it is built; the packages of the libraries
-that it is linked with must stand in the apt-get line of docs/operations.md (where there is a dpkg);
-every field, rpc and enum value under proto/chronos/v1 must have a comment beside or above it.
+that it is linked with must stand in the apt-get line of docs/operations.md (where there is a dpkg).
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
 """
 import os
@@ -18,7 +17,6 @@ import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 FOLDERS = ("src", "docs", "tests", "tools", "proto", "cmake", "examples")
-PROTO = os.path.join("proto", "chronos", "v1")
 # Settings that the program fills from others or that only the command line has.
 COMMAND_LINE_ONLY = {"member", "worker.labels", "config", "print-config", "die-with-parent",
                      "bootstrap", "join", "new-admin-token"}
@@ -151,26 +149,6 @@ def check_packages(build, problems):
             problems.append("docs/operations.md: the program needs the package %s" % package)
 
 
-def check_proto(problems):
-    seen = 0
-    item = re.compile(r"\s*(?:rpc\s+(\w+)|(?:repeated\s+)?[\w.]+(?:<[^>]*>)?\s+(\w+)\s*=\s*\d+\s*;|"
-                      r"([A-Z][A-Z0-9_]*)\s*=\s*\d+\s*;)")
-    for name in sorted(os.listdir(os.path.join(ROOT, PROTO))):
-        path = os.path.join(PROTO, name)
-        if not name.endswith(".proto"):
-            continue
-        above = ""
-        for number, line in enumerate(read(path).split("\n"), 1):
-            match = item.match(line)
-            word = match and (match.group(1) or match.group(2) or match.group(3))
-            if word and not word.endswith("_UNSPECIFIED"):
-                seen += 1
-                if "//" not in line and not above.strip().startswith("//"):
-                    problems.append("%s:%d: %s has no comment" % (path, number, word))
-            above = line
-    return seen
-
-
 def main():
     build = sys.argv[1] if len(sys.argv) > 1 else os.path.join("build", "release")
     problems = []
@@ -178,12 +156,11 @@ def main():
     known = check_settings(problems)
     examples = check_examples(build, problems)
     check_packages(build, problems)
-    fields = check_proto(problems)
     for problem in problems:
         print(problem)
-    print("%d links and paths, %d settings, %d configurations, %d public fields: %d problems" %
-          (links, known, examples, fields, len(problems)))
-    if min(links, known, examples, fields) == 0:
+    print("%d links and paths, %d settings, %d configurations: %d problems" %
+          (links, known, examples, len(problems)))
+    if min(links, known, examples) == 0:
         print("nothing was found to check in one of them")
         return 1
     return 1 if problems else 0

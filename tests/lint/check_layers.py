@@ -43,7 +43,7 @@ PURE = ("core", "lib/cron", "lib/domain")
 FILES_PER_FOLDER_MAX = 55
 
 # Written by the build, into no folder.
-GENERATED = {"proto_descriptors.h", "proto_comments.h"}
+GENERATED = {"proto_descriptors.h", "openapi_document.h"}
 
 EFFECTS = {
     # clock

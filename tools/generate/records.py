@@ -1,7 +1,5 @@
 """Generates the field numbers, and the flat C structs through which the state machine reads records.
 
-Usage: records.py DESCRIPTOR_SET OUTPUT_DIRECTORY
-
 field_numbers.h   FIELD_MESSAGE_NAME for every field
 records.h         one struct for each record and command item, and the union of all items
 record_shapes.h   the tables that lib/codec/wire.h needs to decode and encode those structs
@@ -10,16 +8,10 @@ A struct has one member for each field, with the same name. Strings, bytes, nest
 numbers are slices that point into the encoded message. A repeated string holds its last element.
 Repeated messages and maps have no member; the caller iterates over them with a wire_reader.
 """
-import pathlib
-import sys
 from typing import Optional
 
-from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto as Field  # type: ignore[import]
-
-from schema import NOTICE, Schema, snake_case, write_if_changed
-
-INTERNAL = "chronos.internal.v1."
-PUBLIC = "chronos.v1."
+import c_text as c
+from schema import INTERNAL, PUBLIC, Field, Message, Schema, snake_case
 
 # The messages that get a struct, besides the items of commands.
 RECORDS = {
@@ -61,50 +53,54 @@ EXTRA_MEMBERS = {"record_job": "size_t plain_bytes; /* this prefix of `spec` has
 # Repeated numbers that may arrive packed or one by one. The caller reads them.
 UNDECODED = {("RunSchedule", "tick_s")}
 
-KINDS = {
-    Field.TYPE_UINT32: "U32", Field.TYPE_INT32: "I32", Field.TYPE_ENUM: "I32", Field.TYPE_UINT64: "U64",
-    Field.TYPE_INT64: "I64", Field.TYPE_BOOL: "BOOL", Field.TYPE_FIXED64: "FIXED64",
-    Field.TYPE_STRING: "BYTES", Field.TYPE_BYTES: "BYTES", Field.TYPE_MESSAGE: "BYTES",
-}
+KINDS = {"uint32": "U32", "int32": "I32", "enum": "I32", "uint64": "U64", "int64": "I64", "bool": "BOOL",
+         "fixed64": "FIXED64", "string": "BYTES", "bytes": "BYTES", "message": "BYTES"}
 C_TYPES = {"U32": "uint32_t", "I32": "int32_t", "U64": "uint64_t", "I64": "int64_t", "BOOL": "bool",
            "FIXED64": "uint64_t", "BYTES": "struct slice"}
 
 
-def kind_of(message: DescriptorProto, field: Field) -> Optional[str]:
+def kind_of(message: Message, field: Field) -> Optional[str]:
     """Returns the field's wire_kind without its prefix, or None if the decoder skips the field."""
     if (message.name, field.name) in UNDECODED:
         return None
-    if field.label == Field.LABEL_REPEATED:
-        return "NESTED" if field.type == Field.TYPE_MESSAGE else "BYTES"
+    if field.repeated:
+        return "NESTED" if field.type == "message" or field.is_map else "BYTES"
     return KINDS[field.type]
 
 
-def command_items(schema: Schema) -> dict[str, DescriptorProto]:
-    """Returns the item of each command by its struct name. A body with a field `items` is a batch."""
-    items = {}
-    for field in schema.messages[INTERNAL + "LogCommand"].field:
-        if field.HasField("oneof_index"):
-            body = schema.messages[field.type_name[1:]]
-            batch = [schema.messages[f.type_name[1:]] for f in body.field if f.name == "items"]
-            items[ITEM_NAMES.get(field.name, "item_" + field.name)] = batch[0] if batch else body
-    return items
+def commands(schema: Schema) -> list[Field]:
+    return [field for field in schema.messages[INTERNAL + "LogCommand"].fields if field.oneof]
+
+
+def item_name(command: Field) -> str:
+    return ITEM_NAMES.get(command.name, "item_" + command.name)
+
+
+def item_of(schema: Schema, command: Field) -> Message:
+    """Returns the message of a command's items. A body with a field `items` is a batch."""
+    body = schema.messages[command.type_name]
+    return next((schema.messages[field.type_name] for field in body.fields if field.name == "items"), body)
+
+
+def union_member(struct: str) -> str:
+    return UNION_NAMES.get(struct, struct.split("_", 1)[1])
 
 
 def shape_name(struct: str) -> str:
     return "record_shape_" + (struct if struct == "item_tick" else struct.split("_", 1)[1])
 
 
-def struct_text(name: str, message: DescriptorProto) -> str:
-    members = [f"{C_TYPES[kind]} {field.name};" for field in message.field
+def struct_text(name: str, message: Message) -> str:
+    members = [f"{C_TYPES[kind]} {field.name};" for field in message.fields
                if (kind := kind_of(message, field)) in C_TYPES and kind]
     members += [EXTRA_MEMBERS[name]] if name in EXTRA_MEMBERS else []
     body = "".join(f"    {member}\n" for member in members or ["uint8_t unused;"])
     return f"/* {message.name} */\nstruct {name} {{\n{body}}};\nextern const struct record_shape {shape_name(name)};\n"
 
 
-def shape_text(name: str, message: DescriptorProto) -> str:
+def shape_text(name: str, message: Message) -> str:
     rows = ["[0] = {.kind = WIRE_KIND_NONE}"]
-    for field in message.field:
+    for field in message.fields:
         kind = kind_of(message, field)
         if kind == "NESTED":
             rows.append(f"[{field.number}] = {{.kind = WIRE_KIND_NESTED}}")
@@ -119,24 +115,23 @@ def shape_text(name: str, message: DescriptorProto) -> str:
 def field_numbers(schema: Schema) -> str:
     """Messages of the two packages may share a name. The internal one then gets the prefix INTERNAL_."""
     lines = []
-    for name, message in schema.own_messages():
-        shadowed = name.startswith(INTERNAL) and PUBLIC + message.name in schema.messages
+    for message in schema.package("chronos."):
+        shadowed = message.full_name.startswith(INTERNAL) and PUBLIC + message.name in schema.messages
         prefix = "FIELD_" + "INTERNAL_" * shadowed + snake_case(message.name).upper()
-        lines += [f"#define {prefix}_{field.name.upper()} {field.number}\n" for field in message.field]
-    return "".join(lines)
+        lines += [f"#define {prefix}_{field.name.upper()} {field.number}\n" for field in message.fields]
+    return c.header("".join(lines))
 
 
-def main() -> None:
-    schema, out = Schema(pathlib.Path(sys.argv[1])), pathlib.Path(sys.argv[2])
-    items = command_items(schema)
-    structs = {struct: schema.messages[name] for name, struct in RECORDS.items()} | items
-    union = "".join(f"    struct {name} {UNION_NAMES.get(name, name.split('_', 1)[1])};\n" for name in items)
-    head = f"/* {NOTICE} */\n#pragma once\n\n"
-    write_if_changed(out / "field_numbers.h", head + field_numbers(schema))
-    write_if_changed(out / "records.h", head + "\n".join(struct_text(*x) for x in structs.items())
-                     + f"\nunion record_item {{\n{union}}};\n")
-    write_if_changed(out / "record_shapes.h", head + "\n".join(shape_text(*x) for x in structs.items()))
+def all_structs(schema: Schema) -> dict[str, Message]:
+    return ({struct: schema.messages[name] for name, struct in RECORDS.items()}
+            | {item_name(command): item_of(schema, command) for command in commands(schema)})
 
 
-if __name__ == "__main__":
-    main()
+def structs(schema: Schema) -> str:
+    items = dict.fromkeys(item_name(command) for command in commands(schema))
+    union = "".join(f"    struct {name} {union_member(name)};\n" for name in items)
+    return c.header(*(struct_text(*x) for x in all_structs(schema).items()), f"union record_item {{\n{union}}};\n")
+
+
+def shapes(schema: Schema) -> str:
+    return c.header(*(shape_text(*x) for x in all_structs(schema).items()))

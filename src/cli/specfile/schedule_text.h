@@ -52,7 +52,6 @@ struct schedule_field {
     const ProtobufCMessageDescriptor *part; /* NULL = in the message itself */
     size_t part_offset;
     const char *def; /* what the node completes an absent value to; NULL = zero */
-    uint32_t level;  /* the feature level that all nodes need for it; 0 = any */
     /* An empty value is refused: who gives one had a variable that was not set, and the job would
      * run as somebody else, elsewhere or without its passwords. */
     bool needs_value;
@@ -70,9 +69,6 @@ extern const size_t schedule_job_fields_count;
 
 extern const char *const schedule_dst_names[];
 extern const char *const schedule_day_match_names[];
-extern const char *const schedule_missed_names[];
-extern const char *const schedule_overlap_names[];
-extern const char *const schedule_unique_names[];
 extern const char *const schedule_event_names[];
 
 /* Returns the API's name of a notification event, which differs for "failed" and "recovered". */

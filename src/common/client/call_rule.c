@@ -4,88 +4,14 @@
 
 #include <string.h>
 
-#define JOB "/chronos.v1.JobService/"
-#define SCHEDULE "/chronos.v1.ScheduleService/"
-#define QUEUE "/chronos.v1.QueueService/"
-#define CLUSTER "/chronos.v1.ClusterService/"
-#define ACCESS "/chronos.v1.AccessService/"
-#define JOIN "/chronos.v1.JoinService/"
-#define NOTIFY "/chronos.v1.NotifyService/"
-
-static const char look_join[] = "chronos cluster join-token"; /* a second token harms nobody */
-static const char look_job[] = "chronos job get ID";
-static const char look_jobs[] = "chronos job list";
-static const char look_schedule[] = "chronos schedule get NAME";
-static const char look_history[] = "chronos schedule history NAME";
-static const char look_queue[] = "chronos queue get NAME";
-static const char look_cluster[] = "chronos cluster status";
-static const char look_tokens[] = "chronos token list";
-static const char look_notifiers[] = "chronos notify list";
-
-static const struct call_rule rules[] = {
-    {JOB "SubmitJob", CALL_KEYED, look_jobs},
-    {JOB "SubmitJobs", CALL_KEYED, look_jobs},
-    {JOB "GetJob", CALL_READS, NULL},
-    {JOB "ListJobs", CALL_READS, NULL},
-    {JOB "CancelJob", CALL_SETS, look_job},
-    {JOB "CancelJobs", CALL_SETS, look_jobs},
-    {JOB "RetryJobs", CALL_SETS, look_jobs},
-    {JOB "WatchJobs", CALL_READS, NULL},
-    {JOB "GetJobLogs", CALL_READS, NULL},
-    {SCHEDULE "CreateSchedule", CALL_KEYED, look_schedule},
-    {SCHEDULE "UpdateSchedule", CALL_SETS, look_schedule},
-    {SCHEDULE "GetSchedule", CALL_READS, NULL},
-    {SCHEDULE "ListSchedules", CALL_READS, NULL},
-    {SCHEDULE "DeleteSchedule", CALL_SETS, look_schedule},
-    {SCHEDULE "PauseSchedule", CALL_SETS, look_schedule},
-    {SCHEDULE "ResumeSchedule", CALL_SETS, look_schedule},
-    {SCHEDULE "TriggerSchedule", CALL_KEYED, look_history},
-    {SCHEDULE "BackfillSchedule", CALL_KEYED, look_history},
-    {SCHEDULE "PreviewSchedule", CALL_READS, NULL},
-    {SCHEDULE "ListTicks", CALL_READS, NULL},
-    {SCHEDULE "Explain", CALL_READS, NULL},
-    {QUEUE "SetQueue", CALL_SETS, look_queue},
-    {QUEUE "GetQueue", CALL_READS, NULL},
-    {QUEUE "ListQueues", CALL_READS, NULL},
-    {QUEUE "PauseQueue", CALL_SETS, look_queue},
-    {QUEUE "ResumeQueue", CALL_SETS, look_queue},
-    {CLUSTER "GetClusterStatus", CALL_READS, NULL},
-    {CLUSTER "ListLogEntries", CALL_READS, NULL},
-    {CLUSTER "AddNode", CALL_SETS, look_cluster},
-    {CLUSTER "RemoveNode", CALL_SETS, look_cluster},
-    {CLUSTER "PromoteNode", CALL_SETS, look_cluster},
-    {CLUSTER "DemoteNode", CALL_SETS, look_cluster},
-    {CLUSTER "ReplaceNode", CALL_SETS, look_cluster},
-    {CLUSTER "TransferLeader", CALL_MOVES, look_cluster},
-    {CLUSTER "SetDrain", CALL_SETS, look_cluster},
-    {CLUSTER "DeclareWorkerLost", CALL_SETS, look_cluster},
-    {CLUSTER "SetWorkPause", CALL_SETS, look_cluster},
-    {CLUSTER "SetRetention", CALL_SETS, look_cluster},
-    {CLUSTER "ForgetWorker", CALL_SETS, look_cluster},
-    {CLUSTER "ListAudit", CALL_READS, NULL},
-    {CLUSTER "CreateBackup", CALL_READS, NULL},
-    {ACCESS "CreateToken", CALL_KEYED, look_tokens},
-    {ACCESS "ListTokens", CALL_READS, NULL},
-    {ACCESS "RevokeToken", CALL_SETS, look_tokens},
-    {ACCESS "CloseCluster", CALL_KEYED, look_tokens},
-    {ACCESS "OpenCluster", CALL_SETS, look_tokens},
-    {ACCESS "GetCaller", CALL_READS, NULL},
-    {JOIN "CreateJoinToken", CALL_SETS, look_join},
-    {NOTIFY "CreateNotifier", CALL_SETS, look_notifiers},
-    {NOTIFY "GetNotifier", CALL_READS, NULL},
-    {NOTIFY "ListNotifiers", CALL_READS, NULL},
-    {NOTIFY "DeleteNotifier", CALL_SETS, look_notifiers},
-    {NOTIFY "TestNotifier", CALL_SETS, look_notifiers},
-    {NOTIFY "ChangeNotifierSecret", CALL_SETS, look_notifiers},
-    {NOTIFY "SetNotifyRule", CALL_SETS, look_notifiers},
-};
+#include "chronos/generated/call_rule_table.h"
 
 const struct call_rule *call_rule_of(const char *path) {
     size_t i = 0;
 
     while (i < ARRAY_LEN(rules) && strcmp(rules[i].path, path) != 0)
         i++;
-    ASSERT(i < ARRAY_LEN(rules)); /* a method without a row in the table above */
+    ASSERT(i < ARRAY_LEN(rules)); /* the path is not a method of the schemas */
     return &rules[i];
 }
 

@@ -1,10 +1,10 @@
 /* Which call may be repeated after which answer, and where: the one place that decides it.
  *
- * What it is: a table of the methods that the command line calls, and the meaning of a failed try.
- * A call that changes something is sent again only when the earlier try certainly did nothing, or
- * when doing it twice does what doing it once does.
- * What it is not: it sends nothing, waits for nothing (common/client/retry.h) and knows no
- * transport. docs/errors.md says the same for people and for other clients. Pure. Thread: any. */
+ * What it is: the retry class of each method (@read or @write in proto/), and the meaning of a
+ * failed try. A call that changes something is sent again only when the earlier try certainly did
+ * nothing, or when doing it twice does what doing it once does. What it is not: it sends nothing,
+ * waits for nothing (common/client/retry.h) and knows no transport. docs/errors.md says the same
+ * for people and for other clients. Pure. Thread: any. */
 #pragma once
 
 #include "net/rpc/rpc_reason.h"
@@ -26,7 +26,7 @@ struct call_rule {
     const char *look; /* the command that shows what became of it; NULL for reads */
 };
 
-/* Never NULL: a method without a row is a mistake that its first call shows. */
+/* Returns the rule of a method. @path must name a method of the schemas. */
 const struct call_rule *call_rule_of(const char *path);
 /* Whether @request may be carried out twice. */
 bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *request);

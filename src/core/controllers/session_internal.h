@@ -12,11 +12,12 @@
 
 #include "chronos/internal/v1/command.pb-c.h"
 #include "chronos/v1/worker_service.pb-c.h"
+#include "chronos/generated/schema_limits.h"
 
 #define SESSION_ARENA_BYTES_MAX (64UL * 1024 * 1024)
-#define SESSION_SLOTS_MAX 10000
-#define SESSION_LABELS_MAX 32
-#define SESSION_ABILITIES_BYTES_MAX 8192
+#define SESSION_SLOTS_MAX SCHEMA_WORKER_HELLO_SLOTS_MAX
+#define SESSION_LABELS_MAX SCHEMA_WORKER_HELLO_LABELS_ITEMS_MAX
+#define SESSION_ABILITIES_BYTES_MAX SCHEMA_WORKER_HELLO_ABILITIES_BYTES_MAX
 #define SESSION_HELD_MAX 20000
 #define SESSION_REPORTS_MAX 20000 /* waiting for their entry to commit */
 

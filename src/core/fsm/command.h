@@ -12,9 +12,9 @@
 #include "base/time.h"
 #include "lib/codec/wire.h"
 
+#include "chronos/generated/field_numbers.h"
 #include "chronos/internal/v1/command.pb-c.h"
 
-#define COMMAND_BODY_MAX CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SETTLE_NOTICES
 #define COMMAND_STAMP_BYTES 10 /* the tag of field 100 and its 8 bytes */
 
 /* Encode @cmd with the current version and a placeholder for the time, whatever these two fields

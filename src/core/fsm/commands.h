@@ -1,4 +1,4 @@
-/* What a command is: one row each, in commands.c. Private to fsm/. Pure. */
+/* The table of commands, generated from LogCommand in command.proto. Private to fsm/. Pure. */
 #pragma once
 
 #include "core/fsm/command.h"
@@ -39,31 +39,5 @@ const struct command_kind *command_kind_of(Chronos__Internal__V1__LogCommand__Bo
 /* An encoded Caller, whose texts are borrowed. 0 or ERR_PROTO. */
 int command_caller(struct slice bytes, struct item_caller *ret, size_t *ret_offset) _must_check_;
 
-apply_item_fn apply_submit_job;
-apply_item_fn apply_assign_job;
-apply_item_fn apply_register_worker;
-apply_item_fn apply_update_job_status;
-apply_item_fn apply_cancel_job;
-apply_item_fn apply_lose_worker;
-apply_item_fn apply_set_node;
-apply_item_fn apply_drain;
-apply_item_fn apply_set_feature_level;
-apply_item_fn apply_put_schedule;
-apply_item_fn apply_delete_schedule;
-apply_item_fn apply_pause_schedule;
-apply_item_fn apply_process_ticks;
-apply_item_fn apply_run_schedule;
-apply_item_fn apply_set_schedule_alarm;
-apply_item_fn apply_pause_work;
-apply_item_fn apply_step_clock;
-apply_item_fn apply_rewind_schedules;
-apply_item_fn apply_due_jobs;
-apply_item_fn apply_set_queue;
-apply_item_fn apply_set_retention;
-apply_item_fn apply_remove_jobs;
-apply_item_fn apply_forget_workers;
-apply_item_fn apply_set_access;
-apply_item_fn apply_put_join_token;
-apply_item_fn apply_use_join_token;
-apply_item_fn apply_set_notifier;
-apply_item_fn apply_settle_notices;
+/* Declares apply_NAME for each field NAME of LogCommand. */
+#include "chronos/generated/command_functions.h"

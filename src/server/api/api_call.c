@@ -4,6 +4,7 @@
 #include "server/api/api_impl.h"
 #include "server/api/access/audit.h"
 #include "server/api/http/web.h"
+#include "server/api/validate/validate_job.h"
 #include "base/chain.h"
 #include "core/fsm/command.h"
 
@@ -140,6 +141,35 @@ static void *read_request(struct api_call *call) {
     return api_decode(call, start);
 }
 
+bool api_supports_fields(struct api_call *call, const struct message_rules *rules,
+                         const ProtobufCMessage *m, const char *prefix) {
+    struct errtext path;
+
+    if (!field_rules_find_newer(rules, m, fsm_feature_level(replica_fsm(call->api->replica)),
+                                &path))
+        return true;
+    if (!api_look_again(call))
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s%s: is " VALIDATE_TOO_NEW, prefix, path.s);
+    return false;
+}
+
+/* Checks the limits and feature levels that the schemas declare. Returns false if the call has
+ * failed or restarts. */
+static bool validate(struct api_call *call, ProtobufCMessage *request) {
+    const struct api_method *m = call->served->method;
+    struct errtext e;
+
+    if (field_rules_check(m->rules, request, "", &e) != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+        return false;
+    }
+    if (fsm_feature_level(replica_fsm(call->api->replica)) < m->level) {
+        api_fail_error(call, ERR_VERSION);
+        return false;
+    }
+    return api_supports_fields(call, m->rules, request, "");
+}
+
 /* Authenticates the call, reads its request and runs its handler. @message is NULL unless the
  * request is already decoded. After each wait the call starts here again, because the node may be
  * stopping or the token may have been revoked. */
@@ -166,11 +196,10 @@ static void start(struct api_call *call, void *message) {
         ask(call);
     if (verdict == ACCESS_LATER)
         api_yield(call, message, start);
-    if (verdict != ACCESS_YES)
+    if (verdict != ACCESS_YES || (m->rules && !validate(call, message)))
         return;
     call->begun = true;
-    if (m->on_call)
-        m->on_call(call, message);
+    m->on_call(call, message);
 }
 
 void api_call_run(struct api_call *call, struct slice request) {
@@ -189,8 +218,8 @@ void api_call_run(struct api_call *call, struct slice request) {
 }
 
 void api_call_writable(struct api_call *call) {
-    if (!call->ended && call->begun && call->served->method->on_writable)
-        call->served->method->on_writable(call);
+    if (!call->ended && call->on_writable)
+        call->on_writable(call);
 }
 
 void api_call_gone(struct api_call *call) {
@@ -202,8 +231,8 @@ void api_call_gone(struct api_call *call) {
         CHAIN_REMOVE(call->api->streams, call);
         api_tick_update(call->api);
     }
-    if (call->begun && call->served->method->on_gone)
-        call->served->method->on_gone(call);
+    if (call->on_gone)
+        call->on_gone(call);
     if (!call->waiting) /* else a proposal goes on, and its answer is dropped */
         call_free(call);
 }
@@ -227,7 +256,7 @@ static void on_message(void *ctx, struct rpc_call *rpc, struct slice message, bo
 
     (void) ctx;
     if (call && !call->ended)
-        call->served->method->on_message(call, message, end);
+        call->on_message(call, message, end);
 }
 
 static void on_writable(void *ctx, struct rpc_call *rpc) {
@@ -262,7 +291,6 @@ int api_calls_init(struct api *a) {
         s->method = m;
         s->types = protobuf_c_service_descriptor_get_method_by_name(m->service, m->name);
         ASSERT(s->types);
-        ASSERT(m->right != API_NOBODY); /* nobody could ever call it */
         s->counts.path = s->path;
         a->rpc_methods[i] = (struct rpc_method){.path = s->path,
                                                 .kind = m->kind,
@@ -335,9 +363,7 @@ void api_fail_error(struct api_call *call, int r) {
     else if (r == -ENOMEM)
         api_fail_memory(call);
     else if (r == ERR_VERSION)
-        api_fail(call, RPC_FAILED_PRECONDITION,
-                 "not all members of the cluster know this yet: upgrade them first (feature_level "
-                 "in the cluster's status)");
+        api_fail(call, RPC_FAILED_PRECONDITION, "this request is " VALIDATE_TOO_NEW);
     else
         api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_FAILED, "this node has failed: %s",
                          err_name(r));
@@ -363,6 +389,10 @@ void api_fail_unsent(struct api_call *call, enum status_kind kind, int r) {
 }
 
 static void read_state(struct api_call *call, void *request) {
+    /* The request was decoded again, so it lacks its defaults. It has passed this check before. */
+    int r = request ? field_rules_check(call->served->method->rules, request, "", NULL) : 0;
+
+    ASSERT(r == 0);
     if (api_reject_if_quarantined(call)) /* while the background thread decoded the request */
         return;
     call->index = MAX(call->index, replica_applied(call->api->replica));

@@ -33,9 +33,9 @@ struct api_call {
     bool waiting;              /* the replica will call back */
     bool resumed;              /* it has done so once */
     struct mono started;
-    struct mono deadline; /* a little before the client's; MONO_NEVER when none */
-    struct slice request; /* as it came; borrowed until the handler returns, or kept */
-    struct bytes *kept;   /* counted; the copy that `request` points to, or NULL */
+    struct mono deadline;         /* a little before the client's; MONO_NEVER when none */
+    struct slice request;         /* as it came; borrowed until the handler returns, or kept */
+    struct bytes *kept;           /* counted; the copy that `request` points to, or NULL */
     struct background_task *task; /* queued or running for this call, or NULL */
     struct api_yielded *yielded;  /* owned; set while api_yield() waits */
     struct mono slice_started;    /* when the call last started to run without a pause */
@@ -57,6 +57,10 @@ struct api_call {
     unsigned tries;                /* that were in vain */
     void *data;                    /* the handler's */
     void (*data_free)(void *data); /* for what no on_gone frees */
+    /* Events that the handler may subscribe to. A client stream must set on_message. */
+    void (*on_message)(struct api_call *call, struct slice message, bool end);
+    void (*on_writable)(struct api_call *call);
+    void (*on_gone)(struct api_call *call); /* the last event of the call */
 };
 
 /* ---- asking the replica ---------------------------------------------------------------------- */
@@ -70,6 +74,10 @@ void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void 
  * may be too old to say so. The handler then returns without an answer, and is called anew, without
  * its call->data, when the state is fresh. False: the refusal is right. */
 bool api_look_again(struct api_call *call) _must_check_;
+/* Returns true if the cluster's feature level covers every field that @m sets. Otherwise the call
+ * has failed with an error that names @prefix and the field, or restarts (api_look_again). */
+bool api_supports_fields(struct api_call *call, const struct message_rules *rules,
+                         const ProtobufCMessage *m, const char *prefix) _must_check_;
 /* Put a command into the log and run @then when it is applied; a call whose command is not, or
  * whose fate nobody knows, is failed in words. @flags: replica_propose's. */
 void api_propose(struct api_call *call, const Chronos__Internal__V1__LogCommand *cmd,

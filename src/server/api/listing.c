@@ -111,6 +111,16 @@ bool listing_allowed(struct api_call *call) {
     return false;
 }
 
+static void on_gone(struct api_call *call) {
+    struct listing *l = call->data;
+
+    if (!l)
+        return;
+    if (l->scan.queued)
+        scan_remove(l->api, &l->scan);
+    listing_free(l);
+}
+
 void listing_init(struct listing *l, const struct listing_kind *kind, struct api_call *call) {
     l->kind = kind;
     l->api = call->api;
@@ -119,6 +129,7 @@ void listing_init(struct listing *l, const struct listing_kind *kind, struct api
     buf_init(&l->page, BUF_BYTES_MAX);
     l->api->lists_count++;
     call->data = l;
+    call->on_gone = on_gone;
 }
 
 static void begin(struct api_call *call, void *request) {
@@ -132,14 +143,4 @@ static void begin(struct api_call *call, void *request) {
 
 void listing_start(struct listing *l, Chronos__V1__Consistency consistency) {
     api_read(l->call, consistency, NULL, begin);
-}
-
-void listing_on_gone(struct api_call *call) {
-    struct listing *l = call->data;
-
-    if (!l)
-        return;
-    if (l->scan.queued)
-        scan_remove(l->api, &l->scan);
-    listing_free(l);
 }

@@ -12,8 +12,6 @@
 
 #include "base/buf.h"
 
-#define LISTING_PAGE_SIZE_DEFAULT 100
-#define LISTING_PAGE_SIZE_MAX 1000
 #define LISTING_TOKEN_TEXT_BYTES 512 /* longest token with its NUL */
 
 enum listing_outcome {

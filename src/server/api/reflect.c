@@ -5,7 +5,7 @@
 
 #include "server/api/reflection.h"
 
-void reflect_on_message(struct api_call *call, struct slice message, bool end) {
+static void reflect_on_message(struct api_call *call, struct slice message, bool end) {
     Grpc__Reflection__V1__ServerReflectionResponse resp =
         GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__INIT;
     Grpc__Reflection__V1__ServerReflectionRequest *req;
@@ -22,4 +22,9 @@ void reflect_on_message(struct api_call *call, struct slice message, bool end) {
     if (req && (reflection_answer(a->reflection, req, &a->scratch, &resp) < 0 ||
                 api_write(call, &resp.base) < 0))
         api_fail_memory(call);
+}
+
+void handle_server_reflection_info(struct api_call *call, void *request) {
+    (void) request;
+    call->on_message = reflect_on_message;
 }

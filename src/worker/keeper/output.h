@@ -9,8 +9,10 @@
 
 #include "base/bytes.h"
 
-#define OUTPUT_LIMIT_BYTES_DEFAULT (1ULL << 20)
-#define OUTPUT_LIMIT_BYTES_MAX (64ULL << 20)
+#include "chronos/generated/schema_limits.h"
+
+#define OUTPUT_LIMIT_BYTES_DEFAULT ((uint64_t) SCHEMA_JOB_SPEC_OUTPUT_LIMIT_BYTES_DEFAULT)
+#define OUTPUT_LIMIT_BYTES_MAX ((uint64_t) SCHEMA_JOB_SPEC_OUTPUT_LIMIT_BYTES_MAX)
 #define OUTPUT_TAIL_BYTES 65536U
 
 struct output {

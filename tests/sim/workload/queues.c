@@ -1,7 +1,9 @@
 /* Actors that change the limits of queues, pause queues, and pause all work. */
 #include "sim/sim_internal.h"
 
-#include "server/api/validate/validate_queue.h"
+#include "lib/domain/field_rules.h"
+
+#include "chronos/v1/queue_service.pb-c.h"
 
 enum {
     MAX_RUNNING = SIM_QUEUE_FIELD(3),
@@ -30,9 +32,10 @@ static void propose(struct sim_node *n, Chronos__Internal__V1__SetQueue *body) {
 void sim_queue_set(struct sim_node *n, const Chronos__V1__QueueSettings *settings,
                    uint32_t fields) {
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    Chronos__V1__QueueSettings checked = *settings;
     struct errtext why;
 
-    if (validate_queue_settings(settings, &why) != 0)
+    if (field_rules_check(&rules_queue_settings, &checked.base, "settings.", &why) != 0)
         sim_fail(n->world, "generated queue settings are invalid: %s", why.s);
     body.name = sim_queue_draw(&n->world->rng);
     body.fields = fields;

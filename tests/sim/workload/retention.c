@@ -27,7 +27,7 @@ static void set_queue_rules(struct sim_node *n) {
 
     settings.remove_after_ms = rng_chance(rng, 200)
                                    ? (int64_t) rng_below(rng, 2) - 1
-                                   : (int64_t) rng_range(rng, VALIDATE_KEEP_MS_MIN, 3000);
+                                   : (int64_t) rng_range(rng, SCHEMA_RETENTION_ENDED_MS_MIN, 3000);
     settings.keep_jobs_max = rng_below(rng, 4);
     if (sim_has(n->world, SIM_SIZE_LIMITS))
         settings.keep_bytes_max = rng_below(rng, 4) * 700;

@@ -124,7 +124,7 @@ static void draw_retention(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) 
         return;
     spec->remove_after_ms = rng_chance(rng, 200)
                                 ? (int64_t) rng_below(rng, 2) - 1
-                                : (int64_t) rng_range(rng, VALIDATE_KEEP_MS_MIN, 3000);
+                                : (int64_t) rng_range(rng, SCHEMA_RETENTION_ENDED_MS_MIN, 3000);
     spec->keep_runs = rng_below(rng, 4);
     spec->keep_runs_max = rng_chance(rng, 500) ? 0 : spec->keep_runs + rng_below(rng, 3);
     if (sim_has(n->world, SIM_SIZE_LIMITS))

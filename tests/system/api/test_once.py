@@ -17,6 +17,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tools/generate"))
 
 import grpc  # noqa: E402
 
@@ -25,6 +26,7 @@ import rpc  # noqa: E402
 from cluster import Cluster, cli  # noqa: E402
 from cutter import STAGES, Cutter  # noqa: E402
 from ghost import Ghost  # noqa: E402
+from schema import Schema  # noqa: E402
 
 UNCLEAR = 5
 NOWHERE = "http://127.0.0.1:1/"
@@ -315,16 +317,12 @@ OTHERS = {
     "notify list", "notify get", "check",
     "notify test",  # a second message does no harm
     "notify rotate-secret"}  # it is made by the command, so that it is one however often it is sent
-READS = {
-    "GetJob", "ListJobs", "WatchJobs", "GetJobLogs", "GetSchedule", "ListSchedules",
-    "PreviewSchedule", "ListTicks", "GetQueue", "ListQueues", "Explain", "GetClusterStatus",
-    "ListLogEntries", "ListAudit", "ListTokens", "GetCaller",
-    "GetNotifier", "ListNotifiers"}
 NO_ROW = {
     "SubmitJobs",  # test_batch
     "CreateToken",  # test_secret
     "TestNotifier", "ChangeNotifierSecret",  # as their commands
-    "CloseCluster", "OpenCluster"}  # as their commands
+    "CloseCluster", "OpenCluster", "CreateJoinToken",  # as their commands
+    "Join", "Session"}  # nodes and workers call them, and repeat them until they succeed
 
 
 def test_table_is_whole(c):
@@ -334,11 +332,8 @@ def test_table_is_whole(c):
         return {" ".join(path)} if not part else set().union(
             *(leaves(*path, line.split()[0]) for line in part[1].splitlines()))
     c.equal("every command has a row", leaves(), {r.command for r in ROWS} | OTHERS)
-    methods = {m.name for pb in (rpc.service_pb, rpc.schedules_pb, rpc.queues_pb, rpc.cluster_pb,
-                                    rpc.access_pb, rpc.notify_pb)
-               for s in pb.DESCRIPTOR.services_by_name.values() for m in s.methods}
-    c.equal("every method of the API has a row", methods,
-            {r.method for r in ROWS} | READS | NO_ROW)
+    writes = {m.name for m in Schema().methods if "write" in m.tags}
+    c.equal("every write of the API has a row", writes - {r.method for r in ROWS} - NO_ROW, set())
 
 
 def run_row(w, row, stage, times=1, seconds=20, **options):

@@ -99,38 +99,6 @@ static void test_parts(void **state) {
     arena_done(&arena);
 }
 
-/* Goal: the names of choices stand at the numbers of the schema. Method: each enum value's name
- * ends with its choice, in capitals. */
-static void test_choices(void **state) {
-    static const struct {
-        const ProtobufCEnumDescriptor *d;
-        const char *const *names;
-    } enums[] = {
-        {&chronos__v1__dst_policy__descriptor, schedule_dst_names},
-        {&chronos__v1__day_match__descriptor, schedule_day_match_names},
-        {&chronos__v1__missed_policy__descriptor, schedule_missed_names},
-        {&chronos__v1__overlap_policy__descriptor, schedule_overlap_names},
-        {&chronos__v1__unique_conflict__descriptor, schedule_unique_names},
-    };
-
-    (void) state;
-    for (size_t e = 0; e < ARRAY_LEN(enums); e++) {
-        unsigned n = 0;
-
-        while (enums[e].names[n])
-            n++;
-        assert_int_equal(n, enums[e].d->n_values);
-        for (unsigned i = 0; i < n; i++) {
-            const ProtobufCEnumValue *v = protobuf_c_enum_descriptor_get_value(enums[e].d, (int) i);
-            size_t len = strlen(enums[e].names[i]);
-
-            assert_non_null(v);
-            assert_true(strlen(v->name) > len);
-            assert_int_equal(strcasecmp(v->name + strlen(v->name) - len, enums[e].names[i]), 0);
-        }
-    }
-}
-
 /* ---- round trip -------------------------------------------------------------------------------
  */
 
@@ -728,13 +696,13 @@ static void test_large(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_every_field),     cmocka_unit_test(test_parts),
-        cmocka_unit_test(test_no_memory),       cmocka_unit_test(test_choices),
-        cmocka_unit_test(test_round_trip),      cmocka_unit_test(test_empty),
-        cmocka_unit_test(test_forms),           cmocka_unit_test(test_days),
-        cmocka_unit_test(test_refusals),        cmocka_unit_test(test_instants),
-        cmocka_unit_test(test_differences),     cmocka_unit_test(test_documentation),
-        cmocka_unit_test(test_merges_and_json), cmocka_unit_test(test_large),
+        cmocka_unit_test(test_every_field),   cmocka_unit_test(test_parts),
+        cmocka_unit_test(test_no_memory),     cmocka_unit_test(test_round_trip),
+        cmocka_unit_test(test_empty),         cmocka_unit_test(test_forms),
+        cmocka_unit_test(test_days),          cmocka_unit_test(test_refusals),
+        cmocka_unit_test(test_instants),      cmocka_unit_test(test_differences),
+        cmocka_unit_test(test_documentation), cmocka_unit_test(test_merges_and_json),
+        cmocka_unit_test(test_large),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

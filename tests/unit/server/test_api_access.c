@@ -4,8 +4,7 @@
  * reaches what is in it, and cannot tell what is in another queue from what is not there; what is
  * listed is the caller's. Method: every row of the table of methods is called, over real gRPC, with
  * a token of each role and with none, about an own, a foreign and an absent queue, job and
- * schedule. Requests are made from the schemas, so a new method is called like the others; it fails
- * until the table below says whose it is. */
+ * schedule. Requests are made from the schemas, so a new method is tested automatically. */
 #include "unit/server/api_world.h"
 
 #include "server/api/api_methods.h"
@@ -23,92 +22,17 @@
 #define ABSENT "absent"
 #define ROLES (FSM_ROLE_WORKER + 1)
 
-/* ---- whose a method is ----------------------------------------------------------------------- */
+/* Returns true if a token with @role may call @m, according to the method's @role annotation. */
+static bool may(const struct api_method *m, int role) {
+    static const int lowest[] = {[API_VIEWER] = FSM_ROLE_VIEWER,
+                                 [API_SUBMITTER] = FSM_ROLE_SUBMITTER,
+                                 [API_OPERATOR] = FSM_ROLE_OPERATOR,
+                                 [API_ADMIN] = FSM_ROLE_ADMIN,
+                                 [API_WORKER] = FSM_ROLE_WORKER};
 
-#define ANYBODY 0
-
-static const struct {
-    const char *name;
-    int role;    /* the least one */
-    bool scoped; /* a token for one queue will do */
-} rights[] = {
-    {"SubmitJob", FSM_ROLE_SUBMITTER, true},
-    {"SubmitJobs", FSM_ROLE_SUBMITTER, true},
-    {"GetJob", FSM_ROLE_VIEWER, true},
-    {"ListJobs", FSM_ROLE_VIEWER, true},
-    {"CancelJob", FSM_ROLE_SUBMITTER, true},
-    {"CancelJobs", FSM_ROLE_SUBMITTER, true},
-    {"RetryJobs", FSM_ROLE_SUBMITTER, true},
-    {"WatchJobs", FSM_ROLE_VIEWER, true},
-    {"GetJobLogs", FSM_ROLE_VIEWER, true},
-    {"CreateSchedule", FSM_ROLE_SUBMITTER, true},
-    {"UpdateSchedule", FSM_ROLE_SUBMITTER, true},
-    {"GetSchedule", FSM_ROLE_VIEWER, true},
-    {"ListSchedules", FSM_ROLE_VIEWER, true},
-    {"DeleteSchedule", FSM_ROLE_SUBMITTER, true},
-    {"PauseSchedule", FSM_ROLE_OPERATOR, true},
-    {"ResumeSchedule", FSM_ROLE_OPERATOR, true},
-    {"TriggerSchedule", FSM_ROLE_SUBMITTER, true},
-    {"BackfillSchedule", FSM_ROLE_SUBMITTER, true},
-    {"PreviewSchedule", FSM_ROLE_VIEWER, true},
-    {"ListTicks", FSM_ROLE_VIEWER, true},
-    {"Explain", FSM_ROLE_VIEWER, true},
-    {"SetQueue", FSM_ROLE_OPERATOR, true},
-    {"GetQueue", FSM_ROLE_VIEWER, true},
-    {"ListQueues", FSM_ROLE_VIEWER, true},
-    {"PauseQueue", FSM_ROLE_OPERATOR, true},
-    {"ResumeQueue", FSM_ROLE_OPERATOR, true},
-    {"CreateNotifier", FSM_ROLE_OPERATOR, false},
-    {"GetNotifier", FSM_ROLE_VIEWER, true},
-    {"ListNotifiers", FSM_ROLE_VIEWER, true},
-    {"DeleteNotifier", FSM_ROLE_OPERATOR, false},
-    {"TestNotifier", FSM_ROLE_OPERATOR, false},
-    {"ChangeNotifierSecret", FSM_ROLE_OPERATOR, false},
-    {"SetNotifyRule", FSM_ROLE_OPERATOR, false},
-    {"GetClusterStatus", FSM_ROLE_VIEWER, true},
-    {"ListLogEntries", FSM_ROLE_OPERATOR, false},
-    {"AddNode", FSM_ROLE_ADMIN, false},
-    {"RemoveNode", FSM_ROLE_ADMIN, false},
-    {"PromoteNode", FSM_ROLE_ADMIN, false},
-    {"DemoteNode", FSM_ROLE_ADMIN, false},
-    {"ReplaceNode", FSM_ROLE_ADMIN, false},
-    {"TransferLeader", FSM_ROLE_OPERATOR, false},
-    {"SetDrain", FSM_ROLE_OPERATOR, false},
-    {"DeclareWorkerLost", FSM_ROLE_OPERATOR, false},
-    {"SetWorkPause", FSM_ROLE_OPERATOR, false},
-    {"SetRetention", FSM_ROLE_OPERATOR, false},
-    {"ForgetWorker", FSM_ROLE_OPERATOR, false},
-    {"ListAudit", FSM_ROLE_ADMIN, false},
-    {"CreateBackup", FSM_ROLE_ADMIN, false},
-    {"CreateToken", FSM_ROLE_ADMIN, false},
-    {"ListTokens", FSM_ROLE_ADMIN, false},
-    {"RevokeToken", FSM_ROLE_ADMIN, false},
-    {"CloseCluster", FSM_ROLE_ADMIN, false},
-    {"OpenCluster", FSM_ROLE_ADMIN, false},
-    {"GetCaller", FSM_ROLE_VIEWER, true},
-    {"CreateJoinToken", FSM_ROLE_ADMIN, false},
-    {"Join", ANYBODY, true},
-    {"RenewCertificate", FSM_ROLE_WORKER, true},
-    {"Session", FSM_ROLE_WORKER, true},
-    {"Check", ANYBODY, true},
-    {"Watch", ANYBODY, true},
-    {"ServerReflectionInfo", FSM_ROLE_VIEWER, true},
-};
-
-static size_t right_of(const char *name) {
-    for (size_t i = 0; i < ARRAY_LEN(rights); i++)
-        if (strcmp(rights[i].name, name) == 0)
-            return i;
-    fail_msg("%s: nobody has said here who may call it", name);
-    return 0;
-}
-
-static bool may(size_t right, int role) {
-    int wanted = rights[right].role;
-
-    if (wanted == ANYBODY)
+    if (m->right == API_ANYBODY)
         return true;
-    return (role == FSM_ROLE_WORKER) == (wanted == FSM_ROLE_WORKER) && role >= wanted;
+    return (role == FSM_ROLE_WORKER) == (m->right == API_WORKER) && role >= lowest[m->right];
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -377,20 +301,19 @@ static void test_roles(void **state) {
     (void) state;
     for (size_t i = 0; i < api_methods_count; i++) {
         const struct api_method *m = &api_methods[i];
-        size_t right = right_of(m->name);
         struct request r;
         struct answer a;
 
         make(&r, m, OWN, c->own_job);
         c->w->channel = c->open;
         ask(c->w, m, &r.u.base, &a);
-        if ((a.code == RPC_UNAUTHENTICATED) != (rights[right].role != ANYBODY))
+        if ((a.code == RPC_UNAUTHENTICATED) != (m->right != API_ANYBODY))
             fail_msg("%s without a token: %d %s", m->name, (int) a.code, a.message);
         for (int role = FSM_ROLE_VIEWER; role < ROLES; role++, calls++) {
             restore(c);
             c->w->channel = c->all[role];
             ask(c->w, m, &r.u.base, &a);
-            if (is_denied(&a) == may(right, role))
+            if (is_denied(&a) == may(m, role))
                 fail_msg("%s by role %d: %d %s", m->name, role, (int) a.code, a.message);
         }
     }
@@ -429,7 +352,6 @@ static void test_queues(void **state) {
         const struct api_method *m = &api_methods[i];
         const char *const queues[] = {OWN, FOREIGN, ABSENT};
         const char *const jobs[] = {c->own_job, c->foreign_job, c->absent_job};
-        size_t right = right_of(m->name);
 
         for (int role = FSM_ROLE_VIEWER; role < FSM_ROLE_ADMIN; role++) {
             struct answer a[ARRAY_LEN(queues)];
@@ -442,7 +364,7 @@ static void test_queues(void **state) {
                 c->w->channel = c->scoped[role];
                 ask(c->w, m, &r.u.base, &a[k]);
             }
-            if (is_denied(&a[0]) == (may(right, role) && rights[right].scoped))
+            if (is_denied(&a[0]) == (may(m, role) && m->scope != NULL))
                 fail_msg("%s by role %d, its own: %d %s", m->name, role, (int) a[0].code,
                          a[0].message);
             if (a[0].code == RPC_NOT_FOUND)

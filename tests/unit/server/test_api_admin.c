@@ -38,14 +38,14 @@ static void test_membership_checks(void **state) {
     uint8_t disk[17] = {0};
 
     (void) state;
-    expect(w, "AddNode", &add.base, RPC_INVALID_ARGUMENT, "id: 0");
-    expect(w, "RemoveNode", &rm.base, RPC_INVALID_ARGUMENT, "id: 0");
-    expect(w, "PromoteNode", &promote.base, RPC_INVALID_ARGUMENT, "id: 0");
-    expect(w, "DemoteNode", &demote.base, RPC_INVALID_ARGUMENT, "id: 0");
-    expect(w, "ReplaceNode", &replace.base, RPC_INVALID_ARGUMENT, "old_id: 0");
+    expect(w, "AddNode", &add.base, RPC_INVALID_ARGUMENT, "id: must be 1 to 65,535");
+    expect(w, "RemoveNode", &rm.base, RPC_INVALID_ARGUMENT, "id: must be 1 to 65,535");
+    expect(w, "PromoteNode", &promote.base, RPC_INVALID_ARGUMENT, "id: must be 1 to 65,535");
+    expect(w, "DemoteNode", &demote.base, RPC_INVALID_ARGUMENT, "id: must be 1 to 65,535");
+    expect(w, "ReplaceNode", &replace.base, RPC_INVALID_ARGUMENT, "old_id: must be 1 to 65,535");
     replace.old_id = 1;
     replace.new_id = 65536;
-    expect(w, "ReplaceNode", &replace.base, RPC_INVALID_ARGUMENT, "new_id: 65536");
+    expect(w, "ReplaceNode", &replace.base, RPC_INVALID_ARGUMENT, "new_id: must be 1 to 65,535");
     add.id = 2;
     expect(w, "AddNode", &add.base, RPC_INVALID_ARGUMENT, "peer_address: \"\"");
     add.peer_address = text("host:7");
@@ -136,7 +136,7 @@ static void test_transfer(void **state) {
     req.to = 7;
     expect(w, "TransferLeader", &req.base, RPC_NOT_FOUND, "node 7");
     req.to = 65536;
-    expect(w, "TransferLeader", &req.base, RPC_INVALID_ARGUMENT, "to: 65536");
+    expect(w, "TransferLeader", &req.base, RPC_INVALID_ARGUMENT, "to: must be at most 65,535");
     req.to = 1;
     call(w, CLUSTER "TransferLeader", &req.base, 8000, &a);
     assert_int_equal(a.code, RPC_OK);
@@ -167,12 +167,12 @@ static void test_drain(void **state) {
     expect(w, "SetDrain", &req.base, RPC_INVALID_ARGUMENT, "exactly one");
     req.node_id = 0;
     req.worker_id = longer;
-    expect(w, "SetDrain", &req.base, RPC_INVALID_ARGUMENT, "worker_id: at most 64");
+    expect(w, "SetDrain", &req.base, RPC_INVALID_ARGUMENT, "worker_id: must be at most 64");
     req.worker_id = text("w");
     expect(w, "SetDrain", &req.base, RPC_NOT_FOUND, "no such node or worker");
     req.worker_id = text("");
     req.node_id = 70000;
-    expect(w, "SetDrain", &req.base, RPC_INVALID_ARGUMENT, "node_id: 70000");
+    expect(w, "SetDrain", &req.base, RPC_INVALID_ARGUMENT, "node_id: must be at most 65,535");
     req.node_id = 9;
     expect(w, "SetDrain", &req.base, RPC_NOT_FOUND, "no such node or worker");
     req.node_id = 1;
@@ -231,11 +231,11 @@ static void test_work_pause(void **state) {
     longer[257] = '\0';
     req.reason = longer;
     req.on = true;
-    expect(w, "SetWorkPause", &req.base, RPC_INVALID_ARGUMENT, "reason: at most 256");
+    expect(w, "SetWorkPause", &req.base, RPC_INVALID_ARGUMENT, "reason: must be at most 256");
     req.reason = text("r");
     req.on = false;
-    expect(w, "SetWorkPause", &req.base, RPC_INVALID_ARGUMENT, "reason: can be given only");
     os_test_run_until(&w->loop, is_level_two, w);
+    expect(w, "SetWorkPause", &req.base, RPC_INVALID_ARGUMENT, "reason: can be given only");
     assert_true(set_work_pause(w, true, "upgrade"));
     assert_false(set_work_pause(w, true, "upgrade"));
     fsm_work_pause(replica_fsm(w->replica), &pause);
@@ -254,11 +254,12 @@ static void test_declare_lost(void **state) {
     char longer[FSM_WORKER_NAME_BYTES_MAX + 2];
 
     (void) state;
-    expect(w, "DeclareWorkerLost", &req.base, RPC_INVALID_ARGUMENT, "worker_id: 1 to 85 bytes");
+    expect(w, "DeclareWorkerLost", &req.base, RPC_INVALID_ARGUMENT, "worker_id: is missing");
     memset(longer, 'w', sizeof(longer));
     longer[sizeof(longer) - 1] = '\0';
     req.worker_id = longer;
-    expect(w, "DeclareWorkerLost", &req.base, RPC_INVALID_ARGUMENT, "worker_id: 1 to 85 bytes");
+    expect(w, "DeclareWorkerLost", &req.base, RPC_INVALID_ARGUMENT,
+           "worker_id: must be at most 85 bytes");
     os_test_run_until(&w->loop, is_level_two, w);
     req.worker_id = text("nobody");
     expect(w, "DeclareWorkerLost", &req.base, RPC_NOT_FOUND, "no such worker");

@@ -1,19 +1,7 @@
-/* Goal: the table of methods says of each method of the schemas all that is asked of a row, and
- * nothing twice.
- * Method: the rows are compared with the services that protobuf-c made of the schemas. */
+/* Goal: the access annotations of the methods in proto/ are safe, and the defaults that apply uses
+ * do not change by accident.
+ * Method: check rules that hold for every row of the generated table. */
 #include "server/api/api_methods.h"
-
-#include "chronos/v1/access_service.pb-c.h"
-#include "chronos/v1/cluster_service.pb-c.h"
-#include "chronos/v1/job_service.pb-c.h"
-#include "chronos/v1/join_service.pb-c.h"
-#include "chronos/v1/notify_service.pb-c.h"
-#include "chronos/v1/queue_service.pb-c.h"
-#include "chronos/v1/schedule_service.pb-c.h"
-#include "chronos/v1/worker_service.pb-c.h"
-#include "grpc/health/v1/health.pb-c.h"
-#include "grpc/reflection/v1/reflection.pb-c.h"
-#include "grpc/reflection/v1alpha/reflection.pb-c.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -21,67 +9,51 @@
 
 #include <cmocka.h>
 
-static size_t rows_of(const ProtobufCServiceDescriptor *service, const char *name) {
-    size_t n = 0;
-
-    for (size_t i = 0; i < api_methods_count; i++)
-        n += api_methods[i].service == service && strcmp(api_methods[i].name, name) == 0;
-    return n;
+static bool is_of(const struct api_method *m, const char *service) {
+    return strcmp(m->service->short_name, service) == 0;
 }
 
-/* Goal: what the schemas promise is served, and only that. */
-static void test_all_are_served_once(void **state) {
-    static const ProtobufCServiceDescriptor *const services[] = {
-        &chronos__v1__job_service__descriptor,
-        &chronos__v1__schedule_service__descriptor,
-        &chronos__v1__queue_service__descriptor,
-        &chronos__v1__access_service__descriptor,
-        &chronos__v1__cluster_service__descriptor,
-        &chronos__v1__join_service__descriptor,
-        &chronos__v1__notify_service__descriptor,
-        &chronos__v1__worker_service__descriptor,
-        &grpc__health__v1__health__descriptor,
-        &grpc__reflection__v1__server_reflection__descriptor,
-        &grpc__reflection__v1alpha__server_reflection__descriptor,
-    };
-    size_t n = 0;
-
-    (void) state;
-    for (size_t i = 0; i < ARRAY_LEN(services); i++)
-        for (unsigned k = 0; k < services[i]->n_methods; k++, n++)
-            assert_int_equal(rows_of(services[i], services[i]->methods[k].name), 1);
-    assert_int_equal(n, api_methods_count);
-}
-
-/* Goal: each row says who may call it, and looking is never enough to change something. */
-static void test_each_needs_a_right(void **state) {
+static void test_roles_are_safe(void **state) {
     (void) state;
     for (size_t i = 0; i < api_methods_count; i++) {
         const struct api_method *m = &api_methods[i];
+        /* The secret in the request authenticates a machine that joins. */
+        bool is_join = strcmp(m->name, "Join") == 0;
 
-        assert_int_not_equal(m->right, API_NOBODY);
-        /* A newcomer has no right but the secret in its request. */
-        if (m->access == STATUS_WRITE && strcmp(m->name, "Join") != 0)
+        assert_int_equal(m->right == API_ANYBODY, is_join || is_of(m, "Health"));
+        if (m->access == STATUS_WRITE && !is_join)
             assert_true(m->right > API_VIEWER);
+        /* These give access to all data: tokens, backups and the membership. */
+        if ((is_of(m, "AccessService") && strcmp(m->name, "GetCaller") != 0) ||
+            strstr(m->name, "Backup") || strstr(m->name, "Node") || strstr(m->name, "Token"))
+            assert_int_equal(m->right, API_ADMIN);
+        /* A scoped token may change only objects that a scope function checks. */
+        if (m->access == STATUS_WRITE && !is_join && m->right != API_WORKER)
+            assert_true(m->scope != scope_none);
+        if (m->right == API_ADMIN)
+            assert_null(m->scope);
     }
 }
 
-/* Goal: a call finds somebody to handle it, whatever its kind. */
-static void test_each_has_a_handler(void **state) {
+/* Nodes of different versions must agree on these values. A change needs a new feature level. */
+static void test_replicated_defaults(void **state) {
     (void) state;
-    for (size_t i = 0; i < api_methods_count; i++) {
-        const struct api_method *m = &api_methods[i];
-
-        assert_true(m->kind == RPC_BIDI_STREAM ? m->on_message != NULL : m->on_call != NULL);
-        assert_int_equal(m->request_bytes_max > 0, m->long_field != NULL);
-    }
+    assert_int_equal(SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT, 300000);
+    assert_int_equal(SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT, 10000);
+    assert_int_equal(SCHEMA_RETRY_TIMES_DEFAULT, 2);
+    assert_int_equal(SCHEMA_RETRY_DELAY_MS_DEFAULT, 10000);
+    assert_int_equal(SCHEMA_RETRY_FACTOR_MILLI_DEFAULT, 2000);
+    assert_int_equal(SCHEMA_RETRY_MAX_DELAY_MS_DEFAULT, 300000);
+    assert_int_equal(SCHEMA_RETENTION_ENDED_MS_INITIAL, 604800000);
+    assert_int_equal(SCHEMA_RETENTION_FAILED_MS_INITIAL, 2592000000);
+    assert_int_equal(SCHEMA_RETENTION_RUNS_MS_INITIAL, 2592000000);
+    assert_int_equal(SCHEMA_RETENTION_LAST_RUNS_INITIAL, 100);
 }
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_all_are_served_once),
-        cmocka_unit_test(test_each_needs_a_right),
-        cmocka_unit_test(test_each_has_a_handler),
+        cmocka_unit_test(test_roles_are_safe),
+        cmocka_unit_test(test_replicated_defaults),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

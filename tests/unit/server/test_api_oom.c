@@ -49,9 +49,7 @@ static int submit(struct slice in, struct arena *arena) {
     if (message_unpack(&chronos__v1__submit_job_request__descriptor, in, arena, &m, NULL) != 0)
         return -ENOMEM;
     req = (Chronos__V1__SubmitJobRequest *) m;
-    rc = validate_job_key(req->idempotency_key, NULL);
-    if (rc == 0)
-        rc = validate_labels(req->spec->labels, &req->spec->n_labels, arena, NULL);
+    rc = field_rules_check(&rules_submit_job_request, m, "", NULL);
     if (rc == 0)
         rc = validate_job(req->spec, arena, &item.spec_bytes, NULL);
     if (rc == 0)
@@ -174,7 +172,7 @@ static int schedule(struct zones *zones, struct arena *arena) {
     struct timetable *t = NULL;
     struct schedule_packed packed;
     Chronos__V1__JobSpec job;
-    int rc = validate_schedule_name("nightly", NULL);
+    int rc;
 
     fill_job(&job, labels, list);
     spec.name = text("nightly");
@@ -182,8 +180,7 @@ static int schedule(struct zones *zones, struct arena *arena) {
     spec.n_cron = 1;
     spec.time_zone = text("Europe/Berlin");
     spec.job = &job;
-    if (rc == 0)
-        rc = validate_schedule(&spec, &o, arena, &t, NULL);
+    rc = validate_schedule(&spec, &o, arena, &t, NULL);
     if (rc == 0)
         rc = validate_schedule_level(&spec, 1, NULL);
     if (rc == 0)

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 #include <string.h>
 
+#include "lib/domain/field_rules.h"
 #include "server/api/jobs/job_filter.h"
 #include "server/api/page_token.h"
 #include "server/api/status.h"
@@ -159,9 +160,9 @@ static void test_labels(void **state) {
     for (size_t i = 0; i < ARRAY_LEN(labels); i++)
         labels[i] = &a;
     req.n_labels = 33;
-    assert_int_equal(job_filter_init(&f, &req, &e), JOB_FILTER_BAD);
+    assert_int_equal(field_rules_check(&rules_list_jobs_request, &req.base, "", &e),
+                     FIELD_RULES_BAD);
     assert_string_equal(e.s, "labels: must have at most 32 entries");
-    job_filter_done(&f);
 }
 
 /* Goal: bad filters name their field; hashes tell listings apart. */
@@ -174,14 +175,14 @@ static void test_filter_errors_and_hash(void **state) {
     (void) state;
     req.states = bad;
     req.n_states = 1;
-    assert_int_equal(job_filter_init(&a, &req, &e), JOB_FILTER_BAD);
-    assert_string_equal(e.s, "states[0]: 17 is no job state");
-    job_filter_done(&a);
+    assert_int_equal(field_rules_check(&rules_list_jobs_request, &req.base, "", &e),
+                     FIELD_RULES_BAD);
+    assert_non_null(strstr(e.s, "states[0]: must be one of JOB_STATE_PENDING, "));
     req.n_states = 0;
     req.created_before_ms = -1;
-    assert_int_equal(job_filter_init(&a, &req, &e), JOB_FILTER_BAD);
+    assert_int_equal(field_rules_check(&rules_list_jobs_request, &req.base, "", &e),
+                     FIELD_RULES_BAD);
     assert_non_null(strstr(e.s, "created_before_ms"));
-    job_filter_done(&a);
     req.created_before_ms = 0;
     assert_int_equal(job_filter_init(&a, &req, &e), 0);
     req.queue = mutable("x");

@@ -23,6 +23,10 @@ static void expect(struct world *w, const char *method, const ProtobufCMessage *
     free(a.data);
 }
 
+static bool is_level_two(void *arg) {
+    return fsm_feature_level(replica_fsm(((struct world *) arg)->replica)) >= 2;
+}
+
 /* Goal: what cannot be is refused with the field's name. */
 static void test_checks(void **state) {
     Chronos__V1__SetQueueRequest set = CHRONOS__V1__SET_QUEUE_REQUEST__INIT;
@@ -35,6 +39,7 @@ static void test_checks(void **state) {
     struct world *w = world_new(1, 1000, 256);
 
     (void) state;
+    os_test_run_until(&w->loop, is_level_two, w);
     set.name = text("q");
     expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT, "settings: is missing");
     set.settings = &settings;
@@ -50,18 +55,14 @@ static void test_checks(void **state) {
     expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT, "fields: must be of max_running");
     set.n_fields = 0;
     set.name = text("a b");
-    expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT, "name: must be 1 to 128 bytes");
-    expect(w, "GetQueue", &get.base, RPC_INVALID_ARGUMENT, "name: must be 1 to 128 bytes");
+    expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT, "name: must consist of");
+    expect(w, "GetQueue", &get.base, RPC_INVALID_ARGUMENT, "name: is missing");
     pause.name = text("q");
     pause.until_ms = 5;
     expect(w, "PauseQueue", &pause.base, RPC_INVALID_ARGUMENT, "until_ms: must be in the future");
     list.page_size = 1001;
-    expect(w, "ListQueues", &list.base, RPC_INVALID_ARGUMENT, "page_size: must be at most 1000");
+    expect(w, "ListQueues", &list.base, RPC_INVALID_ARGUMENT, "page_size: must be at most 1,000");
     world_free(w);
-}
-
-static bool is_level_two(void *arg) {
-    return fsm_feature_level(replica_fsm(((struct world *) arg)->replica)) >= 2;
 }
 
 static void pause_queue(struct world *w, const char *name, const char *reason) {

@@ -14,11 +14,13 @@
 
 #include "server/api/validate/validate_job.h"
 
+#include "chronos/v1/job_service.pb-c.h"
+
 struct world {
     struct arena arena;
     Chronos__V1__JobSpec spec;
     Chronos__V1__Command command;
-    char *argv[VALIDATE_ARGS_MAX + 1];
+    char *argv[SCHEMA_COMMAND_ARGV_ITEMS_MAX + 1];
 };
 
 static struct world *world_new(void) {
@@ -413,7 +415,7 @@ static const struct {
     const char *text; /* NULL = accepted */
 } cases[] = {
     {no_payload, "spec.payload: set one of"},
-    {no_argv, "spec.command.argv: must have at least one"},
+    {no_argv, "spec.command.argv: is missing"},
     {empty_program, "spec.command.argv[0]: must name"},
     {program_newline, "spec.command.argv[0]: must not contain control"},
     {program_relative, "spec.command.argv[0]: must be an absolute path"},
@@ -433,10 +435,10 @@ static const struct {
     {env_ld, "spec.env[\"LD_PRELOAD\"]: names that begin with LD_"},
     {env_chronos, "spec.env[\"CHRONOS_JOB_ID\"]: names that begin with CHRONOS_"},
     {env_digit, "spec.env[\"9A\"]: the name must be"},
-    {env_empty_name, "spec.env[\"\"]: the name must be"},
+    {env_empty_name, "spec.env[\"\"]: the key must be 1 to 255 bytes"},
     {env_equals, "spec.env[\"A=B\"]: the name must be"},
     {env_control, "spec.env[\"A??B\"]: the name must be"},
-    {env_name_long, "the name must be at most 255"},
+    {env_name_long, "the key must be 1 to 255 bytes"},
     {env_value_longest, NULL},
     {env_value_long, "spec.env[\"A\"]: name and value"},
     {env_most, NULL},
@@ -448,19 +450,19 @@ static const struct {
     {env_file_good, NULL},
     {env_file_relative, "spec.env_file: must be an absolute path"},
     {memory_least, NULL},
-    {memory_less, "spec.memory_bytes: must be 0 (no limit) or at least 1,048,576"},
+    {memory_less, "spec.memory_bytes: must be 0 or 1,048,576 (1 MiB) to"},
     {cpu_least, NULL},
-    {cpu_less, "spec.cpu_milli: must be 0 (no limit) or 10 to 1,000,000"},
-    {cpu_more, "spec.cpu_milli: must be 0 (no limit) or 10 to 1,000,000"},
+    {cpu_less, "spec.cpu_milli: must be 0 or 10 to 1,000,000"},
+    {cpu_more, "spec.cpu_milli: must be 0 or 10 to 1,000,000"},
     {tasks_one, NULL},
-    {tasks_more, "spec.tasks: must be 0 (no limit) or at most 4,194,304"},
-    {optional_nothing, "spec.limits_optional: needs a limit"},
+    {tasks_more, "spec.tasks: must be at most 4,194,304"},
+    {optional_nothing, "spec.limits_optional: requires memory_bytes"},
     {retry_bare, NULL},
-    {retry_many, "spec.retry.times: must be 0 (2 times) to 1,000"},
+    {retry_many, "spec.retry.times: must be at most 1,000"},
     {retry_backwards, "spec.retry.factor_milli: must be 0"},
     {retry_long, NULL},
-    {retry_over_cap, "spec.retry.max_delay_ms: must be 0 (5 minutes) or from delay_ms"},
-    {retry_codes, "spec.retry.final_exit_codes: each must be 1 to 255"},
+    {retry_over_cap, "spec.retry.max_delay_ms: must not be less than delay_ms"},
+    {retry_codes, "spec.retry.final_exit_codes[1]: must be 1 to 255"},
     {queue_timeout_good, NULL},
     {queue_timeout_negative, "spec.queue_timeout_ms: must be 0"},
     {total_timeout_good, NULL},
@@ -471,8 +473,8 @@ static const struct {
     {delay_negative, "spec.delay_ms: must be 0"},
     {delay_and_run_at, "spec.delay_ms: set one of"},
     {user_good, NULL},
-    {user_option, "spec.user: must be a user's name"},
-    {user_list, "spec.user: must be a user's name"},
+    {user_option, "spec.user: must not start with a hyphen"},
+    {user_list, "spec.user: must consist of [A-Za-z0-9._@$-]"},
     {user_longest, NULL},
     {user_long, "spec.user: must be at most 64 bytes"},
     {dir_control, "spec.working_dir: must not contain control"},
@@ -488,7 +490,7 @@ static const struct {
     {labels_most, NULL},
     {labels_too_many, "spec.labels: must have at most 32"},
     {timeout_none, NULL},
-    {timeout_negative, "spec.run_timeout_ms: must be -1"},
+    {timeout_negative, "spec.run_timeout_ms: must be 0 to 31,536,000,000 (365 days), or -1"},
     {timeout_most, NULL},
     {timeout_long, "spec.run_timeout_ms: "},
     {timeout_min, "spec.run_timeout_ms: "},
@@ -496,7 +498,7 @@ static const struct {
     {grace_most, NULL},
     {grace_long, "spec.kill_grace_ms: "},
     {patience_none, NULL},
-    {patience_negative, "spec.lost_after_ms: must be -1"},
+    {patience_negative, "spec.lost_after_ms: must be 0 to 31,536,000,000 (365 days), or -1"},
     {patience_most, NULL},
     {patience_long, "spec.lost_after_ms: "},
     {output_most, NULL},
@@ -506,7 +508,7 @@ static const struct {
     {name_longest, NULL},
     {name_long, "spec.name: must be at most 255"},
     {name_control, "spec.name: must not contain control"},
-    {too_big, "spec: must be at most 1,048,576 bytes"},
+    {too_big, "spec: must be at most 1048576 bytes"},
 };
 
 /* Goal: each limit, just inside and just outside. */
@@ -604,17 +606,17 @@ static void test_level(void **state) {
     void (*const newer[])(struct world *) = {
         user_good,  dir_home,           env_file_good,      memory_least, cpu_least, tasks_one,
         retry_bare, queue_timeout_good, total_timeout_good, run_at_good,  delay_good};
-    const char *const fields[] = {"spec.user: not all members",
-                                  "spec.working_dir: not all members",
-                                  "spec.env_file: not all members",
-                                  "spec.memory_bytes: not all members",
-                                  "spec.cpu_milli: not all members",
-                                  "spec.tasks: not all members",
-                                  "spec.retry: not all members",
-                                  "spec.queue_timeout_ms: not all members",
-                                  "spec.total_timeout_ms: not all members",
-                                  "spec.run_at_ms: not all members",
-                                  "spec.delay_ms: not all members"};
+    const char *const fields[] = {"spec.user: is not supported by all nodes",
+                                  "spec.working_dir: is not supported by all nodes",
+                                  "spec.env_file: is not supported by all nodes",
+                                  "spec.memory_bytes: is not supported by all nodes",
+                                  "spec.cpu_milli: is not supported by all nodes",
+                                  "spec.tasks: is not supported by all nodes",
+                                  "spec.retry: is not supported by all nodes",
+                                  "spec.queue_timeout_ms: is not supported by all nodes",
+                                  "spec.total_timeout_ms: is not supported by all nodes",
+                                  "spec.run_at_ms: is not supported by all nodes",
+                                  "spec.delay_ms: is not supported by all nodes"};
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(newer); i++) {
@@ -641,8 +643,6 @@ static void test_missing_and_memory(void **state) {
     assert_int_equal(validate_job(NULL, &w->arena, &bytes, &e), VALIDATE_BAD);
     assert_string_equal(e.s, "spec: is missing");
     arena_init(&small, 4);
-    assert_true(validate_job(&w->spec, &small, &bytes, &e) < 0);
-    w->spec.queue = arena_strdup(&w->arena, "q");
     assert_int_equal(validate_job(&w->spec, &small, &bytes, &e), 0);
     add_env(w, "B", "");
     add_env(w, "A", "");
@@ -652,6 +652,13 @@ static void test_missing_and_memory(void **state) {
 }
 
 /* Goal: idempotency keys at their edges. */
+static int check_key(const char *key, struct errtext *e) {
+    Chronos__V1__SubmitJobRequest req = CHRONOS__V1__SUBMIT_JOB_REQUEST__INIT;
+
+    req.idempotency_key = (char *) (uintptr_t) key;
+    return field_rules_check(&rules_submit_job_request, &req.base, "", e);
+}
+
 static void test_keys(void **state) {
     struct errtext e;
     char key[130];
@@ -659,12 +666,12 @@ static void test_keys(void **state) {
     (void) state;
     memset(key, 'k', sizeof(key));
     key[129] = '\0';
-    assert_int_equal(validate_job_key(key, &e), VALIDATE_BAD);
+    assert_int_equal(check_key(key, &e), VALIDATE_BAD);
     assert_non_null(strstr(e.s, "idempotency_key: must be at most 128"));
     key[128] = '\0';
-    assert_int_equal(validate_job_key(key, &e), 0);
-    assert_int_equal(validate_job_key("", &e), 0);
-    assert_int_equal(validate_job_key("a\tb", &e), VALIDATE_BAD);
+    assert_int_equal(check_key(key, &e), 0);
+    assert_int_equal(check_key("", &e), 0);
+    assert_int_equal(check_key("a\tb", &e), VALIDATE_BAD);
 }
 
 int main(void) {

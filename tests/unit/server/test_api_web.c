@@ -1,6 +1,6 @@
 /* The methods over plain HTTP with JSON.
  *
- * Goal: every method has a path; requests become what a client of gRPC would have sent, and what is
+ * Goal: requests become what a client of gRPC would have sent, and what is
  * wrong with them is said with its field; a client that reads events and comes again misses none
  * and gets none twice; who waits for a job is told of its end; pages of others are refused. Method:
  * the real api, a plain socket, all in one loop. */
@@ -13,20 +13,6 @@
 #define JSON "Content-Type: application/json\r\n"
 
 /* ---- the table ------------------------------------------------------------------------------- */
-
-/* Goal: a new method is not forgotten. What goes both ways at once is no request of HTTP. */
-static void test_every_method_has_a_path(void **state) {
-    (void) state;
-    for (size_t i = 0; i < api_methods_count; i++) {
-        const struct api_method *m = &api_methods[i];
-        bool found = m->kind == RPC_BIDI_STREAM;
-
-        for (size_t k = 0; k < routes_count && !found; k++)
-            found = routes[k].service == m->service && strcmp(routes[k].method, m->name) == 0;
-        if (!found)
-            fail_msg("%s: has no row in src/server/api/http/routes.c", m->name);
-    }
-}
 
 /* Goal: nothing is shown because somebody forgot to say who may see it. */
 static void test_every_page_needs_a_right(void **state) {
@@ -270,7 +256,6 @@ static void test_waiting(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_every_method_has_a_path),
         cmocka_unit_test(test_every_page_needs_a_right),
         cmocka_unit_test(test_paths),
         cmocka_unit_test(test_decoding),

@@ -7,15 +7,17 @@
 
 #include "base/bytes.h"
 
+#include "chronos/generated/schema_limits.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
 struct fsm;
 
-#define FSM_RETENTION_ENDED_MS_DEFAULT (7LL * 24 * 3600 * 1000)
-#define FSM_RETENTION_FAILED_MS_DEFAULT (30LL * 24 * 3600 * 1000)
-#define FSM_RETENTION_RUNS_MS_DEFAULT (30LL * 24 * 3600 * 1000)
-#define FSM_RETENTION_LAST_RUNS_DEFAULT 100
+#define FSM_RETENTION_ENDED_MS_DEFAULT SCHEMA_RETENTION_ENDED_MS_INITIAL
+#define FSM_RETENTION_FAILED_MS_DEFAULT SCHEMA_RETENTION_FAILED_MS_INITIAL
+#define FSM_RETENTION_RUNS_MS_DEFAULT SCHEMA_RETENTION_RUNS_MS_INITIAL
+#define FSM_RETENTION_LAST_RUNS_DEFAULT SCHEMA_RETENTION_LAST_RUNS_INITIAL
 /* So long no age counts after the clock was set, or after a time without any entry. */
 #define FSM_RETENTION_UNSURE_MS (24LL * 3600 * 1000)
 /* What each ended job counts for beside its texts and output: its record, and what leads to it. */

@@ -10,12 +10,10 @@
 
 #include "base/rand.h"
 
+#include "chronos/generated/schema_limits.h"
+
 #define EXIT_AGAIN_LATER 75 /* EX_TEMPFAIL of sysexits.h */
-#define TIMES_DEFAULT 2     /* of what chronos.v1.Retry leaves out */
-#define DELAY_MS_DEFAULT 10000LL
-#define FACTOR_MILLI_DEFAULT 2000
-#define MAX_DELAY_MS_DEFAULT (5 * 60 * 1000LL)
-#define SPREAD 10000 /* of which a tenth is a thousand */
+#define SPREAD 10000        /* of which a tenth is a thousand */
 
 /* False: it asks for none. */
 static bool policy_of(struct slice spec, struct record_retry *ret) {
@@ -25,11 +23,11 @@ static bool policy_of(struct slice spec, struct record_retry *ret) {
     if (record_decode(&record_shape_job_spec, spec, &t, &at) < 0 || !t.retry.data ||
         record_decode(&record_shape_retry, t.retry, ret, &at) < 0)
         return false;
-    ret->times = ret->times ? ret->times : TIMES_DEFAULT;
-    ret->delay_ms = ret->delay_ms ? ret->delay_ms : DELAY_MS_DEFAULT;
-    ret->factor_milli = ret->factor_milli ? ret->factor_milli : FACTOR_MILLI_DEFAULT;
+    ret->times = ret->times ? ret->times : SCHEMA_RETRY_TIMES_DEFAULT;
+    ret->delay_ms = ret->delay_ms ? ret->delay_ms : SCHEMA_RETRY_DELAY_MS_DEFAULT;
+    ret->factor_milli = ret->factor_milli ? ret->factor_milli : SCHEMA_RETRY_FACTOR_MILLI_DEFAULT;
     if (ret->max_delay_ms == 0)
-        ret->max_delay_ms = MAX(MAX_DELAY_MS_DEFAULT, ret->delay_ms);
+        ret->max_delay_ms = MAX(SCHEMA_RETRY_MAX_DELAY_MS_DEFAULT, ret->delay_ms);
     return true;
 }
 

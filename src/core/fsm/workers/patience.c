@@ -13,9 +13,9 @@
  * has the sum of all steps of the clock taken off: setting the clock ends no patience. Pure. */
 #include "core/fsm/workers/workers_shared.h"
 
+#include "chronos/generated/schema_limits.h"
+
 /* Without their own; as the worker has them. */
-#define RUN_TIMEOUT_MS_DEFAULT (5 * 60 * 1000LL)
-#define KILL_GRACE_MS_DEFAULT (10 * 1000LL)
 #define LONGEST_MS (1LL << 50) /* no sum of a few of them overflows */
 
 /* Specifications come from checked requests; one that cannot be read has the defaults. */
@@ -26,9 +26,9 @@ static struct record_job_spec limits_of(struct slice spec) {
     if (record_decode(&record_shape_job_spec, spec, &l, &at) < 0)
         l = (struct record_job_spec){0};
     if (l.run_timeout_ms == 0)
-        l.run_timeout_ms = RUN_TIMEOUT_MS_DEFAULT;
+        l.run_timeout_ms = SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
     if (l.kill_grace_ms <= 0)
-        l.kill_grace_ms = KILL_GRACE_MS_DEFAULT;
+        l.kill_grace_ms = SCHEMA_JOB_SPEC_KILL_GRACE_MS_DEFAULT;
     l.run_timeout_ms = MIN(l.run_timeout_ms, LONGEST_MS);
     l.kill_grace_ms = MIN(l.kill_grace_ms, LONGEST_MS);
     l.lost_after_ms = MIN(l.lost_after_ms, LONGEST_MS);

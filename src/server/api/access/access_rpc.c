@@ -5,8 +5,6 @@
 #include "server/api/api_impl.h"
 
 #include "server/api/access/access.h"
-#include "server/api/validate/validate_job.h"
-#include "server/api/validate/validate_queue.h"
 #include "platform/crypto/token.h"
 
 #include <errno.h>
@@ -14,9 +12,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define ACCESS_LEVEL 3
-#define PATTERN_BYTES_MAX 128
 
 /* ---- a secret until the call is over --------------------------------------------------------- */
 
@@ -50,10 +45,6 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetAccess *bod
                     api_proposed_fn *done) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
 
-    if (fsm_feature_level(replica_fsm(call->api->replica)) < ACCESS_LEVEL) {
-        api_fail_error(call, ERR_VERSION);
-        return;
-    }
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ACCESS;
     cmd.set_access = body;
     /* Not proposed twice: the second would find the first. */
@@ -105,8 +96,7 @@ static void on_created(struct api_call *call, const struct replica_proposed *res
 }
 
 /* The words of a scope with spaces between them; NULL: the call was failed. */
-static char *join(struct api_call *call, char *const *words, size_t count, const char *field,
-                  const char *also) {
+static char *join(struct api_call *call, char *const *words, size_t count, const char *field) {
     char *out = arena_alloc(&call->api->scratch, FSM_TOKEN_SCOPE_BYTES_MAX + 1);
     size_t len = 0;
 
@@ -118,11 +108,6 @@ static char *join(struct api_call *call, char *const *words, size_t count, const
     for (size_t i = 0; i < count; i++) {
         size_t more = strlen(words[i]);
 
-        if (more == 0 || more > PATTERN_BYTES_MAX || !validate_is_word(words[i], also)) {
-            api_fail(call, RPC_INVALID_ARGUMENT, "%s[%zu]: must be 1 to %d bytes of [A-Za-z0-9%s]",
-                     field, i, PATTERN_BYTES_MAX, also);
-            return NULL;
-        }
         if (len + more + 1 > FSM_TOKEN_SCOPE_BYTES_MAX) {
             api_fail(call, RPC_INVALID_ARGUMENT, "%s: must be at most %d bytes together", field,
                      FSM_TOKEN_SCOPE_BYTES_MAX);
@@ -133,49 +118,23 @@ static char *join(struct api_call *call, char *const *words, size_t count, const
     return out;
 }
 
-/* 0; 1: the call was failed. */
-static int check(struct api_call *call, const Chronos__V1__CreateTokenRequest *req) {
-    bool for_all =
-        req->role == CHRONOS__V1__ROLE__ROLE_ADMIN || req->role == CHRONOS__V1__ROLE__ROLE_WORKER;
-
-    if (req->name[0] == '\0' || strlen(req->name) > FSM_TOKEN_NAME_BYTES_MAX ||
-        !validate_is_word(req->name, "._-"))
-        api_fail(call, RPC_INVALID_ARGUMENT, "name: must be 1 to %d bytes of [A-Za-z0-9._-]",
-                 FSM_TOKEN_NAME_BYTES_MAX);
-    else if (req->role < CHRONOS__V1__ROLE__ROLE_VIEWER ||
-             req->role > CHRONOS__V1__ROLE__ROLE_WORKER)
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "role: must be viewer, submitter, operator, admin or worker");
-    else if (for_all && (req->n_queues > 0 || req->n_schedules > 0))
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "queues: an admin and a worker are for all queues and schedules");
-    else if (req->ttl_ms < 0 || req->ttl_ms > FSM_TOKEN_TTL_MS_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "ttl_ms: must be 0 (until it is revoked) to 315,360,000,000 (10 years)");
-    else
-        return 0;
-    return 1;
-}
-
-void access_on_create(struct api_call *call, void *request) {
+void handle_create_token(struct api_call *call, void *request) {
     const Chronos__V1__CreateTokenRequest *req = request;
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
     Chronos__Internal__V1__TokenRecord rec = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
     struct made *t;
 
-    if (check(call, req) != 0)
+    if ((req->role == CHRONOS__V1__ROLE__ROLE_ADMIN ||
+         req->role == CHRONOS__V1__ROLE__ROLE_WORKER) &&
+        (req->n_queues > 0 || req->n_schedules > 0)) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "queues: an admin or worker token cannot be limited to queues or schedules");
         return;
-    for (size_t i = 0; i < req->n_rights; i++) {
-        if (req->rights[i] < CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL ||
-            req->rights[i] > CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT) {
-            api_fail(call, RPC_INVALID_ARGUMENT, "rights[%zu]: is none that this node knows", i);
-            return;
-        }
-        rec.rights |= 1U << req->rights[i];
     }
-    rec.queues = join(call, req->queues, req->n_queues, "queues", "._-");
-    rec.schedules =
-        rec.queues ? join(call, req->schedules, req->n_schedules, "schedules", "._-*") : NULL;
+    for (size_t i = 0; i < req->n_rights; i++)
+        rec.rights |= 1U << req->rights[i];
+    rec.queues = join(call, req->queues, req->n_queues, "queues");
+    rec.schedules = rec.queues ? join(call, req->schedules, req->n_schedules, "schedules") : NULL;
     if (!rec.schedules)
         return;
     t = make_token(call);
@@ -262,12 +221,12 @@ static void list(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void access_on_list(struct api_call *call, void *request) {
+void handle_list_tokens(struct api_call *call, void *request) {
     (void) request;
     api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, list);
 }
 
-void access_on_caller(struct api_call *call, void *request) {
+void handle_get_caller(struct api_call *call, void *request) {
     Chronos__V1__GetCallerResponse resp = CHRONOS__V1__GET_CALLER_RESPONSE__INIT;
     const struct fsm_token *t = access_token(call);
 
@@ -319,13 +278,8 @@ static void revoke_named(struct api_call *call, void *request) {
     propose(call, &body, on_revoked);
 }
 
-void access_on_revoke(struct api_call *call, void *request) {
-    const Chronos__V1__RevokeTokenRequest *req = request;
-
-    if (req->token[0] == '\0')
-        api_fail(call, RPC_INVALID_ARGUMENT, "token: must be the id or name of a token");
-    else
-        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, revoke_named);
+void handle_revoke_token(struct api_call *call, void *request) {
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, revoke_named);
 }
 
 /* ---- CloseCluster, OpenCluster --------------------------------------------------------------- */
@@ -387,7 +341,7 @@ static void close_cluster(struct api_call *call, void *request) {
     propose_token(call, t, &body, on_closed);
 }
 
-void access_on_close(struct api_call *call, void *request) {
+void handle_close_cluster(struct api_call *call, void *request) {
     (void) request;
     api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, close_cluster);
 }
@@ -403,7 +357,7 @@ static void on_opened(struct api_call *call, const struct replica_proposed *res)
     api_answer(call, &resp.base);
 }
 
-void access_on_open(struct api_call *call, void *request) {
+void handle_open_cluster(struct api_call *call, void *request) {
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
 
     (void) request;

@@ -256,7 +256,8 @@ static enum access_verdict check_job(struct api_call *call, const Chronos__V1__J
     v = check_rights(call, spec, "spec");
     if (v != ACCESS_YES || !access_is_scoped(access_token(call)))
         return v;
-    v = check_queue(call, spec->queue[0] != '\0' ? spec->queue : "default", "spec.queue");
+    v = check_queue(call, spec->queue[0] != '\0' ? spec->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT,
+                    "spec.queue");
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++) {
         uint64_t seq;
 
@@ -278,7 +279,7 @@ static enum access_verdict check_schedule(struct api_call *call,
     v = check_rights(call, spec->job, "spec.job");
     if (v != ACCESS_YES || !access_is_scoped(t))
         return v;
-    queue = spec->job->queue[0] != '\0' ? spec->job->queue : "default";
+    queue = spec->job->queue[0] != '\0' ? spec->job->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT;
     if (!access_sees_schedule(t, spec->name, queue)) {
         api_fail(call, RPC_PERMISSION_DENIED,
                  "spec.name: the token %s is not for a schedule %s in the queue %s", t->name,

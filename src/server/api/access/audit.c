@@ -11,8 +11,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PAGE_SIZE_DEFAULT 100U
-#define PAGE_SIZE_MAX 1000U
 #define LOOKED_AT_MAX 2000 /* records for one page: a few milliseconds */
 #define FIND_BYTES_MAX (1UL << 20)
 
@@ -110,7 +108,7 @@ static Chronos__V1__AuditEntry *entry_of(struct arena *arena,
 /* The records from *@at on into @resp, as many as one page has; *@at is where to go on. */
 static int fill(struct api *a, const Chronos__V1__ListAuditRequest *req, uint64_t last,
                 uint64_t *at, Chronos__V1__ListAuditResponse *resp) {
-    size_t size = req->page_size ? req->page_size : PAGE_SIZE_DEFAULT;
+    size_t size = req->page_size;
 
     resp->entries = arena_alloc(&a->scratch, size * sizeof(*resp->entries));
     if (!resp->entries)
@@ -200,14 +198,12 @@ static void list_refused(struct api_call *call) {
     api_answer(call, &resp.base);
 }
 
-void audit_on_list(struct api_call *call, void *request) {
+void handle_list_audit(struct api_call *call, void *request) {
     const Chronos__V1__ListAuditRequest *req = request;
     struct page_token token;
 
     if (req->refused)
         list_refused(call);
-    else if (req->page_size > PAGE_SIZE_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "page_size: must be at most %u", PAGE_SIZE_MAX);
     else if (req->page_token[0] && page_token_parse(req->page_token, &token) != 0)
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "page_token: is not the next_page_token of an earlier answer");

@@ -15,7 +15,8 @@
 #include <ctype.h>
 #include <string.h>
 
-#define HOSTS_MAX (CERT_HOSTS_MAX - 2) /* beside those of this very host */
+STATIC_ASSERT(SCHEMA_JOIN_REQUEST_HOSTS_ITEMS_MAX + 2 <= CERT_HOSTS_MAX,
+              "a certificate also names localhost and 127.0.0.1");
 
 /* False: the call was failed. */
 static bool signs(struct api_call *call) {
@@ -64,24 +65,17 @@ static void on_created(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-void join_on_create_token(struct api_call *call, void *request) {
+void handle_create_join_token(struct api_call *call, void *request) {
     const Chronos__V1__CreateJoinTokenRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__PutJoinToken body = CHRONOS__INTERNAL__V1__PUT_JOIN_TOKEN__INIT;
 
     if (!signs(call))
         return;
-    if (req->secret_sha256.len != FSM_JOIN_HASH_BYTES)
+    if (req->secret_sha256.len != FSM_JOIN_HASH_BYTES) {
         api_fail(call, RPC_INVALID_ARGUMENT, "secret_sha256: must have 32 bytes");
-    else if (req->kind != CHRONOS__V1__MACHINE_KIND__MACHINE_NODE &&
-             req->kind != CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER)
-        api_fail(call, RPC_INVALID_ARGUMENT, "kind: a token is for nodes or for workers");
-    else if (req->ttl_ms <= 0 || req->ttl_ms > FSM_JOIN_TTL_MS_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "ttl_ms: must be above 0 and at most 7 days");
-    else if (req->uses == 0 || req->uses > FSM_JOIN_USES_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "uses: must be 1 to %d", FSM_JOIN_USES_MAX);
-    if (call->ended)
         return;
+    }
     body.hash = req->secret_sha256;
     body.kind = (uint32_t) req->kind;
     body.ttl_ms = req->ttl_ms;
@@ -107,13 +101,7 @@ static const char *check_newcomer(const Chronos__V1__JoinRequest *req) {
     if (req->secret.len != JOIN_TOKEN_SECRET_BYTES)
         return "secret: must have 32 bytes";
     if (req->kind == CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER)
-        return is_plain_word(req->worker_id, FSM_WORKER_ID_BYTES_MAX, "._-")
-                   ? NULL
-                   : "worker_id: 1 to 64 of the characters A-Za-z0-9._-";
-    if (req->kind != CHRONOS__V1__MACHINE_KIND__MACHINE_NODE)
-        return "kind: a machine is a node or a worker";
-    if (req->n_hosts > HOSTS_MAX)
-        return "hosts: at most 6";
+        return req->worker_id[0] != '\0' ? NULL : "worker_id: is missing";
     for (size_t i = 0; i < req->n_hosts; i++)
         if (!is_plain_word(req->hosts[i], CERT_HOST_BYTES_MAX - 1, ".-_:"))
             return "hosts: names and addresses of the node";
@@ -257,7 +245,7 @@ static void free_request(void *data) {
     (void) bytes_unref(b);
 }
 
-void join_on_join(struct api_call *call, void *request) {
+void handle_join(struct api_call *call, void *request) {
     const char *wrong;
 
     if (!signs(call))
@@ -279,7 +267,7 @@ void join_on_join(struct api_call *call, void *request) {
 /* ---- RenewCertificate
  * ------------------------------------------------------------------------ */
 
-void join_on_renew(struct api_call *call, void *request) {
+void handle_renew_certificate(struct api_call *call, void *request) {
     const Chronos__V1__RenewCertificateRequest *req = request;
     Chronos__V1__RenewCertificateResponse resp = CHRONOS__V1__RENEW_CERTIFICATE_RESPONSE__INIT;
     _cleanup_(cert_freep) char *cert = NULL;

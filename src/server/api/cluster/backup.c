@@ -120,7 +120,7 @@ static void on_blocks(void *arg, int rc, struct slice blocks, bool last) {
     }
 }
 
-void backup_on_writable(struct api_call *call) {
+static void backup_on_writable(struct api_call *call) {
     struct api_backup *b = call->data;
 
     if (!b || b->state != BACKUP_BLOCKED)
@@ -175,11 +175,23 @@ static struct api_backup *backup_new(struct api_call *call) {
     return b;
 }
 
-void backup_on_call(struct api_call *call, void *request) {
+static void backup_on_gone(struct api_call *call) {
+    struct api_backup *b = call->data;
+
+    if (!b)
+        return;
+    if (b->state != BACKUP_ENDED)
+        backup_set_state(b, BACKUP_ENDED);
+    backup_free(b);
+}
+
+void handle_create_backup(struct api_call *call, void *request) {
     struct api *a = call->api;
     struct api_backup *b;
     int r;
 
+    call->on_writable = backup_on_writable;
+    call->on_gone = backup_on_gone;
     (void) request; /* it is empty */
     if (a->backups_count >= a->o.backups_max) {
         api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
@@ -196,16 +208,6 @@ void backup_on_call(struct api_call *call, void *request) {
         return;
     backup_set_state(b, BACKUP_ENDED);
     api_fail_unsent(call, STATUS_READ, r);
-}
-
-void backup_on_gone(struct api_call *call) {
-    struct api_backup *b = call->data;
-
-    if (!b)
-        return;
-    if (b->state != BACKUP_ENDED)
-        backup_set_state(b, BACKUP_ENDED);
-    backup_free(b);
 }
 
 void backup_stop(struct api *a, enum replica_status why) {

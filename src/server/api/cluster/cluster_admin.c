@@ -14,17 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NODE_ID_MAX 65535
 #define DISK_BYTES 16
-#define DRAIN_MS_MAX (7LL * 24 * 3600 * 1000)
-
-static bool id_ok(struct api_call *call, const char *field, uint64_t id) {
-    if (id > 0 && id <= NODE_ID_MAX)
-        return true;
-    api_fail(call, RPC_INVALID_ARGUMENT, "%s: %" PRIu64 " is no node id; 1 to 65535 expected",
-             field, id);
-    return false;
-}
 
 static bool disk_ok(struct api_call *call, const ProtobufCBinaryData *disk) {
     static const uint8_t none[DISK_BYTES];
@@ -94,10 +84,10 @@ static const uint8_t *disk_of(const ProtobufCBinaryData *disk) {
     return disk->len == DISK_BYTES ? disk->data : NULL;
 }
 
-void cluster_on_add(struct api_call *call, void *request) {
+void handle_add_node(struct api_call *call, void *request) {
     const Chronos__V1__AddNodeRequest *req = request;
 
-    if (!id_ok(call, "id", req->id) || !disk_ok(call, &req->disk))
+    if (!disk_ok(call, &req->disk))
         return;
     change(call, &(struct replica_change){.kind = REPLICA_CHANGE_ADD,
                                           .id = req->id,
@@ -107,32 +97,28 @@ void cluster_on_add(struct api_call *call, void *request) {
                                           .stay_learner = req->stay_learner});
 }
 
-void cluster_on_remove(struct api_call *call, void *request) {
+void handle_remove_node(struct api_call *call, void *request) {
     const Chronos__V1__RemoveNodeRequest *req = request;
 
-    if (id_ok(call, "id", req->id))
-        change(call, &(struct replica_change){.kind = REPLICA_CHANGE_REMOVE, .id = req->id});
+    change(call, &(struct replica_change){.kind = REPLICA_CHANGE_REMOVE, .id = req->id});
 }
 
-void cluster_on_promote(struct api_call *call, void *request) {
+void handle_promote_node(struct api_call *call, void *request) {
     const Chronos__V1__PromoteNodeRequest *req = request;
 
-    if (id_ok(call, "id", req->id))
-        change(call, &(struct replica_change){.kind = REPLICA_CHANGE_PROMOTE, .id = req->id});
+    change(call, &(struct replica_change){.kind = REPLICA_CHANGE_PROMOTE, .id = req->id});
 }
 
-void cluster_on_demote(struct api_call *call, void *request) {
+void handle_demote_node(struct api_call *call, void *request) {
     const Chronos__V1__DemoteNodeRequest *req = request;
 
-    if (id_ok(call, "id", req->id))
-        change(call, &(struct replica_change){.kind = REPLICA_CHANGE_DEMOTE, .id = req->id});
+    change(call, &(struct replica_change){.kind = REPLICA_CHANGE_DEMOTE, .id = req->id});
 }
 
-void cluster_on_replace(struct api_call *call, void *request) {
+void handle_replace_node(struct api_call *call, void *request) {
     const Chronos__V1__ReplaceNodeRequest *req = request;
 
-    if (!id_ok(call, "old_id", req->old_id) || !id_ok(call, "new_id", req->new_id) ||
-        !disk_ok(call, &req->disk))
+    if (!disk_ok(call, &req->disk))
         return;
     change(call, &(struct replica_change){.kind = REPLICA_CHANGE_REPLACE,
                                           .id = req->old_id,
@@ -163,12 +149,10 @@ static void on_transferred(void *arg, uint32_t code, const char *message, uint64
     api_answer(call, &resp.base);
 }
 
-void cluster_on_transfer(struct api_call *call, void *request) {
+void handle_transfer_leader(struct api_call *call, void *request) {
     const Chronos__V1__TransferLeaderRequest *req = request;
     int r;
 
-    if (req->to != 0 && !id_ok(call, "to", req->to))
-        return;
     r = replica_request_transfer(call->api->replica, req->to, call->deadline, on_transferred,
                                  api_wait(call));
     if (r != 0)
@@ -195,31 +179,16 @@ static void on_drained(struct api_call *call, const struct replica_proposed *res
     }
 }
 
-static bool drain_ok(struct api_call *call, const Chronos__V1__SetDrainRequest *req) {
-    size_t len = strlen(req->worker_id);
-
-    if ((req->node_id == 0) == (len == 0))
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "node_id, worker_id: exactly one of them must be given");
-    else if (req->node_id > NODE_ID_MAX)
-        (void) id_ok(call, "node_id", req->node_id);
-    else if (len > FSM_WORKER_ID_BYTES_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "worker_id: at most %d bytes",
-                 FSM_WORKER_ID_BYTES_MAX);
-    else if (req->timeout_ms < 0 || req->timeout_ms > DRAIN_MS_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "timeout_ms: from 0 to %lld (7 days)", DRAIN_MS_MAX);
-    else
-        return true;
-    return false;
-}
-
-void cluster_on_drain(struct api_call *call, void *request) {
+void handle_set_drain(struct api_call *call, void *request) {
     const Chronos__V1__SetDrainRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__Drain body = CHRONOS__INTERNAL__V1__DRAIN__INIT;
 
-    if (!drain_ok(call, req))
+    if ((req->node_id == 0) == (req->worker_id[0] == '\0')) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "node_id, worker_id: exactly one of them must be given");
         return;
+    }
     body.node_id = req->node_id;
     body.worker_id = req->worker_id;
     body.on = req->on;

@@ -14,16 +14,11 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
     api_answer(call, &resp.base);
 }
 
-void cluster_on_work_pause(struct api_call *call, void *request) {
+void handle_set_work_pause(struct api_call *call, void *request) {
     const Chronos__V1__SetWorkPauseRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__PauseWork body = CHRONOS__INTERNAL__V1__PAUSE_WORK__INIT;
 
-    if (strlen(req->reason) > FSM_SCHEDULE_REASON_BYTES_MAX) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "reason: at most %d bytes",
-                 FSM_SCHEDULE_REASON_BYTES_MAX);
-        return;
-    }
     if (!req->on && req->reason[0]) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "reason: can be given only when work is paused (on: true)");

@@ -6,15 +6,6 @@
 
 #include <string.h>
 
-static bool names_worker(struct api_call *call, const char *worker_id) {
-    size_t len = strlen(worker_id);
-
-    if (len > 0 && len <= FSM_WORKER_NAME_BYTES_MAX)
-        return true;
-    api_fail(call, RPC_INVALID_ARGUMENT, "worker_id: 1 to %d bytes", FSM_WORKER_NAME_BYTES_MAX);
-    return false;
-}
-
 /* False: the call was failed. */
 static bool is_done(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *result = api_result(call, res);
@@ -44,20 +35,13 @@ static void on_declared(struct api_call *call, const struct replica_proposed *re
     api_answer(call, &resp.base);
 }
 
-void cluster_on_declare_lost(struct api_call *call, void *request) {
+void handle_declare_worker_lost(struct api_call *call, void *request) {
     const Chronos__V1__DeclareWorkerLostRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__LoseWorker body = CHRONOS__INTERNAL__V1__LOSE_WORKER__INIT;
     Chronos__Internal__V1__LoseWorkerItem item = CHRONOS__INTERNAL__V1__LOSE_WORKER_ITEM__INIT;
     Chronos__Internal__V1__LoseWorkerItem *items[] = {&item};
 
-    if (!names_worker(call, req->worker_id))
-        return;
-    /* The command is older than this use of it. */
-    if (fsm_feature_level(replica_fsm(call->api->replica)) < 2) {
-        api_fail_error(call, ERR_VERSION);
-        return;
-    }
     item.worker_id = req->worker_id;
     item.declared = true;
     body.items = items;
@@ -77,7 +61,7 @@ static void on_forgotten(struct api_call *call, const struct replica_proposed *r
     api_answer(call, &resp.base);
 }
 
-void cluster_on_forget_worker(struct api_call *call, void *request) {
+void handle_forget_worker(struct api_call *call, void *request) {
     const Chronos__V1__ForgetWorkerRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__ForgetWorkers body = CHRONOS__INTERNAL__V1__FORGET_WORKERS__INIT;
@@ -85,8 +69,6 @@ void cluster_on_forget_worker(struct api_call *call, void *request) {
         CHRONOS__INTERNAL__V1__FORGET_WORKERS_ITEM__INIT;
     Chronos__Internal__V1__ForgetWorkersItem *items[] = {&item};
 
-    if (!names_worker(call, req->worker_id))
-        return;
     item.worker_id = req->worker_id;
     body.items = items;
     body.n_items = 1;

@@ -35,7 +35,7 @@ static Grpc__Health__V1__HealthCheckResponse__ServingStatus status_now(const str
     return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
 }
 
-void health_on_check(struct api_call *call, void *request) {
+void handle_health_check(struct api_call *call, void *request) {
     Grpc__Health__V1__HealthCheckResponse resp = GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
     const Grpc__Health__V1__HealthCheckRequest *req = request;
 
@@ -80,11 +80,25 @@ static void update(struct api_health_watch *w, bool first) {
         api_fail_memory(w->call);
 }
 
-void health_on_watch(struct api_call *call, void *request) {
+static void health_on_gone(struct api_call *call) {
+    struct api_health_watch *w = call->data;
+    struct api *a = call->api;
+
+    if (!w)
+        return;
+    CHAIN_REMOVE(a->health_watches, w);
+    ASSERT(a->health_watches_count > 0);
+    a->health_watches_count--;
+    free(w);
+    api_tick_update(a);
+}
+
+void handle_health_watch(struct api_call *call, void *request) {
     const Grpc__Health__V1__HealthCheckRequest *req = request;
     struct api *a = call->api;
     struct api_health_watch *w;
 
+    call->on_gone = health_on_gone;
     if (a->health_watches_count >= HEALTH_WATCHES_MAX) {
         api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
                          "this node serves at most %d health watches", HEALTH_WATCHES_MAX);
@@ -103,19 +117,6 @@ void health_on_watch(struct api_call *call, void *request) {
     call->data = w;
     api_tick_update(a);
     update(w, true);
-}
-
-void health_on_gone(struct api_call *call) {
-    struct api_health_watch *w = call->data;
-    struct api *a = call->api;
-
-    if (!w)
-        return;
-    CHAIN_REMOVE(a->health_watches, w);
-    ASSERT(a->health_watches_count > 0);
-    a->health_watches_count--;
-    free(w);
-    api_tick_update(a);
 }
 
 void health_tick(struct api *a) {

@@ -39,29 +39,6 @@ static void on_end(void *arg, int grpc_code, const char *message) {
 
 static const struct worker_session_ops session_ops = {.send = on_send, .end = on_end};
 
-void worker_stream_on_call(struct api_call *call, void *request) {
-    struct api *a = call->api;
-    struct api_session *s;
-
-    (void) request; /* a bidirectional stream brings its messages later */
-    if (a->sessions_count >= a->o.sessions_max) {
-        api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
-                         "this node serves at most %zu workers", a->o.sessions_max);
-        return;
-    }
-    s = calloc(1, sizeof(*s));
-    if (!s || worker_session_new(a->replica, &session_ops, s, &s->session) != 0) {
-        free(s);
-        api_fail_memory(call);
-        return;
-    }
-    s->api = a;
-    s->call = call;
-    CHAIN_PUSH(a->sessions, s);
-    a->sessions_count++;
-    call->data = s;
-}
-
 /* A worker's certificate speaks for no other one. Only a hello names a worker, and comes first. */
 static bool is_itself(struct api_session *s, struct slice message) {
     char name[FSM_WORKER_ID_BYTES_MAX + 1], why[256];
@@ -83,7 +60,7 @@ static bool is_itself(struct api_session *s, struct slice message) {
     return same;
 }
 
-void worker_stream_on_message(struct api_call *call, struct slice message, bool end) {
+static void worker_stream_on_message(struct api_call *call, struct slice message, bool end) {
     struct api_session *s = call->data;
 
     if (end)
@@ -93,13 +70,13 @@ void worker_stream_on_message(struct api_call *call, struct slice message, bool 
     s->heard = true;
 }
 
-void worker_stream_on_writable(struct api_call *call) {
+static void worker_stream_on_writable(struct api_call *call) {
     struct api_session *s = call->data;
 
     worker_session_writable(s->session);
 }
 
-void worker_stream_on_gone(struct api_call *call) {
+static void worker_stream_on_gone(struct api_call *call) {
     struct api *a = call->api;
     struct api_session *s = call->data;
 
@@ -110,6 +87,32 @@ void worker_stream_on_gone(struct api_call *call) {
     ASSERT(a->sessions_count > 0);
     a->sessions_count--;
     free(s);
+}
+
+void handle_session(struct api_call *call, void *request) {
+    struct api *a = call->api;
+    struct api_session *s;
+
+    call->on_message = worker_stream_on_message;
+    call->on_writable = worker_stream_on_writable;
+    call->on_gone = worker_stream_on_gone;
+    (void) request; /* a bidirectional stream brings its messages later */
+    if (a->sessions_count >= a->o.sessions_max) {
+        api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
+                         "this node serves at most %zu workers", a->o.sessions_max);
+        return;
+    }
+    s = calloc(1, sizeof(*s));
+    if (!s || worker_session_new(a->replica, &session_ops, s, &s->session) != 0) {
+        free(s);
+        api_fail_memory(call);
+        return;
+    }
+    s->api = a;
+    s->call = call;
+    CHAIN_PUSH(a->sessions, s);
+    a->sessions_count++;
+    call->data = s;
 }
 
 void worker_stream_stop(struct api *a) {

@@ -4,7 +4,24 @@
 #include "server/api/api_impl.h"
 #include "server/api/http/web.h"
 
+#include "openapi_document.h"
+
+#include <errno.h>
 #include <string.h>
+
+/* The document is generated from the schemas at build time. */
+static void openapi_on_get(const struct page_call *p, struct http_answer *ret) {
+    struct api *a = p->api;
+
+    if (!a->openapi)
+        a->openapi = bytes_copy(openapi_document, openapi_document_len);
+    if (!a->openapi) {
+        ret->error = -ENOMEM;
+        return;
+    }
+    ret->status = 200;
+    http_answer_body(ret, "application/json", a->openapi);
+}
 
 /* clang-format off */
 const struct page pages[] = {

@@ -55,4 +55,3 @@ page_get health_on_live;
 page_get health_on_ready;
 page_get metrics_on_get;
 page_get dashboard_on_get;
-page_get openapi_on_get;

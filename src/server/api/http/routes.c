@@ -1,111 +1,12 @@
 #include "server/api/http/routes.h"
 
-#include "chronos/v1/access_service.pb-c.h"
-#include "chronos/v1/cluster_service.pb-c.h"
-#include "chronos/v1/job_service.pb-c.h"
-#include "chronos/v1/join_service.pb-c.h"
-#include "chronos/v1/notify_service.pb-c.h"
-#include "chronos/v1/notify_service.pb-c.h"
-#include "chronos/v1/queue_service.pb-c.h"
-#include "chronos/v1/schedule_service.pb-c.h"
-#include "grpc/health/v1/health.pb-c.h"
 #include "base/hex.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#define JOBS &chronos__v1__job_service__descriptor
-#define SCHEDULES &chronos__v1__schedule_service__descriptor
-#define QUEUES &chronos__v1__queue_service__descriptor
-#define CLUSTER &chronos__v1__cluster_service__descriptor
-#define ACCESS &chronos__v1__access_service__descriptor
-#define NOTIFY &chronos__v1__notify_service__descriptor
-#define JOINS &chronos__v1__join_service__descriptor
-#define NOTIFY &chronos__v1__notify_service__descriptor
-#define HEALTH &grpc__health__v1__health__descriptor
+#include "chronos/generated/route_table.h"
 
-#define ROW(verb_, path_, service_, method_)                                                       \
-    .verb = (verb_), .path = (path_), .service = (service_), .method = (method_)
-
-/* clang-format off */
-const struct route routes[] = {
-    {ROW("GET", "/v1/jobs", JOBS, "ListJobs")},
-    {ROW("POST", "/v1/jobs", JOBS, "SubmitJob")},
-    {ROW("POST", "/v1/jobs/batch", JOBS, "SubmitJobs")},
-    {ROW("POST", "/v1/jobs/cancel", JOBS, "CancelJobs")},
-    {ROW("POST", "/v1/jobs/retry", JOBS, "RetryJobs")},
-    {ROW("GET", "/v1/jobs/events", JOBS, "WatchJobs"), .resume = "after_index"},
-    {ROW("GET", "/v1/jobs/{job_id}", JOBS, "GetJob")},
-    {ROW("POST", "/v1/jobs/{job_id}/cancel", JOBS, "CancelJob")},
-    {ROW("POST", "/v1/jobs/{job_ids}/retry", JOBS, "RetryJobs")},
-    {ROW("GET", "/v1/jobs/{job_id}/logs", JOBS, "GetJobLogs"),
-     .content = "text/plain; charset=utf-8", .resume = "offset"},
-    {ROW("GET", "/v1/jobs/{job_id}/why", SCHEDULES, "Explain")},
-
-    {ROW("GET", "/v1/schedules", SCHEDULES, "ListSchedules")},
-    {ROW("POST", "/v1/schedules", SCHEDULES, "CreateSchedule")},
-    {ROW("POST", "/v1/schedules/preview", SCHEDULES, "PreviewSchedule")},
-    {ROW("POST", "/v1/schedules/pause", SCHEDULES, "PauseSchedule")},
-    {ROW("POST", "/v1/schedules/resume", SCHEDULES, "ResumeSchedule")},
-    {ROW("GET", "/v1/schedules/{name}", SCHEDULES, "GetSchedule")},
-    {ROW("PUT", "/v1/schedules/{spec.name}", SCHEDULES, "UpdateSchedule")},
-    {ROW("DELETE", "/v1/schedules/{name}", SCHEDULES, "DeleteSchedule")},
-    {ROW("POST", "/v1/schedules/{name}/pause", SCHEDULES, "PauseSchedule")},
-    {ROW("POST", "/v1/schedules/{name}/resume", SCHEDULES, "ResumeSchedule")},
-    {ROW("POST", "/v1/schedules/{name}/trigger", SCHEDULES, "TriggerSchedule")},
-    {ROW("POST", "/v1/schedules/{name}/backfill", SCHEDULES, "BackfillSchedule")},
-    {ROW("GET", "/v1/schedules/{name}/preview", SCHEDULES, "PreviewSchedule")},
-    {ROW("GET", "/v1/schedules/{name}/ticks", SCHEDULES, "ListTicks")},
-    {ROW("GET", "/v1/schedules/{schedule}/why", SCHEDULES, "Explain")},
-
-    {ROW("GET", "/v1/queues", QUEUES, "ListQueues")},
-    {ROW("GET", "/v1/queues/{name}", QUEUES, "GetQueue")},
-    {ROW("PUT", "/v1/queues/{name}", QUEUES, "SetQueue")},
-    {ROW("POST", "/v1/queues/{name}/pause", QUEUES, "PauseQueue")},
-    {ROW("POST", "/v1/queues/{name}/resume", QUEUES, "ResumeQueue")},
-
-    {ROW("GET", "/v1/notifiers", NOTIFY, "ListNotifiers")},
-    {ROW("POST", "/v1/notifiers", NOTIFY, "CreateNotifier")},
-    {ROW("PUT", "/v1/notifiers/rule", NOTIFY, "SetNotifyRule")},
-    {ROW("GET", "/v1/notifiers/{name}", NOTIFY, "GetNotifier")},
-    {ROW("DELETE", "/v1/notifiers/{name}", NOTIFY, "DeleteNotifier")},
-    {ROW("POST", "/v1/notifiers/{name}/test", NOTIFY, "TestNotifier")},
-    {ROW("POST", "/v1/notifiers/{name}/secret", NOTIFY, "ChangeNotifierSecret")},
-
-    {ROW("GET", "/v1/cluster", CLUSTER, "GetClusterStatus")},
-    {ROW("GET", "/v1/cluster/log", CLUSTER, "ListLogEntries")},
-    {ROW("GET", "/v1/cluster/backup", CLUSTER, "CreateBackup"),
-     .content = "application/octet-stream"},
-    {ROW("POST", "/v1/cluster/nodes", CLUSTER, "AddNode")},
-    {ROW("DELETE", "/v1/cluster/nodes/{id}", CLUSTER, "RemoveNode")},
-    {ROW("POST", "/v1/cluster/nodes/{id}/promote", CLUSTER, "PromoteNode")},
-    {ROW("POST", "/v1/cluster/nodes/{id}/demote", CLUSTER, "DemoteNode")},
-    {ROW("POST", "/v1/cluster/nodes/{old_id}/replace", CLUSTER, "ReplaceNode")},
-    {ROW("POST", "/v1/cluster/leader", CLUSTER, "TransferLeader")},
-    {ROW("POST", "/v1/cluster/drain", CLUSTER, "SetDrain")},
-    {ROW("POST", "/v1/cluster/pause", CLUSTER, "SetWorkPause")},
-    {ROW("PUT", "/v1/cluster/retention", CLUSTER, "SetRetention")},
-    {ROW("POST", "/v1/cluster/workers/{worker_id}/lost", CLUSTER, "DeclareWorkerLost")},
-    {ROW("DELETE", "/v1/cluster/workers/{worker_id}", CLUSTER, "ForgetWorker")},
-    {ROW("GET", "/v1/audit", CLUSTER, "ListAudit")},
-
-    {ROW("GET", "/v1/tokens", ACCESS, "ListTokens")},
-    {ROW("POST", "/v1/tokens", ACCESS, "CreateToken")},
-    {ROW("DELETE", "/v1/tokens/{token}", ACCESS, "RevokeToken")},
-    {ROW("GET", "/v1/caller", ACCESS, "GetCaller")},
-    {ROW("POST", "/v1/login", ACCESS, "GetCaller"), .is_login = true},
-    {ROW("POST", "/v1/logout", ACCESS, "GetCaller"), .is_logout = true},
-    {ROW("POST", "/v1/cluster/close", ACCESS, "CloseCluster")},
-    {ROW("POST", "/v1/cluster/open", ACCESS, "OpenCluster")},
-
-    {ROW("POST", "/v1/join/tokens", JOINS, "CreateJoinToken")},
-    {ROW("POST", "/v1/join", JOINS, "Join")},
-    {ROW("POST", "/v1/join/certificates", JOINS, "RenewCertificate")},
-
-    {ROW("GET", "/v1/health", HEALTH, "Check")},
-    {ROW("GET", "/v1/health/events", HEALTH, "Watch")},
-};
-/* clang-format on */
 const size_t routes_count = ARRAY_LEN(routes);
 
 /* ---- finding one ----------------------------------------------------------------------------- */
@@ -154,17 +55,16 @@ static void find_by_name(const char *verb, const char *path, struct route_match 
         return;
     for (size_t i = 0; i < routes_count && !ret->route; i++) {
         const struct route *r = &routes[i];
-        bool is_stream = r->resume || r->content || r->service == HEALTH;
 
         if (strcmp(r->method, name) != 0)
             continue;
-        add_verb(ret, is_stream ? "GET" : "POST");
+        add_verb(ret, r->get_by_name ? "GET" : "POST");
         ret->route = strcmp(verb, ret->verbs) == 0 ? r : NULL;
         return;
     }
 }
 
-/* Rows with plain words stand before those with fields at the same place. */
+/* The first match wins. The table lists literal paths before paths with parameters. */
 void routes_find(const char *verb, const char *path, struct route_match *ret) {
     struct route_match m = {0};
 

@@ -1,9 +1,7 @@
-/* Where the methods are found over plain HTTP, with JSON.
+/* Maps HTTP verbs and paths to API methods.
  *
- * What it is: one row for each way to call a method (api_methods.h): a unit test finds every method
- * that is not a stream both ways. Requests, answers, who may call, and /openapi.json follow from
- * the rows and the schemas. What it is not: pages (pages.h).
- * Pure. Thread: any. */
+ * The table is generated from the @http annotations in proto/. Paths that are not API methods, such
+ * as /metrics, are in pages.h. Pure. Thread: any. */
 #pragma once
 
 #include "base/bytes.h"
@@ -25,6 +23,7 @@ struct route {
     const char *resume;
     bool is_login; /* of a browser: the token comes in the body, and a cookie back */
     bool is_logout;
+    bool get_by_name; /* /v1/METHOD takes GET instead of POST */
 };
 
 extern const struct route routes[];

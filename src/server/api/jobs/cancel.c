@@ -55,7 +55,7 @@ static void on_done(struct api_call *call, const struct replica_proposed *res) {
     api_fail(call, RPC_INTERNAL, "unexpected result %d of a cancel", (int) result->code);
 }
 
-void cancel_on_call(struct api_call *call, void *request) {
+void handle_cancel_job(struct api_call *call, void *request) {
     const Chronos__V1__CancelJobRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;

@@ -176,7 +176,7 @@ static const char *copy_filters(const Chronos__V1__CancelJobsRequest *req,
     return any ? NULL : "states: the request has no filter";
 }
 
-void cancel_jobs_on_call(struct api_call *call, void *request) {
+void handle_cancel_jobs(struct api_call *call, void *request) {
     const Chronos__V1__CancelJobsRequest *req = request;
     Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     Chronos__V1__JobState unfinished[] = {PENDING, RUNNING};

@@ -81,9 +81,8 @@ static void explain(struct api_call *call, void *request) {
         explain_job(call, call->seq);
 }
 
-void explain_on_call(struct api_call *call, void *request) {
+void handle_explain(struct api_call *call, void *request) {
     const Chronos__V1__ExplainRequest *req = request;
-    struct errtext e;
 
     if ((req->job_id[0] != '\0') == (req->schedule[0] != '\0')) {
         api_fail(call, RPC_INVALID_ARGUMENT, "job_id: set one of job_id and schedule");
@@ -91,9 +90,5 @@ void explain_on_call(struct api_call *call, void *request) {
     }
     if (req->job_id[0] != '\0' && api_job_id(call, req->job_id, &call->seq) != 0)
         return;
-    if (req->schedule[0] != '\0' && validate_schedule_name(req->schedule, &e) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "schedule%s", e.s + strlen("name"));
-        return;
-    }
     api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, explain);
 }

@@ -1,6 +1,5 @@
 #include "server/api/jobs/job_filter.h"
 
-#include "server/api/validate/validate_job.h"
 #include "base/codec.h"
 #include "base/err.h"
 #include "core/fsm/index/find.h"
@@ -22,28 +21,9 @@ enum {
     MAP_VALUE = 2,
 };
 
-static int take_text(const char *field, const char *value, char **ret, struct errtext *reterr) {
-    if (value[0] == '\0')
-        return 0;
-    if (strlen(value) > JOB_FILTER_TEXT_BYTES_MAX) {
-        errtext_set(reterr, "%s: must be at most %d bytes", field, JOB_FILTER_TEXT_BYTES_MAX);
-        return JOB_FILTER_BAD;
-    }
-    *ret = strdup(value);
-    return *ret ? 0 : -ENOMEM;
-}
-
-static int take_states(struct job_filter *f, const Chronos__V1__ListJobsRequest *req,
-                       struct errtext *reterr) {
-    for (size_t i = 0; i < req->n_states; i++) {
-        if (req->states[i] < CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
-            req->states[i] > CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED) {
-            errtext_set(reterr, "states[%zu]: %d is no job state", i, (int) req->states[i]);
-            return JOB_FILTER_BAD;
-        }
-        f->states |= 1u << req->states[i];
-    }
-    return 0;
+static int take_text(const char *value, char **ret) {
+    *ret = value[0] != '\0' ? strdup(value) : NULL;
+    return *ret || value[0] == '\0' ? 0 : -ENOMEM;
 }
 
 /* Copies, in one piece. */
@@ -52,10 +32,6 @@ static int take_labels(struct job_filter *f, const Chronos__V1__ListJobsRequest 
     size_t bytes = req->n_labels * sizeof(*f->labels);
     char *p;
 
-    if (req->n_labels > VALIDATE_LABELS_MAX) {
-        errtext_set(reterr, "labels: must have at most %d entries", VALIDATE_LABELS_MAX);
-        return JOB_FILTER_BAD;
-    }
     for (size_t i = 0; i < req->n_labels; i++) {
         if (req->labels[i]->key[0] == '\0') {
             errtext_set(reterr, "labels: a key must not be empty");
@@ -81,33 +57,19 @@ static int take_labels(struct job_filter *f, const Chronos__V1__ListJobsRequest 
 
 int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *req,
                     struct errtext *reterr) {
-    int r;
-
     ASSERT(req);
     *f = (struct job_filter){
         .created_after_ms = req->created_after_ms,
         .created_before_ms = req->created_before_ms ? req->created_before_ms : INT64_MAX,
         .ascending = req->oldest_first,
     };
-    if (req->created_after_ms < 0 || req->created_before_ms < 0) {
-        errtext_set(reterr, "%s: must not be negative",
-                    req->created_after_ms < 0 ? "created_after_ms" : "created_before_ms");
-        return JOB_FILTER_BAD;
-    }
-    r = take_states(f, req, reterr);
-    if (r != 0)
-        return r;
-    r = take_text("worker_id", req->worker_id, &f->worker_id, reterr);
-    if (r != 0)
-        return r;
-    r = take_text("queue", req->queue, &f->queue, reterr);
-    if (r != 0)
-        return r;
-    r = take_text("schedule", req->schedule, &f->schedule, reterr);
-    if (r != 0)
-        return r;
-    r = take_text("command_contains", req->command_contains, &f->command_contains, reterr);
-    return r != 0 ? r : take_labels(f, req, reterr);
+    for (size_t i = 0; i < req->n_states; i++)
+        f->states |= 1U << req->states[i];
+    if (take_text(req->worker_id, &f->worker_id) < 0 || take_text(req->queue, &f->queue) < 0 ||
+        take_text(req->schedule, &f->schedule) < 0 ||
+        take_text(req->command_contains, &f->command_contains) < 0)
+        return -ENOMEM;
+    return take_labels(f, req, reterr);
 }
 
 void job_filter_done(struct job_filter *f) {

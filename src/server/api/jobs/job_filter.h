@@ -7,8 +7,6 @@
 
 #include "chronos/v1/job_service.pb-c.h"
 
-#define JOB_FILTER_TEXT_BYTES_MAX 1024
-
 struct errtext;
 struct fsm_label;
 struct fsm_query;

@@ -34,24 +34,19 @@ static const struct listing_kind list_kind = {.begin = job_listing_begin,
                                               .free = job_listing_free,
                                               .clock_every = JOB_LISTING_CLOCK_EVERY};
 
-void list_on_call(struct api_call *call, void *request) {
+void handle_list_jobs(struct api_call *call, void *request) {
     const Chronos__V1__ListJobsRequest *req = request;
     struct api_list *l;
 
     if (!listing_allowed(call))
         return;
-    if (req->page_size > LISTING_PAGE_SIZE_MAX) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "page_size: must be at most %d",
-                 LISTING_PAGE_SIZE_MAX);
-        return;
-    }
     l = calloc(1, sizeof(*l));
     if (!l) {
         api_fail_memory(call);
         return;
     }
     listing_init(&l->jobs.base, &list_kind, call);
-    l->jobs.base.page_size = req->page_size == 0 ? LISTING_PAGE_SIZE_DEFAULT : req->page_size;
+    l->jobs.base.page_size = req->page_size;
     l->jobs.add = add_job;
     l->with_output = req->with_output;
     job_listing_start(&l->jobs, req);

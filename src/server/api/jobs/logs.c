@@ -308,7 +308,7 @@ static void fetch(struct api_logs *l) {
         api_fail_memory(l->call);
 }
 
-void logs_on_writable(struct api_call *call) {
+static void logs_on_writable(struct api_call *call) {
     struct api_logs *l = call->data;
 
     if (!l || l->state != LOGS_BLOCKED)
@@ -461,13 +461,25 @@ static struct api_logs *logs_new(struct api_call *call) {
     return l;
 }
 
-void logs_on_call(struct api_call *call, void *request) {
+static void logs_on_gone(struct api_call *call) {
+    struct api_logs *l = call->data;
+
+    if (!l)
+        return;
+    if (l->state != LOGS_ENDED)
+        logs_set_state(l, LOGS_ENDED);
+    logs_free(l);
+}
+
+void handle_get_job_logs(struct api_call *call, void *request) {
     const Chronos__V1__GetJobLogsRequest *req = request;
     const struct api *a = call->api;
     struct api_logs *l;
     uint64_t seq;
     int r;
 
+    call->on_writable = logs_on_writable;
+    call->on_gone = logs_on_gone;
     if (a->logs_count >= a->o.logs_max) {
         api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
                          "this node serves at most %zu log streams", a->o.logs_max);
@@ -490,16 +502,6 @@ void logs_on_call(struct api_call *call, void *request) {
         return;
     logs_set_state(l, LOGS_ENDED);
     api_fail_unsent(call, STATUS_READ, r);
-}
-
-void logs_on_gone(struct api_call *call) {
-    struct api_logs *l = call->data;
-
-    if (!l)
-        return;
-    if (l->state != LOGS_ENDED)
-        logs_set_state(l, LOGS_ENDED);
-    logs_free(l);
 }
 
 void logs_stop(struct api *a, enum replica_status why) {

@@ -4,14 +4,12 @@
 
 #include "server/api/access/access.h"
 #include "server/api/notify/notify_rule.h"
-#include "server/api/validate/validate_queue.h"
+
+#include "chronos/v1/queue_service.pb-c.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define PAGE_SIZE_DEFAULT 100
-#define PAGE_SIZE_MAX 1000
 
 /* A queue as clients see it, with all that it points to. */
 struct view {
@@ -89,12 +87,7 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
 
 static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
-    struct errtext e;
 
-    if (validate_queue_name(body->name, &e) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-        return;
-    }
     call->data = strdup(body->name);
     call->data_free = free;
     if (!call->data) {
@@ -139,25 +132,16 @@ static uint32_t bits_of(const Chronos__V1__SetQueueRequest *req) {
     return bits;
 }
 
-void queue_on_set(struct api_call *call, void *request) {
+void handle_set_queue(struct api_call *call, void *request) {
     const Chronos__V1__SetQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
     const Chronos__V1__QueueSettings *s = req->settings;
-    struct errtext e;
 
-    if (!s) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "settings: is missing");
-        return;
-    }
     body.fields = bits_of(req);
     if (body.fields == 0) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "fields: must be of max_running, max_running_per_key, fair, max_pending, rate, "
                  "remove_after_ms, keep_jobs_max, keep_bytes_max, notify");
-        return;
-    }
-    if (validate_queue_settings(s, &e) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
         return;
     }
     /* Older nodes know no such field: where there is nothing to set it is not named. */
@@ -179,18 +163,13 @@ void queue_on_set(struct api_call *call, void *request) {
     propose(call, &body);
 }
 
-void queue_on_pause(struct api_call *call, void *request) {
+void handle_pause_queue(struct api_call *call, void *request) {
     const Chronos__V1__PauseQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
     if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "until_ms: must be in the future; 0 = until it is resumed");
-        return;
-    }
-    if (strlen(req->reason) > FSM_SCHEDULE_REASON_BYTES_MAX || validate_has_control(req->reason)) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "reason: must be at most 256 bytes without control characters");
         return;
     }
     body.name = req->name;
@@ -201,7 +180,7 @@ void queue_on_pause(struct api_call *call, void *request) {
     propose(call, &body);
 }
 
-void queue_on_resume(struct api_call *call, void *request) {
+void handle_resume_queue(struct api_call *call, void *request) {
     const Chronos__V1__ResumeQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
@@ -227,14 +206,10 @@ static void get(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void queue_on_get(struct api_call *call, void *request) {
+void handle_get_queue(struct api_call *call, void *request) {
     const Chronos__V1__GetQueueRequest *req = request;
-    struct errtext e;
 
-    if (validate_queue_name(req->name, &e) != 0)
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-    else
-        api_read(call, req->consistency, request, get);
+    api_read(call, req->consistency, request, get);
 }
 
 /* 0 or negative. @found: one more than a page has, so that the last page is known for one. */
@@ -282,8 +257,8 @@ static size_t find(struct api_call *call, const char *after, const struct fsm_qu
 static void list(struct api_call *call, void *request) {
     const Chronos__V1__ListQueuesRequest *req = request;
     Chronos__V1__ListQueuesResponse resp = CHRONOS__V1__LIST_QUEUES_RESPONSE__INIT;
-    size_t size = req->page_size ? req->page_size : PAGE_SIZE_DEFAULT, count;
-    const struct fsm_queue *found[PAGE_SIZE_MAX + 1];
+    size_t size = req->page_size, count;
+    const struct fsm_queue *found[SCHEMA_LIST_QUEUES_REQUEST_PAGE_SIZE_MAX + 1];
     int r;
 
     count = find(call, req->page_token, found, size + 1);
@@ -296,14 +271,8 @@ static void list(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void queue_on_list(struct api_call *call, void *request) {
+void handle_list_queues(struct api_call *call, void *request) {
     const Chronos__V1__ListQueuesRequest *req = request;
-    struct errtext e;
 
-    if (req->page_size > PAGE_SIZE_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "page_size: must be at most %d", PAGE_SIZE_MAX);
-    else if (req->page_token[0] != '\0' && validate_queue_name(req->page_token, &e) != 0)
-        api_fail(call, RPC_INVALID_ARGUMENT, "page_token: is not one of a page before");
-    else
-        api_read(call, req->consistency, request, list);
+    api_read(call, req->consistency, request, list);
 }

@@ -16,7 +16,7 @@ static void answer(struct api_call *call, void *request) {
         convert_reply_job(call, &rec, call->index);
 }
 
-void read_on_get(struct api_call *call, void *request) {
+void handle_get_job(struct api_call *call, void *request) {
     const Chronos__V1__GetJobRequest *req = request;
 
     /* The number is all that is needed later: the request is not kept. */

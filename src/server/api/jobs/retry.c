@@ -237,18 +237,14 @@ static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *re
     return true;
 }
 
-void retry_on_call(struct api_call *call, void *request) {
+void handle_retry_jobs(struct api_call *call, void *request) {
     const Chronos__V1__RetryJobsRequest *req = request;
     bool may_be_stale;
     int r;
 
-    if (req->n_job_ids == 0 || req->n_job_ids > call->api->o.jobs_per_call_max) {
+    if (req->n_job_ids > call->api->o.jobs_per_call_max) {
         api_fail(call, RPC_INVALID_ARGUMENT, "job_ids: must have 1 to %zu elements, has %zu",
                  call->api->o.jobs_per_call_max, req->n_job_ids);
-        return;
-    }
-    if (fsm_feature_level(replica_fsm(call->api->replica)) < 2) {
-        api_fail_error(call, ERR_VERSION);
         return;
     }
     if (!parse(call, req))

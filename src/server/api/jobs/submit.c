@@ -168,9 +168,6 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     struct api *a = call->api;
     int r;
 
-    r = validate_job_key(req->idempotency_key, reterr);
-    if (r != 0)
-        return r;
     r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
     if (r != 0)
         return r;
@@ -182,7 +179,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     return 0;
 }
 
-void submit_on_job(struct api_call *call, void *request) {
+void handle_submit_job(struct api_call *call, void *request) {
     struct submit_item item;
     struct errtext e;
     int r = check_item(call, request, &item, &e);
@@ -205,7 +202,7 @@ struct batch {
     size_t checked;
     size_t submitted;
     struct submit_item *items; /* in the scratch arena, until the command is proposed */
-    char *refused[]; /* per item: owned text, NULL = was submitted */
+    char *refused[];           /* per item: owned text, NULL = was submitted */
 };
 
 static void batch_free(void *data) {
@@ -327,6 +324,8 @@ static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobs
     int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
 
     if (r == 0)
+        r = field_rules_check(&rules_submit_job_request, &req->jobs[i]->base, "", &e);
+    if (r == 0)
         r = check_item(call, req->jobs[i], item, &e);
     if (r == VALIDATE_BAD) {
         b->refused[i] = strdup(e.s);
@@ -365,7 +364,7 @@ static void batch_continue(struct api_call *call, void *request) {
         api_reply(call, batch_encode(a, b, NULL, replica_applied(a->replica)));
 }
 
-void submit_on_jobs(struct api_call *call, void *request) {
+void handle_submit_jobs(struct api_call *call, void *request) {
     const Chronos__V1__SubmitJobsRequest *req = request;
     struct api *a = call->api;
     struct submit_item *items;

@@ -22,7 +22,6 @@
 
 #define WATCH_EVENTS_PER_MESSAGE 512
 #define WATCH_SCOPED_EVENTS_PER_MESSAGE 16 /* the job of each event is read, up to 1 MiB */
-#define WATCH_JOB_IDS_MAX 1000
 /* Fields of WatchJobsResponse, and the room for a tag with a number or length. */
 #define RESPONSE_INDEX 1
 #define RESPONSE_EVENTS 2
@@ -212,7 +211,7 @@ void watch_tick(struct api *a, struct mono now) {
     }
 }
 
-void watch_on_writable(struct api_call *call) {
+static void watch_on_writable(struct api_call *call) {
     struct api_watch *w = call->data;
 
     if (!w || w->state != WATCH_BLOCKED)
@@ -316,19 +315,26 @@ static struct api_watch *watch_new(struct api_call *call) {
     return w;
 }
 
-void watch_on_call(struct api_call *call, void *request) {
+static void watch_on_gone(struct api_call *call) {
+    struct api_watch *w = call->data;
+
+    if (!w)
+        return;
+    if (w->state != WATCH_ENDED)
+        watch_set_state(w, WATCH_ENDED);
+    watch_free(w);
+}
+
+void handle_watch_jobs(struct api_call *call, void *request) {
     const Chronos__V1__WatchJobsRequest *req = request;
     const struct api *a = call->api;
     struct api_watch *w;
 
+    call->on_writable = watch_on_writable;
+    call->on_gone = watch_on_gone;
     if (a->watches_count >= a->o.watches_max) {
         api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
                          "this node serves at most %zu watches", a->o.watches_max);
-        return;
-    }
-    if (req->n_job_ids > WATCH_JOB_IDS_MAX) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "job_ids: must have at most %d elements",
-                 WATCH_JOB_IDS_MAX);
         return;
     }
     w = watch_new(call);
@@ -338,16 +344,6 @@ void watch_on_call(struct api_call *call, void *request) {
         watch_set_state(w, WATCH_ENDED);
     else
         start(w, req);
-}
-
-void watch_on_gone(struct api_call *call) {
-    struct api_watch *w = call->data;
-
-    if (!w)
-        return;
-    if (w->state != WATCH_ENDED)
-        watch_set_state(w, WATCH_ENDED);
-    watch_free(w);
 }
 
 void watch_stop(struct api *a, enum replica_status why) {

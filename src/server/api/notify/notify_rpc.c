@@ -5,7 +5,6 @@
 #include "server/api/api_impl.h"
 
 #include "server/api/notify/notify_rule.h"
-#include "server/api/validate/validate_job.h"
 #include "base/url.h"
 #include "platform/crypto/sender_sign.h"
 
@@ -23,10 +22,6 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetNotifier *b
                     api_proposed_fn *done) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
 
-    if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL) {
-        api_fail_error(call, ERR_VERSION);
-        return;
-    }
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_NOTIFIER;
     cmd.set_notifier = body;
     api_propose(call, &cmd, 0, done);
@@ -92,13 +87,8 @@ static void on_created(struct api_call *call, const struct replica_proposed *res
 static int check_new(struct api_call *call, const Chronos__V1__CreateNotifierRequest *req) {
     struct errtext why = {""};
 
-    if (req->name[0] == '\0' || strlen(req->name) > FSM_NOTIFIER_NAME_BYTES_MAX ||
-        !validate_is_word(req->name, "._-") || strcmp(req->name, "none") == 0)
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "name: must be 1 to %d bytes of [A-Za-z0-9._-], and not \"none\"",
-                 FSM_NOTIFIER_NAME_BYTES_MAX);
-    else if (req->format < FORMAT(WEBHOOK) || req->format > FORMAT(EMAIL))
-        api_fail(call, RPC_INVALID_ARGUMENT, "format: must be WEBHOOK (1), SLACK (2) or EMAIL (3)");
+    if (strcmp(req->name, "none") == 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "name: \"none\" is reserved; choose another name");
     else if ((req->format == FORMAT(EMAIL) ? url_check_mail(req->address, &why)
                                            : url_check(req->address, &why)) != 0)
         api_fail(call, RPC_INVALID_ARGUMENT, "address: %s", why.s);
@@ -121,7 +111,7 @@ static bool pack(struct api_call *call, const Chronos__Internal__V1__NotifierRec
     return ret->data;
 }
 
-void notify_on_create(struct api_call *call, void *request) {
+void handle_create_notifier(struct api_call *call, void *request) {
     const Chronos__V1__CreateNotifierRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
     Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
@@ -155,7 +145,7 @@ static void on_secret(struct api_call *call, const struct replica_proposed *res)
     api_answer(call, &resp.base);
 }
 
-void notify_on_secret(struct api_call *call, void *request) {
+void handle_change_notifier_secret(struct api_call *call, void *request) {
     const Chronos__V1__ChangeNotifierSecretRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
     Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
@@ -178,7 +168,7 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-void notify_on_delete(struct api_call *call, void *request) {
+void handle_delete_notifier(struct api_call *call, void *request) {
     const Chronos__V1__DeleteNotifierRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
 
@@ -198,7 +188,7 @@ static void on_tested(struct api_call *call, const struct replica_proposed *res)
     api_answer(call, &resp.base);
 }
 
-void notify_on_test(struct api_call *call, void *request) {
+void handle_test_notifier(struct api_call *call, void *request) {
     const Chronos__V1__TestNotifierRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
 
@@ -216,7 +206,7 @@ static void on_ruled(struct api_call *call, const struct replica_proposed *res) 
     api_answer(call, &resp.base);
 }
 
-void notify_on_rule(struct api_call *call, void *request) {
+void handle_set_notify_rule(struct api_call *call, void *request) {
     const Chronos__V1__SetNotifyRuleRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
 
@@ -279,7 +269,7 @@ static void get(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void notify_on_get(struct api_call *call, void *request) {
+void handle_get_notifier(struct api_call *call, void *request) {
     const Chronos__V1__GetNotifierRequest *req = request;
 
     api_read(call, req->consistency, request, get);
@@ -309,7 +299,7 @@ static void list(struct api_call *call, void *request) {
         api_answer(call, &resp.base);
 }
 
-void notify_on_list(struct api_call *call, void *request) {
+void handle_list_notifiers(struct api_call *call, void *request) {
     const Chronos__V1__ListNotifiersRequest *req = request;
 
     api_read(call, req->consistency, request, list);

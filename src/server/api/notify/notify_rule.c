@@ -2,9 +2,8 @@
 
 #include "server/api/api_impl.h"
 
+#include <stdio.h>
 #include <string.h>
-
-#define REMIND_MS_MIN 60000
 
 static bool is_event(const char *word) {
     static const char *const words[] = {"broken", "fixed",    "missed", "late",
@@ -19,16 +18,11 @@ static bool is_event(const char *word) {
 /* 0; 1: the call was failed, or begins anew. */
 static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field) {
     const struct fsm *f = replica_fsm(call->api->replica);
+    char prefix[32];
 
-    if (fsm_feature_level(f) < FSM_NOTICES_LEVEL) {
-        if (api_look_again(call))
-            return 1;
-        api_fail(call, RPC_FAILED_PRECONDITION,
-                 "%s: not all members of the cluster know this yet: upgrade them first "
-                 "(feature_level in the cluster's status)",
-                 field);
+    (void) snprintf(prefix, sizeof(prefix), "%s.", field);
+    if (!api_supports_fields(call, &rules_notify_rule, &rule->base, prefix))
         return 1;
-    }
     for (size_t i = 0; i < rule->n_to; i++)
         if (strcmp(rule->to[i], "none") != 0 && !fsm_notifier_find(f, rule->to[i])) {
             if (api_look_again(call))
@@ -46,15 +40,7 @@ static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, con
                      field, i);
             return 1;
         }
-    if (rule->n_to > FSM_NOTIFY_TO_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s.to: must be at most %d", field, FSM_NOTIFY_TO_MAX);
-    else if (rule->remind_ms != 0 && rule->remind_ms != -1 && rule->remind_ms < REMIND_MS_MIN)
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "%s.remind_ms: must be 0 (inherited), -1 (never) or at least 60,000 (1 minute)",
-                 field);
-    else
-        return 0;
-    return 1;
+    return 0;
 }
 
 int notify_rule_take(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field,

@@ -21,20 +21,11 @@
 
 /* ---- the state ------------------------------------------------------------------------------- */
 
-int schedule_rpc_name(struct api_call *call, const char *name) {
-    struct errtext e;
-
-    if (validate_schedule_name(name, &e) == 0)
-        return 0;
-    api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-    return 1;
-}
-
 int schedule_rpc_find(struct api_call *call, const char *name, const struct fsm_schedule **ret,
                       Chronos__Internal__V1__ScheduleRecord **ret_rec) {
     struct api *a = call->api;
     struct fsm *f = replica_fsm(a->replica);
-    char what[VALIDATE_SCHEDULE_NAME_BYTES_MAX + 16];
+    char what[SCHEMA_SCHEDULE_SPEC_NAME_BYTES_MAX + 16];
     int r = fsm_schedule_find(f, slice_of(name, strlen(name)), ret);
 
     if (r == 0)
@@ -68,18 +59,6 @@ int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__
         return 1;
     }
     return 0;
-}
-
-int schedule_rpc_needs_level_2(struct api_call *call, const char *field) {
-    if (fsm_feature_level(replica_fsm(call->api->replica)) >= 2)
-        return 0;
-    if (api_look_again(call))
-        return 1;
-    api_fail(call, RPC_FAILED_PRECONDITION,
-             "%s: not all members of the cluster know this yet: upgrade them first (feature_level "
-             "in the cluster's status)",
-             field);
-    return 1;
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
@@ -157,15 +136,10 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
         errtext_set(&e, "spec.name: \".\" and \"..\" cannot be used in a URL; choose another name");
         r = VALIDATE_BAD;
     }
+    if (r == 0 && notify_rule_take(call, spec->notify, "spec.notify", &rule) != 0)
+        return 1;
     if (r == 0) {
-        uint32_t level = fsm_feature_level(replica_fsm(a->replica));
-        struct errtext why = {0};
-
-        r = validate_job_level(spec->job, level, &why);
-        if (r != 0) /* "spec.user: ..." of the job */
-            errtext_set(&e, "spec.job%.500s", why.s + strlen("spec"));
-        else
-            r = validate_schedule_level(spec, level, &e);
+        r = validate_schedule_level(spec, fsm_feature_level(replica_fsm(a->replica)), &e);
         if (r != 0 && api_look_again(call))
             return 1;
     }
@@ -175,7 +149,7 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     else if (r < 0)
         api_fail_memory(call);
-    return r != 0 || notify_rule_take(call, spec->notify, "spec.notify", &rule) != 0;
+    return r != 0;
 }
 
 int schedule_rpc_unmask(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
@@ -256,18 +230,13 @@ void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHE
     memcpy(ret, hash.digest, SCHEDULES_HASH_BYTES);
 }
 
-void schedule_rpc_on_create(struct api_call *call, void *request) {
+void handle_create_schedule(struct api_call *call, void *request) {
     const Chronos__V1__CreateScheduleRequest *req = request;
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
     Chronos__Internal__V1__PutSchedule put;
     struct schedule_packed packed;
     uint8_t hash[SCHEDULES_HASH_BYTES];
-    struct errtext e;
 
-    if (validate_job_key(req->idempotency_key, &e) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-        return;
-    }
     if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0 ||
         schedule_rpc_unmask(call, req->spec, NULL) != 0)
         return;
@@ -404,7 +373,7 @@ static void update(struct api_call *call, void *request) {
         propose_put(call, &put, REPLICA_RETRY_SAFE, on_updated);
 }
 
-void schedule_rpc_on_update(struct api_call *call, void *request) {
+void handle_update_schedule(struct api_call *call, void *request) {
     const Chronos__V1__UpdateScheduleRequest *req = request;
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
     struct schedule_packed packed;

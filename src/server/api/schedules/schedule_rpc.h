@@ -22,14 +22,10 @@
 
 /* Searches for instants within one call, about 20 ms: heartbeats wait behind them. */
 #define SCHEDULES_STEPS_MAX 65536U
-#define SCHEDULES_LIST_BYTES_MAX (256UL * 1024) /* a request of ListSchedules */
 #define SCHEDULES_HASH_BYTES 16
 #define SCHEDULES_HASH_PARTS_MAX 5
 
 /* ---- the state ------------------------------------------------------------------------------- */
-
-/* Is @name one that a schedule may have? 0; 1: the call was failed. */
-int schedule_rpc_name(struct api_call *call, const char *name) _must_check_;
 
 /* The schedule of a name with its record in the scratch arena (which is not cleared).
  * 0; 1: the call was failed. */
@@ -103,10 +99,6 @@ char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct aren
 /* A definition names a schedule that is not there. */
 void schedule_rpc_fail_after(struct api_call *call, const char *name);
 void schedule_rpc_fail_read(struct api_call *call, const char *what, int r);
-
-/* Fail the call when members of the cluster do not know @field yet. 0; 1: the call was failed, or
- * begins anew (api_look_again). */
-int schedule_rpc_needs_level_2(struct api_call *call, const char *field) _must_check_;
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 

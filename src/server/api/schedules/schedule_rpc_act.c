@@ -6,7 +6,6 @@
 
 #include <string.h>
 
-#define REASON_BYTES_MAX 255
 #define FIELD_NAME 1 /* of PauseScheduleRequest and ResumeScheduleRequest */
 
 /* ---- delete ---------------------------------------------------------------------------------- */
@@ -20,13 +19,11 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-void schedule_rpc_on_delete(struct api_call *call, void *request) {
+void handle_delete_schedule(struct api_call *call, void *request) {
     const Chronos__V1__DeleteScheduleRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__DeleteSchedule body = CHRONOS__INTERNAL__V1__DELETE_SCHEDULE__INIT;
 
-    if (schedule_rpc_name(call, req->name) != 0)
-        return;
     body.name = req->name;
     body.version = req->version;
     body.cancel_open_runs = req->cancel_open_runs;
@@ -66,7 +63,7 @@ static int check_target(struct api_call *call, const char *name) {
     struct wire_field field;
 
     if (name[0] != '\0')
-        return schedule_rpc_name(call, name);
+        return 0;
     while (call->web && wire_next(&fields, &field) == 0) {
         if (field.number == FIELD_NAME) {
             api_fail(call, RPC_INVALID_ARGUMENT,
@@ -77,7 +74,7 @@ static int check_target(struct api_call *call, const char *name) {
     return 0;
 }
 
-void schedule_rpc_on_pause(struct api_call *call, void *request) {
+void handle_pause_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PauseScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
 
@@ -88,11 +85,6 @@ void schedule_rpc_on_pause(struct api_call *call, void *request) {
                  "until_ms: must be in the future; 0 = until it is resumed");
         return;
     }
-    if (strlen(req->reason) > REASON_BYTES_MAX || validate_has_control(req->reason)) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "reason: must be at most 255 bytes without control characters");
-        return;
-    }
     body.name = req->name;
     body.on = true;
     body.until_ms = req->until_ms;
@@ -100,7 +92,7 @@ void schedule_rpc_on_pause(struct api_call *call, void *request) {
     propose_pause(call, &body);
 }
 
-void schedule_rpc_on_resume(struct api_call *call, void *request) {
+void handle_resume_schedule(struct api_call *call, void *request) {
     const Chronos__V1__ResumeScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
 

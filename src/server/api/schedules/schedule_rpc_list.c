@@ -148,36 +148,10 @@ static const struct listing_kind list_kind = {.begin = list_begin,
 
 /* ---- the call -------------------------------------------------------------------------------- */
 
-/* A part of a name. 0; 1: the call was failed. */
-static int check_part(struct api_call *call, const char *field, const char *text) {
-    if (strlen(text) <= VALIDATE_SCHEDULE_NAME_BYTES_MAX && validate_is_word(text, "._-"))
-        return 0;
-    api_fail(call, RPC_INVALID_ARGUMENT, "%s: must be at most 128 bytes of [A-Za-z0-9._-]", field);
-    return 1;
-}
-
 /* 0; 1: the call was failed. */
 static int list_check(struct schedule_rpc_list *l) {
     const Chronos__V1__ListSchedulesRequest *req = l->req;
 
-    if (req->page_size > LISTING_PAGE_SIZE_MAX) {
-        api_fail(l->l.call, RPC_INVALID_ARGUMENT, "page_size: must be at most %d",
-                 LISTING_PAGE_SIZE_MAX);
-        return 1;
-    }
-    if (req->n_labels > VALIDATE_LABELS_MAX) {
-        api_fail(l->l.call, RPC_INVALID_ARGUMENT, "labels: must have at most %d entries",
-                 VALIDATE_LABELS_MAX);
-        return 1;
-    }
-    if (check_part(l->l.call, "name_prefix", req->name_prefix) != 0 ||
-        check_part(l->l.call, "name_contains", req->name_contains) != 0)
-        return 1;
-    if (req->next_before_ms < 0) {
-        api_fail(l->l.call, RPC_INVALID_ARGUMENT, "next_before_ms: must not be negative");
-        return 1;
-    }
-    l->l.page_size = req->page_size == 0 ? LISTING_PAGE_SIZE_DEFAULT : req->page_size;
     l->filter_hash = hash_filters(req);
     if (req->page_token[0] == '\0') {
         (void) snprintf(l->next.name, sizeof(l->next.name), "%s", req->name_prefix);
@@ -196,10 +170,9 @@ static int list_check(struct schedule_rpc_list *l) {
     return 0;
 }
 
-void schedule_rpc_on_list(struct api_call *call, void *request) {
+void handle_list_schedules(struct api_call *call, void *request) {
     struct schedule_rpc_list *l;
 
-    (void) request; /* one that lives as long as the scan is unpacked below */
     if (!listing_allowed(call))
         return;
     l = calloc(1, sizeof(*l));
@@ -208,7 +181,8 @@ void schedule_rpc_on_list(struct api_call *call, void *request) {
         return;
     }
     listing_init(&l->l, &list_kind, call);
-    arena_init(&l->arena, 4 * SCHEDULES_LIST_BYTES_MAX);
+    l->l.page_size = ((const Chronos__V1__ListSchedulesRequest *) request)->page_size;
+    arena_init(&l->arena, 4 * call->served->method->request_bytes_max);
     l->req = chronos__v1__list_schedules_request__unpack(arena_pb(&l->arena), call->request.len,
                                                          call->request.data);
     if (!l->req)

@@ -9,15 +9,10 @@
 #include <string.h>
 #include <xxhash.h>
 
-#define PAGE_SIZE_DEFAULT 100
-#define PAGE_SIZE_MAX 1000
-#define PREVIEW_DEFAULT 10
-#define PREVIEW_MAX 1000
-#define PREVIEW_FROM_MS_MAX 7258118400000LL /* the year 2200 */
 #define DESCRIPTION_BYTES 512
 /* Suppressed instants come on top of those that fire; a whole repeated hour of seconds has 3,600.
  */
-#define PREVIEW_ENTRIES_MAX (PREVIEW_MAX + 3600)
+#define PREVIEW_ENTRIES_MAX (SCHEMA_PREVIEW_SCHEDULE_REQUEST_COUNT_MAX + 3600)
 
 /* ---- GetSchedule ----------------------------------------------------------------------------- */
 
@@ -43,11 +38,10 @@ static void get(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void schedule_rpc_on_get(struct api_call *call, void *request) {
+void handle_get_schedule(struct api_call *call, void *request) {
     const Chronos__V1__GetScheduleRequest *req = request;
 
-    if (schedule_rpc_name(call, req->name) == 0)
-        api_read(call, req->consistency, request, get);
+    api_read(call, req->consistency, request, get);
 }
 
 /* ---- ListTicks ------------------------------------------------------------------------------- */
@@ -83,7 +77,7 @@ static int ticks_begin(struct api_call *call, const Chronos__V1__ListTicksReques
 static int ticks_fill(struct api *a, const Chronos__V1__ListTicksRequest *req,
                       const Chronos__Internal__V1__ScheduleRecord *rec, uint64_t end,
                       Chronos__V1__ListTicksResponse *resp, uint64_t *ret_next) {
-    size_t most = req->page_size == 0 ? PAGE_SIZE_DEFAULT : req->page_size;
+    size_t most = req->page_size;
 
     *ret_next = 0;
     resp->ticks = arena_alloc(&a->scratch, most * sizeof(*resp->ticks));
@@ -142,15 +136,10 @@ static void ticks(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void schedule_rpc_on_ticks(struct api_call *call, void *request) {
+void handle_list_ticks(struct api_call *call, void *request) {
     const Chronos__V1__ListTicksRequest *req = request;
 
-    if (schedule_rpc_name(call, req->name) != 0)
-        return;
-    if (req->page_size > PAGE_SIZE_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "page_size: must be at most %d", PAGE_SIZE_MAX);
-    else
-        api_read(call, req->consistency, request, ticks);
+    api_read(call, req->consistency, request, ticks);
 }
 
 /* ---- PreviewSchedule ------------------------------------------------------------------------- */
@@ -247,7 +236,7 @@ static void preview_answer(struct api_call *call, const Chronos__V1__PreviewSche
         return;
     }
     *p = (struct previewing){.timetable = timetable_ref(t),
-                             .ticks_wanted = req->count > 0 ? req->count : PREVIEW_DEFAULT,
+                             .ticks_wanted = req->count,
                              .resp = CHRONOS__V1__PREVIEW_SCHEDULE_RESPONSE__INIT};
     call->data = p;
     call->data_free = previewing_free;
@@ -309,20 +298,15 @@ static void preview_spec(struct api_call *call, const Chronos__V1__PreviewSchedu
         preview_answer(call, req, req->spec, t);
 }
 
-void schedule_rpc_on_preview(struct api_call *call, void *request) {
+void handle_preview_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PreviewScheduleRequest *req = request;
 
-    if (req->count > PREVIEW_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT, "count: must be at most %d", PREVIEW_MAX);
-    else if (req->from_ms < 0 || req->from_ms > PREVIEW_FROM_MS_MAX)
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "from_ms: must be an instant from 1970 to 2199; 0 = now");
-    else if ((req->name[0] != '\0') == (req->spec != NULL))
+    if ((req->name[0] != '\0') == (req->spec != NULL))
         api_fail(call, RPC_INVALID_ARGUMENT, "name: set one of name and spec");
     else if (req->spec && req->spec->job)
         preview_whole(call, req);
     else if (req->spec)
         preview_spec(call, req);
-    else if (schedule_rpc_name(call, req->name) == 0)
+    else
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, preview_stored);
 }

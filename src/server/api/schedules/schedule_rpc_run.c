@@ -243,18 +243,13 @@ static void trigger_once(struct api_call *call, void *request) {
     propose_trigger(call, req, slice_of(packed, bytes), &body, on_triggered_once);
 }
 
-void schedule_rpc_on_trigger(struct api_call *call, void *request) {
+void handle_trigger_schedule(struct api_call *call, void *request) {
     const Chronos__V1__TriggerScheduleRequest *req = request;
     Chronos__Internal__V1__RunSchedule body = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
-    struct errtext e;
 
-    if (schedule_rpc_name(call, req->name) != 0)
-        return;
-    if (validate_job_key(req->idempotency_key, &e) != 0)
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-    else if (req->n_env == 0 && req->n_args == 0)
+    if (req->n_env == 0 && req->n_args == 0)
         propose_trigger(call, req, (struct slice){0}, &body, on_triggered);
-    else if (schedule_rpc_needs_level_2(call, req->n_env > 0 ? "env" : "args") == 0)
+    else
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, trigger_once);
 }
 
@@ -499,21 +494,16 @@ static void backfill(struct api_call *call, void *request) {
         backfill_run(call, req, s->job_bytes, ticks, count);
 }
 
-void schedule_rpc_on_backfill(struct api_call *call, void *request) {
+void handle_backfill_schedule(struct api_call *call, void *request) {
     const Chronos__V1__BackfillScheduleRequest *req = request;
     int64_t now_ms = replica_wall(call->api->replica).ms;
-    struct errtext e;
 
-    if (schedule_rpc_name(call, req->name) != 0)
-        return;
     if (req->from_ms <= 0 || req->from_ms > now_ms)
         api_fail(call, RPC_INVALID_ARGUMENT, "from_ms: must be an instant in the past");
     else if (req->until_ms <= req->from_ms)
         api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must be after from_ms");
     else if (req->until_ms > now_ms)
         api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must not be in the future");
-    else if (validate_job_key(req->idempotency_key, &e) != 0)
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-    else if (!req->only_missed || schedule_rpc_needs_level_2(call, "only_missed") == 0)
+    else
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, backfill);
 }

@@ -1,22 +1,14 @@
-/* A schedule's definition from a client: checked, completed with defaults, brought into one form.
+/* Validates a schedule definition from a client, and converts it to its canonical form.
  *
- * What it is: the limits that proto/chronos/v1/schedule.proto documents, each with an error that
- * names the field and what would be right; for expressions also the column. What it is not: a
- * decision about ticks; lib/cron/timetable.h compiles what was accepted here.
- * The one form: as in validate_job.h; labels of the job that only repeat those of the schedule are
- * dropped, since every run gets those anyway.
- * Pure but for the zones, which are looked up. Thread: the loop's. */
+ * The limits of single fields are declared in proto/chronos/v1/schedule.proto and enforced by
+ * field_rules.h. This file adds the rules that involve syntax or several fields. The canonical form
+ * is that of validate_job.h. In addition, a label of the job is dropped if the schedule has the
+ * same one, because every run gets the schedule's labels.
+ * Pure, except that it looks up time zones. Thread: the loop's. */
 #pragma once
 
 #include "server/api/validate/validate_job.h"
 #include "lib/cron/timetable.h"
-
-#define VALIDATE_SCHEDULE_NAME_BYTES_MAX 128
-#define VALIDATE_SCHEDULE_DESCRIPTION_BYTES_MAX 1024
-#define VALIDATE_CATCHUP_MS_DEFAULT (3600LL * 1000)
-#define VALIDATE_SPAN_MS_MAX (366LL * 24 * 3600 * 1000)
-#define VALIDATE_TIMES_MILLI_MAX 1000000 /* what is usual, times this many thousandths */
-#define VALIDATE_MAX_RUNS_MAX 1000000000000ULL
 
 struct validate_schedule {
     struct zones *zones;
@@ -34,16 +26,12 @@ int validate_schedule(Chronos__V1__ScheduleSpec *spec, const struct validate_sch
                       struct arena *arena, struct timetable **ret,
                       struct errtext *reterr) _must_check_;
 
-/* The name of a schedule in a request's field "name". 0; VALIDATE_BAD. */
-int validate_schedule_name(const char *name, struct errtext *reterr) _must_check_;
-
 struct schedule_packed {
     struct slice spec; /* without its job */
     struct slice job;  /* as every run gets it: its own labels and those of the schedule */
 };
 
-/* Refuse what members of a cluster at feature level @level cannot read: they would never fire it.
- * 0, VALIDATE_BAD. */
+/* Returns VALIDATE_BAD if @spec or its job needs a feature level above @level, and 0 otherwise. */
 int validate_schedule_level(const Chronos__V1__ScheduleSpec *spec, uint32_t level,
                             struct errtext *reterr) _must_check_;
 

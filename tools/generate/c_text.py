@@ -1,0 +1,41 @@
+"""Formats C source text, and derives the names that protobuf-c gives to declarations."""
+import json
+from typing import Union
+
+from schema import NOTICE, snake_case
+
+
+def header(*parts: str) -> str:
+    return "\n".join([f"/* {NOTICE} */\n#pragma once\n", *parts])
+
+
+def includes(proto_files: set[str]) -> str:
+    return "".join(f'#include "{name.removesuffix(".proto")}.pb-c.h"\n' for name in sorted(proto_files))
+
+
+def string(text: str) -> str:
+    return json.dumps(text) if text else ""
+
+
+def integer(value: int) -> str:
+    text = str(value) if abs(value) < 2**31 else f"{value}LL"
+    return f"({text})" if value < 0 else text
+
+
+def initializer(**members: Union[str, int]) -> str:
+    """Returns a designated initializer without the members that are 0, False or empty."""
+    values = {name: "true" if value is True else integer(value) if isinstance(value, int) else value
+              for name, value in members.items() if value}
+    return "{" + (", ".join(f".{name} = {value}" for name, value in values.items()) or "0") + "}"
+
+
+def array(declaration: str, rows: list[str]) -> str:
+    return f"{declaration} = {{\n" + "".join(f"    {row},\n" for row in rows) + "};\n"
+
+
+def descriptor(full_name: str) -> str:
+    return "&" + "__".join(snake_case(part) for part in full_name.split(".")) + "__descriptor"
+
+
+def struct_type(full_name: str) -> str:
+    return "__".join(part[0].upper() + part[1:] for part in full_name.split("."))

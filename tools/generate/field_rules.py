@@ -1,0 +1,93 @@
+"""Generates the constants and the validation tables that src/lib/domain/field_rules.h uses."""
+import c_text as c
+from limits import CHARACTER_CLASSES, NUMBER_TYPES, Limits, Quantity, quantity
+from schema import PUBLIC, Field, Message, Schema, snake_case
+
+
+def constants(schema: Schema) -> str:
+    """Returns SCHEMA_MESSAGE_FIELD_SUFFIX for every number and default in an annotation."""
+    lines = []
+    for message in schema.package(PUBLIC):
+        prefix = "SCHEMA_" + snake_case(message.name).upper()
+        if "max_bytes" in message.tags:
+            size = quantity(message, "max_bytes", message.tag("max_bytes"))
+            lines.append(f"#define {prefix}_BYTES_MAX {size.value}\n")
+        for field in message.fields:
+            x = Limits(schema, message, field)
+            level = field.tag("level") or field.tag("since")
+            values = {"DEFAULT": x.default, "INITIAL": x.initial, "MIN": x.min, "MAX": x.max, "BYTES_MAX": x.max_bytes,
+                      "KEY_BYTES_MAX": x.max_key_bytes, "ITEMS_MAX": x.max_items,
+                      "LEVEL": quantity(field, "level", level) if level else None}
+            lines += [f"#define {prefix}_{field.name.upper()}_{suffix} "
+                      f"{c.integer(value.value) if isinstance(value, Quantity) else c.string(value)}\n"
+                      for suffix, value in values.items() if value]
+    return c.header("".join(lines))
+
+
+def request_messages(schema: Schema) -> list[Message]:
+    """Returns the messages that have rules. The handler of a client stream checks its own messages."""
+    return schema.reachable([method.input for method in schema.methods if not method.client_streaming])
+
+
+def rules_name(message: Message) -> str:
+    return "rules_" + snake_case(message.name)
+
+
+def expected_value(schema: Schema, x: Limits) -> str:
+    """Returns the error message for a value that is out of range or too long."""
+    if x.field.type == "enum":
+        values = schema.enums[x.field.type_name].values
+        return "must be one of " + ", ".join(value.name for number, value in values.items()
+                                             if number or not (x.required or x.field.repeated))
+    if x.max_bytes:
+        return f"{'the value ' * x.field.is_map}must be at most {x.max_bytes.value:,} bytes"
+    return f"must be {x.range_text()}" if x.has_range else ""
+
+
+def number(value: object) -> int:
+    return value.value if isinstance(value, Quantity) else 0
+
+
+def rule(schema: Schema, message: Message, field: Field) -> str:
+    """Returns the initializer of a field's rule, or an empty string if it needs none."""
+    x = Limits(schema, message, field)
+    nested = schema.messages[field.type_name] if field.type == "message" else None
+    if "checked_separately" in field.tags or nested and "checked_separately" in nested.tags:
+        return ""
+    if field.type not in (["string"] if field.is_map
+                          else [*NUMBER_TYPES, "bool", "bytes", "enum", "message", "string"]):
+        field.fail("field_rules.c does not support this type in a request")
+    default = x.default if x.stores_default else None
+    members = c.initializer(
+        level=field.level > 1 and field.level, required=x.required, submit_only="submit_only" in field.tags,
+        is_map=field.is_map, has_range=x.has_range, min=x.has_range and x.lowest, max=x.has_range and x.highest,
+        allow=number(x.allow), bytes_max=number(x.max_bytes), key_bytes_max=number(x.max_key_bytes),
+        items_max=number(x.max_items),
+        chars=x.chars and "FIELD_CHARS_" + (x.chars.upper() if x.chars in CHARACTER_CLASSES else "WORD"),
+        punctuation="" if x.chars in CHARACTER_CLASSES else c.string(x.chars.removeprefix("A-Za-z0-9")),
+        default_number=number(default),
+        default_text=c.string(default) if isinstance(default, str) else "",
+        message=f"&{rules_name(nested)}" if nested else "", expected=c.string(expected_value(schema, x)),
+        expected_items=c.string(f"must have {x.phrases()[0]}") if x.max_items else "")
+    # protobuf-c sorts the fields of a descriptor by number.
+    index = sorted(f.number for f in message.fields).index(field.number)
+    return "" if members == "{0}" else f"/* {field.name} */ {{.index = {index}, {members[1:]}"
+
+
+def declarations(schema: Schema) -> str:
+    return c.header("".join(f"extern const struct message_rules {rules_name(message)};\n"
+                            for message in request_messages(schema)))
+
+
+def tables(schema: Schema) -> str:
+    messages = request_messages(schema)
+    parts = [c.includes({message.file for message in messages})]
+    for message in messages:
+        name = rules_name(message)
+        rows = [row for field in message.fields if (row := rule(schema, message, field))]
+        level = max((field.level for part in schema.reachable([message]) for field in part.fields), default=1)
+        members = c.initializer(descriptor=c.descriptor(message.full_name), fields=f"{name}_fields" if rows else "",
+                                count=len(rows), level_max=level)
+        parts.append((c.array(f"static const struct field_rule {name}_fields[]", rows) if rows else "")
+                     + f"const struct message_rules {name} = {members};\n")
+    return c.header(*parts)

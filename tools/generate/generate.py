@@ -1,0 +1,44 @@
+"""Writes files that are generated from the schemas in proto/. The name of each file selects its contents.
+
+Usage: generate.py PATH...
+"""
+import pathlib
+import sys
+from typing import Callable
+
+import commands
+import field_rules
+import methods
+import openapi
+import records
+import spec_options
+import typescript
+from schema import Schema, write_if_changed
+
+OUTPUTS: dict[str, Callable[[Schema], str]] = {
+    "field_numbers.h": lambda schema: records.field_numbers(schema) + commands.highest_number(schema),
+    "records.h": records.structs,
+    "record_shapes.h": records.shapes,
+    "command_functions.h": commands.declarations,
+    "command_table.h": commands.table,
+    "schema_limits.h": field_rules.constants,
+    "rule_names.h": field_rules.declarations,
+    "rule_tables.h": field_rules.tables,
+    "api_handlers.h": methods.handlers,
+    "method_table.h": methods.method_table,
+    "route_table.h": methods.route_table,
+    "call_rule_table.h": methods.call_rules,
+    "spec_option_tables.h": spec_options.tables,
+    "openapi.json": openapi.document,
+    "types.ts": typescript.types,
+}
+
+
+def main() -> None:
+    schema = Schema()
+    for path in map(pathlib.Path, sys.argv[1:]):
+        write_if_changed(path, OUTPUTS[path.name](schema))
+
+
+if __name__ == "__main__":
+    main()
