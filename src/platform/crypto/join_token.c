@@ -13,8 +13,10 @@
 static bool decode(const char in[CODED_CHARS], uint8_t ret[32]) {
     char again[CODED_CHARS + 1];
 
-    return base64_decode_url(in, CODED_CHARS, ret) == 32 &&
-           memcmp(in, again, base64_encode_url(ret, 32, again)) == 0;
+    if (base64_decode_url(in, CODED_CHARS, ret) != 32)
+        return false;
+    (void) base64_encode_url(ret, 32, again);
+    return memcmp(in, again, CODED_CHARS) == 0;
 }
 
 bool join_token_is(const char *text) {
