@@ -68,7 +68,8 @@ static int note_keys(struct yaml_tree *t, const yaml_node_t *n, struct bytesmap 
 /* Adds to mapping @to the pairs of @from whose keys are not in @keys. */
 static int inherit(struct yaml_tree *t, int to, const yaml_node_t *from, struct bytesmap *keys) {
     if (from->type != YAML_MAPPING_NODE)
-        return yaml_tree_refuse(t, from, "<<", "takes a mapping or a list of them: <<: *defaults");
+        return yaml_tree_refuse(t, from, "<<",
+                                "must be a mapping or a list of mappings, such as <<: *defaults");
     for (const yaml_node_pair_t *p = from->data.mapping.pairs.start;
          p < from->data.mapping.pairs.top; p++) {
         const char *key = yaml_tree_text(yaml_tree_node(t, p->key));
@@ -96,7 +97,7 @@ static int merge(struct yaml_tree *t, int id) {
         if (!is_merge_key(key))
             *kept++ = *p;
         else if (from)
-            return yaml_tree_refuse(t, key, "<<", "given twice; write <<: [*first, *second]");
+            return yaml_tree_refuse(t, key, "<<", "given twice; use <<: [*first, *second]");
         else
             from = yaml_tree_node(t, p->value);
     }
@@ -121,7 +122,7 @@ static int attach(struct composer *c, int id) {
     int key;
 
     if (c->bytes > EXPANDED_BYTES_MAX)
-        return refuse(c, "the file", "is larger than 256MiB when its aliases are written out");
+        return refuse(c, "the file", "is larger than 256MiB after its aliases are expanded");
     if (c->depth == 0) {
         c->has_root = true;
         return 0;
@@ -145,9 +146,9 @@ static int begin_node(struct composer *c, int id, const yaml_char_t *anchor,
     if (c->has_root)
         return refuse(c, "the file", "has a second document; keep one");
     if (c->plain && (anchor || tag))
-        return refuse(c, "the file", "anchors, aliases and tags are not used here");
+        return refuse(c, "the file", "anchors, aliases and tags are not allowed here");
     if (tag && tag[0] == '!')
-        return refuse(c, (const char *) tag, "a value that begins with ! needs quotes");
+        return refuse(c, (const char *) tag, "a value that starts with ! needs quotes");
     if (c->depth == DEPTH_MAX)
         return refuse(c, "the file", "is nested more than 32 levels deep");
     yaml_tree_node(c->tree, id)->start_mark = c->mark;
@@ -160,7 +161,7 @@ static int begin_node(struct composer *c, int id, const yaml_char_t *anchor,
     if (!name || !l->anchor)
         return -ENOMEM;
     if (bytesmap_get(&c->anchors, key_of(name)))
-        return refuse(c, name, "an anchor (&) is given twice; give each its own name");
+        return refuse(c, name, "this anchor (&) is defined twice; anchor names must be unique");
     return bytesmap_put(&c->anchors, key_of(name), l->anchor);
 }
 
@@ -182,14 +183,15 @@ static int take_alias(struct composer *c, const char *name) {
     const struct anchor *a = bytesmap_get(&c->anchors, key_of(name));
 
     if (c->plain)
-        return refuse(c, "the file", "anchors, aliases and tags are not used here");
+        return refuse(c, "the file", "anchors, aliases and tags are not allowed here");
     if (c->has_root)
         return refuse(c, "the file", "has a second document; keep one");
     if (!a)
         return refuse(c, name,
-                      "no anchor (&) above has this name; a text that begins with * needs quotes");
+                      "no anchor (&) with this name is defined above; a value that starts with * "
+                      "needs quotes");
     if (a->node == 0)
-        return refuse(c, name, "an alias cannot stand inside of its anchor");
+        return refuse(c, name, "an alias cannot appear inside its own anchor");
     c->bytes += a->bytes;
     return attach(c, a->node);
 }

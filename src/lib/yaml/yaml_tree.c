@@ -9,7 +9,7 @@
 
 static int refuse_line(const struct yaml_tree *t, size_t line, const char *what, const char *why) {
     errtext_set(t->reterr, "%.128s:%zu: %.128s: %.300s%s", t->name, line + 1, what, why,
-                t->has_hard_space ? " (the file has a no-break space behind a colon)" : "");
+                t->has_hard_space ? " (the file has a no-break space after a colon)" : "");
     return 1;
 }
 
@@ -54,19 +54,19 @@ static const char *explain(const yaml_parser_t *p, const char *line, size_t len)
     while (spaces < len && line[spaces] == ' ')
         spaces++;
     if (p->error == YAML_READER_ERROR && strstr(p->problem, "UTF-8"))
-        return "is not UTF-8; iconv -f latin1 -t utf-8 FILE makes it so";
+        return "the file is not UTF-8; convert it, for example with iconv -f latin1 -t utf-8 FILE";
     if (p->error == YAML_READER_ERROR && memchr(line, '\0', len))
-        return "holds a NUL byte; is the file UTF-16?";
+        return "the file contains a NUL byte; if it is UTF-16, convert it to UTF-8";
     if (spaces < len && line[spaces] == '\t')
         return "indent with spaces, not with tabs";
     if (len >= 3 && memcmp(line, "```", 3) == 0)
-        return "this line is a fence of Markdown; remove it";
+        return "this line is a Markdown code fence; remove it";
     if (has_value(line, len, '@'))
-        return "a value that begins with @ needs quotes, as in \"@daily\"";
+        return "a value that starts with @ needs quotes, as in \"@daily\"";
     if (has_value(line, len, '*'))
-        return "a value that begins with * needs quotes, as in \"*/5 * * * *\"";
+        return "a value that starts with * needs quotes, as in \"*/5 * * * *\"";
     if (p->problem && strstr(p->problem, "Unicode character escape"))
-        return "write the character itself, not two halves of it such as \\ud83d\\ude80";
+        return "write the character itself instead of a surrogate pair such as \\ud83d\\ude80";
     return p->problem ? p->problem : "cannot be read";
 }
 

@@ -464,21 +464,22 @@ static void test_refusals(void **state) {
         {"schedules: [\n", "not YAML"},
         /* What people write, and what is wrong with it. */
         {"schedules:\n- name: a\n  cron: @daily\n",
-         "f.yaml:3: not YAML: a value that begins with @"},
+         "f.yaml:3: not YAML: a value that starts with @"},
         {"schedules:\n- name: a\n  cron: */5 * * * *\n",
-         "f.yaml:3: not YAML: a value that begins with *"},
+         "f.yaml:3: not YAML: a value that starts with *"},
         {"schedules:\n\t- name: a\n", "f.yaml:2: not YAML: indent with spaces"},
-        {"schedules:\n- name: a\n  description: caf\xe9\n", "f.yaml:3: not YAML: is not UTF-8"},
+        {"schedules:\n- name: a\n  description: caf\xe9\n",
+         "f.yaml:3: not YAML: the file is not UTF-8"},
         {"schedules:\n- {name: a, cron: &d x}\n- {name: b, cron: &d y}\n",
-         "an anchor (&) is given twice"},
+         "this anchor (&) is defined twice"},
         {"schedules: [{name: \"\\ud83d\\ude80\"}]\n", "write the character itself"},
-        {"schedules:\n- <<: a\n", "f.yaml:2: <<: takes a mapping"},
+        {"schedules:\n- <<: a\n", "f.yaml:2: <<: must be a mapping"},
         {"schedules:\n- <<: {}\n  <<: {}\n", "f.yaml:3: <<: given twice"},
         {"schedules:\xc2\xa0[]\n", "no-break space"},
-        {"```yaml\n", "fence of Markdown"},
-        {"x-a: &a {<<: *a}\n", "an alias cannot stand inside of its anchor"},
+        {"```yaml\n", "Markdown code fence"},
+        {"x-a: &a {<<: *a}\n", "an alias cannot appear inside its own anchor"},
         {"schedules:\n- *a\n", "f.yaml:2: a: no anchor"},
-        {"schedules:\n- job:\n    shell: ! grep x y\n", "f.yaml:3: !: a value that begins with !"},
+        {"schedules:\n- job:\n    shell: ! grep x y\n", "f.yaml:3: !: a value that starts with !"},
         {"schedules:\n- paused: later\n", "f.yaml:2: paused: must be true or false"},
         {"schedules:\n- job: {run_timeout: 0s}\n", "a longer time, or none"},
         {"schedules:\n- catchup_window: 0s\n", "zero would select the default of 1h"},
@@ -689,7 +690,7 @@ static void test_large(void **state) {
     for (int i = 0; i < 40; i++)
         assert_int_equal(buf_printf(&b, "- &a%d [*a%d, *a%d]\n", i + 1, i, i), 0);
     assert_int_equal(schedule_yaml_read("f", (const char *) b.data, b.len, &arena, &l, &why), 1);
-    assert_non_null(strstr(why.s, "when its aliases are written out"));
+    assert_non_null(strstr(why.s, "after its aliases are expanded"));
     buf_done(&b);
     arena_done(&arena);
 }
