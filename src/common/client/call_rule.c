@@ -55,8 +55,8 @@ bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *
     return false;
 }
 
-/* A code without a reason is from an older node, or from the transport: a connection that broke has
- * no word for how far the request had come. */
+/* A code without a reason comes from an older node or from the transport. After a broken
+ * connection, it is unknown how far the request got. */
 bool call_rule_nothing_done(const struct call_answer *a) {
     if (a->reason != RPC_REASON_NONE)
         return rpc_reason_row(a->reason)->nothing_done;
@@ -65,7 +65,7 @@ bool call_rule_nothing_done(const struct call_answer *a) {
     case RPC_NOT_FOUND:
     case RPC_ALREADY_EXISTS:
     case RPC_PERMISSION_DENIED:
-    case RPC_RESOURCE_EXHAUSTED: /* too large; with a hint: an older node is full */
+    case RPC_RESOURCE_EXHAUSTED: /* too large or, with a hint, an older node is full */
     case RPC_FAILED_PRECONDITION:
     case RPC_ABORTED:
     case RPC_OUT_OF_RANGE:
@@ -90,7 +90,7 @@ enum call_next call_rule_next(const struct call_answer *a, bool repeatable) {
     if (a->reason != RPC_REASON_NONE)
         return rpc_reason_row(a->reason)->elsewhere ? CALL_NEXT_NODE : CALL_SAME_NODE;
     switch (a->code) {
-    case RPC_CANCELLED: /* a connection that broke has any of these four */
+    case RPC_CANCELLED: /* a broken connection yields any of these four */
     case RPC_UNKNOWN:
     case RPC_UNAVAILABLE:
     case RPC_DEADLINE_EXCEEDED:
@@ -119,10 +119,10 @@ bool call_rule_settles(const struct call_rule *rule, enum rpc_code code) {
     switch (code) {
     case RPC_INVALID_ARGUMENT:
     case RPC_ALREADY_EXISTS:
-        return true; /* the first try was answered the same */
+        return true; /* the first try would have failed in the same way */
     case RPC_NOT_FOUND:
     case RPC_FAILED_PRECONDITION:
-        return rule->kind == CALL_SETS; /* it tells the state that was to be changed */
+        return rule->kind == CALL_SETS; /* the error reveals the current state */
     case RPC_OK:
     case RPC_CANCELLED:
     case RPC_UNKNOWN:

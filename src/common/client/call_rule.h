@@ -1,10 +1,9 @@
-/* Which call may be repeated after which answer, and where: the one place that decides it.
+/* Decides whether a failed call may be retried, and on which node.
  *
- * What it is: the retry class of each method (@read or @write in proto/), and the meaning of a
- * failed try. A call that changes something is sent again only when the earlier try certainly did
- * nothing, or when doing it twice does what doing it once does. What it is not: it sends nothing,
- * waits for nothing (common/client/retry.h) and knows no transport. docs/errors.md says the same
- * for people and for other clients. Pure. Thread: any. */
+ * Each method's retry class comes from its @read or @write annotation in proto/. A call that
+ * changes state is sent again only if the earlier try certainly had no effect, or if the call is
+ * idempotent. Sending and waiting happen elsewhere (common/client/retry.h). docs/errors.md
+ * describes the same rules for the authors of other clients. Pure. Thread: any. */
 #pragma once
 
 #include "net/rpc/rpc_reason.h"
@@ -12,42 +11,42 @@
 
 #include <protobuf-c/protobuf-c.h>
 
-/* What sending a request twice does. */
+/* The effect of sending a request twice. */
 enum call_kind {
-    CALL_READS, /* it changes nothing */
-    CALL_SETS,  /* it asks for a state, or names the version it changes: nothing more happens */
-    CALL_KEYED, /* with an idempotency key nothing more happens, without one it happens again */
-    CALL_MOVES, /* it happens again, unless the request names its target */
+    CALL_READS, /* read-only */
+    CALL_SETS,  /* idempotent: sets a state, or names the version that it changes */
+    CALL_KEYED, /* idempotent only with an idempotency key */
+    CALL_MOVES, /* idempotent only if the request names its target */
 };
 
 struct call_rule {
     const char *path; /* "/chronos.v1.JobService/SubmitJob" */
     enum call_kind kind;
-    const char *look; /* the command that shows what became of it; NULL for reads */
+    const char *look; /* the command that shows the call's outcome; NULL for reads */
 };
 
 /* Returns the rule of a method. @path must name a method of the schemas. */
 const struct call_rule *call_rule_of(const char *path);
-/* Whether @request may be carried out twice. */
+/* Returns true if it is safe to execute @request twice. */
 bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *request);
 
-/* A failed try. */
+/* The result of a failed try. */
 struct call_answer {
     enum rpc_code code; /* not RPC_OK */
     enum rpc_reason reason;
-    bool has_hint; /* a pause to wait came with it */
+    bool has_hint; /* the response included a retry delay */
 };
 
 enum call_next {
     CALL_GIVE_UP,
     CALL_SAME_NODE,   /* after a pause */
-    CALL_NEXT_NODE,   /* and round again, with pauses */
-    CALL_ONCE_AROUND, /* each other node once: it may be the same everywhere */
+    CALL_NEXT_NODE,   /* cycle through the nodes, with pauses */
+    CALL_ONCE_AROUND, /* try each other node once; all may fail in the same way */
 };
 
-/* Whether the try certainly changed nothing. */
+/* Returns true if the try certainly had no effect. */
 bool call_rule_nothing_done(const struct call_answer *a);
 enum call_next call_rule_next(const struct call_answer *a, bool repeatable);
-/* After a try with an unknown outcome another one was refused with @code: whether that tells how
- * things stand. Else the first may have been carried out. */
+/* Returns true if a rejection with @code settles the outcome of an earlier try whose outcome was
+ * unknown. If not, the earlier try may have taken effect. */
 bool call_rule_settles(const struct call_rule *rule, enum rpc_code code);
