@@ -23,14 +23,14 @@ static void test_text(void **state) {
     buckets_add(&b, &scale, 250);
     buckets_add(&b, &scale, 251);
     buckets_add(&b, &scale, 70000);
-    metrics_gauge(&t, "a", "Words.");
+    metrics_family(&t, "a", "gauge", "Words.");
     metrics_value(&t, NULL, UINT64_MAX);
     metrics_value(&t, METRICS_LABELS("x", "\"q\" \\ \n{}=,", "y", "gr\xc3\xbc\xc3\x9f \xff\xc3"),
                   1);
     metrics_ms(&t, METRICS_LABELS("x", ""), 1500);
     metrics_ms(&t, NULL, -30);
     metrics_us(&t, NULL, 2000000);
-    metrics_histogram(&t, "h", "More.");
+    metrics_family(&t, "h", "histogram", "More.");
     metrics_buckets(&t, METRICS_LABELS("q", "z"), &b, &scale);
     assert_int_equal(t.error, 0);
     assert_int_equal(buf_append(&out, "", 1), 0);
@@ -59,7 +59,7 @@ static void test_no_room(void **state) {
     buf_init(&out, 100);
     t.out = &out;
     for (int i = 0; i < 10; i++)
-        metrics_gauge(&t, "a_name", "and its words");
+        metrics_family(&t, "a_name", "gauge", "and its words");
     assert_int_equal(t.error, ERR_LIMIT);
     buf_done(&out);
 }

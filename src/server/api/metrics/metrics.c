@@ -31,45 +31,35 @@ const char *metrics_word(const ProtobufCEnumDescriptor *d, int value,
 
 static void put_consensus(const struct api *a, struct metrics_text *t,
                           const struct replica_figures *f) {
-    metrics_gauge(t, "chronos_node_leader",
-                  "1 on the node that leads the cluster, 0 on the others.");
+    metrics_begin(t, "chronos_node_leader");
     metrics_value(t, NULL, replica_is_leader(a->replica));
-    metrics_counter(t, "chronos_raft_elections_total", "Elections that this node stood for.");
+    metrics_begin(t, "chronos_raft_elections_total");
     metrics_value(t, NULL, f->elections);
-    metrics_gauge(t, "chronos_raft_applied_index",
-                  "Last entry of the log that this node's state contains.");
+    metrics_begin(t, "chronos_raft_applied_index");
     metrics_value(t, NULL, replica_applied(a->replica));
-    metrics_histogram(
-        t, "chronos_raft_commit_duration_seconds",
-        "From taking entries until a majority of the nodes and the leader itself have "
-        "them on disk, counted by the leader.");
+    metrics_begin(t, "chronos_raft_commit_duration_seconds");
     metrics_buckets(t, NULL, &f->commit, &buckets_short);
-    metrics_histogram(t, "chronos_wal_sync_duration_seconds",
-                      "Time this node's disk takes to make new entries of the log durable.");
+    metrics_begin(t, "chronos_wal_sync_duration_seconds");
     metrics_buckets(t, NULL, &f->sync, &buckets_short);
 }
 
 static void put_divergence(struct metrics_text *t, const struct replica_figures *f) {
-    metrics_gauge(t, "chronos_state_verified_index",
-                  "Newest log index at which this node's state matched a majority of the voters.");
+    metrics_begin(t, "chronos_state_verified_index");
     metrics_value(t, NULL, f->verified_index);
-    metrics_counter(t, "chronos_state_repairs_total",
-                    "Times this node's state diverged and was reinstalled; survives restarts.");
+    metrics_begin(t, "chronos_state_repairs_total");
     metrics_value(t, NULL, f->repairs);
-    metrics_gauge(t, "chronos_state_repair_timestamp_seconds",
-                  "When this node's state was last repaired; 0 if it never was.");
+    metrics_begin(t, "chronos_state_repair_timestamp_seconds");
     metrics_ms(t, NULL, f->repaired_ms);
 }
 
 static void put_storage(struct metrics_text *t, const struct replica_figures *f) {
-    metrics_gauge(t, "chronos_storage_free_bytes",
-                  "Free space of the file system that the data directory is on.");
+    metrics_begin(t, "chronos_storage_free_bytes");
     metrics_value(t, NULL, f->disk_free_bytes);
-    metrics_gauge(t, "chronos_storage_size_bytes", "Size of that file system.");
+    metrics_begin(t, "chronos_storage_size_bytes");
     metrics_value(t, NULL, f->disk_total_bytes);
-    metrics_gauge(t, "chronos_wal_bytes", "Size of the log on this node's disk.");
+    metrics_begin(t, "chronos_wal_bytes");
     metrics_value(t, NULL, f->log_bytes);
-    metrics_gauge(t, "chronos_state_bytes", "Size of the state on this node's disk.");
+    metrics_begin(t, "chronos_state_bytes");
     metrics_value(t, NULL, f->state_bytes);
 }
 
@@ -98,9 +88,7 @@ static void put_alarms(const struct api *a, struct metrics_text *t) {
     const char *alarms[REPLICA_ALARMS_MAX];
     size_t count = replica_alarms(a->replica, alarms);
 
-    metrics_gauge(t, "chronos_alarm",
-                  "1 while this node raises the alarm of that name; \"chronos cluster status\" has "
-                  "its words.");
+    metrics_begin(t, "chronos_alarm");
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
         metrics_value(t, METRICS_LABELS("name", known[i]), is_raised(alarms, count, known[i]));
     for (size_t i = 0; i < count; i++) {
@@ -123,8 +111,7 @@ static void put_certificates(const struct api *a, struct metrics_text *t) {
     if (!a->o.tls)
         return;
     tls_context_ends(a->o.tls, &ends);
-    metrics_gauge(t, "chronos_certificate_expiry_timestamp_seconds",
-                  "When the certificate that this node shows ends, and that of its authority.");
+    metrics_begin(t, "chronos_certificate_expiry_timestamp_seconds");
     if (ends.own.ms > 0)
         metrics_ms(t, METRICS_LABELS("name", "node"), ends.own.ms);
     if (ends.authority.ms > 0)
@@ -137,8 +124,7 @@ static void put_certificates(const struct api *a, struct metrics_text *t) {
 static void put_calls(const struct api *a, struct metrics_text *t) {
     const struct api_counts *c;
 
-    metrics_counter(t, "chronos_rpc_handled_total",
-                    "Calls that this node has answered, by method and gRPC status.");
+    metrics_begin(t, "chronos_rpc_handled_total");
     for (size_t i = 0; (c = api_counts_of(a, i)); i++)
         for (size_t code = 0; code < ARRAY_LEN(c->ended); code++)
             if (code == RPC_OK || c->ended[code] > 0)
@@ -146,8 +132,7 @@ static void put_calls(const struct api *a, struct metrics_text *t) {
                               METRICS_LABELS("method", c->path + 1, "code",
                                              rpc_code_name((enum rpc_code) code)),
                               c->ended[code]);
-    metrics_counter(t, "chronos_rpc_handling_seconds_total",
-                    "Time from the arrival of calls to their answers, waits and streams included.");
+    metrics_begin(t, "chronos_rpc_handling_seconds_total");
     for (size_t i = 0; (c = api_counts_of(a, i)); i++)
         metrics_us(t, METRICS_LABELS("method", c->path + 1), c->spent_ns / NS_PER_US);
 }
@@ -159,17 +144,15 @@ static void put_process(const struct api *a, struct metrics_text *t,
 
     (void) uv_getrusage(&use);
     (void) uv_resident_set_memory(&resident);
-    metrics_gauge(t, "chronos_turn_longest_seconds",
-                  "Longest turn of this node's loop since its start; calls wait so long.");
+    metrics_begin(t, "chronos_turn_longest_seconds");
     metrics_us(t, NULL, f->turns_us);
-    metrics_gauge(t, "chronos_clock_offset_seconds",
-                  "How far this node's clock is ahead of the cluster's time.");
+    metrics_begin(t, "chronos_clock_offset_seconds");
     metrics_ms(t, NULL, (int64_t) replica_own_wall_ms(a->replica) - replica_wall(a->replica).ms);
-    metrics_gauge(t, "process_start_time_seconds", "When this process began to serve.");
+    metrics_begin(t, "process_start_time_seconds");
     metrics_ms(t, NULL, a->began_ms);
-    metrics_gauge(t, "process_resident_memory_bytes", "Resident memory of this process.");
+    metrics_begin(t, "process_resident_memory_bytes");
     metrics_value(t, NULL, resident);
-    metrics_counter(t, "process_cpu_seconds_total", "Processor time of this process.");
+    metrics_begin(t, "process_cpu_seconds_total");
     metrics_us(t, NULL,
                (uint64_t) (use.ru_utime.tv_sec + use.ru_stime.tv_sec) * 1000000 +
                    (uint64_t) (use.ru_utime.tv_usec + use.ru_stime.tv_usec));
@@ -181,7 +164,7 @@ int metrics_write(struct api *a, struct buf *out) {
     struct replica_figures f;
 
     replica_figures(a->replica, &f);
-    metrics_gauge(&t, "chronos_build_info", "1; the version of this node's program.");
+    metrics_begin(&t, "chronos_build_info");
     metrics_value(&t, METRICS_LABELS("version", version ? version : ""), 1);
     put_consensus(a, &t, &f);
     put_divergence(&t, &f);

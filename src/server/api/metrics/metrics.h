@@ -6,8 +6,8 @@
  * only. Nothing is counted here: the figures are kept as things happen, so a page costs the same
  * however many jobs and schedules there are.
  *
- * To add a series: metrics_gauge() or metrics_counter() with its name and a line of help, and its
- * values behind it, in one of the functions of metrics*.c; a row in docs/operations.md.
+ * To add a metric, add a row to metrics_table.c, call metrics_begin() and write its values in one
+ * of metrics*.c, and run `make docs`.
  * Private to api/. Thread: the loop's. */
 #pragma once
 
@@ -16,6 +16,26 @@
 #include <protobuf-c/protobuf-c.h>
 
 struct api;
+
+enum metric_kind {
+    METRIC_NODE,    /* describes this node */
+    METRIC_COUNTED, /* counts events of the cluster that happened while this node was the leader */
+    METRIC_LEADER,  /* describes the cluster, and is reported only by the leader */
+};
+
+struct metric {
+    const char *name;
+    const char *labels; /* their names, separated by commas */
+    const char *type;   /* "gauge", "counter" or "histogram" */
+    enum metric_kind kind;
+    const char *help;
+};
+
+extern const struct metric metrics_table[];
+extern const size_t metrics_table_count;
+
+/* Starts the family @name, which must be in the table. Its values follow. */
+void metrics_begin(struct metrics_text *t, const char *name);
 
 /* Append the page to @out. 0; -ENOMEM; ERR_LIMIT. */
 int metrics_write(struct api *a, struct buf *out) _must_check_;

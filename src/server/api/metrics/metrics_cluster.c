@@ -38,13 +38,10 @@ static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text
 static void put_ticks(const struct api *a, struct metrics_text *t) {
     const struct tick_figures *f = figures_of_ticks(a->replica);
 
-    metrics_counter(t, "chronos_ticks_total",
-                    "Ticks of schedules, by whether they ran and why; the reasons are those of "
-                    "\"chronos schedule history\".");
+    metrics_begin(t, "chronos_ticks_total");
     put_outcomes(f->fired, true, t);
     put_outcomes(f->not_run, false, t);
-    metrics_histogram(t, "chronos_tick_lateness_seconds",
-                      "How long after their instant ticks ran that waited for nothing else.");
+    metrics_begin(t, "chronos_tick_lateness_seconds");
     metrics_buckets(t, NULL, &f->late, &buckets_late);
 }
 
@@ -59,11 +56,10 @@ static void put_schedules(const struct api *a, struct metrics_text *t) {
 
     fsm_schedules_pause(f, &all);
     fsm_work_pause(f, &work);
-    metrics_gauge(t, "chronos_schedules", "Schedules, by whether they are paused themselves.");
+    metrics_begin(t, "chronos_schedules");
     metrics_value(t, METRICS_LABELS("state", "active"), fsm_schedules_count(f) - paused);
     metrics_value(t, METRICS_LABELS("state", "paused"), paused);
-    metrics_gauge(t, "chronos_paused",
-                  "1 while all schedules, or all work of the cluster, is paused.");
+    metrics_begin(t, "chronos_paused");
     metrics_value(t, METRICS_LABELS("what", "schedules"),
                   all.paused && (all.until_ms == 0 || replica_wall(a->replica).ms < all.until_ms));
     metrics_value(t, METRICS_LABELS("what", "work"), work.paused);
@@ -81,20 +77,13 @@ static void put_troubles(const struct api *a, struct metrics_text *t) {
     }
     while (n < TROUBLES_MAX && fsm_schedule_next_trouble(f, &pos, &found[n]) == 0)
         n++;
-    metrics_gauge(
-        t, "chronos_schedules_unwell",
-        "Schedules that \"chronos check\" would name: broken, late, alarmed or with missed "
-        "ticks.");
+    metrics_begin(t, "chronos_schedules_unwell");
     metrics_value(t, NULL, fsm_schedules_unwell(f));
-    metrics_gauge(t, "chronos_schedule_broken_since_timestamp_seconds",
-                  "Since when the runs of the schedule fail; only while they do.");
+    metrics_begin(t, "chronos_schedule_broken_since_timestamp_seconds");
     for (size_t i = 0; i < n; i++)
         if (found[i].broken_since_ms > 0)
             metrics_ms(t, METRICS_LABELS("schedule", found[i].name), found[i].broken_since_ms);
-    metrics_gauge(
-        t, "chronos_schedule_late",
-        "1 while a run of the schedule has not begun or ended when it should have, or takes "
-        "too long.");
+    metrics_begin(t, "chronos_schedule_late");
     for (size_t i = 0; i < n; i++)
         if (found[i].late)
             metrics_value(t, METRICS_LABELS("schedule", found[i].name), 1);
@@ -117,11 +106,10 @@ static void put_workers(const struct api *a, struct metrics_text *t) {
         busy += w->running;
         free_slots += i == 0 && w->slots > w->running ? w->slots - w->running : 0;
     }
-    metrics_gauge(t, "chronos_workers", "Workers, by the states of \"chronos cluster status\".");
+    metrics_begin(t, "chronos_workers");
     for (size_t i = 0; i < ARRAY_LEN(states); i++)
         metrics_value(t, METRICS_LABELS("state", states[i]), counts[i]);
-    metrics_gauge(t, "chronos_worker_slots",
-                  "Attempts that workers have, and that the live ones could take beside them.");
+    metrics_begin(t, "chronos_worker_slots");
     metrics_value(t, METRICS_LABELS("state", "busy"), busy);
     metrics_value(t, METRICS_LABELS("state", "free"), free_slots);
 }
@@ -131,14 +119,12 @@ static void put_members(const struct api *a, struct metrics_text *t) {
     struct replica_figures f;
 
     replica_figures(a->replica, &f);
-    metrics_gauge(t, "chronos_nodes",
-                  "Members of the cluster, by whether the leader reaches them.");
+    metrics_begin(t, "chronos_nodes");
     metrics_value(t, METRICS_LABELS("state", "up"), f.nodes_up);
     metrics_value(t, METRICS_LABELS("state", "down"), f.nodes - f.nodes_up);
     if (!backup)
         return;
-    metrics_gauge(t, "chronos_backup_timestamp_seconds",
-                  "When the newest backup was written that the cluster made by itself.");
+    metrics_begin(t, "chronos_backup_timestamp_seconds");
     metrics_ms(t, NULL, backup->at_ms);
 }
 

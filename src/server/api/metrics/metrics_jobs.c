@@ -74,20 +74,15 @@ static void put_run(const struct api *a, const struct fsm_tally *row, const char
 }
 
 static void put_events(const struct api *a, struct metrics_text *t) {
-    metrics_counter(t, "chronos_jobs_submitted_total",
-                    "Jobs that came to the queue, runs of schedules included.");
+    metrics_begin(t, "chronos_jobs_submitted_total");
     each(a, t, put_submitted);
-    metrics_counter(t, "chronos_jobs_finished_total",
-                    "Jobs that have ended, by outcome and why they failed.");
+    metrics_begin(t, "chronos_jobs_finished_total");
     each(a, t, put_finished);
-    metrics_counter(t, "chronos_attempts_repeated_total",
-                    "Attempts that did not end their job, which is tried again.");
+    metrics_begin(t, "chronos_attempts_repeated_total");
     each(a, t, put_repeated);
-    metrics_histogram(t, "chronos_job_wait_seconds",
-                      "From when a job could start until a worker got it.");
+    metrics_begin(t, "chronos_job_wait_seconds");
     each(a, t, put_wait);
-    metrics_histogram(t, "chronos_job_run_seconds",
-                      "How long attempts ran whose end their worker told.");
+    metrics_begin(t, "chronos_job_run_seconds");
     each(a, t, put_run);
 }
 
@@ -136,21 +131,15 @@ static void put_present(const struct api *a, struct metrics_text *t) {
                                                   CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED};
     char word[METRICS_WORD_BYTES];
 
-    metrics_gauge(
-        t, "chronos_jobs",
-        "Jobs that have not ended: pending ones could start, held ones wait for a time or "
-        "for other jobs.");
+    metrics_begin(t, "chronos_jobs");
     each(a, t, put_states);
-    metrics_gauge(t, "chronos_queue_oldest_pending_timestamp_seconds",
-                  "Since when the job that has waited longest could start.");
+    metrics_begin(t, "chronos_queue_oldest_pending_timestamp_seconds");
     each(a, t, put_oldest);
-    metrics_gauge(
-        t, "chronos_queue_limit",
-        "How many jobs of the queue may be running, and how many may wait, where that is set.");
+    metrics_begin(t, "chronos_queue_limit");
     each(a, t, put_limit);
-    metrics_gauge(t, "chronos_queue_paused", "1, only while the queue is paused.");
+    metrics_begin(t, "chronos_queue_paused");
     each(a, t, put_paused);
-    metrics_gauge(t, "chronos_jobs_kept", "Jobs that have ended and are not removed yet.");
+    metrics_begin(t, "chronos_jobs_kept");
     for (size_t i = 0; i < ARRAY_LEN(ended); i++)
         metrics_value(t,
                       METRICS_LABELS("state", metrics_word(&chronos__v1__job_state__descriptor,

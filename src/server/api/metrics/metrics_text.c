@@ -35,22 +35,10 @@ static void put_escaped(struct metrics_text *t, const char *s) {
     }
 }
 
-static void begin(struct metrics_text *t, const char *name, const char *type, const char *help) {
+void metrics_family(struct metrics_text *t, const char *name, const char *type, const char *help) {
     t->name = name;
     if (t->error == 0)
         t->error = buf_printf(t->out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-}
-
-void metrics_gauge(struct metrics_text *t, const char *name, const char *help) {
-    begin(t, name, "gauge", help);
-}
-
-void metrics_counter(struct metrics_text *t, const char *name, const char *help) {
-    begin(t, name, "counter", help);
-}
-
-void metrics_histogram(struct metrics_text *t, const char *name, const char *help) {
-    begin(t, name, "histogram", help);
 }
 
 /* @le: the limit of a bucket, or NULL. */

@@ -18,9 +18,7 @@ struct metrics_text {
 /* Names and values by turns; NULL for none. Values may be any text. */
 #define METRICS_LABELS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
-void metrics_gauge(struct metrics_text *t, const char *name, const char *help);
-void metrics_counter(struct metrics_text *t, const char *name, const char *help);
-void metrics_histogram(struct metrics_text *t, const char *name, const char *help);
+void metrics_family(struct metrics_text *t, const char *name, const char *type, const char *help);
 
 void metrics_value(struct metrics_text *t, const char *const *labels, uint64_t value);
 /* In seconds. */

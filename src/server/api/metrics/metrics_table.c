@@ -1,0 +1,110 @@
+/* The names, types and descriptions of all metrics. `make docs` generates docs/reference/metrics.md
+ * from this table. See metrics.h. */
+#include "server/api/metrics/metrics.h"
+
+#include <string.h>
+
+const struct metric metrics_table[] = {
+    {"chronos_build_info", "version", "gauge", METRIC_NODE,
+     "Always 1. The label is the node's software version."},
+    {"chronos_node_leader", "", "gauge", METRIC_NODE, "1 on the leader, and 0 on the other nodes."},
+    {"chronos_raft_elections_total", "", "counter", METRIC_NODE,
+     "Elections in which this node was a candidate. Frequent elections under low load indicate a "
+     "slow disk or network."},
+    {"chronos_raft_applied_index", "", "gauge", METRIC_NODE,
+     "Index of the last log entry that this node has applied. A node that stays behind the others "
+     "is slow."},
+    {"chronos_raft_commit_duration_seconds", "", "histogram", METRIC_COUNTED,
+     "Time from accepting log entries until the leader and a majority of the nodes have them on "
+     "disk."},
+    {"chronos_wal_sync_duration_seconds", "", "histogram", METRIC_NODE,
+     "Time that this node's disk takes to make new log entries durable."},
+    {"chronos_state_verified_index", "", "gauge", METRIC_NODE,
+     "Newest log index at which this node's state matched that of a majority of the voters."},
+    {"chronos_state_repairs_total", "", "counter", METRIC_NODE,
+     "Number of times that this node's state diverged and was repaired. It survives restarts."},
+    {"chronos_state_repair_timestamp_seconds", "", "gauge", METRIC_NODE,
+     "Time of the last repair of this node's state, or 0. It survives restarts."},
+    {"chronos_storage_free_bytes", "", "gauge", METRIC_NODE,
+     "Free space in the file system of the data directory."},
+    {"chronos_storage_size_bytes", "", "gauge", METRIC_NODE,
+     "Size of the file system of the data directory."},
+    {"chronos_wal_bytes", "", "gauge", METRIC_NODE, "Size of the log on this node's disk."},
+    {"chronos_state_bytes", "", "gauge", METRIC_NODE,
+     "Size of the state store on this node's disk."},
+    {"chronos_alarm", "name", "gauge", METRIC_NODE,
+     "1 while this node raises the named alarm. \"chronos status\" shows the details."},
+    {"chronos_certificate_expiry_timestamp_seconds", "name", "gauge", METRIC_NODE,
+     "Expiry time of this node's certificate (node) and of its CA certificate (authority)."},
+    {"chronos_rpc_handled_total", "method,code", "counter", METRIC_NODE,
+     "Calls that this node has handled, by method and gRPC status code."},
+    {"chronos_rpc_handling_seconds_total", "method", "counter", METRIC_NODE,
+     "Total time from the arrival of calls until their responses, including waits and streams."},
+    {"chronos_turn_longest_seconds", "", "gauge", METRIC_NODE,
+     "Longest event-loop iteration since this node started. Calls had to wait this long."},
+    {"chronos_clock_offset_seconds", "", "gauge", METRIC_NODE,
+     "How far this node's clock is ahead of the cluster's time."},
+    {"process_start_time_seconds", "", "gauge", METRIC_NODE,
+     "Time at which the server process started to serve."},
+    {"process_resident_memory_bytes", "", "gauge", METRIC_NODE,
+     "Resident memory of the server process."},
+    {"process_cpu_seconds_total", "", "counter", METRIC_NODE, "CPU time of the server process."},
+    {"chronos_jobs_submitted_total", "queue", "counter", METRIC_COUNTED,
+     "Jobs that were created, including runs of schedules."},
+    {"chronos_jobs_finished_total", "queue,outcome,reason", "counter", METRIC_COUNTED,
+     "Jobs that have finished. The outcome is completed, cancelled, or failed with a reason such "
+     "as exit_code."},
+    {"chronos_attempts_repeated_total", "queue,reason", "counter", METRIC_COUNTED,
+     "Attempts after which the job was requeued. The reason is failed, worker_lost or given_back "
+     "(released by the worker)."},
+    {"chronos_job_wait_seconds", "queue", "histogram", METRIC_COUNTED,
+     "Time from when a job was ready to start until it was assigned to a worker."},
+    {"chronos_job_run_seconds", "queue", "histogram", METRIC_COUNTED,
+     "Duration of the attempts whose end was reported by their worker."},
+    {"chronos_ticks_total", "outcome,reason", "counter", METRIC_COUNTED,
+     "Ticks of schedules. The outcome is fired or skipped, and the reasons are those of \"chronos "
+     "schedule history\"."},
+    {"chronos_tick_lateness_seconds", "", "histogram", METRIC_COUNTED,
+     "Delay between the due time of a tick and its run, for ticks that waited for nothing else."},
+    {"chronos_jobs", "queue,state", "gauge", METRIC_LEADER,
+     "Unfinished jobs. The state is pending (ready to start), held (waiting for a time or a "
+     "dependency) or running."},
+    {"chronos_queue_oldest_pending_timestamp_seconds", "queue", "gauge", METRIC_LEADER,
+     "Time at which the longest-waiting job became ready to start."},
+    {"chronos_queue_limit", "queue,state", "gauge", METRIC_LEADER,
+     "The queue's limit on running or pending jobs, if it has one."},
+    {"chronos_queue_paused", "queue", "gauge", METRIC_LEADER,
+     "1 while the queue is paused, and absent otherwise."},
+    {"chronos_jobs_kept", "state", "gauge", METRIC_LEADER,
+     "Finished jobs that retention has not removed yet."},
+    {"chronos_schedules", "state", "gauge", METRIC_LEADER,
+     "Schedules that are active or individually paused."},
+    {"chronos_paused", "what", "gauge", METRIC_LEADER,
+     "1 while all schedules (schedules) or all work in the cluster (work) is paused."},
+    {"chronos_schedules_unwell", "", "gauge", METRIC_LEADER,
+     "Unhealthy schedules, which \"chronos check\" reports: those that are failing or late, have "
+     "an alarm, or have missed ticks."},
+    {"chronos_schedule_broken_since_timestamp_seconds", "schedule", "gauge", METRIC_LEADER,
+     "Time since which the schedule has been failing. It is absent otherwise."},
+    {"chronos_schedule_late", "schedule", "gauge", METRIC_LEADER,
+     "1 while a run of the schedule is past its start or finish deadline or takes too long, and "
+     "absent otherwise."},
+    {"chronos_workers", "state", "gauge", METRIC_LEADER,
+     "Workers, by the states that \"chronos status\" shows."},
+    {"chronos_worker_slots", "state", "gauge", METRIC_LEADER,
+     "Slots that are in use (busy), and unused slots of live workers (free)."},
+    {"chronos_nodes", "state", "gauge", METRIC_LEADER,
+     "Members that the leader can reach (up) or cannot reach (down)."},
+    {"chronos_backup_timestamp_seconds", "", "gauge", METRIC_LEADER,
+     "Time of the newest automatic backup."},
+};
+const size_t metrics_table_count = ARRAY_LEN(metrics_table);
+
+void metrics_begin(struct metrics_text *t, const char *name) {
+    size_t i = 0;
+
+    while (i < metrics_table_count && strcmp(metrics_table[i].name, name) != 0)
+        i++;
+    ASSERT(i < metrics_table_count);
+    metrics_family(t, name, metrics_table[i].type, metrics_table[i].help);
+}
