@@ -1,11 +1,12 @@
-/* Heartbeats of workers, answered by the leader.
+/* Acknowledges worker heartbeats on the leader.
  *
- * An answer renews the worker's lease: until that is over it may begin what it was given. So only
- * the node that counts the same lease may give it. A leader that was cut off goes on for a moment
- * while a new one has begun to count; had it answered, the worker would hold its lease for longer
- * than the new leader waits before it gives the job to somebody else. So the leader first asks the
- * others whether it still leads, once for all beats that have come meanwhile. What entries before
- * it say of the worker is applied by then, too. Thread: the loop. */
+ * An acknowledgment renews the worker's lease, during which the worker may start its assigned jobs.
+ * Only the node that tracks that lease may therefore send it. A partitioned leader keeps running
+ * briefly after a new leader has started timing the lease. If it acknowledged heartbeats, the
+ * worker's lease would outlast the time that the new leader waits before reassigning the job.
+ *
+ * The leader therefore first confirms its leadership with a quorum, once for all queued heartbeats.
+ * This also ensures that all earlier entries about the worker are applied. Thread: the loop. */
 #include "core/controllers/beats.h"
 
 #include "core/controllers/duties.h"
@@ -18,10 +19,10 @@
 #include <string.h>
 
 #define FIELD_BEAT_ACK 6
-#define BEATS_MAX FSM_WORKERS_MAX /* more than one of each worker never waits for long */
+#define BEATS_MAX FSM_WORKERS_MAX /* a worker rarely has more than one queued */
 
 struct beat {
-    uint64_t node; /* where the worker's stream ends */
+    uint64_t node; /* the node that the worker is connected to */
     uint64_t incarnation, sequence;
     bool draining;
     char worker_id[FSM_WORKER_NAME_BYTES_MAX + 1];
@@ -30,9 +31,9 @@ struct beat {
 struct beats {
     struct beat *items; /* owned */
     size_t cap;
-    uint64_t term; /* of the last question */
+    uint64_t term; /* term of the last leadership check */
     size_t count;
-    size_t asked; /* the first of them: for these the question is on its way */
+    size_t asked; /* the first `asked` items wait for the check in flight */
 };
 
 static struct beats *beats_of(const struct replica *r) {
@@ -43,16 +44,17 @@ static void answer(struct replica *r, const struct beat *x) {
     Chronos__Internal__V1__WorkerBeat ack = CHRONOS__INTERNAL__V1__WORKER_BEAT__INIT;
 
     if (!leases_hold(r, x->worker_id, x->incarnation))
-        return; /* lost meanwhile */
-    /* The answer tells a stopping worker that no more jobs come. The lease may be younger than the
-     * beat, which waited here during an election or until the worker's registration was applied. */
+        return; /* the worker was lost in the meantime */
+    /* The acknowledgment tells a stopping worker that it will get no more jobs, so mark the lease
+     * first. The lease may be newer than the heartbeat, which can wait here during an election or
+     * until the worker's registration is applied. */
     if (x->draining)
         leases_drain(r, x->worker_id);
     if (x->node == replica_settings(r)->id) {
         worker_session_beaten(r, x->worker_id, x->incarnation, x->sequence);
         return;
     }
-    ack.worker_id = (char *) (uintptr_t) x->worker_id; /* packing reads only */
+    ack.worker_id = (char *) (uintptr_t) x->worker_id; /* packing does not modify it */
     ack.incarnation = x->incarnation;
     ack.sequence = x->sequence;
     replica_tell_peer(r, x->node, FIELD_BEAT_ACK, &ack.base);
@@ -65,7 +67,7 @@ static void on_confirmed(void *arg, enum replica_status status, uint64_t index) 
 
     (void) index;
     b->asked = 0;
-    /* Another leader may have confirmed it: then the term is another one. */
+    /* If the term has changed, the read may have been confirmed by another leader. */
     for (size_t i = 0; i < asked && status == REPLICA_OK && replica_is_leader(r) &&
                        raft_term(replica_raft(r)) == b->term;
          i++)
@@ -90,7 +92,8 @@ static void turn(struct replica *r) {
     if (replica_read(r, MONO_NEVER, on_confirmed, r) == 0)
         b->asked = b->count;
     else
-        b->count = 0; /* too many questions, or no memory: the next beat comes soon */
+        /* Too many reads, or out of memory; the workers will send new heartbeats soon. */
+        b->count = 0;
 }
 
 void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_t incarnation,
@@ -107,7 +110,7 @@ void beats_take(struct replica *r, uint64_t node, const char *worker_id, uint64_
     replica_want_turn(r);
 }
 
-/* The answer to a question may still come. */
+/* Frees the queue and resets the state, because on_confirmed() may still be called. */
 static void done(struct replica *r) {
     free(beats_of(r)->items);
     *beats_of(r) = (struct beats){0};

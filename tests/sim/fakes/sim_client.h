@@ -1,4 +1,4 @@
-/* Clients of the simulated world, and their calls. Thread: one. */
+/* Simulated clients and their calls. Single-threaded. */
 #pragma once
 
 #include "sim/world.h"
@@ -10,17 +10,17 @@ struct sim_node;
 
 enum sim_op_state { OP_PENDING, OP_ACKED, OP_UNKNOWN, OP_REFUSED };
 
-struct sim_op { /* one submit and all its tries */
+struct sim_op { /* one submit, including all its retries */
     unsigned number;
-    unsigned key; /* number of its idempotency key, when it has one */
+    unsigned key; /* number of its idempotency key, if `keyed` */
     bool keyed;
-    bool aged;   /* the key is older than what one lives */
-    bool scoped; /* the token of its client is limited to some queues */
+    bool aged;                                 /* the key is older than the key lifetime */
+    bool scoped;                               /* the client's token is limited to some queues */
     Chronos__Internal__V1__SubmitJobItem item; /* without the key */
     enum sim_op_state state;
     unsigned tries;
     uint64_t job_seq;
-    uint64_t more_jobs; /* of the same submit, behind job_seq */
+    uint64_t more_jobs; /* additional jobs of this submit, numbered after job_seq */
 };
 
 struct sim_client {
@@ -28,49 +28,50 @@ struct sim_client {
     unsigned slot;
     uint64_t next_at;
     unsigned in_flight;
-    uint64_t seen_index; /* newest index of an answer: its session's token (J22) */
+    uint64_t seen_index; /* highest index in any response; the session's read token (J22) */
 };
 
-/* A call of a client that is not answered yet. */
+/* A client call that is awaiting its response. */
 struct sim_call {
-    struct sim_call *prev, *next; /* in the order of their begin */
+    struct sim_call *prev, *next; /* ordered by start time */
     struct world *world;
-    struct sim_op *op; /* submits; of many the first */
-    unsigned count;    /* of many */
+    struct sim_op *op; /* submits: the operation, or the first of a bulk submit */
+    unsigned count;    /* bulk calls: the number of items */
     unsigned client;
     unsigned node;
     uint64_t begun_at, answer_by;
-    uint64_t committed; /* reads: what was known committed anywhere when it began */
-    uint64_t job_seq;   /* reads: a job that must be there; cancels: the job */
-    unsigned installs;  /* submits: of the node when it began */
-    uint64_t paused_ns; /* of its node when it began: a pause is nobody's delay */
-    bool clash;         /* a submit with a key that belongs to another request */
+    uint64_t committed; /* reads: the highest commit index of any node at the start */
+    uint64_t job_seq;   /* reads: a job that must exist; cancels: the job */
+    unsigned installs;  /* submits: the node's snapshot install count at the start */
+    uint64_t paused_ns; /* the node's paused time at the start; pauses are not latency */
+    bool clash;         /* a submit that reuses the key of a different request */
     bool must_be_there; /* reads: the job was acknowledged */
-    size_t history;     /* its place in the history plus 1; 0 = none */
+    size_t history;     /* index in the history plus 1; 0 if none */
 };
 
 /* ---- sim_client.c -------------------- */
 
-/* Starts the next operation with @spec, whose name it replaces. There must be room for it. */
+/* Starts the next operation with @spec, whose name it replaces. The operation table must not be
+ * full. */
 struct sim_op *sim_op_new(struct world *w, Chronos__V1__JobSpec *spec);
 /* Finds the operation that submitted the encoded @spec. Returns false if none did. */
 bool sim_op_number_of(struct slice spec, unsigned *ret);
 void sim_client_act(struct sim_client *c);
 void sim_client_check_deadlines(struct world *w);
-/* Many submits at one node. */
+/* Sends @count submits to node @n. */
 void sim_client_burst(struct world *w, struct sim_node *n, unsigned count);
-/* One linearizable read at @n, which is up. */
+/* Starts a linearizable read on @n, which must be up. */
 void sim_client_read(struct world *w, struct sim_node *n);
 
-/* ---- for sim_client*.c and scenarios ----------------------------------------------------------
- */
+/* ---- for sim_client*.c and scenarios --------------------------------------------------------- */
 
-/* A call of @cl at @n begins: counted until it is answered, which must be in time. Some clients are
- * less patient than the node: *ret_deadline. */
+/* Starts tracking a call of @cl to @n, which must get a response in time. *ret_deadline is the
+ * client's own deadline, which can be shorter than the node's. */
 struct sim_call *sim_call_begin(struct sim_client *cl, const struct sim_node *n,
                                 struct mono *ret_deadline);
 void sim_call_end(struct sim_call *c);
-/* An answer: what this client has seen, and what everybody who asks later must see. */
+/* Records a response at @index. This client has now seen that index, and later linearizable reads
+ * must see it too. */
 void sim_call_answered(struct sim_call *c, uint64_t index);
 
 /* sim_client_schedules.c */
@@ -78,9 +79,9 @@ void sim_client_keep_schedules(struct sim_client *cl, struct sim_node *n);
 void sim_client_show_schedule(struct sim_client *cl, struct sim_node *n);
 
 /* sim_client_bulk.c */
-/* One call that submits so many jobs for @host ("" for any), without keys; and one that cancels the
- * newest that were acknowledged, of operation @first and later: single clients' own calls are in
- * their histories. */
+/* sim_client_submit_many() submits @count jobs for @host ("" for any) in one call, without keys.
+ * sim_client_cancel_many() cancels the newest acknowledged jobs in one call. It considers only
+ * operations from @first on, because the earlier ones are tracked in the clients' histories. */
 void sim_client_submit_many(struct sim_client *cl, struct sim_node *n, unsigned count,
                             const char *host);
 void sim_client_cancel_many(struct sim_client *cl, struct sim_node *n, unsigned first,

@@ -1,4 +1,4 @@
-/* Calls about hundreds of jobs at once. */
+/* Simulated client calls that submit or cancel hundreds of jobs at once. */
 #include "sim/checkers/checker_model.h"
 
 #include "core/fsm/command.h"

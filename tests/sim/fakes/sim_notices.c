@@ -11,7 +11,7 @@
 #include <string.h>
 
 #define FAILS_PERMILLE 200
-#define LOST_ANSWER_PERMILLE 300 /* of those that fail: the message was taken all the same */
+#define LOST_ANSWER_PERMILLE 300 /* failed sends that the receiver accepted anyway */
 #define REFUSED_PERMILLE 20
 #define GONE_PERMILLE 10
 
@@ -109,7 +109,7 @@ static int send(void *ctx, const struct env_message *m, env_sent_fn done, void *
 }
 
 void sim_notices_env(struct sim_node *n, struct env *env) {
-    memset(n->letters, 0, sizeof(n->letters)); /* those of its life before are lost */
+    memset(n->letters, 0, sizeof(n->letters)); /* sends in flight before the restart are lost */
     env->sender = (struct env_sender){.send = send, .ctx = n};
 }
 
@@ -125,7 +125,7 @@ void sim_notices_sent(struct sim_node *n, unsigned letter) {
     sim_node_turn(n);
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- final checks ---------------------------------------------------------------------------- */
 
 bool sim_notices_settled(const struct sim_node *n) {
     const struct fsm_notifier *x = fsm_notifier_first(replica_fsm(n->replica));

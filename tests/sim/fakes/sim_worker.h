@@ -1,9 +1,10 @@
-/* A worker of the simulated world, over the node's real half of the worker protocol.
+/* A simulated worker that talks to the node's real implementation of the worker protocol.
  *
- * It keeps the contract of worker_service.proto: it knows what it has begun, ends by its own clock
- * what another worker may begin, and reports until it is answered. Its host is cut off, stops, and
- * starts again with its data directory or without. One of the release before ends everything when
- * its lease is over, and does not say what is gone. Thread: one. */
+ * It follows the contract in worker_service.proto. It remembers the attempts that it has started,
+ * uses its own clock to kill those that another worker may take over, and repeats reports until
+ * they are acknowledged. Its host can be partitioned, stopped, and restarted with or without its
+ * data directory. A worker of the previous release kills all attempts when its lease expires, and
+ * does not report attempts that are gone. Single-threaded. */
 #pragma once
 
 #include "lib/domain/lease.h"
@@ -22,61 +23,62 @@ struct sim_attempt {
     uint64_t token;
     uint64_t ends_at;
     bool ended;
-    bool lease_lost;       /* asked to end, which it does not: it is killed a little later */
-    bool late;             /* no longer its own, but it reports all the same */
-    bool outlasted;        /* the lease of its worker, and runs on */
+    bool lease_lost;       /* asked to stop; it ignores that and is killed shortly after */
+    bool late;             /* the worker no longer owns it, but reports it anyway */
+    bool outlasted;        /* it kept running after the worker's lease expired */
     bool startable;        /* the host has its program, user and limits */
     bool refused;          /* it ended because it was not startable */
-    bool gone;             /* it died with an earlier process, and left no result */
-    int64_t lost_after_ms; /* as Assignment says it */
-    int outcome;           /* once ended: Chronos__V1__AttemptOutcome */
-    int reason, exit_code; /* with FAILED; reason is a Chronos__V1__FailureReason */
-    uint64_t reported_on;  /* the stream, plus 1; 0 = not yet */
-    bool started;          /* with RELEASED: it says that it had begun */
-    size_t history;        /* of its report: place in the history plus 1; 0 = none */
+    bool gone;             /* it died with an earlier worker process and left no result */
+    int64_t lost_after_ms; /* from the Assignment */
+    int outcome;           /* AttemptOutcome, set when it ends */
+    int reason, exit_code; /* for FAILED; reason is a FailureReason */
+    uint64_t reported_on;  /* the stream it was reported on, plus 1; 0 if not yet */
+    bool started;          /* for RELEASED: the report says that it had started */
+    size_t history;        /* history index of its report, plus 1; 0 if none */
 };
 
-/* A fake worker: runs attempts for a while, reports until acknowledged, sometimes dies. */
+/* A simulated worker. It runs attempts for a while, reports until acknowledged, and sometimes
+ * crashes. */
 struct sim_worker {
     struct world *world;
     unsigned slot;
     char id[32];
     uint64_t incarnation;
-    uint64_t hellos;            /* said so far */
-    uint64_t directory, starts; /* its data directory, and how often it started there */
-    bool tells_gone;            /* it knows what it has begun; else it is of the release before */
-    bool others_gone; /* until it is welcomed: not what was begun before, only that it is gone */
-    bool twin;        /* on another host, under the id of the first one */
+    uint64_t hellos;            /* number of hellos sent */
+    uint64_t directory, starts; /* data directory id, and the number of starts on it */
+    bool tells_gone;            /* it keeps a journal of attempts; false for the previous release */
+    bool others_gone;           /* until the welcome: it reports all unlisted attempts as gone */
+    bool twin;                  /* it runs on another host with the first worker's id */
     uint32_t slots;
     bool up;
-    unsigned node;       /* of the session */
-    unsigned next_node;  /* to be tried next; may be above the last one */
-    uint64_t connect_at; /* not before */
+    unsigned node;       /* the node of its session */
+    unsigned next_node;  /* the node to try next, modulo the number of nodes */
+    uint64_t connect_at; /* earliest time to connect */
     struct worker_session *session;
-    uint64_t session_gen; /* grows with each session: messages of older ones are dropped */
-    bool session_ended;   /* the node ended it; freed at the next wake */
+    uint64_t session_gen; /* incremented per session; older messages are dropped */
+    bool session_ended;   /* the node ended it; freed at the next wakeup */
     bool welcomed;
-    uint64_t to_worker_at, from_worker_at; /* a stream keeps its order */
+    uint64_t to_worker_at, from_worker_at; /* last delivery times, to keep the stream ordered */
     uint64_t next_beat;
-    uint64_t heard_at;      /* the last message of its node */
-    uint64_t beats;         /* on this stream */
-    struct lease lease;     /* production's arithmetic, over a clock of its own */
-    struct mono hello_sent; /* by that clock */
-    uint64_t lease_wake_at; /* it will look at its lease then */
-    int64_t mono_ppm;       /* how much faster that clock runs than the world's */
-    uint64_t silent_until;  /* stopped: hears and says nothing, loses nothing, ends nothing */
-    bool stopped;           /* since then it has not looked at its lease */
-    uint64_t cut_until;     /* it reaches no node, and runs on */
+    uint64_t heard_at;      /* time of the last message from its node */
+    uint64_t beats;         /* heartbeats sent on this stream */
+    struct lease lease;     /* the production lease code, run on the worker's own clock */
+    struct mono hello_sent; /* on that clock */
+    uint64_t lease_wake_at; /* time of the next lease check */
+    int64_t mono_ppm;       /* how much faster that clock runs than simulated time */
+    uint64_t silent_until;  /* suspended until then: it receives, sends and kills nothing */
+    bool stopped;           /* it has not checked its lease since the suspension */
+    uint64_t cut_until;     /* partitioned from all nodes until then, but still running */
     struct sim_attempt *attempts;
-    unsigned queued; /* messages on their way to it on this stream */
-    bool full;       /* the node was told that there are too many */
-    /* It ends in good order: takes nothing new, and goes when nothing is owed. */
+    unsigned queued; /* messages in flight to it on this stream */
+    bool full;       /* the node was told that the stream is full */
+    /* Graceful shutdown: it accepts no new work and exits when it has nothing left to report. */
     bool stopping;
     uint64_t stop_at;
-    uint64_t stop_beat;     /* of the stream: the first that said so; 0 = none yet */
-    uint64_t known_at;      /* by the leader; 0 = not yet */
-    uint64_t known_by;      /* elections at stop_beat: an answer may outlive its leader */
-    uint64_t nothing_after; /* no token above; 0 = not settled */
+    uint64_t stop_beat;     /* first heartbeat on this stream to announce the stop; 0 if none */
+    uint64_t known_at;      /* when the leader acknowledged the stop; 0 if not yet */
+    uint64_t known_by;      /* election count at stop_beat; an ack can outlive its leader */
+    uint64_t nothing_after; /* no higher fencing token may be assigned; 0 if not yet known */
 };
 
 /* ---- sim_worker.c -------------------- */
@@ -86,7 +88,7 @@ void sim_worker_receive(struct sim_worker *wk, struct bytes *message);
 void sim_worker_node_gone(struct sim_worker *wk);
 /* For sim_worker_life.c: */
 void sim_worker_wake_in(struct sim_worker *wk, uint64_t ns);
-void sim_worker_leave(struct sim_worker *wk); /* its stream, if it has one */
+void sim_worker_leave(struct sim_worker *wk); /* closes its stream, if it has one */
 void sim_worker_forget(struct sim_worker *wk, struct sim_attempt *a);
 
 /* ---- sim_worker_host.c -------------------- */
@@ -95,14 +97,14 @@ struct sim_labels {
     Chronos__V1__WorkerHello__LabelsEntry entries[2], *at[2];
     char zone[2];
 };
-/* Sets the labels and abilities in @h, using @x as storage. Some restarts change them. */
+/* Sets the labels and capabilities in @h, using @x as storage. Some restarts change them. */
 void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
                          Chronos__V1__WorkerHello *h);
 /* Returns false if the host lacks the program, the user or a required limit of the job @seq. */
 bool sim_worker_can_start(const struct sim_worker *wk, uint64_t seq,
                           const Chronos__V1__JobSpec *spec);
 uint64_t sim_worker_draw_duration_ns(struct world *w);
-/* Decides how the attempt @a ends, which has run to its end. */
+/* Chooses the outcome of the attempt @a, which has run to its end. */
 void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a);
 /* Returns one of the exit codes with which simulated jobs fail. */
 uint32_t sim_worker_exit_code(struct rng *rng);
@@ -110,30 +112,34 @@ uint32_t sim_worker_exit_code(struct rng *rng);
 /* ---- sim_worker_life.c -------------------- */
 
 void sim_worker_draw(struct world *w);
-/* Its first process. */
+/* Starts the worker's first process. */
 void sim_worker_begin(struct sim_worker *wk);
-/* kill -9, perhaps with the whole host, and then perhaps with its disk. */
+/* Kills the worker with SIGKILL and restarts it. Sometimes the whole host fails, and sometimes its
+ * disk is lost too. */
 void sim_worker_kill(struct sim_worker *wk);
-/* It lives and reaches nobody for a while, now and then for longer than a silence is borne. */
+/* Partitions the worker from all nodes for a while, sometimes for longer than the lost-worker
+ * timeout. */
 void sim_worker_cut(struct sim_worker *wk);
 /* Its host is lost with its disk, and the replacement stays out of reach for a while. */
 void sim_worker_destroy(struct sim_worker *wk);
-/* It ends in good order, and starts again. */
+/* Stops the worker gracefully and then restarts it. */
 void sim_worker_stop(struct sim_worker *wk);
 void sim_worker_free(struct sim_worker *wk);
-/* An operator says of a lost worker with nothing running that this is so. */
+/* Simulates an operator's declare-lost for a lost worker whose attempts are all really gone. */
 void sim_worker_declare(struct world *w, struct sim_node *n);
 /* For sim_worker.c: */
-/* Whether something of @a may still run. */
+/* Returns true if a process of @a may still be running. */
 static inline bool sim_attempt_lives(const struct sim_attempt *a) {
     return !a->ended && !a->gone;
 }
-/* End what must not run any longer without contact. Before everything else it does. */
+/* Kills the attempts whose lost-worker timeout has expired. The worker must call this before it
+ * does anything else. */
 void sim_worker_check_lease(struct sim_worker *wk);
 void sim_worker_arm_lease(struct sim_worker *wk);
-/* It must not say hello: something lives that it would not name. */
+/* Returns true if the worker must not send a hello yet, because it would omit an attempt that is
+ * still running. */
 bool sim_worker_holds_back(const struct sim_worker *wk);
 void sim_worker_stop_known(struct sim_worker *wk, uint64_t beat);
 void sim_worker_stop_settles(struct sim_worker *wk);
-/* True: it has ended, and starts again. */
+/* Returns true if the graceful stop has finished, in which case the worker was restarted. */
 bool sim_worker_stop_ends(struct sim_worker *wk);

@@ -1,5 +1,5 @@
-/* How a simulated worker lives: what a silence ends there, how it ends and starts again, and what
- * becomes of its attempts then. See sim_worker.h. */
+/* The life cycle of a simulated worker: lease expiry, crashes, stops and restarts, and their effect
+ * on its attempts. See sim_worker.h. */
 #include "sim/sim_internal.h"
 
 #include "core/fsm/command.h"
@@ -8,8 +8,8 @@
 
 #define STREAMS_PERMILLE 120
 #define ORDERLY_PERMILLE 120
-#define UNLIKE_PERMILLE 150 /* worlds whose workers do not have the same programs */
-#define OLD_PERMILLE 200    /* worlds with workers of the release before */
+#define UNLIKE_PERMILLE 150 /* worlds whose workers have different programs */
+#define OLD_PERMILLE 200    /* worlds with workers of the previous release */
 #define PLANNED_NS NS_PER_S
 #define RELEASED CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED
 
@@ -26,9 +26,9 @@ void sim_worker_draw(struct world *w) {
     w->node_options.worker_lost_after_ns = w->lost_after_ns;
 }
 
-/* ---- silences -------------------------------------------------------------------------------- */
+/* ---- loss of contact ------------------------------------------------------------------------- */
 
-/* What holds for @a: its own time, counted as production counts a lease (lib/domain/lease.h). */
+/* Returns the lease that applies to @a, with the attempt's own timeout (lib/domain/lease.h). */
 static struct lease lease_of(const struct sim_worker *wk, const struct sim_attempt *a) {
     struct lease l = {.lease_ms = wk->lease.lease_ms,
                       .renewed = wk->lease.renewed,
@@ -39,8 +39,7 @@ static struct lease lease_of(const struct sim_worker *wk, const struct sim_attem
     return l;
 }
 
-/* The next wake-up for it; one that was armed before is later than it need be when it is renewed.
- */
+/* Schedules a wakeup for the earliest lease deadline, unless one is already scheduled by then. */
 void sim_worker_arm_lease(struct sim_worker *wk) {
     struct mono now = sim_clock_worker(wk), first = MONO_NEVER;
     uint64_t at;
@@ -72,10 +71,10 @@ static void end_it(struct sim_worker *wk, struct sim_attempt *a) {
     sim_worker_wake_in(wk, 0);
 }
 
-/* What runs is asked to end when its time is nearly over, and none of it does (trap '' TERM); then
- * it is killed, also when somebody has answered in between. An old worker leaves its stream
- * meanwhile: a hello that does not name an attempt that lives would have the node give it to
- * another worker. */
+/* Shortly before its timeout, an attempt is asked to stop. Simulated attempts ignore this (like
+ * trap '' TERM) and are then killed, even if contact resumes in between. An old worker disconnects
+ * during that time, because a hello that omits a running attempt would make the node reassign
+ * it. */
 void sim_worker_check_lease(struct sim_worker *wk) {
     struct mono now = sim_clock_worker(wk);
     bool over = lease_check(&wk->lease, now) == LEASE_KILL, lost = false;
@@ -129,13 +128,13 @@ void sim_worker_cut(struct sim_worker *wk) {
     sim_worker_wake_in(wk, ns);
 }
 
-/* ---- starts ---------------------------------------------------------------------------------- */
+/* ---- starting and restarting ----------------------------------------------------------------- */
 
 static bool draw_program(struct world *w) {
     return !w->old_workers || rng_chance(&w->rng, 500);
 }
 
-/* A process begins. */
+/* Starts a new worker process. */
 static void start(struct sim_worker *wk) {
     struct world *w = wk->world;
 
@@ -159,9 +158,9 @@ void sim_worker_begin(struct sim_worker *wk) {
     start(wk);
 }
 
-/* Its process is gone, and another begins. What it began is in its journal, and so are most
- * results; a program of the release before keeps none and leaves another's alone. @lives_on: what
- * runs does so without it, and counts on from the last contact there was. */
+/* Replaces the worker's process with a new one. The journal keeps the started attempts and most
+ * results. The previous release neither writes a journal nor modifies an existing one. If @lives_on
+ * is true, running attempts survive, and their timeouts still count from the last contact. */
 static void start_again(struct sim_worker *wk, bool lives_on) {
     struct world *w = wk->world;
     bool knew = wk->tells_gone;
@@ -186,7 +185,7 @@ static void start_again(struct sim_worker *wk, bool lives_on) {
     start(wk);
 }
 
-/* Another directory, or another disk: nobody knows what ran here. */
+/* Restarts the worker on a new data directory, with no record of its earlier attempts. */
 static void set_up_anew(struct sim_worker *wk) {
     sim_trace(wk->world, "worker %s: its host is set up anew", wk->id);
     sim_count(wk->world, SIM_STAT_HOSTS_ANEW);
@@ -225,8 +224,7 @@ void sim_worker_free(struct sim_worker *wk) {
     wk->up = false;
 }
 
-/* ---- stopping in good order -------------------------------------------------------------------
- */
+/* ---- graceful stop --------------------------------------------------------------------------- */
 
 void sim_worker_stop_known(struct sim_worker *wk, uint64_t beat) {
     struct world *w = wk->world;
@@ -237,7 +235,8 @@ void sim_worker_stop_known(struct sim_worker *wk, uint64_t beat) {
     sim_worker_wake_in(wk, PLANNED_NS);
 }
 
-/* What was planned before the leader knew is in the log by now. */
+/* Sets nothing_after, once every assignment planned before the leader learned of the stop must be
+ * in the log. */
 void sim_worker_stop_settles(struct sim_worker *wk) {
     const struct world *w = wk->world;
 
@@ -249,7 +248,7 @@ void sim_worker_stop_settles(struct sim_worker *wk) {
                 MAX(wk->nothing_after, raft_last_index(replica_raft(w->nodes[i].replica)));
 }
 
-/* Half of the time what runs is given back, else it may end. */
+/* Half of the time the running attempts are released; otherwise they are allowed to finish. */
 void sim_worker_stop(struct sim_worker *wk) {
     struct world *w = wk->world;
     bool gives_back = rng_chance(&w->rng, 500);
@@ -271,7 +270,6 @@ void sim_worker_stop(struct sim_worker *wk) {
     sim_worker_wake_in(wk, wk->stop_at - w->now_ns);
 }
 
-/* True: it has ended, and starts again. */
 bool sim_worker_stop_ends(struct sim_worker *wk) {
     if (!wk->stopping || wk->world->now_ns < wk->stop_at ||
         (wk->attempts && wk->world->now_ns < wk->stop_at + 2 * wk->world->lease_ns))
@@ -283,7 +281,7 @@ bool sim_worker_stop_ends(struct sim_worker *wk) {
 
 /* ---- the operator ---------------------------------------------------------------------------- */
 
-/* Nobody has it, nor its result. */
+/* Returns true if no worker has the attempt of @j or its result. */
 static bool is_nowhere(const struct world *w, const struct fsm_job *j) {
     for (unsigned i = 0; i < w->workers_count; i++)
         for (const struct sim_attempt *a = w->workers[i].attempts; a; a = a->next)

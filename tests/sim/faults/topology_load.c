@@ -1,9 +1,9 @@
-/* Scenarios that are about the workload instead of faults. */
+/* Scenarios that stress the workload instead of injecting faults. */
 #include "sim/checkers/checker_model.h"
 #include "sim/faults/topology_internal.h"
 
 #define ROUNDS 3
-#define JOBS 700 /* of a round: twice as many transitions */
+#define JOBS 700 /* jobs per round, which cause twice as many transitions */
 #define SETTLE_TIMEOUTS 20
 #define BACKLOG_TIMEOUTS 30
 #define WORKLOAD_TIMEOUTS 90
@@ -13,7 +13,8 @@ void topology_crowd_draw(struct world *w) {
     w->node_options.log_bytes_kept = 0;
 }
 
-/* Thousands of jobs come and go while nobody watches; then the watchers go on where they were. */
+/* Submits and cancels thousands of jobs while the watchers sleep. The watchers then resume from
+ * their positions. */
 void topology_crowd(struct world *w) {
     struct checker_model *c = w->checker.model;
     struct sim_client *cl = &w->clients[0];
@@ -69,7 +70,7 @@ void topology_backlog(struct world *w) {
     topology_wait(w, 2);
 }
 
-/* Few clients and enough workers, so that runs and retries do not wait behind a backlog. */
+/* Uses few clients and enough workers, so that runs and retries do not wait behind a backlog. */
 void topology_workload_draw(struct world *w) {
     w->all_features = true;
     w->workers_count = (unsigned) rng_range(&w->rng, 3, 4);

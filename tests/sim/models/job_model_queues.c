@@ -1,6 +1,6 @@
-/* The model of queues: what may start, and who before whom. See job_model.h.
+/* Job model: queue limits and the order in which jobs start. See job_model.h.
  *
- * Nothing is kept that can be counted: how many run is seen by looking at all jobs. */
+ * The model keeps no counters. For example, it counts running jobs by examining all jobs. */
 #include "sim/models/job_model.h"
 
 #include <stdlib.h>
@@ -28,7 +28,8 @@ void jm_free_queues(struct job_model *m) {
     }
 }
 
-/* "A start is remembered for the period, up to the next 31st part of it." */
+/* Returns the number of starts that count against the rate limit. A start counts for one period,
+ * rounded up to the next slot, where a slot is 1/31 of the period. */
 static uint32_t began(const struct job_model *m, const struct jm_queue *q, int64_t now_ms) {
     int64_t part_ms = (q->rate_ms + 30) / 31, part = (now_ms - m->steps_ms) / part_ms;
     uint32_t n = 0;
@@ -67,7 +68,8 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
     if (names(x, 6))
         q->max_pending = x->max_pending;
     if (names(x, 7) && (q->rate_starts != x->rate_starts || q->rate_ms != x->rate_period_ms)) {
-        /* What counted for the old rate counts for the new one, as if it began now. */
+        /* Starts that counted against the old rate count against the new one, as if they happened
+         * now. */
         q->began_count = q->rate_starts > 0 ? began(m, q, m->now_ms) : 0;
         for (size_t i = 0; i < q->began_count; i++)
             q->began_ms[i] = m->now_ms - m->steps_ms;
@@ -95,9 +97,10 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
     return (struct jm_result){.code = FSM_OK};
 }
 
-/* ---- what may start -------------------------------------------------------------------------- */
+/* ---- limits ---------------------------------------------------------------------------------- */
 
-/* Attempts of its queue that run; with @same_key only those of its key. */
+/* Returns the number of running attempts in the queue of @j, or only those with its limit key if
+ * @same_key is true. */
 static uint32_t running(const struct job_model *m, const struct jm_job *j, bool same_key) {
     uint32_t n = 0;
 
@@ -137,17 +140,18 @@ void jm_queue_began(struct job_model *m, const struct jm_job *j) {
     q->began_ms[q->began_count++] = m->now_ms - m->steps_ms;
 }
 
-/* ---- who before whom ------------------------------------------------------------------------- */
+/* ---- ordering -------------------------------------------------------------------------------- */
 
 bool jm_goes_before(const struct job_model *m, const struct jm_job *p, const struct jm_job *j,
                     uint64_t known) {
     const struct jm_queue *q = find(m, j->queue_hash);
 
-    if (q && q->changed_index > known) /* the leader may have chosen by other rules */
+    if (q && q->changed_index > known) /* the leader may have planned with the old settings */
         return false;
     if (p->queue_hash != j->queue_hash ||
         (p->line_ms != j->line_ms ? p->line_ms > j->line_ms : p->seq >= j->seq))
         return false;
-    /* Another key may have had all it may, or its turn later. */
+    /* A job with another key may be at its per-key limit, or come later in the round-robin
+     * order. */
     return !q || (!q->fair && q->per_key == 0) || p->spec.place.key_hash == j->spec.place.key_hash;
 }

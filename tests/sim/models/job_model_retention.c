@@ -1,12 +1,12 @@
-/* The model of jobs: which ended ones may go. See job_model.h.
+/* Job model: which finished jobs may be removed. See job_model.h.
  *
- * Written apart from fsm/: it counts the jobs that came after one, and looks through all keys. */
+ * This is independent of fsm/. It counts newer jobs directly and searches all keys. */
 #include "sim/models/job_model.h"
 
 #define DAY_MS (24LL * 3600 * 1000)
 #define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 
-/* The time as if the clock had never been set. */
+/* Returns the current time minus the sum of clock steps. */
 static int64_t true_ms(const struct job_model *m) {
     return m->now_ms - m->steps_ms;
 }
@@ -14,7 +14,7 @@ static int64_t true_ms(const struct job_model *m) {
 void jm_begin_rules(struct job_model *m, const Chronos__Internal__V1__SetFeatureLevel *x) {
     m->rules.level_index = m->index;
     if (!x->formed && (m->next_seq > 1 || m->definitions.count > 0))
-        return; /* somebody relies on it that all jobs stay */
+        return; /* an upgraded cluster keeps all jobs, because its users may rely on that */
     m->rules.ended_ms = 7 * DAY_MS;
     m->rules.failed_ms = m->rules.runs_ms = 30 * DAY_MS;
     m->rules.last_runs = 100;
@@ -48,7 +48,7 @@ void jm_note_key(const struct job_model *m, struct jm_job *j) {
         j->keyed_ms = true_ms(m);
 }
 
-/* A client may come back with its key and ask for it. */
+/* Returns true if an unexpired idempotency key may refer to @j. */
 static bool may_have_key(const struct job_model *m, const struct jm_job *j) {
     bool by_hand = j->tick_reason == (int) REASON(TRIGGER) ||
                    j->tick_reason == (int) REASON(BACKFILL) ||
@@ -60,8 +60,8 @@ static bool may_have_key(const struct job_model *m, const struct jm_job *j) {
            true_ms(m) - j->made_ms < DAY_MS;
 }
 
-/* Jobs that came after @j: runs of its schedule, or what ended in its queue behind @index. Runs of
- * before feature level 2 are not counted. */
+/* Counts the jobs newer than @j: the runs of its schedule, or the jobs of its queue that finished
+ * after @index. Runs from before feature level 2 are not counted. */
 static uint64_t count_newer(struct job_model *m, const struct jm_job *j, uint64_t index) {
     struct u64map_slot *x;
     uint64_t newer = 0;
@@ -116,7 +116,7 @@ static bool is_old(const struct job_model *m, const struct jm_job *j, int64_t st
     return stay_ms > 0 && true_ms(m) - j->ended_ms >= stay_ms;
 }
 
-/* A run of a schedule that there is. */
+/* Returns true if @j, a run of an existing schedule, may be removed. */
 static bool may_run_go(struct job_model *m, const struct jm_job *j, const struct jm_definition *d) {
     uint64_t newer = count_newer(m, j, 0);
     uint64_t last = d->keep > 0 ? d->keep : (uint64_t) MAX(m->rules.last_runs, (int64_t) 0);
@@ -143,7 +143,7 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
     return is_too_many(m) || is_old(m, j, q && q->stay_ms != 0 ? q->stay_ms : stay_ms);
 }
 
-/* J2: what a remembered key names is there. */
+/* J2: a job must exist while an unexpired key refers to it. */
 static void check_keys(struct job_model *m, const struct jm_job *j) {
     for (const struct jm_key *k = m->keys_first; k; k = k->next)
         if (k->seq != 0 && j->seq >= k->seq && j->seq - k->seq <= k->more &&

@@ -1,5 +1,4 @@
-/* How the runs of schedules ended, and whether they are well, in the model. See schedule_model.h.
- */
+/* Schedule model: the outcomes of runs and the health of schedules. See schedule_model.h. */
 #include "sim/models/schedule_model.h"
 
 #include <string.h>
@@ -9,7 +8,8 @@
 #define S_CANCELLED CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED
 #define LEVEL 3
 
-/* The newest failures, up to the run that completed. Older ones than are known count on. */
+/* Recounts the failures since the newest completed run. If no stored run completed, the count is
+ * left unchanged, because it includes older runs. */
 static void recount(struct model_schedule *s) {
     for (size_t i = 0; i < s->runs_count; i++) {
         if (s->runs[i].state == S_COMPLETED) {
@@ -89,7 +89,7 @@ void model_health_job(struct schedule_model *m, struct model_schedule *s, const 
     struct model_job *first = u64map_get(&m->jobs, j->first);
 
     if (state != S_COMPLETED) {
-        /* Before level 3 nobody notes more than that one of several did not complete. */
+        /* Below feature level 3, the state records only whether any job did not complete. */
         first->not_completed = m->level < LEVEL ? 1 : first->not_completed + 1;
         first->failed = first->failed || state == S_FAILED || (m->level < LEVEL && first->many);
     }
@@ -145,7 +145,7 @@ static bool is_missed(int reason) {
            reason == TICK_REASON(CAP);
 }
 
-/* An overlap breaks a promise, unless it was asked for by hand. */
+/* Returns true if @l is an overlap skip that breaks a deadline. Manual runs have no deadlines. */
 static bool is_promised(const struct model_schedule *s, const struct model_line *l) {
     return l->reason == TICK_REASON(OVERLAP) && l->cause != TICK_REASON(TRIGGER) &&
            l->cause != TICK_REASON(BACKFILL) && s->promises.start_ms + s->promises.finish_ms > 0;
@@ -166,7 +166,7 @@ void model_health_line(const struct schedule_model *m, struct model_schedule *s,
     }
 }
 
-/* ---- what nodes hold ------------------------------------------------------------------------- */
+/* ---- comparison with the nodes --------------------------------------------------------------- */
 
 static bool same_run(const struct model_run *a, const struct fsm_run *b) {
     return a->first == b->first_job && a->not_completed == b->bad && a->tick_s == b->tick_s &&

@@ -1,8 +1,8 @@
-/* How long ended jobs stay. Part of core/fsm/fsm.h; include that.
+/* Retention of finished jobs. Part of core/fsm/fsm.h; include that instead.
  *
- * The rules are replicated (SetRetention, and what a schedule says for itself), and RemoveJobs
- * decides by them and by its own stamp. Who proposes it asks here which jobs it should name.
- * Thread: the loop. */
+ * The rules are replicated (SetRetention, and the settings of each schedule and queue). RemoveJobs
+ * enforces them using its own timestamp. The proposer of RemoveJobs uses these functions to find
+ * the jobs to remove. Thread: the loop. */
 #pragma once
 
 #include "base/bytes.h"
@@ -18,12 +18,13 @@ struct fsm;
 #define FSM_RETENTION_FAILED_MS_DEFAULT SCHEMA_RETENTION_FAILED_MS_INITIAL
 #define FSM_RETENTION_RUNS_MS_DEFAULT SCHEMA_RETENTION_RUNS_MS_INITIAL
 #define FSM_RETENTION_LAST_RUNS_DEFAULT SCHEMA_RETENTION_LAST_RUNS_INITIAL
-/* So long no age counts after the clock was set, or after a time without any entry. */
+/* How long removal by age is suspended after a clock step or a long gap in the log. */
 #define FSM_RETENTION_UNSURE_MS (24LL * 3600 * 1000)
-/* What each ended job counts for beside its texts and output: its record, and what leads to it. */
+/* The fixed size charged for each finished job, in addition to its strings and output. It covers
+ * the record and its index entries. */
 #define FSM_RETENTION_JOB_BYTES 256
 
-/* The cluster's rules: 0 or -1 = no bound. */
+/* The cluster-wide rules and totals. A rule of 0 or -1 means no limit. */
 struct fsm_retention {
     int64_t ended_ms;
     int64_t failed_ms;
@@ -31,32 +32,34 @@ struct fsm_retention {
     int64_t last_runs;
     int64_t max_jobs;
     int64_t max_bytes;
-    uint64_t bytes;   /* that the ended jobs count for */
-    uint64_t removed; /* jobs, ever */
+    uint64_t bytes;   /* total size of the finished jobs */
+    uint64_t removed; /* total number of jobs removed */
 };
 void fsm_retention(const struct fsm *f, struct fsm_retention *ret);
-/* Whether there is any rule by which a job goes. */
+/* Returns true if any rule can remove jobs. */
 bool fsm_retention_is_on(const struct fsm *f);
-/* There are more ended jobs than may be, or they take more: the oldest go, whatever their age. */
+/* Returns true if the finished jobs exceed the count or size limit. The oldest are then removed
+ * regardless of age. */
 bool fsm_retention_is_over(const struct fsm *f);
-/* Job @seq, which cannot be read, was there once. Of a number that a cluster restored from an older
- * state never gave it may be said wrongly. */
+/* Returns true if the job @seq, which has no record, once existed. After a restore, it can also
+ * return true for a number that was skipped. */
 bool fsm_was_removed(const struct fsm *f, uint64_t seq);
 
 #define FSM_OLD_JOBS_MAX 128
 
-/* What a look at some jobs found. */
+/* The result of examining a range of jobs. */
 struct fsm_old_jobs {
-    uint64_t seqs[FSM_OLD_JOBS_MAX]; /* these may go now */
+    uint64_t seqs[FSM_OLD_JOBS_MAX]; /* jobs that may be removed now */
     size_t count;
     size_t looked_at;
-    /* When another one of those that were looked at may go, at the earliest, by the present clock;
-     * INT64_MAX: none ever by itself. */
+    /* The earliest time, by the current clock, at which another examined job may be removed.
+     * INT64_MAX if no current rule removes any of them. */
     int64_t due_ms;
-    uint64_t next_seq; /* where to go on; 0: whatever follows is younger, and counted in due_ms */
+    /* Where to continue; 0 if all later jobs are too young and due_ms covers them. */
+    uint64_t next_seq;
 };
 
-/* Look at jobs from @from_seq on and before @end_seq, a few each time. 0 or an error of the store.
- */
+/* Examines a limited number of jobs in the range [@from_seq, @end_seq). Returns 0 or a store
+ * error. */
 int fsm_look_for_old(struct fsm *f, uint64_t from_seq, uint64_t end_seq, int64_t now_ms,
                      struct fsm_old_jobs *ret) _must_check_;

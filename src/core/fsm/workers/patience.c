@@ -1,24 +1,25 @@
-/* How long the silence of a worker is borne for what it runs.
+/* Computes how long a worker may be unreachable before each of its attempts is declared lost.
  *
- * An attempt that another may follow is lost when nobody has heard of its worker for lost_after:
- * the worker is told that time and has ended the attempt before it is over, so that nothing runs
- * twice.
+ * An attempt that can be followed by another is lost when its worker has missed heartbeats for
+ * lost_after. The worker knows this timeout and kills the attempt before it expires, so two
+ * attempts never run at once.
  *
- * The last attempt of a job is followed by none. To give it up would only throw away its result, so
- * it is left to its worker, however long that is out of reach, and its result counts when it comes.
- * It is lost only when its time limit must be over as well: then no process of it can be left, and
- * who had a result could have brought it. Without a time limit it is never lost by itself.
+ * A job's last attempt has no successor, so declaring it lost would only discard its result. It is
+ * left to its worker, and a late result is accepted. It is declared lost only when its time limit
+ * must also have expired, because by then none of its processes can remain and any result could
+ * have been delivered. If it has no time limit, it is never declared lost automatically.
  *
- * What holds for an attempt is fixed in the log when the job is assigned. An instant that is kept
- * has the sum of all steps of the clock taken off: setting the clock ends no patience. Pure. */
+ * The timeouts of an attempt are fixed in the log when the job is assigned. Stored times exclude
+ * the sum of clock steps, so setting the clock does not expire a timeout. Pure. */
 #include "core/fsm/workers/workers_shared.h"
 
 #include "chronos/generated/schema_limits.h"
 
-/* Without their own; as the worker has them. */
-#define LONGEST_MS (1LL << 50) /* no sum of a few of them overflows */
+/* Defaults for jobs that do not set these limits. They must match the worker's defaults. */
+#define LONGEST_MS (1LL << 50) /* small enough that adding a few cannot overflow */
 
-/* Specifications come from checked requests; one that cannot be read has the defaults. */
+/* Returns the time limits in @spec. Specs come from validated requests; an undecodable one gets the
+ * defaults. */
 static struct record_job_spec limits_of(struct slice spec) {
     struct record_job_spec l;
     size_t at;
@@ -35,8 +36,9 @@ static struct record_job_spec limits_of(struct slice spec) {
     return l;
 }
 
-/* From its assignment until nothing of it can run any more. The margin is for what comes between:
- * the way to the worker, the end of its processes, clocks that differ. 0: it has no time limit. */
+/* Returns the maximum time from assignment until all processes of the attempt are gone, or 0 if
+ * there is no time limit. The margin covers delivery to the worker, process termination and clock
+ * differences. */
 static int64_t longest_life_ms(const struct record_job_spec *l) {
     return l->run_timeout_ms < 0 ? 0 : l->run_timeout_ms + l->kill_grace_ms + FSM_LIMIT_MARGIN_MS;
 }
@@ -54,7 +56,8 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
 
     ASSERT((Chronos__V1__JobState) rec->state == S_PENDING);
     rec->lost_after_ms = rec->lost_not_before_ms = 0;
-    if (s->lost_after_ms <= 0 || !w->tells_gone) /* of level 1, or a worker that ends all itself */
+    /* Feature level 1, or a worker that kills its jobs when it is disconnected. */
+    if (s->lost_after_ms <= 0 || !w->tells_gone)
         return;
     l = limits_of(rec->spec);
     rec->lost_after_ms = l.lost_after_ms > 0 ? l.lost_after_ms : s->lost_after_ms;
@@ -62,7 +65,8 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
         rec->lost_not_before_ms = not_before(f, a, &l);
     else if (l.lost_after_ms < 0 && longest_life_ms(&l) == 0)
         rec->lost_not_before_ms = -1;
-    else if (l.lost_after_ms < 0) /* the worker ends it after 0.9 of that, when it has long ended */
+    /* The worker kills it at 90% of this timeout, which is after its time limit. */
+    else if (l.lost_after_ms < 0)
         rec->lost_after_ms = longest_life_ms(&l) / 4 * 5;
     rec->lost_after_ms = MAX(rec->lost_after_ms, s->lease_ms);
 }
