@@ -156,6 +156,7 @@ static void test_late_failure(void **state) {
  * of them succeeds. */
 static void test_lost_proposals(void **state) {
     Chronos__V1__JobSpec soon = CHRONOS__V1__JOB_SPEC__INIT, plain = soon;
+    struct buckets timed;
     struct scene s;
     struct answer a;
 
@@ -169,7 +170,10 @@ static void test_lost_proposals(void **state) {
     stream_beat(&s.worker, 1);
     node_world_run(&s.w, 110);
     assert_int_equal(replica_proposals_count(s.leader), 3);
+    timed = s.leader->figures.commit;
     depose(&s);
+    /* The entries that replaced the lost ones do not count as their commits. */
+    assert_memory_equal(&s.leader->figures.commit, &timed, sizeof(timed));
     scene_end(&s);
 }
 
