@@ -1,0 +1,17 @@
+"""Bugs in the permissions of long-lived streams."""
+
+ACCESS = "src/server/api/access/access.c"
+STREAM_TEST = {"by": ["test_api_streams"], "says": "test_api_streams: test_"}
+
+MUTANTS = [
+    ("stream-outlives-expired-token", ACCESS, "if (!t || !is_good(a, t) ||", "if (!t || t->revoked_ms > 0 ||",
+     STREAM_TEST),
+    ("stream-outlives-enabling-authentication", ACCESS, "if (!t || !is_good(a, t) ||", "if ((t && !is_good(a, t)) ||",
+     STREAM_TEST),
+    ("stream-over-http-is-not-checked", ACCESS, "if (c->ended || !c->begun ||",
+     "if (c->ended || c->web || !c->begun ||", STREAM_TEST),
+    ("stream-of-admin-method-is-not-checked", ACCESS, "!c->begun || right == API_ANYBODY)",
+     "!c->begun || right == API_ANYBODY || right == API_ADMIN)", STREAM_TEST),
+    ("stream-outlives-loss-of-contact", ACCESS, "#define STREAM_FRESH_NS (5 * NS_PER_S)",
+     "#define STREAM_FRESH_NS (5000 * NS_PER_S)", STREAM_TEST),
+]
