@@ -6,7 +6,7 @@
 #
 # Every setting is also a flag of the same name, and flags win. What a node would use:
 #   chronos server --config examples/chronos.yaml --print-config
-# What each one means: docs/operations.md. Durations: 150ms, 5s, 1h30m. Sizes: 64KiB, 10MB.
+# What each one means: docs/reference/configuration.md. Durations: 150ms, 5s, 1h30m. Sizes: 64KiB, 10MB.
 
 node:
   id: 1                          # which of the members this is

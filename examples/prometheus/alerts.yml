@@ -1,7 +1,7 @@
 # What to be told of a Chronos cluster. Each alert names the command that says more or helps.
 #
 # Critical: work stands still, or will soon. Warning: somebody should look today. Times and limits are
-# a start: change them to what you promise. docs/operations.md has the table of all series.
+# a start: change them to what you promise. docs/reference/metrics.md has the table of all series.
 
 groups:
   - name: chronos
@@ -88,7 +88,7 @@ groups:
           summary: "The state of {{ $labels.instance }} differs from that of other nodes ({{ $labels.name }})"
           description: >-
             A node with the alarm "diverged" repairs itself. If the alarm is "diverged_no_majority", follow the
-            procedure in "Diverged nodes" in docs/operations.md.
+            procedure in "No state has a majority" in docs/operations/troubleshooting.md.
 
       # A repair often finishes between two scrapes, so ChronosStateDiverged alone would miss it.
       - alert: ChronosStateRepaired
@@ -98,7 +98,7 @@ groups:
           summary: "The state of {{ $labels.instance }} diverged and was repaired"
           description: >-
             Clients of this node may have received wrong responses. Keep the file diverged.backup from its data
-            directory and report the incident; see "Diverged nodes" in docs/operations.md.
+            directory and report the incident; see "A node has diverged" in docs/operations/troubleshooting.md.
 
       - alert: ChronosAlarm
         expr: chronos_alarm{name!~"disk_full|diverged|diverged_no_majority|state_repaired"} == 1
@@ -107,7 +107,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} raises the alarm {{ $labels.name }}"
           description: >-
-            "chronos cluster status" has its words; docs/operations.md says what to do about each.
+            "chronos cluster status" has its words; docs/operations/monitoring.md says what to do about each.
 
       - alert: ChronosCommitsSlow
         expr: >-

@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* The caller must look at the result (errors are values here, see docs/ARCHITECTURE.md). */
+/* The caller must check the result. See docs/internals/architecture.md. */
 #define _must_check_ __attribute__((warn_unused_result))
 #define _printf_(fmt, first) __attribute__((format(printf, fmt, first)))
 #define _unused_ __attribute__((unused))

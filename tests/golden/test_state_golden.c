@@ -1,6 +1,7 @@
 /* Golden files of the state machine: entries as a release encoded them, the digests they yielded
  * then, and the records they left. A program that reads them otherwise would not agree with the
- * nodes beside it, or with its own past, so these files are never changed (docs/formats.md).
+ * nodes beside it, or with its own past, so these files are never changed
+ * (docs/internals/formats.md).
  *
  *   test_state_golden DIR     DIR/script.txt names the entries in order:
  *                             config|command FILE DIGEST ANSWER

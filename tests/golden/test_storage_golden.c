@@ -1,6 +1,6 @@
 /* Golden files of the formats on disk: logs, a meta file and a snapshot as a release wrote them. A
  * program that reads them otherwise than that release did would lose what was acknowledged, so they
- * are never changed (docs/formats.md).
+ * are never changed (docs/internals/formats.md).
  *
  *   test_storage_golden DIR     DIR/wal, wal-torn, wal-truncated, wal-reset: log directories
  *                               DIR/meta: a directory with a meta file

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Comments stand alone: what they refer to is in the repository.
 
-Refused in comments of C and of schemas: ids of rules that docs/checks.md does not define, and names of
+Refused in comments of C and of schemas: ids of rules that docs/internals/invariants.md does not define, and names of
 texts (*.md) that are not there. Method: the ids of that page's tables are read; every comment is
 searched for words that look like an id.
 """
@@ -21,7 +21,7 @@ COMMENT = {"c": re.compile(r"/\*.*?\*/", re.S), "proto": re.compile(r"//[^\n]*")
 def defined():
     """R7 or J1 of the first column; "R13, R15" are two."""
     found = set()
-    with open(os.path.join(ROOT, "docs/checks.md"), encoding="utf-8") as f:
+    with open(os.path.join(ROOT, "docs/internals/invariants.md"), encoding="utf-8") as f:
         for line in f:
             cell = line.split("|")[1] if line.startswith("|") and line.count("|") > 2 else ""
             found |= set(re.findall(r"\b[A-Z]\d{1,2}\b", cell))

@@ -4,12 +4,13 @@
 Goal: no dead link, no setting that the operator's page does not explain.
 Method: every relative link and #anchor of the Markdown files must exist, also every
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
-must stand in the table of docs/operations.md with their defaults, and no others; examples/ and
+must stand in the table of docs/reference/configuration.md with their defaults, and no others; examples/ and
 docs/ configurations must be accepted by the program when it is built; the packages of the libraries
-that it is linked with must stand in the apt-get line of docs/operations.md (where there is a dpkg).
+that it is linked with must stand in the apt-get line of docs/operations/install.md (where there is a dpkg).
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
 """
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -31,6 +32,7 @@ def markdown_files():
     for name in sorted(os.listdir(ROOT)):
         if name.endswith(".md"):
             yield name
+    yield from ("model/README.md", "tools/mutants/README.md")
     for dirpath, _, names in sorted(os.walk(os.path.join(ROOT, "docs"))):
         for name in sorted(names):
             if name.endswith(".md"):
@@ -39,7 +41,7 @@ def markdown_files():
 
 def prose(text):
     """Blank fenced and indented code: links in it are examples."""
-    text = re.sub(r"^```.*?^```", lambda m: "\n" * m.group(0).count("\n"), text, flags=re.S | re.M)
+    text = re.sub(r"^ *```.*?^ *```", lambda m: "\n" * m.group(0).count("\n"), text, flags=re.S | re.M)
     return re.sub(r"^(    |\t).*$", "", text, flags=re.M)
 
 
@@ -79,6 +81,19 @@ def check_links(problems):
     return seen
 
 
+def check_quotations(problems):
+    """The alarms and messages in the first column of these tables must occur in the program's strings."""
+    source = "".join(path.read_text(encoding="utf-8") for path in pathlib.Path(ROOT, "src").rglob("*.[ch]"))
+    strings = "\n".join(re.findall(r'"(?:\\.|[^"\\\n])*"', re.sub(r'"\s*\n\s*"', "", source)))
+    for page, heading, form in (("docs/operations/monitoring.md", "## Alarms", '"%s[:" ]'),):
+        section = re.split(r"\n#{2,%d} " % heading.count("#"), read(page).split("\n%s\n" % heading)[1])[0]
+        quoted = re.findall(r"`([^`]+)`", "".join(re.findall(r"^\| (`.*?) \|", section, re.M)))
+        if len(quoted) < 10:
+            problems.append("%s: only %d messages were found under %s" % (page, len(quoted), heading))
+        problems += ["%s: the program has no message %r" % (page, text) for text in quoted
+                     if not re.search(form % re.escape(text), strings)]
+
+
 def settings():
     """name -> default of every setting of the one table in src/common/config/config.c."""
     text = read("src/common/config/config.c")
@@ -90,7 +105,7 @@ def settings():
 
 def check_settings(problems):
     known = settings()
-    page = read("docs/operations.md")
+    page = read("docs/reference/configuration.md")
     rows = {}
     for match in re.finditer(r"^\| `([\w.-]+)` \| ([^|]*) \|", page, re.M):
         if match.group(1) in known or "." in match.group(1):
@@ -99,13 +114,13 @@ def check_settings(problems):
         problems.append("src/common/config/config.c: only %d settings were understood" % len(known))
     for name, default in known.items():
         if name not in rows:
-            problems.append("docs/operations.md: setting %s is missing" % name)
+            problems.append("docs/reference/configuration.md: setting %s is missing" % name)
         elif default != "NULL" and rows[name] != default:
-            problems.append("docs/operations.md: setting %s: default %s, the program has %s" %
+            problems.append("docs/reference/configuration.md: setting %s: default %s, the program has %s" %
                             (name, rows[name], default))
     for name in sorted(set(rows) - set(known)):
         if name != "cluster.members":
-            problems.append("docs/operations.md: %s is no setting" % name)
+            problems.append("docs/reference/configuration.md: %s is no setting" % name)
     complete = read("examples/chronos.yaml")
     for name in known:
         if name not in COMMAND_LINE_ONLY and not re.search(
@@ -133,9 +148,9 @@ def check_examples(build, problems):
 
 def check_packages(build, problems):
     program = os.path.join(ROOT, build, "chronos")
-    line = re.search(r"^apt-get install (lib.*)$", read("docs/operations.md"), re.M)
+    line = re.search(r"^apt-get install (lib.*)$", read("docs/operations/install.md"), re.M)
     if not line:
-        problems.append("docs/operations.md: no line names the packages that a host needs")
+        problems.append("docs/operations/install.md: no line names the packages that a host needs")
         return
     if not shutil.which("dpkg-query") or not os.path.exists(program):
         print("SKIPPED run-time packages: this check needs dpkg-query and the built program")
@@ -146,13 +161,14 @@ def check_packages(build, problems):
                             capture_output=True, text=True, check=False).stdout
     for package in sorted({owner.split(":")[0] for owner in owners.splitlines()}):
         if not re.match(r"libc6|libgcc", package) and package not in line.group(1).split():
-            problems.append("docs/operations.md: the program needs the package %s" % package)
+            problems.append("docs/operations/install.md: the program needs the package %s" % package)
 
 
 def main():
     build = sys.argv[1] if len(sys.argv) > 1 else os.path.join("build", "release")
     problems = []
     links = check_links(problems)
+    check_quotations(problems)
     known = check_settings(problems)
     examples = check_examples(build, problems)
     check_packages(build, problems)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/errors.md says what every code means that a node can give.
+"""docs/reference/errors.md says what every code means that a node can give.
 
 Goal: no answer without an explanation, and no explanation of what nobody gives. Method: every pair of
 gRPC code and reason in src/server/api, and every code in src/core/node and src/core/controllers, must have a row in the
@@ -13,7 +13,7 @@ import re
 import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-PAGE = "docs/errors.md"
+PAGE = "docs/reference/errors.md"
 # gRPC's own: too large, the client's deadline, broken connections, no connection.
 TRANSPORT = {("RESOURCE_EXHAUSTED", ""), ("DEADLINE_EXCEEDED", ""), ("UNAVAILABLE", ""),
              ("UNAVAILABLE", "unsent"), ("CANCELLED", ""), ("UNKNOWN", ""), ("UNIMPLEMENTED", "")}
@@ -78,7 +78,7 @@ def main():
     for word in sorted(set(words().values()) - {w for _, w in rows}):
         problems.append(f"{PAGE}: no row for the word {word}")
     named = {code for code, _ in rows} | {"OK"}
-    pages = glob.glob(os.path.join(ROOT, "docs", "*.md")) + \
+    pages = glob.glob(os.path.join(ROOT, "docs", "**", "*.md"), recursive=True) + \
         glob.glob(os.path.join(ROOT, "proto/chronos/v1/*.proto"))
     for path in sorted(pages):
         for code in set(canonical().values()) - named:

@@ -19,7 +19,7 @@ CASES = (
     ("tests/unit/core/fsm/fsm_fixture.h", ("unit.fsm",), ("unit.wal",)),
     ("tests/golden/raft/blank_votes.txt", ("golden.raft.blank_votes",), ("golden.raft.disk_stall", "unit.raft")),
     ("src/core/fsm/removed.c", ("unit.fsm", "unit.spawn"), ()),
-    ("docs/testing.md", (), ("unit.fsm",)),
+    ("docs/internals/testing.md", (), ("unit.fsm",)),
 )
 problems = 0
 for path, inside, outside in CASES:

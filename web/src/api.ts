@@ -70,7 +70,7 @@ export async function learnCaller(): Promise<void> {
   needsLogin.value = false;
 }
 
-/* ---- who may do what: docs/operations.md ------------------------------------------------------ */
+/* ---- who may do what: docs/operations/security.md --------------------------------------------- */
 
 const ranks = ['ROLE_UNSPECIFIED', 'ROLE_VIEWER', 'ROLE_SUBMITTER', 'ROLE_OPERATOR', 'ROLE_ADMIN'];
 

@@ -1,4 +1,4 @@
-/* What to do about an alarm: docs/operations.md#alarms, in short. */
+/* What to do about an alarm: docs/operations/monitoring.md#alarms, in short. */
 
 export interface Cure {
   advice: string;
@@ -6,7 +6,7 @@ export interface Cure {
 }
 
 const rules: [RegExp, string, string[]][] = [
-  [/diverged_no_majority/, 'Choose the state to keep and demote the nodes that differ: see "Diverged nodes" in the operations manual.', ['chronos status']],
+  [/diverged_no_majority/, 'Choose the state to keep and demote the nodes that differ: see "No state has a majority" in the troubleshooting guide.', ['chronos status']],
   [/diverged:/, 'The node repairs itself as soon as a node of the majority is the leader.', ['chronos status']],
   [/state_repaired/, 'Keep the saved state and report the incident.', ['chronos inspect state DATA_DIR --diverged']],
   [/disk_full/, 'Free disk space on that host or enlarge the file system. Do not delete anything in the data directory.', ['df -h']],

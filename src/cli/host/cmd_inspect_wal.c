@@ -14,7 +14,7 @@
 
 #define NAME_BYTES 64
 #define SUMMARY_BYTES 128
-/* In front of a COMMAND entry's LogCommand stands the header of docs/formats.md. */
+/* In front of a COMMAND entry's LogCommand stands the header of docs/internals/log-commands.md. */
 #define ENTRY_HEADER_BYTES 16
 
 struct shown {

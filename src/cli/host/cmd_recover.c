@@ -20,7 +20,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* In front of a COMMAND entry's LogCommand stands the header of docs/formats.md. */
+/* In front of a COMMAND entry's LogCommand stands the header of docs/internals/log-commands.md. */
 #define ENTRY_HEADER_BYTES 16
 
 struct recover_values {

@@ -2,8 +2,8 @@
  *
  * Each method's retry class comes from its @read or @write annotation in proto/. A call that
  * changes state is sent again only if the earlier try certainly had no effect, or if the call is
- * idempotent. Sending and waiting happen elsewhere (common/client/retry.h). docs/errors.md
- * describes the same rules for the authors of other clients. Pure. Thread: any. */
+ * idempotent. Sending and waiting happen elsewhere (common/client/retry.h).
+ * docs/reference/errors.md describes the same rules for other clients. Pure. Thread: any. */
 #pragma once
 
 #include "net/rpc/rpc_reason.h"

@@ -18,7 +18,7 @@
 #define DEFAULT_LISTEN "127.0.0.1:" DEFAULT_PORT
 #define DEFAULT_PEER_LISTEN "127.0.0.1:" DEFAULT_PEER_PORT
 #define LOST_AFTER_MS_DEFAULT 120000
-#define WAL_BLOCK_BYTES 4096 /* the log writes whole blocks (docs/formats.md) */
+#define WAL_BLOCK_BYTES 4096 /* the log writes whole blocks (docs/internals/formats.md) */
 
 /* "chronos.yaml:12: node.id" or "--node.id" or "node.id (default)", then what is wrong. */
 static int refuse(const struct config *c, const char *setting, struct errtext *reterr,

@@ -1,4 +1,4 @@
-/* Reads the configuration file (docs/adr/0020-yaml-events.md).
+/* Reads the configuration file (docs/internals/adr/0020-yaml-events.md).
  *
  * Each refusal names line, key and what would be right. What it is not: a general YAML loader;
  * anchors, tags and keys that are no settings are refused. */

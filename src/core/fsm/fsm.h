@@ -80,7 +80,7 @@
 #define FSM_MEMORY_SCHEDULE_BYTES 128UL
 #define FSM_MEMORY_REFUSED_BYTES 96UL /* or that wants something of its host */
 
-/* Join tokens: docs/adr/0037-certificates-by-themselves.md */
+/* Join tokens: docs/internals/adr/0037-automatic-certificates.md */
 #define FSM_JOIN_HASH_BYTES 32
 #define FSM_JOIN_KEY_BYTES 16
 #define FSM_JOIN_TOKENS_MAX 32

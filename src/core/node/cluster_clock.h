@@ -2,7 +2,7 @@
  *
  * It is the monotonic clock plus an offset. The offset follows the wall clocks of a majority of
  * voters, so a single wrong clock has no effect, even on the leader. See
- * docs/adr/0030-cluster-time.md. */
+ * docs/internals/adr/0030-cluster-time.md. */
 #pragma once
 
 #include "core/node/clock_agree.h"

@@ -19,7 +19,7 @@
 
 /* Entry data of a COMMAND: this header, then the encoded LogCommand. The origin names the proposal
  * for the node that made it, whichever leader appended it and at whichever index, so that its
- * answer is found at apply and can never be another proposal's. docs/formats.md. */
+ * answer is found at apply and can never be another proposal's. docs/internals/log-commands.md. */
 #define ENTRY_HEADER_BYTES 16
 #define ENTRY_HEADER_VERSION 1
 #define ORIGIN_COUNTER_BITS 48 /* of an origin: node id above, counter below */

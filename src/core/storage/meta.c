@@ -1,4 +1,4 @@
-/* See meta.h; the slot's bytes are in docs/formats.md.
+/* See meta.h; the slot's bytes are in docs/internals/formats.md.
  *
  * Invariants: in each file the slot last written is never the one written next, except by
  * meta_open, which writes it again with the same bytes; the copy is written after the file is

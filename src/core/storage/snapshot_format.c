@@ -1,4 +1,4 @@
-/* See snapshot_format.h; docs/formats.md has the tables. */
+/* See snapshot_format.h; docs/internals/formats.md has the tables. */
 #include "core/storage/snapshot_format.h"
 
 #include <errno.h>

@@ -3,7 +3,7 @@
  *
  * What it is: a pure codec. A writer cuts a kv iterator into chunks, a reader checks a chunk and
  * gives its records back. What it is not: it knows no file and no network, and not what the records
- * mean. docs/formats.md has the byte tables.
+ * mean. docs/internals/formats.md has the byte tables.
  *
  * Stream: header, chunks 1..n, of which the last one is marked and carries the number of records
  * and a XXH3-128 over all records of the stream. Each part stands in a block:

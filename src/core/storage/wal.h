@@ -6,7 +6,7 @@
  * What it is not: it knows no Raft; it stores (term, index, type, data) and gives it back.
  * Invariants: what was acknowledged is durable and stays, whatever the disk does to the rest;
  * damage is never silent; a record counts only at the place, in the segment and in the use of the
- * file that it was written for. docs/formats.md has the drawing.
+ * file that it was written for. docs/internals/formats.md has the drawing.
  * Thread: wal_open on the owner's thread; after that all calls run inside disk jobs, one at a time.
  */
 #pragma once

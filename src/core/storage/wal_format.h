@@ -1,10 +1,9 @@
 /* The bytes of the write-ahead log: segment header and record, encoded and checked.
  *
- * What it is: a pure codec; docs/formats.md has the tables. What it is not: it opens no file and
- * knows no order between records (wal_scan.c does).
- * Invariant: a record is accepted only at the offset, in the segment and in the use of the file it
- * was written for, because all three are under its header checksum. Thread: any; nothing here has
- * state. */
+ * What it is: a pure codec; docs/internals/formats.md has the tables. What it is not: it opens no
+ * file and knows no order between records (wal_scan.c does). Invariant: a record is accepted only
+ * at the offset, in the segment and in the use of the file it was written for, because all three
+ * are under its header checksum. Thread: any; nothing here has state. */
 #pragma once
 
 #include "base/defs.h"

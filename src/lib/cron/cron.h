@@ -1,7 +1,7 @@
 /* The cron language: text to expression and back, and the next instant.
  *
  * What it is: a pure parser, printer and calendar search. What it is not: a scheduler; it reads no
- * clock and no zone file. docs/semantics.md has the language.
+ * clock and no zone file. docs/reference/cron-syntax.md has the language.
  *
  *   minute hour day month weekday                 5 fields
  *   second minute hour day month weekday          6

@@ -2,9 +2,9 @@
  *
  * One code has several causes, and what a client may do next depends on the cause: a full disk is a
  * reason to ask another node, a message that is too large is not. The word travels as the trailing
- * metadata RPC_REASON_KEY; clients that do not look at it lose nothing. docs/errors.md explains
- * each code and word, and tests/lint/check_errors.py holds that page against this table and the
- * code. Pure. Thread: any. */
+ * metadata RPC_REASON_KEY; clients that do not look at it lose nothing. docs/reference/errors.md
+ * explains each code and word, and tests/lint/check_errors.py holds that page against this table
+ * and the code. Pure. Thread: any. */
 #pragma once
 
 #include <stdbool.h>

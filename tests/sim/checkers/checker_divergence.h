@@ -1,4 +1,4 @@
-/* The rules of divergence detection (docs/checks.md), checked in every seed. */
+/* The rules of divergence detection (docs/internals/invariants.md), checked in every seed. */
 #pragma once
 
 #include <stdbool.h>

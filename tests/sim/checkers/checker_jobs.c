@@ -210,7 +210,7 @@ void checker_jobs(struct world *w, struct sim_node *n) {
 
 /* J11 from the workers' side: an assignment is carried out once, by one worker in one life. */
 /* Of a cluster that is no more, in a job that has no other attempt there: nothing ends it but the
- * new cluster, once its worker has come there (docs/operations.md). */
+ * new cluster, once its worker has come there (docs/operations/backup-and-restore.md). */
 static bool outlived(const struct world *w, const struct sim_attempt *a) {
     return w->restored && a->token <= w->restored_index && a->lost_after_ms < 0;
 }

@@ -1,5 +1,5 @@
 /* What is right: registers, idempotency keys, jobs and schedules, one operation after the other.
- * See linear.h. Written from docs/semantics.md and the protocol, not from fsm/. Pure. */
+ * See linear.h. Written from docs/guarantees.md and the protocol, not from fsm/. Pure. */
 #include "sim/checkers/linear.h"
 
 #include <string.h>

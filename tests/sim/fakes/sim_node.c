@@ -140,8 +140,8 @@ static int open_replica(struct sim_node *n, struct errtext *reterr) {
     return replica_open(&o, &env, sim_kv_interface(n->kv), &n->replica, reterr);
 }
 
-/* No room, or the disk gave an error: the service manager tries again (docs/operations.md, exit
- * code 1). */
+/* No room, or the disk gave an error: the service manager tries again (docs/reference/server.md,
+ * exit code 1). */
 static bool starts_again(struct sim_node *n, int rc, const struct errtext *why) {
     struct world *w = n->world;
     bool full = (rc == -ENOSPC || rc == -EDQUOT) && sim_disk_was_full(n->disk);

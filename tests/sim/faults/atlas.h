@@ -1,7 +1,7 @@
 /* Where disks may be damaged: the atlas knows which nodes are damaged and places more only where
  * the promise must hold (the idea of TigerBeetle's ClusterFaultAtlas; PAR, FAST '18).
  *
- * The promise (docs/formats.md):
+ * The promise (docs/internals/formats.md):
  *  - A node whose files are damaged is as it was, repairs itself, or ends and names the file. Then
  *    it is lost, as one whose disk was erased: so a majority of every configuration that may still
  *    decide is kept free of damage.

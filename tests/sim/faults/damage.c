@@ -344,7 +344,7 @@ uint64_t damage_log_end(struct sim_disk *d, char ret_name[DAMAGE_NAME_BYTES]) {
     return record_end(bytes, len, written_end(bytes, MIN(len, sim_disk_written(d, newest))));
 }
 
-/* The layout is in docs/formats.md; it is read here once more, to see that it is that. */
+/* The layout is in docs/internals/formats.md; it is read here once more, to see that it is that. */
 struct damage_place damage_log_place(struct sim_disk *d) {
     uint64_t len = 0, newest = 0;
     const uint8_t *bytes = sim_disk_bytes(d, "meta", &len);

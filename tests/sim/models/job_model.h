@@ -1,7 +1,7 @@
 /* Jobs as the checkers know them: a sequential model of what the log says.
  *
  * What it is: from the committed commands, in their order, the state of every job and worker, the
- * answer to every item of every command and every transition, written from docs/semantics.md and
+ * answer to every item of every command and every transition, written from docs/guide/jobs.md and
  * command.proto apart from fsm/. Plain lists and full copies: what it is compared with is fast, it
  * is obvious. It remembers each state a job ever had, so that an answer is judged at its own index.
  * The model of schedules (schedule_model.h) is its second half: this model passes commands about

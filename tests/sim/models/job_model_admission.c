@@ -1,4 +1,4 @@
-/* The model of submits and manual retries (docs/semantics.md, "Unique keys" and "Manual retries").
+/* The model of submits and manual retries (docs/guide/jobs.md, "Manual retries").
  *
  * There is no index of unique keys and no counter of pending jobs. Both are found by examining all
  * unfinished jobs. */

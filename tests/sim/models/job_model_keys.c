@@ -1,4 +1,4 @@
-/* The model of idempotency keys (docs/semantics.md, "Idempotency keys" and "Unique keys"). */
+/* The model of idempotency keys (docs/guarantees.md, "Idempotency keys"). */
 #include "sim/models/job_model.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The model of notifications (docs/operations.md, "Messages"): which notifier must be sent which
+/* The model of notifications (docs/guide/notifications.md): which notifier must be sent which
  * message. sim_notices.c compares that with what the receivers got. */
 #include "sim/models/job_model.h"
 

@@ -1,4 +1,4 @@
-/* The model of manual retries of a schedule's runs (docs/semantics.md, "Manual retries"): the
+/* The model of manual retries of a schedule's runs (docs/guide/jobs.md, "Manual retries"): the
  * overlap policy, and the outcomes on which dependent schedules decide a skipped tick again. */
 #include "sim/models/schedule_model.h"
 

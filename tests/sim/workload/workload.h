@@ -1,8 +1,8 @@
 /* The workload: the features of the API that a world uses, and the commands that exercise them.
  *
  * Each world enables a random subset of the features, and some enable all. Specifications pass
- * through the product's own validation. docs/checks.md explains how to add a field or a command.
- * Thread: one. */
+ * through the product's own validation. docs/internals/simulator.md explains how to add a field or
+ * a command. Thread: one. */
 #pragma once
 
 #include "base/arena.h"

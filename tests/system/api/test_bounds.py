@@ -2,8 +2,8 @@
 """Every bound of every setting: the smallest and the largest allowed value start a node that takes a
 job and stops well, or are refused with a reason that names the setting; none ends it by a signal.
 
-Goal: what docs/operations.md states as allowed is allowed everywhere below the configuration too.
-Method: the table of docs/operations.md, one single node a value, on a free port.
+Goal: what docs/reference/configuration.md states as allowed is allowed everywhere below the configuration too.
+Method: the table of docs/reference/configuration.md, one single node a value, on a free port.
 """
 import os
 import pathlib
@@ -73,7 +73,7 @@ def outcome(name, value):
 
 def main():
     passed = failed = 0
-    for name, low, high in ROW.findall((ROOT / "docs/operations.md").read_text()):
+    for name, low, high in ROW.findall((ROOT / "docs/reference/configuration.md").read_text()):
         for value in (low.replace(",", ""), high.replace(",", "")):
             why = outcome(name, value)
             passed, failed = passed + (not why), failed + bool(why)

@@ -154,7 +154,7 @@ def test_page(c, w):
     absent = {"chronos_certificate_expiry_timestamp_seconds",
               "chronos_queue_oldest_pending_timestamp_seconds"}
     c.equal("alerts and dashboard ask for what there is", asked_for() - names - absent, set())
-    manual = (ROOT / "docs/operations.md").read_text(encoding="utf-8")
+    manual = (ROOT / "docs/reference/metrics.md").read_text(encoding="utf-8")
     c.equal("the manual has every series", {n for n in names if f"`{n}" not in manual}, set())
     c.check("nothing secret", SECRET not in "".join(texts))
 

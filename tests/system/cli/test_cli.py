@@ -2,7 +2,7 @@
 """The command line against a cluster that `chronos dev` runs.
 
 Goal: dev gets ready and leaves nothing behind; exit codes, streams and JSON shapes of
-the client commands are those of docs/cli.md; a command outlives the loss of the leader. Method: run
+the client commands are those of docs/reference/cli-conventions.md; a command outlives the loss of the leader. Method: run
 the binary, read its streams, look at processes and directories afterwards. What needs no cluster is
 in tests/lint/check_cli.sh.
 """

@@ -212,7 +212,7 @@ def test_no_majority(c):
         lambda: all(metric(n, 'chronos_alarm{name="diverged_no_majority"}') for n in w.nodes), 10))
     jobs = [pending(n) for n in w.nodes]
     c.equal("all three states are still served", len({tuple(j) for j in jobs}), 3)
-    # The procedure of docs/operations.md; the state of node 2 is kept.
+    # The procedure of docs/operations/troubleshooting.md; the state of node 2 is kept.
     for n in w.nodes:
         code, _, err = cli("backup", "create", f"{w.directory}/node{n.id}.backup", address=n.address)
         c.check(f"node {n.id} is backed up", code == 0, err)

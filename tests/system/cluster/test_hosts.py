@@ -1,14 +1,13 @@
 #!/usr/bin/python3
 """Nodes on hosts of their own: what each tells the others must lead to it.
 
-Goal: the commands that docs/operations.md shows for a cluster on several hosts work as they are
+Goal: the commands that the manual shows for a cluster on a trusted network work as they are
 written; a node that would tell the others an address that means something else there is refused at
 once, with the setting to change, and so is such an address in `cluster add`; the same on one host
 goes on working. Method: real processes in network namespaces of this test.
 """
 import os
 import pathlib
-import re
 import shlex
 import signal
 import sys
@@ -20,9 +19,10 @@ import hosts  # noqa: E402
 hosts.own_namespace()
 
 import checks  # noqa: E402
+import manual  # noqa: E402
 import processes  # noqa: E402
 import rpc  # noqa: E402
-from cluster import BIN, ROOT, cli, temporary_directory  # noqa: E402
+from cluster import BIN, cli, temporary_directory  # noqa: E402
 
 REFUSED = 78
 USAGE = 2
@@ -67,29 +67,17 @@ def is_voter(number):
 
 
 def flags(host, number, *more):
-    """As docs/operations.md has them."""
+    """Returns the flags that the manual uses."""
     return ["--node.id", str(number), "--node.data_dir", "/var/lib/chronos",
             "--security.insecure_bind", "--node.listen", f"10.0.0.{host}:7400",
             "--node.peer_listen", f"10.0.0.{host}:7402", *more]
 
 
-def written_servers():
-    """(host, its flags) of each `chronos server` in the part about closed networks."""
-    text = (ROOT / "docs/operations.md").read_text(encoding="utf-8")
-    part = re.search(r"^### On a closed network\n(.*?)^##", text, re.S | re.M).group(1)
-    for line in part.replace("\\\n", " ").splitlines():
-        words = shlex.split(line, comments=True)
-        if words[:2] == ["chronos", "server"]:
-            listens = re.search(r"--node\.listen 10\.0\.0\.(\d+):", line)
-            yield int(listens.group(1)) if listens else 0, words[2:]
-
-
 def test_written(c, world):
-    found = list(written_servers())
-    c.equal("docs/operations.md forms a cluster on one host and joins it from another",
-            [h for h, _ in found], [1, 2])
-    for host, words in found:
-        server = Server(world, host, *words)
+    found = manual.steps("docs/operations/install.md", "On a trusted network")
+    c.equal("the manual forms a cluster on one host and joins it from another", [h for h, _ in found], [[1], [2]])
+    for (host,), (command,) in found:
+        server = Server(world, host, *shlex.split(command)[2:])
         c.check(f"as written there: node {host} is a voter", is_voter(host), server.log()[-800:])
 
 

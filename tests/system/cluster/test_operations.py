@@ -1,162 +1,215 @@
 #!/usr/bin/python3
-"""The procedures of docs/operations.md, run as they are written.
+"""The procedures in docs/operations work as they are written.
 
-Goal: what an operator is told to type works: each heading of "Procedures" is one bash script of its
-fenced blocks, run in the document's order against real nodes on loopback. Only the variables that
-the text itself introduces are set. Around each procedure this test looks at what the text promises:
-jobs acknowledged before are there afterwards, and the members are those that it says.
+Their `sh` blocks run on hosts in network namespaces, and lib/services.py stands in for apt and systemd.
+Where a procedure shows `chronos status`, the test waits until all nodes are live voters. After each
+procedure it checks the members, the cluster id, and that no acknowledged job is missing.
 """
-import os
+import json
 import pathlib
 import re
 import shutil
+import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
+import hosts  # noqa: E402
+
+hosts.own_namespace()
+
 import checks  # noqa: E402
+import manual  # noqa: E402
 import processes  # noqa: E402
 import rpc  # noqa: E402
-from cluster import BIN, ROOT, free_base_port, temporary_directory  # noqa: E402
+from cluster import ROOT  # noqa: E402
+from services import Servers  # noqa: E402
 
-TEXT = (ROOT / "docs/operations.md").read_text(encoding="utf-8")
-NODES = 6
-# Procedure -> (ids of the members afterwards, the nodes' variables in the text)
-AFTER = {
-    "Bootstrap": {1: "C1", 2: "C2", 3: "C3"},
-    "Grow": {1: "C1", 2: "C2", 3: "C3", 4: "C4", 5: "C5"},
-    "Shrink": {1: "C1", 2: "C2", 3: "C3"},
-    "Replace a dead node": {1: "C1", 2: "C2", 6: "C6"},
-    "Move a node to another address": {1: "C1", 2: "C2", 6: "C3"},
-    "Work on a node": {1: "C1", 2: "C2", 6: "C3"},
-    "Hold all work": {1: "C1", 2: "C2", 6: "C3"},
-    "Upgrade": {1: "C1", 2: "C2", 6: "C3"},
-    "Back up": {1: "C1", 2: "C2", 6: "C3"},
-    "Restore": {1: "C1", 2: "C2", 3: "C3"},
-    "Try a restore": {1: "C1", 2: "C2", 3: "C3"},
-    "Recover from a lost majority": {1: "C1", 4: "C4", 5: "C5"},
-    "Encrypt a running cluster": {1: "C1", 4: "C4", 5: "C5"},
-    "Stop a whole cluster": {},
-}
-# A new cluster id is what these promise.
-NEW_CLUSTER = ("Restore", "Recover from a lost majority")
+INSTALL, MEMBERSHIP, UPGRADE, BACKUP, TLS, PROXY = (f"docs/operations/{name}.md" for name in (
+    "install", "membership", "upgrade", "backup-and-restore", "tls", "reverse-proxy"))
+ADMIN = ("ca.crt", "admin.crt", "admin.key")
 
 
-def blocks(text):
-    return re.findall(r"^```sh\n(.*?)^```$", text, re.S | re.M)
-
-
-def procedures():
-    """(the shell's beginning, [(heading, script)])"""
-    section = re.search(r"^## Procedures\n(.*?)^## ", TEXT, re.S | re.M).group(1)
-    parts = re.split(r"^### (.*)\n", section, flags=re.M)
-    prelude = "\n".join(blocks(parts[0]))
-    named = list(zip(parts[1::2], parts[2::2]))
-    return prelude, [(name, "\n".join(blocks(body))) for name, body in named]
-
-
-class World:
-    """The operator's shell: its variables outlive a script, its directory is a temporary one."""
-
+class World(Servers):
     def __init__(self):
-        self.directory = temporary_directory()
-        base = free_base_port(NODES)
-        self.addresses = {f"C{i}": f"127.0.0.1:{base + 10 * (i - 1)}" for i in range(1, NODES + 1)}
-        peers = {f"P{i}": f"127.0.0.1:{base + 10 * (i - 1) + 2}" for i in range(1, NODES + 1)}
-        # "chronos" by name, as typed. What a worker was given that is gone is not waited for so long.
-        os.mkdir(self.directory + "/bin")
-        program = pathlib.Path(self.directory, "bin/chronos")
-        program.write_text(f"""#!/bin/sh
-[ "$1" != server ] || exec "{BIN}" "$@" --worker.lost_after 15s
-exec "{BIN}" "$@"
-""", encoding="ascii")
-        program.chmod(0o755)
-        self.environment = {"PATH": f"{self.directory}/bin:{os.environ['PATH']}",
-                            "HOME": self.directory, "DATA": self.directory + "/data",
-                            "BACKUPS": self.directory + "/backups", **self.addresses, **peers}
+        super().__init__(7)
         self.jobs = set()
-        self.at_backup = set()
         self.cluster_id = ""
+        self.done = set()  # (page, heading)
 
-    def run(self, prelude, script, seconds=120):
-        keep = self.directory + "/address"
-        # What a procedure exports is there for the next one, as in one shell.
-        text = f"set -euo pipefail\n{prelude}\n{script}\nprintf %s \"$CHRONOS_ADDRESS\" >{keep}\n"
-        code, out, err = processes.run(["bash", "-c", text], seconds=seconds,
-                                       env=self.environment, cwd=self.directory)
-        if code == 0:
-            self.environment["CHRONOS_ADDRESS"] = pathlib.Path(keep).read_text(encoding="ascii")
-        return code, out + err
+    def status(self, host, prefix=""):
+        code, out, _ = self.run(host, f"{prefix} chronos status -o json --timeout 2s")
+        return json.loads(out) if code == 0 else {"nodes": [], "workers": []}
 
-    def logs(self):
-        return "\n".join(f"--- {p.name}\n" + "\n".join(p.read_text(
-            encoding="utf-8", errors="replace").splitlines()[-8:])
-            for p in sorted(pathlib.Path(self.environment["DATA"]).glob("*.log")))
+    def wait_for_voters(self, c, host, count, prefix=""):
+        def states():
+            return [(n["membership"], n["is_alive"]) for n in self.status(host, prefix)["nodes"]]
 
+        if not checks.wait_for(lambda: states() == [("voter", True)] * count, 30, 0.1):
+            c.require(f"host {host} sees {count} live voters", False, (states(), self.log(host)[-1500:]))
 
-def look(c, w, name, members):
-    """What must be so after each procedure."""
-    tls = [f"{w.environment['DATA']}/tls/{file}" for file in ("ca.crt", "admin.crt", "admin.key")
-           if name == "Encrypt a running cluster"]
-    clients = {i: rpc.Client(w.addresses[c_], tls) for i, c_ in members.items()}
-    first = next(iter(clients.values()))
-    status = checks.wait_for(lambda: (s := first.status()) and
-                             {m.id for m in s.nodes if m.membership == "voter"} == set(members) and
-                             s, 10)
-    c.require(f"{name}: the members are {sorted(members)}", status, first.status().nodes)
-    if w.cluster_id and name in NEW_CLUSTER:
-        c.check(f"{name}: another cluster id", status.cluster_id != w.cluster_id)
-    elif w.cluster_id:
-        c.equal(f"{name}: the same cluster id", status.cluster_id, w.cluster_id)
-    w.cluster_id = status.cluster_id
-    for i, client in clients.items():
-        have = {j.id for j in client.list()}
-        c.check(f"{name}: node {i} has every acknowledged job", w.jobs <= have,
-                len(w.jobs - have))
-        w.jobs |= {client.submit(rpc.noop(name=f"{name} {k}")).job_id for k in range(5)}
-    ended = checks.wait_for(lambda: all(j.state in rpc.TERMINAL for j in first.list()), 30, 0.2)
-    c.check(f"{name}: jobs are run", ended,
-            [(j.id, j.state, j.worker_id) for j in first.list() if j.state not in rpc.TERMINAL][:5])
-    for client in clients.values():
-        client.close()
+    def follow(self, c, page, heading, voters, after_command=None):
+        """Runs the commands of one section. The cluster has this many voters whenever it shows its status."""
+        self.done.add((page, heading))
+        for where, commands in manual.steps(page, heading):
+            for host in where:
+                for command in commands:
+                    if command == "chronos status":
+                        self.wait_for_voters(c, host, voters)
+                    code, out, err = self.type(host, re.sub(r"(?<=node)N\b|\bN\b", str(host), command))
+                    c.require(f"{heading}, host {host}: {command.splitlines()[0][:70]}", code == 0,
+                              out + err + self.log(host)[-1500:])
+                    if after_command:
+                        after_command(host, command)
 
+    def credentials(self, host):
+        if (self.data(host) / "pki").exists():
+            return [str(self.data(host) / "pki" / file) for file in ("ca.crt", "machine.crt", "machine.key")]
+        return [str(self.home(1) / file) for file in ADMIN if (self.home(1) / file).exists()]
 
-def test_procedures(c):
-    prelude, named = procedures()
-    c.equal("the document's procedures are those that are known here", [n for n, _ in named],
-            list(AFTER))
-    c.check("no procedure is empty", all(script for _, script in named))
-    w = World()
-    for name, script in named:
-        if name == "Restore":
-            # Jobs from after the backup are not in it; those are the old cluster's alone.
-            w.jobs = set(w.at_backup)
-        code, out = w.run(prelude, script)
-        c.require(f"{name}: runs as written", code == 0, out[-1500:] + w.logs())
-        if name == "Back up":
-            w.at_backup = set(w.jobs)
-        if AFTER[name]:
-            look(c, w, name, AFTER[name])
-    left = [p for p in processes.descendants(os.getpid()) if
-            " server " in processes.command_line(p) + " " and processes.alive(p)]
-    c.equal("no node runs at the end", left, [])
-    shutil.rmtree(w.directory)
+    def verify(self, c, name, addresses, new_cluster=False):
+        """Checks that the voters are at 10.0.0.N for N in addresses, have all jobs, and run new ones."""
+        clients = {f"10.0.0.{n}:7400": rpc.Client(f"10.0.0.{n}:7400", self.credentials(1)) for n in addresses}
+        first = clients["10.0.0.1:7400"]
+        c.require(f"{name}: the voters are {addresses}", checks.wait_for(
+            lambda: {n.client_address for n in first.status().nodes if n.membership == "voter"} == set(clients), 10),
+            first.status().nodes)
+        c.equal(f"{name}: the cluster id has changed", first.status().cluster_id != self.cluster_id, new_cluster)
+        self.cluster_id = first.status().cluster_id
+        for address, client in clients.items():
+            c.equal(f"{name}: jobs missing at {address}", self.jobs - {j.id for j in client.list()}, set())
+            self.jobs |= {client.submit(rpc.noop(name=name)).job_id for _ in range(5)}
+        c.check(f"{name}: the jobs run",
+                checks.wait_for(lambda: all(j.state in rpc.TERMINAL for j in first.list()), 30, 0.2),
+                [(j.id, j.state, j.worker_id) for j in first.list() if j.state not in rpc.TERMINAL][:5])
+        for client in clients.values():
+            client.close()
 
+    def procedure(self, c, page, heading, addresses, new_cluster=False):
+        self.follow(c, page, heading, len(addresses))
+        self.verify(c, heading, addresses, new_cluster)
 
-# What the program puts into the text of an alarm, and where its parts meet.
-FILLED_IN = r"\.\.\.|\b(?:NAME|DIR|FILE|N)\b|\d[\d.]* (?:days|h|s)\b|ahead of|forward|: |, "
+    def lose(self, *lost):
+        for host in lost:
+            self.stop(host, "chronos", kill=True)
+            self.stop(host, "chronos-worker", kill=True)
+            for directory in (self.data(host), self.data(host).with_name("chronos-worker"), self.etc(host)):
+                shutil.rmtree(directory, ignore_errors=True)
+
+    def start_over(self):
+        self.lose(*range(1, 8))
+        self.jobs = set()
 
 
-def test_tables(c):
-    """The alarms in the text are those of the program."""
-    source = "".join(p.read_text(encoding="utf-8") for p in (ROOT / "src").rglob("*.[ch]"))
-    section = re.search(r"^## Alarms\n(.*?)^### ", TEXT, re.S | re.M).group(1)
-    rows = re.findall(r"^\| `([^`]+)` \|", section, re.M)
-    c.check("there are rows", len(rows) >= 3, rows)
-    for row in rows:
-        parts = [part.strip(" ,") for part in re.split(FILLED_IN, row)]
-        c.equal(f"alarm: {row}", [part for part in parts if part not in source], [])
+def test_install_and_resize(c, w):
+    w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
+    w.procedure(c, INSTALL, "Adding a worker host", [1, 2, 3])
+    c.check("the worker host is live", checks.wait_for(
+        lambda: any(x["id"] == "worker-server7" and x["state"] == "live" for x in w.status(1)["workers"]), 10))
+    w.procedure(c, MEMBERSHIP, "Adding nodes", [1, 2, 3, 4, 5])
+    w.procedure(c, MEMBERSHIP, "Removing nodes", [1, 2, 3])
+
+
+def test_maintenance(c, w):
+    w.procedure(c, MEMBERSHIP, "Host maintenance", [1, 2, 3])
+    w.procedure(c, MEMBERSHIP, "Pausing all work", [1, 2, 3])
+    w.procedure(c, UPGRADE, "Rolling upgrade", [1, 2, 3])
+
+
+def test_restore(c, w):
+    in_backup = set(w.jobs)
+    w.procedure(c, BACKUP, "Creating a backup", [1, 2, 3])
+    w.follow(c, BACKUP, "Testing a backup", 1)
+    listed = json.loads(w.run(5, "chronos job list --all -o json")[1])["jobs"]
+    c.equal("the test cluster has the jobs of the backup", in_backup - {job["id"] for job in listed}, set())
+    w.stop(5, "chronos")
+    shutil.rmtree(w.home(5) / "chronos-data")
+    w.verify(c, "the original cluster is unaffected", [1, 2, 3])
+    w.jobs = in_backup
+    w.procedure(c, BACKUP, "Restoring a backup", [1, 2, 3], new_cluster=True)
+
+
+def test_reverse_proxy(c, w):
+    if not shutil.which("nginx"):
+        raise checks.Skip("nginx is not installed")
+    folder, name = w.directory / "nginx", "chronos.example.com"
+    folder.mkdir()
+    shutil.copy(w.data(1) / "pki/ca.crt", folder / "chronos-ca.crt")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt"],
+                   cwd=folder, check=True, capture_output=True)
+    site = manual.blocks(manual.section(PROXY, "nginx"), "nginx")[0].replace("/etc/nginx", str(folder))
+    pathlib.Path("/var/lib/nginx").mkdir()
+    (folder / "conf").write_text(
+        f"daemon off; user root; pid {folder}/pid; events {{}} http {{ access_log off; {site} }}")
+    processes.start(["nginx", "-e", str(folder / "log"), "-c", str(folder / "conf")])
+    token = w.run(1, "chronos token create proxied --role admin")[1].strip()
+
+    def curl(path, *options):
+        return ["curl", "-sSN", "--noproxy", "*", "--cacert", str(folder / f"{name}.crt"),
+                "--resolve", f"{name}:443:127.0.0.1", "-b", str(folder / "cookies"),
+                "-H", f"Origin: https://{name}", *options, f"https://{name}{path}"]
+
+    c.require("a node is ready behind nginx", checks.wait_for(lambda: processes.run(curl("/readyz", "-f"))[0] == 0, 10))
+    code, out, err = processes.run(
+        curl("/v1/login", "-f", "-c", str(folder / "cookies"), "--json", json.dumps({"token": token})))
+    c.require("a browser logs in", code == 0, out + err)
+    out = processes.run(curl("/v1/jobs", "--json", '{"spec": {"shell": "echo live; sleep 600"}}'))[1]
+    job = json.loads(out)["job_id"]
+    with open(folder / "output", "wb") as output:
+        processes.start(curl(f"/v1/jobs/{job}/logs?follow"), stdout=output)
+    c.check("output arrives while the job runs",
+            checks.wait_for(lambda: b"live" in (folder / "output").read_bytes(), 10))
+    c.equal("the browser cancels the job", processes.run(curl(f"/v1/jobs/{job}/cancel", "-f", "--json", "{}"))[0], 0)
+    w.verify(c, "after the proxied requests", [1, 2, 3])
+
+
+def test_failures(c, w):
+    w.start_over()
+    w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
+    w.lose(3)
+    w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 6])
+    c.equal("the new node has id 6", [n["id"] for n in w.status(1)["nodes"]], [1, 2, 6])
+    w.run(6, "ip addr del 10.0.0.6/24 dev eth0; ip addr add 10.0.0.16/24 dev eth0")
+    w.procedure(c, MEMBERSHIP, "Changing a node's address", [1, 2, 16])
+    w.procedure(c, MEMBERSHIP, "Stopping the whole cluster", [1, 2, 16])
+    w.lose(2, 6)
+    w.procedure(c, BACKUP, "Recovering from the loss of quorum", [1, 4, 5], new_cluster=True)
+
+
+def test_encryption(c, w):
+    """Forms a second cluster without TLS, and encrypts it."""
+    w.start_over()
+    settings = manual.blocks(manual.section(INSTALL, "With a fixed member list"), "yaml")[0]
+    for host in (1, 2, 3):
+        w.etc(host).mkdir()
+        (w.etc(host) / "chronos.yaml").write_text(settings)
+    w.procedure(c, INSTALL, "With a fixed member list", [1, 2, 3], new_cluster=True)
+    admin = " ".join(f"CHRONOS_TLS_{kind}={w.home(1) / file}" for kind, file in zip(("CA", "CERT", "KEY"), ADMIN))
+
+    def follow_prose(host, command):
+        if command.startswith("for "):
+            for n in (1, 2, 3):
+                for file in ("ca.crt", f"node{n}.crt", f"node{n}.key"):
+                    shutil.copy(w.home(1) / file, w.etc(n))
+        if command.startswith("chronos server"):
+            w.wait_for_voters(c, host, 3, admin)
+
+    w.follow(c, TLS, "Encrypting a running cluster", 3, follow_prose)
+    w.verify(c, "Encrypting a running cluster", [1, 2, 3])
+
+
+def test_coverage(c, w):
+    """Every procedure that names its hosts runs here, in test_hosts.py or in test_pki.py."""
+    w.done |= {(INSTALL, "On a trusted network"), (INSTALL, "Running without the services")}
+    for path in sorted((ROOT / "docs/operations").iterdir()):
+        page = str(path.relative_to(ROOT))
+        prose = re.sub(r"```.*?```", "", path.read_text(encoding="utf-8"), flags=re.S)
+        c.equal(f"untested procedures in {page}", [
+            heading for heading in re.findall(r"^#+ (.*)$", prose, re.M)
+            if "# On 10." in manual.section(page, heading) and (page, heading) not in w.done], [])
 
 
 if __name__ == "__main__":
-    checks.run(test_procedures, test_tables)
+    checks.run(*checks.bind(World(), test_install_and_resize, test_maintenance, test_restore, test_reverse_proxy,
+                            test_failures, test_encryption, test_coverage))

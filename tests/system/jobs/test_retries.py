@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Jobs that are tried again, start later, have an end, and are run again by hand.
 
-Goal: what docs/semantics.md says of them, as a user sees it at the command line. Method: real jobs on
+Goal: what docs/guide/jobs.md says of them, as a user sees it at the command line. Method: real jobs on
 a cluster of three nodes; those that fail leave a mark in a file, so that they know which try it is.
 """
 import json

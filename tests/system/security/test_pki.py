@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """From nothing to a safe cluster: certificates that it makes itself, machines that join by a token.
 
-Goal: the commands of docs/operations.md, as written, make three nodes and a worker on hosts of their
+Goal: the commands of the manual, as written, make three nodes and a worker on hosts of their
 own that encrypt everything; strangers, and tokens that are used, expired, cut or of another cluster,
 are refused in clear words; certificates are replaced in time, without an election and without a lost
 connection; the authority's key is on the nodes and nowhere else. Method: real processes in network
@@ -10,7 +10,6 @@ namespaces of this test, whose clocks go on by months.
 import json
 import os
 import pathlib
-import re
 import shlex
 import signal
 import sys
@@ -25,12 +24,12 @@ import grpc  # noqa: E402
 
 import checks  # noqa: E402
 import clocks  # noqa: E402
+import manual  # noqa: E402
 import processes  # noqa: E402
-from cluster import BIN, ROOT, temporary_directory  # noqa: E402
+from cluster import BIN, temporary_directory  # noqa: E402
 
 DAY = 86400
 REFUSED = 78
-HEADING = "### On several hosts"
 NODES = (1, 2, 3)
 WORKER = 4  # its host
 STRANGER = 5
@@ -97,15 +96,9 @@ class World:
 
 
 def written():
-    """(host, words) of each command in that part of the text, in its order."""
-    text = (ROOT / "docs/operations.md").read_text(encoding="utf-8")
-    part = text.split(f"\n{HEADING}\n", 1)[1].split("\n### ", 1)[0]
-    host = 0
-    for line in "".join(re.findall(r"^```\n(.*?)^```$", part, re.S | re.M)).splitlines():
-        found = re.match(r"# on 10\.0\.0\.(\d+)", line)
-        host = int(found[1]) if found else host
-        if line.startswith("chronos "):
-            yield host, shlex.split(line, comments=True)
+    """Yields (host, words) for each command of the manual's section, in order."""
+    for where, commands in manual.steps("docs/operations/install.md", "Running without the services"):
+        yield from ((host, shlex.split(command)) for host in where for command in commands)
 
 
 def test_written(c, w):

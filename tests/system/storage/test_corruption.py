@@ -89,7 +89,7 @@ def flip(path, offset, mask=0x10):
 
 
 def records(path):
-    """Where each begins and where its data end (docs/formats.md: 40 bytes of header, data, zeros to a
+    """Where each begins and where its data end (docs/internals/formats.md: 40 bytes of header, data, zeros to a
     multiple of 8, which nobody reads)."""
     data = path.read_bytes()
     at = 4096
@@ -196,7 +196,7 @@ def test_torn_tail(c):
 
 
 def place(w):
-    """What meta says of the log: (segment's number, offset) (docs/formats.md)."""
+    """What meta says of the log: (segment's number, offset) (docs/internals/formats.md)."""
     data = w.path("meta").read_bytes()
     newest = max((0, META_SLOT), key=lambda at: struct.unpack_from("<Q", data, at + 16)[0])
     return struct.unpack_from("<QI", data, newest + 88)

@@ -57,7 +57,7 @@ def segments(node):
 
 
 def records(path):
-    """(offset, bytes) of each record (docs/formats.md: 40 bytes of header, data, padded to 8)."""
+    """(offset, bytes) of each record (docs/internals/formats.md: 40 bytes of header, data, padded to 8)."""
     data = path.read_bytes()
     at, found = SEGMENT_HEADER, []
     while at + 40 <= len(data) and any(data[at:at + 40]):

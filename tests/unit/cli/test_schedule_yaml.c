@@ -357,7 +357,7 @@ static void test_empty(void **state) {
 /* Goal: the example of the documentation is one. */
 static void test_documentation(void **state) {
     char text[65536];
-    FILE *f = fopen(CHRONOS_SOURCE_DIR "/docs/cli.md", "re");
+    FILE *f = fopen(CHRONOS_SOURCE_DIR "/docs/reference/schedule-file.md", "re");
     struct schedule_list l = {0};
     struct errtext why = {""};
     struct arena arena;
@@ -375,12 +375,13 @@ static void test_documentation(void **state) {
     end = strstr(begin, "```");
     assert_non_null(end);
     arena_init(&arena, ARENA_BYTES);
-    if (schedule_yaml_read("docs/cli.md", begin, (size_t) (end - begin), &arena, &l, &why) != 0)
+    if (schedule_yaml_read("docs/reference/schedule-file.md", begin, (size_t) (end - begin), &arena,
+                           &l, &why) != 0)
         fail_msg("%s", why.s);
     assert_int_equal(l.count, 2);
     for (size_t i = 0; i < schedule_fields_count; i++) {
         if (!strstr(begin, schedule_fields[i].key))
-            fail_msg("docs/cli.md: %s is missing", schedule_fields[i].key);
+            fail_msg("docs/reference/schedule-file.md: %s is missing", schedule_fields[i].key);
     }
     arena_done(&arena);
 }

@@ -29,7 +29,7 @@ static char *print_text(const struct config *c) {
     return text;
 }
 
-/* Goal: the defaults of docs/operations.md. */
+/* Goal: the defaults of docs/reference/configuration.md. */
 static void test_defaults(void **state) {
     struct config c;
     struct errtext why = {""};

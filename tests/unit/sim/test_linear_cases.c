@@ -1,5 +1,5 @@
 /* Histories by hand. Goal: what is right and wrong about registers, keys, jobs and schedules is
- * judged as docs/semantics.md says, with indices and without. Method: a text and its verdict; then
+ * judged as docs/guarantees.md says, with indices and without. Method: a text and its verdict; then
  * the text of each operation is printed and read again. */
 #include "sim/checkers/linear.h"
 

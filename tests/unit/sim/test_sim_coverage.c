@@ -1,6 +1,7 @@
 /* The simulator must generate every command of the log and every field of the public
  * specifications. Method: fixed seeds are run, and the commands that the cluster accepts are walked
- * with their protobuf descriptors. docs/checks.md explains how to add a field or a command. */
+ * with their protobuf descriptors. docs/internals/simulator.md explains how to add a field or a
+ * command. */
 #include "sim/faults/topology.h"
 #include "sim/world.h"
 
@@ -207,7 +208,7 @@ static void test_every_field_is_generated(void **state) {
     run_seeds();
     for (const struct goal *g = goals; g < goals + goals_count; g++) {
         if (is_missing(g))
-            print_error("%s is never generated; see docs/checks.md\n", g->name);
+            print_error("%s is never generated; see docs/internals/simulator.md\n", g->name);
         if (g->seen && g->exempt)
             print_error("%s is generated; remove its exemption\n", g->name);
         problems += g->seen == g->exempt;

@@ -1,10 +1,10 @@
 /* What a node tells a Prometheus server: one page of text.
  *
- * Three kinds of series, so that sums over all nodes are right (docs/adr/0043-metrics.md):
- * those of the node itself; counters of what happens in the cluster, where each event counts on the
- * node that led then, all nodes having the series; and what is in the cluster, from the leader
- * only. Nothing is counted here: the figures are kept as things happen, so a page costs the same
- * however many jobs and schedules there are.
+ * Three kinds of series, so that sums over all nodes are right
+ * (docs/internals/adr/0043-metrics.md): those of the node itself; counters of what happens in the
+ * cluster, where each event counts on the node that led then, all nodes having the series; and what
+ * is in the cluster, from the leader only. Nothing is counted here: the figures are kept as things
+ * happen, so a page costs the same however many jobs and schedules there are.
  *
  * To add a metric, add a row to metrics_table.c, call metrics_begin() and write its values in one
  * of metrics*.c, and run `make docs`.

@@ -232,8 +232,8 @@ static int64_t offset_at(const struct tz *z, int64_t at) {
     return z->changes[tz_find(z, at)].offset;
 }
 
-/* Does @at fire? By definition, from its words in docs/semantics.md, for changes that are days
- * apart. */
+/* Does @at fire? By definition, from its words in docs/reference/cron-syntax.md, for changes that
+ * are days apart. */
 static bool oracle(const struct cron_times *t, const struct tz *z, enum cron_dst dst, int64_t at) {
     int64_t off = offset_at(z, at), before;
     size_t i = tz_find(z, at);
