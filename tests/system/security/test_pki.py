@@ -227,8 +227,9 @@ def test_restored(c, w):
     c.require("a backup is restored", code == 0, err)
     w.start(STRANGER, "chronos", "server", "--node.listen", "10.0.0.5:7400")
     checks.wait_for((w.files(STRANGER) / "chronos-data/server-address").exists, 10)
-    c.check("its new cluster makes its own certificates", checks.wait_for(
-        lambda: w.run(STRANGER, "chronos", "cluster", "join-token")[0] == 0, 20), w.log(STRANGER))
+    token = checks.wait_for(lambda: w.run(STRANGER, "chronos", "cluster", "join-token")[1], 20)
+    c.check("its new cluster makes its own certificates", token, w.log(STRANGER))
+    c.equal("the first join token has the node's address", token.strip().partition("@")[2], "10.0.0.5:7400")
     code, _, err = w.run(STRANGER, "chronos", "cluster", "status", "--address", "10.0.0.1:7400",
                          "--timeout", "1s")
     c.check("and is a stranger here", code != 0, err)

@@ -30,14 +30,18 @@ static bool signs(struct api_call *call) {
 
 /* ---- CreateJoinToken ------------------------------------------------------------------------- */
 
-/* Where newcomers find the cluster: all that others can reach, or what there is. */
+/* Stores the client addresses of the members in @ret and returns their number. The state alone is
+ * not enough, because it lacks this node's address for a moment after a restore. */
 static size_t find_addresses(const struct api_call *call, char **ret, size_t max) {
-    const struct fsm *f = replica_fsm(call->api->replica);
+    struct replica *r = call->api->replica;
     size_t n = 0;
 
-    for (const struct fsm_node *x = fsm_node_first(f); x && n < max; x = x->next)
-        if (!x->removed && x->client_address[0])
-            ret[n++] = (char *) (uintptr_t) x->client_address; /* packing reads only */
+    for (const struct fsm_node *x = fsm_node_first(replica_fsm(r)); x && n < max; x = x->next) {
+        const char *address = x->removed ? NULL : replica_client_address(r, x->id);
+
+        if (address && address[0])
+            ret[n++] = (char *) (uintptr_t) address; /* packing reads only */
+    }
     return n;
 }
 
