@@ -1,12 +1,12 @@
 /* What the worker says to nodes and does with what they say. The connection itself is session.c. */
 #include "worker/worker_impl.h"
+#include "lib/domain/field_rules.h"
 
 #include "base/arena.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-#define JOB_FIELDS_LEVEL 2 /* of the newest fields of JobSpec that launch.c looks at */
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
 #define ABILITIES_BYTES_MAX 8192 /* what nodes take */
 
@@ -98,7 +98,7 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
     hello.start = w->start;
     hello.slots = w->o.slots;
     hello.version = version;
-    hello.level = JOB_FIELDS_LEVEL;
+    hello.level = rules_job_spec.level_max;
     hello.abilities = abilities(w, a);
     hello.draining = w->phase != WORKER_RUNNING;
     hello.running = arena_alloc(a, (w->by_ref.count + 1) * sizeof(*hello.running));

@@ -4,6 +4,7 @@
  * the stream is full. Thread: the loop. */
 #include "core/controllers/session_internal.h"
 
+#include "lib/domain/field_rules.h"
 #include "lib/domain/job_id.h"
 #include "core/fsm/record.h"
 #include "base/array.h"
@@ -13,8 +14,6 @@
 
 /* Of specifications in a message; above 4 MiB the worker would refuse it. */
 #define ASSIGN_BYTES ((size_t) 1024 * 1024)
-/* Fields of JobSpec from this number on came with feature level 2. */
-#define LEVEL_2_FIELD 14
 
 void worker_session_assign(struct worker_session *s, uint64_t seq) {
     if (ARRAY_RESERVE(s->assign, s->assign_cap, s->assign_count + 1) < 0) {
@@ -66,23 +65,13 @@ static bool is_assigned_here(const struct worker_session *s, const struct fsm_jo
            strcmp(j->worker->id, s->worker_id) == 0;
 }
 
-static bool is_newer(struct slice spec) {
-    struct wire_reader r = wire_reader_of(spec);
-    struct wire_field f;
-
-    while (wire_next(&r, &f) == 0)
-        if (f.number >= LEVEL_2_FIELD)
-            return true;
-    return false;
-}
-
 /* A worker would run a job without the fields that its program does not know: as another user, or
  * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
  * and another worker has its turn. */
 static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice spec) {
     static const uint8_t nothing[] = {12 << 3 | WIRE_LEN, 1, '-'};
 
-    if (s->level < 2 && is_newer(spec))
+    if (field_rules_encoded_job_is_newer(spec, s->level))
         spec = slice_of(nothing, sizeof(nothing));
     return (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) spec.data, /* packing reads only */
                                  .len = spec.len};

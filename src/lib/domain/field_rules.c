@@ -1,6 +1,7 @@
 #include "lib/domain/field_rules.h"
 
 #include "base/words.h"
+#include "lib/codec/wire.h"
 
 #include "chronos/generated/rule_tables.h"
 
@@ -302,6 +303,18 @@ bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t le
         return true;
     }
     return field_rules_find_newer(&rules_job_spec, &spec->base, level, ret_path);
+}
+
+bool field_rules_encoded_job_is_newer(struct slice spec, uint32_t level) {
+    const struct message_rules *rules = &rules_job_spec;
+    struct wire_reader r = wire_reader_of(spec);
+    struct wire_field f;
+
+    while (level < rules->level_max && wire_next(&r, &f) == 0)
+        for (const struct field_rule *x = rules->fields; x < rules->fields + rules->count; x++)
+            if (x->level > level && rules->descriptor->fields[x->index].id == f.number)
+                return true;
+    return false;
 }
 
 const char *field_rules_find_submit_only(const Chronos__V1__JobSpec *spec) {

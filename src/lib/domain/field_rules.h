@@ -8,6 +8,7 @@
 #pragma once
 
 #include "base/arena.h"
+#include "base/bytes.h"
 #include "base/err.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -69,6 +70,8 @@ bool field_rules_find_newer(const struct message_rules *rules, const ProtobufCMe
 /* Like field_rules_find_newer(), but also finds the values that are newer than their field. */
 bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t level,
                                    struct errtext *ret_path);
+/* Returns true if the encoded JobSpec @spec has a top-level field of a level above @level. */
+bool field_rules_encoded_job_is_newer(struct slice spec, uint32_t level);
 
 /* Returns the name of a field of @spec that is set and annotated with @submit_only, or NULL. */
 const char *field_rules_find_submit_only(const Chronos__V1__JobSpec *spec);
