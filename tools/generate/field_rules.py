@@ -48,6 +48,18 @@ def number(value: object) -> int:
     return value.value if isinstance(value, Quantity) else 0
 
 
+def presence(message: Message, field: Field) -> str:
+    """Returns the members of a rule that locate the field and show whether it is set."""
+    kind, member = {"int64": "64_BITS", "uint64": "64_BITS", "string": "TEXT", "bytes": "SIZE",
+                    "message": "POINTER"}.get(field.type, "32_BITS"), field.name + ".len" * (field.type == "bytes")
+    if field.oneof or field.repeated:
+        kind, member = ("CASE", f"{field.oneof}_case") if field.oneof else ("SIZE", f"n_{field.name}")
+    # protobuf-c sorts the fields of a descriptor by number.
+    index = sorted(f.number for f in message.fields).index(field.number)
+    return (f".index = {index}, .presence = FIELD_SET_IF_{kind}, "
+            f".presence_offset = offsetof({c.struct_type(message.full_name)}, {member})")
+
+
 def rule(schema: Schema, message: Message, field: Field) -> str:
     """Returns the initializer of a field's rule, or an empty string if it needs none."""
     x = Limits(schema, message, field)
@@ -58,7 +70,9 @@ def rule(schema: Schema, message: Message, field: Field) -> str:
                           else [*NUMBER_TYPES, "bool", "bytes", "enum", "message", "string"]):
         field.fail("field_rules.c does not support this type in a request")
     default = x.default if x.stores_default else None
+    inner = [f for part in schema.reachable([nested] if nested else []) for f in part.fields]
     members = c.initializer(
+        has_default=bool(default), has_maps=any(f.is_map for f in [field, *inner]),
         level=field.level > 1 and field.level, required=x.required, submit_only="submit_only" in field.tags,
         is_map=field.is_map, has_range=x.has_range, min=x.has_range and x.lowest, max=x.has_range and x.highest,
         allow=number(x.allow), bytes_max=number(x.max_bytes), key_bytes_max=number(x.max_key_bytes),
@@ -69,9 +83,7 @@ def rule(schema: Schema, message: Message, field: Field) -> str:
         default_text=c.string(default) if isinstance(default, str) else "",
         message=f"&{rules_name(nested)}" if nested else "", expected=c.string(expected_value(schema, x)),
         expected_items=c.string(f"must have {x.phrases()[0]}") if x.max_items else "")
-    # protobuf-c sorts the fields of a descriptor by number.
-    index = sorted(f.number for f in message.fields).index(field.number)
-    return "" if members == "{0}" else f"/* {field.name} */ {{.index = {index}, {members[1:]}"
+    return "" if members == "{0}" else f"{{{presence(message, field)}, {members[1:]}"
 
 
 def declarations(schema: Schema) -> str:
@@ -81,7 +93,7 @@ def declarations(schema: Schema) -> str:
 
 def tables(schema: Schema) -> str:
     messages = request_messages(schema)
-    parts = [c.includes({message.file for message in messages})]
+    parts = [c.includes({message.file for message in messages}), "#include <stddef.h>\n"]
     for message in messages:
         name = rules_name(message)
         rows = [row for field in message.fields if (row := rule(schema, message, field))]

@@ -44,23 +44,30 @@ static void *pointer_at(const struct values *v, size_t i) {
     return ((void *const *) v->items)[i];
 }
 
+/* Most fields of a request are unset, so this test dominates the cost of a submit. */
+static inline bool is_set(const struct field_rule *rule, const ProtobufCMessage *m) {
+    const void *member = member_at(m, rule->presence_offset);
+
+    if (rule->presence == FIELD_SET_IF_64_BITS)
+        return *(const uint64_t *) member != 0;
+    if (rule->presence == FIELD_SET_IF_TEXT)
+        return **(const char *const *) member != '\0';
+    if (rule->presence == FIELD_SET_IF_32_BITS)
+        return *(const uint32_t *) member != 0;
+    if (rule->presence == FIELD_SET_IF_SIZE)
+        return *(const size_t *) member != 0;
+    if (rule->presence == FIELD_SET_IF_POINTER)
+        return *(void *const *) member != NULL;
+    return *(const uint32_t *) member == m->descriptor->fields[rule->index].id;
+}
+
 static inline struct values values_of(const struct field_rule *rule, const ProtobufCMessage *m) {
     const ProtobufCFieldDescriptor *f = &m->descriptor->fields[rule->index];
-    struct values v = {.field = f, .items = member_at(m, f->offset)};
+    struct values v = {.field = f, .items = member_at(m, f->offset), .count = is_set(rule, m)};
 
     if (f->label == PROTOBUF_C_LABEL_REPEATED) {
         v.items = pointer_at(&v, 0);
         v.count = *(size_t *) member_at(m, f->quantifier_offset);
-    } else if (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) {
-        v.count = *(uint32_t *) member_at(m, f->quantifier_offset) == f->id;
-    } else if (f->type == PROTOBUF_C_TYPE_STRING) {
-        v.count = *(const char *) pointer_at(&v, 0) != '\0';
-    } else if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
-        v.count = pointer_at(&v, 0) != NULL;
-    } else if (f->type == PROTOBUF_C_TYPE_BYTES) {
-        v.count = ((const ProtobufCBinaryData *) v.items)->len > 0;
-    } else {
-        v.count = number_at(&v, 0) != 0;
     }
     return v;
 }
@@ -186,28 +193,33 @@ static int fail_missing(const struct field_rule *rule, const struct values *v, s
     return FIELD_RULES_BAD;
 }
 
+static int check_field(const struct field_rule *rule, ProtobufCMessage *m, struct errtext *e) {
+    struct values v = values_of(rule, m);
+
+    if (v.count == 0 && rule->required)
+        return fail_missing(rule, &v, e);
+    if (v.count == 0)
+        fill_default(rule, &v);
+    if (rule->items_max > 0 && v.count > rule->items_max) {
+        errtext_set(e, "%s: %s", v.field->name, rule->expected_items);
+        return FIELD_RULES_BAD;
+    }
+    for (size_t i = 0; i < v.count; i++)
+        if (check_value(rule, &v, i, e) != 0)
+            return prepend_value(e, rule, &v, i);
+    return 0;
+}
+
 static int check_message(const struct message_rules *rules, ProtobufCMessage *m,
                          struct errtext *e) {
     ASSERT(m->descriptor == rules->descriptor);
     m->n_unknown_fields = 0;
     for (size_t k = 0; k < rules->count; k++) {
         const struct field_rule *rule = &rules->fields[k];
-        struct values v = values_of(rule, m);
 
-        if (v.count == 0) {
-            if (rule->required)
-                return fail_missing(rule, &v, e);
-            if (rule->default_number != 0 || rule->default_text)
-                fill_default(rule, &v);
-            continue;
-        }
-        if (rule->items_max > 0 && v.count > rule->items_max) {
-            errtext_set(e, "%s: %s", v.field->name, rule->expected_items);
+        if ((rule->required || rule->has_default || is_set(rule, m)) &&
+            check_field(rule, m, e) != 0)
             return FIELD_RULES_BAD;
-        }
-        for (size_t i = 0; i < v.count; i++)
-            if (check_value(rule, &v, i, e) != 0)
-                return prepend_value(e, rule, &v, i);
     }
     return 0;
 }
@@ -256,21 +268,22 @@ static int sort_map(map_entry **entries, size_t *count, struct arena *arena) {
 
 int field_rules_sort_maps(const struct message_rules *rules, ProtobufCMessage *m,
                           struct arena *arena) {
-    int r = 0;
-
-    for (size_t k = 0; r == 0 && k < rules->count; k++) {
+    for (size_t k = 0; k < rules->count; k++) {
         const struct field_rule *rule = &rules->fields[k];
         struct values v;
+        int r = 0;
 
-        if (!rule->is_map && !rule->message)
+        if (!rule->has_maps)
             continue;
         v = values_of(rule, m);
         if (rule->is_map && v.count > 1)
             r = sort_map(v.items, member_at(m, v.field->quantifier_offset), arena);
         for (size_t i = 0; r == 0 && rule->message && i < v.count; i++)
             r = field_rules_sort_maps(rule->message, pointer_at(&v, i), arena);
+        if (r < 0)
+            return r;
     }
-    return r;
+    return 0;
 }
 
 /* ---- finding fields -------------------------------------------------------------------------- */

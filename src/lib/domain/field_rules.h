@@ -21,10 +21,24 @@ enum field_chars {
     FIELD_CHARS_WORD,      /* letters, digits and field_rule.punctuation */
 };
 
+/* How the member at field_rule.presence_offset shows whether a field is set. */
+enum field_presence {
+    FIELD_SET_IF_32_BITS, /* a nonzero 32-bit number, enum or bool */
+    FIELD_SET_IF_64_BITS, /* a nonzero 64-bit number */
+    FIELD_SET_IF_SIZE,    /* a nonzero count of elements or bytes */
+    FIELD_SET_IF_POINTER, /* a message */
+    FIELD_SET_IF_TEXT,    /* a string that is not empty */
+    FIELD_SET_IF_CASE,    /* a oneof that selects the field */
+};
+
 /* A member that is 0 or NULL sets no limit. */
 struct field_rule {
     uint16_t index; /* in the fields of the message's descriptor */
+    uint16_t presence_offset;
+    enum field_presence presence;
     uint8_t level;
+    bool has_default;
+    bool has_maps; /* the field is a map, or a message that contains one */
     bool required;
     bool submit_only;
     bool is_map;
