@@ -5,7 +5,7 @@ import c_text as c
 from records import commands, item_name, item_of, shape_name, union_member
 from schema import Field, Schema
 
-# type: (printf conversion, arguments)
+# For each field type: the printf conversion and its arguments.
 CONVERSIONS = {"uint32": ("%llu", "(unsigned long long) {}"), "uint64": ("%llu", "(unsigned long long) {}"),
                "int32": ("%lld", "(long long) {}"), "int64": ("%lld", "(long long) {}"),
                "enum": ("%lld", "(long long) {}"),
