@@ -78,6 +78,10 @@ static void slice(struct api_scan *scan) {
     uint64_t now = uv_hrtime();
     int r;
 
+    if (api_reject_if_quarantined(l->call)) { /* the listing started before the quarantine */
+        listing_free(l);
+        return;
+    }
     l->outcome = LISTING_END; /* what stays when the records run out */
     l->slice_end_ns = now + SLICE_NS;
     l->slice_records = 0; /* each slice looks at one at least */

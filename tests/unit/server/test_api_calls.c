@@ -5,7 +5,9 @@
  * Read only under the sanitizers does this test see all that it looks for. */
 #include "unit/server/api_world.h"
 
+#include "core/node/replica_internal.h"
 #include "lib/domain/job_id.h"
+#include "server/api/api_impl.h"
 
 /* ---- tests ---- */
 
@@ -366,6 +368,35 @@ static void test_bad_bytes(void **state) {
     world_free(w);
 }
 
+/* Sends a request, quarantines the node once the listing has started, and awaits the response. */
+static void quarantine_during(struct world *w, const char *path, const ProtobufCMessage *request,
+                              struct answer *a) {
+    start_call(w, path, request, 5000, a);
+    while (!w->api->scans && !a->done)
+        (void) uv_run(&w->loop, UV_RUN_NOWAIT);
+    w->halted = true; /* keeps the replica from starting a repair */
+    w->replica->divergence.record.quarantine.index = 1;
+    os_test_run_until(&w->loop, is_done, a);
+    w->replica->divergence.record.quarantine.index = 0;
+    w->halted = false;
+}
+
+/* Goal: a listing that started before the node was quarantined returns no page. */
+static void test_quarantine_during_listing(void **state) {
+    Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
+    struct world *w = world_new(1, 1000, 256);
+    struct answer a;
+
+    (void) state;
+    submit_thousand(w);
+    list.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
+    quarantine_during(w, "/chronos.v1.JobService/ListJobs", &list.base, &a);
+    assert_int_equal(a.code, RPC_UNAVAILABLE);
+    assert_non_null(strstr(a.message, "diverged"));
+    assert_int_equal(w->api->lists_count, 0);
+    world_free(w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_submit_get_list_cancel),
@@ -374,6 +405,7 @@ int main(void) {
         cmocka_unit_test(test_clients_that_leave),
         cmocka_unit_test(test_watch),
         cmocka_unit_test(test_bad_bytes),
+        cmocka_unit_test(test_quarantine_during_listing),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
