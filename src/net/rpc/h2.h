@@ -15,7 +15,6 @@
 #include "base/list.h"
 #include "base/timer_heap.h"
 #include "net/rpc/h1.h"
-#include "net/rpc/h2_feed.h"
 #include "net/rpc/h2_memory.h"
 #include "net/rpc/rpc_writeq.h"
 #include "platform/crypto/tls.h"
@@ -69,8 +68,8 @@ struct h2_hub {
     struct mono timer_at;
     struct timer_heap deadlines;
     struct list conns, dirty, events;
-    struct list late;      /* events that were put off to the next turn */
-    size_t unpack_work;    /* spent on compressed messages in this turn: see rpc_pack.h */
+    struct list late;   /* events that were put off to the next turn */
+    size_t unpack_work; /* spent on compressed messages in this turn: see rpc_pack.h */
     size_t conns_count;
     size_t held_bytes, unsent_bytes;
     nghttp2_session_callbacks *callbacks; /* owned, as is the option */
@@ -97,7 +96,6 @@ struct h2_conn {
     size_t unsent_bytes;      /* messages that its streams have queued */
     uint64_t origin;          /* server: of rpc_accept.c; 0 = not counted */
     nghttp2_session *session; /* owned; a server's comes with the first bytes */
-    struct h2_feed feed;      /* server: what comes passes through it */
     struct h1 *h1;            /* owned; or this, when they are no HTTP/2: see h1_conn.c */
     struct buf said, early;   /* with it: to be written before any answer; not yet read */
     struct tls *tls;          /* owned; NULL: plain */

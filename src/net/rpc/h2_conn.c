@@ -30,7 +30,6 @@ static void on_conn_closed(uv_handle_t *h) {
     struct h2_hub *hub = c->hub;
 
     nghttp2_session_del(c->session);
-    h2_feed_done(c);
     h1_conn_done(c);
     (void) tls_free(c->tls);
     buf_done(&c->sealed);
@@ -288,11 +287,9 @@ static void conn_take(struct h2_conn *c, const uint8_t *data, size_t len) {
     if (!c->session)
         n = conn_new_session(c);
     if (n == 0)
-        n = c->hub->role->is_server ? h2_feed_take(c, slice_of(data, len))
-                                    : nghttp2_session_mem_recv(c->session, data, len);
+        n = nghttp2_session_mem_recv(c->session, data, len);
     if (n < 0) {
-        h2_conn_close(c, n == -ENOMEM || n == ERR_LIMIT ? "there is no memory for its headers"
-                                                        : nghttp2_strerror((int) n));
+        h2_conn_close(c, nghttp2_strerror((int) n));
         return;
     }
     if (c->greeted && !c->told) {
@@ -439,7 +436,6 @@ struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int
         return NULL;
     }
     buf_init(&c->sealed, 2 * H2_OUT_BYTES_MAX);
-    h2_feed_init(&c->feed);
     c->hub = h;
     c->owner = owner;
     c->fd = fd;

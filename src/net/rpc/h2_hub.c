@@ -6,8 +6,9 @@
 
 #define SWEEP_MS 1000
 #define HUB_HANDLES 4
-/* Frames behind the first one of a block of headers. What is too much for a call is refused with
- * words up to a megabyte; beyond that the connection ends. */
+/* The limit on CONTINUATION frames in one header block, or about 1 MiB. An oversized block below
+ * this limit fails only its call. nghttp2 closes the connection if the block is larger, or if one
+ * encoded name or value exceeds 64 KiB, which bounds the memory that it needs to decode them. */
 #define CONTINUATIONS_MAX 64
 
 static struct mono now_mono(void) {

@@ -273,6 +273,27 @@ def test_refusals(c, w):
     ends_with(15, "0", "the connection serves on")
 
 
+def test_long_header(c, w):
+    """A header value of up to 64 KiB fails its call. A longer one closes the connection."""
+    con = Conn(w.nodes[0].port)
+
+    def call(stream, value_bytes):
+        block = con.encoder.encode(con.fields(more=[("x", "y" * value_bytes)]), huffman=False)
+        for at in range(0, len(block), 16384):
+            con.send(CONTINUATION if at else HEADERS, END_HEADERS if at + 16384 >= len(block) else 0,
+                     stream, block[at:at + 16384])
+    call(1, 65536)
+    c.equal("65,536 bytes: RESOURCE_EXHAUSTED", con.status(1), "8")
+    con.check(3)
+    c.equal("the connection stays open", con.status(3), "0")
+    call(5, 65537)
+    c.equal("65,537 bytes: COMPRESSION_ERROR", con.error(), ("GOAWAY", COMPRESSION))
+    c.equal("the connection is closed", con.error(), ("closed", None))
+    con = Conn(w.nodes[0].port)
+    con.check(1)
+    c.equal("a new connection is served", con.status(1), "0")
+
+
 def message(data, packed=False):
     return bytes([packed]) + struct.pack(">I", len(data)) + data
 
@@ -370,6 +391,6 @@ def test_floods(c, w):
 
 if __name__ == "__main__":
     world = Cluster(1, workers=False)
-    checks.run(*checks.bind(world, test_http1, test_rules, test_allowed, test_refusals, test_gzip,
-                             test_floods),
+    checks.run(*checks.bind(world, test_http1, test_rules, test_allowed, test_refusals,
+                             test_long_header, test_gzip, test_floods),
                test_not_ready, on_failure=world.print_logs)

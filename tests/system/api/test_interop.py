@@ -134,7 +134,7 @@ def test_compressed(c, port):
 
 
 def test_large_metadata(c, channel):
-    """Much more than is taken costs the call and no other."""
+    """Oversized metadata fails only its call, unless one header exceeds nghttp2's 64 KiB."""
     unary = channel.unary_unary("/grpc.testing.TestService/Unary")
     duplex = channel.stream_stream("/grpc.testing.TestService/Duplex")
     go_on = threading.Event()
@@ -146,13 +146,17 @@ def test_large_metadata(c, channel):
     other = duplex(requests(), timeout=LONG_S)
     c.equal("a stream has begun", len(next(other)), 7)
     for name, metadata in (("200 keys of 1,000 bytes", [(f"x{i}", "y" * 1000) for i in range(200)]),
-                           ("one value of 200,000 bytes", [("x", "y" * 200000)]),
-                           ("the same in binary", [("x-bin", b"y" * 200000)]),
+                           ("one value of 60,000 bytes", [("x", "y" * 60000)]),
+                           ("40,000 bytes in binary", [("x-bin", b"y" * 40000)]),
                            ("20,000 bytes", [("x", "y" * 20000)])):
         c.equal(name, ends(lambda m=metadata: unary(b"", metadata=m, timeout=LONG_S)),
                 (CODE.RESOURCE_EXHAUSTED, "the request's metadata is too large"))
     go_on.set()
     c.equal("the stream goes on", [len(m) for m in other], [8])
+    c.equal("one value of 200,000 bytes closes the connection",
+            ends(lambda: unary(b"", metadata=[("x", "y" * 200000)], timeout=LONG_S))[0],
+            CODE.UNAVAILABLE)
+    c.equal("the client reconnects", len(unary(sizes(9), timeout=LONG_S, wait_for_ready=True)), 9)
 
 
 def test_go(c, directory, plain, sealed, cert):

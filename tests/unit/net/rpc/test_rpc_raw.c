@@ -226,7 +226,7 @@ enum key { KEY_NEW, KEY_AGAIN, KEY_AGAIN_AND_LARGE, LARGE_REMEMBERED };
 
 static void put_request(struct world *w, int stream, enum key key) {
     _cleanup_(buf_done) struct buf block = {.max = 2 * MIB};
-    size_t large = 65000 + (size_t) rng_below(&w->rng, 900000);
+    size_t large = 16384 + (size_t) rng_below(&w->rng, 65536 - 16384 + 1);
     char value[] = {(char) ('a' + stream / 2), '\0'}, *text = malloc(large);
 
     assert_non_null(text);
@@ -245,7 +245,7 @@ static void put_request(struct world *w, int stream, enum key key) {
     free(text);
 }
 
-/* Goal: a header of any size costs its own call only; what both sides remember stays the same.
+/* Goal: a header of 16 to 64 KiB fails only its call, and the HPACK tables stay synchronized.
  * Method: calls that refer to what was remembered before and after those that are refused. */
 static void test_large_headers(void **state) {
     static const enum key keys[] = {
