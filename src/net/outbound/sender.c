@@ -1,8 +1,8 @@
-/* Two lists, one mutex, one thread around libcurl's multi interface.
+/* One thread drives libcurl's multi interface. Two lists under one mutex connect it to the loop.
  *
- * A letter is in exactly one place: queued, under way (the thread's), done, or freed. When the
- * thread ends it leaves all it has to the loop, which frees them. Thread: fields below "shared"
- * under the mutex; "the thread's" by it alone. */
+ * A letter (one outbound message) is in exactly one list: queued, under_way or done. When the
+ * thread exits, it moves its remaining letters to the done list, and the loop frees them. Thread:
+ * the fields marked "shared" need the mutex. Those marked "sender thread only" need no lock. */
 #include "net/outbound/sender.h"
 
 #include "net/outbound/sender_guard.h"
@@ -32,29 +32,29 @@
 struct letter {
     struct letter *next;
     struct sender *sender;
-    struct env_message m; /* its texts are in the arena */
+    struct env_message m; /* its strings are in the arena */
     env_sent_fn done;
     void *arg;
     struct env_sent result;
     struct arena arena;
-    /* the thread's */
+    /* sender thread only */
     CURL *easy;
     struct curl_slist *headers, *to;
     struct buf mail;
     size_t mail_read, answer_bytes;
-    const char *guarded; /* what kind of address it was not let to */
+    const char *guarded; /* the kind of address that the guard blocked, or NULL */
     char error[CURL_ERROR_SIZE];
 };
 
 struct sender {
-    struct wake wake; /* its close frees the struct */
+    struct wake wake; /* closing it frees this struct */
     struct sender_guard guard;
-    struct sender_options o; /* texts in the arena */
+    struct sender_options o; /* its strings are in the arena */
     struct arena arena;
     pthread_t thread;
     bool started;
     pthread_mutex_t lock;
-    /* the thread's */
+    /* sender thread only */
     struct letter *under_way;
     struct curl_slist *resolve;
     /* shared */
@@ -63,7 +63,7 @@ struct sender {
     bool stopping;
 };
 
-/* ---- one letter ------------------------------------------------------------------------------ */
+/* ---- letters --------------------------------------------------------------------------------- */
 
 static void letter_free(struct letter *l) {
     arena_done(&l->arena);
@@ -71,7 +71,7 @@ static void letter_free(struct letter *l) {
     free(l);
 }
 
-/* A copy for the thread. NULL: -ENOMEM. */
+/* Returns a copy of @m for the sender thread, or NULL if out of memory. */
 static struct letter *letter_new(struct sender *s, const struct env_message *m) {
     struct letter *l = calloc(1, sizeof(*l));
     struct arena *a;
@@ -98,7 +98,7 @@ static struct letter *letter_new(struct sender *s, const struct env_message *m) 
     return NULL;
 }
 
-/* The answer is read and dropped, up to a limit. */
+/* Discards the response body. Aborts the transfer if the body exceeds the limit. */
 static size_t on_answer(char *data, size_t size, size_t n, void *arg) {
     struct letter *l = arg;
 
@@ -139,7 +139,7 @@ static bool add_header(struct letter *l, const char *name, const char *value) {
     return true;
 }
 
-/* Options fail only without memory, which shows when the letter is sent. */
+/* Setting an option fails only if memory is exhausted, and the transfer then fails too. */
 #define SET(l, option, value) ((void) curl_easy_setopt((l)->easy, option, value))
 
 static bool set_web(struct letter *l) {
@@ -181,7 +181,7 @@ static bool set_mail(struct letter *l) {
     l->to = curl_slist_append(NULL, to);
     SET(l, CURLOPT_URL, s->o.smtp);
     SET(l, CURLOPT_PROTOCOLS_STR, "smtp,smtps");
-    /* A password leaves only encrypted; without one a server that can encrypt is asked to. */
+    /* Require TLS if a password is sent. Otherwise use TLS if the server offers it. */
     SET(l, CURLOPT_USE_SSL, (long) (s->o.smtp_user ? CURLUSESSL_ALL : CURLUSESSL_TRY));
     if (s->o.smtp_user) {
         SET(l, CURLOPT_USERNAME, s->o.smtp_user);
@@ -205,8 +205,8 @@ static bool begin(struct letter *l) {
     SET(l, CURLOPT_PRIVATE, l);
     SET(l, CURLOPT_ERRORBUFFER, l->error);
     SET(l, CURLOPT_NOSIGNAL, 1L);
-    SET(l, CURLOPT_QUICK_EXIT, 1L); /* a name server that is silent holds up nobody else */
-    SET(l, CURLOPT_PROXY, "");      /* what a proxy connects to cannot be checked */
+    SET(l, CURLOPT_QUICK_EXIT, 1L); /* do not wait for a stuck DNS lookup */
+    SET(l, CURLOPT_PROXY, "");      /* the guard cannot check a proxy's destination */
     SET(l, CURLOPT_FOLLOWLOCATION, 0L);
     SET(l, CURLOPT_FORBID_REUSE, 1L);
     SET(l, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS);
@@ -220,7 +220,7 @@ static bool begin(struct letter *l) {
            curl_multi_add_handle(s->multi, l->easy) == CURLM_OK;
 }
 
-/* ---- what became of it ----------------------------------------------------------------------- */
+/* ---- results --------------------------------------------------------------------------------- */
 
 _printf_(3, 4) static void say(struct letter *l, enum env_sent_code code, const char *fmt, ...) {
     va_list ap;
@@ -231,7 +231,8 @@ _printf_(3, 4) static void say(struct letter *l, enum env_sent_code code, const 
     va_end(ap);
 }
 
-/* As standardwebhooks.com has it: 2xx is delivered, 410 switches off, the rest has failed. */
+/* Classifies an HTTP status as standardwebhooks.com specifies: 2xx means delivered, 410 disables
+ * the notifier, and everything else is a failure. */
 static void judge_web(struct letter *l, long status) {
     char site[128];
     curl_off_t wait_s = 0;
@@ -262,7 +263,7 @@ static void judge(struct letter *l, CURLcode rc) {
 
     (void) curl_easy_getinfo(l->easy, CURLINFO_RESPONSE_CODE, &status);
     if (l->m.to[0]) {
-        /* 5yz is for good (RFC 5321, 4.2.1), as a rule because the address is wrong. */
+        /* A 5yz reply is permanent (RFC 5321, 4.2.1). Usually the address is wrong. */
         if (rc == CURLE_OK)
             l->result.code = ENV_SENT_OK;
         else
@@ -281,7 +282,7 @@ static void judge(struct letter *l, CURLcode rc) {
         say(l, ENV_SENT_FAILED, "%s: %s", site, error);
 }
 
-/* The thread is through with it. */
+/* Releases the libcurl resources of @l and passes @l to the loop. */
 static void finish(struct letter *l) {
     struct sender *s = l->sender;
     struct letter **at = &s->under_way;
@@ -310,9 +311,9 @@ static void finish(struct letter *l) {
         wake_send(&s->wake);
 }
 
-/* ---- the thread ------------------------------------------------------------------------------ */
+/* ---- the sender thread ----------------------------------------------------------------------- */
 
-/* False: it is to end. */
+/* Starts the queued letters. Returns false if the thread must exit. */
 static bool take_queued(struct sender *s) {
     struct letter *l, *next, *mine = NULL;
     bool stopping;
@@ -322,7 +323,7 @@ static bool take_queued(struct sender *s) {
     s->queued = NULL;
     stopping = s->stopping;
     (void) pthread_mutex_unlock(&s->lock);
-    for (; l; l = next) { /* the oldest first */
+    for (; l; l = next) { /* reverse the list, so that the oldest is first */
         next = l->next;
         l->next = mine;
         mine = l;
@@ -370,7 +371,7 @@ static void *thread_main(void *arg) {
     return NULL;
 }
 
-/* With all signals blocked: they are the loop's business. */
+/* Starts the sender thread with all signals blocked, because the loop handles them. */
 static int start_thread(struct sender *s) {
     sigset_t all, old;
     int r;
@@ -389,7 +390,7 @@ static int start_thread(struct sender *s) {
     return -r;
 }
 
-/* ---- the loop's side ------------------------------------------------------------------------- */
+/* ---- the loop thread ------------------------------------------------------------------------- */
 
 static void on_wake(struct wake *w) {
     struct sender *s = CONTAINER_OF(w, struct sender, wake);
@@ -406,7 +407,7 @@ static void on_wake(struct wake *w) {
     }
 }
 
-/* With the lock held. */
+/* Wakes the sender thread. The caller holds the lock. */
 static void tell_thread(struct sender *s) {
     if (s->multi)
         (void) curl_multi_wakeup(s->multi);

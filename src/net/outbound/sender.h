@@ -1,11 +1,11 @@
-/* Messages to servers outside of the cluster: webhooks, calls of an address, mails. By libcurl.
+/* The outbound client for webhooks, heartbeat URLs and email. It uses libcurl.
  *
- * A thread of its own does all of it, so that the loop never waits for a name server, for a
- * receiver or for the reading of the system's certificates. It starts with the first message. What
- * a client may name - the address of a webhook - leads only where sender_guard.h lets it; no
- * redirect is followed, no proxy is used, certificates are verified, and an answer is read up to 64
- * KiB. The mail server is named by the node's own settings and may be anywhere.
- * Thread: every function on the loop's; the callbacks run there, too. */
+ * A separate thread does the work, so the loop never waits for DNS, for a receiver or for the
+ * system's certificates to load. The thread starts with the first message. API clients choose the
+ * webhook URLs, so these are restricted: sender_guard.h checks each address, redirects are not
+ * followed, no proxy is used, certificates are verified, and at most 64 KiB of a response is read.
+ * The mail server comes from the node's settings and is not restricted. Thread: all functions and
+ * callbacks run on the event loop. */
 #pragma once
 
 #include "base/env.h"
@@ -15,21 +15,20 @@
 struct sender_options {
     const char *allow;         /* see sender_guard_init(); NULL = public addresses only */
     const char *ca_file;       /* PEM; NULL = the system's certificates */
-    const char *smtp;          /* "smtp://HOST:PORT" or smtps; NULL = no mails */
+    const char *smtp;          /* "smtp://HOST:PORT" or smtps; NULL disables email */
     const char *smtp_user;     /* NULL = none */
-    const char *smtp_password; /* with smtp_user */
+    const char *smtp_password; /* used with smtp_user */
     const char *mail_from;
-    const char *version; /* of Chronos */
-    const char
-        *resolve; /* for tests, as CURLOPT_RESOLVE has it: "HOST:PORT:ADDRESS"; NULL = none */
+    const char *version; /* the Chronos version, for the User-Agent header */
+    const char *resolve; /* for tests: "HOST:PORT:ADDRESS" for CURLOPT_RESOLVE, or NULL */
 };
 
 struct sender;
 
-/* All of @o is copied. 0; ERR_CONFIG with a reason; -ENOMEM; -errno. */
+/* Creates a sender and copies @o. Returns 0, ERR_CONFIG with a message, -ENOMEM or -errno. */
 int sender_new(uv_loop_t *loop, const struct sender_options *o, struct sender **ret,
                struct errtext *reterr) _must_check_;
 struct env_sender sender_env(struct sender *s);
-/* What is on its way is given up, and no callback is called any more. The memory is freed by the
- * loop's next turn. NULL allowed; returns NULL. */
+/* Abandons the messages in flight without calling their callbacks. The memory is freed in the next
+ * loop iteration. Accepts NULL and returns NULL. */
 struct sender *sender_stop(struct sender *s);

@@ -1,4 +1,4 @@
-/* The special ranges are those of the IANA registries of special-purpose addresses (RFC 6890). */
+/* The special ranges come from the IANA special-purpose address registries (RFC 6890). */
 #include "net/outbound/sender_guard.h"
 
 #include <arpa/inet.h>
@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define V4_BITS 96 /* of the prefix ::ffff:0:0 */
+#define V4_BITS 96 /* length of the prefix ::ffff:0:0 */
 
 static const struct special {
     const char *range;
@@ -33,7 +33,7 @@ static const struct special {
     {"fc00::/7", "a private address"},
     {"fe80::/10", "a link-local address"},
     {"ff00::/8", "a multicast address"},
-    /* These hold an IPv4 address, to which a gateway may lead. */
+    /* These embed an IPv4 address, which a gateway could forward to. */
     {"64:ff9b::/32", "an address of a gateway to IPv4"},
     {"2002::/16", "an address of a gateway to IPv4"},
     {"2001::/23", "a special address"},
@@ -47,7 +47,7 @@ static void map_v4(const void *four, uint8_t out[16]) {
     memcpy(out + 12, four, 4);
 }
 
-/* "10.0.0.0/8". False: it is none. */
+/* Parses an address or a range such as "10.0.0.0/8". Returns false if it is invalid. */
 static bool parse(const char *text, size_t len, struct sender_guard_range *ret) {
     char copy[64];
     char *slash, *end = NULL;
@@ -109,7 +109,8 @@ int sender_guard_init(struct sender_guard *g, const char *list, struct errtext *
     return 0;
 }
 
-/* Outside of 2000::/3 there are no public IPv6 addresses, whatever the table says. */
+/* Describes a non-public address, or returns NULL for a public one. All IPv6 addresses outside
+ * 2000::/3 are non-public, even if the table does not list them. */
 static const char *special_of(const uint8_t address[16]) {
     static const uint8_t v4_prefix[12] = {[10] = 0xff, [11] = 0xff};
     struct sender_guard_range r = {.bits = 0};

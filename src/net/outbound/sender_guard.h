@@ -1,9 +1,9 @@
-/* Which network addresses the node may connect to for others: whoever may name a receiver of
- * messages must not reach through the node what only the node can reach.
+/* Protection against server-side request forgery: a user who can configure a webhook must not
+ * reach, through the node, hosts that only the node can reach.
  *
- * What is not a public address is refused unless the node's own settings allow it. The address that
- * a connection is about to be made to is checked, so it does not matter how a name was written or
- * what it resolves to. Pure. */
+ * Non-public addresses are rejected unless the node's settings allow them. The check applies to the
+ * address of each connection, after name resolution, so the spelling of the URL and the DNS
+ * response cannot bypass it. The functions are pure. */
 #pragma once
 
 #include "base/err.h"
@@ -22,8 +22,9 @@ struct sender_guard {
     size_t count;
 };
 
-/* @list: "10.0.0.0/8,::1,192.168.1.7"; NULL or "" = none. 0; 1 = *reterr says what is wrong. */
+/* Parses the allowed ranges from @list, such as "10.0.0.0/8,::1,192.168.1.7". NULL or "" allows
+ * none. Returns 0, or 1 with a message in *reterr. */
 int sender_guard_init(struct sender_guard *g, const char *list,
                       struct errtext *reterr) _must_check_;
-/* NULL: a connection may be made; else what kind of address it is, for people. */
+/* Returns NULL if a connection to @to is allowed. Otherwise describes the kind of address. */
 const char *sender_guard_check(const struct sender_guard *g, const struct sockaddr *to);

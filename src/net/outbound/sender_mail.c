@@ -8,7 +8,7 @@
 #include <time.h>
 
 #define LINE_BYTES 57 /* 76 characters in base64 */
-#define WORD_BYTES 42 /* of a subject: with what stands around it the word stays below 75 */
+#define WORD_BYTES 42 /* subject bytes per encoded word, which may have at most 75 characters */
 
 static int write_base64(struct buf *out, const uint8_t *data, size_t len) {
     char text[BASE64_BYTES(LINE_BYTES)];
@@ -17,7 +17,7 @@ static int write_base64(struct buf *out, const uint8_t *data, size_t len) {
     return buf_append(out, text, base64_encode(data, len, text));
 }
 
-/* As words of RFC 2047, none of which cuts a character. */
+/* Writes the subject as RFC 2047 encoded words, without splitting a UTF-8 character. */
 static int write_subject(struct buf *out, const char *subject) {
     int r = buf_append_str(out, "Subject:");
 

@@ -1,9 +1,9 @@
-/* peer_tls: TLS between nodes: who is who, and sealed bytes to and from one connection.
+/* TLS between nodes: authentication of the peer, and encryption for one connection.
  *
- * A node's certificate has its id as a name of the form "chronos:node:3" (a URI): an authority that
- * also signs clients does not make them nodes, and no node can speak for another.
- * What it is not: the judge of a HELLO (peer_net.c); it says whether the sender may say so.
- * Thread: the loop's. */
+ * A node's certificate contains its id in a URI name such as "chronos:node:3". Therefore a client
+ * certificate from the same CA is not accepted as a node's, and no node can impersonate another.
+ * peer_net.c validates the HELLO frame. This file only checks that the certificate matches the id
+ * in it. Thread: the event loop. */
 #include "net/peer/peer_net_impl.h"
 
 #include "base/hex.h"
@@ -14,17 +14,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The first byte of a TLS record with a handshake; frames of plain text begin with "CHRP". */
+/* The first byte of a TLS handshake record. Plaintext frames start with "CHRP". */
 #define TLS_FIRST_BYTE 0x16
 #define SEALED_BYTES_MAX ((size_t) 1024 * 1024)
 
-/* A handshake's bytes: the socket buffer of a fresh connection takes them at once. */
+/* Sends pending handshake bytes. They fit in the socket buffer of a new connection. */
 static int send_sealed(struct peer_conn *c) {
     uv_buf_t b = uv_buf_init((char *) c->sealed.data, (unsigned) c->sealed.len);
     int r = 0;
 
     if (b.len == 0 || (c->link && c->link->writing))
-        return 0; /* or it leaves with the next write */
+        return 0; /* if a write is in progress, the next one sends them */
     r = uv_try_write((uv_stream_t *) &c->tcp, &b, 1);
     buf_clear(&c->sealed);
     if (r < 0)
@@ -112,7 +112,8 @@ int peer_tls_seal(struct peer_conn *c, const uv_buf_t *bufs, unsigned n) {
     return r == 0 ? tls_seal(c->tls, slice_of(plain->data, plain->len), &c->sealed) : r;
 }
 
-/* Certificates of the cluster's making name it; others need not. */
+/* Returns false if the certificate names a different cluster. Certificates issued by a cluster
+ * contain its id; those from an external CA need not. */
 static bool is_of_cluster(const struct peer_conn *c) {
     char name[48], own[33];
 

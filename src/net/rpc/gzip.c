@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <zlib.h>
 
-#define GZIP_WINDOW_BITS (MAX_WBITS + 16) /* zlib's way to say gzip */
+#define GZIP_WINDOW_BITS (MAX_WBITS + 16) /* adding 16 selects the gzip format */
 #define GZIP_MEMORY_LEVEL 8
 #define STEP_IN_BYTES_MAX ((size_t) 8 * 1024)
 #define STEP_OUT_BYTES_MIN ((size_t) 4 * 1024)

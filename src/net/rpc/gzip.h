@@ -1,6 +1,4 @@
-/* gzip for messages of gRPC, each packed by itself.
- *
- * Pure. Thread: any. */
+/* gzip compression of individual gRPC messages. The functions are pure. Thread: any. */
 #pragma once
 
 #include "base/buf.h"
@@ -22,6 +20,6 @@ struct gzip_reader *gzip_reader_free(struct gzip_reader *r); /* accepts NULL; re
 int gzip_read(struct gzip_reader *r, struct slice in, struct buf *out,
               size_t *io_work) _must_check_;
 
-/* Pack @in quickly. How many bytes of @out were written; 0 when there is no memory or when that is
- * not less than @in has. @out has room for in.len. */
+/* Compresses @in at the fastest level into @out, which must hold in.len bytes. Returns the
+ * compressed size, or 0 if out of memory or if the result would not be smaller than @in. */
 size_t gzip_pack(struct slice in, uint8_t *out);

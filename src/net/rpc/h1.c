@@ -19,9 +19,9 @@ struct h1 {
     void *arg;
     size_t body_max, body_bytes;
     struct buf url;
-    struct buf headers; /* as pairs of rpc_wire.h */
+    struct buf headers; /* key-value pairs; see rpc_wire.h */
     size_t header_bytes;
-    bool in_value; /* of a header that has no end yet */
+    bool in_value; /* a header value has started and is not yet terminated */
     bool in_head, has_head;
     bool goes_on, knows_chunks;
     struct h1_refusal why;
@@ -32,7 +32,7 @@ static int refuse(struct h1 *h, unsigned status, const char *text) {
     return HPE_USER;
 }
 
-/* --- callbacks of llhttp --- */
+/* --- llhttp callbacks --- */
 
 static int on_begin(llhttp_t *p) {
     struct h1 *h = p->data;
@@ -55,12 +55,12 @@ static int keep_header(struct h1 *h, const char *at, size_t len) {
     h->header_bytes += len;
     if (h->header_bytes > H1_HEADER_BYTES_MAX)
         return refuse(h, 431, "the headers are larger than 16 KiB");
-    if (h->has_head) /* trailers say nothing here */
+    if (h->has_head) /* trailers are ignored */
         return 0;
     return buf_append(&h->headers, at, len) < 0 ? refuse(h, 431, "there are too many headers") : 0;
 }
 
-/* A header without a value may have no callback of its own for it. */
+/* Terminates the pending header value. llhttp may skip the value callback for an empty one. */
 static int end_value(struct h1 *h) {
     bool was_in_value = h->in_value;
 
@@ -91,7 +91,8 @@ static int on_value(llhttp_t *p, const char *at, size_t len) {
     return keep_header(p->data, at, len);
 }
 
-/* "http://host/path", as clients of proxies write it, is "/path" (RFC 9112, 3.2.2). */
+/* Returns the path of @url, which may be in the absolute form "http://host/path" (RFC 9112,
+ * 3.2.2). */
 static struct slice path_of(const struct buf *url) {
     struct slice s = slice_of(url->data, url->len);
     const uint8_t *at = NULL;
@@ -118,7 +119,8 @@ static void tell_head(struct h1 *h) {
         tell(h, md.key, slice_of(md.value, strlen(md.value)));
 }
 
-/* An upgrade, to h2c for example, may be ignored (RFC 9110, 7.8). */
+/* Validates the headers and passes them to the sink. Upgrade requests, such as h2c, are ignored
+ * (RFC 9110, 7.8). */
 static int on_headers(llhttp_t *p) {
     struct h1 *h = p->data;
     const char *expects = NULL;
@@ -159,7 +161,7 @@ static int on_complete(llhttp_t *p) {
     return HPE_PAUSED;
 }
 
-/* --- life --- */
+/* --- public functions --- */
 
 struct h1 *h1_new(const struct h1_sink *sink, void *arg, size_t body_max) {
     struct h1 *h = calloc(1, sizeof(*h));

@@ -1,8 +1,7 @@
-/* HTTP/1.1: the bytes of one connection as requests.
+/* Parses the bytes of one HTTP/1.1 connection into requests, with llhttp in strict mode.
  *
- * What it is: llhttp reads them, strictly, and whoever wants the requests is told of their parts.
- * What it is not: it owns no socket and no time, and answers nothing (h1_conn.c).
- * Thread: the loop's. */
+ * The parser passes the parts of each request to a sink. It has no socket and no timers and sends
+ * no responses; h1_conn.c does that. Thread: the event loop. */
 #pragma once
 
 #include "base/bytes.h"
@@ -10,41 +9,41 @@
 
 struct h1;
 
-/* The parts of a request, in this order, all from inside h1_take(). Slices hold for the call. */
+/* Callbacks for the parts of a request. h1_take() calls them in this order. Slices are valid only
+ * during the callback. */
 struct h1_sink {
-    /* Its line and headers are complete. False: there is no memory for it. */
+    /* Called when the request line and headers are complete. Returns false if out of memory. */
     bool (*begin)(void *arg);
-    /* ":method", ":path" and then each header, names in lower case. */
+    /* Called for ":method", ":path" and then each header. Names are in lower case. */
     void (*header)(void *arg, struct slice name, struct slice value);
-    /* @waits  the client sends nothing more until it is told to go on */
+    /* If @waits is true, the client waits for "100 Continue" before it sends the body. */
     void (*body_begins)(void *arg, bool waits);
     void (*body)(void *arg, struct slice piece);
 };
 
 enum h1_result {
-    H1_MORE,    /* all was taken */
-    H1_REQUEST, /* a request is complete; the rest is to be given when it is answered */
-    H1_REFUSED, /* what came is to be answered as h1_why() says, and nothing may follow */
+    H1_MORE,    /* all input was consumed */
+    H1_REQUEST, /* a request is complete; pass the remaining input after responding */
+    H1_REFUSED, /* invalid input: respond with h1_why() and close the connection */
 };
 
-/* What is wrong with a request that cannot be read. */
+/* The error response for a request that cannot be parsed. */
 struct h1_refusal {
     unsigned status;
     const char *text; /* static */
 };
 
-/* @sink       borrowed for the object's life
- * @body_max   a longer one is refused
- * NULL without memory. */
+/* Creates a parser, or returns NULL if out of memory. @sink must outlive it. Bodies longer than
+ * @body_max bytes are rejected. */
 struct h1 *h1_new(const struct h1_sink *sink, void *arg, size_t body_max);
-struct h1 *h1_free(struct h1 *h); /* NULL allowed; returns NULL */
+struct h1 *h1_free(struct h1 *h); /* accepts NULL; returns NULL */
 
-/* @ret_taken  how much of @in was read */
+/* Parses @in and sets *ret_taken to the number of bytes consumed. */
 enum h1_result h1_take(struct h1 *h, struct slice in, size_t *ret_taken) _must_check_;
 const struct h1_refusal *h1_why(const struct h1 *h);
-/* The headers of a request have begun and not ended. */
+/* Returns true if the headers of a request have started but are incomplete. */
 bool h1_is_in_head(const struct h1 *h);
-/* After H1_REQUEST: another one may follow on this connection. */
+/* After H1_REQUEST, returns true if the connection may carry another request. */
 bool h1_goes_on(const struct h1 *h);
-/* Of the last request: its client knows content that comes in pieces. */
+/* Returns true if the client of the last request supports chunked transfer encoding. */
 bool h1_knows_chunks(const struct h1 *h);

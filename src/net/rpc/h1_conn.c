@@ -1,9 +1,9 @@
-/* HTTP/1.1 on a connection: one request after the other, each as a stream. See h2.h.
+/* Serves HTTP/1.1 on a connection and presents each request as a stream. See h2.h.
  *
- * What it is: where nghttp2 is for HTTP/2. So a request has the same life whatever its client
- * speaks. Requests that are sent ahead wait here, unread, until the one before is answered.
- * Invariants: a connection has at most one stream. Nothing here calls its owner.
- * Thread: the loop's. */
+ * This file takes the place of nghttp2, so requests have the same life cycle in both protocols.
+ * Pipelined requests are buffered, unparsed, until the previous response has been sent. Invariants:
+ * a connection has at most one stream, and events reach the owner only through the hub. Thread: the
+ * event loop. */
 #include "net/rpc/h2.h"
 #include "net/rpc/http.h"
 
@@ -12,10 +12,10 @@
 #include <string.h>
 #include <sys/socket.h>
 
-/* What a client may send ahead. */
+/* The limit on buffered pipelined requests. */
 #define EARLY_BYTES_MAX ((size_t) 256 * 1024)
 #define TEXT_BYTES_MAX ((size_t) 1024)
-/* A client whose host has vanished is gone after this. */
+/* TCP keepalive detects a vanished client within this time. */
 #define SILENCE_MS 90000
 #define ASK_S 30
 
@@ -25,7 +25,7 @@ static struct h2_stream *asked(const struct h2_conn *c) {
     return l ? CONTAINER_OF(l, struct h2_stream, of_conn) : NULL;
 }
 
-/* --- in: see h1.h --- */
+/* --- input: the sink of h1.h --- */
 
 static bool on_begin(void *arg) {
     struct h2_conn *c = arg;
@@ -50,7 +50,7 @@ static void on_body_begins(void *arg, bool waits) {
     s->headers = true;
     h2_stream_post(s, c->hub);
     if (waits && buf_append(&c->said, go_on, sizeof(go_on) - 1) < 0)
-        return; /* it goes on by itself after a while */
+        return; /* the client sends the body anyway after a timeout */
 }
 
 static void on_body(void *arg, struct slice piece) {
@@ -64,13 +64,14 @@ static void on_body(void *arg, struct slice piece) {
 static const struct h1_sink sink = {
     .begin = on_begin, .header = on_header, .body_begins = on_body_begins, .body = on_body};
 
-/* It cannot be read, so nothing behind it can. */
+/* Responds to an invalid request and stops reading, because the following input cannot be parsed
+ * either. */
 static void refuse(struct h2_conn *c) {
     _cleanup_(http_answer_done) struct http_answer a = {0};
     const struct h1_refusal *why = h1_why(c->h1);
     struct h2_stream *s = asked(c);
 
-    if (s) { /* its body was too long */
+    if (s) { /* the error is in the body, so a stream exists */
         h2_stream_unhook(s);
         s->closed = true;
         h2_stream_post(s, c->hub);
@@ -81,10 +82,10 @@ static void refuse(struct h2_conn *c) {
     http_answer_seal(&a);
     if (a.error < 0 || !a.body || http_print_head(&a, HTTP_LENGTH, true, &c->said) < 0 ||
         buf_append(&c->said, a.body->data, a.body->len) < 0)
-        buf_clear(&c->said); /* without memory for the words the connection just ends */
+        buf_clear(&c->said); /* out of memory: close without a response */
 }
 
-/* Read on until a request is complete. Returns how much was taken. */
+/* Parses @in up to the end of the next request. Returns the number of bytes consumed. */
 static size_t parse(struct h2_conn *c, struct slice in) {
     size_t taken = 0;
     struct h2_stream *s = NULL;
@@ -95,7 +96,7 @@ static size_t parse(struct h2_conn *c, struct slice in) {
     case H1_REQUEST:
         s = asked(c);
         c->busy = true;
-        if (s) { /* else it was answered before it was complete, and the connection ends */
+        if (s) { /* NULL if the response was sent early; the connection is then closing */
             s->in_end = true;
             h2_stream_post(s, c->hub);
         }
@@ -119,7 +120,7 @@ static int begin(struct h2_conn *c) {
     c->h1 = h1_new(&sink, c, c->hub->body_bytes_max);
     buf_init(&c->said, 4 * TEXT_BYTES_MAX);
     buf_init(&c->early, EARLY_BYTES_MAX);
-    /* There are no pings in HTTP/1.1: the kernel asks. */
+    /* HTTP/1.1 has no ping, so use TCP keepalive. */
     (void) setsockopt(c->fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
     (void) setsockopt(c->fd, IPPROTO_TCP, TCP_KEEPIDLE, &ask_s, sizeof(ask_s));
     (void) setsockopt(c->fd, IPPROTO_TCP, TCP_KEEPINTVL, &ask_s, sizeof(ask_s));
@@ -127,7 +128,7 @@ static int begin(struct h2_conn *c) {
     return c->h1 ? 0 : -1;
 }
 
-/* Keep it for later. False: that is too much, of this client or of all together. */
+/* Buffers pipelined input. Returns false if the connection's or the hub's limit is exceeded. */
 static bool keep_early(struct h2_conn *c, struct slice in) {
     struct h2_hub *h = c->hub;
     size_t cap = c->early.cap;
@@ -167,9 +168,9 @@ void h1_conn_take(struct h2_conn *c, struct slice in) {
     h2_conn_wake(c);
 }
 
-/* --- out --- */
+/* --- output --- */
 
-/* The answer has left: the next request may be there already. */
+/* Closes the stream whose response has been sent, and parses the next pipelined request, if any. */
 static void next(struct h2_conn *c, struct h2_stream *s) {
     size_t taken = 0;
 

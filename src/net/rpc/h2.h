@@ -1,13 +1,13 @@
-/* HTTP/2 connections on a libuv loop, for both sides of gRPC.
+/* HTTP/2 connections on a libuv loop, for gRPC servers and clients.
  *
- * What it is: a hub serves all connections of one server or one client. It reads, feeds nghttp2,
- * tells the owner once per stream and read what has happened, and writes once per connection and
- * turn of the loop. Messages are framed as gRPC has them; what headers mean is the owner's affair.
- * What it is not: it knows no method, no status and no retry.
- * Invariants: nghttp2 may not be re-entered, so its callbacks only take notes; the owner is called
- * when it has returned. A stream belongs to its owner; its `conn` is NULL as soon as nghttp2 or the
- * connection has let go of it.
- * Private to net/rpc. Thread: the loop's. */
+ * A hub serves all connections of one server or client, its owner. It feeds input to nghttp2,
+ * notifies the owner once per stream and read, and writes once per connection and loop iteration.
+ * It handles gRPC message framing. The owner interprets headers, methods and statuses, and decides
+ * on retries.
+ *
+ * Invariants: nghttp2 is not reentrant, so its callbacks only record events, and the owner is
+ * called after it returns. The owner owns each stream. The stream's `conn` becomes NULL as soon as
+ * nghttp2 or the connection releases the stream. Private to net/rpc. Thread: the event loop. */
 #pragma once
 
 #include "base/buf.h"
@@ -26,62 +26,64 @@ struct h2_hub;
 struct h2_conn;
 struct h2_stream;
 
-/* `error` of a stream whose connection was lost; else it is an HTTP/2 error code. */
+/* The `error` of a stream whose connection was lost. Other values are HTTP/2 error codes. */
 #define H2_LOST UINT32_MAX
-/* For h2_stream_leave(): the rest of the answer is still to be sent. */
+/* Tells h2_stream_leave() not to reset the stream, because the response is still being sent. */
 #define H2_KEEP UINT32_MAX
 
-/* What a server and a client do differently. */
+/* The settings and callbacks that differ between a server and a client. */
 struct h2_role {
     bool is_server;
-    uint64_t greeting_ms; /* within this time the other side has sent its settings */
-    uint64_t ping_ms;     /* after so much silence it is asked whether it is still there */
-    uint64_t silence_ms;  /* and given up when nothing has come so long after that */
-    bool pings_idle;      /* also while no stream is open */
+    uint64_t greeting_ms; /* timeout for the peer's first SETTINGS frame */
+    uint64_t ping_ms;     /* idle time before a ping is sent */
+    uint64_t silence_ms;  /* timeout for any input after that ping */
+    bool pings_idle;      /* ping even if no stream is open */
     size_t header_bytes_max;
-    uint32_t streams_max;    /* at a time, that the other side may open */
-    size_t held_bytes_max;   /* received and not yet complete, in all streams together */
-    size_t unsent_bytes_max; /* of all answers; above it who has most of them unread is closed */
+    uint32_t streams_max;  /* concurrent streams that the peer may open */
+    size_t held_bytes_max; /* limit on buffered input, over all streams */
+    /* Limit on unsent output; above it, the connection with the most is closed. */
+    size_t unsent_bytes_max;
 
-    /* Inside nghttp2: these may take notes and submit frames, and call nobody. */
-    struct h2_stream *(*on_begin)(struct h2_conn *c); /* a request; NULL refuses it */
+    /* These three run inside nghttp2. They may only record state and submit frames. */
+    struct h2_stream *(*on_begin)(struct h2_conn *c); /* NULL rejects the request */
     void (*on_header)(struct h2_stream *s, struct slice name, struct slice value);
-    void (*on_all_sent)(struct h2_stream *s); /* server: time for the trailers */
+    void (*on_all_sent)(struct h2_stream *s); /* server: submit the trailers now */
 
-    /* Something about @s is new; its members say what. */
+    /* Called when the event flags of @s have changed. */
     void (*on_event)(struct h2_stream *s);
     void (*on_greeted)(struct h2_conn *c);                   /* may be NULL */
-    void (*on_conn_end)(struct h2_conn *c, const char *why); /* its streams know already */
-    void (*on_settled)(struct h2_hub *h); /* every event has been delivered; may be NULL */
+    void (*on_conn_end)(struct h2_conn *c, const char *why); /* its streams are already closed */
+    void (*on_settled)(struct h2_hub *h); /* called after all events are delivered; may be NULL */
 };
 
 struct h2_hub {
     uv_loop_t *loop;
     const struct h2_role *role;
     void *owner;
-    size_t body_bytes_max; /* server: of a request of HTTP/1.1 */
-    uv_prepare_t prepare;  /* the end of a turn: everything is written */
-    uv_idle_t idle;        /* active while there is something to write or to tell: the loop may not
-                              wait, whatever runs after `prepare` */
-    uv_timer_t sweep;      /* once a second while there are connections */
-    uv_timer_t timer;      /* of the first deadline */
+    size_t body_bytes_max; /* server: limit on an HTTP/1.1 request body */
+    uv_prepare_t prepare;  /* flushes all output at the end of a loop iteration */
+    /* Active while output or events are pending, so that the loop does not block on work that was
+     * added after `prepare` ran. */
+    uv_idle_t idle;
+    uv_timer_t sweep; /* once a second while there are connections */
+    uv_timer_t timer; /* fires at the earliest deadline */
     struct mono timer_at;
     struct timer_heap deadlines;
     struct list conns, dirty, events;
-    struct list late;   /* events that were put off to the next turn */
-    size_t unpack_work; /* spent on compressed messages in this turn: see rpc_pack.h */
+    struct list late;   /* events deferred to the next loop iteration */
+    size_t unpack_work; /* decompression work in this iteration; see rpc_pack.h */
     size_t conns_count;
     size_t held_bytes, unsent_bytes;
-    nghttp2_session_callbacks *callbacks; /* owned, as is the option */
+    nghttp2_session_callbacks *callbacks; /* owned, as is `option` */
     nghttp2_option *option;
     struct h2_memory memory;
-    struct tls_context *tls; /* borrowed; NULL: plain */
-    uint8_t *opened;         /* owned; with TLS, what `in` was */
-    uint8_t *in;             /* owned; every connection reads into it */
-    uint8_t *out;            /* owned; what one connection writes in this turn */
+    struct tls_context *tls; /* borrowed; NULL for plaintext */
+    uint8_t *opened;         /* owned; with TLS, the decrypted contents of `in` */
+    uint8_t *in;             /* owned; the read buffer of all connections */
+    uint8_t *out;            /* owned; the output of the connection being flushed */
     size_t out_len;
-    bool out_full;    /* nghttp2 was stopped because of it */
-    unsigned handles; /* open ones, of connections too; 0 frees the hub */
+    bool out_full;    /* output was paused because `out` is full */
+    unsigned handles; /* open handles, including connections; the hub is freed at 0 */
     bool delivering;
     bool closed;
 };
@@ -90,33 +92,33 @@ struct h2_conn {
     uv_poll_t poll;
     int fd; /* owned */
     struct h2_hub *hub;
-    void *owner; /* the client's channel; NULL when it has another connection now */
+    void *owner; /* client: the channel, or NULL if it has moved to a new connection */
     struct list of_hub, of_dirty;
     struct list streams;
-    size_t unsent_bytes;      /* messages that its streams have queued */
-    uint64_t origin;          /* server: of rpc_accept.c; 0 = not counted */
-    nghttp2_session *session; /* owned; a server's comes with the first bytes */
-    struct h1 *h1;            /* owned; or this, when they are no HTTP/2: see h1_conn.c */
-    struct buf said, early;   /* with it: to be written before any answer; not yet read */
-    struct tls *tls;          /* owned; NULL: plain */
-    struct buf sealed;        /* with TLS: to be written */
-    uint8_t *rest;            /* owned: what the kernel did not take at once; NULL: it took all */
+    size_t unsent_bytes;      /* bytes queued by this connection's streams */
+    uint64_t origin;          /* server: the key in rpc_accept.origins; 0 if not counted */
+    nghttp2_session *session; /* owned; a server creates it with the first input */
+    struct h1 *h1;            /* owned; replaces `session` for HTTP/1.1 */
+    struct buf said, early; /* HTTP/1.1: output that precedes the next response; pipelined input */
+    struct tls *tls;        /* owned; NULL for plaintext */
+    struct buf sealed;      /* with TLS: encrypted output */
+    uint8_t *rest;          /* owned; output that the kernel has not yet accepted, or NULL */
     size_t rest_len, rest_at;
-    uint64_t since_ms; /* connected, or lingering since */
+    uint64_t since_ms; /* when the connection was opened or started to linger */
     uint64_t heard_ms;
-    uint64_t pinged_ms;  /* set while an answer to a ping is waited for */
-    uint64_t headers_ms; /* a block of headers has begun; 0: none is incomplete */
+    uint64_t pinged_ms;  /* when the unanswered ping was sent, or 0 */
+    uint64_t headers_ms; /* when the incomplete header block started, or 0 */
     uint64_t odd_ms;     /* when `odd` was last reduced */
-    unsigned odd;        /* frames that cost us more than their sender */
-    bool spoke;          /* we sent headers or data since the last ping came */
-    bool greeted;        /* the other side's settings came */
-    bool told;           /* and on_greeted was called */
-    bool busy;           /* h1: a whole request waits for its answer */
-    bool leaving;        /* h1: no request follows the one that is being answered */
-    bool last;           /* h1: nothing more is read */
-    bool refused;        /* TLS did not come about */
+    unsigned odd;        /* count of possible flood frames; see h2_frames.c */
+    bool spoke;          /* headers or data were sent since the peer's last ping */
+    bool greeted;        /* the peer's SETTINGS frame has arrived */
+    bool told;           /* on_greeted has been called */
+    bool busy;           /* HTTP/1.1: a complete request awaits its response */
+    bool leaving;        /* HTTP/1.1: close after the current response */
+    bool last;           /* HTTP/1.1: ignore further input */
+    bool refused;        /* TLS failed */
     bool connecting, lingering, closing;
-    char peer[64]; /* "ipv4:127.0.0.1:5012"; empty until asked for */
+    char peer[64]; /* "ipv4:127.0.0.1:5012"; filled in by h2_conn_peer() */
 };
 
 struct h2_stream {
@@ -124,117 +126,120 @@ struct h2_stream {
     struct list of_conn, event;
     int32_t id;
     struct timer_entry deadline;
-    bool raw;  /* what is queued is sent as it is: a message of gRPC has its prefix */
+    bool raw;  /* send queued buffers without adding a gRPC prefix */
     bool bare; /* server: no trailers follow */
     struct rpc_writeq out;
-    size_t out_offset; /* bytes of the first message and its prefix that have left */
-    bool out_end;      /* nothing follows what is queued */
-    bool out_waits;    /* nghttp2 looks again only when told to */
-    struct buf in;     /* received; from in_at on not yet taken */
+    size_t out_offset; /* bytes of the first message already sent, including its prefix */
+    bool out_end;      /* no more messages will be queued */
+    bool out_waits;    /* output is deferred until nghttp2_session_resume_data() */
+    struct buf in;     /* received data; unread from in_at on */
     size_t in_at;
-    /* What happened. */
-    bool headers;   /* a whole block of them has come */
-    bool in_end;    /* nothing more will come */
-    bool in_lost;   /* there was no memory for what came */
-    bool deaf;      /* set by the owner: what still comes is thrown away */
-    bool sent;      /* the request's headers have left */
-    bool expired;   /* the deadline has passed; whoever sees it clears it */
-    bool room;      /* the writer may go on; as above */
-    bool closed;    /* the last event */
-    uint32_t error; /* when closed */
+    /* Event flags. */
+    bool headers;   /* a complete header block has arrived */
+    bool in_end;    /* the peer has ended its input */
+    bool in_lost;   /* input was dropped for lack of memory */
+    bool deaf;      /* set by the owner: discard further input */
+    bool sent;      /* the request headers have been sent */
+    bool expired;   /* the deadline has passed; the owner clears it */
+    bool room;      /* the output queue has space again; the owner clears it */
+    bool closed;    /* this is the last event */
+    uint32_t error; /* valid if closed */
 };
 
 /* --- the hub (h2_hub.c) --- */
 
-/* 0; -ENOMEM. */
+/* Creates a hub. Returns 0 or -ENOMEM. */
 int h2_hub_new(uv_loop_t *loop, const struct h2_role *role, void *owner,
                struct h2_hub **ret) _must_check_;
-/* Every stream has been released. Connections are closed without a word to the owner; the memory
- * goes when libuv has closed the handles. */
+/* Closes all connections without notifying the owner, which must have released every stream. The
+ * memory is freed when libuv has closed the handles. */
 void h2_hub_free(struct h2_hub *h);
-/* From now on connections use TLS. @tls is borrowed for the hub's life. 0 or -ENOMEM. */
+/* Enables TLS for new connections. @tls must outlive the hub. Returns 0 or -ENOMEM. */
 int h2_hub_set_tls(struct h2_hub *h, struct tls_context *tls) _must_check_;
-/* Tell the owner what has happened; harmless inside its own callbacks. */
+/* Delivers pending events to the owner. Does nothing if called from an event callback. */
 void h2_hub_deliver(struct h2_hub *h);
-/* Have the loop come by at once, for on_settled. */
+/* Schedules an immediate loop iteration, which calls on_settled. */
 void h2_hub_kick(struct h2_hub *h);
-/* There is a connection to look after. */
+/* Starts the timeout sweep for a new connection, unless it is already running. */
 void h2_hub_watch(struct h2_hub *h);
 void h2_hub_unref(struct h2_hub *h);
 
 /* --- a connection (h2_conn.c) --- */
 
-/* @name       client with TLS: whose certificate is expected
- * @fd         of a socket that does not block; taken in any case
- * @connected  false: connect(2) has begun
- * NULL when there is no memory or no more descriptors can be watched. */
+/* Creates a connection on the non-blocking socket @fd and takes ownership of @fd, even on failure.
+ * For a TLS client, @name is the name expected in the server's certificate. @connected is false if
+ * connect(2) is still in progress. Returns NULL if out of memory or if libuv cannot watch @fd. */
 struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int fd,
                             bool connected);
-/* Something is to be written at the end of this turn. */
+/* Schedules a flush of @c at the end of this loop iteration. */
 void h2_conn_wake(struct h2_conn *c);
 void h2_conn_flush(struct h2_conn *c);
 void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms);
-/* Server: no new calls; those that are running may end. Then it closes. */
+/* Server: stops accepting calls and closes @c when its running calls have finished. */
 void h2_conn_drain(struct h2_conn *c);
-/* Give up all streams; what was written before still arrives. */
+/* Abandons all streams and closes @c gracefully, so that data already written still arrives. */
 void h2_conn_end(struct h2_conn *c);
-/* At once. Outside nghttp2 only, as all of these. @why is a sentence without an end. */
+/* Closes @c immediately. @why is a phrase without a final period. Like the functions above, this
+ * must not be called inside nghttp2. */
 void h2_conn_close(struct h2_conn *c, const char *why);
 const char *h2_conn_peer(struct h2_conn *c);
-/* The ping between the notice of an end and the end: see h2_conn_drain(). */
+/* The payload of the ping that h2_conn_drain() sends between its two GOAWAY frames. */
 extern const uint8_t h2_drain_ping[8];
-/* Callbacks of frames (h2_frames.c); h2_hub_new installs them. */
+/* Installs the frame callbacks of h2_frames.c. */
 void h2_frames_set_callbacks(nghttp2_session_callbacks *cb);
 
-/* --- the same for HTTP/1.1 (h1_conn.c) --- */
+/* --- HTTP/1.1 connections (h1_conn.c) --- */
 
 void h1_conn_take(struct h2_conn *c, struct slice in);
-void h1_conn_done(struct h2_conn *c); /* harmless when it was never used */
-/* Into hub.out what there is to say. */
+void h1_conn_done(struct h2_conn *c); /* safe if @c never used HTTP/1.1 */
+/* Copies pending output to hub.out. */
 void h1_conn_collect(struct h2_conn *c);
-/* The connection ends with the answer to the request that it has now. */
+/* Returns true if the connection will close after the current response. */
 bool h1_conn_ends(const struct h2_conn *c);
-/* Everything was said, and nothing may follow. */
+/* Returns true if all output has been collected and no further request is accepted. */
 bool h1_conn_is_done(const struct h2_conn *c);
 
 /* --- a stream (h2_stream.c) --- */
 
-/* @in_bytes_max  bounds what is collected of messages that are not yet taken */
+/* Initializes @s. @in_bytes_max limits its unread input. */
 void h2_stream_init(struct h2_stream *s, size_t in_bytes_max);
-/* It is stream @id of @c now; nghttp2 has it as the stream's user data. */
+/* Attaches @s to @c as stream @id. The caller sets @s as nghttp2's stream user data. */
 void h2_stream_enter(struct h2_stream *s, struct h2_conn *c, int32_t id);
-/* nghttp2 or the connection has let go of it; what it had queued is dropped. */
+/* Detaches @s from its connection and drops its queued output. */
 void h2_stream_unhook(struct h2_stream *s);
-/* The owner has lost interest. @error: reset it with this HTTP/2 code, or H2_KEEP. */
+/* Abandons @s and resets it with the HTTP/2 code @error, unless that is H2_KEEP. */
 void h2_stream_leave(struct h2_stream *s, uint32_t error);
-/* Ready for the next call; small buffers stay. */
+/* Prepares @s for reuse and keeps its small buffers. */
 void h2_stream_reset(struct h2_stream *s, struct h2_hub *h);
 void h2_stream_done(struct h2_stream *s, struct h2_hub *h);
-/* on_event will be called. */
+/* Schedules on_event for @s. */
 void h2_stream_post(struct h2_stream *s, struct h2_hub *h);
-/* Inside on_event: it is called again in the next turn, or when the stream is closed. */
+/* From inside on_event, schedules it again for the next loop iteration. It runs earlier if the
+ * stream closes. */
 void h2_stream_put_off(struct h2_stream *s, struct h2_hub *h);
-/* Replaces an earlier one; MONO_NEVER: none. 0 or -ENOMEM. */
+/* Replaces the deadline of @s. MONO_NEVER removes it. Returns 0 or -ENOMEM. */
 int h2_stream_set_deadline(struct h2_stream *s, struct h2_hub *h, struct mono at) _must_check_;
-/* Queue a reference of @b as one message. As rpc_writeq_push(). */
+/* Queues a reference to @b as one message. Returns as rpc_writeq_push(). */
 int h2_stream_write(struct h2_stream *s, struct bytes *b) _must_check_;
-/* Nothing follows what is queued. */
+/* Ends the output after the queued messages. */
 void h2_stream_end(struct h2_stream *s);
-/* The next message, a view that holds until h2_stream_tidy(). As rpc_wire_message(). */
+/* Reads the next message. *ret is valid until h2_stream_tidy(). Returns as rpc_wire_message(). */
 int h2_stream_read(struct h2_stream *s, size_t bytes_max, struct slice *ret,
                    size_t *ret_claimed) _must_check_;
-/* Forget what was read. */
+/* Discards the input that has been read. */
 void h2_stream_tidy(struct h2_stream *s, struct h2_hub *h);
-/* Outside nghttp2: keep what has come, and what is to be sent next. Returns its length. */
+/* h2_stream_take_in() buffers received data. h2_stream_take_out() copies up to @room bytes of
+ * queued output for HTTP/1.1 and returns the number copied. */
 void h2_stream_take_in(struct h2_stream *s, struct h2_hub *h, struct slice piece);
 size_t h2_stream_take_out(struct h2_stream *s, uint8_t *out, size_t room);
-/* The source of DATA frames for nghttp2_submit_request() and nghttp2_submit_response(). */
+/* Returns the DATA source for nghttp2_submit_request() and nghttp2_submit_response(). */
 nghttp2_data_provider h2_stream_source(void);
 void h2_stream_set_callbacks(nghttp2_session_callbacks *cb);
 
-/* Room in hub.out: writing stops above the first; one more frame of each kind always fits. */
+/* Collecting output stops at H2_OUT_BYTES_FULL. hub.out has space for one more frame of each
+ * kind. */
 #define H2_OUT_BYTES_FULL ((size_t) 128 * 1024)
 #define H2_OUT_BYTES_MAX (H2_OUT_BYTES_FULL + (size_t) 48 * 1024)
 #define H2_IN_BYTES_MAX ((size_t) 64 * 1024)
-/* What was sealed is never longer when it is open; a piece of it may have come before. */
+/* Decrypted data is no longer than the input, plus a partial record left from the previous read. */
 #define H2_OPENED_BYTES_MAX (H2_IN_BYTES_MAX + (size_t) 32 * 1024)

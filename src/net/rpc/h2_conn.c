@@ -1,5 +1,5 @@
-/* One HTTP/2 connection: its socket, reading, writing, times, the end. See h2.h; what single frames
- * mean is h2_frames.c. */
+/* One HTTP/2 connection: socket I/O, timeouts and shutdown. See h2.h. h2_frames.c handles
+ * individual frames. */
 #include "net/rpc/h2.h"
 
 #include "net/rpc/rpc_wire.h"
@@ -15,15 +15,15 @@
 #include <unistd.h>
 
 #define CONN_HEADERS_MS 10000
-/* What was written last still has to be read by the other side before we close for good: closing a
- * socket with unread bytes in it throws away what is on its way. */
+/* How long to wait for the peer to close after our last write. Closing a socket that has unread
+ * input resets the connection and discards output that is still in transit. */
 #define CONN_LINGER_MS 1000
 #define CONN_PAGES_IDLE_MS 60000
 #define CONN_SEALED_KEPT_BYTES 4096
 #define CONN_WINDOW_BYTES (4 * 1024 * 1024)
 #define STREAM_WINDOW_BYTES (1024 * 1024)
 
-/* --- the end --- */
+/* --- closing --- */
 
 static void on_conn_closed(uv_handle_t *h) {
     struct h2_conn *c = CONTAINER_OF((uv_poll_t *) (void *) h, struct h2_conn, poll);
@@ -64,14 +64,15 @@ void h2_conn_close(struct h2_conn *c, const char *why) {
     h->conns_count--;
     conn_lose_streams(c);
     uv_close((uv_handle_t *) &c->poll, on_conn_closed);
-    (void) close(c->fd); /* allowed as soon as libuv does not watch it any more */
+    (void) close(c->fd); /* safe, because libuv has stopped watching it */
     if (h->closed)
         return;
     h->role->on_conn_end(c, why);
     h2_hub_kick(h);
 }
 
-/* Both sides are done: say so, and read until the other one has closed. */
+/* Finishes a connection on which both sides are done. A server shuts down its output and reads
+ * until the client closes. */
 static void conn_finish(struct h2_conn *c) {
     conn_lose_streams(c);
     if (!c->hub->role->is_server) {
@@ -125,7 +126,7 @@ void h2_conn_wake(struct h2_conn *c) {
     h2_hub_kick(c->hub);
 }
 
-/* How much the kernel took, or a negative errno. Nobody gets a signal because a client has left. */
+/* Sends without raising SIGPIPE. Returns the number of bytes accepted, or a negative errno. */
 static ssize_t conn_send(struct h2_conn *c, const uint8_t *data, size_t len) {
     ssize_t n = 0;
 
@@ -143,8 +144,8 @@ static int conn_watch(struct h2_conn *c) {
     return uv_poll_start(&c->poll, UV_READABLE | (c->rest ? UV_WRITABLE : 0), on_poll);
 }
 
-/* Give it to the kernel; what that does not take waits here, and nghttp2 is left alone until it is
- * gone: so a client that does not read costs one such piece. */
+/* Sends @out and buffers the part that the kernel does not accept. No more output is collected
+ * until that buffer is empty, so a client that does not read costs at most one buffer. */
 static int conn_write(struct h2_conn *c, struct slice out) {
     ssize_t n = conn_send(c, out.data, out.len);
 
@@ -159,7 +160,7 @@ static int conn_write(struct h2_conn *c, struct slice out) {
     return conn_watch(c);
 }
 
-/* Seal hub.out behind what TLS itself has to say. */
+/* Encrypts hub.out, appends it to the pending TLS output and sends both. */
 static int conn_write_sealed(struct h2_conn *c) {
     const struct h2_hub *h = c->hub;
     int r = h->out_len > 0 ? tls_seal(c->tls, slice_of(h->out, h->out_len), &c->sealed) : 0;
@@ -190,7 +191,7 @@ static void conn_write_rest(struct h2_conn *c) {
         h2_conn_wake(c);
 }
 
-/* Collect frames until there are no more or hub.out is full. */
+/* Collects frames until there are no more or hub.out is full. */
 static int conn_collect(struct h2_conn *c) {
     struct h2_hub *h = c->hub;
 
@@ -272,7 +273,7 @@ static int conn_new_session(struct h2_conn *c) {
     return r;
 }
 
-/* Every client of HTTP/2 begins with the same 24 bytes, and no method of HTTP/1.1 as they do. */
+/* Returns true if @data starts like the HTTP/2 connection preface. No HTTP/1.1 method does. */
 static bool is_http2(const uint8_t *data, size_t len) {
     return memcmp(data, NGHTTP2_CLIENT_MAGIC, MIN(len, (size_t) 3)) == 0;
 }
@@ -297,7 +298,7 @@ static void conn_take(struct h2_conn *c, const uint8_t *data, size_t len) {
         if (c->hub->role->on_greeted)
             c->hub->role->on_greeted(c);
     }
-    h2_conn_wake(c); /* acknowledgements, windows, or the end */
+    h2_conn_wake(c); /* to send acknowledgements, window updates or GOAWAY */
 }
 
 static void conn_take_sealed(struct h2_conn *c, size_t len) {
@@ -315,7 +316,7 @@ static void conn_take_sealed(struct h2_conn *c, size_t len) {
         h2_conn_wake(c);
         return;
     }
-    if (r < 0) { /* the last words say why */
+    if (r < 0) { /* send the TLS alert, which tells the peer why */
         c->refused = true;
         (void) h2_conn_peer(c);
         (void) conn_send(c, c->sealed.data, c->sealed.len);
@@ -323,8 +324,8 @@ static void conn_take_sealed(struct h2_conn *c, size_t len) {
     h2_conn_close(c, r < 0 ? why.s : "the other side has closed it");
 }
 
-/* One piece; when there is more the loop comes back for it after the other connections. False when
- * nothing had come. */
+/* Reads once, so that a busy connection cannot starve the others. Returns false if no input was
+ * available. */
 static bool conn_read(struct h2_conn *c) {
     ssize_t n = recv(c->fd, c->hub->in, H2_IN_BYTES_MAX, MSG_DONTWAIT);
 
@@ -363,8 +364,8 @@ static void on_poll(uv_poll_t *p, int status, int events) {
     if (c->connecting) {
         conn_connected(c);
     } else if (status < 0) {
-        /* The connection has failed, and libuv watches it no more. What came before is still
-         * there to be read, and after it the reason. */
+        /* The connection has failed and libuv has stopped watching it. Read the remaining input;
+         * the last read returns the error. */
         while (!c->closing && conn_read(c))
             continue;
         h2_conn_close(c, "it has failed");
@@ -377,7 +378,7 @@ static void on_poll(uv_poll_t *p, int status, int events) {
     h2_hub_deliver(h);
 }
 
-/* --- time --- */
+/* --- timeouts --- */
 
 void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms) {
     const struct h2_role *role = c->hub->role;
@@ -404,7 +405,7 @@ void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms) {
     }
 }
 
-/* --- making --- */
+/* --- creation --- */
 
 static int conn_begin(struct h2_conn *c) {
     int one = 1, r = 0;

@@ -1,9 +1,9 @@
-/* Frames as they come and go: notes for the hub, and what floods cost. See h2.h.
+/* nghttp2 frame callbacks: they record events for the hub and limit floods. See h2.h.
  *
- * nghttp2 itself ends a connection that resets streams too fast (1,000 at once, then 33 a second),
- * sends endless CONTINUATION frames or settings, or does not read our acknowledgements. Here is a
- * budget for frames that cost little to send: pings, settings, priorities, empty data, and whatever
- * makes us reset a stream. Everything in this file runs inside nghttp2. */
+ * nghttp2 itself closes a connection that resets streams too fast (a burst of 1,000, then 33 per
+ * second), sends too many CONTINUATION frames or settings, or does not read our acknowledgements.
+ * This file adds a rate limit for other frames that are cheap to send: pings, settings, priorities,
+ * empty DATA frames, and frames that make us reset a stream. All of it runs inside nghttp2. */
 #include "net/rpc/h2.h"
 
 #include <string.h>
@@ -13,9 +13,9 @@
 
 const uint8_t h2_drain_ping[8] = "drain";
 
-/* --- guards --- */
+/* --- flood protection --- */
 
-/* Inside nghttp2. */
+/* Counts one frame against the rate limit, and terminates the session if the limit is reached. */
 static void conn_count_odd(struct h2_conn *c) {
     uint64_t now = uv_now(c->hub->loop);
     uint64_t forgiven = (now - c->odd_ms) * ODD_PER_S / 1000;
@@ -28,24 +28,25 @@ static void conn_count_odd(struct h2_conn *c) {
         (void) nghttp2_session_terminate_session(c->session, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-/* Clients that measure the line send a ping for each batch of data that they get: only pings
- * without a reason count. */
+/* Handles a ping or its acknowledgement. Clients that estimate bandwidth send a ping for each batch
+ * of data received, so a ping counts as a flood only if nothing was sent since the last one. */
 static void conn_on_ping(struct h2_conn *c, const nghttp2_frame *f) {
     if (!(f->hd.flags & NGHTTP2_FLAG_ACK)) {
         if (!c->spoke)
             conn_count_odd(c);
         c->spoke = false;
     } else if (memcmp(f->ping.opaque_data, h2_drain_ping, sizeof(h2_drain_ping)) == 0) {
-        /* Whatever the client sent before it heard of the end has arrived. */
+        /* All requests that the client sent before it saw the shutdown notice have arrived. */
         (void) nghttp2_submit_goaway(c->session, NGHTTP2_FLAG_NONE,
                                      nghttp2_session_get_last_proc_stream_id(c->session),
                                      NGHTTP2_NO_ERROR, NULL, 0);
     }
 }
 
-/* --- callbacks of nghttp2 --- */
+/* --- nghttp2 callbacks --- */
 
-/* nghttp2 skips priorities, which say nothing any more, with what is wrong about them. */
+/* Counts and validates PRIORITY frames. They are deprecated, and nghttp2 skips even invalid
+ * ones. */
 static int on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *user) {
     if (hd->type != NGHTTP2_PRIORITY)
         return 0;
@@ -109,7 +110,8 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *f, void 
     return 0;
 }
 
-/* What follows of these headers is skipped, and no on_frame_recv comes for them. */
+/* Stops the header timeout. nghttp2 skips the rest of an invalid header block and does not call
+ * on_frame_recv for it. */
 static int on_invalid_frame(nghttp2_session *session, const nghttp2_frame *f, int error,
                             void *user) {
     struct h2_conn *c = user;
@@ -121,7 +123,7 @@ static int on_invalid_frame(nghttp2_session *session, const nghttp2_frame *f, in
     return 0;
 }
 
-/* An answer that is complete before its request: the rest of that is not wanted (RFC 9113, 8.1). */
+/* Tells the client to stop sending a request whose response is complete (RFC 9113, 8.1). */
 static void conn_end_early(struct h2_conn *c, int32_t id) {
     if (nghttp2_session_get_stream_remote_close(c->session, id) == 0)
         (void) nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, id, NGHTTP2_NO_ERROR);

@@ -1,4 +1,4 @@
-/* The hub: turns of the loop, events, deadlines. See h2.h. */
+/* The hub: event delivery, flushing and deadlines. See h2.h. */
 #include "net/rpc/h2.h"
 
 #include <errno.h>
@@ -16,7 +16,7 @@ static struct mono now_mono(void) {
 }
 
 static void on_idle(uv_idle_t *i) {
-    (void) i; /* that it runs is enough: the loop does not wait */
+    (void) i; /* an active idle handle keeps the loop from blocking */
 }
 
 void h2_hub_kick(struct h2_hub *h) {
@@ -39,7 +39,7 @@ void h2_hub_deliver(struct h2_hub *h) {
         h->role->on_settled(h); /* may free the owner, and with it the hub */
 }
 
-/* Somebody asks for much and does not read it. */
+/* Closes the connection that has the most unsent output. */
 static void close_worst(struct h2_hub *h) {
     struct h2_conn *worst = NULL;
 
@@ -53,8 +53,9 @@ static void close_worst(struct h2_hub *h) {
         h2_conn_close(worst, "too much waits for it to be read");
 }
 
-/* Streams end and get room while their frames are written: the second delivery is theirs. What the
- * owner writes then goes out in the next turn, which comes at once. */
+/* Delivers events and flushes connections. Flushing closes streams and frees queue space, so events
+ * are delivered again afterwards. Output from that second delivery is sent in the next iteration,
+ * which starts immediately. */
 static void on_prepare(uv_prepare_t *p) {
     struct h2_hub *h = CONTAINER_OF(p, struct h2_hub, prepare);
     struct list *l = NULL;
@@ -86,7 +87,7 @@ static void on_sweep(uv_timer_t *t) {
     while (l != &h->conns) {
         struct h2_conn *c = CONTAINER_OF(l, struct h2_conn, of_hub);
 
-        l = l->next; /* it may be closed */
+        l = l->next; /* the sweep may close c */
         h2_conn_sweep(c, uv_now(h->loop));
     }
     if (h->conns_count == 0)
@@ -123,8 +124,9 @@ static void on_timer(uv_timer_t *t) {
     h2_hub_deliver(h);
 }
 
-/* The timer is never moved back when its deadline goes: it finds nothing then. So a call that ends
- * in time costs no work on timers. */
+/* Arms the timer if the earliest deadline has moved forward. When a deadline is removed, the timer
+ * stays armed and later finds nothing to do, so a call that finishes in time costs no timer
+ * update. */
 static void hub_arm(struct h2_hub *h) {
     struct mono at = timer_heap_deadline(&h->deadlines);
     uint64_t ms = 0;
@@ -149,7 +151,7 @@ int h2_stream_set_deadline(struct h2_stream *s, struct h2_hub *h, struct mono at
     return r;
 }
 
-/* --- making and unmaking --- */
+/* --- creation and destruction --- */
 
 void h2_hub_unref(struct h2_hub *h) {
     ASSERT(h->handles > 0);
@@ -180,7 +182,7 @@ static int hub_init(struct h2_hub *h) {
     h2_frames_set_callbacks(h->callbacks);
     h2_stream_set_callbacks(h->callbacks);
     nghttp2_option_set_max_continuations(h->option, CONTINUATIONS_MAX);
-    /* Released programs send messages with spaces at their ends. */
+    /* Released versions send status messages with leading or trailing spaces. */
     nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(h->option, 1);
     return 0;
 }

@@ -10,7 +10,7 @@
 
 struct h2_block {
     struct h2_block *next;
-    size_t steps; /* the size of `data` */
+    size_t steps; /* the size of `data`, in units of STEP_BYTES */
     _Alignas(max_align_t) char data[];
 };
 

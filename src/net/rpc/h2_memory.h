@@ -1,8 +1,8 @@
-/* The allocator that nghttp2 gets: malloc, with lists of small freed blocks in front.
+/* The allocator for nghttp2: malloc with free lists for small blocks.
  *
- * nghttp2 allocates about eight blocks for each call, and hundreds of calls begin and end together.
- * The C library keeps only seven freed blocks of a size at hand, and merges and splits the others.
- * Thread: the loop's. */
+ * nghttp2 allocates about eight blocks per call, and hundreds of calls start and finish together.
+ * glibc caches only seven freed blocks of each size, and spends time merging and splitting the
+ * others. Thread: the event loop. */
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -12,7 +12,7 @@
 
 struct h2_memory {
     nghttp2_mem mem;
-    struct h2_block *kept[H2_MEMORY_SIZES]; /* owned lists, by size */
+    struct h2_block *kept[H2_MEMORY_SIZES]; /* owned free lists, by size */
     size_t kept_bytes;
 };
 

@@ -1,4 +1,4 @@
-/* One call's bytes: messages out, messages in. See h2.h. */
+/* The input and output buffers of one stream. See h2.h. */
 #include "net/rpc/h2.h"
 
 #include "net/rpc/rpc_wire.h"
@@ -6,10 +6,10 @@
 #include <string.h>
 
 #define FRAME_HEADER_BYTES 9
-/* A buffer up to this size stays with its stream for the next call. */
+/* An input buffer up to this size is kept for the next call. */
 #define IN_KEPT_BYTES 1024
 
-/* --- life --- */
+/* --- life cycle --- */
 
 void h2_stream_init(struct h2_stream *s, size_t in_bytes_max) {
     *s = (struct h2_stream){0};
@@ -49,7 +49,7 @@ void h2_stream_leave(struct h2_stream *s, uint32_t error) {
     if (c->session)
         (void) nghttp2_session_set_stream_user_data(c->session, s->id, NULL);
     else
-        c->last = true; /* HTTP/1.1 has no other way to say that there was to be more */
+        c->last = true; /* HTTP/1.1 can signal an incomplete response only by closing */
     if (c->session && error != H2_KEEP)
         (void) nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, s->id, error);
     h2_conn_wake(c);
@@ -87,7 +87,7 @@ void h2_stream_done(struct h2_stream *s, struct h2_hub *h) {
 void h2_stream_post(struct h2_stream *s, struct h2_hub *h) {
     if (!list_is_empty(&s->event) && !s->closed)
         return;
-    list_remove(&s->event); /* it may have been put off */
+    list_remove(&s->event); /* it may be in the deferred list */
     list_append(&h->events, &s->event);
     if (!h->delivering)
         h2_hub_kick(h);
@@ -99,7 +99,7 @@ void h2_stream_put_off(struct h2_stream *s, struct h2_hub *h) {
     h2_hub_kick(h);
 }
 
-/* --- out --- */
+/* --- output --- */
 
 static void stream_resume(struct h2_stream *s) {
     if (!s->conn)
@@ -164,7 +164,7 @@ static ssize_t on_source_read(nghttp2_session *session, int32_t id, uint8_t *buf
     return (ssize_t) MIN(waiting, len);
 }
 
-/* Copy the next bytes of the queue, prefixes included. */
+/* Moves the next @len bytes of the queue, including message prefixes, to @out. */
 static void stream_take(struct h2_stream *s, uint8_t *out, size_t len) {
     while (len > 0) {
         struct bytes *b = rpc_writeq_first(&s->out);
@@ -231,7 +231,7 @@ nghttp2_data_provider h2_stream_source(void) {
     return (nghttp2_data_provider){.read_callback = on_source_read};
 }
 
-/* --- in --- */
+/* --- input --- */
 
 void h2_stream_take_in(struct h2_stream *s, struct h2_hub *h, struct slice piece) {
     size_t cap = s->in.cap;

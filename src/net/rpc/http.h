@@ -1,7 +1,6 @@
-/* One request of plain HTTP and its answer, the same for HTTP/1.1 and HTTP/2.
+/* A plain (non-gRPC) HTTP request and its response, for both HTTP/1.1 and HTTP/2.
  *
- * What it is not: it knows no page and no method (api/), and sends nothing (rpc_plain.c).
- * Thread: the loop's. */
+ * server/api does the routing, and rpc_plain.c sends the response. Thread: the event loop. */
 #pragma once
 
 #include "base/buf.h"
@@ -9,58 +8,58 @@
 
 struct rpc_call;
 
-/* Everything is borrowed for the call. */
+/* All fields are borrowed from the call. */
 struct http_request {
-    const char *method;        /* "GET"; also for HEAD, whose content is left out by itself */
-    const char *path;          /* without the query, as it came */
-    const char *query;         /* what is behind "?"; "" = nothing */
-    const struct buf *headers; /* as rpc_wire.h has pairs; names in lower case */
+    const char *method;        /* HEAD appears as "GET"; its body is omitted automatically */
+    const char *path;          /* as received, without the query */
+    const char *query;         /* the part after "?", or "" */
+    const struct buf *headers; /* key-value pairs (rpc_wire.h) with lower-case names */
     struct rpc_call *call;     /* NULL in tests */
 };
 
-/* The value of the first header @name, which is in lower case; NULL: there is none. */
+/* Returns the value of the first header @name, or NULL. @name must be in lower case. */
 const char *http_request_header(const struct http_request *q, const char *name);
-/* The client's address, "ipv4:127.0.0.1:5012"; "" when it is not known. */
+/* Returns the client's address, such as "ipv4:127.0.0.1:5012", or "" if it is unknown. */
 const char *http_request_peer(const struct http_request *q);
-/* The same for all of one IPv4 address or IPv6 network; 0: not known. */
+/* Returns a key for the client's IPv4 address or IPv6 /64 network, or 0 if it is unknown. */
 uint64_t http_request_origin(const struct http_request *q);
 
 #define HTTP_ANSWER_HEADERS_MAX 24
 
 struct http_answer {
-    unsigned status;    /* 200, 404, 503 */
-    const char *type;   /* of the content; static */
-    struct buf headers; /* further ones: http_answer_add() */
+    unsigned status;    /* the HTTP status code */
+    const char *type;   /* the content type; static */
+    struct buf headers; /* added by http_answer_add() */
     unsigned headers_count;
-    struct bytes *body; /* owned reference; NULL: empty */
-    int error;          /* there was no memory for all of it, so the client gets none of it */
+    struct bytes *body; /* owned reference; NULL if empty */
+    int error;          /* nonzero if building the response failed; nothing is sent then */
 };
 
 void http_answer_init(struct http_answer *a);
 void http_answer_done(struct http_answer *a);
-/* A short text, which is copied. */
+/* Sets the status, and a copy of @text as the plain-text body. */
 void http_answer_text(struct http_answer *a, unsigned status, const char *text);
-/* The content, of which the answer takes a reference of its own. */
+/* Sets the body and takes a new reference to it. */
 void http_answer_body(struct http_answer *a, const char *type, struct bytes *body);
-/* One more header. @name in lower case and as HTTP/2 lets it through, as is @value; both are
- * copied. "cache-control" is no-store unless it is set here. */
+/* Adds a header. @name must be in lower case, and both strings must be valid in HTTP/2. They are
+ * copied. "cache-control" defaults to no-store. */
 void http_answer_add(struct http_answer *a, const char *name, const char *value);
-/* For whoever writes it: adds what all answers have. */
+/* Adds the headers that every response has. Called just before the response is sent. */
 void http_answer_seal(struct http_answer *a);
-/* Whether the status lets a content follow: 204 and 304 have none. */
+/* Returns true if the status allows a body. 204 and 304 do not. */
 bool http_answer_has_content(const struct http_answer *a);
 
-/* "Not Found"; "" for a status that is not used here. */
+/* Returns the reason phrase, such as "Not Found", or "" for a status that Chronos does not use. */
 const char *http_reason(unsigned status);
 
-/* How a client of HTTP/1.1 knows where the content ends. */
+/* How the end of the body is marked in HTTP/1.1. */
 enum http_framing {
-    HTTP_LENGTH, /* the answer has all of it */
+    HTTP_LENGTH, /* the complete body is known in advance */
     HTTP_CHUNKS,
     HTTP_UNTIL_CLOSE,
 };
 
-/* The answer's beginning in HTTP/1.1. @last: the connection ends behind it. 0, -ENOMEM, ERR_LIMIT.
- */
+/* Appends the HTTP/1.1 status line and headers to @out. @last means that the connection closes
+ * after this response. Returns 0, -ENOMEM or ERR_LIMIT. */
 int http_print_head(const struct http_answer *a, enum http_framing framing, bool last,
                     struct buf *out) _must_check_;

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #define ACCEPT_BACKLOG 1024
-/* At a time, so that a crowd at the door does not stop those inside. */
+/* Connections accepted per loop iteration, so that a burst does not stall existing clients. */
 #define ACCEPT_BATCH 64
 #define ACCEPT_LOG_MS 1000
 
@@ -33,7 +33,8 @@ static void log_turned_away(struct rpc_accept *a) {
     a->logged_ms = now;
 }
 
-/* Who has one IPv6 address has 2^64 of them: their network counts. 0: neither. */
+/* Returns the key for per-address limits: the IPv4 address, or the /64 network for IPv6, because
+ * one host usually controls all of it. Returns 0 for other families. */
 static uint64_t origin_of(const struct sockaddr_storage *from) {
     const struct in6_addr *in6 = &((const struct sockaddr_in6 *) from)->sin6_addr;
     uint64_t network = 0;
@@ -43,7 +44,7 @@ static uint64_t origin_of(const struct sockaddr_storage *from) {
         return (uint64_t) 1 << 32 | ((const struct sockaddr_in *) from)->sin_addr.s_addr;
     if (from->ss_family != AF_INET6)
         return 0;
-    if (IN6_IS_ADDR_V4MAPPED(in6)) { /* IPv4 at a socket for both */
+    if (IN6_IS_ADDR_V4MAPPED(in6)) { /* IPv4 on a dual-stack socket */
         memcpy(&in4, in6->s6_addr + 12, sizeof(in4));
         return (uint64_t) 1 << 32 | in4;
     }
@@ -55,7 +56,8 @@ static uintptr_t count_from(const struct rpc_accept *a, uint64_t origin) {
     return (uintptr_t) u64map_get(&a->origins, origin);
 }
 
-/* The count itself is the map's value. Without memory for it a connection is not counted. */
+/* Stores @count directly as the map's value. Returns false if out of memory; the connection is then
+ * not counted. */
 static bool set_count(struct rpc_accept *a, uint64_t origin, uintptr_t count) {
     if (count > 0)
         return u64map_put(&a->origins, origin, (void *) count) == 0;
@@ -74,8 +76,8 @@ static bool is_too_much(const struct rpc_accept *a, uint64_t origin) {
     return a->per_address_max > 0 && origin != 0 && count_from(a, origin) >= a->per_address_max;
 }
 
-/* No descriptor is left. With the spare one the waiting client gets its answer; left alone, it
- * would wait for ever, and the loop would not rest. */
+/* Uses the spare descriptor to accept and close one connection when no other is left. Otherwise the
+ * client would wait forever and the loop would spin. Returns true if a connection was closed. */
 static bool turn_away_with_spare(struct rpc_accept *a, int listener) {
     int fd = -1;
 
@@ -89,7 +91,7 @@ static bool turn_away_with_spare(struct rpc_accept *a, int listener) {
     return fd >= 0;
 }
 
-/* False when nobody waits any more. */
+/* Accepts or rejects one connection. Returns false if no more can be accepted now. */
 static bool accept_one(struct rpc_accept *a, int listener) {
     struct sockaddr_storage from = {0};
     socklen_t len = sizeof(from);
@@ -99,14 +101,14 @@ static bool accept_one(struct rpc_accept *a, int listener) {
 
     if (fd < 0 && (errno == EMFILE || errno == ENFILE))
         return turn_away_with_spare(a, listener);
-    if (fd < 0) /* other errors are of a connection that is gone (accept(2)) */
+    if (fd < 0) /* other errors concern only one failed connection; see accept(2) */
         return errno != EAGAIN && errno != EWOULDBLOCK && errno != ENOBUFS && errno != ENOMEM;
     if (is_too_much(a, origin)) {
         (void) close(fd);
         a->turned_away++;
         return true;
     }
-    /* It closes the descriptor when there is no memory. */
+    /* On failure, h2_conn_new() closes the descriptor. */
     c = h2_conn_new(a->hub, NULL, NULL, fd, /* connected= */ true);
     if (c && origin != 0 && set_count(a, origin, count_from(a, origin) + 1))
         c->origin = origin;
@@ -117,7 +119,7 @@ static void on_waiting(uv_poll_t *p, int status, int events) {
     const struct rpc_door *d = CONTAINER_OF(p, struct rpc_door, poll);
     struct rpc_accept *a = d->accept;
 
-    (void) status; /* accept4() says it */
+    (void) status; /* accept4() reports any error */
     (void) events;
     for (int i = 0; i < ACCEPT_BATCH && accept_one(a, d->fd); i++)
         continue;
@@ -126,7 +128,7 @@ static void on_waiting(uv_poll_t *p, int status, int events) {
 
 /* --- listening --- */
 
-/* Resolved now: at the start waiting for a name is right. */
+/* Resolves @address synchronously, which is acceptable at startup. */
 static int resolve(const char *address, struct addrinfo **ret) {
     const struct addrinfo hints = {.ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM};
     struct address a;
@@ -135,18 +137,18 @@ static int resolve(const char *address, struct addrinfo **ret) {
     if (address_parse(address, &a, NULL) < 0)
         return -EINVAL;
     (void) snprintf(port, sizeof(port), "%u", a.port);
-    /* "Any IPv4 address" has always meant IPv6 too, where there is some. */
+    /* For compatibility, 0.0.0.0 also listens on IPv6 if that is available. */
     if (strcmp(a.host, "0.0.0.0") == 0 && getaddrinfo("::", port, &hints, ret) == 0)
         return 0;
     return getaddrinfo(a.host, port, &hints, ret) == 0 ? 0 : -EADDRNOTAVAIL;
 }
 
 static void set_port(struct sockaddr_storage *a, int port) {
-    /* sin_port and sin6_port are at the same place. */
+    /* sin_port and sin6_port have the same offset. */
     ((struct sockaddr_in *) a)->sin_port = htons((uint16_t) port);
 }
 
-/* @port  0: as @at says */
+/* Opens a listening socket. If @port is 0, the port in @at is used. */
 static int listen_at(const struct addrinfo *at, int port, int *ret_fd, int *ret_port) {
     int fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, at->ai_protocol);
     struct sockaddr_storage own = {0};
@@ -186,11 +188,12 @@ static int open_door(struct rpc_accept *a, const struct addrinfo *at) {
     d->accept = a;
     a->doors_count++;
     r = uv_poll_start(&d->poll, UV_READABLE, on_waiting);
-    ASSERT(r == 0); /* only a closing handle is refused */
+    ASSERT(r == 0); /* fails only for a closing handle */
     return 0;
 }
 
-/* A host may lack one of the families; a port that is taken is an error in any case. */
+/* Listens on the addresses in @list. One success is enough, because the host may lack an address
+ * family, but a port that is in use is always an error. */
 static int open_doors(struct rpc_accept *a, const struct addrinfo *list) {
     int why = 0;
 

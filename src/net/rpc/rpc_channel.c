@@ -1,8 +1,8 @@
-/* A channel: one address, at most one connection that takes new calls. See rpc_channel.h.
+/* A channel connects to one address and has at most one connection that accepts new calls. See
+ * rpc_channel.h.
  *
- * Invariants: a call is in `waiting` until it is on a connection; what was on a connection that is
- * lost fails, and is never sent again from here.
- * Thread: the loop's. */
+ * Invariants: a call stays in `waiting` until it is put on a connection. If that connection is
+ * lost, the call fails; the channel never resends it. Thread: the event loop. */
 #include "net/rpc/rpc_channel.h"
 
 #include "net/rpc/rpc_wire.h"
@@ -39,7 +39,7 @@ static void channel_set_state(struct rpc_channel *ch, enum rpc_channel_state to)
 
 static void channel_connect(struct rpc_channel *ch);
 
-/* --- failing --- */
+/* --- failures --- */
 
 static void fail_if_in_a_hurry(struct rpc_channel *ch, struct rpc_stream *s) {
     if (s->wait_ready)
@@ -69,7 +69,7 @@ static void channel_fail(struct rpc_channel *ch, const char *why) {
     (void) snprintf(ch->why, sizeof(ch->why), "cannot connect to %.80s: %s", ch->authority, why);
     drop_addresses(ch);
     channel_set_state(ch, RPC_CHANNEL_BACKOFF);
-    /* Clients that lost the same node do not come back all at once. */
+    /* Add jitter, so that clients that lost the same node do not reconnect together. */
     ms = ch->backoff_ms - rng_below(&ch->rng, ch->backoff_ms / 4 + 1);
     ch->backoff_ms = MIN(ch->backoff_ms * 2, (uint64_t) CHANNEL_BACKOFF_MAX_MS);
     uv_update_time(ch->client->hub->loop);
@@ -87,7 +87,7 @@ static void on_connect_late(uv_timer_t *t) {
     h2_hub_deliver(ch->client->hub);
 }
 
-/* 0 when a connection is on its way, else an errno. */
+/* Starts connecting to @a. Returns 0 or a positive errno. */
 static int dial(struct rpc_channel *ch, const struct sockaddr *a, socklen_t len) {
     int fd = socket(a->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 
@@ -103,7 +103,7 @@ static int dial(struct rpc_channel *ch, const struct sockaddr *a, socklen_t len)
     return ch->conn ? 0 : ENOMEM;
 }
 
-/* The next address of the name; when there is none left this round has failed. */
+/* Tries the next resolved address. Fails the channel with @why if none is left. */
 static void try_next(struct rpc_channel *ch, const char *why) {
     int r = 0;
 
@@ -140,7 +140,7 @@ static void on_resolved(uv_getaddrinfo_t *r, int status, struct addrinfo *found)
         channel_unref(ch);
         return;
     }
-    ch->refs--; /* the timer's remains */
+    ch->refs--; /* the timer still holds a reference */
     ch->found = ch->next = found;
     if (status < 0)
         channel_fail(ch, uv_strerror(status));
@@ -149,7 +149,7 @@ static void on_resolved(uv_getaddrinfo_t *r, int status, struct addrinfo *found)
     h2_hub_deliver(ch->client->hub);
 }
 
-/* Numbers need no resolver, which works in a thread of its own. */
+/* Dials a numeric address without the resolver thread. Returns as dial(), or -1 for a host name. */
 static int dial_number(struct rpc_channel *ch) {
     struct sockaddr_in in4 = {.sin_family = AF_INET, .sin_port = htons(ch->addr.port)};
     struct sockaddr_in6 in6 = {.sin6_family = AF_INET6, .sin6_port = htons(ch->addr.port)};
@@ -185,7 +185,7 @@ static void channel_connect(struct rpc_channel *ch) {
     }
 }
 
-/* --- the connection's life --- */
+/* --- connection events --- */
 
 static void send_waiting(struct rpc_channel *ch) {
     struct list now, *l = NULL;
@@ -230,8 +230,8 @@ void rpc_channel_on_conn_end(struct h2_conn *c, const char *why) {
         channel_connect(ch);
 }
 
-/* The server has said that it takes no more calls, or stream numbers have run out: what runs may
- * end where it is, what comes gets a new connection. */
+/* Detaches the connection after a GOAWAY or when its stream ids are exhausted. Running calls finish
+ * on it, and new calls get a new connection. */
 static void channel_leave_conn(struct rpc_channel *ch) {
     ch->conn->owner = NULL;
     h2_conn_wake(ch->conn);
@@ -253,7 +253,7 @@ void rpc_channel_push(struct rpc_channel *ch, struct rpc_stream *s) {
     }
 }
 
-/* --- making and unmaking --- */
+/* --- creation and destruction --- */
 
 static int show_token(struct rpc_channel *ch, const char *token) {
     char value[16 + TOKEN_TEXT_BYTES];
@@ -339,7 +339,7 @@ struct rpc_channel *rpc_channel_free(struct rpc_channel *ch) {
         return NULL;
     ASSERT(!ch->closed);
     ch->closed = true;
-    /* Out of the list first: a callback that frees the client must not find it again. */
+    /* Unlink the channel first, so that a callback that frees the client does not find it again. */
     list_remove(&ch->of_client);
     abandon_all(&ch->waiting);
     abandon_all(&ch->running);
@@ -350,7 +350,7 @@ struct rpc_channel *rpc_channel_free(struct rpc_channel *ch) {
     }
     drop_addresses(ch);
     if (ch->state == RPC_CHANNEL_RESOLVING)
-        (void) uv_cancel((uv_req_t *) &ch->resolve); /* on_resolved comes in any case */
+        (void) uv_cancel((uv_req_t *) &ch->resolve); /* on_resolved is called either way */
     uv_close((uv_handle_t *) &ch->timer, on_timer_closed);
     return NULL;
 }

@@ -1,6 +1,5 @@
-/* The client's inside: rpc_client.c (the client, its calls' beginning and end), rpc_channel.c (one
- * address: resolving, connecting, waiting).
- * Private to net/rpc. Thread: the loop's. */
+/* Internals of the gRPC client. rpc_client.c starts and finishes calls. rpc_channel.c resolves and
+ * connects to one address. Private to net/rpc. Thread: the event loop. */
 #pragma once
 
 #include "base/rand.h"
@@ -11,11 +10,11 @@
 
 struct rpc_client {
     struct h2_hub *hub;      /* owned */
-    struct tls_context *tls; /* owned; NULL: plain */
+    struct tls_context *tls; /* owned; NULL for plaintext */
     struct list channels;
-    struct list idle; /* owned pool of calls, by of_channel */
+    struct list idle; /* owned pool of unused calls, linked by of_channel */
     size_t idle_count;
-    char token[TOKEN_TEXT_BYTES]; /* ""; none */
+    char token[TOKEN_TEXT_BYTES]; /* "" if there is none */
 };
 
 /*          +------------------ connection lost, GOAWAY ------------------+
@@ -39,38 +38,38 @@ struct rpc_channel {
     struct address addr;
     char authority[ADDRESS_HOST_BYTES_MAX + 16]; /* as given: "host:port" */
     size_t message_bytes_max;
-    struct buf metadata; /* pairs of rpc_wire.h, for every call */
+    struct buf metadata; /* key-value pairs (rpc_wire.h) sent with every call */
     struct list waiting; /* calls without a connection */
     struct list running;
     enum rpc_channel_state state;
-    struct h2_conn *conn; /* CONNECTING, READY */
-    uv_timer_t timer;     /* CONNECTING: the limit of this try; BACKOFF: its end */
+    struct h2_conn *conn; /* set in CONNECTING and READY */
+    uv_timer_t timer;     /* the connect timeout, or the end of the backoff */
     uv_getaddrinfo_t resolve;
-    struct addrinfo *found; /* owned by libuv's resolver; the addresses of a name */
-    struct addrinfo *next;  /* of them, to be tried */
+    struct addrinfo *found; /* the resolved addresses; freed with uv_freeaddrinfo() */
+    struct addrinfo *next;  /* the next address to try */
     uint64_t backoff_ms;
     struct rng rng;
-    unsigned refs; /* the timer's handle and a running resolver; 0 frees the channel */
+    unsigned refs; /* held by the timer and by a running resolver; freed at 0 */
     bool closed;
-    char why[160]; /* the last connection or try ended */
+    char why[160]; /* why the last connection or attempt failed */
 };
 
-/* One call: unary ones are streams whose messages nobody sees one by one. */
+/* One call. A unary call is a stream whose response is delivered with its status. */
 struct rpc_stream {
     struct h2_stream stream;
     struct list of_channel;
-    struct rpc_channel *channel; /* NULL once answered */
-    const char *path;            /* owned by `text` */
-    struct buf text;             /* the path */
-    struct buf tail;             /* the last block of headers that came, as pairs */
+    struct rpc_channel *channel; /* NULL once the call has finished */
+    const char *path;            /* points into `text` */
+    struct buf text;             /* storage for the path */
+    struct buf tail;             /* the last header block received, as key-value pairs */
     struct mono deadline;
     unsigned http_status;
     bool is_unary, wait_ready;
     bool cancelled; /* by the caller */
-    bool blocks;    /* a block of headers is complete: the next one replaces it */
-    bool busy;      /* a callback is on the stack: the object stays until it returns */
+    bool blocks;    /* a header block is complete; the next one replaces it */
+    bool busy;      /* a callback is running, so the call must not be freed */
     bool has_reply;
-    struct slice reply; /* unary: in stream.in */
+    struct slice reply; /* unary: points into stream.in */
     void (*on_done)(void *arg, const struct rpc_result *res);
     struct rpc_stream_callbacks callbacks;
     void *arg;
@@ -78,15 +77,15 @@ struct rpc_stream {
 
 /* --- rpc_channel.c --- */
 
-/* @s is in ch->waiting: send it, connect for it, or have it fail. */
+/* Sends @s, starts connecting for it, or fails it. @s must be in ch->waiting. */
 void rpc_channel_push(struct rpc_channel *ch, struct rpc_stream *s);
-/* For the hub. */
+/* Callbacks for the hub. */
 void rpc_channel_on_greeted(struct h2_conn *c);
 void rpc_channel_on_conn_end(struct h2_conn *c, const char *why);
 
 /* --- rpc_client.c --- */
 
-/* Put it on the channel's connection. */
+/* Submits @s on the channel's connection. */
 void rpc_call_send(struct rpc_stream *s);
-/* Answer CANCELLED now. */
+/* Finishes @s immediately with CANCELLED. */
 void rpc_call_abandon(struct rpc_stream *s);

@@ -1,4 +1,4 @@
-/* Words that both sides of gRPC share: status codes and metadata. */
+/* gRPC status codes and metadata, shared by the server and the client. */
 #pragma once
 
 /* Canonical status codes (github.com/grpc/grpc, doc/statuscodes.md). */
@@ -22,10 +22,10 @@ enum rpc_code {
     RPC_UNAUTHENTICATED = 16
 };
 
-/* "INVALID_ARGUMENT"; what is no code is UNKNOWN. */
+/* Returns the name of @code, such as "INVALID_ARGUMENT", or "UNKNOWN" if it is out of range. */
 const char *rpc_code_name(enum rpc_code code);
 
 struct rpc_metadata {
     const char *key;   /* lower case */
-    const char *value; /* printable ASCII (a pair with other bytes in it is left out) */
+    const char *value; /* printable ASCII; otherwise the pair is dropped */
 };

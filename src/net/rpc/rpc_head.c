@@ -1,14 +1,14 @@
-/* A request's headers, one by one as they are unpacked: what the call needs of them is taken, the
- * rest is kept for its handler. See rpc_call.h.
+/* Processes request headers as they are decoded. Those that the transport needs are parsed, and the
+ * others are kept for the handler. See rpc_call.h.
  *
- * Everything here runs inside nghttp2: it takes notes. Thread: the loop's. */
+ * These functions run inside nghttp2, so they only record state. Thread: the event loop. */
 #include "net/rpc/rpc_call.h"
 
 #include "net/rpc/rpc_wire.h"
 
 #include <string.h>
 
-/* "application/grpc", also with "+proto" or parameters. */
+/* Returns true for "application/grpc", with or without a suffix such as "+proto" or parameters. */
 static bool is_grpc(struct slice type) {
     static const char want[] = "application/grpc";
     const size_t len = sizeof(want) - 1;
@@ -17,7 +17,7 @@ static bool is_grpc(struct slice type) {
            (type.len == len || type.data[len] == '+' || type.data[len] == ';');
 }
 
-/* What there is no memory for is refused like what is too large. */
+/* Stores a header. If that fails, the request is rejected as if its headers were too large. */
 static void keep_pair(struct rpc_call *c, struct slice name, struct slice value) {
     if (rpc_wire_add_pair(&c->head, name, value) < 0)
         c->header_bytes = c->calls->hub->role->header_bytes_max + 1;
@@ -39,7 +39,8 @@ static void take_method(struct rpc_call *c, struct slice method) {
         keep(c, ":method", method);
 }
 
-/* Kept with its query apart, unless it is that of a method. */
+/* Looks up the gRPC method for @path. If there is none, stores the path and the query
+ * separately. */
 static void take_path(struct rpc_call *c, struct slice path) {
     const uint8_t *end = NULL;
     size_t len = path.len;
@@ -66,7 +67,7 @@ void rpc_call_on_header(struct h2_stream *st, struct slice name, struct slice va
     struct rpc_call *c = CONTAINER_OF(st, struct rpc_call, stream);
 
     if (st->headers)
-        return; /* trailers: gRPC has none in requests */
+        return; /* ignore trailers; gRPC requests have none */
     c->header_bytes += name.len + value.len + 32;
     if (c->header_bytes > c->calls->hub->role->header_bytes_max)
         return;

@@ -6,13 +6,13 @@
 #include <errno.h>
 #include <string.h>
 
-/* Of a small one little would be saved, and a large one would take the loop's time from others:
- * this much takes half a millisecond. */
+/* Only responses in this size range are compressed. Smaller ones gain little, and larger ones would
+ * block the loop: 64 KiB takes half a millisecond. */
 #define PACK_BYTES_MIN 512
 #define PACK_BYTES_MAX (64 * 1024)
 #define UNPACKED_KEPT_BYTES 4096
 
-/* --- in --- */
+/* --- input --- */
 
 void rpc_pack_release(struct rpc_call *c) {
     struct rpc_calls *s = c->calls;
@@ -23,7 +23,7 @@ void rpc_pack_release(struct rpc_call *c) {
     s->gzip = gzip_reader_free(s->gzip);
 }
 
-/* Continues with @message for the rest of this turn's budget. Returns as gzip_read(). */
+/* Decompresses @message until this loop iteration's budget is used. Returns as gzip_read(). */
 static int unpack(struct rpc_call *c, struct slice message) {
     struct rpc_calls *s = c->calls;
     int r = GZIP_MORE;
@@ -69,9 +69,9 @@ void rpc_pack_tidy(struct rpc_calls *s) {
         buf_done(&s->unpacked);
 }
 
-/* --- out --- */
+/* --- output --- */
 
-/* Whether "identity, deflate, gzip" has it. */
+/* Returns true if a list such as "identity, deflate, gzip" contains gzip. */
 static bool takes_gzip(const char *accepted) {
     static const char between[] = ", \t";
 
@@ -84,7 +84,7 @@ static bool takes_gzip(const char *accepted) {
 }
 
 void rpc_pack_choose(struct rpc_call *c) {
-    /* The prefix of each message says whether that one is packed. */
+    /* rpc_pack_write() then adds the prefixes, which mark each message as compressed or not. */
     c->stream.raw = c->packed && takes_gzip(rpc_wire_find_pair(&c->head, "grpc-accept-encoding"));
 }
 

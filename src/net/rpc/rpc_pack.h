@@ -1,11 +1,12 @@
-/* Compressed messages of the server's calls (github.com/grpc/grpc, doc/compression.md).
+/* Message compression in the server (github.com/grpc/grpc, doc/compression.md).
  *
- * What it is: a client that sends `grpc-encoding: gzip` may pack its messages, and gets packed
- * answers if it takes them.
- * Invariants: a message never unpacks to more than the size limit. One turn of the loop does about
- * RPC_PACK_TURN_WORK of decompression, so a large message takes several turns. Only one message is
- * decompressed at a time, which bounds the memory; other compressed messages wait.
- * Private to net/rpc. Thread: the loop's. */
+ * A client that sends `grpc-encoding: gzip` may compress its messages. It receives compressed
+ * responses if it also accepts gzip.
+ *
+ * Invariants: a decompressed message never exceeds the size limit. One loop iteration does about
+ * RPC_PACK_TURN_WORK of decompression, so a large message takes several. Only one message is
+ * decompressed at a time, which bounds the memory; other compressed messages wait. Private to
+ * net/rpc. Thread: the event loop. */
 #pragma once
 
 #include "net/rpc/rpc_call.h"
@@ -18,11 +19,11 @@
 int rpc_pack_read(struct rpc_call *c, struct slice *ret, size_t *ret_claimed) _must_check_;
 /* Stops decompressing the message of @c, if there is one, so that other calls can proceed. */
 void rpc_pack_release(struct rpc_call *c);
-/* Forget what was unpacked. */
+/* Frees a large decompression buffer that is no longer in use. */
 void rpc_pack_tidy(struct rpc_calls *s);
 
-/* The request's headers are complete: is the answer packed? */
+/* Decides whether responses are compressed. Called when the request headers are complete. */
 void rpc_pack_choose(struct rpc_call *c);
-/* Queue @b as one message, packed if the call's answers are and that makes it shorter. As
+/* Queues @b as one message, compressed if the call allows it and the result is shorter. Returns as
  * rpc_writeq_push(). */
 int rpc_pack_write(struct rpc_call *c, struct bytes *b) _must_check_;

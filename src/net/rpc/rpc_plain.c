@@ -1,6 +1,6 @@
-/* Plain requests: calls that are no gRPC, of HTTP/1.1 and 2. Their life is that of all calls
- * (rpc_call.c); here is what differs: a body without frames, and an answer with a status and
- * headers of its own. Thread: the loop's. */
+/* Plain requests: HTTP/1.1 and HTTP/2 requests that are not gRPC. They share the life cycle in
+ * rpc_call.c, but their bodies have no message framing and their responses have an HTTP status and
+ * headers. Thread: the event loop. */
 #include "net/rpc/rpc_call.h"
 
 #include "net/rpc/rpc_wire.h"
@@ -29,7 +29,7 @@ struct http_request rpc_call_http(struct rpc_call *c) {
                                  .call = c};
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 static int submit_h1(struct rpc_call *c, const struct http_answer *a, bool whole) {
     _cleanup_(buf_done) struct buf text = {.max = HEAD_BYTES_MAX};
@@ -68,13 +68,14 @@ static int submit_h2(struct rpc_call *c, const struct http_answer *a, bool whole
                                    has_body ? &source : NULL);
 }
 
-/* The headers, and of a whole answer the content. False: the call was broken off. */
+/* Submits the headers, and the body too if @whole is true. Returns false if the call was
+ * aborted. */
 static bool submit(struct rpc_call *c, struct http_answer *a, bool whole) {
     bool has_body = !c->is_head && http_answer_has_content(a) && (!whole || a->body);
     int r = 0;
 
     http_answer_seal(a);
-    if (whole) /* whatever its size */
+    if (whole) /* a complete body may have any size */
         c->stream.out.bytes_max = SIZE_MAX / RPC_WRITEQ_HARD_FACTOR;
     else if (c->stream.conn->session)
         rpc_call_take_turns(c);
@@ -95,7 +96,8 @@ void rpc_call_answer(struct rpc_call *c, struct http_answer *a) {
     ASSERT(c->state == RPC_CALL_OPEN);
     ASSERT(!c->started);
     rpc_call_leave_open(c, RPC_CALL_FINISHING);
-    if (c->stream.conn && submit(c, a, /* whole= */ true)) /* else its end is on the way */
+    if (c->stream.conn &&
+        submit(c, a, /* whole= */ true)) /* otherwise the stream is already closing */
         h2_stream_end(&c->stream);
 }
 
@@ -108,7 +110,7 @@ void rpc_call_begin(struct rpc_call *c, struct http_answer *a) {
         (void) submit(c, a, /* whole= */ false);
 }
 
-/* "1f\r\n", the piece, "\r\n". */
+/* Returns @piece as an HTTP/1.1 chunk, or NULL if out of memory. */
 static struct bytes *chunk_of(const struct bytes *piece) {
     char length[CHUNK_EXTRA_BYTES];
     size_t n = (size_t) snprintf(length, sizeof(length), "%x\r\n", piece->len);
@@ -133,7 +135,7 @@ int rpc_call_put(struct rpc_call *c, struct bytes *piece) {
     b = c->in_chunks ? chunk_of(piece) : bytes_ref(piece);
     r = b ? h2_stream_write(&c->stream, b) : -ENOMEM;
     if (r < 0) {
-        /* A hole in the content would go unnoticed. */
+        /* Abort, because the client would not notice a gap in the body. */
         rpc_call_break(c, NGHTTP2_ENHANCE_YOUR_CALM);
         return 0;
     }
@@ -159,7 +161,7 @@ void rpc_call_wake(struct rpc_call *c) {
     h2_stream_post(&c->stream, c->calls->hub);
 }
 
-/* ---- the request ----------------------------------------------------------------------------- */
+/* ---- requests -------------------------------------------------------------------------------- */
 
 bool rpc_plain_is(const struct rpc_call *c) {
     if (!c->stream.conn->session || !c->is_post)
@@ -167,7 +169,7 @@ bool rpc_plain_is(const struct rpc_call *c) {
     return c->method ? c->is_other : !c->is_grpc;
 }
 
-/* Before any handler has it. */
+/* Rejects a request that has not yet reached a handler. */
 static void refuse(struct rpc_call *c, unsigned status, const char *text) {
     _cleanup_(http_answer_done) struct http_answer a = {0};
 
@@ -198,7 +200,7 @@ void rpc_plain_look(struct rpc_call *c) {
 
 static void open_whole(struct rpc_call *c, struct h2_stream *s) {
     rpc_call_open(c, slice_of(s->in.data, s->in.len));
-    s->in_at = s->in.len; /* nobody needs it any more */
+    s->in_at = s->in.len; /* the body is no longer needed */
 }
 
 void rpc_plain_arrive(struct rpc_call *c) {

@@ -4,7 +4,8 @@
 
 #include <string.h>
 
-/* NO_MEMORY and DAMAGED may be the answer to a write that was committed and could not be shown. */
+/* NO_MEMORY and DAMAGED can follow a write that was committed but whose response could not be
+ * built, so they do not guarantee that nothing was done. */
 static const struct rpc_reason_row rows[RPC_REASON_COUNT] = {
     [RPC_REASON_NONE] = {"", false, true},
     [RPC_REASON_BUSY] = {"busy", true, false},

@@ -1,10 +1,10 @@
-/* Why a node did not answer OK, as one word beside the gRPC code.
+/* Reason codes, which refine the gRPC status of a failed call.
  *
- * One code has several causes, and what a client may do next depends on the cause: a full disk is a
- * reason to ask another node, a message that is too large is not. The word travels as the trailing
- * metadata RPC_REASON_KEY; clients that do not look at it lose nothing. docs/reference/errors.md
- * explains each code and word, and tests/lint/check_errors.py holds that page against this table
- * and the code. Pure. Thread: any. */
+ * One status has several causes, and the client's next step depends on the cause: a full disk is a
+ * reason to try another node, but an oversized message is not. The reason is sent in the trailer
+ * RPC_REASON_KEY, which clients may ignore. docs/reference/errors.md explains each status and
+ * reason, and tests/lint/check_errors.py compares that page with the code. The functions are pure.
+ * Thread: any. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,30 +12,30 @@
 #define RPC_REASON_KEY "chronos-reason"
 
 enum rpc_reason {
-    RPC_REASON_NONE,        /* the code says all there is to say, or the node is older */
-    RPC_REASON_BUSY,        /* too much waits already */
-    RPC_REASON_DISK_FULL,   /* no room for it on the disks */
-    RPC_REASON_NO_MEMORY,   /* for the request or for its answer */
-    RPC_REASON_TOO_MANY,    /* streams of this kind on this node */
-    RPC_REASON_NO_LEADER,   /* nobody has taken it */
-    RPC_REASON_UNCONFIRMED, /* somebody has taken it, and nobody has said how it ended */
-    RPC_REASON_STOPPING,    /* the node takes nothing more */
-    RPC_REASON_FAILED,      /* the node has failed and ends, or is quarantined */
-    RPC_REASON_DAMAGED,     /* what was asked for is damaged on this node, which ends */
-    RPC_REASON_UNREACHABLE, /* who has the answer cannot be asked */
-    RPC_REASON_QUEUE_FULL,  /* the job's queue takes no more */
-    RPC_REASON_GUESSING,    /* the address has shown too many bad tokens */
-    RPC_REASON_UNSENT,      /* the client's own: no connection took the request */
+    RPC_REASON_NONE,        /* the status is sufficient, or the node is older */
+    RPC_REASON_BUSY,        /* too many requests are pending */
+    RPC_REASON_DISK_FULL,   /* not enough disk space */
+    RPC_REASON_NO_MEMORY,   /* no memory for the request or the response */
+    RPC_REASON_TOO_MANY,    /* too many streams of this kind on this node */
+    RPC_REASON_NO_LEADER,   /* no leader accepted the request */
+    RPC_REASON_UNCONFIRMED, /* a leader accepted it, but the outcome is unknown */
+    RPC_REASON_STOPPING,    /* the node is shutting down */
+    RPC_REASON_FAILED,      /* the node has failed or is quarantined */
+    RPC_REASON_DAMAGED,     /* the record is corrupt on this node, which stops */
+    RPC_REASON_UNREACHABLE, /* the node or worker with the data is unreachable */
+    RPC_REASON_QUEUE_FULL,  /* the job's queue is full */
+    RPC_REASON_GUESSING,    /* too many failed authentications from this address */
+    RPC_REASON_UNSENT,      /* set by the client: the request was never sent */
     RPC_REASON_COUNT
 };
 
-/* What a client may take for true, and where it may ask again. */
+/* The retry rules for one reason. */
 struct rpc_reason_row {
     const char *word;  /* as sent; "" for RPC_REASON_NONE */
-    bool nothing_done; /* certainly; so the same may be asked again, whatever it is */
-    bool elsewhere;    /* another node may do it; else the same one, later */
+    bool nothing_done; /* the call certainly had no effect, so any call may be retried */
+    bool elsewhere;    /* retry at another node; otherwise at the same node, later */
 };
 
 const struct rpc_reason_row *rpc_reason_row(enum rpc_reason r);
-/* RPC_REASON_NONE for a word of a newer program. */
+/* Returns the reason named @word, or RPC_REASON_NONE if this version does not know it. */
 enum rpc_reason rpc_reason_from_word(const char *word);

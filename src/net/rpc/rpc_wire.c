@@ -56,7 +56,7 @@ int rpc_wire_parse_timeout(struct slice text, uint64_t *ret_ns) {
     for (size_t i = 0; i < ARRAY_LEN(units); i++) {
         if ((char) text.data[text.len - 1] != units[i].name)
             continue;
-        /* 11,000 years in hours do not fit. */
+        /* Saturate: the largest value in hours is 11,000 years, which overflows. */
         *ret_ns = value > UINT64_MAX / units[i].ns ? UINT64_MAX : value * units[i].ns;
         return 0;
     }
@@ -77,13 +77,13 @@ void rpc_wire_print_timeout(uint64_t ms, char out[RPC_WIRE_TIMEOUT_CHARS_MAX]) {
         digits++;
     out[digits] = unit;
     out[digits + 1] = '\0';
-    for (; digits > 0; value /= 10) /* every call has one, and snprintf is slow */
+    for (; digits > 0; value /= 10) /* snprintf is too slow to run for every call */
         out[--digits] = (char) ('0' + value % 10);
 }
 
 /* --- status messages --- */
 
-/* Spaces inside may stay; HTTP/2 cuts them off at the ends. */
+/* Returns true if text[i] needs no percent-encoding. HTTP/2 forbids leading and trailing spaces. */
 static bool message_char_stays(const char *text, size_t i, size_t len) {
     unsigned char c = (unsigned char) text[i];
 
@@ -120,7 +120,8 @@ void rpc_wire_decode_message(struct slice text, char *out) {
         int high = i + 2 < text.len && text.data[i] == '%' ? hex_digit(text.data[i + 1]) : -1;
         int low = high >= 0 ? hex_digit(text.data[i + 2]) : -1;
 
-        if (low < 0 || (high == 0 && low == 0)) { /* a NUL would end the text */
+        if (low < 0 ||
+            (high == 0 && low == 0)) { /* %00 stays encoded, because NUL would end the string */
             out[n++] = (char) text.data[i];
             continue;
         }

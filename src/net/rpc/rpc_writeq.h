@@ -1,6 +1,4 @@
-/* Messages of one stream that wait for their receiver.
- *
- * Not thread-safe: the loop's. */
+/* The queue of unsent messages of one stream. It is not thread-safe. */
 #pragma once
 
 #include "base/bytes.h"
@@ -12,21 +10,22 @@ struct rpc_writeq {
     size_t head;
     size_t count;
     size_t bytes;
-    size_t bytes_max; /* soft bound: above it the writer is told to wait */
+    size_t bytes_max; /* soft limit: above it, the writer is told to wait */
     bool blocked;     /* the writer was told to wait and expects on_writable */
 };
 
-/* A writer that ignores the soft bound is cut off at this multiple of it. */
+/* Writes fail at this multiple of the soft limit. */
 #define RPC_WRITEQ_HARD_FACTOR 16
 
-/* Queue a reference of @b. 0; 1 = above the soft bound; -ENOMEM or ERR_LIMIT (not queued). */
+/* Queues a reference to @b. Returns 0, or 1 if the queue is now above the soft limit. Returns
+ * -ENOMEM or ERR_LIMIT if @b was not queued. */
 int rpc_writeq_push(struct rpc_writeq *q, struct bytes *b) _must_check_;
-/* The oldest message, borrowed until it is popped. NULL when empty. */
+/* Returns the oldest message, which is valid until it is popped, or NULL if the queue is empty. */
 struct bytes *rpc_writeq_first(const struct rpc_writeq *q);
-/* The same; its reference moves to the caller. */
+/* Removes the oldest message and passes its reference to the caller. Returns NULL if empty. */
 struct bytes *rpc_writeq_pop(struct rpc_writeq *q);
-/* True once after the queue has fallen to half its bound with a waiting writer. */
+/* Returns true, once, when a blocked queue has drained to half of its soft limit. */
 bool rpc_writeq_unblocked(struct rpc_writeq *q);
-/* Drop the messages; the ring stays for the next user of the object. */
+/* Drops the messages and keeps the ring for reuse. */
 void rpc_writeq_clear(struct rpc_writeq *q);
 void rpc_writeq_done(struct rpc_writeq *q);
