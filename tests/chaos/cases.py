@@ -144,7 +144,7 @@ def flips(w):
            lambda: n.links(w, "flips, one node", _of_one(w, {"flip": 0.1, "flip_chunks": 0.3}),
                            for_s))
     count = proxy.flips
-    said = sum(x.log().count("malformed bytes on a peer connection") for x in w.cluster.nodes)
+    said = sum(x.log().count("that sent malformed data") for x in w.cluster.nodes)
     w.notes.append(f"{count} bits flipped, {said} times said so")
     w.check(count > 50, f"only {count} bits were flipped")
     w.check(said > 0, "no node speaks of malformed bytes")

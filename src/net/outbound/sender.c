@@ -244,16 +244,16 @@ static void judge_web(struct letter *l, long status) {
     if (status >= 200 && status < 300)
         l->result.code = ENV_SENT_OK;
     else if (status == 410)
-        say(l, ENV_SENT_GONE, "%s answers %ld: it wants no messages any more", site, status);
+        say(l, ENV_SENT_GONE, "%s returned HTTP %ld: the endpoint no longer accepts notifications",
+            site, status);
     else if (status >= 300 && status < 400)
         say(l, ENV_SENT_REFUSED,
-            "%s answers %ld and leads elsewhere, which is not followed: name "
-            "the right address",
-            site, status);
+            "%s returned HTTP %ld: redirects are not followed; configure the final URL", site,
+            status);
     else if (status >= 400 && status < 500 && status != 408 && status != 429)
-        say(l, ENV_SENT_REFUSED, "%s answers %ld", site, status);
+        say(l, ENV_SENT_REFUSED, "%s returned HTTP %ld", site, status);
     else
-        say(l, ENV_SENT_FAILED, "%s answers %ld", site, status);
+        say(l, ENV_SENT_FAILED, "%s returned HTTP %ld", site, status);
 }
 
 static void judge(struct letter *l, CURLcode rc) {
@@ -268,13 +268,13 @@ static void judge(struct letter *l, CURLcode rc) {
             l->result.code = ENV_SENT_OK;
         else
             say(l, status >= 500 && status < 600 ? ENV_SENT_REFUSED : ENV_SENT_FAILED,
-                "the mail server: %s", error);
+                "mail server: %s", error);
         return;
     }
     (void) url_site(l->m.url, site, sizeof(site));
     if (l->guarded)
         say(l, ENV_SENT_FAILED,
-            "%s is %s; a node connects there only when notify.allow_addresses says so", site,
+            "%s is %s; to permit it, add it to notify.allow_addresses on every node", site,
             l->guarded);
     else if (status > 0 && (rc == CURLE_OK || l->answer_bytes > ANSWER_BYTES_MAX))
         judge_web(l, status);

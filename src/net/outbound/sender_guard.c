@@ -13,32 +13,32 @@ static const struct special {
     const char *range;
     const char *what;
 } specials[] = {
-    {"127.0.0.0/8", "an address of the node itself"},
-    {"0.0.0.0/8", "an address of the node itself"},
+    {"127.0.0.0/8", "a loopback address"},
+    {"0.0.0.0/8", "a loopback address"},
     {"10.0.0.0/8", "a private address"},
     {"172.16.0.0/12", "a private address"},
     {"192.168.0.0/16", "a private address"},
     {"100.64.0.0/10", "a private address"},
     {"169.254.0.0/16", "a link-local address"},
-    {"192.0.0.0/24", "a special address"},
-    {"192.0.2.0/24", "a special address"},
-    {"192.88.99.0/24", "a special address"},
-    {"198.18.0.0/15", "a special address"},
-    {"198.51.100.0/24", "a special address"},
-    {"203.0.113.0/24", "a special address"},
+    {"192.0.0.0/24", "a reserved address"},
+    {"192.0.2.0/24", "a reserved address"},
+    {"192.88.99.0/24", "a reserved address"},
+    {"198.18.0.0/15", "a reserved address"},
+    {"198.51.100.0/24", "a reserved address"},
+    {"203.0.113.0/24", "a reserved address"},
     {"224.0.0.0/4", "a multicast address"},
-    {"240.0.0.0/4", "a special address"},
-    {"::1", "an address of the node itself"},
-    {"::", "an address of the node itself"},
+    {"240.0.0.0/4", "a reserved address"},
+    {"::1", "a loopback address"},
+    {"::", "a loopback address"},
     {"fc00::/7", "a private address"},
     {"fe80::/10", "a link-local address"},
     {"ff00::/8", "a multicast address"},
     /* These embed an IPv4 address, which a gateway could forward to. */
-    {"64:ff9b::/32", "an address of a gateway to IPv4"},
-    {"2002::/16", "an address of a gateway to IPv4"},
-    {"2001::/23", "a special address"},
-    {"2001:db8::/32", "a special address"},
-    {"3fff::/20", "a special address"},
+    {"64:ff9b::/32", "an IPv4 translation address"},
+    {"2002::/16", "an IPv4 translation address"},
+    {"2001::/23", "a reserved address"},
+    {"2001:db8::/32", "a reserved address"},
+    {"3fff::/20", "a reserved address"},
 };
 
 static void map_v4(const void *four, uint8_t out[16]) {
@@ -98,8 +98,8 @@ int sender_guard_init(struct sender_guard *g, const char *list, struct errtext *
         }
         if (!parse(p, len, &g->allowed[g->count])) {
             errtext_set(reterr,
-                        "%.64s: write addresses or ranges such as 10.1.2.3 or 10.0.0.0/8, "
-                        "with commas between them",
+                        "%.64s: expected a comma-separated list of addresses or ranges, such as "
+                        "10.1.2.3,10.0.0.0/8",
                         p);
             return 1;
         }
@@ -124,7 +124,7 @@ static const char *special_of(const uint8_t address[16]) {
     }
     if (memcmp(address, v4_prefix, sizeof(v4_prefix)) == 0 || (address[0] & 0xe0) == 0x20)
         return NULL;
-    return "a special address";
+    return "a reserved address";
 }
 
 const char *sender_guard_check(const struct sender_guard *g, const struct sockaddr *to) {
@@ -135,7 +135,7 @@ const char *sender_guard_check(const struct sender_guard *g, const struct sockad
     else if (to->sa_family == AF_INET6)
         memcpy(address, &((const struct sockaddr_in6 *) (const void *) to)->sin6_addr, 16);
     else
-        return "no address of the internet";
+        return "not an IP address";
     for (size_t i = 0; i < g->count; i++)
         if (is_in(address, &g->allowed[i]))
             return NULL;

@@ -19,7 +19,7 @@ static void close_older(struct peer_net *n, const struct peer_conn *keep) {
 
 static void refuse(struct peer_conn *c, bool final, const char *reason) {
     c->net->counters.refused++;
-    peer_net_log_limited(c->net, "refused a peer connection", "address=%s reason=\"%s\"",
+    peer_net_log_limited(c->net, "rejected a peer connection", "address=%s reason=\"%s\"",
                          c->address, reason);
     (void) !peer_conn_write_reject(c, final, reason); /* closed in any case */
     peer_conn_close(c);
@@ -147,7 +147,7 @@ void peer_accept_on_connection(uv_stream_t *s, int status) {
         n->counters.over_limit++;
         c->established = true; /* so that it is not the stranger chosen */
         if (!evict_stranger(n)) {
-            peer_net_log_limited(n, "too many peer connections, closed one", "address=%s limit=%u",
+            peer_net_log_limited(n, "too many peer connections; closed one", "address=%s limit=%u",
                                  c->address, n->o.incoming_max);
             peer_conn_close(c);
             return;

@@ -205,8 +205,8 @@ static void refuse_bytes(struct peer_conn *c, int r, const struct errtext *why) 
         c->net->counters.malformed++;
         peer_net_log_limited(c->net,
                              c->tls && !tls_is_ready(c->tls)
-                                 ? "refused a peer connection"
-                                 : "malformed bytes on a peer connection, closed it",
+                                 ? "rejected a peer connection"
+                                 : "closed a peer connection that sent malformed data",
                              "address=%s reason=\"%s\"", c->address, why->s);
     }
     if (r == ERR_VERSION && !c->link && !c->established)
@@ -237,7 +237,7 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *buf) {
     if (c->closing || n == 0)
         return;
     if (n < 0) {
-        conn_fail(c, n == UV_EOF ? "closed by the other side" : uv_strerror((int) n));
+        conn_fail(c, n == UV_EOF ? "connection closed by peer" : uv_strerror((int) n));
         return;
     }
     if (c->tls) {
@@ -269,7 +269,7 @@ void peer_conn_resume(struct peer_conn *c) {
     c->paused = false;
     c->net->paused--;
     if (uv_read_start((uv_stream_t *) &c->tcp, on_alloc, on_read) < 0)
-        conn_fail(c, "cannot read on");
+        conn_fail(c, "cannot resume reading");
 }
 
 int peer_conn_start(struct peer_conn *c) {

@@ -186,9 +186,9 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
 
         if (readdress || status < 0 || !res) {
             if (!readdress && !l->quiet)
-                log_warn(n->o.log, "peer name does not resolve", "node=%llu host=%s reason=\"%s\"",
-                         (unsigned long long) l->node_id, l->addr.host,
-                         status < 0 ? uv_strerror(status) : "no address");
+                log_warn(n->o.log, "cannot resolve peer host name",
+                         "node=%llu host=%s reason=\"%s\"", (unsigned long long) l->node_id,
+                         l->addr.host, status < 0 ? uv_strerror(status) : "no address");
             l->quiet = l->quiet || !readdress;
             if (!readdress) {
                 note_error(l, status < 0 ? uv_strerror(status) : "no address");
@@ -255,7 +255,7 @@ static void on_timer(uv_timer_t *t) {
         break;
     case PEER_LINK_GREETING:
         l->net->counters.timed_out++;
-        peer_link_fail(l, "no answer to the handshake");
+        peer_link_fail(l, "handshake timed out");
         break;
     case PEER_LINK_UP:
         peer_queue_on_timer(l);
@@ -273,7 +273,7 @@ static int refuse(struct peer_link *l, bool by_peer, bool final, const char *rea
 
     l->refused = true;
     l->status.rejects++;
-    peer_net_log_limited(l->net, "peer link refused",
+    peer_net_log_limited(l->net, "peer link rejected",
                          "node=%llu address=\"%s:%u\" by=%s reason=\"%s\"",
                          (unsigned long long) l->node_id, l->addr.host, l->addr.port,
                          by_peer ? "peer" : "us", reason);
@@ -319,11 +319,11 @@ static int on_welcome(struct peer_link *l, struct slice payload, struct errtext 
     if (r < 0)
         return r;
     if (h.from != l->node_id) {
-        errtext_set(&reason, "node %llu answers there", (unsigned long long) h.from);
+        errtext_set(&reason, "the address belongs to node %llu", (unsigned long long) h.from);
         return refuse(l, false, false, reason.s);
     }
     if ((h.purpose == PEER_FRAME_BULK) != l->is_bulk) {
-        errtext_set(&reason, "the peer takes the connection for another purpose (%u)", h.purpose);
+        errtext_set(&reason, "the peer expects a different connection type (%u)", h.purpose);
         return refuse(l, false, false, reason.s);
     }
     if (!peer_tls_is_node(l->conn, h.from, &reason))

@@ -47,7 +47,7 @@ void peer_net_log_limited(struct peer_net *n, const char *msg, const char *field
 
     if (now - n->log_window_ms >= LOG_WINDOW_MS) {
         if (n->log_lines > LOG_LINES_PER_WINDOW)
-            log_warn(n->o.log, "peer log lines left out", "count=%u",
+            log_warn(n->o.log, "suppressed repeated peer log messages", "count=%u",
                      n->log_lines - LOG_LINES_PER_WINDOW);
         n->log_window_ms = now;
         n->log_lines = 0;
@@ -121,13 +121,13 @@ int peer_net_check_hello(struct peer_net *n, const struct peer_frame_hello *h, b
         return 1;
     }
     if (h->protocol_min > n->o.protocol_max || h->protocol_max < n->o.protocol_min) {
-        errtext_set(why, "protocol %u-%u of version %s is not spoken here, only %u-%u",
+        errtext_set(why, "protocol %u-%u of version %s is not supported; this node supports %u-%u",
                     h->protocol_min, h->protocol_max, h->software, n->o.protocol_min,
                     n->o.protocol_max);
         return 1;
     }
     if (h->purpose > PEER_FRAME_BULK) {
-        errtext_set(why, "a connection for purpose %u is not known here", h->purpose);
+        errtext_set(why, "unknown connection type %u", h->purpose);
         return 1;
     }
     *ret_protocol = MIN(h->protocol_max, n->o.protocol_max);
@@ -217,7 +217,7 @@ static int listen_on(struct peer_net *n, const char *address, struct errtext *re
         return r;
     r = resolve_listen(n->loop, &a, &ss);
     if (r < 0) {
-        errtext_set(reterr, "peer address %s does not resolve: %s", address, uv_strerror(r));
+        errtext_set(reterr, "cannot resolve peer address %s: %s", address, uv_strerror(r));
         return r;
     }
     r = uv_tcp_bind(&n->listener, (const struct sockaddr *) &ss, 0);

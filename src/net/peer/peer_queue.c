@@ -103,7 +103,7 @@ void peer_queue_on_timer(struct peer_link *l) {
         return;
     }
     if (left == l->stall_bytes)
-        peer_link_fail(l, "the peer reads nothing");
+        peer_link_fail(l, "the peer has stopped reading");
     else
         arm_stall(l);
 }

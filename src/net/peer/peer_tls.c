@@ -60,7 +60,7 @@ int peer_tls_answer(struct peer_conn *c, size_t len, struct errtext *why) {
     if (c->in[0] != TLS_FIRST_BYTE) {
         if (o->tls == PEER_NET_TLS_BOTH)
             return 0;
-        errtext_set(why, "it speaks plain text, and tls.peers asks for TLS");
+        errtext_set(why, "the peer uses plaintext, but tls.peers requires TLS");
         return ERR_PROTO;
     }
     if (start(c, o->tls_in) < 0)
@@ -85,9 +85,9 @@ int peer_tls_open(struct peer_conn *c, size_t len, struct errtext *why) {
         buf_done(&c->early);
     }
     if (r > 0)
-        errtext_set(why, "closed by the other side");
+        errtext_set(why, "connection closed by peer");
     if (send_sealed(c) < 0 && r == 0) {
-        errtext_set(why, "it does not take the handshake");
+        errtext_set(why, "cannot send the TLS handshake");
         r = ERR_CLOSED;
     }
     return r > 0 ? ERR_CLOSED : r;
@@ -128,13 +128,15 @@ bool peer_tls_is_node(const struct peer_conn *c, uint64_t id, struct errtext *wh
     if (!c->tls)
         return true;
     if (!is_of_cluster(c)) {
-        errtext_set(why, "its certificate is of another cluster");
+        errtext_set(why, "the peer's certificate belongs to another cluster");
         return false;
     }
     (void) snprintf(name, sizeof(name), "chronos:node:%" PRIu64, id);
     if (tls_other_is(c->tls, name))
         return true;
-    errtext_set(why, "its certificate is not node %" PRIu64 "'s: the name %s is missing", id, name);
+    errtext_set(why,
+                "the peer's certificate is not valid for node %" PRIu64 ": the name %s is missing",
+                id, name);
     return false;
 }
 

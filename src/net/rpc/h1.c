@@ -48,7 +48,7 @@ static int on_begin(llhttp_t *p) {
 static int on_url(llhttp_t *p, const char *at, size_t len) {
     struct h1 *h = p->data;
 
-    return buf_append(&h->url, at, len) < 0 ? refuse(h, 414, "the address is too long") : 0;
+    return buf_append(&h->url, at, len) < 0 ? refuse(h, 414, "the URL is too long") : 0;
 }
 
 static int keep_header(struct h1 *h, const char *at, size_t len) {
@@ -134,9 +134,9 @@ static int on_headers(llhttp_t *p) {
     h->knows_chunks = p->http_major == 1 && p->http_minor >= 1;
     expects = rpc_wire_find_pair(&h->headers, "expect");
     if (h->knows_chunks && !rpc_wire_find_pair(&h->headers, "host"))
-        return refuse(h, 400, "there is no Host");
+        return refuse(h, 400, "the Host header is missing");
     if (p->content_length > h->body_max)
-        return refuse(h, 413, "the request's body is too large");
+        return refuse(h, 413, "the request body is too large");
     if (!h->sink->begin(h->arg))
         return refuse(h, 503, "this node is out of memory");
     tell_head(h);
@@ -149,7 +149,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len) {
 
     h->body_bytes += len;
     if (h->body_bytes > h->body_max)
-        return refuse(h, 413, "the request's body is too large");
+        return refuse(h, 413, "the request body is too large");
     h->sink->body(h->arg, slice_of(at, len));
     return 0;
 }
@@ -210,7 +210,7 @@ enum h1_result h1_take(struct h1 *h, struct slice in, size_t *ret_taken) {
         return H1_REQUEST;
     }
     if (h->why.status == 0)
-        (void) refuse(h, 400, "this is no HTTP");
+        (void) refuse(h, 400, "malformed HTTP request");
     return H1_REFUSED;
 }
 

@@ -154,7 +154,7 @@ void h1_conn_take(struct h2_conn *c, struct slice in) {
     size_t taken = 0;
 
     if (!c->h1 && begin(c) < 0) {
-        h2_conn_close(c, "there is no memory for it");
+        h2_conn_close(c, "out of memory");
         return;
     }
     if (c->last)
@@ -162,7 +162,7 @@ void h1_conn_take(struct h2_conn *c, struct slice in) {
     if (!c->busy)
         taken = parse(c, in);
     if (!c->last && taken < in.len && !keep_early(c, slice_of(in.data + taken, in.len - taken))) {
-        h2_conn_close(c, "it sends too many requests ahead");
+        h2_conn_close(c, "too many pipelined requests");
         return;
     }
     h2_conn_wake(c);

@@ -76,7 +76,7 @@ void h2_conn_close(struct h2_conn *c, const char *why) {
 static void conn_finish(struct h2_conn *c) {
     conn_lose_streams(c);
     if (!c->hub->role->is_server) {
-        h2_conn_close(c, "the server has ended the connection");
+        h2_conn_close(c, "the server closed the connection");
         return;
     }
     c->lingering = true;
@@ -93,7 +93,7 @@ void h2_conn_drain(struct h2_conn *c) {
     if (c->closing || c->lingering)
         return;
     if (!c->session && list_is_empty(&c->streams)) {
-        h2_conn_close(c, "closed here");
+        h2_conn_close(c, "closed locally");
         return;
     }
     if (!c->session) {
@@ -109,7 +109,7 @@ void h2_conn_end(struct h2_conn *c) {
     if (c->closing || c->lingering)
         return;
     if (!c->session) {
-        h2_conn_close(c, "closed here");
+        h2_conn_close(c, "closed locally");
         return;
     }
     conn_lose_streams(c);
@@ -186,7 +186,7 @@ static void conn_write_rest(struct h2_conn *c) {
     free(c->rest);
     c->rest = NULL;
     if (conn_watch(c) < 0)
-        h2_conn_close(c, "it cannot be watched");
+        h2_conn_close(c, "cannot poll the socket");
     else
         h2_conn_wake(c);
 }
@@ -321,7 +321,7 @@ static void conn_take_sealed(struct h2_conn *c, size_t len) {
         (void) h2_conn_peer(c);
         (void) conn_send(c, c->sealed.data, c->sealed.len);
     }
-    h2_conn_close(c, r < 0 ? why.s : "the other side has closed it");
+    h2_conn_close(c, r < 0 ? why.s : "connection closed by peer");
 }
 
 /* Reads once, so that a busy connection cannot starve the others. Returns false if no input was
@@ -334,7 +334,7 @@ static bool conn_read(struct h2_conn *c) {
     c->heard_ms = uv_now(c->hub->loop);
     c->pinged_ms = 0;
     if (n <= 0)
-        h2_conn_close(c, n < 0 ? strerror(errno) : "the other side has closed it");
+        h2_conn_close(c, n < 0 ? strerror(errno) : "connection closed by peer");
     else if (c->tls && !c->lingering)
         conn_take_sealed(c, (size_t) n);
     else if (!c->lingering)
@@ -354,7 +354,7 @@ static void conn_connected(struct h2_conn *c) {
     if (error != 0)
         h2_conn_close(c, strerror(error));
     else if (conn_begin(c) < 0)
-        h2_conn_close(c, "there is no memory for it");
+        h2_conn_close(c, "out of memory");
 }
 
 static void on_poll(uv_poll_t *p, int status, int events) {
@@ -368,7 +368,7 @@ static void on_poll(uv_poll_t *p, int status, int events) {
          * the last read returns the error. */
         while (!c->closing && conn_read(c))
             continue;
-        h2_conn_close(c, "it has failed");
+        h2_conn_close(c, "socket error");
     } else {
         if (events & UV_WRITABLE && c->rest)
             conn_write_rest(c);
@@ -385,18 +385,18 @@ void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms) {
 
     if (c->lingering) {
         if (now_ms - c->since_ms >= CONN_LINGER_MS)
-            h2_conn_close(c, "closed here");
+            h2_conn_close(c, "closed locally");
     } else if (!c->greeted) {
         if (now_ms - c->since_ms >= role->greeting_ms)
-            h2_conn_close(c, "no HTTP/2 came");
+            h2_conn_close(c, "HTTP/2 handshake timed out");
     } else if (c->headers_ms > 0 && now_ms - c->headers_ms >= CONN_HEADERS_MS) {
-        h2_conn_close(c, "its headers did not end");
+        h2_conn_close(c, "timed out reading headers");
     } else if (c->h1) {
         if (list_is_empty(&c->streams) && now_ms - c->heard_ms >= CONN_PAGES_IDLE_MS)
-            h2_conn_close(c, "nothing was asked for long");
+            h2_conn_close(c, "idle timeout");
     } else if (c->pinged_ms > 0) {
         if (now_ms - c->pinged_ms >= role->silence_ms)
-            h2_conn_close(c, "the other side does not answer");
+            h2_conn_close(c, "keepalive ping timed out");
     } else if (now_ms - c->heard_ms >= role->ping_ms &&
                (role->pings_idle || !list_is_empty(&c->streams))) {
         c->pinged_ms = now_ms;
@@ -452,7 +452,7 @@ struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int
     if ((connected ? conn_begin(c) : uv_poll_start(&c->poll, UV_WRITABLE, on_poll)) == 0)
         return c;
     c->owner = NULL;
-    h2_conn_close(c, "there is no memory for it");
+    h2_conn_close(c, "out of memory");
     return NULL;
 }
 

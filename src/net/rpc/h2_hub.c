@@ -50,7 +50,7 @@ static void close_worst(struct h2_hub *h) {
             worst = c;
     }
     if (worst)
-        h2_conn_close(worst, "too much waits for it to be read");
+        h2_conn_close(worst, "the client is not reading its responses");
 }
 
 /* Delivers events and flushes connections. Flushing closes streams and frees queue space, so events
@@ -235,7 +235,7 @@ void h2_hub_free(struct h2_hub *h) {
     ASSERT(!h->closed);
     h->closed = true;
     while ((l = list_first(&h->conns)))
-        h2_conn_close(CONTAINER_OF(l, struct h2_conn, of_hub), "closed here");
+        h2_conn_close(CONTAINER_OF(l, struct h2_conn, of_hub), "closed locally");
     ASSERT(list_is_empty(&h->events) && list_is_empty(&h->late));
     uv_close((uv_handle_t *) &h->prepare, on_hub_handle_closed);
     uv_close((uv_handle_t *) &h->idle, on_hub_handle_closed);

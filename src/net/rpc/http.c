@@ -24,7 +24,7 @@ uint64_t http_request_origin(const struct http_request *q) {
 void http_answer_init(struct http_answer *a) {
     *a = (struct http_answer){.status = 404};
     buf_init(&a->headers, ANSWER_HEADER_BYTES_MAX);
-    http_answer_text(a, 404, "there is no such page\n");
+    http_answer_text(a, 404, "page not found\n");
 }
 
 void http_answer_done(struct http_answer *a) {

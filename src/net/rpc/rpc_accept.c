@@ -24,7 +24,7 @@ static void log_turned_away(struct rpc_accept *a) {
 
     if (a->turned_away == 0 || !a->log || (a->logged_ms > 0 && now - a->logged_ms < ACCEPT_LOG_MS))
         return;
-    log_warn(a->log, "too many client connections, closed new ones",
+    log_warn(a->log, "too many client connections; rejected new ones",
              "closed=%llu open=%zu limits.connections=%u "
              "limits.connections_per_address=%u",
              (unsigned long long) a->turned_away, a->hub->conns_count, a->connections_max,

@@ -256,11 +256,13 @@ static void call_refuse_encoding(struct rpc_call *c) {
     struct errtext e;
 
     if (!encoding || strcmp(encoding, "identity") == 0) {
-        call_finish(c, RPC_INTERNAL, "a message is compressed, and grpc-encoding does not say how",
-                    NULL, 0);
+        call_finish(
+            c, RPC_INTERNAL,
+            "the message is compressed, but the grpc-encoding header is missing or identity", NULL,
+            0);
         return;
     }
-    errtext_set(&e, "messages may be compressed with gzip, not with %.40s", encoding);
+    errtext_set(&e, "only gzip compression is supported, not %.40s", encoding);
     call_finish(c, RPC_UNIMPLEMENTED, e.s, &accepted, 1);
 }
 
@@ -273,12 +275,12 @@ static void call_refuse_message(struct rpc_call *c, int why, size_t claimed) {
     if (why == RPC_WIRE_COMPRESSED) {
         call_refuse_encoding(c);
     } else if (why == RPC_WIRE_DAMAGED) {
-        call_finish(c, RPC_INTERNAL, "a compressed message is no whole gzip", NULL, 0);
+        call_finish(c, RPC_INTERNAL, "the compressed message is not valid gzip", NULL, 0);
     } else {
         if (claimed > max)
             errtext_set(&e, "Received message larger than max (%zu vs. %zu)", claimed, max);
         else
-            errtext_set(&e, "Received message larger than max (unpacked, vs. %zu)", max);
+            errtext_set(&e, "Received message larger than max (after decompression, vs. %zu)", max);
         call_finish(c, RPC_RESOURCE_EXHAUSTED, e.s, NULL, 0);
     }
 }
@@ -317,7 +319,7 @@ static void call_arrive(struct rpc_call *c) {
         call_refuse_message(c, r, claimed);
     else if (c->stream.in_lost)
         call_refuse(c, RPC_RESOURCE_EXHAUSTED, RPC_REASON_NO_MEMORY,
-                    "there is no memory for the request");
+                    "not enough memory for the request");
     else if (c->stream.in_end)
         call_refuse(c, RPC_INTERNAL, RPC_REASON_NONE, "the request message is missing");
 }
@@ -332,7 +334,7 @@ static void call_look(struct rpc_call *c) {
         rpc_plain_look(c);
     else if (c->header_bytes > c->calls->hub->role->header_bytes_max)
         call_refuse(c, RPC_RESOURCE_EXHAUSTED, RPC_REASON_NONE,
-                    "the request's metadata is too large");
+                    "the request metadata is too large");
     else if (!c->method)
         call_refuse_path(c);
     else if (c->calls->stopping)
@@ -371,7 +373,7 @@ static void call_read(struct rpc_call *c) {
         call_refuse_message(c, r, claimed);
     } else if (c->stream.in_lost) {
         finish_because(c, RPC_RESOURCE_EXHAUSTED, RPC_REASON_NO_MEMORY,
-                       "there is no memory for the message");
+                       "not enough memory for the message");
     } else if (c->stream.in_end) {
         c->stream.deaf = true;
         c->method->on_message(c->calls->ctx, c, slice_of(NULL, 0), true);

@@ -83,7 +83,7 @@ static void channel_fail(struct rpc_channel *ch, const char *why) {
 static void on_connect_late(uv_timer_t *t) {
     struct rpc_channel *ch = t->data;
 
-    h2_conn_close(ch->conn, "no answer in time");
+    h2_conn_close(ch->conn, "connection timed out");
     h2_hub_deliver(ch->client->hub);
 }
 
@@ -145,7 +145,7 @@ static void on_resolved(uv_getaddrinfo_t *r, int status, struct addrinfo *found)
     if (status < 0)
         channel_fail(ch, uv_strerror(status));
     else
-        try_next(ch, "the name has no address");
+        try_next(ch, "the host name has no address");
     h2_hub_deliver(ch->client->hub);
 }
 
@@ -223,7 +223,7 @@ void rpc_channel_on_conn_end(struct h2_conn *c, const char *why) {
         try_next(ch, why);
         return;
     }
-    (void) snprintf(ch->why, sizeof(ch->why), "the connection to %.80s broke: %s", ch->authority,
+    (void) snprintf(ch->why, sizeof(ch->why), "lost the connection to %.80s: %s", ch->authority,
                     why);
     channel_set_state(ch, RPC_CHANNEL_IDLE);
     if (!list_is_empty(&ch->waiting))
@@ -345,7 +345,7 @@ struct rpc_channel *rpc_channel_free(struct rpc_channel *ch) {
     abandon_all(&ch->running);
     if (ch->conn) {
         ch->conn->owner = NULL;
-        h2_conn_close(ch->conn, "closed here");
+        h2_conn_close(ch->conn, "closed locally");
         ch->conn = NULL;
     }
     drop_addresses(ch);

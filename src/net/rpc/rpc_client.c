@@ -152,14 +152,14 @@ static void answer_from_end(struct rpc_stream *s, struct answer *a) {
         a->res.unsent = !s->stream.sent;
     } else if (s->http_status != 0 && s->http_status != 200) {
         a->res.code = code_of_http(s->http_status);
-        errtext_set(&a->text, "the answer is HTTP status %u", s->http_status);
+        errtext_set(&a->text, "the server returned HTTP status %u", s->http_status);
     } else if (s->stream.closed && s->stream.error != NGHTTP2_NO_ERROR) {
         a->res.code = code_of_reset(s);
         a->res.unsent = s->stream.error == NGHTTP2_REFUSED_STREAM;
-        errtext_set(&a->text, "the server has ended the call: %s",
+        errtext_set(&a->text, "the server reset the stream: %s",
                     nghttp2_http2_strerror(s->stream.error));
     } else {
-        answer_set(a, RPC_INTERNAL, "the answer has no status");
+        answer_set(a, RPC_INTERNAL, "the response has no gRPC status");
     }
 }
 
@@ -170,7 +170,7 @@ static void call_answer(struct rpc_stream *s, struct answer *a) {
         a->res.message = a->text.s;
     if (s->is_unary && a->res.code == RPC_OK && !s->has_reply) {
         a->res.code = RPC_INTERNAL;
-        a->res.message = "the server sent OK without a reply";
+        a->res.message = "the server returned OK without a response message";
     } else if (s->is_unary && a->res.code == RPC_OK) {
         a->res.reply = s->reply;
     }
@@ -229,9 +229,10 @@ static bool call_read(struct rpc_stream *s) {
         errtext_set(&e, "Received message larger than max (%zu vs. %zu)", claimed, max);
         call_fail(s, RPC_RESOURCE_EXHAUSTED, e.s);
     } else if (r == RPC_WIRE_COMPRESSED) {
-        call_fail(s, RPC_INTERNAL, "the message is compressed, which was not offered");
+        call_fail(s, RPC_INTERNAL,
+                  "the server sent a compressed message, which this client does not accept");
     } else if (s->stream.in_lost) {
-        call_fail(s, RPC_RESOURCE_EXHAUSTED, "there is no memory for the message");
+        call_fail(s, RPC_RESOURCE_EXHAUSTED, "not enough memory for the message");
     }
     return s->channel != NULL;
 }
@@ -252,7 +253,7 @@ static void call_look(struct rpc_stream *s) {
     if (!s->cancelled && !call_read(s))
         return;
     if (s->cancelled) {
-        call_fail(s, RPC_CANCELLED, "cancelled here");
+        call_fail(s, RPC_CANCELLED, "cancelled by the client");
     } else if (st->closed || st->in_end) {
         answer_from_end(s, &a);
         call_answer(s, &a);
@@ -490,7 +491,7 @@ static int token_from_environment(struct rpc_client *c, struct errtext *reterr) 
 
     if (!text || rpc_client_set_token(c, text) == 0)
         return 0;
-    errtext_set(reterr, "CHRONOS_TOKEN: is no token, as in chr_ID_SECRET");
+    errtext_set(reterr, "CHRONOS_TOKEN: is not a valid token; the format is chr_ID_SECRET");
     return ERR_CONFIG;
 }
 

@@ -191,11 +191,11 @@ void rpc_plain_look(struct rpc_call *c) {
     if (c->header_bytes > c->calls->hub->role->header_bytes_max)
         refuse(c, 431, "the headers are larger than 16 KiB\n");
     else if (is_method && !c->is_post)
-        refuse(c, 405, "methods of gRPC are called with POST\n");
+        refuse(c, 405, "gRPC methods require POST\n");
     else if (is_method || (c->is_grpc && c->is_post))
-        refuse(c, 415, "methods of gRPC take application/grpc over HTTP/2\n");
+        refuse(c, 415, "gRPC methods require HTTP/2 and the content type application/grpc\n");
     else if (!c->method)
-        refuse(c, 404, "there is no such page\n");
+        refuse(c, 404, "page not found\n");
 }
 
 static void open_whole(struct rpc_call *c, struct h2_stream *s) {
@@ -207,9 +207,9 @@ void rpc_plain_arrive(struct rpc_call *c) {
     struct h2_stream *s = &c->stream;
 
     if (s->in.len > c->calls->message_bytes_max)
-        refuse(c, 413, "the request's body is too large\n");
+        refuse(c, 413, "the request body is too large\n");
     else if (s->in_lost)
-        refuse(c, 503, "there is no memory for the request\n");
+        refuse(c, 503, "not enough memory for the request\n");
     else if (s->in_end)
         open_whole(c, s);
 }
@@ -217,5 +217,5 @@ void rpc_plain_arrive(struct rpc_call *c) {
 void rpc_plain_expire(struct rpc_call *c) {
     c->stream.expired = false;
     if (c->state == RPC_CALL_ARRIVING)
-        refuse(c, 408, "the request did not come in time\n");
+        refuse(c, 408, "timed out reading the request\n");
 }

@@ -44,7 +44,7 @@ static void on_conn_end(struct h2_conn *c, const char *why) {
     s->refused++;
     if (s->refused_log_ms > 0 && now - s->refused_log_ms < REFUSED_LOG_MS)
         return;
-    log_warn(s->log, "client connection refused", "client=%s times=%llu why=\"%s\"",
+    log_warn(s->log, "rejected a client connection", "client=%s times=%llu why=\"%s\"",
              h2_conn_peer(c), (unsigned long long) s->refused, why);
     s->refused = 0;
     s->refused_log_ms = now;
@@ -140,7 +140,7 @@ struct rpc_server *rpc_server_free(struct rpc_server *s) {
     s->calls.stopping = true;
     server_stop_listening(s);
     while ((l = list_first(&h->conns)))
-        h2_conn_close(CONTAINER_OF(l, struct h2_conn, of_hub), "closed here");
+        h2_conn_close(CONTAINER_OF(l, struct h2_conn, of_hub), "closed locally");
     h2_hub_deliver(h);
     ASSERT(s->calls.open_count == 0);
     while (s->calls.idle) {

@@ -150,7 +150,7 @@ def test_large_metadata(c, channel):
                            ("40,000 bytes in binary", [("x-bin", b"y" * 40000)]),
                            ("20,000 bytes", [("x", "y" * 20000)])):
         c.equal(name, ends(lambda m=metadata: unary(b"", metadata=m, timeout=LONG_S)),
-                (CODE.RESOURCE_EXHAUSTED, "the request's metadata is too large"))
+                (CODE.RESOURCE_EXHAUSTED, "the request metadata is too large"))
     go_on.set()
     c.equal("the stream goes on", [len(m) for m in other], [8])
     c.equal("one value of 200,000 bytes closes the connection",

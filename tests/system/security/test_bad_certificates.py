@@ -60,8 +60,8 @@ def is_ready(node):
 def test_kinds(c, w):
     node = w.nodes[0]
     for name, _, words in KINDS:
-        for port, line in ((node.port, "client connection refused"),
-                           (node.peer_port, "refused a peer connection")):
+        for port, line in ((node.port, "rejected a client connection"),
+                           (node.peer_port, "rejected a peer connection")):
             before = len(node.log())
             answers = []
 

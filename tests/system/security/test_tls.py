@@ -150,7 +150,7 @@ def test_peers(c):
     with socket.create_connection(("127.0.0.1", w.nodes[0].peer_port), 5) as s:
         s.sendall(b"CHRP" + bytes(100))
         c.equal("peers: so is plain text", s.recv(100), b"")
-    c.check("peers: the log says why", "speaks plain text" in w.nodes[0].log(), w.nodes[0].log()[-500:])
+    c.check("peers: the log says why", "uses plaintext" in w.nodes[0].log(), w.nodes[0].log()[-500:])
     def leader():
         code, out, _ = cli("cluster", "status", "-o", "json", address=w.nodes[0].address,
                            env=environment())

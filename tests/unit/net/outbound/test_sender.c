@@ -238,7 +238,7 @@ static void test_answers(void **state) {
     begin(f, "127.0.0.1");
     assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 500 No\r\n" EMPTY), ENV_SENT_FAILED);
     assert_int_equal(f->last.retry_after_ms, 0);
-    assert_non_null(strstr(f->last.why, "answers 500"));
+    assert_non_null(strstr(f->last.why, "returned HTTP 500"));
     assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 429 Slow\r\nRetry-After: 7\r\n" EMPTY),
                      ENV_SENT_FAILED);
     assert_int_equal(f->last.retry_after_ms, 7000);

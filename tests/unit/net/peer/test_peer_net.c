@@ -406,7 +406,7 @@ static void test_stall(void **state) {
     for (uint64_t i = 1; i <= 20; i++)
         peer_net_send(a.net, 2, message(i, (size_t) 1 << 20));
     os_test_run_until(&loop, is_down, &a);
-    assert_non_null(strstr(a.last_log, "reads nothing"));
+    assert_non_null(strstr(a.last_log, "stopped reading"));
     stop(&loop, &a);
     os_test_loop_done(&loop);
     assert_int_equal(close(peer), 0);

@@ -213,10 +213,10 @@ static void test_impostors(void **state) {
         start(&w->loop, &b, 2, PEER_NET_TLS_ONLY, files[i]); /* says that it is node 2 */
         dial(&b, 1, &a);
         os_test_run_until(&w->loop, was_refused, &a);
-        assert_non_null(strstr(a.refusals, i == 2 ? "of another cluster" : "not node 2's"));
+        assert_non_null(strstr(a.refusals, i == 2 ? "to another cluster" : "not valid for node 2"));
         a.refusals[0] = '\0';
         dial(&a, 2, &b);
-        while (!strstr(a.refusals, "peer link refused"))
+        while (!strstr(a.refusals, "peer link rejected"))
             (void) uv_run(&w->loop, UV_RUN_ONCE);
         assert_int_equal(a.ups + b.ups, 0);
         stop(&w->loop, &a);
@@ -240,7 +240,7 @@ static void test_change_over(void **state) {
     start(&w->loop, &b, 2, PEER_NET_TLS_ONLY, &w->two);
     dial(&a, 2, &b);
     os_test_run_until(&w->loop, was_refused, &b);
-    assert_non_null(strstr(b.refusals, "plain text"));
+    assert_non_null(strstr(b.refusals, "plaintext"));
     assert_int_equal(b.ups, 0);
     stop(&w->loop, &a);
     stop(&w->loop, &b);

@@ -156,7 +156,7 @@ static void test_no_greeting(void **state) {
     assert_non_null(w->conn);
     h2_conn_sweep(w->conn, uv_now(&w->loop) + GREETING_MS);
     assert_null(w->conn);
-    assert_string_equal(w->why, "no HTTP/2 came");
+    assert_string_equal(w->why, "HTTP/2 handshake timed out");
 }
 
 /* Goal: a silent client is asked, lives when it answers, and is closed when it does not. */
@@ -183,7 +183,7 @@ static void test_silence(void **state) {
     assert_non_null(w->conn);
     h2_conn_sweep(w->conn, now + 2 * PING_MS + 2000 + SILENCE_MS);
     assert_null(w->conn);
-    assert_string_equal(w->why, "the other side does not answer");
+    assert_string_equal(w->why, "keepalive ping timed out");
 }
 
 /* Goal: a block of headers that does not end is not waited for; one that ended is forgotten. */
@@ -201,7 +201,7 @@ static void test_endless_headers(void **state) {
     assert_non_null(w->conn);
     h2_conn_sweep(w->conn, uv_now(&w->loop) + 11000);
     assert_null(w->conn);
-    assert_string_equal(w->why, "its headers did not end");
+    assert_string_equal(w->why, "timed out reading headers");
 }
 
 int main(void) {
