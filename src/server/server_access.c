@@ -1,9 +1,11 @@
-/* Tokens that a node has for itself: an admin's, which closes a new cluster, and that of the worker
- * beside it, whether it starts that one itself or a service does (chronos worker --beside).
+/* The tokens that a node creates for itself: an admin token, which turns on authentication in a new
+ * cluster, and a token for the co-located worker. That worker is started by the node or by a
+ * separate service (chronos worker --beside).
  *
- * Each lies in a file of the data directory that only its owner may read. It is written under
- * another name first, then agreed upon, then renamed: so a node that is killed in between goes on
- * with the same one, and a renamed file names a token that the cluster knows. Thread: the loop. */
+ * Each token is stored in the data directory, in a file that only its owner can read. It is first
+ * written to a ".pending" file, then committed to the log, and then the file is renamed. A node
+ * that is killed in between continues with the same token, and a file with the final name always
+ * holds a token that the cluster knows. Thread: the event loop. */
 #include "server/server_internal.h"
 
 #include "core/fsm/command.h"
@@ -17,7 +19,7 @@
 
 #define LOOK_MS 200
 #define LOOKS_MISSED_MAX 15
-#define PAUSE_LOOKS_MAX 300 /* a minute between two tries that come to nothing */
+#define PAUSE_LOOKS_MAX 300 /* the longest pause between failed attempts: one minute */
 #define ACCESS_LEVEL 3
 
 static const char *path_of(struct server *s, const char *name, const char *end) {
@@ -41,7 +43,7 @@ static int init_token(struct server *s, struct server_token *t, const char *what
     return 0;
 }
 
-/* A new one, in its file. 0 or negative. */
+/* Generates a new token and writes it to the pending file. Returns 0 or a negative error. */
 static int make(struct server_token *t) {
     char text[TOKEN_TEXT_BYTES];
     int r = token_make(&t->token);
@@ -60,16 +62,16 @@ static const struct fsm_token *find(const struct server_token *t) {
                           slice_of(t->token.id, strlen(t->token.id)));
 }
 
-/* ---- agreeing -------------------------------------------------------------------------------- */
+/* ---- committing a token ---------------------------------------------------------------------- */
 
 static void on_proposed(void *arg, const struct replica_proposed *res) {
     struct server_token *t = arg;
 
-    (void) res; /* the state says what became of it */
+    (void) res; /* the next check reads the outcome from the state */
     t->is_proposed = false;
 }
 
-/* The next try comes later, should this one be in vain. */
+/* Doubles the pause before the next attempt, in case this one fails. */
 static void hold(struct server_token *t) {
     t->last_pause = MIN(MAX(2 * t->last_pause, 1U), (unsigned) PAUSE_LOOKS_MAX);
     t->pause = t->last_pause;
@@ -87,7 +89,7 @@ static void propose(struct server_token *t, Chronos__Internal__V1__SetAccess *bo
             replica_propose(t->server->replica, command, 0, MONO_NEVER, on_proposed, t) == 0;
 }
 
-/* A good one of this name whose file is lost. */
+/* Returns an unrevoked token with the name of @t, whose file must have been lost, or NULL. */
 static const struct fsm_token *find_lost(const struct server_token *t) {
     const struct fsm *f = replica_fsm(t->server->replica);
 
@@ -106,7 +108,7 @@ static void agree(struct server_token *t, const char *name, enum fsm_role role,
 
     if (h && token_hash(h, &t->token, hash) == 0) {
         rec.id = t->token.id;
-        rec.name = (char *) (uintptr_t) name; /* packing reads only */
+        rec.name = (char *) (uintptr_t) name; /* packing does not modify it */
         rec.role = role;
         rec.secret = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
         body.access = access;
@@ -116,7 +118,7 @@ static void agree(struct server_token *t, const char *name, enum fsm_role role,
     (void) token_hasher_free(h);
 }
 
-/* The cluster knows it. A file that keeps its name is found under it at the next start. */
+/* Renames the file of a committed token. If that fails, the next start finds the pending file. */
 static void settle(struct server_token *t) {
     t->is_pending = false;
     t->last_pause = 0;
@@ -125,9 +127,10 @@ static void settle(struct server_token *t) {
                  t->pending, strerror(errno));
 }
 
-/* ---- the first admin ------------------------------------------------------------------------- */
+/* ---- the first admin token ------------------------------------------------------------------- */
 
-/* On a terminal it is seen by who started the node; a log must not have it. */
+/* Logs the path of the admin token. The token itself is printed only to a terminal, never to a
+ * log. */
 static void show(struct server_token *t) {
     char text[TOKEN_TEXT_BYTES];
 
@@ -147,7 +150,8 @@ static void look_at_admin(struct server *s) {
     if (!t->is_pending)
         return;
     if (!find(t)) {
-        /* The one before may be in use somewhere: it stays, and this one gets another name. */
+        /* An earlier token with this name may still be in use. Keep it, and give the new one a
+         * different name. */
         (void) snprintf(name, sizeof(name), "%s%s%s", t->name, find_lost(t) ? "-" : "",
                         find_lost(t) ? t->token.id : "");
         agree(t, name, FSM_ROLE_ADMIN, FSM_ACCESS_TOKENS);
@@ -158,8 +162,7 @@ static void look_at_admin(struct server *s) {
     show(t);
 }
 
-/* ---- the worker beside it ---------------------------------------------------------------------
- */
+/* ---- the token of the co-located worker ------------------------------------------------------ */
 
 static void agree_worker(struct server_token *t) {
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
@@ -169,7 +172,7 @@ static void agree_worker(struct server_token *t) {
         agree(t, t->name, FSM_ROLE_WORKER, FSM_ACCESS_UNSAID);
         return;
     }
-    body.revoke = (char *) (uintptr_t) lost->id; /* packing reads only */
+    body.revoke = (char *) (uintptr_t) lost->id; /* packing does not modify it */
     propose(t, &body);
 }
 
@@ -185,7 +188,7 @@ static void look_at_worker(struct server *s) {
             settle(t);
         return;
     }
-    /* A node that was away may not have heard of its token yet. */
+    /* A node that is catching up may not have applied its token yet. */
     if (t->is_known && !t->is_pending && !x && ++t->missed < LOOKS_MISSED_MAX)
         return;
     t->missed = 0;

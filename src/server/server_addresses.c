@@ -1,8 +1,8 @@
-/* Whether a node and the cluster that it joins can reach each other by what they tell.
+/* Checks that a joining node and its cluster can reach each other at their advertised addresses.
  *
- * An address that means something else on each host - loopback, a wildcard - joins nobody: the node
- * would be a member that hears nothing, for ever. On one host all of them work, so what counts is
- * where the cluster is. */
+ * A loopback or wildcard address means something different on each host. A node that advertised one
+ * to other hosts would become a member that never receives a message. Such addresses do work if all
+ * nodes share a host, so the checks depend on where the cluster runs. */
 #include "server/server_internal.h"
 
 #include "base/address.h"
@@ -11,7 +11,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* The first address of another host in a list, or false. */
+/* Copies the first address in the list that belongs to another host. Returns false if there is
+ * none. */
 static bool find_elsewhere(const char *addresses, char ret[RAFT_ADDRESS_BYTES_MAX]) {
     for (const char *p = addresses; p;) {
         size_t len = strcspn(p, ",");

@@ -1,8 +1,9 @@
-/* See server/server_backup.h.
+/* Scheduled backups. See server/server_backup.h.
  *
- * A backup is written to an unfinished name, made durable, read again byte by byte, and only then
- * gets its name; after that, older ones go. A failure leaves all earlier ones, is an alarm and is
- * tried again, also by the next leader, who knows from the others when the last good one was. */
+ * A backup is written under a temporary name, synced, read back and verified, and only then
+ * renamed. Older backups are deleted after that. A failure keeps all earlier backups, raises an
+ * alarm and is retried. A new leader also retries, because it learns the time of the last
+ * successful backup from the other nodes. */
 #include "server/server_backup.h"
 
 #include "common/backup/backup_dir.h"
@@ -23,9 +24,10 @@
 
 #define LOOK_MS 500
 #define PIECE_BYTES (1024UL * 1024)
-/* A new leader first hears from the others what was written; they tell once a second. */
+/* A new leader waits this long to learn of the last backup. Nodes report it once a second. */
 #define SETTLE_MS 3000
-/* Between two backups at the least, whatever clocks and schedules say; doubled by each failure. */
+/* The minimum interval between backups, regardless of clocks and schedules. Each failure doubles
+ * it. */
 #define PAUSE_MS 10000
 #define PAUSE_MS_MAX (10UL * 60 * 1000)
 
@@ -50,23 +52,23 @@ struct server_backup {
     struct server *server;
     struct disk_queue *queue;
     struct backup_times times;
-    const char *dir; /* of the configuration */
+    const char *dir; /* borrowed from the configuration */
     uint64_t keep;
     enum backup_phase phase;
     bool stopping;
-    struct mono since;    /* it looks for backups; without any, their age counts from here */
-    struct mono leads;    /* since when; MONO_NEVER = does not */
-    struct mono again_at; /* none is begun before */
+    struct mono since;    /* start time; the overdue alarm counts from here if no backup exists */
+    struct mono leads;    /* when this node became leader; MONO_NEVER if it is not */
+    struct mono again_at; /* no backup starts before this time */
     uint64_t pause_ms;
-    char failure[256]; /* of the last try; "" = it went well */
+    char failure[256]; /* the error of the last attempt; "" if it succeeded */
 
-    /* The backup being written. While a job runs these are the thread's. */
+    /* The backup in progress. While `job` runs, only the backup thread may use these fields. */
     struct disk_job job;
-    struct replica_view *view; /* owned; the loop's */
+    struct replica_view *view; /* owned; used only on the loop */
     struct backup_name name;
     struct buf piece;
     bool last;
-    int fd; /* -1: not open yet */
+    int fd; /* -1 until the file is opened */
     uint64_t bytes;
     unsigned removed;
     int rc;
@@ -86,7 +88,7 @@ static void submit(struct server_backup *b, void (*run)(struct disk_job *),
     q.submit(q.ctx, &b->job);
 }
 
-/* ---- giving up ------------------------------------------------------------------------------- */
+/* ---- abandoning a backup --------------------------------------------------------------------- */
 
 static void run_drop(struct disk_job *job) {
     struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
@@ -122,7 +124,7 @@ static void drop(struct server_backup *b) {
     submit(b, run_drop, on_dropped);
 }
 
-/* ---- the end of a good one ------------------------------------------------------------------- */
+/* ---- finishing a backup ---------------------------------------------------------------------- */
 
 static void run_finish(struct disk_job *job) {
     struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
@@ -163,7 +165,7 @@ static void on_finished(struct disk_job *job) {
              name, (unsigned long long) b->bytes, b->removed);
 }
 
-/* ---- pieces ---------------------------------------------------------------------------------- */
+/* ---- copying the state ----------------------------------------------------------------------- */
 
 static void on_blocks(void *arg, int rc, struct slice blocks, bool last);
 
@@ -223,7 +225,7 @@ static void begin(struct server_backup *b, int64_t now_s) {
     b->again_at = mono_add_ms(clock_mono(), PAUSE_MS);
     b->rc = replica_view_open(s->replica, &b->view);
     if (b->rc == -EBUSY)
-        return; /* others read the state: later */
+        return; /* the state has too many readers; retry later */
     b->why.s[0] = '\0';
     b->name.at_s = now_s;
     b->name.number = newest ? newest->number + 1 : 1;
@@ -236,8 +238,7 @@ static void begin(struct server_backup *b, int64_t now_s) {
         replica_view_next(b->view, PIECE_BYTES, on_blocks, b);
 }
 
-/* ---- looking ----------------------------------------------------------------------------------
- */
+/* ---- the periodic check ---------------------------------------------------------------------- */
 
 static void tell_alarm(struct server_backup *b, const struct backup_known *newest, int64_t now_s) {
     int64_t old_s = (int64_t) (mono_diff_ns(clock_mono(), b->since) / NS_PER_S);
@@ -278,7 +279,7 @@ static void on_timer(uv_timer_t *t) {
         begin(b, now_s);
 }
 
-/* ---- beginning and end ----------------------------------------------------------------------- */
+/* ---- start and stop -------------------------------------------------------------------------- */
 
 int server_backup_check(struct server *s) {
     const struct config *c = &s->config;
@@ -293,7 +294,7 @@ int server_backup_check(struct server *s) {
     return rc;
 }
 
-/* What this node's own directory has, and what a crash left in it. */
+/* Removes partial files left by a crash, and records the newest backup in this node's directory. */
 static void look_into_directory(struct server_backup *b) {
     struct backup_name newest;
     uint64_t bytes = 0;
@@ -344,7 +345,7 @@ int server_backup_start(struct server *s) {
     buf_init(&b->piece, 64 * PIECE_BYTES);
     fill_name(b);
     look_into_directory(b);
-    (void) uv_timer_init(&s->loop, &s->backup_timer); /* it outlives what is freed here */
+    (void) uv_timer_init(&s->loop, &s->backup_timer); /* the timer must outlive b, so it is in s */
     s->backup_timer.data = b;
     (void) uv_timer_start(&s->backup_timer, on_timer, LOOK_MS, LOOK_MS);
     s->backup = b;
@@ -356,7 +357,7 @@ void server_backup_stop(struct server_backup *b) {
         return;
     b->stopping = true;
     (void) uv_timer_stop(&b->server->backup_timer);
-    if (b->phase == PHASE_READING) /* its callback does not come any more */
+    if (b->phase == PHASE_READING) /* no disk job is running that would end the backup */
         drop(b);
 }
 

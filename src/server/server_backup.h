@@ -1,7 +1,8 @@
-/* Backups that the cluster writes by itself: backup.schedule, backup.dir, backup.keep.
+/* Scheduled backups, configured by backup.schedule, backup.dir and backup.keep.
  *
- * The node that leads writes them; each node with the settings looks after their age. Thread: the
- * loop's; files are touched on a thread of their own, since a directory may be a network's. */
+ * The leader writes the backups. Every node with these settings raises an alarm if they are
+ * overdue. Thread: the event loop. A separate thread writes the files, because the directory may be
+ * on a slow network file system. */
 #pragma once
 
 #include "base/defs.h"
@@ -9,12 +10,13 @@
 struct server;
 struct server_backup;
 
-/* Before anything is created: the settings against this machine. 0, also when there are none; or
- * negative after server_fail. */
+/* Validates the backup settings before the node creates any file. Returns 0, also if backups are
+ * not configured, or a negative error after calling server_fail(). */
 int server_backup_check(struct server *s) _must_check_;
-/* The replica is open. 0, or negative after server_fail. */
+/* Starts the backup timer. The replica must be open. Returns 0, or a negative error after calling
+ * server_fail(). */
 int server_backup_start(struct server *s) _must_check_;
-/* No further one; one that is being written is given up. NULL allowed. */
+/* Stops scheduling backups and abandons the one in progress. Accepts NULL. */
 void server_backup_stop(struct server_backup *b);
-/* Wait for the thread, then free. The replica must still be there. Returns NULL. */
+/* Waits for the backup thread and frees @b. The replica must still exist. Returns NULL. */
 struct server_backup *server_backup_free(struct server_backup *b);

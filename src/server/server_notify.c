@@ -1,20 +1,20 @@
-/* What the service manager is told: that the node serves, what it is in its cluster, and signs of
- * life for the watchdog.
+/* Notifications to systemd: readiness, the node's role, and watchdog keepalives.
  *
- * The signs come from a timer of the loop, which does all of the node's work: a loop that hangs
- * sends none and is killed; so is a node that has stopped working but not ended. A disk that hangs
- * is no reason: the node does without it as long as it can, and a new process would find the same
- * disk. Thread: the loop. */
+ * A timer on the event loop sends the keepalives. The loop does all of the node's work, so systemd
+ * kills a node whose loop hangs, or that has stopped serving but does not exit. A stalled disk does
+ * not stop the keepalives: the node works around it as long as it can, and a restart would not
+ * help. Thread: the event loop. */
 #include "server/server_internal.h"
 
 #include <inttypes.h>
 #include <string.h>
 
 #define LOOK_MS 1000
-/* Beyond the drain: the worker's own end, calls, the last writes. */
+/* Time allowed after the drain timeout for the worker to exit, and for the last calls and
+ * writes. */
 #define STOP_MORE_MS 30000
 
-/* As "leader, term 7". */
+/* Formats the status line, such as "node 1: leader, term 7". */
 static void describe(const struct server *s, char out[NOTIFY_STATUS_BYTES]) {
     uint64_t leader = replica_leader(s->replica), own = s->config.node.id;
     uint64_t term = raft_term(replica_raft(s->replica));
@@ -53,7 +53,7 @@ void server_notify_serving(struct server *s) {
 
     if (s->notify.fd < 0)
         return;
-    if (s->notify.watchdog_ms > 0) /* three signs in its time, so that a late one does not matter */
+    if (s->notify.watchdog_ms > 0) /* three keepalives per period, so that one may be late */
         every = MAX(MIN(every, s->notify.watchdog_ms / 3), (uint64_t) 1);
     describe(s, s->notify_status);
     notify_send(&s->notify, "READY=1\nSTATUS=%s", s->notify_status);

@@ -1,9 +1,10 @@
-/* Certificates of the cluster's own making: an authority at the bootstrap, one certificate for each
- * node, replaced in time while all goes on.
+/* The cluster's built-in PKI: a CA created at bootstrap, and one certificate per node that is
+ * renewed while the node runs.
  *
- * Every node has the authority's key, so it signs its own certificate whenever names or days ask
- * for it, and lets machines in (server/api/access/join.c). Connections keep what they began with.
- * Invariant: DATA_DIR/pki is there before the first entry of a cluster's log is. */
+ * Every node has the CA key. It signs its own certificate when that nears expiry or lacks a host
+ * name, and it signs those of joining machines (server/api/access/join.c). Open connections keep
+ * the certificate that they started with. Invariant: DATA_DIR/pki exists before the first entry of
+ * the cluster's log. */
 #include "server/server_internal.h"
 
 #include "base/address.h"
@@ -20,12 +21,12 @@
 
 #define LOOK_MS 1000
 
-/* ---- coming in ------------------------------------------------------------------------------- */
+/* ---- joining with a token -------------------------------------------------------------------- */
 
 static bool is_stopped(void *arg) {
     struct server *s = arg;
 
-    (void) uv_run(&s->loop, UV_RUN_NOWAIT); /* signals */
+    (void) uv_run(&s->loop, UV_RUN_NOWAIT); /* handle signals */
     return s->stop_wanted;
 }
 
@@ -49,7 +50,7 @@ static void add_host(const struct server *s, struct join_self *self, const char 
     self->hosts[self->hosts_count++] = host;
 }
 
-/* The host at which the cluster reaches this machine, when nobody has said it. */
+/* Finds the local address that routes to one of @addresses. Used if no address is configured. */
 static bool find_place(const char *addresses, char ret[46]) {
     for (const char *p = addresses; p;) {
         char one[RAFT_ADDRESS_BYTES_MAX];
@@ -84,7 +85,7 @@ static int come_in(struct server *s, struct errtext *why) {
     return join_with_token(c->join_token, s->pki_dir, &self, why);
 }
 
-/* What the certificate says of this node holds, unless somebody says something else. */
+/* Takes the node's id and host from its certificate, unless the configuration sets them. */
 static int take_place(struct server *s, struct errtext *why) {
     _cleanup_(cert_freep) char *cert = NULL;
     struct cert_facts facts;
@@ -127,7 +128,7 @@ int server_pki_join(struct server *s) {
             r = take_place(s, &why);
     }
     if (r == PKI_DIR_NONE)
-        return 0; /* it forms a cluster, or was killed when it did */
+        return 0; /* a bootstrap, possibly interrupted, has yet to create it */
     if (r == 0)
         r = use_files(s);
     if (r == -ECANCELED)
@@ -160,7 +161,8 @@ static int load_authority(struct server *s, struct errtext *why) {
     return ERR_CONFIG;
 }
 
-/* Whom this node's certificate is to speak for. */
+/* Fills *ret with the node id, cluster id and host names that this node's certificate must
+ * cover. */
 static void describe_self(const struct server *s, const char cluster[33],
                           struct cert_subject *ret) {
     const struct config *c = &s->config;
@@ -199,8 +201,9 @@ static int sign_own(struct server *s, const struct cert_subject *who, struct cer
     return r == 0 ? cert_sign(&s->authority, request, who, now, ret_cert, why) : r;
 }
 
-/* By this host's clock and by the cluster's. They differ when one of them was set, or a machine has
- * slept for months: then it is the certificate that lets it ask the others for the time. */
+/* Returns the current time as the range between this host's clock and cluster time. They differ if
+ * one of them was set or if the machine was suspended for months. The node then needs a valid
+ * certificate to ask the other nodes for the time. */
 static struct cert_time time_now(struct server *s) {
     struct wall own = clock_wall(), agreed = s->replica ? replica_wall(s->replica) : own;
 
@@ -211,8 +214,8 @@ static bool is_good(const struct cert_facts *f, struct cert_time now) {
     return now.earliest.ms >= f->begins.ms && now.latest.ms < cert_renew_at(f).ms;
 }
 
-/* See that the certificate is good now and for this node. If it is not, *ret_new is a new one,
- * which the caller writes. */
+/* Checks that the certificate is current and covers this node. If not, *ret_new receives a new one,
+ * which the caller must write. Returns 0 or a negative error. */
 static int refresh(struct server *s, char **ret_new, struct errtext *why) {
     struct cert_time now = time_now(s);
     _cleanup_(cert_freep) char *cert = NULL;
@@ -264,12 +267,12 @@ int server_pki_start(struct server *s) {
 /* ---- renewal --------------------------------------------------------------------------------- */
 
 static void try_later(struct server *s) {
-    s->renew_at.ms = time_now(s).latest.ms + 3600 * 1000; /* there is a month left */
+    s->renew_at.ms = time_now(s).latest.ms + 3600 * 1000; /* renewal starts a month before expiry */
     log_error(&s->log, "the certificate cannot be renewed; tried again in an hour", "reason=\"%s\"",
               s->renewal.why.s);
 }
 
-/* Bulk thread: on a busy disk two syncs in the loop would cost a leader its term. */
+/* Runs on the bulk thread. On a busy disk, two syncs on the loop could cause an election. */
 static void write_run(struct disk_job *job) {
     struct server *s = CONTAINER_OF(job, struct server, renewal.job);
 

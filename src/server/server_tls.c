@@ -1,4 +1,4 @@
-/* The certificates of both ports: read at the start, and again at SIGHUP. */
+/* Loads the certificates for the client and peer ports at startup, and again on SIGHUP. */
 #include "server/server_internal.h"
 
 #include "core/controllers/certificates.h"
@@ -10,12 +10,13 @@
 #include <string.h>
 #include <sys/prctl.h>
 
-/* What this process and its worker need to reach the cluster as clients. What the environment says
- * already comes first. No other thread runs yet. */
+/* Sets the environment variables with which this process and its worker connect to the cluster as
+ * TLS clients. Existing values take precedence unless the built-in PKI is used. No other thread may
+ * be running yet. */
 int server_tls_tell(struct server *s) {
     const struct config *c = &s->config;
     const char *ca = c->tls.ca ? c->tls.ca : c->tls.cert;
-    int anyway = c->tls.own; /* others have no certificate that would do */
+    int anyway = c->tls.own; /* only the built-in CA's certificates are accepted */
 
     if (setenv("CHRONOS_TLS_CA", ca, anyway) < 0 ||
         setenv("CHRONOS_TLS_CERT", c->tls.cert, anyway) < 0 ||
@@ -24,7 +25,7 @@ int server_tls_tell(struct server *s) {
     return 0;
 }
 
-/* Keys are in memory from now on: no other process of this user may look into it. */
+/* Prevents other processes of this user from reading the private keys in this process's memory. */
 static void close_memory(struct server *s) {
     if (!s->config.security.debug && prctl(PR_SET_DUMPABLE, 0) < 0)
         log_warn(&s->log, "other processes of this user can read the keys in memory",
@@ -60,9 +61,9 @@ int server_tls_start(struct server *s) {
     return rc;
 }
 
-/* ---- its end --------------------------------------------------------------------------------- */
+/* ---- certificate expiry ---------------------------------------------------------------------- */
 
-/* Those that the cluster makes are replaced a month before it. */
+/* The alarm threshold. Certificates from the built-in CA are renewed a month before they expire. */
 #define ENDS_SOON_DAYS 7
 #define DAY_MS (24LL * 3600 * 1000)
 #define LOOK_MS (3600ULL * 1000)

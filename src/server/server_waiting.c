@@ -1,14 +1,14 @@
-/* Why this node takes no part in its cluster yet: said every few seconds, with the peers that do
- * not answer and the last error of each. Thread: the loop. */
+/* Logs every few seconds why this node cannot take part in its cluster, and lists each unreachable
+ * peer with its last error. Thread: the event loop. */
 #include "server/server_internal.h"
 
 #include <inttypes.h>
 
 #define LOOK_MS 1000
-#define FIRST_LOOKS 2  /* an election is no reason to say anything */
+#define FIRST_LOOKS 2  /* stay silent during an ordinary election */
 #define REPORT_LOOKS 5 /* between two reports */
 
-/* NULL: it waits for nothing. */
+/* Describes the event that the node is waiting for, or returns NULL if it is not waiting. */
 static const char *waits_for(const struct server *s) {
     const struct raft_config *members = raft_config_latest(replica_raft(s->replica));
 
@@ -42,7 +42,7 @@ static void report(const struct server *s, const char *what) {
     size_t answer = 0;
 
     if (members->count == 0)
-        members = &s->members; /* of the configuration: where it looks first */
+        members = &s->members; /* use the configured members instead */
     for (size_t i = 0; i < members->count; i++)
         report_peer(s, &members->members[i], &answer);
     log_warn(&s->log, "takes no part in the cluster yet: waits",
