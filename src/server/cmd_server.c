@@ -99,8 +99,8 @@ static void reload(struct server *s) {
                  "log.level=%s note=\"other settings need a restart\"",
                  log_level_to_string(s->log.level));
     } else {
-        log_error(&s->log, "configuration not reloaded", "file=\"%s\"",
-                  s->config.file ? s->config.file : "");
+        log_error(&s->log, "cannot reload the configuration; keeping the previous one",
+                  "file=\"%s\"", s->config.file ? s->config.file : "");
     }
     config_done(fresh);
     free(fresh);

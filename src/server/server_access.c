@@ -123,8 +123,8 @@ static void settle(struct server_token *t) {
     t->is_pending = false;
     t->last_pause = 0;
     if (rename(t->pending, t->path) < 0)
-        log_warn(&t->server->log, "a token's file cannot be renamed", "file=%s error=\"%s\"",
-                 t->pending, strerror(errno));
+        log_warn(&t->server->log, "cannot rename a token file", "file=%s error=\"%s\"", t->pending,
+                 strerror(errno));
 }
 
 /* ---- the first admin token ------------------------------------------------------------------- */
@@ -134,12 +134,12 @@ static void settle(struct server_token *t) {
 static void show(struct server_token *t) {
     char text[TOKEN_TEXT_BYTES];
 
-    log_info(&t->server->log, "the cluster asks for tokens; an admin's is in a file",
+    log_info(&t->server->log, "authentication is enabled; the admin token was written to a file",
              "file=%s note=\"chronos login --token-file FILE\"", t->path);
     if (!isatty(STDERR_FILENO))
         return;
     token_print(&t->token, text);
-    (void) fprintf(stderr, "\nThe admin's token, shown this once:\n  %s\n\n", text);
+    (void) fprintf(stderr, "\nAdmin token (shown only once):\n    %s\n\n", text);
     explicit_bzero(text, sizeof(text));
 }
 
@@ -196,8 +196,8 @@ static void look_at_worker(struct server *s) {
         int r = make(t);
 
         if (r < 0) {
-            log_warn(&s->log, "no token for the worker of this node", "file=%s error=\"%s\"",
-                     t->pending, err_name(r));
+            log_warn(&s->log, "cannot create a token for this node's worker",
+                     "file=%s error=\"%s\"", t->pending, err_name(r));
             hold(t);
             return;
         }
@@ -233,7 +233,7 @@ int server_access_init(struct server *s) {
         (s->config.new_admin_token || (s->forming && s->config.security.tokens)))
         r = make(&s->admin_token);
     if (r < 0)
-        server_fail(s, "cannot make the first token", r, &why);
+        server_fail(s, "cannot create the admin token", r, &why);
     return r;
 }
 

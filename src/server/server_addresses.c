@@ -27,9 +27,9 @@ static bool find_elsewhere(const char *addresses, char ret[RAFT_ADDRESS_BYTES_MA
 
 static int refuse_own(const struct server *s, const char *other, struct errtext *why) {
     errtext_set(why,
-                "the cluster could not reach this node: %.128s is on another host, where "
-                "%.128s means that host itself. Set node.advertise_peer to the address at which "
-                "the other nodes reach this one, and node.peer_listen to listen there",
+                "the cluster could not reach this node: %.128s is on another host, but this node "
+                "advertises the loopback address %.128s. Set node.advertise_peer to an address "
+                "that the other nodes can reach, and node.peer_listen to listen on it",
                 other, s->config.node.advertise_peer);
     return ERR_CONFIG;
 }
@@ -58,9 +58,9 @@ int server_check_members(const struct server *s, const Chronos__V1__GetClusterSt
         if (vague && elsewhere) {
             errtext_set(why,
                         "this node could not reach node %" PRIu64
-                        ": it is on another host and "
-                        "tells the others to find it at %.128s. Set node.advertise_peer there (and "
-                        "node.peer_listen, to listen there), start it again, then join",
+                        ": it is on another host but advertises the local address %.128s. Set "
+                        "node.advertise_peer and node.peer_listen on that node, restart it, and "
+                        "then join again",
                         n->id, n->peer_address);
             return ERR_CONFIG;
         }
@@ -69,8 +69,10 @@ int server_check_members(const struct server *s, const Chronos__V1__GetClusterSt
         elsewhere |= !vague && !own_address(n->peer_address);
     }
     if (elsewhere && address_is_loopback(c->node.advertise))
-        log_warn(&s->log, "clients on other hosts are told a loopback address of this node",
-                 "node=%" PRIu64 " node.advertise=%s", c->node.id, c->node.advertise);
+        log_warn(
+            &s->log,
+            "this node advertises a loopback address, which clients on other hosts cannot reach",
+            "node=%" PRIu64 " node.advertise=%s", c->node.id, c->node.advertise);
     return 0;
 }
 
@@ -78,7 +80,7 @@ void server_warn_wildcard(const struct server *s) {
     const struct config *c = &s->config;
 
     if (address_is_wildcard(c->node.advertise_peer))
-        log_warn(&s->log, "other nodes cannot reach this one by what it tells them",
+        log_warn(&s->log, "this node advertises a wildcard address, which other nodes cannot reach",
                  "node=%" PRIu64
                  " node.advertise_peer=%s note=\"set it to an address of this host "
                  "before another node joins\"",

@@ -117,7 +117,7 @@ static void drop(struct server_backup *b) {
         (void) snprintf(b->failure, sizeof(b->failure), "%.250s",
                         b->why.s[0] ? b->why.s : err_name(b->rc));
         b->again_at = mono_add_ms(clock_mono(), b->pause_ms);
-        log_error(&s->log, "the backup failed", "dir=\"%s\" error=\"%s\" again_in_s=%llu", b->dir,
+        log_error(&s->log, "backup failed", "dir=\"%s\" error=\"%s\" again_in_s=%llu", b->dir,
                   b->failure, (unsigned long long) (b->pause_ms / 1000));
         b->pause_ms = MIN(2 * b->pause_ms, PAUSE_MS_MAX);
     }
@@ -246,17 +246,18 @@ static void tell_alarm(struct server_backup *b, const struct backup_known *newes
     char text[400] = "";
 
     if (b->failure[0] && b->leads.ns != MONO_NEVER.ns)
-        (void) snprintf(text, sizeof(text), "backup_failed: %s: %s; it is tried again", b->dir,
-                        b->failure);
+        (void) snprintf(text, sizeof(text),
+                        "backup_failed: cannot write a backup to %s: %s; the leader will retry",
+                        b->dir, b->failure);
     else if (now_s >= backup_times_overdue(&b->times, last_s) && newest)
         (void) snprintf(text, sizeof(text),
-                        "backup_overdue: the newest backup is %lld minutes old, written by node "
-                        "%llu; backup.schedule is \"%s\"",
+                        "backup_overdue: the newest backup is %lld minutes old (written by node "
+                        "%llu), but backup.schedule is \"%s\"",
                         (long long) ((now_s - last_s) / 60), (unsigned long long) newest->node_id,
                         b->server->config.backup.schedule);
     else if (now_s >= backup_times_overdue(&b->times, last_s))
         (void) snprintf(text, sizeof(text),
-                        "backup_overdue: no backup is known; backup.schedule is \"%s\"",
+                        "backup_overdue: no backup has been written, but backup.schedule is \"%s\"",
                         b->server->config.backup.schedule);
     backups_set_alarm(b->server->replica, text);
 }
@@ -305,8 +306,8 @@ static void look_into_directory(struct server_backup *b) {
     if (rc == 0)
         note(b, &newest, bytes);
     else if (rc < 0)
-        log_warn(&b->server->log, "the directory of backups cannot be read",
-                 "dir=\"%s\" error=\"%s\"", b->dir, strerror(-rc));
+        log_warn(&b->server->log, "cannot read the backup directory", "dir=\"%s\" error=\"%s\"",
+                 b->dir, strerror(-rc));
 }
 
 static void fill_name(struct server_backup *b) {

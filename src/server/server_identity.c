@@ -72,7 +72,7 @@ static int look_at_files(const struct disk *disk, struct file_kinds *found, stru
     if (rc < 0 || !found->unfinished)
         return rc;
     errtext_set(why,
-                "a restore or a recovery of this data directory did not get to its end (the "
+                "a restore or recovery of this data directory did not finish (it still has the "
                 "file " NEW_CLUSTER_MARKER
                 "): restore into an empty directory, or run "
                 "\"chronos recover\" again");
@@ -84,9 +84,9 @@ static int check_empty(const struct file_kinds *files, struct errtext *why) {
     if (!files->log)
         return 0;
     errtext_set(why,
-                "the data directory holds a log but its meta file is missing: the node's vote "
-                "is lost. Put the file back, or replace this node: move the directory away, "
-                "then \"chronos cluster replace OLD_ID NEW_ID PEER_ADDRESS\" and start it "
+                "the data directory contains a log but its meta file is missing, so the node's "
+                "vote is lost. Restore the file, or replace this node: move the directory away, "
+                "run \"chronos cluster replace OLD_ID NEW_ID PEER_ADDRESS\" and start the node "
                 "with --node.id NEW_ID --join");
     return ERR_CORRUPT;
 }
@@ -95,10 +95,10 @@ static int refuse_empty(const struct server *s, struct errtext *why) {
     const struct config *c = &s->config;
 
     errtext_set(why,
-                "the data directory %.160s is empty. To form a new cluster: chronos server "
+                "the data directory %.160s is empty. To form a new cluster, run: chronos server "
                 "--node.id %" PRIu64
-                " --node.data_dir %.160s --bootstrap. To join one: the same "
-                "with --join HOST:PORT (client address of any member) instead of --bootstrap",
+                " --node.data_dir %.160s --bootstrap. To join a cluster, use --join HOST:PORT (the "
+                "client address of any member) instead of --bootstrap",
                 c->node.data_dir, c->node.id, c->node.data_dir);
     return ERR_CONFIG;
 }
@@ -132,7 +132,7 @@ static int forget(const struct disk *disk, struct errtext *why) {
     if (rc == 0)
         rc = disk->ops->sync_dir(disk->ctx);
     if (rc < 0)
-        errtext_set(why, "the data directory cannot be prepared anew: %s", err_name(rc));
+        errtext_set(why, "cannot reinitialize the data directory: %s", err_name(rc));
     return rc;
 }
 
@@ -163,8 +163,8 @@ static int join(struct server *s, const struct disk *disk, struct meta_state *st
     if (rc == 0 && found &&
         (st->node_id != s->config.node.id || memcmp(id, st->cluster_id, sizeof(id)) != 0)) {
         log_info(&s->log,
-                 "the data directory was prepared for a node or cluster that it never joined: "
-                 "prepared anew",
+                 "reinitializing a data directory left by an unfinished join with another node id "
+                 "or cluster",
                  "node=%" PRIu64 " was=%" PRIu64, s->config.node.id, st->node_id);
         found = false;
         rc = forget(disk, why);
@@ -200,9 +200,8 @@ static int check_same_members(struct server *s, struct errtext *why) {
         return 0;
     errtext_set(
         why,
-        "the data directory %.200s was begun with another cluster.name or other members, and "
-        "that cluster has not worked yet; start it with those again, or with an empty "
-        "directory",
+        "the data directory %.200s has an unfinished bootstrap with a different cluster.name or "
+        "different members; start the node with the original settings or with an empty directory",
         s->config.node.data_dir);
     return ERR_CONFIG;
 }
@@ -223,13 +222,11 @@ static int identity_found(struct server *s, const struct disk *disk, struct meta
         return ERR_FOREIGN;
     }
     if (waiting)
-        log_warn(&s->log, "not yet a member",
-                 "node=%" PRIu64
-                 " note=\"waits until the cluster it was "
-                 "made for adds it; --join ADDRESS asks for it\"",
+        log_warn(&s->log, "this node is not yet a cluster member",
+                 "node=%" PRIu64 " note=\"waiting to be added; use --join ADDRESS to request it\"",
                  c->node.id);
     if (c->bootstrap || c->join)
-        log_info(&s->log, "the data directory has its cluster already",
+        log_info(&s->log, "the data directory already belongs to a cluster",
                  "node=%" PRIu64 " ignored=%s", c->node.id,
                  c->bootstrap ? "--bootstrap" : "--join");
     /* A crash between the meta file and the log's first entry: the bootstrap goes on. */

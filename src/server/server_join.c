@@ -58,7 +58,7 @@ static void probe(const char *address, struct client_error *ret) {
                     (ProtobufCMessage **) &res, ret) != 0)
         return;
     (void) snprintf(ret->message, sizeof(ret->message), "%s",
-                    res->leader_id ? "answers" : "answers, but knows no leader");
+                    res->leader_id ? "answers" : "reachable, but knows no leader");
     protobuf_c_message_free_unpacked(&res->base, NULL);
 }
 
@@ -66,8 +66,8 @@ static void report(struct join *j) {
     struct server *s = j->server;
 
     j->report_ns = uv_hrtime() + JOIN_REPORT_MS * NS_PER_MS;
-    log_warn(&s->log, "waits for the cluster that it joins", "node=%" PRIu64 " reason=\"%s\"",
-             s->config.node.id, j->last.message);
+    log_warn(&s->log, "waiting for the cluster to accept this node",
+             "node=%" PRIu64 " reason=\"%s\"", s->config.node.id, j->last.message);
     for (const char *p = s->config.join; strchr(s->config.join, ',') && p;) {
         char one[CLIENT_ADDRESS_BYTES_MAX];
         struct client_error said = {0};
@@ -75,7 +75,7 @@ static void report(struct join *j) {
 
         (void) snprintf(one, sizeof(one), "%.*s", (int) len, p);
         probe(one, &said);
-        log_warn(&s->log, "asked to join", "node=%" PRIu64 " address=%s answer=\"%s\"",
+        log_warn(&s->log, "status of a join address", "node=%" PRIu64 " address=%s answer=\"%s\"",
                  s->config.node.id, one, said.message);
         p = p[len] ? p + len + 1 : NULL;
     }
@@ -94,7 +94,7 @@ static bool join_again_allowed(struct join *j, int *ret_rc, struct errtext *rete
         return false;
     }
     if (now >= j->deadline_ns) {
-        errtext_set(reterr, "not taken by the cluster at %.128s within %d s; last: %.300s",
+        errtext_set(reterr, "could not join the cluster at %.128s within %d s; last error: %.300s",
                     addresses, JOIN_DEADLINE_MS / 1000, j->last.message);
         *ret_rc = -ETIMEDOUT;
         return false;
@@ -127,7 +127,9 @@ int server_join_look(struct server *s, uint8_t ret_cluster_id[16], struct errtex
             break;
     }
     if (rc == 0 && !hex_decode(res->cluster_id, 16, ret_cluster_id)) {
-        errtext_set(reterr, "the node at %.200s tells no cluster id; is it of this version?",
+        errtext_set(reterr,
+                    "the node at %.200s did not report a cluster id; check that it runs a "
+                    "compatible version",
                     s->config.join);
         rc = ERR_PROTO;
     }
@@ -191,7 +193,7 @@ int server_join_add(struct server *s, const uint8_t disk[16], struct errtext *re
         if (code == 0)
             break;
         if (is_refusal(&j, code)) {
-            errtext_set(reterr, "the cluster at %.128s does not take this node: %.360s", c->join,
+            errtext_set(reterr, "the cluster at %.128s rejected this node: %.360s", c->join,
                         j.last.message);
             rc = ERR_FOREIGN;
         } else if (!join_again_allowed(&j, &rc, reterr)) {
@@ -199,7 +201,7 @@ int server_join_add(struct server *s, const uint8_t disk[16], struct errtext *re
         }
     }
     if (res) {
-        log_info(&s->log, "a member of the cluster", "node=%" PRIu64 " peers=%s", c->node.id,
+        log_info(&s->log, "joined the cluster", "node=%" PRIu64 " peers=%s", c->node.id,
                  c->node.advertise_peer);
         protobuf_c_message_free_unpacked(res, NULL);
     }

@@ -27,11 +27,11 @@ static void describe(const struct server *s, char out[NOTIFY_STATUS_BYTES]) {
                         term);
     else if (leader > 0)
         (void) snprintf(out, NOTIFY_STATUS_BYTES,
-                        "node %" PRIu64 ": follows node %" PRIu64 ", term %" PRIu64, own, leader,
-                        term);
+                        "node %" PRIu64 ": follower of node %" PRIu64 ", term %" PRIu64, own,
+                        leader, term);
     else
         (void) snprintf(out, NOTIFY_STATUS_BYTES,
-                        "node %" PRIu64 ": waits for a leader, term %" PRIu64, own, term);
+                        "node %" PRIu64 ": waiting for a leader, term %" PRIu64, own, term);
 }
 
 static void on_look(uv_timer_t *t) {
@@ -67,6 +67,6 @@ void server_notify_stopping(struct server *s) {
 
     notify_send(&s->notify,
                 "STOPPING=1\nSTATUS=node %" PRIu64
-                ": gives leadership away and stops\nEXTEND_TIMEOUT_USEC=%" PRIu64,
+                ": transferring leadership and stopping\nEXTEND_TIMEOUT_USEC=%" PRIu64,
                 s->config.node.id, ms * 1000);
 }

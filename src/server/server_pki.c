@@ -33,7 +33,7 @@ static bool is_stopped(void *arg) {
 static void on_waiting(void *arg, const char *why) {
     struct server *s = arg;
 
-    log_warn(&s->log, "waits for the cluster that it joins", "reason=\"%s\"", why);
+    log_warn(&s->log, "waiting for the cluster to accept this node", "reason=\"%s\"", why);
 }
 
 static void add_host(const struct server *s, struct join_self *self, const char *address) {
@@ -78,8 +78,7 @@ static int come_in(struct server *s, struct errtext *why) {
     } else if (find_place(c->join, host)) {
         self.hosts[self.hosts_count++] = host;
     } else {
-        errtext_set(why, "there is no way from here to %.200s; is this machine on a network?",
-                    c->join);
+        errtext_set(why, "no route to %.200s; check this machine's network connection", c->join);
         return ERR_CONFIG;
     }
     return join_with_token(c->join_token, s->pki_dir, &self, why);
@@ -154,9 +153,9 @@ static int load_authority(struct server *s, struct errtext *why) {
     if (r != PKI_DIR_NONE)
         return r;
     errtext_set(why,
-                "%.300s has no " PKI_CA_CERT " and " PKI_CA_KEY
-                "; copy both from another node, or "
-                "join anew with a token (chronos cluster join-token)",
+                "%.300s lacks " PKI_CA_CERT " or " PKI_CA_KEY
+                "; copy both from another node, or join again with a token from \"chronos cluster "
+                "join-token\"",
                 s->pki_dir);
     return ERR_CONFIG;
 }
@@ -258,7 +257,7 @@ int server_pki_start(struct server *s) {
     if (r >= 0)
         r = use_files(s);
     if (r < 0) {
-        server_fail(s, "the node's certificates cannot be used", r, &why);
+        server_fail(s, "cannot use the node's certificates", r, &why);
         return r;
     }
     return server_tls_start(s);
@@ -268,7 +267,7 @@ int server_pki_start(struct server *s) {
 
 static void try_later(struct server *s) {
     s->renew_at.ms = time_now(s).latest.ms + 3600 * 1000; /* renewal starts a month before expiry */
-    log_error(&s->log, "the certificate cannot be renewed; tried again in an hour", "reason=\"%s\"",
+    log_error(&s->log, "cannot renew the certificate; retrying in an hour", "reason=\"%s\"",
               s->renewal.why.s);
 }
 

@@ -191,7 +191,7 @@ static int start_replica(struct server *s, const struct env *env) {
 /* Thread: the disk's, or the loop's at the start. */
 static void on_log_cached(void *arg, int error) {
     log_info(arg, "the log is written through the page cache",
-             "reason=\"direct I/O is refused: %s\"", err_name(error));
+             "reason=\"direct I/O is not available: %s\"", err_name(error));
 }
 
 static int start_storage(struct server *s, struct disk *ret_disk) {
@@ -240,9 +240,9 @@ static int count_connections(struct server *s, uint32_t *ret) {
         return rc;
     }
     if (*ret < wanted)
-        log_warn(&s->log, "the limit of open files allows fewer clients than limits.connections",
-                 "limits.connections=%u possible=%u "
-                 "why=\"raise the limit of open files (ulimit -n, LimitNOFILE of systemd)\"",
+        log_warn(&s->log, "the open file limit allows fewer clients than limits.connections",
+                 "limits.connections=%u possible=%u why=\"raise the limit with ulimit -n, or "
+                 "LimitNOFILE in systemd\"",
                  wanted, *ret);
     return 0;
 }
@@ -381,11 +381,11 @@ static int check_users(struct server *s) {
         return 0;
     if (geteuid() != 0)
         errtext_set(&why,
-                    "only a server that runs as root can run jobs as other users; a worker of its "
-                    "own can do that beside it: chronos worker --help");
+                    "the server must run as root to run jobs as other users; alternatively, run a "
+                    "separate worker as root (see chronos worker --help)");
     else if (run_as_check(&rules, &why) == 0)
         return 0;
-    server_fail(s, "worker.users and worker.default_user", ERR_CONFIG, &why);
+    server_fail(s, "cannot use worker.users or worker.default_user", ERR_CONFIG, &why);
     return ERR_CONFIG;
 }
 
@@ -400,8 +400,8 @@ static void open_way(struct server *s) {
         strncmp(c->worker.data_dir, c->node.data_dir, len) == 0 &&
         (stat(c->node.data_dir, &st) < 0 ||
          chmod(c->node.data_dir, (st.st_mode & 07777) | 0111) < 0))
-        log_warn(&s->log, "jobs of other users cannot get into the data directory", "error=\"%s\"",
-                 strerror(errno));
+        log_warn(&s->log, "cannot make the data directory traversable for jobs of other users",
+                 "error=\"%s\"", strerror(errno));
 }
 
 static int start_worker(struct server *s) {
@@ -436,7 +436,8 @@ static void write_address_file(struct server *s) {
 
     if (pki_dir_write(s->config.node.data_dir, "server-address", s->config.node.advertise, &why) <
         0)
-        log_warn(&s->log, "commands on this host will not find the node by themselves",
+        log_warn(&s->log,
+                 "cannot write the server-address file; local commands will need --address",
                  "reason=\"%s\"", why.s);
 }
 
@@ -452,13 +453,13 @@ static int start_clocks(struct server *s) {
     int rc = tzdir_init(&s->tzdir, NULL, &why);
 
     if (rc < 0) {
-        server_fail(s, "time zones", rc, &why);
+        server_fail(s, "cannot load time zones", rc, &why);
         return rc;
     }
     rc = clock_watch_init(&s->loop, &s->clock_watch, on_clock_changed, s);
     s->watches_clock = rc == 0;
     if (rc < 0)
-        log_warn(&s->log, "not told when the clock is set: noticed within a second",
+        log_warn(&s->log, "cannot watch for clock changes; checking once a second instead",
                  "reason=\"%s\"", strerror(-rc));
     return 0;
 }
@@ -496,7 +497,7 @@ static int start_sender(struct server *s) {
         rc = sender_new(&s->loop, &o, &s->sender, &why);
     explicit_bzero(password, sizeof(password));
     if (rc < 0)
-        server_fail(s, "cannot send messages", rc, &why);
+        server_fail(s, "cannot set up notifications", rc, &why);
     return rc;
 }
 

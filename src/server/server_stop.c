@@ -32,7 +32,7 @@ static void finish(struct server *s) {
     int rc = replica_settle(s->replica, &why);
 
     if (rc < 0)
-        log_warn(&s->log, "the state was not written to its end; the next start replays the log",
+        log_warn(&s->log, "cannot flush the state; the next start will replay the log",
                  "error=\"%s\" reason=\"%s\"", err_name(rc), why.s);
     if (s->watches_clock)
         clock_watch_close(&s->clock_watch, NULL);
@@ -167,11 +167,12 @@ static void ignore(void *arg) {
 void server_die(struct server *s, int rc, const struct errtext *why) {
     struct errtext said = {0};
 
-    log_error(&s->log, "the node stops", "node=%llu error=\"%s\" reason=\"%s\"",
-              (unsigned long long) s->config.node.id, err_name(rc), why->s);
+    log_error(&s->log, "the node is stopping after a fatal error",
+              "node=%llu error=\"%s\" reason=\"%s\"", (unsigned long long) s->config.node.id,
+              err_name(rc), why->s);
     if (strncmp(why->s, "state store", strlen("state store")) == 0) {
         kv_rocks_last_error(s->kv, &said);
-        log_error(&s->log, "the state store says", "node=%llu reason=\"%s\"",
+        log_error(&s->log, "state store error", "node=%llu reason=\"%s\"",
                   (unsigned long long) s->config.node.id, said.s);
     }
     /* Else its worker looks for another node and goes on: right after a failure, wrong when this

@@ -98,10 +98,12 @@ static void look(struct server *s) {
     } else {
         left_ms = ends.ms - replica_wall(s->replica).ms;
         if (left_ms <= 0)
-            (void) snprintf(text, sizeof(text), "certificate: %.200s has ended",
+            (void) snprintf(text, sizeof(text),
+                            "certificate: %.200s has expired; replace it and send SIGHUP",
                             s->config.tls.cert);
         else if (left_ms < ENDS_SOON_DAYS * DAY_MS)
-            (void) snprintf(text, sizeof(text), "certificate: %.200s ends in %d days",
+            (void) snprintf(text, sizeof(text),
+                            "certificate: %.200s expires in %d days; replace it and send SIGHUP",
                             s->config.tls.cert, (int) (left_ms / DAY_MS));
     }
     certificates_set_alarm(s->replica, text);
@@ -130,7 +132,8 @@ void server_tls_reload(struct server *s) {
                           tls_context_reload(s->peers_out, &why) == 0)))
         log_info(&s->log, "certificates reloaded", "tls.cert=\"%s\"", s->config.tls.cert);
     else
-        log_error(&s->log, "certificates not reloaded, the old ones stay", "reason=\"%s\"", why.s);
+        log_error(&s->log, "cannot reload the certificates; keeping the previous ones",
+                  "reason=\"%s\"", why.s);
     if (s->replica)
         look(s);
 }

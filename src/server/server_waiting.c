@@ -13,14 +13,13 @@ static const char *waits_for(const struct server *s) {
     const struct raft_config *members = raft_config_latest(replica_raft(s->replica));
 
     if (members->count == 0)
-        return "to hear from the cluster's leader, which has to reach this node at its "
-               "node.advertise_peer";
+        return "a message from the leader, which must be able to reach node.advertise_peer";
     if (replica_leader(s->replica) == 0)
-        return "for a leader: most of the voters must reach each other";
+        return "a leader; a quorum of voters must be able to reach each other";
     if (replica_is_quarantined(s->replica))
-        return "for the repair of its diverged state";
+        return "the repair of this node's diverged state";
     if (replica_is_receiving(s->replica))
-        return "for the state that the leader is sending";
+        return "the snapshot that the leader is sending";
     return NULL;
 }
 
@@ -33,7 +32,7 @@ static void report_peer(const struct server *s, const struct raft_member *m, siz
         ++*ret_answer;
         return;
     }
-    log_warn(&s->log, "a peer does not answer", "node=%" PRIu64 " peer=%" PRIu64 " error=\"%s\"",
+    log_warn(&s->log, "peer is unreachable", "node=%" PRIu64 " peer=%" PRIu64 " error=\"%s\"",
              s->config.node.id, m->id, st.error[0] ? st.error : "not tried yet");
 }
 
@@ -45,7 +44,7 @@ static void report(const struct server *s, const char *what) {
         members = &s->members; /* use the configured members instead */
     for (size_t i = 0; i < members->count; i++)
         report_peer(s, &members->members[i], &answer);
-    log_warn(&s->log, "takes no part in the cluster yet: waits",
+    log_warn(&s->log, "waiting to take part in the cluster",
              "node=%" PRIu64 " what=\"%s\" peers_connected=%zu own_address=%s", s->config.node.id,
              what, answer, s->config.node.advertise_peer);
 }

@@ -100,7 +100,7 @@ static void on_exit_process(uv_process_t *p, int64_t status, int sig) {
 
     s->pid = 0;
     if (s->state == SUP_RUNNING) {
-        log_warn(s->o.log, "the worker ended; starting it again", "status=%lld signal=%d",
+        log_warn(s->o.log, "the worker exited; restarting it", "status=%lld signal=%d",
                  (long long) status, sig);
         s->state = SUP_IDLE;
         /* One that lived is not one that cannot start, however many died before it. */
@@ -130,8 +130,8 @@ static void start(struct supervise *s) {
         return;
     if (lock_held(s)) {
         if (s->state != SUP_FOREIGN)
-            log_info(s->o.log, "a worker of an earlier server is still running", "data_dir=%s",
-                     s->o.data_dir);
+            log_info(s->o.log, "a worker started by an earlier server is still running",
+                     "data_dir=%s", s->o.data_dir);
         s->state = SUP_FOREIGN;
         retry_later(s);
         return;
@@ -177,8 +177,7 @@ static void on_stop_poll(uv_timer_t *t) {
         return;
     }
     if (uv_now(s->loop) >= s->kill_at && s->pid > 0) {
-        log_warn(s->o.log, "the worker did not stop in time and is killed", "pid=%ld",
-                 (long) s->pid);
+        log_warn(s->o.log, "the worker did not stop in time; killing it", "pid=%ld", (long) s->pid);
         (void) kill(s->pid, SIGKILL);
         s->kill_at = UINT64_MAX;
     }
