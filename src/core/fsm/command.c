@@ -93,7 +93,8 @@ static int take_field(struct command_view *v, const struct wire_field *f, uint64
         *version = f->value;
         if (f->value == FSM_COMMAND_VERSION)
             return 0;
-        errtext_set(reterr, "command version %" PRIu64 " at byte %zu: this program knows %d",
+        errtext_set(reterr,
+                    "command version %" PRIu64 " at byte %zu: this program supports version %d",
                     f->value, at, FSM_COMMAND_VERSION);
         return ERR_VERSION;
     }
@@ -221,7 +222,7 @@ int command_check(struct slice command, struct errtext *reterr) {
     if (r < 0)
         return r;
     if (!v.stamp_is_last) {
-        errtext_set(reterr, "command of %zu bytes does not end with its time", command.len);
+        errtext_set(reterr, "command of %zu bytes does not end with a timestamp", command.len);
         return ERR_PROTO;
     }
     r = check_caller(&v, reterr);

@@ -174,7 +174,7 @@ static int check_set_feature_level(const union record_item *o, struct slice item
     (void) item;
     if (o->set_feature_level.level <= FSM_FEATURE_LEVEL_MAX)
         return 0;
-    errtext_set(c->err, "SetFeatureLevel %" PRIu32 ": this program knows levels up to %d",
+    errtext_set(c->err, "SetFeatureLevel %" PRIu32 ": this program supports levels up to %d",
                 o->set_feature_level.level, FSM_FEATURE_LEVEL_MAX);
     c->told = true;
     return ERR_VERSION;

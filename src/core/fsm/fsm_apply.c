@@ -66,7 +66,7 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
     if (r < 0)
         return r;
     if (v.now_ms < 0) {
-        errtext_set(a->err, "entry %" PRIu64 " carries no time", a->index);
+        errtext_set(a->err, "entry %" PRIu64 " has no timestamp", a->index);
         return ERR_PROTO;
     }
     /* Logical time never runs backwards, whatever the clocks of successive leaders say, unless an

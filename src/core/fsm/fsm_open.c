@@ -47,14 +47,14 @@ static int take_cluster(struct loader *l, const Chronos__Internal__V1__StateMeta
 
     if (m->feature_level > f->options.feature_level_max) {
         errtext_set(l->err,
-                    "state store of feature level %" PRIu32
-                    ": this program knows levels up to %" PRIu32,
+                    "state store has feature level %" PRIu32
+                    ", but this program supports levels up to %" PRIu32,
                     m->feature_level, f->options.feature_level_max);
         return ERR_VERSION;
     }
     f->feature_level = MAX(m->feature_level, 1U);
     if ((m->config.len == 0) != (m->config_index == 0) || m->config_index > m->applied_index)
-        return corrupt(l, "configuration of an impossible index", m->config_index);
+        return corrupt(l, "invalid configuration index", m->config_index);
     f->config_index = m->config_index;
     if (m->config.len == 0)
         return 0;
@@ -98,15 +98,16 @@ static int take_meta(struct loader *l, const Chronos__Internal__V1__StateMeta *m
 
     ASSERT(f->applied_index == 0);
     if (m->version != FSM_COMMAND_VERSION) {
-        errtext_set(l->err, "state store of version %" PRIu32 ": this program knows %d", m->version,
-                    FSM_COMMAND_VERSION);
+        errtext_set(l->err,
+                    "state store has version %" PRIu32 ", but this program supports version %d",
+                    m->version, FSM_COMMAND_VERSION);
         return ERR_VERSION;
     }
     if (m->n_jobs_by_state != JOB_STATE_COUNT)
         return corrupt(l, "wrong number of job counters", m->n_jobs_by_state);
     if (m->applied_index == 0 || m->applied_index > COUNT_MAX || m->next_job_seq == 0 ||
         m->next_job_seq > COUNT_MAX || m->last_schedule_seq > COUNT_MAX || m->last_now_ms < 0)
-        return corrupt(l, "impossible scalars at index", m->applied_index);
+        return corrupt(l, "invalid metadata at index", m->applied_index);
     if (m->first_active_seq == 0 || m->first_active_seq > m->next_job_seq)
         return corrupt(l, "first unfinished job out of range", m->first_active_seq);
     f->applied_index = f->written_index = m->applied_index;
@@ -123,12 +124,12 @@ static int take_meta(struct loader *l, const Chronos__Internal__V1__StateMeta *m
     l->expected_schedules = m->schedules;
     f->last_schedule_seq = m->last_schedule_seq;
     if (!take_pause(f, m))
-        return corrupt(l, "impossible pause of the schedules until",
+        return corrupt(l, "invalid end time of the schedule pause",
                        (uint64_t) m->schedules_paused_until_ms);
     if (!retention_decode(m, &f->retention))
-        return corrupt(l, "impossible rules for ended jobs; removed", f->retention.removed);
+        return corrupt(l, "invalid retention settings; jobs removed", f->retention.removed);
     if (!take_work_pause(f, m))
-        return corrupt(l, "impossible pause of all work since", (uint64_t) m->work_paused_ms);
+        return corrupt(l, "invalid start time of the cluster pause", (uint64_t) m->work_paused_ms);
     return take_cluster(l, m);
 }
 
@@ -151,7 +152,8 @@ static int load_local(struct loader *l) {
         return r == ERR_CORRUPT ? corrupt(l, "unreadable local record, bytes", f->read.len) : r;
     rec = (const Chronos__Internal__V1__LocalRecord *) (void *) m;
     if (rec->installed_index > f->applied_index || rec->installed_term > f->applied_term)
-        return corrupt(l, "installed from a snapshot of a later index", rec->installed_index);
+        return corrupt(l, "the installed snapshot is ahead of the applied index; snapshot index",
+                       rec->installed_index);
     f->installed_index = rec->installed_index;
     f->installed_term = rec->installed_term;
     return 0;
@@ -167,11 +169,11 @@ static int load_node(struct loader *l, struct slice key, struct slice value) {
         return corrupt(l, "a node's record is malformed at byte", at);
     if (key.len != RECORD_NODE_KEY_BYTES || rec.node_id == 0 ||
         rec.node_id != get_be64(key.data + 1))
-        return corrupt(l, "a node's record under another key, id", rec.node_id);
+        return corrupt(l, "a node's record has the wrong key; node id", rec.node_id);
     if ((rec.disk.len != 0 && rec.disk.len != RECORD_DISK_BYTES) ||
         !nodes_address_ok(rec.peer_address) || !nodes_address_ok(rec.client_address) ||
         (!rec.draining && rec.drain_until_ms != 0))
-        return corrupt(l, "impossible facts in the record of node", rec.node_id);
+        return corrupt(l, "invalid fields in the record of node", rec.node_id);
     n = nodes_new(l->f, rec.node_id);
     if (!n)
         return -ENOMEM;
@@ -200,14 +202,15 @@ static int load_meta(struct loader *l) {
     if (r == KV_NOT_FOUND) {
         l->it->ops->seek(l->it, slice_of("", 0));
         if (l->it->ops->valid(l->it))
-            return corrupt(l, "records without their index; key bytes", l->it->ops->key(l->it).len);
+            return corrupt(l, "records exist but the metadata record is missing; key bytes",
+                           l->it->ops->key(l->it).len);
         return l->it->ops->status(l->it) < 0 ? l->it->ops->status(l->it) : STORE_NOT_FOUND;
     }
     arena_clear(&f->arena);
     r = store_unpack(&chronos__internal__v1__state_meta__descriptor,
                      slice_of(f->read.data, f->read.len), &f->arena, &m);
     if (r == ERR_CORRUPT)
-        return corrupt(l, "unreadable index record, bytes", f->read.len);
+        return corrupt(l, "unreadable metadata record, bytes", f->read.len);
     return r < 0 ? r : take_meta(l, (const Chronos__Internal__V1__StateMeta *) (void *) m);
 }
 
@@ -223,9 +226,10 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     if (rec.worker_id.len != key.len - 1 || rec.worker_id.len == 0 ||
         rec.worker_id.len > FSM_WORKER_NAME_BYTES_MAX ||
         memcmp(rec.worker_id.data, key.data + 1, rec.worker_id.len) != 0)
-        return corrupt(l, "a worker's record under another key, id bytes", rec.worker_id.len);
+        return corrupt(l, "a worker's record has the wrong key; id bytes", rec.worker_id.len);
     if (!rec.draining && rec.drain_until_ms != 0)
-        return corrupt(l, "a worker that does not drain until", (uint64_t) rec.drain_until_ms);
+        return corrupt(l, "a worker that is not draining has a drain deadline",
+                       (uint64_t) rec.drain_until_ms);
     w = workers_new(l->f, rec.worker_id);
     if (!w)
         return -ENOMEM;
@@ -256,7 +260,7 @@ static int load_queue(struct loader *l, struct slice key, struct slice value) {
         return corrupt(l, "a queue's record is malformed at byte", at);
     r = queues_load(l->f, slice_of(key.data + 1, key.len - 1), &rec);
     return r == ERR_CORRUPT
-               ? corrupt(l, "impossible facts in the record of a queue, name bytes", key.len - 1)
+               ? corrupt(l, "invalid fields in a queue's record; name bytes", key.len - 1)
                : r;
 }
 
@@ -264,7 +268,7 @@ static int load_access(struct loader *l, struct slice key, struct slice value) {
     int r = tokens_load(l->f, slice_of(key.data + 1, key.len - 1), value);
 
     return r == ERR_CORRUPT
-               ? corrupt(l, "impossible facts in the record of a token, id bytes", key.len - 1)
+               ? corrupt(l, "invalid fields in a token's record; id bytes", key.len - 1)
                : r;
 }
 
@@ -272,7 +276,7 @@ static int load_notify(struct loader *l, struct slice key, struct slice value) {
     int r = notifiers_load(l->f, key, value);
 
     return r == ERR_CORRUPT
-               ? corrupt(l, "impossible facts in the record of a notifier, key bytes", key.len)
+               ? corrupt(l, "invalid fields in a notifier's record; key bytes", key.len)
                : r;
 }
 
@@ -295,7 +299,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     if (job_state_is_terminal((Chronos__V1__JobState) rec.state))
         return rec.after_untold ? after_load_untold(f, seq, rec.state) : 0;
     if (rec.state != (int32_t) S_PENDING && rec.state != (int32_t) S_RUNNING)
-        return corrupt(l, "this job has no known state", seq);
+        return corrupt(l, "this job has an unknown state", seq);
     j = jobs_new(f, seq);
     if (!j)
         return -ENOMEM;
@@ -320,7 +324,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
         j->worker = workers_find(f, rec.worker_id);
         if (!j->worker || (j->worker->lost && j->lost_after_ms == 0)) {
             j->worker = NULL;
-            return corrupt(l, "this job runs on a worker that is not there", seq);
+            return corrupt(l, "this job runs on an unknown or lost worker", seq);
         }
     }
     f->counts[j->state]++;
@@ -330,7 +334,7 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     if (j->holds & FSM_HOLD_AFTER) {
         r = after_link(f, seq, &rec);
         if (r < 0)
-            return r == ERR_CORRUPT ? corrupt(l, "this job waits for impossible ones", seq) : r;
+            return r == ERR_CORRUPT ? corrupt(l, "this job has invalid dependencies", seq) : r;
     }
     return due_follow(f, j, &rec);
 }
@@ -349,18 +353,18 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
         return corrupt(l, "a schedule's record is malformed at byte", at);
     if (key.len != RECORD_SCHEDULE_KEY_BYTES || rec.seq == 0 || rec.seq != get_be64(key.data + 1) ||
         rec.seq > l->f->last_schedule_seq)
-        return corrupt(l, "a schedule's record under another key, number", rec.seq);
+        return corrupt(l, "a schedule's record has the wrong key; schedule", rec.seq);
     if (!schedules_name_ok(rec.name) || rec.generation == 0 || rec.version == 0 ||
         rec.overlap < (int32_t) OVERLAP(SKIP) || rec.overlap > (int32_t) OVERLAP(ALLOW) ||
         rec.first_ordinal == 0 || rec.first_ordinal > rec.next_ordinal ||
         !retention_learn(l->f, rec.remove_after_ms, rec.keep_runs_max, rec.keep_bytes_max) ||
         !schedule_read_lists(w, rec.open_runs, value, &r))
-        return corrupt(l, "impossible facts in the record of schedule", rec.seq);
+        return corrupt(l, "invalid fields in the record of schedule", rec.seq);
     if (r < 0)
         return r;
     for (size_t i = 0; i < w->open_count; i++)
         if (!seqmap_get(&l->f->jobs, w->open[i]))
-            return corrupt(l, "an open run of a schedule has ended, job", w->open[i]);
+            return corrupt(l, "a schedule lists a finished job as an open run; job", w->open[i]);
     s = schedules_new(l->f, rec.seq);
     if (!s)
         return -ENOMEM;
@@ -372,10 +376,10 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
     if (r < 0)
         return r;
     if (!health_record_ok(&rec))
-        return corrupt(l, "impossible facts of the runs of schedule", rec.seq);
+        return corrupt(l, "invalid run statistics in the record of schedule", rec.seq);
     if (!follow_record_ok(&rec) || !each_record_ok(&rec) ||
         !links_read(rec.follows, before, &before_count))
-        return corrupt(l, "impossible facts of what this schedule follows", rec.seq);
+        return corrupt(l, "invalid dependencies in the record of schedule", rec.seq);
     return links_set(l->f, rec.seq, before, before_count);
 }
 
@@ -386,7 +390,7 @@ static int check_links(struct loader *l) {
 
     while ((x = u64map_next(&l->f->schedule_set->follow.links, &pos)))
         if (!u64map_get(&l->f->schedules, x->key))
-            return corrupt(l, "others follow a schedule that is not there", x->key);
+            return corrupt(l, "schedules depend on a schedule that does not exist", x->key);
     return 0;
 }
 

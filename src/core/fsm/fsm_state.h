@@ -259,7 +259,13 @@ static inline bool keys_are_scoped(const struct fsm *f, const struct apply *a) {
     return a->caller.scoped && f->feature_level >= FSM_ADMISSION_LEVEL;
 }
 
-/* Nothing changed, and why: static text. */
+/* Selects the wording of a text that is stored in the state: a job's failure message, or the reason
+ * for rejecting a command that the audit trail records. Stored text is part of the digest, so all
+ * nodes must write the same bytes. Rewording such a text therefore needs a feature level. */
+#define STORED_TEXT(f, before_level_4, text)                                                       \
+    ((f)->feature_level < FSM_WORDING_LEVEL ? (before_level_4) : (text))
+
+/* Rejects the item without changing anything. @reason may be stored; see STORED_TEXT(). */
 static inline void refuse(struct fsm_result *res, const char *reason) {
     ASSERT(reason);
     res->code = FSM_REFUSED;

@@ -56,13 +56,13 @@ def test_command_line(c):
     c.check("in their order", job(w, first)["finished_at_ms"] <= job(w, then)["started_at_ms"] and
             job(w, then)["finished_at_ms"] <= job(w, both)["started_at_ms"])
     c.check("no failure to follow", ends_as(w, alarm, "CANCELLED") and
-            "all completed" in w.cli("why", alarm)[1], w.cli("why", alarm))
+            "all its dependencies completed" in w.cli("why", alarm)[1], w.cli("why", alarm))
     c.check("but an end of any kind", ends_as(w, clean, "COMPLETED"), job(w, clean))
     bad = submit(w, "--", "false")
     c.check("it fails", ends_as(w, bad, "FAILED"))
     late = submit(w, "--after", bad, "--", "true")
     c.check("what can never start is cancelled at once and says why",
-            state(w, late) == "CANCELLED" and f"job {bad}" in w.cli("why", late)[1],
+            state(w, late) == "CANCELLED" and f"dependency {bad}" in w.cli("why", late)[1],
             w.cli("why", late))
     for args, text in ((("--after", "j9zzzzzzzzz", "--", "true"), "after"),
                        (("--after", "nonsense", "--", "true"), "spec.after[0]"),

@@ -122,7 +122,7 @@ def test_declared(c, w):
     ghost = Ghost(client, "web2")
     ghost.until("welcome")
     code, _, err = w.cli("cluster", "declare-lost", "web2")
-    c.check("declared: not one that is in touch", code == FAILED_PRECONDITION and "in touch" in err,
+    c.check("declared: not one that is in touch", code == FAILED_PRECONDITION and "is connected" in err,
             (code, err))
     leave(client, ghost, "web2")
 

@@ -135,7 +135,7 @@ def test_worker(c, w):
     ghost = Ghost(w.client, "gone-for-good", slots=1)
     ghost.until("welcome")
     code, _, err = w.command("cluster", "forget-worker", "gone-for-good")
-    c.check("a worker that is in touch is not forgotten", code == 1 and "in touch" in err, (code, err))
+    c.check("a worker that is in touch is not forgotten", code == 1 and "is connected" in err, (code, err))
     ghost.leave()
 
     def state():

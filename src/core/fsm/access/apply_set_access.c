@@ -54,7 +54,9 @@ static int make(struct fsm *f, const struct apply *a, const struct item_set_acce
     }
     r = tokens_put(f, &rec);
     if (r > 0)
-        refuse(res, "1,000 tokens are there already: revoke one that nobody needs");
+        refuse(res,
+               STORED_TEXT(f, "1,000 tokens are there already: revoke one that nobody needs",
+                           "the limit of 1,000 tokens is reached; revoke an unused token first"));
     return r < 0 ? r : 0;
 }
 
@@ -74,7 +76,10 @@ static int revoke(struct fsm *f, const struct apply *a, struct slice id, struct 
         return 0;
     if (f->tokens.access == FSM_ACCESS_TOKENS && !has_admin(f, t)) {
         refuse(res,
-               "it is the last token of an admin that does not expire: make another one first");
+               STORED_TEXT(
+                   f,
+                   "it is the last token of an admin that does not expire: make another one first",
+                   "this is the last admin token without an expiry; create another one first"));
         return 0;
     }
     r = store_read(f, record_name_key(TOKENS_KEY, id, key), &value);
@@ -100,7 +105,10 @@ int apply_set_access(struct fsm *f, struct apply *a, const void *item, struct sl
     if (s->revoke.len > 0)
         return revoke(f, a, s->revoke, res);
     if (s->access == FSM_ACCESS_TOKENS && !has_admin(f, NULL) && !makes_admin(s)) {
-        refuse(res, "there is no token of an admin that does not expire: nobody could come in");
+        refuse(res,
+               STORED_TEXT(
+                   f, "there is no token of an admin that does not expire: nobody could come in",
+                   "authentication needs an admin token without an expiry; create one first"));
         return 0;
     }
     if (s->token.len > 0)

@@ -176,7 +176,7 @@ static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
 
 /* Why nothing was done; "": it was. NULL: nothing is to be written, for the same was asked before,
  * or is asked anew with what is known now. */
-static const char *refusal(const struct fsm_result *r) {
+static const char *refusal(const struct fsm *f, const struct fsm_result *r) {
     switch (r->code) {
     case FSM_OK:
         return "";
@@ -187,11 +187,13 @@ static const char *refusal(const struct fsm_result *r) {
     case FSM_KEY_CONFLICT:
         return "its idempotency key was used with another request";
     case FSM_NOT_FOUND:
-        return r->reason ? "it names what is not there" : "there is none";
+        return r->reason ? STORED_TEXT(f, "it names what is not there",
+                                       "it refers to an object that does not exist")
+                         : STORED_TEXT(f, "there is none", "not found");
     case FSM_TERMINAL:
-        return "it had ended";
+        return STORED_TEXT(f, "it had ended", "the job had already finished");
     case FSM_NAME_TAKEN:
-        return "there is one of this name";
+        return STORED_TEXT(f, "there is one of this name", "the name is already in use");
     case FSM_STALE:
     case FSM_REFUSED:
     case FSM_NOT_PENDING:
@@ -316,7 +318,7 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
         return 0;
     /* The first that was done, or if none was, the first that was refused. */
     for (size_t i = 0; i < f->output.results_count && command_items_next(&it, &raw) == 0; i++) {
-        const char *why = refusal(&f->results[i]);
+        const char *why = refusal(f, &f->results[i]);
         union record_item item;
 
         if (!why)

@@ -129,7 +129,9 @@ int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struc
     if (find(t, s->hash)) /* the request was sent twice */
         return 0;
     if (t->n_tokens >= FSM_JOIN_TOKENS_MAX && !make_room(t, at_ms)) {
-        refuse(res, "32 join tokens are waiting to be used: let one expire first");
+        refuse(res, STORED_TEXT(f, "32 join tokens are waiting to be used: let one expire first",
+                                "the limit of 32 unused join tokens is reached; use one or wait "
+                                "until one expires"));
         return 0;
     }
     one.hash =

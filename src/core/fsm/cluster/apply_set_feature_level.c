@@ -14,20 +14,20 @@ int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item, st
     (void) raw;
     ASSERT(f->feature_level > 0);
     if (s->level <= f->feature_level) {
-        refuse(res, "level: must be higher than the present one");
+        refuse(res, "level: must be higher than the current level");
         return 0;
     }
     for (const struct fsm_node *n = f->nodes_first; n; n = n->next) {
         if (n->removed || n->feature_max >= s->level)
             continue;
-        refuse(res, n->bound ? "level: a member's program does not know it"
-                             : "level: a member has not yet said what it knows");
+        refuse(res, n->bound ? "level: a member runs a version that does not support it"
+                             : "level: a member has not yet reported the levels that it supports");
         return 0;
     }
     if (s->level > f->options.feature_level_max) {
         errtext_set(a->err,
                     "entry %" PRIu64 " raises the feature level to %" PRIu32
-                    ": this program knows levels up to %" PRIu32,
+                    ", but this program supports levels up to %" PRIu32,
                     a->index, s->level, f->options.feature_level_max);
         return ERR_VERSION;
     }

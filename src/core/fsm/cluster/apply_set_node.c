@@ -12,7 +12,7 @@ static const char *unacceptable(const struct item_set_node *s) {
     if (s->disk.len != RECORD_DISK_BYTES)
         return "disk: must be 16 bytes";
     if (memcmp(s->disk.data, none, sizeof(none)) == 0)
-        return "disk: all zero is no disk";
+        return "disk: must not be all zero";
     if (!nodes_address_ok(s->peer_address))
         return "peer_address: at most 127 bytes, none of them zero";
     if (!nodes_address_ok(s->client_address))
@@ -44,7 +44,7 @@ int apply_set_node(struct fsm *f, struct apply *a, const void *item, struct slic
         return 0;
     }
     if (n->removed)
-        why = "the node was removed from the cluster: its id is used up";
+        why = "the node was removed from the cluster and its id cannot be reused";
     else if (!why && n->bound && memcmp(n->disk, s->disk.data, sizeof(n->disk)) != 0)
         why = "the node's id belongs to another data directory";
     if (why) {

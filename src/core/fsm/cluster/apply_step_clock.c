@@ -44,7 +44,7 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
     (void) raw;
     if (s->by_ms > STEP_MS_MAX || s->by_ms < -STEP_MS_MAX ||
         llabs(f->clock_steps_ms + s->by_ms) > STEP_MS_MAX) {
-        refuse(res, "by_ms: more than there are years");
+        refuse(res, "by_ms: is out of range");
         return 0;
     }
     f->clock_steps_ms += s->by_ms;

@@ -50,7 +50,8 @@ int config_unpack(struct slice bytes, struct arena *arena, Chronos__Internal__V1
         return r;
     c = (Chronos__Internal__V1__RaftConfig *) (void *) m;
     if (c->version != CONFIG_VERSION) {
-        errtext_set(reterr, "configuration of version %" PRIu32 ": this program knows %d",
+        errtext_set(reterr,
+                    "configuration has version %" PRIu32 ", but this program supports version %d",
                     c->version, CONFIG_VERSION);
         return ERR_VERSION;
     }

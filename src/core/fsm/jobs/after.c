@@ -120,8 +120,11 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
             return 0;
     if (w->count == FSM_AFTER_MAX || (l && l->count + w->followers > FSM_FOLLOWERS_MAX)) {
         res->job_seq = seq;
-        refuse(res, w->count == FSM_AFTER_MAX ? "spec.after: at most 100 jobs can be named"
-                                              : "spec.after: at most 1,000 jobs can wait for one");
+        refuse(res, w->count == FSM_AFTER_MAX
+                        ? STORED_TEXT(f, "spec.after: at most 100 jobs can be named",
+                                      "spec.after: a job can depend on at most 100 jobs")
+                        : STORED_TEXT(f, "spec.after: at most 1,000 jobs can wait for one",
+                                      "spec.after: at most 1,000 jobs can depend on one job"));
         return 0;
     }
     if (is_open(f, seq)) {
@@ -419,9 +422,15 @@ static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t whe
     job_id_format(leader, id);
     if (when == (int32_t) RULE(ANY_FAILED))
         (void) snprintf(text, sizeof(text),
-                        "it was to follow a failure, and all completed, last job %s", id);
+                        STORED_TEXT(f, "it was to follow a failure, and all completed, last job %s",
+                                    "it runs only after a failure, but all its dependencies "
+                                    "completed (the last was %s)"),
+                        id);
     else
-        (void) snprintf(text, sizeof(text), "job %s, which it was to follow, did not complete", id);
+        (void) snprintf(text, sizeof(text),
+                        STORED_TEXT(f, "job %s, which it was to follow, did not complete",
+                                    "its dependency %s did not complete"),
+                        id);
     return jobs_cancel_because(f, a, j, text);
 }
 

@@ -32,7 +32,7 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
 
     (void) raw;
     if (seqmap_get(&f->jobs, s->job_seq)) {
-        refuse(res, "the job has not ended");
+        refuse(res, "the job has not finished");
         return 0;
     }
     r = store_weigh(f, record_job_key(s->job_seq, key), &value, &digest);
@@ -42,14 +42,15 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
         return MIN(r, 0);
     if (record_decode(&record_shape_job, value, &rec, &at) < 0 ||
         !job_state_is_terminal((Chronos__V1__JobState) rec.state)) {
-        errtext_set(a->err, "record of job %" PRIu64 ": not one of an ended job", s->job_seq);
+        errtext_set(a->err, "record of job %" PRIu64 ": malformed, or the job has not finished",
+                    s->job_seq);
         return ERR_CORRUPT;
     }
     r = retention_due(f, s->job_seq, &rec, a->now_ms, &due_ms);
     if (r < 0)
         return r;
     if (due_ms > a->now_ms - f->clock_steps_ms) {
-        refuse(res, "the job is still to be kept");
+        refuse(res, "the job's retention period has not expired");
         return 0;
     }
     note_removed(f, s->job_seq, &rec);

@@ -154,28 +154,29 @@ int64_t fsm_due_ms(const struct fsm *f) {
 
 /* ---- DueJobs --------------------------------------------------------------------------------- */
 
-static const char queue_message[] =
-    "no worker took it within its queue_timeout: raise that, or see what keeps the workers busy";
-static const char total_message[] =
-    "it was not done within its total_timeout, which counts all tries and the waits between them: "
-    "raise that to give it longer";
-
 static int expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                   struct overlay_entry *e) {
     ASSERT(j->state == S_PENDING);
     return jobs_transition(f, a, j, rec, e, JOB_EVENT_EXPIRE);
 }
 
-void due_over(struct record_job *rec) {
+void due_over(const struct fsm *f, struct record_job *rec) {
+    const char *why =
+        STORED_TEXT(f,
+                    "it was not done within its total_timeout, which counts all tries and the "
+                    "waits between them: raise that to give it longer",
+                    "it did not finish within its total_timeout, which includes all attempts and "
+                    "the waits between them; increase the timeout to allow more time");
+
     rec->failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT;
-    rec->failure_message = slice_of(total_message, sizeof(total_message) - 1);
+    rec->failure_message = slice_of(why, strlen(why));
 }
 
 /* What runs is asked to end, as by a cancel; its report then ends the job. */
 static int end_all(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                    struct overlay_entry *e) {
     if (j->state == S_PENDING) {
-        due_over(rec);
+        due_over(f, rec);
         return expire(f, a, j, rec, e);
     }
     ASSERT(!rec->cancel_requested);
@@ -195,8 +196,14 @@ static int happen(struct fsm *f, struct apply *a, struct fsm_job *j) {
     if (rec.end_by_ms > 0 && rec.end_by_ms <= now_ms)
         return end_all(f, a, j, &rec, e);
     if (rec.queue_until_ms != 0) {
+        const char *why = STORED_TEXT(f,
+                                      "no worker took it within its queue_timeout: raise that, or "
+                                      "see what keeps the workers busy",
+                                      "it did not start within its queue_timeout; increase the "
+                                      "timeout or add worker capacity");
+
         rec.failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
-        rec.failure_message = slice_of(queue_message, sizeof(queue_message) - 1);
+        rec.failure_message = slice_of(why, strlen(why));
         return expire(f, a, j, &rec, e);
     }
     rec.wait_until_ms = rec.run_at_ms = 0;

@@ -303,7 +303,7 @@ int jobs_load(struct fsm *f, struct apply *a, const struct fsm_job *j, struct re
         return corrupt(a, j->seq, "malformed");
     if ((Chronos__V1__JobState) ret->state != j->state ||
         ret->cancel_requested != j->cancel_requested)
-        return corrupt(a, j->seq, "of another state than it was written with");
+        return corrupt(a, j->seq, "differs from the state in memory");
     return 0;
 }
 
@@ -322,7 +322,7 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
     if (record_decode(&record_shape_job, bytes, ret, &at) < 0)
         return corrupt(a, seq, "malformed");
     if (!job_state_is_terminal((Chronos__V1__JobState) ret->state))
-        return corrupt(a, seq, "has not ended, but is none of the unfinished");
+        return corrupt(a, seq, "is unfinished in the store but missing from memory");
     return 0;
 }
 
@@ -517,7 +517,7 @@ int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why
     /* A cancelled job gets no new attempt. Lost attempts count, released ones do not. */
     if (rec.end_by_ms < 0) {
         event = JOB_EVENT_LOSE_FINAL;
-        due_over(&rec);
+        due_over(f, &rec);
     } else if (rec.cancel_requested) {
         event = JOB_EVENT_LOSE_CANCELLED;
     } else if (rec.lost_attempts >= rec.max_attempts) {

@@ -76,7 +76,7 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
 /* So long from now, as it is kept. */
 int64_t due_in(const struct fsm *f, const struct apply *a, int64_t ms);
 /* The running attempt of @rec ends because total_timeout is over: say so. */
-void due_over(struct record_job *rec);
+void due_over(const struct fsm *f, struct record_job *rec);
 /* @rec is what @j is now: keep the next instant at which something happens to it. 0 or -ENOMEM. */
 int due_follow(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
 void due_remove(struct fsm *f, struct fsm_job *j);

@@ -69,7 +69,7 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
     int64_t until_ms;
 
     if (event == JOB_EVENT_REPORT_CANCELLED && rec->end_by_ms < 0) {
-        due_over(rec);
+        due_over(f, rec);
         return JOB_EVENT_FAIL;
     }
     if (event != JOB_EVENT_FAIL || f->feature_level < 2 || !is_failed_try(rec->failure_reason) ||

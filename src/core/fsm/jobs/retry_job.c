@@ -117,7 +117,7 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
         return 0;
     }
     if (seqmap_get(&f->jobs, seq)) {
-        refuse(res, "it has not ended");
+        refuse(res, STORED_TEXT(f, "it has not ended", "it has not finished"));
         return 0;
     }
     r = jobs_read_ended(f, a, seq, ret);
@@ -126,7 +126,9 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
         return MIN(r, 0);
     }
     if (ret->state == (int32_t) S_COMPLETED) {
-        refuse(res, "it has completed; what failed or was cancelled can be run again");
+        refuse(res,
+               STORED_TEXT(f, "it has completed; what failed or was cancelled can be run again",
+                           "it has completed; only failed or cancelled jobs can be retried"));
     } else if (ret->retried_as > 0) {
         res->code = FSM_EXISTING;
         res->job_seq = ret->retried_as;

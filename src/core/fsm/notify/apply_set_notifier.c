@@ -13,7 +13,9 @@ static int create(struct fsm *f, const struct apply *a, const struct item_set_no
     if (r < 0)
         return r;
     if (f->notify.count == FSM_NOTIFIERS_MAX) {
-        refuse(res, "32 notifiers are there already: delete one that nobody needs");
+        refuse(res, STORED_TEXT(
+                        f, "32 notifiers are there already: delete one that nobody needs",
+                        "the limit of 32 notifiers is reached; delete an unused notifier first"));
         return 0;
     }
     if (rec.address.len == 0 || rec.address.len > FSM_NOTIFIER_ADDRESS_BYTES_MAX ||
@@ -69,7 +71,9 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
     if (r != 0)
         return r;
     if (rec.secret.len == 0) {
-        refuse(res, "its messages are not signed: those of webhooks are");
+        refuse(res,
+               STORED_TEXT(f, "its messages are not signed: those of webhooks are",
+                           "this notifier has no signing secret; only webhook notifiers have one"));
         return 0;
     }
     a->asked_before = same(rec.secret, fresh.secret);

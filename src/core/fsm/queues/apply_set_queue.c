@@ -74,7 +74,11 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
         return 0;
     }
     if (!q->kept && queue_limits_any(&to) && f->queues_kept_count >= FSM_QUEUES_MAX) {
-        refuse(res, "1,000 queues have settings already: take those of another one back first");
+        refuse(res,
+               STORED_TEXT(
+                   f, "1,000 queues have settings already: take those of another one back first",
+                   "the limit of 1,000 queues with settings is reached; reset the settings of "
+                   "another queue first"));
         return 0;
     }
     if (to.rate_starts != q->limits.rate_starts || to.rate_period_ms != q->limits.rate_period_ms)

@@ -71,7 +71,8 @@ int apply_pause_schedule(struct fsm *f, struct apply *a, const void *item, struc
 
     (void) raw;
     if (s->until_ms < 0 || (s->on && s->until_ms > 0 && s->until_ms <= a->now_ms)) {
-        refuse(res, "until_ms: must be in the future, or 0 for until it is resumed");
+        refuse(res, STORED_TEXT(f, "until_ms: must be in the future, or 0 for until it is resumed",
+                                "until_ms: must be in the future, or 0 to pause indefinitely"));
         return 0;
     }
     if (s->name.len == 0)

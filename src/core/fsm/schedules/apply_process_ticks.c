@@ -67,17 +67,17 @@ static int check(const struct apply *a, const struct item_ticks *s, struct slice
 
     *ret_why = NULL;
     if (s->watermark_s > a->now_ms / 1000)
-        *ret_why = "watermark_s: after now";
+        *ret_why = "watermark_s: is in the future";
     while ((r = next_tick(&reader, &t)) == 0 && !*ret_why) {
         if (t.tick_s <= before_s || t.last_tick_s < t.tick_s ||
             t.count - 1 > (uint64_t) (t.last_tick_s - t.tick_s))
-            *ret_why = "ticks: must ascend, and cover no more than there are seconds";
+            *ret_why = "ticks: must ascend, with at most one per second";
         else if (t.last_tick_s > s->watermark_s)
-            *ret_why = "ticks: after the watermark they bring"; /* So none is after now */
+            *ret_why = "ticks: must not be after watermark_s"; /* So none is after now */
         else if (t.tick_s <= watermark_s && t.last_tick_s > watermark_s)
-            *ret_why = "ticks: some of a run of ticks have their outcome";
+            *ret_why = "ticks: part of a range has already been processed";
         else if (!known_reason(&t))
-            *ret_why = "reason: none that the leader decides, or a run of ticks that are to fire";
+            *ret_why = "reason: is not valid for this tick or range";
         before_s = t.last_tick_s;
     }
     return r < 0 ? r : 0;

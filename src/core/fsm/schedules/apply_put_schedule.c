@@ -211,7 +211,10 @@ static int create_keyed(struct fsm *f, struct apply *a, const struct item_put_sc
         return 0;
     }
     if (f->schedules.count >= FSM_SCHEDULES_MAX) {
-        refuse(res, "the cluster has as many schedules as it can");
+        refuse(res,
+               STORED_TEXT(
+                   f, "the cluster has as many schedules as it can",
+                   "the cluster has reached the maximum number of schedules; delete one first"));
         return 0;
     }
     r = follow_read(f, a, 0, s->name, s->spec, &after, res);

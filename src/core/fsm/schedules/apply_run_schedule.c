@@ -57,8 +57,9 @@ static int walk(struct fsm *f, struct apply *a, const struct item_run_schedule *
 }
 
 /* NULL, or why not. */
-static const char *unacceptable(const struct apply *a, const struct item_run_schedule *s,
-                                const struct instants *t, size_t job_bytes) {
+static const char *unacceptable(const struct fsm *f, const struct apply *a,
+                                const struct item_run_schedule *s, const struct instants *t,
+                                size_t job_bytes) {
     if (!schedules_by_hand(s->reason))
         return "reason: TRIGGER or BACKFILL";
     if (s->idempotency_key.len > FSM_IDEMPOTENCY_KEY_BYTES_MAX ||
@@ -73,7 +74,9 @@ static const char *unacceptable(const struct apply *a, const struct item_run_sch
     if (!t->ascend || (t->count > 0 && (t->first_s < 0 || t->last_s > a->now_ms / 1000)))
         return "ticks: must ascend, from 1970 to now";
     if (t->count > 1 && t->count * job_bytes > FSM_CREATED_BYTES_MAX)
-        return "ticks: their jobs together are more than 8 MiB; take fewer at a time";
+        return STORED_TEXT(f,
+                           "ticks: their jobs together are more than 8 MiB; take fewer at a time",
+                           "ticks: their jobs exceed 8 MiB in total; backfill a shorter range");
     return NULL;
 }
 
@@ -99,8 +102,11 @@ static bool refuse_once(const struct fsm *f, const struct item_run_schedule *s,
          w->rec.overlap != (int32_t) OVERLAP(CANCEL_OTHER)))
         return false;
     refuse(res,
-           "env, args: a run is open, and one with its own cannot wait for it to end; try "
-           "again later, or ignore_overlap to run beside it");
+           STORED_TEXT(f,
+                       "env, args: a run is open, and one with its own cannot wait for it to end; "
+                       "try again later, or ignore_overlap to run beside it",
+                       "env, args: a run is in progress, and a run with its own env or args cannot "
+                       "be buffered; try again later, or set ignore_overlap to run both at once"));
     return true;
 }
 
@@ -160,7 +166,7 @@ int apply_run_schedule(struct fsm *f, struct apply *a, const void *item, struct 
     r = walk(f, a, s, raw, NULL, &t);
     if (r < 0)
         return r;
-    why = unacceptable(a, s, &t, view ? view->job_bytes : 0);
+    why = unacceptable(f, a, s, &t, view ? view->job_bytes : 0);
     if (why || !view) {
         res->code = FSM_NOT_FOUND;
         if (view)

@@ -196,7 +196,7 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     if (r < 0)
         return r;
     if (!rec.waiting || rec.tick_s != o->tick_s)
-        return corrupt(a, s->seq, ordinal, "not of the tick that waits");
+        return corrupt(a, s->seq, ordinal, "does not match the waiting tick");
     if (!o->fired)
         s->skipped += o->count;
     promises = rec.promises;

@@ -132,7 +132,7 @@ int follow_name(struct fsm *f, struct apply *a, uint64_t seq, struct slice *ret)
     if (r < 0)
         return r;
     if (r == STORE_NOT_FOUND || record_decode(&record_shape_schedule, value, &rec, &at) < 0) {
-        errtext_set(a->err, "record of a schedule that others follow: missing or malformed");
+        errtext_set(a->err, "record of an upstream schedule: missing or malformed");
         return ERR_CORRUPT;
     }
     copy = arena_memdup(&f->arena, rec.name.data, rec.name.len);
@@ -173,7 +173,9 @@ static int refuse_with(struct fsm_result *res, char *text) {
 /* "a follows b, which follows c, which follows a": from the one at @at back to the first. */
 static int refuse_cycle(struct fsm *f, struct apply *a, const struct group *g, size_t at,
                         struct slice name, struct fsm_result *res) {
-    char *text = arena_printf(&f->arena, "which follows %.*s", (int) name.len, name.data);
+    char *text =
+        arena_printf(&f->arena, STORED_TEXT(f, "which follows %.*s", "which depends on %.*s"),
+                     (int) name.len, name.data);
     struct slice one;
 
     for (; text && at != SIZE_MAX; at = g->from[at]) {
@@ -181,12 +183,15 @@ static int refuse_cycle(struct fsm *f, struct apply *a, const struct group *g, s
 
         if (r < 0)
             return r;
-        text =
-            arena_printf(&f->arena, "%s%.*s, %s", g->from[at] == SIZE_MAX ? "" : "which follows ",
-                         (int) one.len, one.data, text);
+        text = arena_printf(
+            &f->arena, "%s%.*s, %s",
+            g->from[at] == SIZE_MAX ? "" : STORED_TEXT(f, "which follows ", "which depends on "),
+            (int) one.len, one.data, text);
     }
     if (text)
-        text = arena_printf(&f->arena, "spec.after: %.*s would follow itself: it follows %s",
+        text = arena_printf(&f->arena,
+                            STORED_TEXT(f, "spec.after: %.*s would follow itself: it follows %s",
+                                        "spec.after: dependency cycle: %.*s depends on %s"),
                             (int) name.len, name.data, text);
     return refuse_with(res, text);
 }
@@ -227,7 +232,9 @@ static void check_group(const struct fsm *f, uint64_t seq, const struct follow_w
             group_add(&g, l->after[i], at);
     }
     if (g.full)
-        refuse(res, "spec.after: more than 100 schedules would hang together");
+        refuse(res,
+               STORED_TEXT(f, "spec.after: more than 100 schedules would hang together",
+                           "spec.after: at most 100 schedules can be connected by dependencies"));
 }
 
 /* Whoever answers looks for one with a name like it. */
@@ -243,7 +250,8 @@ static int add_wanted(struct fsm *f, struct apply *a, struct slice own, struct s
     int r;
 
     if (own.len == name.len && memcmp(own.data, name.data, own.len) == 0) {
-        refuse(res, "spec.after: a schedule cannot follow itself");
+        refuse(res, STORED_TEXT(f, "spec.after: a schedule cannot follow itself",
+                                "spec.after: a schedule cannot depend on itself"));
         return 0;
     }
     r = schedules_find(f, name, &s, a->err);
@@ -297,7 +305,8 @@ int follow_read(struct fsm *f, struct apply *a, uint64_t seq, struct slice name,
 
 int follow_check_delete(struct fsm *f, struct apply *a, uint64_t seq, struct fsm_result *res) {
     const struct schedule_links *l = links_of(f, seq);
-    char *text = arena_printf(&f->arena, "name: it is followed by");
+    char *text = arena_printf(&f->arena, STORED_TEXT(f, "name: it is followed by",
+                                                     "name: this schedule is a dependency of"));
     struct slice name;
 
     if (!l || l->after_count == 0)
@@ -313,7 +322,10 @@ int follow_check_delete(struct fsm *f, struct apply *a, uint64_t seq, struct fsm
     if (text && l->after_count > NAMED_MAX)
         text = arena_printf(&f->arena, "%s and %zu more", text, l->after_count - NAMED_MAX);
     if (text)
-        text = arena_printf(&f->arena, "%s: delete what follows first, or have it follow others",
-                            text);
+        text = arena_printf(
+            &f->arena,
+            STORED_TEXT(f, "%s: delete what follows first, or have it follow others",
+                        "%s; delete the dependent schedules or change their dependencies first"),
+            text);
     return refuse_with(res, text);
 }

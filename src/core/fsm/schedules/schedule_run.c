@@ -291,7 +291,8 @@ int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_
     while (i < w->open_count && w->open[i] != job_seq)
         i++;
     if (i == w->open_count) {
-        errtext_set(a->err, "record of schedule %" PRIu64 ": job %" PRIu64 " is no open run of it",
+        errtext_set(a->err,
+                    "record of schedule %" PRIu64 ": job %" PRIu64 " is not one of its open runs",
                     w->rec.seq, job_seq);
         return ERR_CORRUPT;
     }

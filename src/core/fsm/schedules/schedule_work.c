@@ -123,7 +123,7 @@ int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
         return r;
     if (w->rec.seq != s->seq || w->open_count != s->open_runs ||
         w->rec.overlap < (int32_t) OVERLAP(SKIP) || w->rec.overlap > (int32_t) OVERLAP(ALLOW))
-        return corrupt(a, s->seq, "of another state than it was written with");
+        return corrupt(a, s->seq, "differs from the state in memory");
     w->view = s;
     end_pause(f, &w->rec, a->now_ms);
     return 0;

@@ -17,13 +17,16 @@ int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struc
         return 0;
     }
     if (!w->lost) {
-        refuse(res, "the worker is in touch with the cluster, or was until just now");
+        refuse(res, STORED_TEXT(f, "the worker is in touch with the cluster, or was until just now",
+                                "the worker is connected, or was until a moment ago"));
         return 0;
     }
     if (w->running > 0) {
-        refuse(res,
-               "the worker still has jobs; if nothing runs there any more, say so first "
-               "(declare-lost)");
+        refuse(res, STORED_TEXT(f,
+                                "the worker still has jobs; if nothing runs there any more, say so "
+                                "first (declare-lost)",
+                                "the worker still has jobs; if they are no longer running, run "
+                                "\"chronos worker declare-lost\" first"));
         return 0;
     }
     r = workers_open_record(f, s->worker_id, &e);

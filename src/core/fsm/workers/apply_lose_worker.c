@@ -10,11 +10,12 @@
 #include "core/fsm/workers/workers_shared.h"
 
 static const char declared_message[] = "an operator declared its worker lost";
-static const char limit_message[] =
-    "its worker is out of reach, and its time limit has passed without a result";
 
 static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const struct item_lose *s,
                     struct fsm_result *res) {
+    const char *limit_message =
+        STORED_TEXT(f, "its worker is out of reach, and its time limit has passed without a result",
+                    "its worker is unreachable, and its timeout expired without a result");
     struct fsm_job *next;
 
     for (struct fsm_job *j = w->first_job; j; j = next) {
@@ -44,7 +45,8 @@ int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct s
         return 0;
     }
     if (s->declared && !w->lost) {
-        refuse(res, "the worker is in touch with the cluster, or was until just now");
+        refuse(res, STORED_TEXT(f, "the worker is in touch with the cluster, or was until just now",
+                                "the worker is connected, or was until a moment ago"));
         return 0;
     }
     if ((w->incarnation != s->incarnation && !(s->declared && s->incarnation == 0)) ||

@@ -51,10 +51,10 @@ bool fsm_nobody_fits(const struct fsm *f, const struct fsm_job *j, char *out, si
     if (n.workers == 0)
         (void) snprintf(out, out_bytes, "no worker is connected");
     else if (n.only[most] == 0 || n.terms_count == 1)
-        (void) snprintf(out, out_bytes, "none of the %zu that are connected has that", n.workers);
+        (void) snprintf(out, out_bytes, "none of the %zu connected workers matches", n.workers);
     else
-        (void) snprintf(out, out_bytes, "%zu of %zu have all but %.*s", n.only[most], n.workers,
-                        (int) MIN(n.terms[most].text.len, (size_t) 200),
+        (void) snprintf(out, out_bytes, "%zu of %zu workers match everything except %.*s",
+                        n.only[most], n.workers, (int) MIN(n.terms[most].text.len, (size_t) 200),
                         (const char *) n.terms[most].text.data);
     return true;
 }

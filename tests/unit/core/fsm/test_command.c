@@ -165,7 +165,7 @@ static void test_feature_level_check(void **state) {
     char want[80];
 
     (void) state;
-    (void) snprintf(want, sizeof(want), "SetFeatureLevel %d: this program knows levels up to %d",
+    (void) snprintf(want, sizeof(want), "SetFeatureLevel %d: this program supports levels up to %d",
                     FSM_FEATURE_LEVEL_MAX + 1, FSM_FEATURE_LEVEL_MAX);
     assert_int_equal(command_check(bytes_slice(known), &e), 0);
     assert_int_equal(command_check(bytes_slice(unknown), &e), ERR_VERSION);
@@ -240,7 +240,7 @@ static void test_mutations(void **state) {
         assert_true(strlen(text) > 0);
         apply = fixture_apply(&x, b);
         if (check == 0 && apply == ERR_PROTO) /* the one thing check leaves to the stamp */
-            assert_non_null(strstr(x.err.s, "carries no time"));
+            assert_non_null(strstr(x.err.s, "has no timestamp"));
         else if (check == 0)
             assert_int_equal(apply, 0);
         check == 0 ? accepted++ : refused++;

@@ -165,6 +165,19 @@ static void cancel_both(struct trail *t) {
     bytes_unref(command);
 }
 
+/* Rejection reasons are stored, so their wording changes only with the feature level. */
+static void test_wording(void **state) {
+    (void) state;
+    for (uint32_t level = 3; level <= 4; level++) {
+        struct trail t;
+
+        begin_with(&t, level, 0);
+        assert_int_equal(ask(&t, cmd_cancel(99, 0), "bob", "", "CancelJob"), FSM_NOT_FOUND);
+        expect(&t, "CancelJob", "job", "j233", level == 3 ? "there is none" : "not found");
+        done(&t);
+    }
+}
+
 /* From level 4 on, a cancel of several jobs is recorded even if its last job was already cancelled.
  * A repetition of the whole command is never recorded. */
 static void test_cancel_of_several(void **state) {
@@ -373,15 +386,11 @@ static void test_malformed(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_records),
-        cmocka_unit_test(test_jobs),
-        cmocka_unit_test(test_level_below),
-        cmocka_unit_test(test_bounded),
-        cmocka_unit_test(test_found_in_copy),
-        cmocka_unit_test(test_members),
-        cmocka_unit_test(test_tokens),
-        cmocka_unit_test(test_malformed),
-        cmocka_unit_test(test_cancel_of_several),
+        cmocka_unit_test(test_records),     cmocka_unit_test(test_jobs),
+        cmocka_unit_test(test_level_below), cmocka_unit_test(test_wording),
+        cmocka_unit_test(test_bounded),     cmocka_unit_test(test_found_in_copy),
+        cmocka_unit_test(test_members),     cmocka_unit_test(test_tokens),
+        cmocka_unit_test(test_malformed),   cmocka_unit_test(test_cancel_of_several),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

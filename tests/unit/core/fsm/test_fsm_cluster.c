@@ -349,12 +349,12 @@ static void test_feature_level(void **state) {
     assert_int_equal(set_node(&x, 2, 0xd2, "", "", 1), FSM_OK);
     digest_of(&x, before);
     assert_int_equal(fixture_do(&x, cmd_set_feature_level(1, 1)), FSM_REFUSED);
-    assert_non_null(strstr(x.out->results[0].reason, "higher than the present"));
+    assert_non_null(strstr(x.out->results[0].reason, "higher than the current"));
     assert_int_equal(fixture_do(&x, cmd_set_feature_level(2, 1)), FSM_REFUSED);
-    assert_non_null(strstr(x.out->results[0].reason, "a member's program does not know it"));
+    assert_non_null(strstr(x.out->results[0].reason, "a version that does not support it"));
     fixture_config(&x, config_of(without_two, ARRAY_LEN(without_two)));
     assert_int_equal(fixture_do(&x, cmd_set_feature_level(2, 1)), FSM_REFUSED);
-    assert_non_null(strstr(x.out->results[0].reason, "has not yet said"));
+    assert_non_null(strstr(x.out->results[0].reason, "has not yet reported"));
     assert_int_equal(set_node(&x, 3, 0xd3, "", "", 3), FSM_OK);
     digest_of(&x, before);
     assert_int_equal(fixture_do(&x, cmd_set_feature_level(2, 1)), FSM_OK);
@@ -378,8 +378,9 @@ static void test_feature_level_unknown(void **state) {
     for (size_t i = 0; i < ARRAY_LEN(three); i++)
         assert_int_equal(set_node(&x, three[i], (uint8_t) (1 + i), "", "", LEVELS + 1), FSM_OK);
     assert_int_equal(fixture_apply(&x, b), ERR_VERSION);
-    (void) snprintf(want, sizeof(want), "feature level to %d: this program knows levels up to %d",
-                    LEVELS + 1, LEVELS);
+    (void) snprintf(want, sizeof(want),
+                    "feature level to %d, but this program supports levels up to %d", LEVELS + 1,
+                    LEVELS);
     assert_non_null(strstr(x.err.s, want));
     (void) bytes_unref(b);
     fixture_done(&x);
@@ -391,8 +392,9 @@ static void test_feature_level_unknown(void **state) {
     assert_int_equal(fsm_write_back(x.f), 0);
     x.f = fsm_free(x.f);
     assert_int_equal(fsm_open(x.kv, NULL, &x.f, &x.err), ERR_VERSION);
-    (void) snprintf(want, sizeof(want), "feature level %d: this program knows levels up to %d",
-                    LEVELS, FSM_FEATURE_LEVEL_MAX);
+    (void) snprintf(want, sizeof(want),
+                    "feature level %d, but this program supports levels up to %d", LEVELS,
+                    FSM_FEATURE_LEVEL_MAX);
     assert_non_null(strstr(x.err.s, want));
     fixture_done(&x);
 }
