@@ -58,7 +58,7 @@ static void probe(const char *address, struct client_error *ret) {
                     (ProtobufCMessage **) &res, ret) != 0)
         return;
     (void) snprintf(ret->message, sizeof(ret->message), "%s",
-                    res->leader_id ? "answers" : "reachable, but knows no leader");
+                    res->leader_id ? "reachable" : "reachable, but knows no leader");
     protobuf_c_message_free_unpacked(&res->base, NULL);
 }
 

@@ -149,7 +149,7 @@ def flips(w):
     w.check(count > 50, f"only {count} bits were flipped")
     w.check(said > 0, "no node speaks of malformed bytes")
     for x in w.cluster.nodes:
-        w.check("forwarded command refused" not in x.log(),
+        w.check("rejected a forwarded command" not in x.log(),
                 f"node {x.id} took a spoilt message for a command")
 
 
@@ -281,7 +281,7 @@ def failed_sync(w):
     if not w.check(stopped, "the node with the failing disk goes on for 60 s"):
         return
     w.check(bad.process.returncode == 1, f"it ended with {bad.process.returncode}, not 1")
-    last = [x for x in bad.log().splitlines() if "the node stops" in x][-1:]
+    last = [x for x in bad.log().splitlines() if "stopping after a fatal error" in x][-1:]
     w.check(last and "Input/output error" in last[0], f"it stopped for another reason: {last}")
     n.follow(w, bad)
     n.power_off([bad])  # a boot

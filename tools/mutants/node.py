@@ -139,7 +139,7 @@ MUTANTS = [
      "    scheduler_of(r)->plans_in_flight--;\n    scheduler_wake(r);", "    scheduler_of(r)->plans_in_flight -= res->status == REPLICA_OK;\n    scheduler_wake(r);",
      {"says": "test_lost_plans_are_over", "by": ["test_node_scheduler"]}),
     ("node-serves-damaged-state", "src/core/node/scrub.c",
-     "    if (damage_was_read(r)) {\n        stop_for(r, \"read\", \"state store\", \"a record is not as it was written\");\n        return;\n    }\n", ""),
+     "    if (damage_was_read(r)) {\n        stop_for(r, \"read\", \"state store\", \"a record does not match its checksum\");\n        return;\n    }\n", ""),
     ("clock-of-the-leader-alone", "src/core/node/clock_agree.c",
      "        if (end - first < majority || end - first < best_size ||", "        if (!own || end - first < best_size ||",
      {"says": "the time of the log is", "sim": ["--scenario", "wrong-clocks"]}),

@@ -21,7 +21,7 @@ MUTANTS = [
      "    s->result = kv->ops->flush(kv);", "    s->result = s->taken % 3 == 1 ? 0 : kv->ops->flush(kv);"),
     ("snap-flush-misses-what-is-written-behind", "src/core/fsm/store.c",
      "    f->written_behind = behind;", "    f->written_behind = false;",
-     {"says": "the log begins behind entry"}),
+     {"says": "the log starts after entry"}),
     ("snap-view-without-write-back (M37)", "src/core/node/snapshot_view.c",
      "    rc = fsm_write_back(r->fsm);\n    if (rc == 0)\n        rc = header_write(r, v);", "    rc = header_write(r, v);"),
     ("snap-config-missing", "src/core/raft/snapshot.c",

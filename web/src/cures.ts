@@ -13,7 +13,7 @@ const rules: [RegExp, string, string[]][] = [
   [/clock_suspect/, 'Check time synchronization on that host.', ['timedatectl status']],
   [/scrub/, 'No data was lost. Check the disk of that host.', ['smartctl --health DISK']],
   [/backup_/, 'Check that the backup directory is mounted, writable and has free space. Until then, take backups manually.', ['chronos backup create FILE']],
-  [/gets no work/, 'Fix the cause on that host. The worker resumes automatically.', []],
+  [/cannot start jobs|gets no work/, 'Fix the cause on that host. The worker resumes automatically.', []],
 ];
 
 export function cureOf(alarm: string): Cure {

@@ -42,7 +42,7 @@ static void drain_turn(struct replica *r) {
     to = replica_successor(r);
     if (to == 0)
         return; /* nobody else can: it leads on */
-    log_info(replica_env(r)->log, "drained: handing leadership over", "node=%llu to=%llu",
+    log_info(replica_env(r)->log, "node is drained; transferring leadership", "node=%llu to=%llu",
              (unsigned long long) self->id, (unsigned long long) to);
     replica_transfer_leadership(r, to);
 }

@@ -57,7 +57,7 @@ static void turn(struct replica *r) {
     d->at = MONO_NEVER;
     rc = propose(r);
     if (rc < 0)
-        replica_fail(r, rc, "reading the state: jobs that are due: %s", err_name(rc));
+        replica_fail(r, rc, "reading the state: due jobs: %s", err_name(rc));
 }
 
 static struct mono deadline(const struct replica *r) {

@@ -31,7 +31,7 @@ static void sent(void *arg, const struct env_sent *res) {
     h->alarm[0] = '\0';
     if (res->code != ENV_SENT_OK && replica_is_leader(r))
         (void) snprintf(h->alarm, sizeof(h->alarm),
-                        "heartbeat: the call of notify.heartbeat fails: %s", res->why);
+                        "heartbeat: the request to the notify.heartbeat URL failed: %s", res->why);
     replica_wake(r);
 }
 

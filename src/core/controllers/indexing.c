@@ -25,7 +25,7 @@ static void turn(struct replica *r) {
     if (rc == -ENOSPC || rc == -EDQUOT)
         x->at = mono_add_ms(replica_turn_at(r), DISK_FULL_MS);
     else if (rc < 0)
-        replica_fail(r, rc, "reading the state: the index of jobs: %s", err_name(rc));
+        replica_fail(r, rc, "reading the state: job index: %s", err_name(rc));
 }
 
 static struct mono deadline(const struct replica *r) {

@@ -170,7 +170,7 @@ static void take_trouble(struct replica *r, struct lease *l, const char *trouble
     if (l->trouble && strcmp(l->trouble, trouble) == 0)
         return;
     if (trouble[0] && !l->trouble)
-        log_warn(replica_env(r)->log, "worker gets no jobs until it can start them again",
+        log_warn(replica_env(r)->log, "worker cannot start jobs; suspending assignments to it",
                  "worker=%s why=\"%s\"", l->worker_id, trouble);
     free(l->trouble);
     l->trouble = trouble[0] ? strndup(trouble, WORKER_TROUBLE_BYTES_MAX) : NULL;
@@ -332,8 +332,8 @@ static struct mono due_at(struct replica *r, const struct lease *l, const struct
 
 static bool lose(struct replica *r, struct lease *l, const struct fsm_worker *w) {
     log_warn(replica_env(r)->log,
-             w->lost ? "worker still silent: jobs that waited for it begin elsewhere or fail"
-                     : "worker silent: it gets no more jobs",
+             w->lost ? "worker is still unreachable; requeuing or failing its jobs"
+                     : "worker missed heartbeats; suspending assignments to it",
              "worker=%s silent_ms=%lld", l->worker_id, (long long) silent_ms(r, l));
     l->losing = lose_propose(r, l) == 0;
     return l->losing;

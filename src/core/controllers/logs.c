@@ -95,7 +95,7 @@ void logs_session_gone(struct replica *r, const struct worker_session *s) {
 
         if (l->session == s) {
             l->session = NULL;
-            logs_end(l, "the connection to the worker broke");
+            logs_end(l, "lost the connection to the worker");
             next = logs_of(r)->open; /* a callback may have closed others */
         }
         l = next;
@@ -109,7 +109,7 @@ static void remote_reply(void *arg, uint32_t code, struct slice body, bool more)
     if (!more)
         l->call_id = 0;
     if (code != 0) {
-        logs_end(l, "the worker's node could not be asked");
+        logs_end(l, "cannot reach the node that the worker is connected to");
         return;
     }
     d = chronos__v1__worker_log_data__unpack(NULL, body.len, body.data);
@@ -243,8 +243,8 @@ static void served_start(struct served_logs *s) {
     chronos__internal__v1__logs_call__free_unpacked(m, NULL);
     if (rc == 0)
         return;
-    peer_calls_reply(r, s->peer, s->call_id, 14,
-                     "the worker is not connected to this node any more", slice_of(NULL, 0), false);
+    peer_calls_reply(r, s->peer, s->call_id, 14, "the worker is no longer connected to this node",
+                     slice_of(NULL, 0), false);
     served_free(s);
 }
 

@@ -55,19 +55,19 @@ static char *why_of(const notice *x, struct arena *a) {
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE:
         return arena_printf(a, "exit code %" PRId32 "%s%s", x->exit_code, sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL:
-        return arena_printf(a, "ended by signal %" PRId32 "%s%s", x->term_signal, sep, message);
+        return arena_printf(a, "killed by signal %" PRId32 "%s%s", x->term_signal, sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT:
-        return arena_printf(a, "ran longer than it may%s%s", sep, message);
+        return arena_printf(a, "timed out%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START:
         return arena_printf(a, "could not be started%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST:
-        return arena_printf(a, "its worker was lost%s%s", sep, message);
+        return arena_printf(a, "the worker was lost%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY:
-        return arena_printf(a, "needed more memory than it may%s%s", sep, message);
+        return arena_printf(a, "exceeded its memory limit%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT:
-        return arena_printf(a, "no worker took it in time%s%s", sep, message);
+        return arena_printf(a, "did not start within its queue timeout%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT:
-        return arena_printf(a, "was not done in time%s%s", sep, message);
+        return arena_printf(a, "exceeded its total timeout%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUTPUT_LIMIT:
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED:
     case _CHRONOS__V1__FAILURE_REASON_IS_INT_SIZE:
@@ -79,21 +79,21 @@ static char *why_of(const notice *x, struct arena *a) {
 static const char *what_happened(const notice *x) {
     switch ((enum fsm_notice_event) x->event) {
     case FSM_NOTICE_BROKEN:
-        return x->schedule[0] ? "is broken" : "has failed";
+        return x->schedule[0] ? "is failing" : "has failed";
     case FSM_NOTICE_FIXED:
-        return "is well again";
+        return "has recovered";
     case FSM_NOTICE_MISSED:
         return "did not run";
     case FSM_NOTICE_LATE:
         return "is late";
     case FSM_NOTICE_LONG:
-        return "runs longer than usual";
+        return "is running longer than expected";
     case FSM_NOTICE_FINISHED:
         return x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ? "has completed"
                : x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED  ? "has failed"
                                                                                  : "was cancelled";
     case FSM_NOTICE_STILL:
-        return "is still broken";
+        return "is still failing";
     case FSM_NOTICE_TEST:
         break;
     }
@@ -105,7 +105,7 @@ static char *headline(const notice *x, struct arena *a) {
     char id[JOB_ID_BYTES_MAX];
 
     if (x->event == (int32_t) FSM_NOTICE_TEST)
-        return arena_strdup(a, "a test: messages of Chronos arrive here");
+        return arena_strdup(a, "test notification");
     if (x->schedule[0])
         return arena_printf(a, "schedule %s %s", x->schedule, what_happened(x));
     job_id_format(x->job_seq, id);
@@ -119,13 +119,13 @@ static int write_text(const notice *x, const char *head, const char *why, struct
     int r = buf_printf(b, "%s%s%s\n", head, why[0] ? ": " : "", why);
 
     if (r == 0 && x->failures > 1)
-        r = buf_printf(b, "%" PRIu64 " runs in a row have failed\n", x->failures);
+        r = buf_printf(b, "%" PRIu64 " consecutive runs have failed\n", x->failures);
     if (r == 0 && x->tick_s > 0)
         r = buf_printf(b, "tick: %s\n", civil_print(x->tick_s, "Z", at));
     if (r == 0 && x->job_seq > 0) {
         job_id_format(x->job_seq, id);
-        r = buf_printf(b, "job: %s, attempt %" PRIu32 ", queue %s\nmore: chronos job get %s\n", id,
-                       x->attempt, x->queue, id);
+        r = buf_printf(b, "job: %s, attempt %" PRIu32 ", queue %s\ndetails: chronos job get %s\n",
+                       id, x->attempt, x->queue, id);
     }
     return r;
 }
@@ -282,7 +282,7 @@ static int write_body(const Chronos__Internal__V1__NotifierRecord *n, const noti
     else if (r == 0)
         r = buf_append(b, text.data, text.len);
     if (r == 0 && n->format == (uint32_t) FORMAT(EMAIL) && x->output.len > 0)
-        r = buf_append_str(b, "\nThe last lines of its output:\n\n");
+        r = buf_append_str(b, "\nLast lines of output:\n\n");
     if (r == 0 && n->format == (uint32_t) FORMAT(EMAIL) && x->output.len > 0)
         r = buf_append(b, x->output.data, x->output.len);
     buf_done(&text);

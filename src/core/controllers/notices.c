@@ -160,8 +160,8 @@ static void look(struct replica *r) {
         return;
     arena_init(&a, NOTICE_ARENA_BYTES_MAX);
     if (fsm_read_notifier(f, n->number, &a, &rec) == 0)
-        (void) snprintf(t->alarm, sizeof(t->alarm), "notify: %s gets no messages: %.256s", n->name,
-                        rec->error);
+        (void) snprintf(t->alarm, sizeof(t->alarm),
+                        "notify: cannot deliver notifications to %s: %.256s", n->name, rec->error);
     arena_done(&a);
 }
 

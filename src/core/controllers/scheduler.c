@@ -157,7 +157,7 @@ static void plan_waiting(struct replica *r, struct scheduler *s) {
         if (rc == 0 && n > 0)
             rc = plan_propose(r, items, n, plan);
         if (rc < 0) {
-            replica_fail(r, rc, "reading the state: what waits for workers: %s", err_name(rc));
+            replica_fail(r, rc, "reading the state: pending jobs: %s", err_name(rc));
             return;
         }
         if (n < PLAN_ITEMS_MAX)
@@ -202,7 +202,7 @@ static void offer_to_new(struct replica *r, struct scheduler *s) {
     if (rc == 0 && n > 0)
         rc = plan_propose(r, items, n, plan);
     if (rc < 0)
-        replica_fail(r, rc, "offering workers to new jobs: %s", err_name(rc));
+        replica_fail(r, rc, "assigning new jobs speculatively: %s", err_name(rc));
     if (n < jobs)
         s->unoffered_index = last;
 }

@@ -122,7 +122,7 @@ static void flush_some(struct worker_session *s, size_t *at) {
             continue;
         a = list.assignments ? assignment_of(s, j) : NULL;
         if (!a) {
-            worker_session_end(s, CODE_INTERNAL, "an assignment could not be read");
+            worker_session_end(s, CODE_INTERNAL, "cannot read an assignment");
             return;
         }
         bytes += a->spec.len;

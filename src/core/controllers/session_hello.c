@@ -76,7 +76,7 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
     if (res->output->results[0].code == FSM_STALE) {
         worker_session_end(
             s, CODE_UNAVAILABLE,
-            "a newer registration of this worker came first; the worker registers again");
+            "a newer registration of this worker was committed first; register again");
         return;
     }
     w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
@@ -245,21 +245,21 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
     int rc;
 
     if (s->state != SESSION_NEW) {
-        worker_session_end(s, CODE_FAILED_PRECONDITION, "hello must come first and only once");
+        worker_session_end(s, CODE_FAILED_PRECONDITION,
+                           "hello must be the first message and must be sent only once");
         return;
     }
     if (!worker_id_ok(h->worker_id)) {
         worker_session_end(s, CODE_INVALID_ARGUMENT,
-                           "hello.worker_id: 1 to 64 characters of A-Z a-z 0-9 . _ - expected");
+                           "hello.worker_id: must be 1 to 64 characters of A-Z a-z 0-9 . _ -");
         return;
     }
     if (h->slots == 0 || h->slots > SESSION_SLOTS_MAX || h->incarnation == 0 ||
         h->n_labels > SESSION_LABELS_MAX || h->n_running + h->n_finished > SESSION_HELD_MAX ||
         h->n_gone > SESSION_HELD_MAX || strlen(h->abilities) > SESSION_ABILITIES_BYTES_MAX) {
         worker_session_end(s, CODE_INVALID_ARGUMENT,
-                           "hello: slots 1 to 10000, incarnation > 0, at most 32 labels, 20000 "
-                           "attempts and 8 KiB of "
-                           "abilities");
+                           "hello: slots must be 1 to 10000 and incarnation positive, with at most "
+                           "32 labels, 20000 attempts and 8 KiB of abilities");
         return;
     }
     s->worker_id = strdup(name_of(replica_fsm(s->replica), h));
@@ -276,8 +276,8 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
         return;
     }
     if (id_in_use(s)) {
-        log_warn(replica_env(s->replica)->log, "a second worker with this id was refused",
-                 "worker=%s", s->worker_id);
+        log_warn(replica_env(s->replica)->log, "rejected a worker with a duplicate id", "worker=%s",
+                 s->worker_id);
         worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
         return;
     }
@@ -296,5 +296,5 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
             s->proposals_in_flight--;
     }
     if (rc != 0)
-        worker_session_end(s, CODE_UNAVAILABLE, "the registration could not be proposed");
+        worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
 }

@@ -29,7 +29,7 @@
 #define CODE_UNAVAILABLE 14
 #define CODE_INTERNAL 13
 
-#define SESSION_ID_TAKEN "another worker process is connected under this id; ids must be unique"
+#define SESSION_ID_TAKEN "another worker is connected with this id; worker ids must be unique"
 
 enum session_state { SESSION_NEW, SESSION_REGISTERING, SESSION_ACTIVE, SESSION_ENDED };
 

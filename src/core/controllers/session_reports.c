@@ -214,7 +214,6 @@ void session_reports_flush(struct worker_session *s) {
             continue;
         rc = batch_propose(b);
         if (rc < 0)
-            replica_fail(s->replica, rc, "reading the state: what a worker reports: %s",
-                         err_name(rc));
+            replica_fail(s->replica, rc, "reading the state: worker reports: %s", err_name(rc));
     }
 }

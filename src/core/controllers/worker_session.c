@@ -53,7 +53,7 @@ void worker_session_end_moved(struct worker_session *s, const struct fsm_worker 
     else
         worker_session_end(
             s, CODE_FAILED_PRECONDITION,
-            "this worker was declared lost or registered elsewhere; it registers again");
+            "this worker was declared lost or has registered elsewhere; register again");
 }
 
 void worker_session_send(struct worker_session *s, const ProtobufCMessage *message) {
@@ -219,9 +219,8 @@ static void sessions_applied(struct replica *r, const struct fsm_output *out) {
 static void sessions_jumped(struct replica *r) {
     for (struct worker_session *s = sessions_of(r)->first; s; s = s->next)
         if (s->state == SESSION_REGISTERING || s->state == SESSION_ACTIVE)
-            worker_session_end(
-                s, CODE_UNAVAILABLE,
-                "this node took over a snapshot of the state; the worker registers again");
+            worker_session_end(s, CODE_UNAVAILABLE,
+                               "this node installed a snapshot; register again");
 }
 
 static void sessions_turn(struct replica *r) {
@@ -293,7 +292,7 @@ void worker_session_message(struct worker_session *s, struct slice message) {
     case CHRONOS__V1__WORKER_MESSAGE__BODY_REPORTS:
         if (session_reports_add(s, m->reports) < 0)
             worker_session_end(s, CODE_INVALID_ARGUMENT,
-                               "reports: malformed, or too many unacknowledged");
+                               "reports: are malformed, or too many are unacknowledged");
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY_LOG_DATA:
         logs_on_data(s->replica, s, m->log_data);

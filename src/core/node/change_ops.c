@@ -30,8 +30,7 @@
 #define TRANSFER_ELECTIONS 3
 
 static const char unknown_text[] =
-    "the outcome is unknown: look at the cluster's status, or ask the same again, which does no "
-    "harm";
+    "the outcome is unknown: check \"chronos cluster status\" or repeat the request, which is safe";
 
 static unsigned long long ull(uint64_t v) {
     return (unsigned long long) v;
@@ -208,13 +207,14 @@ static void asked_reply(void *arg, uint32_t code, struct slice body, bool more) 
         take_reply(op, m);
     else if (code == CODE_UNIMPLEMENTED)
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
-                  "the leader runs an older program that cannot do this; nothing was changed");
+                  "the leader runs an older version that does not support this request; nothing "
+                  "was changed");
     else if (code == CODE_DEADLINE)
-        op_answer(op, CODE_DEADLINE, 0, false, "the leader did not answer in time; %s",
+        op_answer(op, CODE_DEADLINE, 0, false, "the leader did not respond in time; %s",
                   unknown_text);
     else
-        op_answer(op, CODE_DEADLINE, 0, false, "the leader was lost while it was asked; %s",
-                  unknown_text);
+        op_answer(op, CODE_DEADLINE, 0, false,
+                  "lost the connection to the leader during the request; %s", unknown_text);
     if (m)
         chronos__internal__v1__change_reply__free_unpacked(m, NULL);
 }
@@ -365,13 +365,14 @@ static bool transfer_target_ok(struct change_op *op) {
                   !divergence_is_quarantined(r, c->members[i].id);
     if (op->to == 0 && others == 0)
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
-                  "no other voter is alive that could lead instead of node %llu", ull(r->o.id));
+                  "no other voter is available to take over leadership from node %llu",
+                  ull(r->o.id));
     else if (op->to != 0 && !m)
-        op_answer(op, CODE_NOT_FOUND, 0, false, "node %llu is no member of this cluster",
+        op_answer(op, CODE_NOT_FOUND, 0, false, "node %llu is not a member of this cluster",
                   ull(op->to));
     else if (op->to != 0 && !(m->flags & RAFT_MEMBER_VOTER))
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
-                  "node %llu is no voter; only a voter can lead", ull(op->to));
+                  "node %llu is not a voter; only a voter can be the leader", ull(op->to));
     else if (op->to != 0 && divergence_is_quarantined(r, op->to))
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
                   "node %llu is quarantined because its state has diverged; it can lead again "
@@ -379,8 +380,7 @@ static bool transfer_target_ok(struct change_op *op) {
                   ull(op->to));
     else if (op->to != 0 && !membership_is_live(r, op->to))
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
-                  "node %llu has not been heard from for a while; it could not take over",
-                  ull(op->to));
+                  "node %llu is unreachable and cannot take over leadership", ull(op->to));
     else
         return true;
     return false;
@@ -420,7 +420,8 @@ static void look_appended(struct change_op *op) {
         op_answer(op, CODE_ABORTED, 0, false,
                   "another leader took over before the change was committed; nothing was changed");
     else
-        op_answer(op, CODE_DEADLINE, 0, false, "leadership was lost meanwhile; %s", unknown_text);
+        op_answer(op, CODE_DEADLINE, 0, false, "the leader changed during the request; %s",
+                  unknown_text);
 }
 
 static void look_handing(struct change_op *op) {
@@ -433,7 +434,8 @@ static void look_handing(struct change_op *op) {
         op_answer(op, 0, 0, true, "%s", "");
     else
         op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
-                  "node %llu leads now, not node %llu: ask again", ull(leader), ull(op->to));
+                  "node %llu became the leader instead of node %llu; try again", ull(leader),
+                  ull(op->to));
 }
 
 static void op_run(struct change_op *op) {
@@ -475,7 +477,7 @@ static void op_expire(struct change_op *op) {
     switch (op->state) {
     case CHANGE_NEW:
         op_answer(op, CODE_UNAVAILABLE, 0, false,
-                  "no leader took the request in time; nothing was changed");
+                  "no leader accepted the request in time; nothing was changed");
         break;
     case CHANGE_ASKED:
         break;

@@ -38,7 +38,7 @@ static void own_was_set(struct replica *r, int64_t by_ms) {
     (void) snprintf(c->alarm, sizeof(c->alarm), "clock_suspect: the clock was set %lld.%03lld s %s",
                     llabs(by_ms) / 1000, llabs(by_ms) % 1000, by_ms > 0 ? "forward" : "back");
     c->alarm_till = mono_add_ms(c->mono, ALARM_MS);
-    log_warn(r->env.log, "this machine's clock was set", "by_ms=%lld", (long long) by_ms);
+    log_warn(r->env.log, "the system clock was stepped", "by_ms=%lld", (long long) by_ms);
 }
 
 static void read_own(struct replica *r) {
@@ -198,7 +198,7 @@ void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
     struct cluster_clock *c = &r->clock;
     bool followed = raft_role(r->raft) == RAFT_LEADER && c->step_term == raft_term(r->raft);
 
-    log_warn(r->env.log, "the cluster's time was set", "now_ms=%lld", (long long) now_ms);
+    log_warn(r->env.log, "cluster time was stepped", "now_ms=%lld", (long long) now_ms);
     if (!followed) /* else since it was appended, or since the election */
         follow_step(r, index, now_ms);
     if (!followed || index == c->step_index)
@@ -310,7 +310,7 @@ static void hand_over(struct replica *r) {
     if (ev.transfer_to == 0)
         return; /* nobody better can: it leads on, by the others' clocks */
     c->hand_over_at = mono_add_ms(c->mono, HAND_OVER_MS);
-    log_warn(r->env.log, "the clock is off: handing leadership over",
+    log_warn(r->env.log, "the clock differs from the other nodes' clocks; transferring leadership",
              "node=%llu off_ms=%lld to=%llu", (unsigned long long) r->o.id,
              (long long) (c->own_ms - c->agreement.ms), (unsigned long long) ev.transfer_to);
     (void) replica_step(r, &ev, NULL);

@@ -92,7 +92,8 @@ static void hand_over(struct replica *r) {
     if (to == 0)
         return;
     r->disk_space.hand_over = mono_add_ms(r->now, HAND_OVER_MS);
-    log_warn(r->env.log, "disk full: handing leadership over", "to=%llu", (unsigned long long) to);
+    log_warn(r->env.log, "disk is full; transferring leadership", "to=%llu",
+             (unsigned long long) to);
     replica_transfer_leadership(r, to);
 }
 
@@ -105,7 +106,9 @@ static void judge(struct replica *r) {
     if (r->o.disk_reserve_bytes == 0)
         low = false; /* switched off */
     if (low != d->low)
-        log_warn(r->env.log, low ? "disk nearly full: submits are refused" : "disk has room again",
+        log_warn(r->env.log,
+                 low ? "disk is nearly full; rejecting new jobs"
+                     : "disk has enough free space again",
                  "free_bytes=%llu reserve_bytes=%llu", (unsigned long long) d->free_bytes,
                  (unsigned long long) reserve);
     if (low != d->low)
@@ -118,16 +121,16 @@ static void judge(struct replica *r) {
     }
     if (quota)
         (void) snprintf(d->alarm, sizeof(d->alarm),
-                        "%s: the disk quota of the data directory is used up; new jobs are refused "
-                        "when too few nodes have room",
+                        "%s: the disk quota of the data directory is exhausted; new jobs are "
+                        "rejected if too few nodes have free space",
                         alarm_name);
     else
-        (void) snprintf(
-            d->alarm, sizeof(d->alarm),
-            "%s: %llu MiB free of %llu MiB, %llu MiB are reserved; new jobs are refused "
-            "when too few nodes have room",
-            alarm_name, (unsigned long long) (d->free_bytes / MIB),
-            (unsigned long long) (d->total_bytes / MIB), (unsigned long long) (reserve / MIB));
+        (void) snprintf(d->alarm, sizeof(d->alarm),
+                        "%s: %llu MiB free of %llu MiB, of which %llu MiB are reserved; new jobs "
+                        "are rejected if too few nodes have free space",
+                        alarm_name, (unsigned long long) (d->free_bytes / MIB),
+                        (unsigned long long) (d->total_bytes / MIB),
+                        (unsigned long long) (reserve / MIB));
     hand_over(r);
 }
 
@@ -147,8 +150,8 @@ static void look_done(struct disk_job *job) {
     r->disk_jobs--;
     r->now = r->env.clock.mono(r->env.clock.ctx);
     if (d->result < 0) { /* the answer of before stays: neither refuse nor admit by a guess */
-        log_warn(r->env.log, "free space of the data directory is unknown", "reason=\"%s\"",
-                 err_name(d->result));
+        log_warn(r->env.log, "cannot determine the free space of the data directory",
+                 "reason=\"%s\"", err_name(d->result));
         return;
     }
     d->known = true;

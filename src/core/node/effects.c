@@ -514,7 +514,7 @@ void replica_note_leadership(struct replica *r) {
 
 static void note_role(struct replica *r) {
     figures_role(r);
-    log_info(r->env.log, "role in the cluster", "node=%llu role=%s term=%llu leader=%llu",
+    log_info(r->env.log, "role changed", "node=%llu role=%s term=%llu leader=%llu",
              (unsigned long long) r->o.id, raft_role_to_string(raft_role(r->raft)),
              (unsigned long long) raft_term(r->raft), (unsigned long long) raft_leader(r->raft));
     replica_note_leadership(r);

@@ -32,7 +32,7 @@ static void level_done(void *arg, const struct replica_proposed *res) {
 
     r->membership.feature_in_flight = false;
     if (res->status == REPLICA_OK)
-        log_info(r->env.log, "feature level", "level=%u", fsm_feature_level(r->fsm));
+        log_info(r->env.log, "feature level raised", "level=%u", fsm_feature_level(r->fsm));
 }
 
 static void level_propose(struct replica *r, uint32_t level) {

@@ -63,7 +63,7 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
         return;
     if (command_check(slice_of(data.data + ENTRY_HEADER_BYTES, data.len - ENTRY_HEADER_BYTES),
                       &why) < 0) {
-        log_warn(r->env.log, "forwarded command refused", "from=%llu reason=\"%s\"",
+        log_warn(r->env.log, "rejected a forwarded command", "from=%llu reason=\"%s\"",
                  (unsigned long long) from, why.s);
         r->bad_messages++;
         return;

@@ -49,9 +49,9 @@ static struct node_note *note_of(struct replica *r, uint64_t id) {
 
 static void other_disk_text(uint64_t id, struct errtext *reterr) {
     errtext_set(reterr,
-                "node %llu is known with another disk: its log may be missing entries it "
-                "acknowledged; use a new id (\"chronos cluster replace %llu NEW_ID ADDRESS\" then "
-                "start it with --join)",
+                "node %llu is registered with another disk, so its log may lack entries that it "
+                "acknowledged; give it a new id (run \"chronos cluster replace %llu NEW_ID "
+                "ADDRESS\", then start it with --join)",
                 (unsigned long long) id, (unsigned long long) id);
 }
 
@@ -120,15 +120,16 @@ int replica_check_hello(struct replica *r, const struct replica_hello *h, bool *
     r->now = r->env.clock.mono(r->env.clock.ctx);
     if (h->node_id == r->o.id || h->node_id == 0 || h->node_id > NODE_ID_MAX) {
         errtext_set(reterr, "node id %llu is %s", (unsigned long long) h->node_id,
-                    h->node_id == r->o.id ? "this node's own" : "none: 1 to 65535 expected");
+                    h->node_id == r->o.id ? "already used by this node"
+                                          : "invalid: ids are 1 to 65535");
         return ERR_FOREIGN;
     }
     if (n && n->removed) {
         *ret_final = true;
         errtext_set(reterr,
-                    "node %llu was removed from this cluster and its id is used up; to come back "
-                    "it needs an empty data directory and a new id (\"chronos cluster add NEW_ID "
-                    "ADDRESS\" then start it with --join)",
+                    "node %llu was removed from this cluster and its id cannot be reused; to "
+                    "rejoin, it needs an empty data directory and a new id (run \"chronos cluster "
+                    "add NEW_ID ADDRESS\", then start it with --join)",
                     (unsigned long long) h->node_id);
         return ERR_FOREIGN;
     }
@@ -148,7 +149,7 @@ int replica_check_hello(struct replica *r, const struct replica_hello *h, bool *
 
 void replica_on_refused(struct replica *r, uint64_t by, const char *reason) {
     r->wants_turn = true;
-    replica_fail(r, ERR_FOREIGN, "node %llu refuses this node: %s", (unsigned long long) by,
+    replica_fail(r, ERR_FOREIGN, "node %llu rejected this node: %s", (unsigned long long) by,
                  reason);
 }
 
@@ -160,8 +161,8 @@ int identity_check_self(struct replica *r, struct errtext *reterr) {
         return 0;
     (void) fsm_config(r->fsm, &index);
     errtext_set(reterr,
-                "node %llu was removed from the cluster at index %llu or before; its id "
-                "is used up: start on an empty data directory with a new id",
+                "node %llu was removed from the cluster at or before index %llu and its id cannot "
+                "be reused; start with an empty data directory and a new id",
                 (unsigned long long) r->o.id, (unsigned long long) index);
     return ERR_FOREIGN;
 }
@@ -186,7 +187,7 @@ static void set_node_done(void *arg, const struct replica_proposed *res) {
             res->output->results[0].code != FSM_OK) {
             n->refused = true;
             memcpy(n->refused_disk, a->disk, sizeof(n->refused_disk));
-            log_warn(r->env.log, "a node's disk or address was refused by the state machine",
+            log_warn(r->env.log, "the state machine rejected a node's disk id or address",
                      "peer=%llu", (unsigned long long) a->id);
         }
     }
@@ -262,7 +263,7 @@ static void look_at(struct replica *r, uint64_t id, const uint8_t *disk, const c
     rc = identity_propose(r, id, heard_disk ? disk : NULL, peer_address[0] ? peer_address : NULL,
                           client_address[0] ? client_address : NULL, feature_max);
     if (rc < 0)
-        log_warn(r->env.log, "a node's disk and addresses could not be recorded in the cluster",
+        log_warn(r->env.log, "cannot record a node's disk id and addresses",
                  "peer=%llu error=\"%s\"", (unsigned long long) id, err_name(rc));
 }
 

@@ -93,7 +93,7 @@ void membership_open_change(struct replica *r, char *out, size_t out_bytes) {
         (void) snprintf(out, out_bytes,
                         "node %llu at %s is catching up (%llu of %llu) to become a voter%s",
                         ull(m->id), m->address, ull(st.match), ull(raft_commit(r->raft)),
-                        m->replaces ? " in the place of another" : "");
+                        m->replaces ? " as a replacement" : "");
     } else if (c && raft_config_latest_index(r->raft) > raft_commit(r->raft)) {
         (void) snprintf(out, out_bytes, "configuration %llu is not committed yet",
                         ull(raft_config_latest_index(r->raft)));
@@ -151,7 +151,8 @@ static bool judge_closed(struct replica *r, struct change_verdict *v) {
     if (!open[0])
         return true;
     v->settling = !promoted_of(&v->config);
-    membership_refuse(v, CODE_FAILED_PRECONDITION, "another change is open: %s", open);
+    membership_refuse(v, CODE_FAILED_PRECONDITION, "another membership change is in progress: %s",
+                      open);
     return false;
 }
 
@@ -188,11 +189,10 @@ static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v)
     }
     if (2 * live <= voters) {
         v->settling = in_doubt > 0;
-        membership_refuse(
-            v, CODE_FAILED_PRECONDITION,
-            "without node %llu only %zu of %zu voters would be alive, which is no majority: "
-            "nothing could be committed any more",
-            ull(id), live, voters);
+        membership_refuse(v, CODE_FAILED_PRECONDITION,
+                          "without node %llu only %zu of %zu voters would be reachable, and the "
+                          "cluster would lose its quorum",
+                          ull(id), live, voters);
         return false;
     }
     return true;
@@ -213,7 +213,7 @@ static void judge_add(struct replica *r, const change_call *c, struct change_ver
 static void no_member(struct replica *r, uint64_t id, struct change_verdict *v) {
     const struct fsm_node *n = fsm_node_find(r->fsm, id);
 
-    membership_refuse(v, CODE_NOT_FOUND, "node %llu is no member of this cluster%s", ull(id),
+    membership_refuse(v, CODE_NOT_FOUND, "node %llu is not a member of this cluster%s", ull(id),
                       n && n->removed ? " any more" : "");
 }
 
@@ -257,7 +257,7 @@ static void judge_promote(struct replica *r, const change_call *c, struct change
         return;
     if (membership_voters(&v->config) >= VOTERS_MAX) {
         membership_refuse(v, CODE_FAILED_PRECONDITION,
-                          "the cluster has %zu voters, the most there can be",
+                          "the cluster has %zu voters, which is the maximum",
                           membership_voters(&v->config));
         return;
     }
@@ -310,7 +310,7 @@ static void judge_replace(struct replica *r, const change_call *c, struct change
     else if (!old)
         no_member(r, c->id, v);
     else if (m)
-        membership_refuse(v, CODE_FAILED_PRECONDITION, "new_id: node %llu is a member already",
+        membership_refuse(v, CODE_FAILED_PRECONDITION, "new_id: node %llu is already a member",
                           ull(m->id));
     else if (newcomer_may_come(r, c, c->new_id, v) && judge_closed(r, v))
         replace_begin(c, (old->flags & RAFT_MEMBER_VOTER) != 0, v);
@@ -482,7 +482,7 @@ static void go_on(struct replica *r) {
     if (rc == 0) /* refused (raft is full): the next turn tries again */
         (void) membership_propose(r, &next, /* caller= */ NULL, &index, &term);
     else
-        log_error(r->env.log, "the membership change cannot go on", "reason=\"%s\"", why.s);
+        log_error(r->env.log, "cannot continue the membership change", "reason=\"%s\"", why.s);
 }
 
 void membership_applied(struct replica *r) {

@@ -94,12 +94,12 @@ static int read_head(struct rewrite *w, struct errtext *reterr) {
         w->meta = chronos__internal__v1__state_meta__unpack(NULL, w->old.len, w->old.data);
     if (rc == KV_NOT_FOUND || !w->meta) {
         errtext_set(reterr, rc == KV_NOT_FOUND ? "the state is empty"
-                                               : "the head of the state cannot be decoded");
+                                               : "cannot decode the state's metadata record");
         return ERR_CORRUPT;
     }
     if (w->meta->version != FSM_COMMAND_VERSION) {
-        errtext_set(reterr, "the state is of version %u; this program knows %d", w->meta->version,
-                    FSM_COMMAND_VERSION);
+        errtext_set(reterr, "the state has format version %u; this program supports version %d",
+                    w->meta->version, FSM_COMMAND_VERSION);
         return ERR_VERSION;
     }
     return 0;
@@ -118,7 +118,9 @@ static int renumber(struct rewrite *w, struct errtext *reterr) {
     uint64_t first = 0;
 
     if (numbers_begin(&known, w->n->now, w->n->sure, &first) != 0) {
-        errtext_set(reterr, "the clock is behind what the state has seen, or far ahead");
+        errtext_set(reterr,
+                    "the system clock is earlier than the last time recorded in the state, or far "
+                    "in the future");
         return ERR_CONFIG;
     }
     w->meta->applied_index = w->meta->last_schedule_seq = first;
@@ -371,7 +373,7 @@ int new_cluster_files(const struct disk *disk, const struct new_cluster *n,
     int rc = remove_old(disk);
 
     if (rc < 0) {
-        errtext_set(reterr, "the old log cannot be removed: %s", err_name(rc));
+        errtext_set(reterr, "cannot remove the old log: %s", err_name(rc));
         return rc;
     }
     rc = begin_log(disk, n, reterr);

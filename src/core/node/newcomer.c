@@ -27,38 +27,39 @@ bool newcomer_request_ok(const change_call *c, struct change_verdict *v) {
     bool replace = c->kind == REPLICA_CHANGE_REPLACE;
 
     if (c->kind > REPLICA_CHANGE_REPLACE) {
-        membership_refuse(v, CODE_INVALID_ARGUMENT, "this node knows no membership change %u",
+        membership_refuse(v, CODE_INVALID_ARGUMENT, "unknown kind of membership change: %u",
                           c->kind);
         return false;
     }
     if (c->id == 0 || c->id > NODE_ID_MAX) {
-        membership_refuse(v, CODE_INVALID_ARGUMENT, "%s: %llu is no node id; 1 to 65535 expected",
+        membership_refuse(v, CODE_INVALID_ARGUMENT,
+                          "%s: %llu is not a valid node id; ids are 1 to 65535",
                           replace ? "old_id" : "id", ull(c->id));
         return false;
     }
     if (replace && (c->new_id == 0 || c->new_id > NODE_ID_MAX || c->new_id == c->id)) {
         membership_refuse(
             v, CODE_INVALID_ARGUMENT,
-            "new_id: %llu cannot replace node %llu; another id of 1 to 65535 expected",
+            "new_id: %llu cannot replace node %llu; use a different id from 1 to 65535",
             ull(c->new_id), ull(c->id));
         return false;
     }
     if ((replace || c->kind == REPLICA_CHANGE_ADD) && !address_ok(c->peer_address)) {
         membership_refuse(v, CODE_INVALID_ARGUMENT,
-                          "peer_address: \"%.100s\" is no host:port of at most %d bytes",
+                          "peer_address: \"%.100s\" is not a host:port of at most %d bytes",
                           c->peer_address, RAFT_ADDRESS_BYTES_MAX - 1);
         return false;
     }
     if ((replace || c->kind == REPLICA_CHANGE_ADD) && c->client_address[0] &&
         !address_ok(c->client_address)) {
         membership_refuse(v, CODE_INVALID_ARGUMENT,
-                          "client_address: \"%.100s\" is no host:port of at most %d bytes",
+                          "client_address: \"%.100s\" is not a host:port of at most %d bytes",
                           c->client_address, RAFT_ADDRESS_BYTES_MAX - 1);
         return false;
     }
     if (c->disk.len != 0 && c->disk.len != 16) {
-        membership_refuse(v, CODE_INVALID_ARGUMENT, "disk: %zu bytes; 16 expected, or none",
-                          c->disk.len);
+        membership_refuse(v, CODE_INVALID_ARGUMENT,
+                          "disk: has %zu bytes; must be 16 bytes or empty", c->disk.len);
         return false;
     }
     return true;
@@ -99,12 +100,12 @@ void newcomer_judge_again(struct replica *r, const change_call *c, const struct 
     if (has_disk && memcmp(n->disk, c->disk.data, 16) != 0)
         membership_refuse(
             v, CODE_FAILED_PRECONDITION,
-            "node %llu is a member already, with another disk; a new disk needs a new id",
+            "node %llu is already a member, with another disk; a new disk needs a new id",
             ull(m->id));
     else if (has_disk)
         (void) judge_taken(r, c, m->id, v);
     else if (strcmp(address, c->peer_address) != 0 && strcmp(m->address, c->peer_address) != 0)
-        membership_refuse(v, CODE_FAILED_PRECONDITION, "node %llu is a member already, at %s",
+        membership_refuse(v, CODE_FAILED_PRECONDITION, "node %llu is already a member, at %s",
                           ull(m->id), address);
 }
 
@@ -113,11 +114,10 @@ void newcomer_judge_again(struct replica *r, const change_call *c, const struct 
 static bool judge_way(struct replica *r, const change_call *c, uint64_t id,
                       struct change_verdict *v) {
     if (address_is_wildcard(c->peer_address)) {
-        membership_refuse(
-            v, CODE_INVALID_ARGUMENT,
-            "peer_address: nobody can connect to %s; give the address at which the other nodes "
-            "reach node %llu (its node.advertise_peer)",
-            c->peer_address, ull(id));
+        membership_refuse(v, CODE_INVALID_ARGUMENT,
+                          "peer_address: %s is a wildcard address; give the address at which the "
+                          "other nodes can reach node %llu (its node.advertise_peer)",
+                          c->peer_address, ull(id));
         return false;
     }
     if (c->disk.len == 16 || !address_is_loopback(c->peer_address))
@@ -129,9 +129,8 @@ static bool judge_way(struct replica *r, const change_call *c, uint64_t id,
             continue;
         membership_refuse(
             v, CODE_INVALID_ARGUMENT,
-            "peer_address: %s is a loopback address, which means another host to node %llu at "
-            "%s; give the address at which the other nodes reach node %llu (its "
-            "node.advertise_peer)",
+            "peer_address: %s is a loopback address, which node %llu at %s cannot reach; give the "
+            "address at which the other nodes can reach node %llu (its node.advertise_peer)",
             c->peer_address, ull(v->config.members[i].id), address, ull(id));
         return false;
     }
@@ -149,13 +148,13 @@ bool newcomer_may_come(struct replica *r, const change_call *c, uint64_t id,
     if (raft_config_latest_index(r->raft) > fsm_applied_index(r->fsm)) {
         v->settling = true;
         membership_refuse(v, CODE_UNAVAILABLE,
-                          "the last change of the membership is not applied yet; try again");
+                          "the previous membership change has not been applied yet; try again");
         return false;
     }
     if (n && n->removed) {
         membership_refuse(v, CODE_FAILED_PRECONDITION,
-                          "id %llu was used before by a node that is removed; ids are never used "
-                          "again: start the new node with another --node.id",
+                          "id %llu belonged to a removed node, and ids cannot be reused; start the "
+                          "new node with another --node.id",
                           ull(id));
         return false;
     }
@@ -169,14 +168,14 @@ bool newcomer_may_come(struct replica *r, const change_call *c, uint64_t id,
     }
     if (config->count >= RAFT_NODES_MAX) {
         membership_refuse(v, CODE_FAILED_PRECONDITION,
-                          "the cluster has %zu members, the most there can be", config->count);
+                          "the cluster has %zu members, which is the maximum", config->count);
         return false;
     }
     if (!c->stay_learner && c->kind == REPLICA_CHANGE_ADD &&
         membership_voters(config) >= VOTERS_MAX) {
         membership_refuse(
             v, CODE_FAILED_PRECONDITION,
-            "the cluster has %zu voters, the most there can be; node %llu may be a learner",
+            "the cluster has %zu voters, which is the maximum; node %llu can join as a learner",
             membership_voters(config), ull(id));
         return false;
     }

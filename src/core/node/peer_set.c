@@ -52,9 +52,8 @@ static void peer_set_address(struct replica *r, struct peer *p, const char *addr
         return;
     rc = r->env.peers.set_peer(r->env.peers.ctx, p->id, p->address, p->other_address);
     if (rc < 0)
-        log_warn(r->env.log, "a peer cannot be reached by its address",
-                 "peer=%llu address=%s error=\"%s\"", (unsigned long long) p->id, p->address,
-                 err_name(rc));
+        log_warn(r->env.log, "cannot use a peer's address", "peer=%llu address=%s error=\"%s\"",
+                 (unsigned long long) p->id, p->address, err_name(rc));
 }
 
 static void peer_drop(struct replica *r, struct peer *p);
@@ -92,7 +91,7 @@ static struct peer *peer_add(struct replica *r, uint64_t id) {
 static void peer_drop(struct replica *r, struct peer *p) {
     uint64_t id = p->id;
 
-    log_info(r->env.log, "peer forgotten", "node=%llu peer=%llu", (unsigned long long) r->o.id,
+    log_info(r->env.log, "peer removed", "node=%llu peer=%llu", (unsigned long long) r->o.id,
              (unsigned long long) id);
     if (r->env.peers.remove_peer)
         r->env.peers.remove_peer(r->env.peers.ctx, id);
@@ -144,8 +143,7 @@ void removed_serve(struct replica *r, uint64_t from, uint64_t call_id, struct sl
     }
     peer_calls_reply(r, from, call_id, 0, "", slice_of(NULL, 0), false);
     replica_fail(r, ERR_FOREIGN,
-                 "node %llu was removed from the cluster at index %llu (node %llu "
-                 "says so)",
+                 "node %llu was removed from the cluster at index %llu (reported by node %llu)",
                  (unsigned long long) r->o.id, (unsigned long long) m->index,
                  (unsigned long long) from);
     chronos__internal__v1__removed_call__free_unpacked(m, NULL);

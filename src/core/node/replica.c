@@ -249,8 +249,8 @@ static int open_meta(struct replica *r, struct meta_state *st, struct errtext *r
     if (rc < 0)
         return rc;
     if (meta_repaired(r->meta))
-        log_warn(r->env.log, "the meta file was old or damaged and was repaired from its copy",
-                 "term=%llu", (unsigned long long) st->term);
+        log_warn(r->env.log, "repaired an outdated or corrupt meta file from its copy", "term=%llu",
+                 (unsigned long long) st->term);
     memcpy(r->disk, st->incarnation, sizeof(r->disk));
     if (st->node_id != r->o.id) {
         errtext_set(reterr, "the data directory belongs to node %llu, not to node %llu",
@@ -259,8 +259,8 @@ static int open_meta(struct replica *r, struct meta_state *st, struct errtext *r
     }
     if (memcmp(st->cluster_id, r->o.cluster_id, sizeof(st->cluster_id)) != 0) {
         errtext_set(reterr,
-                    "the data directory belongs to another cluster (other cluster name or "
-                    "other members at its bootstrap)");
+                    "the data directory belongs to another cluster (it was bootstrapped with a "
+                    "different cluster name or different members)");
         return ERR_FOREIGN;
     }
     return 0;
@@ -271,8 +271,8 @@ static int check_log(struct replica *r, const struct meta_state *st, const struc
 
     if (wal_base_index(r->wal) > applied) {
         errtext_set(p->reterr,
-                    "the log begins behind entry %llu but the state has applied only %llu: files "
-                    "of the state are missing or old",
+                    "the log starts after entry %llu but the state has applied only %llu: state "
+                    "files are missing or outdated",
                     (unsigned long long) wal_base_index(r->wal), (unsigned long long) applied);
         return ERR_CORRUPT;
     }
@@ -283,7 +283,7 @@ static int check_log(struct replica *r, const struct meta_state *st, const struc
         return ERR_CORRUPT;
     }
     if (p->last_term > st->term) {
-        errtext_set(p->reterr, "the log holds term %llu but the meta file knows only %llu",
+        errtext_set(p->reterr, "the log contains term %llu but the meta file is at term %llu",
                     (unsigned long long) p->last_term, (unsigned long long) st->term);
         return ERR_CORRUPT;
     }

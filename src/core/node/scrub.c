@@ -34,8 +34,8 @@ int scrub_step_run(struct replica *r, struct errtext *reterr) {
 
 static void stop_for(struct replica *r, const char *by, const char *what, const char *why) {
     replica_fail(r, ERR_CORRUPT,
-                 "%s: the %s is damaged: %s; stop this node for good and put a new one in its "
-                 "place: `chronos cluster replace`",
+                 "%s: the %s is corrupt: %s; do not restart this node, but replace it with "
+                 "`chronos cluster replace`",
                  by, what, why);
 }
 
@@ -50,13 +50,12 @@ static void found_in_log(struct replica *r, const struct errtext *why) {
         return;
     }
     s->repair_index = MAX(s->repair_index, s->bad_index);
-    (void) snprintf(
-        s->alarm, sizeof(s->alarm),
-        "scrub: damage in the log; nothing is lost, for the state has these entries, and "
-        "the next snapshots delete the file: %.120s",
-        why->s);
-    log_error(r->env.log, "scrub: damage in the log", "reason=\"%s\" up_to_index=%llu", why->s,
-              (unsigned long long) s->bad_index);
+    (void) snprintf(s->alarm, sizeof(s->alarm),
+                    "scrub: the log is corrupt, but no data is lost: the state contains these "
+                    "entries, and a later snapshot will delete the file: %.120s",
+                    why->s);
+    log_error(r->env.log, "scrub: found corruption in the log", "reason=\"%s\" up_to_index=%llu",
+              why->s, (unsigned long long) s->bad_index);
     replica_snapshot_now(r);
 }
 
@@ -67,10 +66,10 @@ void scrub_released(struct replica *r) {
         return;
     s->repaired++;
     (void) snprintf(s->alarm, sizeof(s->alarm),
-                    "scrub: damage in the log up to entry %llu was found and its files deleted; "
-                    "nothing is lost, but check this disk",
+                    "scrub: corrupt log files up to entry %llu were deleted; no data was lost, but "
+                    "check this disk",
                     (unsigned long long) s->repair_index);
-    log_warn(r->env.log, "scrub: damaged log segments released", "up_to_index=%llu",
+    log_warn(r->env.log, "scrub: deleted corrupt log segments", "up_to_index=%llu",
              (unsigned long long) s->repair_index);
     s->repair_index = 0;
     s->round_at = r->now; /* the rest of the round, from the front */
@@ -84,7 +83,7 @@ static void round_end(struct replica *r) {
         return;
     s->log_verified = false;
     s->rounds++;
-    log_info(r->env.log, "scrub: round ended", "rounds=%llu", (unsigned long long) s->rounds);
+    log_info(r->env.log, "scrub: round finished", "rounds=%llu", (unsigned long long) s->rounds);
 }
 
 static void log_end(struct replica *r) {
@@ -157,7 +156,7 @@ void scrub_turn(struct replica *r) {
     struct scrub *s = &r->scrub;
 
     if (damage_was_read(r)) {
-        stop_for(r, "read", "state store", "a record is not as it was written");
+        stop_for(r, "read", "state store", "a record does not match its checksum");
         return;
     }
     if (s->repair_index == 0 && !s->round && !s->verifying &&
@@ -165,7 +164,7 @@ void scrub_turn(struct replica *r) {
         s->round_at = mono_add_ns(r->now, r->o.scrub_interval_ns);
         s->round = true;
         s->log_verified = false;
-        log_info(r->env.log, "scrub: round begins", "rounds=%llu", (unsigned long long) s->rounds);
+        log_info(r->env.log, "scrub: round started", "rounds=%llu", (unsigned long long) s->rounds);
         if (!s->found)
             s->alarm[0] = '\0'; /* a whole round without a find */
         s->found = false;

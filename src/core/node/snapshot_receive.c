@@ -27,17 +27,19 @@ static int take_header_fields(struct receive *x, const Chronos__Internal__V1__Sn
     const struct replica *r = x->replica;
 
     if (h->version != 1 || h->feature_level > features_max(r)) {
-        errtext_set(&x->error, "snapshot of version %u, feature level %u: this program is too old",
-                    h->version, h->feature_level);
+        errtext_set(
+            &x->error,
+            "the snapshot has version %u and feature level %u: this program is too old to read it",
+            h->version, h->feature_level);
         return ERR_VERSION;
     }
     if (h->cluster_id.len != sizeof(r->o.cluster_id) ||
         memcmp(h->cluster_id.data, r->o.cluster_id, sizeof(r->o.cluster_id)) != 0) {
-        errtext_set(&x->error, "snapshot of another cluster");
+        errtext_set(&x->error, "the snapshot belongs to another cluster");
         return ERR_FOREIGN;
     }
     if (h->index == 0 || h->term == 0 || h->config_index > h->index || h->config.len == 0) {
-        errtext_set(&x->error, "snapshot header: index, term and config expected");
+        errtext_set(&x->error, "snapshot header: the index, term or configuration is invalid");
         return ERR_CORRUPT;
     }
     x->index = h->index;
@@ -106,7 +108,7 @@ static int take_blocks(struct receive *x, const struct receive_piece *p) {
             return rc;
         if (rc == SNAPSHOT_MORE || b.sequence != seq || x->complete ||
             (seq == 0) != (b.kind == SNAPSHOT_BLOCK_HEADER)) {
-            errtext_set(&x->error, "snapshot block %llu: cut off or out of place",
+            errtext_set(&x->error, "snapshot block %llu: truncated or out of order",
                         (unsigned long long) seq);
             return ERR_CORRUPT;
         }
@@ -252,7 +254,7 @@ static void written(struct receive *x, const struct receive_piece *p) {
     } else if (x->result < 0) {
         const char *why = x->error.s[0] ? x->error.s : err_name(x->result);
 
-        log_warn(r->env.log, "a snapshot was refused", "from=%llu reason=\"%s\"",
+        log_warn(r->env.log, "rejected a snapshot", "from=%llu reason=\"%s\"",
                  (unsigned long long) x->from, why);
         send_ack(r, x->from, x->term, x->transfer, 0, code, why);
         receive_end(x, false);

@@ -148,7 +148,7 @@ static void on_view(void *arg, int rc, struct slice blocks, bool last) {
     t->read_all = last;
     t->read_at = mono_add_ns(t->replica->now, read * NS_PER_S / BYTES_PER_S_MAX);
     if (rc < 0) {
-        log_warn(t->replica->env.log, "reading the state for a follower failed",
+        log_warn(t->replica->env.log, "cannot read the state for a snapshot",
                  "peer=%llu reason=\"%s\"", (unsigned long long) t->peer, err_name(rc));
         t->failed = true; /* the next turn ends it */
     }
@@ -238,7 +238,7 @@ void transfers_on_ack(struct replica *r, uint64_t from,
         return;
     r->wants_turn = true;
     if (ack->code != 0) {
-        log_warn(r->env.log, "a follower refused its snapshot", "peer=%llu reason=\"%s\"",
+        log_warn(r->env.log, "a follower rejected a snapshot", "peer=%llu reason=\"%s\"",
                  (unsigned long long) from, ack->message);
         t->failed = true;
     } else if (ack->next_sequence > t->next_sequence) {
@@ -359,7 +359,7 @@ static void transfer_start(struct replica *r, struct transfer *t) {
 static void transfer_send(struct replica *r, struct transfer *t,
                           const struct raft_peer_status *st) {
     if (!is_needed(t, st)) { /* it has the snapshot; now it needs the log behind it */
-        log_info(r->env.log, "a follower took its snapshot", "peer=%llu index=%llu",
+        log_info(r->env.log, "a follower installed a snapshot", "peer=%llu index=%llu",
                  (unsigned long long) t->peer, (unsigned long long) t->index);
         t->state = TRANSFER_FOLLOWING;
         t->view = replica_view_close(t->view);

@@ -73,7 +73,7 @@ static void release_log(struct replica *r) {
 /* The log still has everything; the next flush tries again. */
 static void flush_without_space(struct replica *r, int rc, uint64_t index) {
     if (r->snapshots.no_room != rc)
-        log_warn(r->env.log, "no space to make the state durable", "index=%llu error=\"%s\"",
+        log_warn(r->env.log, "no disk space to flush the state", "index=%llu error=\"%s\"",
                  (unsigned long long) index, err_name(rc));
     r->snapshots.no_room = rc;
 }
@@ -269,12 +269,12 @@ static int check_installed(struct replica *r) {
     if (fsm_applied_index(r->fsm) == in->index && fsm_applied_term(r->fsm) == in->term &&
         memcmp(digest, in->digest, sizeof(digest)) == 0)
         return 0;
-    replica_fail(r, ERR_CORRUPT,
-                 "the state received as a snapshot of entry %llu is not the one that was sent "
-                 "(applied %llu, term %llu, other digest); replace this node: "
-                 "`chronos cluster replace`",
-                 (unsigned long long) in->index, (unsigned long long) fsm_applied_index(r->fsm),
-                 (unsigned long long) fsm_applied_term(r->fsm));
+    replica_fail(
+        r, ERR_CORRUPT,
+        "the installed snapshot of entry %llu differs from the one that was sent (applied index "
+        "%llu, term %llu, digest mismatch); replace this node with `chronos cluster replace`",
+        (unsigned long long) in->index, (unsigned long long) fsm_applied_index(r->fsm),
+        (unsigned long long) fsm_applied_term(r->fsm));
     return ERR_CORRUPT;
 }
 

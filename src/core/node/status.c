@@ -73,12 +73,12 @@ static void fill_membership(struct replica *r, struct arena *a, const struct raf
     n->draining = rec && rec->draining;
     if (cluster_clock_is_off(r, m->id, &off_ms) && n->alarms && n->n_alarms < ALARMS_MAX) {
         cluster_clock_amount(off_ms, amount);
-        n->alarms[n->n_alarms] =
-            arena_printf(a, "clock_suspect: its clock is %s %s the other nodes'%s", amount,
-                         off_ms > 0 ? "ahead of" : "behind",
-                         m->id == raft_leader(r->raft)
-                             ? "; it leads, for no node whose clock is right can take over"
-                             : "");
+        n->alarms[n->n_alarms] = arena_printf(
+            a, "clock_suspect: the node's clock is %s %s the other nodes' clocks%s", amount,
+            off_ms > 0 ? "ahead of" : "behind",
+            m->id == raft_leader(r->raft)
+                ? "; it remains the leader because no node with a correct clock can take over"
+                : "");
         if (n->alarms[n->n_alarms])
             n->n_alarms++;
     }
@@ -98,8 +98,8 @@ static void fill_dead(struct replica *r, struct arena *a, const struct peer *p,
                            since);
     n->alarms[n->n_alarms] = arena_printf(
         a,
-        "dead: no answer since %s (%s); if it does not come back, "
-        "put another in its place: \"chronos cluster replace %llu NEW_ID PEER_ADDRESS\"",
+        "dead: unreachable since %s (%s); if the node is permanently lost, replace it: \"chronos "
+        "cluster replace %llu NEW_ID PEER_ADDRESS\"",
         since, units_print_duration(age_ms / 1000 * 1000, took), (unsigned long long) n->id);
     if (n->alarms[n->n_alarms])
         n->n_alarms++;
@@ -110,11 +110,10 @@ static char *worker_alarm(struct arena *a, const Chronos__V1__WorkerStatus *w) {
     char since[CIVIL_TEXT_BYTES];
 
     if (w->trouble[0])
-        return arena_printf(a, "worker %s: gets no work: %s", w->id, w->trouble);
+        return arena_printf(a, "worker %s: cannot start jobs: %s", w->id, w->trouble);
     return arena_printf(a,
-                        "worker %s: unreachable since %s, %u job%s "
-                        "left to it; if its "
-                        "host will not come back: \"chronos cluster declare-lost %s\"",
+                        "worker %s: unreachable since %s, %u job%s still assigned to it; if its "
+                        "host is permanently lost: \"chronos worker declare-lost %s\"",
                         w->id, civil_print_utc(w->silent_since_ms / 1000, since), w->running,
                         w->running == 1 ? " is" : "s are", w->id);
 }

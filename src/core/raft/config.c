@@ -63,11 +63,11 @@ static int member_decode(const Chronos__Internal__V1__RaftMember *m, size_t i, u
         return ERR_PROTO;
     }
     if (!raft_config_flags_valid(m->flags)) {
-        errtext_set(reterr, "config member %zu: flags 0x%x are no valid role", i, m->flags);
+        errtext_set(reterr, "config member %zu: flags 0x%x are not a valid role", i, m->flags);
         return ERR_PROTO;
     }
     if (m->replaces != 0 && !(m->flags & RAFT_MEMBER_PROMOTE)) {
-        errtext_set(reterr, "config member %zu: replaces %llu without being about to be promoted",
+        errtext_set(reterr, "config member %zu: replaces node %llu but is not marked for promotion",
                     i, (unsigned long long) m->replaces);
         return ERR_PROTO;
     }
@@ -85,12 +85,12 @@ static int config_decode(const Chronos__Internal__V1__RaftConfig *pb, struct raf
     ASSERT(ret);
 
     if (pb->version != CONFIG_VERSION) {
-        errtext_set(reterr, "config version %u, this program knows %d", pb->version,
+        errtext_set(reterr, "config has version %u; this program supports version %d", pb->version,
                     CONFIG_VERSION);
         return ERR_PROTO;
     }
     if (pb->n_members == 0 || pb->n_members > RAFT_NODES_MAX) {
-        errtext_set(reterr, "config of %zu members, 1 to %d allowed", pb->n_members,
+        errtext_set(reterr, "config has %zu members; must have 1 to %d", pb->n_members,
                     RAFT_NODES_MAX);
         return ERR_PROTO;
     }
@@ -104,7 +104,7 @@ static int config_decode(const Chronos__Internal__V1__RaftConfig *pb, struct raf
         c.joint = c.joint || (c.members[i].flags & RAFT_MEMBER_VOTER_OLD);
     }
     if (!voter) {
-        errtext_set(reterr, "config without a voter");
+        errtext_set(reterr, "config has no voter");
         return ERR_PROTO;
     }
     c.count = pb->n_members;
@@ -145,7 +145,7 @@ int raft_config_decode(struct slice data, struct raft_config *ret, struct errtex
     if (!pb && memory.failed)
         return -ENOMEM;
     if (!pb) {
-        errtext_set(reterr, "config entry of %zu bytes is no protobuf RaftConfig", data.len);
+        errtext_set(reterr, "config entry of %zu bytes is not a valid RaftConfig", data.len);
         return ERR_PROTO;
     }
     rc = config_decode(pb, ret, reterr);

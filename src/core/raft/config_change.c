@@ -24,7 +24,8 @@ static int refuse_joint(const struct raft_config *c, struct errtext *reterr) {
     ASSERT(c->count <= RAFT_NODES_MAX);
     if (!c->joint)
         return 0;
-    errtext_set(reterr, "another change of the voters is under way; only one may be open");
+    errtext_set(reterr,
+                "another change of the voters is in progress; only one is allowed at a time");
     return ERR_CONFIG;
 }
 
@@ -50,7 +51,7 @@ static int learner_of(struct raft_config *c, uint64_t id, struct raft_member **r
 
     ASSERT(ret);
     if (!m) {
-        errtext_set(reterr, "node %llu is no member", ULL(id));
+        errtext_set(reterr, "node %llu is not a member", ULL(id));
         return ERR_CONFIG;
     }
     if (raft_member_votes(m)) {
@@ -68,7 +69,7 @@ static int promote_set(struct raft_config *c, struct raft_member *m, bool promot
     ASSERT(m);
     ASSERT(promote || replaces == 0);
     if (replaces && (!old || !(old->flags & RAFT_MEMBER_VOTER))) {
-        errtext_set(reterr, "node %llu cannot replace node %llu, which is no voter", ULL(m->id),
+        errtext_set(reterr, "node %llu cannot replace node %llu, which is not a voter", ULL(m->id),
                     ULL(replaces));
         return ERR_CONFIG;
     }
@@ -88,11 +89,11 @@ int raft_config_add_learner(const struct raft_config *c, uint64_t id, const char
     if (rc < 0)
         return rc;
     if (id == 0) {
-        errtext_set(reterr, "node ids begin at 1");
+        errtext_set(reterr, "node ids start at 1");
         return ERR_CONFIG;
     }
     if (find(&to, id)) {
-        errtext_set(reterr, "node %llu is a member already", ULL(id));
+        errtext_set(reterr, "node %llu is already a member", ULL(id));
         return ERR_CONFIG;
     }
     if (to.count == RAFT_NODES_MAX) {
@@ -175,7 +176,7 @@ static int voters_check(const struct raft_config *c, const uint64_t *voters, siz
             }
         }
         if (!raft_config_find(c, voters[i])) {
-            errtext_set(reterr, "node %llu is no member: add it as a learner first",
+            errtext_set(reterr, "node %llu is not a member; add it as a learner first",
                         ULL(voters[i]));
             return ERR_CONFIG;
         }
@@ -217,7 +218,7 @@ int raft_config_enter_joint(const struct raft_config *c, const uint64_t *voters,
         }
     }
     if (!changes) {
-        errtext_set(reterr, "these are the voters already");
+        errtext_set(reterr, "these nodes are already the voters");
         return ERR_CONFIG;
     }
     *ret = to;
@@ -230,7 +231,7 @@ int raft_config_leave_joint(const struct raft_config *c, struct raft_config *ret
 
     ASSERT(ret);
     if (!c->joint) {
-        errtext_set(reterr, "no change of the voters is under way");
+        errtext_set(reterr, "no change of the voters is in progress");
         return ERR_CONFIG;
     }
     to.joint = false;
@@ -280,7 +281,8 @@ bool raft_config_valid(const struct raft_config *c, struct errtext *reterr) {
     }
     if (!voter || joint != c->joint) {
         errtext_set(reterr, "%s",
-                    voter ? "joint without outgoing voters" : "no voter would be left");
+                    voter ? "the joint configuration has no outgoing voters"
+                          : "no voter would be left");
         return false;
     }
     return true;
@@ -332,14 +334,14 @@ int raft_config_check_change(const struct raft_config *from, const struct raft_c
     if (from->joint) {
         if (raft_config_leave_joint(from, &final, NULL) == 0 && same_roles(&final, to))
             return 0;
-        errtext_set(reterr, "a joint configuration can only be left for the one it leads to");
+        errtext_set(reterr, "a joint configuration must be followed by its target configuration");
         return ERR_CONFIG;
     }
     if (same_set(from, RAFT_MEMBER_VOTER, to,
                  to->joint ? RAFT_MEMBER_VOTER_OLD : RAFT_MEMBER_VOTER))
         return 0;
     errtext_set(reterr, "%s",
-                to->joint ? "the outgoing half is not the present voters"
+                to->joint ? "the outgoing voters are not the current voters"
                           : "voters change only through a joint configuration");
     return ERR_CONFIG;
 }

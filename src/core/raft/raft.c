@@ -53,7 +53,7 @@ static int start_check(const struct raft_start *s, struct errtext *reterr) {
         last_term = s->tail[s->tail_count - 1].term;
 
     if ((s->prev_index == 0) != (s->prev_term == 0)) {
-        errtext_set(reterr, "log starts after index %llu with term %llu: both or none must be 0",
+        errtext_set(reterr, "log starts after index %llu with term %llu: both or neither must be 0",
                     (unsigned long long) s->prev_index, (unsigned long long) s->prev_term);
         return ERR_CORRUPT;
     }
@@ -65,23 +65,26 @@ static int start_check(const struct raft_start *s, struct errtext *reterr) {
     }
     if (last_term > s->hard_state.term || s->hard_state.term > RAFT_TERM_MAX ||
         (s->hard_state.term == 0 && s->hard_state.vote != 0)) {
-        errtext_set(reterr,
-                    "stored term %llu (vote %llu) does not fit a log that ends in term %llu",
-                    (unsigned long long) s->hard_state.term,
-                    (unsigned long long) s->hard_state.vote, (unsigned long long) last_term);
+        errtext_set(
+            reterr,
+            "stored term %llu (vote %llu) is inconsistent with a log that ends in term %llu",
+            (unsigned long long) s->hard_state.term, (unsigned long long) s->hard_state.vote,
+            (unsigned long long) last_term);
         return ERR_CORRUPT;
     }
     if ((s->compacted_index == 0) != (s->compacted_term == 0) ||
         s->compacted_index > s->prev_index || s->compacted_term > s->prev_term ||
         (s->compacted_index == s->prev_index && s->compacted_term != s->prev_term)) {
         errtext_set(reterr,
-                    "log gone up to %llu (term %llu) does not fit one read from %llu (%llu)",
+                    "log compacted up to %llu (term %llu) is inconsistent with a log that starts "
+                    "after %llu (term %llu)",
                     (unsigned long long) s->compacted_index, (unsigned long long) s->compacted_term,
                     (unsigned long long) s->prev_index, (unsigned long long) s->prev_term);
         return ERR_CORRUPT;
     }
     if (s->config && s->config_index > s->prev_index) {
-        errtext_set(reterr, "configuration of index %llu is said to precede index %llu",
+        errtext_set(reterr,
+                    "the configuration at index %llu does not precede the first log index %llu",
                     (unsigned long long) s->config_index, (unsigned long long) s->prev_index + 1);
         return ERR_CORRUPT;
     }

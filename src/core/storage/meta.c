@@ -176,8 +176,8 @@ static int open_slots(struct meta *m, struct slots *f, struct errtext *reterr) {
 
 static int refuse(struct errtext *reterr, const char *why) {
     errtext_set(reterr,
-                "%s; term and vote are lost, so this node must not vote again: leave it "
-                "stopped, the others go on without it",
+                "%s; the term and vote are lost, so this node must not vote again: leave it "
+                "stopped and replace it",
                 why);
     return ERR_CORRUPT;
 }
@@ -194,10 +194,11 @@ static int judge(struct meta *m, struct errtext *reterr) {
     const struct slots *f = &m->main, *c = &m->copy;
 
     if (!f->file)
-        return refuse(reterr, "the file " META_NAME " is missing beside " META_COPY_NAME);
+        return refuse(reterr,
+                      "the file " META_NAME " is missing, but its copy exists: " META_COPY_NAME);
     if (f->generation == 0)
         return refuse(reterr,
-                      "the file " META_NAME ": both slots (offset 0 and offset 4096) are damaged");
+                      "the file " META_NAME ": both slots (offset 0 and offset 4096) are corrupt");
     if (c->generation > 0 && !same_birth(&f->state, &c->state))
         return refuse(reterr, "the files " META_NAME " and " META_COPY_NAME
                               " belong to different data directories (offset 24)");
@@ -332,7 +333,7 @@ int meta_create(const struct disk *disk, const struct meta_state *state, struct 
     r = disk->ops->open(disk->ctx, META_NAME, DISK_RDONLY, &old);
     if (r >= 0) {
         old = io_close(disk, old);
-        errtext_set(reterr, "the file " META_NAME " exists already");
+        errtext_set(reterr, "the file " META_NAME " already exists");
         return -EEXIST;
     }
     if (r != -ENOENT)

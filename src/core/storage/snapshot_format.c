@@ -72,7 +72,8 @@ static int check_header(const uint8_t *p, struct errtext *reterr) {
     if (get_le16(p + B_RESERVED) != 0)
         return bad_block(reterr, "reserved bytes are not 0", B_RESERVED);
     if ((get_le64(p + B_SEQUENCE) == 0) != (p[B_KIND] == SNAPSHOT_BLOCK_HEADER))
-        return bad_block(reterr, "sequence number 0 belongs to the header, and only to it",
+        return bad_block(reterr,
+                         "sequence number 0 is required for the header and invalid elsewhere",
                          B_SEQUENCE);
     if (len > (p[B_KIND] == SNAPSHOT_BLOCK_HEADER ? SNAPSHOT_HEADER_BYTES_MAX
                                                   : SNAPSHOT_PAYLOAD_BYTES_MAX))
@@ -92,7 +93,7 @@ int snapshot_block_parse(struct slice in, struct snapshot_block *ret, size_t *re
     ASSERT(ret && ret_bytes);
     put_le32(magic, SNAPSHOT_MAGIC);
     if (in.len > 0 && memcmp(in.data, magic, MIN(in.len, sizeof(magic))) != 0)
-        return bad_block(reterr, "no snapshot (it begins with CSNP)", B_MAGIC);
+        return bad_block(reterr, "not a snapshot (the magic number CSNP is missing)", B_MAGIC);
     if (in.len < SNAPSHOT_BLOCK_HEADER_BYTES) {
         *ret_bytes = SNAPSHOT_BLOCK_HEADER_BYTES;
         return SNAPSHOT_MORE;
@@ -288,9 +289,9 @@ static const char *take_record(struct slice records, size_t *offset, struct kv_o
     size_t key_len, value_len;
 
     if (*offset >= SNAPSHOT_CHUNK_BYTES)
-        return "record begins behind the end of a chunk";
+        return "record starts after the end of the chunk";
     if (left < RECORD_HEADER_BYTES)
-        return "record header is cut off";
+        return "record header is truncated";
     key_len = get_le32(p);
     value_len = get_le32(p + 4);
     left -= RECORD_HEADER_BYTES;
@@ -317,7 +318,7 @@ static int check_records(const struct snapshot_reader *r, const struct snapshot_
         if (wrong)
             return bad_chunk(b, reterr, wrong, at);
         if (any && compare(before, ret_last->key) >= 0)
-            return bad_chunk(b, reterr, "key is not above the one before", at);
+            return bad_chunk(b, reterr, "keys are not in ascending order", at);
         before = ret_last->key;
         any = true;
     }
@@ -341,11 +342,11 @@ static int check_place(const struct snapshot_reader *r, const struct snapshot_bl
     bool last = b->kind == SNAPSHOT_BLOCK_LAST;
 
     if (r->done)
-        return bad_chunk(b, reterr, "block behind the last one", 0);
+        return bad_chunk(b, reterr, "block after the last block", 0);
     if (b->kind != SNAPSHOT_BLOCK_CHUNK && !last)
-        return bad_chunk(b, reterr, "header where a chunk should be", 0);
+        return bad_chunk(b, reterr, "expected a chunk but found a header", 0);
     if (b->sequence != r->sequence + 1) {
-        errtext_set(reterr, "snapshot chunk %" PRIu64 " where %" PRIu64 " should be", b->sequence,
+        errtext_set(reterr, "found snapshot chunk %" PRIu64 " but expected %" PRIu64, b->sequence,
                     r->sequence + 1);
         return ERR_CORRUPT;
     }

@@ -127,7 +127,7 @@ int wal_put(struct wal *w, struct wal_frame *f, struct errtext *reterr) {
     ASSERT(total <= s->h.segment_bytes - offset);
     r = wal_index_reserve(s);
     if (r < 0)
-        return wal_fail(w, r, reterr, "remember", "a record");
+        return wal_fail(w, r, reterr, "allocate memory for", "a record");
     f->prev_crc = w->cur.crc;
     f->synced = w->synced;
     wal_format_record_encode(f, &at, header);
@@ -317,7 +317,7 @@ int wal_prepare(struct wal *w, struct errtext *reterr) {
         int r;
 
         if (ARRAY_RESERVE(w->spares, w->spares_cap, w->spares_count + 1) < 0)
-            return wal_fail(w, -ENOMEM, reterr, "remember", "a spare segment");
+            return wal_fail(w, -ENOMEM, reterr, "allocate memory for", "a spare segment");
         r = wal_files_build_spare(w, &budget, &id, reterr);
         if (r == 1)
             return 0; /* the rest in the next steps */

@@ -246,7 +246,7 @@ int wal_files_begin(struct wal *w, struct wal_segment_header *h, uint32_t min_by
     memcpy(h->cluster_id, w->o.identity.cluster_id, sizeof(h->cluster_id));
     r = push_segment(w, h);
     if (r < 0)
-        return wal_fail(w, r, reterr, "remember", name);
+        return wal_fail(w, r, reterr, "allocate memory for", name);
     w->next_seq++;
     wal_format_header_encode(h, w->stage);
     r = io_write_full(&w->disk, w->active, 0, w->stage, WAL_HEADER_BYTES);

@@ -106,7 +106,7 @@ static int read_header(struct inspection *x, struct found *f) {
     else if (r == ERR_VERSION)
         f->why = "written by a newer version of this program";
     else if (r < 0)
-        f->why = "no intact segment header";
+        f->why = "invalid segment header";
     else if (!f->spare && f->h.seq != f->seq)
         f->why = "holds another segment's content";
     return 0;
@@ -216,8 +216,8 @@ static int report_gap(struct inspection *x, const struct found *f, const struct 
     if (!damage && !more && !begun_at(s, at))
         return 0;
     return report_bad(x, f->name, at, !damage,
-                      damage ? "damaged record: what follows was synced later"
-                             : "torn or damaged end: nothing says it was ever durable");
+                      damage ? "corrupt record, followed by records that were synced later"
+                             : "torn or corrupt tail that is not known to have been synced");
 }
 
 /* All before this offset is vouched for by the header or by some record. (A record speaks only of

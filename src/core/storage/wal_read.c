@@ -74,7 +74,7 @@ static int corrupt(const struct wal_segment *s, uint32_t offset, struct errtext 
     char name[WAL_NAME_BYTES];
 
     wal_files_segment_name(name, s->h.seq);
-    errtext_set(reterr, "%s: damaged record at offset %" PRIu32, name, offset);
+    errtext_set(reterr, "%s: corrupt record at offset %" PRIu32, name, offset);
     return ERR_CORRUPT;
 }
 

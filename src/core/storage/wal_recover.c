@@ -149,7 +149,7 @@ static int adopt_spares(struct recovery *r) {
         return 0;
     w->spares = (struct wal_spare *) calloc(r->spares_count, sizeof(*w->spares));
     if (!w->spares)
-        return failed(r, -ENOMEM, "remember", "spare segments");
+        return failed(r, -ENOMEM, "allocate memory for", "spare segments");
     w->spares_cap = r->spares_count;
     for (size_t i = 0; i < r->spares_count; i++) {
         struct disk_file *f = NULL;
@@ -165,7 +165,7 @@ static int adopt_spares(struct recovery *r) {
         else if (e >= 0)
             w->spares[w->spares_count++] = (struct wal_spare){.id = r->spares[i]};
         if (e < 0)
-            return failed(r, e, "look at", name);
+            return failed(r, e, "inspect", name);
     }
     return 0;
 }
@@ -195,7 +195,7 @@ static int load_header(struct recovery *r, uint64_t seq, struct wal_segment_head
     if (e == ERR_VERSION)
         return bad(r, e, seq, 8, "written by a newer version of this program");
     if (e < 0)
-        return bad(r, e, seq, 0, "damaged segment header");
+        return bad(r, e, seq, 0, "corrupt segment header");
     if (memcmp(ret_h->cluster_id, w->o.identity.cluster_id, sizeof(ret_h->cluster_id)) != 0)
         return bad(r, ERR_FOREIGN, seq, 16, "belongs to another cluster");
     if (ret_h->node_id != w->o.identity.node_id)
@@ -223,7 +223,7 @@ static int load_chain(struct recovery *r) {
     ASSERT(r->seqs_count > 0);
     r->headers = (struct wal_segment_header *) calloc(r->seqs_count, sizeof(*r->headers));
     if (!r->headers)
-        return failed(r, -ENOMEM, "remember", "segment headers");
+        return failed(r, -ENOMEM, "allocate memory for", "segment headers");
     while (seq > 0 && has_seq(r, seq)) {
         struct wal_segment_header *h = &r->headers[r->headers_count];
         int e = load_header(r, seq, h);
@@ -273,7 +273,7 @@ static int note_range(struct recovery *r, uint32_t to) {
         int e = wal_index_reserve(s);
 
         if (e < 0)
-            return failed(r, e, "remember", "records");
+            return failed(r, e, "allocate memory for", "records");
         if (!wal_scan_frame(&r->image, s->end, &f))
             return bad(r, ERR_CORRUPT, s->h.seq, s->end, "record changed while it was read");
         wal_index_note(w, &f, s->end);
@@ -305,7 +305,7 @@ static int replay_finished(struct recovery *r, const struct wal_segment_header *
         return bad(r, ERR_CORRUPT, next->seq, 96, "end of the previous segment is out of range");
     wal_scan_walk(&r->image, next->prev_end, &c, &end, &known);
     if (end != next->prev_end)
-        return bad(r, ERR_CORRUPT, h->seq, end, "damaged record in a finished segment");
+        return bad(r, ERR_CORRUPT, h->seq, end, "corrupt record in a finished segment");
     if (c.crc != next->prev_crc || c.last_index != next->prev_index ||
         c.last_term != next->prev_term)
         return bad(r, ERR_CORRUPT, next->seq, 64, "segment does not continue the one before it");
@@ -338,7 +338,7 @@ static int check_hint(struct recovery *r, uint64_t last_index, uint64_t floor) {
         return 0;
     errtext_set(r->reterr,
                 "the log ends at index %" PRIu64 " but index %" PRIu64
-                " is known to have been durable: segment files are missing or damaged",
+                " is known to have been durable: segment files are missing or corrupt",
                 last_index, hint);
     return ERR_CORRUPT;
 }
@@ -365,7 +365,7 @@ static int check_synced(struct recovery *r, const struct wal_segment_header *h) 
     if (end == at->end && c.crc == at->crc)
         return 0;
     return bad(r, ERR_CORRUPT, h->seq, end,
-               "records that were synced are missing: a damaged or old file");
+               "synced records are missing: the file is corrupt or outdated");
 }
 
 /* Everything that can refuse the log is decided here, before anything is written. */
@@ -379,7 +379,7 @@ static int judge_tail(struct recovery *r, const struct wal_segment_header *h, ui
     wal_scan_walk(&r->image, h->segment_bytes, &c, ret_end, ret_known);
     if (*ret_end < *ret_known || wal_scan_vouched(&r->image, *ret_end))
         return bad(r, ERR_CORRUPT, h->seq, *ret_end,
-                   "damaged record before records that were synced later");
+                   "corrupt record before records that were synced later");
     e = check_synced(r, h);
     if (e >= 0)
         e = check_gap(r, MAX(c.oldest_seq, r->w->cur.oldest_seq));
@@ -495,7 +495,7 @@ static int replay(struct recovery *r) {
     ASSERT(r->headers_count > 0);
     w->segs = (struct wal_segment *) calloc(r->headers_count + 1, sizeof(*w->segs));
     if (!w->segs)
-        return failed(r, -ENOMEM, "remember", "segments");
+        return failed(r, -ENOMEM, "allocate memory for", "segments");
     w->segs_cap = r->headers_count + 1;
     w->cur = wal_cursor_of(oldest);
     for (size_t i = r->headers_count; i-- > 1;) {

@@ -45,7 +45,7 @@ static int check_header(struct wal *w, const struct wal_segment *s, struct errte
     }
     wal_format_header_encode(&s->h, want);
     if (n != sizeof(got) || memcmp(got, want, sizeof(got)) != 0)
-        return damaged(s, 0, "damaged segment header", reterr);
+        return damaged(s, 0, "corrupt segment header", reterr);
     if (bytes != s->h.segment_bytes)
         return damaged(s, MIN(bytes, (uint64_t) s->h.segment_bytes),
                        "file size is not the size in its header", reterr);

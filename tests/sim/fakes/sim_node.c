@@ -57,7 +57,8 @@ static void note_role(struct sim_node *n, bool leads) {
 static void node_log(void *ctx, enum log_level level, const char *msg, const char *fields) {
     struct sim_node *n = ctx;
 
-    if (level == LOG_WARN && strcmp(msg, "worker silent: it gets no more jobs") == 0) {
+    if (level == LOG_WARN &&
+        strcmp(msg, "worker missed heartbeats; suspending assignments to it") == 0) {
         struct world *w = n->world;
 
         sim_count(w, SIM_STAT_LEASES_EXPIRED);
@@ -70,9 +71,9 @@ static void node_log(void *ctx, enum log_level level, const char *msg, const cha
     atlas_heard(n->world, n, msg);
     if (strcmp(msg, "snapshot") == 0)
         note_release(n, strstr(fields, "log_base="));
-    if (strcmp(msg, "role in the cluster") == 0)
+    if (strcmp(msg, "role changed") == 0)
         note_role(n, strstr(fields, "role=leader") != NULL);
-    if (strcmp(msg, "feature level") == 0)
+    if (strcmp(msg, "feature level raised") == 0)
         sim_count(n->world, SIM_STAT_LEVELS_RAISED);
     sim_trace(n->world, "node %u: %s %s", n->slot + 1, msg, fields);
 }

@@ -407,15 +407,15 @@ bool atlas_state_intact(const struct sim_node *n) {
 void atlas_heard(struct world *w, struct sim_node *n, const char *msg) {
     if (!n->atlas.harmed)
         return;
-    if (strstr(msg, "was repaired from its copy"))
+    if (strstr(msg, "meta file from its copy"))
         n->atlas.repaired = true;
-    if (strcmp(msg, "scrub: round begins") == 0)
+    if (strcmp(msg, "scrub: round started") == 0)
         round_begins(n);
-    if (strcmp(msg, "scrub: round ended") == 0)
+    if (strcmp(msg, "scrub: round finished") == 0)
         round_ended(w, n);
-    if (strcmp(msg, "scrub: damage in the log") == 0)
+    if (strcmp(msg, "scrub: found corruption in the log") == 0)
         n->atlas.told = true;
-    if (strcmp(msg, "scrub: damaged log segments released") == 0)
+    if (strcmp(msg, "scrub: deleted corrupt log segments") == 0)
         well_again(w, n, true);
 }
 

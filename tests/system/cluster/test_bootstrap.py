@@ -43,7 +43,7 @@ def test_join_refused(c):
     os.makedirs(taken.data_dir)
     taken.start()
     c.equal("joining under a used id: exit code", taken.wait(15), REFUSED)
-    c.check("it says what the cluster said", "does not take this node" in taken.log(),
+    c.check("it says what the cluster said", "rejected this node" in taken.log(),
             taken.log()[-500:])
     c.check("its directory is as empty as it was",
             not os.path.exists(taken.data_dir + "/meta"), os.listdir(taken.data_dir))
@@ -115,7 +115,7 @@ def test_other_members(c):
     node.wait()
     other = start(base + 22)
     c.equal("with other members: exit code", other.wait(15), REFUSED)
-    for word in ("other members", "cluster.name", directory):
+    for word in ("different members", "cluster.name", directory):
         c.check(f"it says {word}", word in read(log), read(log))
     node = start(base + 12)
     c.check("with the first ones it goes on", checks.wait_for(

@@ -69,7 +69,7 @@ def test_other_change_open(c):
     w = Cluster(1, workers=False, room=1)
     node = w.new_node(2)
     c.equal("a machine that is not up yet", w.cli("cluster", "add", "7", silent_address())[0], 0)
-    kill_when(c, node, "it waits for that change", lambda: "another change is open" in node.log())
+    kill_when(c, node, "it waits for that change", lambda: "change is in progress" in node.log())
     node.start()
     c.check("the next start waits again", not checks.wait_for(
         lambda: node.process.poll() is not None, 1), node.log()[-600:])

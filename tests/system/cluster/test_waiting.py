@@ -25,17 +25,17 @@ def test_no_majority(c):
     w = Cluster(3, workers=False)
     left, *away = w.nodes
     c.check("nobody waits in a cluster that works",
-            all("takes no part" not in n.log() for n in w.nodes))
+            all("waiting to take part" not in n.log() for n in w.nodes))
     for n in away:
         n.kill(signal.SIGKILL)
     before = len(left.log())
-    c.check("it waits for a leader", says(left, before, "waits", "for a leader"), left.log()[-900:])
+    c.check("it waits for a leader", says(left, before, "waiting to take part", "a leader; a quorum"), left.log()[-900:])
     for n in away:
         c.check(f"node {n.id} is named with its error", says(
-            left, before, "a peer does not answer", f"peer={n.id}", n.peer_address, "refused"),
+            left, before, "peer is unreachable", f"peer={n.id}", n.peer_address, "refused"),
             left.log()[-900:])
     before = len(left.log())
-    c.check("and says so again", says(left, before, "waits", "for a leader"), left.log()[-900:])
+    c.check("and says so again", says(left, before, "waiting to take part", "a leader; a quorum"), left.log()[-900:])
     away[0].start()
     c.require("it has a leader again", checks.wait_for(w.leader, 15))
     w.stop()
@@ -51,15 +51,15 @@ def test_not_added(c):
     node.join = f"{dead},{live}"
     node.start()
     c.check("a node that joins says what it waits for", says(
-        node, 0, "waits for the cluster that it joins", "another change is open"), node.log()[-900:])
-    c.check("and what each address answers", says(node, 0, "asked to join", dead, "refused") and
-            says(node, 0, "asked to join", live, "answers"), node.log()[-900:])
+        node, 0, "waiting for the cluster to accept", "change is in progress"), node.log()[-900:])
+    c.check("and what each address answers", says(node, 0, "status of a join address", dead, "refused") and
+            says(node, 0, "status of a join address", live, "reachable"), node.log()[-900:])
     node.kill(signal.SIGKILL)
     # Its identity is written, nobody has added it, and it is started without --join.
     node.join, node.flags = None, ["--bootstrap=false"]
     before = len(node.log())
     node.start()
-    c.check("a node that nobody adds says so", says(node, before, "waits", "node.advertise_peer",
+    c.check("a node that nobody adds says so", says(node, before, "waiting to take part", "node.advertise_peer",
                                                     node.peer_address), node.log()[-900:])
     w.stop()
 

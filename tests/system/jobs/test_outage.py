@@ -99,8 +99,8 @@ def test_shown(c, w):
             "declare-lost web1" in out, out)
     _, out, _ = w.cli("cluster", "status")
     c.check("shown: the alarm names worker, jobs and what would help",
-            "ALARM   worker web1: unreachable since" in out and "1 job is left to it" in out and
-            "chronos cluster declare-lost web1" in out, out)
+            "ALARM   worker web1: unreachable since" in out and "1 job is still assigned to it" in out and
+            "chronos worker declare-lost web1" in out, out)
 
 
 def test_declared(c, w):

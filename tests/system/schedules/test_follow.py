@@ -79,8 +79,8 @@ def test_command_line(c):
             (("create", "x", "--after", "bakcup", "--", "true"), "did you mean backup?"),
             (("create", "x", "--after", "backup", "--cron", "@daily", "--", "true"), "cron"),
             (("update", "backup", "--unset", "cron", "--after", "alarm"),
-             "it follows alarm, which follows verify, which follows backup"),
-            (("delete", "backup"), "it is followed by verify"),
+             "backup depends on alarm, which depends on verify, which depends on backup"),
+            (("delete", "backup"), "is a dependency of verify"),
             (("backfill", "verify", "--from", "2026-01-01", "--until", "2026-01-02"), "backup")):
         out = w.cli("schedule", *args)
         c.check(f"refused: {args}", out[0] != 0 and text in out[2], out)

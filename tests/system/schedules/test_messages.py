@@ -124,7 +124,7 @@ def test_schedule(c, w):
     w.cli("schedule", "trigger", "nightly")
     told = w.told("/team", 1)
     c.check("a schedule that breaks is told, as Slack wants it", len(told) == 1 and
-            "schedule nightly is broken: exit code 4" in json.loads(told[0].body)["text"],
+            "schedule nightly is failing: exit code 4" in json.loads(told[0].body)["text"],
             w.receiver)
     c.equal("to whom it says, and nobody else", len(w.receiver.of("/ops")), 2)
     w.cli("notify", "delete", "team")

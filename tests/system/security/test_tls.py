@@ -121,7 +121,7 @@ def test_reload(c, w):
         pathlib.Path(path("node.pem")).write_text("nonsense", encoding="ascii")
         os.kill(node.pid, signal.SIGHUP)
         c.check("a bad file is refused and the old certificate stays", checks.wait_for(
-            lambda: "certificates not reloaded" in node.log(), 5) and number() != before)
+            lambda: "cannot reload the certificates" in node.log(), 5) and number() != before)
 
 
 def test_peers(c):

@@ -404,7 +404,7 @@ def test_failed_sync(c):
     c.require("the node stopped", checks.wait_for(lambda: not bad.running(), 5),
               mounts.free_bytes(below))
     c.equal("with exit code", bad.process.returncode, 1)
-    last = [line for line in bad.log().splitlines() if "the node stops" in line][-1:]
+    last = [line for line in bad.log().splitlines() if "after a fatal error" in line][-1:]
     print(f"#       {len(acknowledged)} acknowledged; {last}")
     c.check("because a write or sync failed with EIO", last and "Input/output error" in last[0],
             bad.log()[-600:])

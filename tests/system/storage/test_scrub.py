@@ -104,12 +104,12 @@ def damage_log(c, cluster, node, what, rng, jobs):
         node.log()[-500:])
     jobs.update(submit(cluster, 40, what))  # entries for the snapshot that covers the damage
     c.check(f"{what}: the damaged segment is given back", checks.wait_for(
-        lambda: "damaged log segments released" in node.log()[before:], FOUND_S),
+        lambda: "deleted corrupt log segments" in node.log()[before:], FOUND_S),
         node.log()[-500:])
     c.check(f"{what}: it is no part of the log any more", not path.exists())
     # Nodes tell each other once a second.
     c.check(f"{what}: the alarm says so", checks.wait_for(
-        lambda: any("files deleted" in a for a in alarms(cluster)), 5),
+        lambda: any("were deleted" in a for a in alarms(cluster)), 5),
             alarms(cluster))
     check_same(c, what, node, jobs)
     c.check(f"{what}: after a whole round without a find the alarm ends", checks.wait_for(
@@ -161,7 +161,7 @@ def test_state(c):
     c.equal("with exit code", victim.process.returncode, 78)
     words = victim.log()[-1500:]
     c.check("and says what is damaged and what to do",
-            "state store is damaged" in words and "cluster replace" in words, words)
+            "state store is corrupt" in words and "cluster replace" in words, words)
     jobs.update(submit(cluster, 20, "meanwhile"))
     victim.start()
     code = victim.wait(FOUND_S)
@@ -196,7 +196,7 @@ def damaged_start(c, cluster, victim, jobs):
     except grpc.RpcError as e:
         c.check("a read refused: with words", e.code().name == "UNAVAILABLE", e)
         c.equal("and the node ends, for others to answer: exit code", victim.wait(5), 78)
-        c.check("with words", "read: the state store is damaged" in victim.log()[-1500:],
+        c.check("with words", "read: the state store is corrupt" in victim.log()[-1500:],
                 victim.log()[-500:])
         return "did not read"
     c.equal("what it served is what was acknowledged",

@@ -50,7 +50,7 @@ static void test_wiped_disk(void **state) {
     node_world_run(c, 1000);
     assert_null(c->nodes[victim].replica);
     assert_int_equal(c->nodes[victim].failed, ERR_FOREIGN);
-    assert_non_null(strstr(c->nodes[victim].failure.s, "is known with another disk"));
+    assert_non_null(strstr(c->nodes[victim].failure.s, "is registered with another disk"));
     assert_non_null(strstr(c->nodes[victim].failure.s, "chronos cluster replace"));
     cluster_free(c);
 }
@@ -72,7 +72,7 @@ static void test_first_heard(void **state) {
     assert_non_null(strstr(why.s, "another disk"));
     h.node_id = 1;
     assert_int_equal(replica_check_hello(r, &h, &final, &why), ERR_FOREIGN);
-    assert_non_null(strstr(why.s, "own"));
+    assert_non_null(strstr(why.s, "used by this node"));
     h.node_id = 0;
     assert_int_equal(replica_check_hello(r, &h, &final, &why), ERR_FOREIGN);
     cluster_free(c);
@@ -486,7 +486,7 @@ static void test_status(void **state) {
     /* It was set, and it is not like the others'. */
     assert_int_equal(s->n_alarms, 2);
     assert_non_null(strstr(s->alarms[0], "clock_suspect: the clock was set 1.500 s back"));
-    assert_non_null(strstr(s->alarms[1], "clock_suspect: its clock is 1500 ms behind"));
+    assert_non_null(strstr(s->alarms[1], "clock_suspect: the node's clock is 1500 ms behind"));
     assert_int_equal(s->nodes[other]->n_alarms, 2);
     chronos__v1__get_cluster_status_response__free_unpacked(s, NULL);
     cluster_free(c);
@@ -532,7 +532,7 @@ static void test_dead_member(void **state) {
     assert_int_equal(alarms(c, next), 0);
     node_world_run(c, 65000);
     assert_true(is_dead(c, next, first, "(1m5s)") || is_dead(c, next, first, "(1m6s)"));
-    assert_true(is_dead(c, other, first, "no answer since "));
+    assert_true(is_dead(c, other, first, "unreachable since "));
     cluster_restart(c, first);
     node_world_run(c, 2000);
     assert_int_equal(alarms(c, other), 0);

@@ -158,7 +158,7 @@ static void test_remove(void **state) {
     assert_int_equal(c->nodes[a].failed, ERR_FOREIGN);
     assert_non_null(strstr(c->nodes[a].failure.s, "removed from the cluster at index"));
     assert_ok(cluster_change(c, leader, &change), false);
-    assert_refused(c, leader, add(c, a), 9, "used before");
+    assert_refused(c, leader, add(c, a), 9, "cannot be reused");
     /* It was away when it was removed. */
     node_world_stop(c, b);
     change.id = b + 1;
@@ -190,7 +190,7 @@ static void test_leader_removes_itself(void **state) {
     cluster_await(c, 2, 0);
     assert_null(c->nodes[leader].replica);
     assert_int_equal(c->nodes[leader].failed, ERR_FOREIGN);
-    assert_null(strstr(c->nodes[leader].failure.s, "says so")); /* it saw it itself */
+    assert_null(strstr(c->nodes[leader].failure.s, "reported by")); /* it saw it itself */
     cluster_submit(c, other, &load);
     node_world_run(c, 1000);
     assert_int_equal(load.acked, 1);
@@ -253,14 +253,14 @@ static void test_refused(void **state) {
     assert_refused(c, f, change, 6, "is the address of node 1");
     change = add(c, 1);
     change.peer_address = "elsewhere:1";
-    assert_refused(c, f, change, 9, "is a member already, at n2:7");
+    assert_refused(c, f, change, 9, "is already a member, at n2:7");
     change = add(c, 1);
     change.disk = disk;
     assert_refused(c, f, change, 9, "another disk");
     change = add(c, 3);
     change.disk = replica_disk(c->nodes[0].replica);
     assert_refused(c, f, change, 9, "belongs to node 1");
-    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, 9), 5, "node 9 is no member");
+    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, 9), 5, "node 9 is not a member");
     assert_refused(c, f, of(REPLICA_CHANGE_PROMOTE, 9), 5, "node 9");
     assert_refused(c, f, of(REPLICA_CHANGE_DEMOTE, 9), 5, "node 9");
     change = (struct replica_change){
@@ -268,14 +268,14 @@ static void test_refused(void **state) {
     assert_refused(c, f, change, 5, "node 9");
     change.id = 1;
     change.new_id = 2;
-    assert_refused(c, f, change, 9, "node 2 is a member already");
+    assert_refused(c, f, change, 9, "node 2 is already a member");
     change.new_id = 1;
     assert_refused(c, f, change, 3, "new_id");
     /* One of three is dead: another one less would be no majority. */
     node_world_stop(c, (leader + 2) % 3);
     node_world_run(c, 4000);
-    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, f + 1), 9, "1 of 2 voters would be alive");
-    assert_refused(c, f, of(REPLICA_CHANGE_DEMOTE, f + 1), 9, "no majority");
+    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, f + 1), 9, "1 of 2 voters would be reachable");
+    assert_refused(c, f, of(REPLICA_CHANGE_DEMOTE, f + 1), 9, "lose its quorum");
     assert_int_equal(raft_config_latest_index(replica_raft(c->nodes[leader].replica)), index);
     cluster_free(c);
 }
@@ -289,7 +289,7 @@ static void test_removal_after_a_death(void **state) {
     (void) state;
     node_world_stop(c, (leader + 2) % 3);
     node_world_run(c, 400);
-    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, f + 1), 9, "1 of 2 voters would be alive");
+    assert_refused(c, f, of(REPLICA_CHANGE_REMOVE, f + 1), 9, "1 of 2 voters would be reachable");
     cluster_free(c);
 }
 
@@ -369,7 +369,8 @@ static void test_settling(void **state) {
     node_world_run(c, 1500);
     assert_int_equal(second.count, 1);
     assert_int_equal(second.code, 9);
-    assert_non_null(strstr(second.message, "another change is open: the voters are being changed"));
+    assert_non_null(strstr(
+        second.message, "another membership change is in progress: the voters are being changed"));
     c->nodes[a].hold_disk = c->nodes[b].hold_disk = false;
     cluster_await(c, 2, 1);
     cluster_free(c);
@@ -405,7 +406,7 @@ static void test_removal_not_applied(void **state) {
     node_world_run(c, 500);
     assert_int_equal(added.count, 1);
     assert_int_equal(added.code, 9);
-    assert_non_null(strstr(added.message, "used before"));
+    assert_non_null(strstr(added.message, "cannot be reused"));
     cluster_free(c);
 }
 
@@ -442,8 +443,9 @@ static void test_one_at_a_time(void **state) {
 
     (void) state;
     assert_ok(cluster_change(c, 0, &change), true);
-    assert_refused(c, 0, add(c, 4), 9, "another change is open: node 4 at n4:7 is catching up");
-    assert_refused(c, 0, of(REPLICA_CHANGE_REMOVE, 1), 9, "another change is open");
+    assert_refused(c, 0, add(c, 4), 9,
+                   "another membership change is in progress: node 4 at n4:7 is catching up");
+    assert_refused(c, 0, of(REPLICA_CHANGE_REMOVE, 1), 9, "change is in progress");
     change = of(REPLICA_CHANGE_DEMOTE, 4);
     assert_ok(cluster_change(c, 0, &change), true);
     cluster_await(c, 3, 1);
@@ -452,7 +454,7 @@ static void test_one_at_a_time(void **state) {
     change = of(REPLICA_CHANGE_REMOVE, 4);
     assert_ok(cluster_change(c, 0, &change), true);
     cluster_await(c, 3, 0);
-    assert_refused(c, 0, add(c, 3), 9, "used before");
+    assert_refused(c, 0, add(c, 3), 9, "cannot be reused");
     cluster_free(c);
 }
 
@@ -601,7 +603,7 @@ static void test_transfer(void **state) {
     assert_ok(cluster_change(c, 0, &change), true);
     got = cluster_transfer(c, leader, 4);
     assert_int_equal(got.code, 9);
-    assert_non_null(strstr(got.message, "no voter"));
+    assert_non_null(strstr(got.message, "not a voter"));
     leader = node_world_lead(c);
     a = (leader + 1) % 3;
     node_world_stop(c, a);
@@ -611,7 +613,7 @@ static void test_transfer(void **state) {
     node_world_run(c, 5000);
     got = cluster_transfer(c, leader, a + 1);
     assert_int_equal(got.code, 9);
-    assert_non_null(strstr(got.message, "not been heard from"));
+    assert_non_null(strstr(got.message, "is unreachable"));
     cluster_free(c);
 }
 

@@ -52,7 +52,7 @@ static void test_comes_and_goes(void **state) {
             assert_string_equal(alarm_at(&w, lead), "");
     }
     assert_string_equal(alarm_at(&w, lead),
-                        "no_worker: job j11 and 1 more wait for a worker with "
+                        "no_worker: job j11 and 1 more need a worker with "
                         "'gpu': none of the 1 connected workers matches");
     assert_string_equal(alarm_at(&w, (lead + 1) % 3), "");
     for (uint64_t seq = 1; seq <= 2; seq++) {

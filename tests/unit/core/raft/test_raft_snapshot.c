@@ -423,7 +423,7 @@ static void test_config_changes(void **state) {
 
     (void) state;
     assert_int_equal(raft_config_add_learner(&c, 2, "x", false, 0, &c, &err), ERR_CONFIG);
-    assert_string_equal(err.s, "node 2 is a member already");
+    assert_string_equal(err.s, "node 2 is already a member");
     assert_int_equal(raft_config_add_learner(&c, 9, "x", true, 7, &c, &err), ERR_CONFIG);
     assert_int_equal(raft_config_remove_learner(&c, 1, &c, &err), ERR_CONFIG);
     assert_int_equal(raft_config_leave_joint(&c, &c, &err), ERR_CONFIG);

@@ -423,7 +423,7 @@ static void test_wrong_content(void **state) {
     n = record(p, "c", "3"); /* not above the last key of the chunk before */
     craft(&b, 1, 2, 2, p, n);
     assert_int_equal(take(&r, &b, &e), ERR_CORRUPT);
-    assert_non_null(strstr(e.s, "key is not above"));
+    assert_non_null(strstr(e.s, "not in ascending order"));
     n = record(p, "d", "3"); /* in itself out of order */
     n += record(p + n, "cc", "4");
     craft(&b, 1, 2, 2, p, n);
@@ -529,7 +529,7 @@ static void test_bounded_records(void **state) {
     snapshot_reader_begin(&r);
     craft(&b, 1, 2, 1, p, n + record(p + n, "99999999", ""));
     assert_int_equal(take(&r, &b, &e), ERR_CORRUPT);
-    assert_non_null(strstr(e.s, "behind the end of a chunk"));
+    assert_non_null(strstr(e.s, "after the end of the chunk"));
     craft(&b, 1, 2, 1, p, n);
     assert_int_equal(take(&r, &b, &e), 0);
     snapshot_reader_end(&r);

@@ -441,7 +441,7 @@ static void test_newest_old_or_damaged(void **state) {
     b = sim_disk_bytes(w.disk, name, &len);
     for (size_t i = 0; i < 4; i++) {
         memcpy(b, old[i], len);
-        assert_refused(&w, name, "a damaged or old file");
+        assert_refused(&w, name, "corrupt or outdated");
     }
     for (uint32_t i = WAL_HEADER_BYTES; i < at.end; i++) {
         memcpy(b, right, len);
@@ -465,7 +465,7 @@ static void test_newest_old_or_damaged(void **state) {
     }
     at.crc ^= 1; /* another chain of the same length */
     w.at = at;
-    assert_refused(&w, name, "a damaged or old file");
+    assert_refused(&w, name, "corrupt or outdated");
     world_done(&w);
 }
 
