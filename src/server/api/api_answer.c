@@ -184,6 +184,14 @@ void api_fail_status(struct api_call *call, enum status_kind kind, enum replica_
     uint64_t leader = replica_leader(a->replica);
     char number[24];
 
+    if (kind == STATUS_READ && status == REPLICA_NO_LEADER) {
+        struct errtext cause = text;
+
+        errtext_set(&text, "%.200s%s", cause.s,
+                    fsm_access(replica_fsm(a->replica)) == FSM_ACCESS_TOKENS
+                        ? ". Tokens cannot be verified without a quorum, even for stale reads"
+                        : ", or read with CONSISTENCY_STALE");
+    }
     switch (answer.metadata) {
     case STATUS_RETRY_AFTER:
         put_retry(a->o.retry_after_ms, number, &md[1]);

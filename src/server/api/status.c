@@ -26,7 +26,8 @@ static const struct status_row status_rows[2][REPLICA_DIVERGED + 1] =
                 [REPLICA_FULL] = {RPC_RESOURCE_EXHAUSTED, RPC_REASON_BUSY, STATUS_RETRY_AFTER,
                                   "not submitted: too many pending proposals; safe to retry"},
                 [REPLICA_NO_LEADER] = {RPC_DEADLINE_EXCEEDED, RPC_REASON_NO_LEADER, STATUS_NONE,
-                                       "not submitted: no leader within @; safe to retry"},
+                                       "not submitted: this node cannot reach a quorum (no leader "
+                                       "within @); safe to retry"},
                 [REPLICA_UNKNOWN] = {RPC_DEADLINE_EXCEEDED, RPC_REASON_UNCONFIRMED, STATUS_NONE,
                                      "outcome unknown: the cluster did not confirm within @; "
                                      "retry with the same idempotency key"},
@@ -51,8 +52,7 @@ static const struct status_row status_rows[2][REPLICA_DIVERGED + 1] =
                                   "too many pending reads; safe to retry"},
                 [REPLICA_NO_LEADER] =
                     {RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, STATUS_LEADER_ADDRESS,
-                     "no leader within @, which a linearizable read needs; safe to "
-                     "retry, or read with CONSISTENCY_STALE"},
+                     "this node cannot reach a quorum (no leader within @); safe to retry"},
                 [REPLICA_UNKNOWN] = {RPC_DEADLINE_EXCEEDED, RPC_REASON_UNCONFIRMED, STATUS_NONE,
                                      "no answer within @; safe to retry"},
                 [REPLICA_STOPPING] = {RPC_UNAVAILABLE, RPC_REASON_STOPPING, STATUS_LEADER_ADDRESS,

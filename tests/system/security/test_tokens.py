@@ -149,6 +149,14 @@ def test_cut_off(c, world):
         c.check("without contact a node answers no good token either", checks.wait_for(
             lambda: code(lambda: last.client.list_page(consistency=1, timeout=1)) !=
             grpc.StatusCode.OK, 10))
+        with contextlib.closing(http.client.HTTPConnection(last.address, timeout=30)) as connection:
+            connection.request("POST", "/v1/login", f'{{"token": "{world.token}"}}',
+                               {"Content-Type": "application/json"})
+            _, _, err = world.cli("job", "list", "--stale", "--timeout", "2s", "-a", last.address)
+            c.check("the CLI reports the lost quorum", "quorum" in err, err)
+            body = connection.getresponse().read().decode()
+            c.check("so does a login, which does not suggest a stale read",
+                    "cannot reach a quorum" in body and "CONSISTENCY_STALE" not in body, body)
         c.equal("but how it is", code(lambda: last.client.status(local=True)), grpc.StatusCode.OK)
         with contextlib.closing(http.client.HTTPConnection(last.address)) as impatient:
             impatient.request("GET", "/metrics", headers={"Authorization": "Bearer chr_no"})

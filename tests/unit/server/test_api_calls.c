@@ -187,7 +187,8 @@ static void test_no_leader(void **state) {
         } else {
             assert_int_equal(pending[i].code, RPC_DEADLINE_EXCEEDED);
             assert_string_equal(pending[i].message,
-                                "not submitted: no leader within 500 ms; safe to retry");
+                                "not submitted: this node cannot reach a quorum (no leader within "
+                                "500 ms); safe to retry");
         }
     }
     assert_int_equal(full, 4);

@@ -213,7 +213,9 @@ static void test_statuses(void **state) {
                         "retry with the same idempotency key");
     s = status_of(STATUS_WRITE, REPLICA_NO_LEADER, 350, &e);
     assert_int_equal(s.code, RPC_DEADLINE_EXCEEDED);
-    assert_string_equal(e.s, "not submitted: no leader within 350 ms; safe to retry");
+    assert_string_equal(
+        e.s,
+        "not submitted: this node cannot reach a quorum (no leader within 350 ms); safe to retry");
     s = status_of(STATUS_WRITE, REPLICA_STOPPING, 5000, &e);
     assert_int_equal(s.code, RPC_UNAVAILABLE);
     assert_int_equal(s.metadata, STATUS_LEADER_ADDRESS);

@@ -60,7 +60,9 @@ static void test_no_leader(void **state) {
     fill(&r, "one");
     call(w, SERVICE "CreateSchedule", &r.create.base, 20000, &a);
     assert_int_equal(a.code, RPC_DEADLINE_EXCEEDED);
-    assert_string_equal(a.message, "not submitted: no leader within 500 ms; safe to retry");
+    assert_string_equal(
+        a.message,
+        "not submitted: this node cannot reach a quorum (no leader within 500 ms); safe to retry");
     call(w, SERVICE "UpdateSchedule", &r.update.base, 300, &a);
     assert_true(a.code == RPC_UNAVAILABLE || a.code == RPC_DEADLINE_EXCEEDED);
     r.spec.name[0] = '/';
