@@ -1,36 +1,36 @@
-# One file for all three nodes of a cluster, with every setting at its default.
+# A configuration shared by all three nodes of a cluster, with every setting at its default.
 #
 #   chronos server --config examples/chronos.yaml --node.id 1 --node.data_dir ./data/1 --bootstrap
 #   chronos server --config examples/chronos.yaml --node.id 2 --node.data_dir ./data/2 --bootstrap
 #   chronos server --config examples/chronos.yaml --node.id 3 --node.data_dir ./data/3 --bootstrap
 #
-# Every setting is also a flag of the same name, and flags win. What a node would use:
+# Every setting is also a flag of the same name, and flags take precedence. To print the effective settings:
 #   chronos server --config examples/chronos.yaml --print-config
-# What each one means: docs/reference/configuration.md. Durations: 150ms, 5s, 1h30m. Sizes: 64KiB, 10MB.
+# docs/reference/configuration.md describes each setting. Durations: 150ms, 5s, 1h30m. Sizes: 64KiB, 10MB.
 
 node:
-  id: 1                          # which of the members this is
-  data_dir: ./chronos-data       # log, vote, state, worker's files; belongs to one node for ever
+  id: 1                          # this node's id in cluster.members
+  data_dir: ./chronos-data       # log, vote, state and worker files; never reuse it for another node
   # listen: 127.0.0.1:7400       # default: this member's client_address
   # peer_listen: 127.0.0.1:7402  # default: this member's address
-  # advertise: 127.0.0.1:7400    # what others are told; default: this member's client_address
-  # advertise_peer: 127.0.0.1:7402 # the same for peers; default: peer_listen
+  # advertise: 127.0.0.1:7400    # address given to clients; default: this member's client_address
+  # advertise_peer: 127.0.0.1:7402 # address given to peers; default: peer_listen
 
 cluster:
-  name: chronos                  # goes into the cluster's id at --bootstrap
-  members:                       # who forms the cluster; later only where to look first
+  name: chronos                  # the cluster id is derived from it at --bootstrap
+  members:                       # the initial members; after bootstrap, only a list of addresses to try
     - {id: 1, address: "127.0.0.1:7402", client_address: "127.0.0.1:7400"}
     - {id: 2, address: "127.0.0.1:7412", client_address: "127.0.0.1:7410"}
     - {id: 3, address: "127.0.0.1:7422", client_address: "127.0.0.1:7420"}
   raft:
     profile: lan                 # wan: heartbeat 500ms, election 1s to 2s
     heartbeat_timeout: 50ms
-    election_timeout: 150ms      # the shortest; the longest is twice it
+    election_timeout: 150ms      # the minimum; the maximum is twice as long
     snapshot_interval: 30s
     snapshot_threshold: 1000
     liveness_window: 3s
     log_bytes_max: 256MiB
-    log_bytes_kept: 64MiB        # behind the durable state, for slow followers
+    log_bytes_kept: 64MiB        # log kept after a snapshot, for slow followers
     lease_reads: false
     lease_drift_ppm: 10000
 
@@ -54,10 +54,10 @@ wal:
   segment_bytes: 16MiB
 
 storage:
-  reserve_bytes: 256MiB          # with less free, new work is refused
+  reserve_bytes: 256MiB          # new work is rejected if less space is free
   scrub_interval: 1d
 
-# The cluster writes backups by itself when both are given. Times are UTC.
+# The cluster writes backups automatically if schedule and dir are both set. The schedule uses UTC.
 backup:
   # schedule: '@every 6h'
   # dir: /mnt/backups/chronos
@@ -65,42 +65,42 @@ backup:
 
 worker:
   enabled: true
-  slots: 0                       # 0 = four for each processor
+  slots: 0                       # 0 = four per CPU
   # labels: {zone: a}
   heartbeat_interval: 5s
   lease: 15s
-  lost_after: 2m                 # jobs that may begin again do so elsewhere
+  lost_after: 2m                 # jobs of an unreachable worker are requeued after this time
   drain_timeout: 30s
   # data_dir: ./chronos-data/worker
-  keep_jobs: false               # true: a restart of the service leaves running jobs alone
-  # users: backup,deploy         # as whom jobs may ask to run; needs root
-  # cgroup: /sys/fs/cgroup/chronos  # for jobs with limits; default: its own, when delegated
-  # default_user: nobody         # as whom the others run; default: as the server
-  no_new_privileges: false       # true: sudo and other set-user-id programs do not work in jobs
+  keep_jobs: false               # if true, running jobs survive a restart of the service
+  # users: backup,deploy         # users that jobs may run as; requires root
+  # cgroup: /sys/fs/cgroup/chronos  # for resource limits; default: the worker's cgroup, if delegated
+  # default_user: nobody         # user for jobs that name none; default: the server's user
+  no_new_privileges: false       # if true, jobs cannot use sudo or other setuid programs
 
-# Messages to the world outside.
+# Notifications.
 # notify:
-#   heartbeat: https://example.com/KEY  # called every minute while the cluster works
-#   allow_addresses: 10.0.0.0/8    # receivers that are not public
-#   ca: /etc/chronos/receivers.pem # authorities of their certificates
-#   smtp: smtp://mail.example.com:587  # for mails
+#   heartbeat: https://example.com/KEY  # requested every minute while the cluster is working
+#   allow_addresses: 10.0.0.0/8    # non-public addresses that webhooks may use
+#   ca: /etc/chronos/receivers.pem # CA certificates for verifying receivers
+#   smtp: smtp://mail.example.com:587  # mail server for email notifications
 #   smtp_user: chronos
 #   smtp_password_file: /etc/chronos/smtp-password
 #   mail_from: chronos@example.com
 
-# TLS for clients and workers; with ca they must have certificates of it.
+# TLS for clients and workers. If ca is set, they must present a certificate signed by that CA.
 # tls:
 #   cert: /etc/chronos/node.pem
 #   key: /etc/chronos/node.key
 #   ca: /etc/chronos/ca.pem
-#   peers: required              # between nodes, too
+#   peers: required              # also use TLS between nodes
 
-# Addresses other than loopback are refused until this says that the network is closed, or until
-# tls.ca and tls.peers close the ports to strangers.
+# A node listens only on loopback addresses unless insecure_bind declares the network trusted, or
+# tls.ca and tls.peers require certificates on both ports.
 security:
   insecure_bind: false
-  debug: false                   # true: gdb and perf of the same user see a server that has keys
-  tokens: false                  # true: a cluster that is formed asks everybody for a token
+  debug: false                   # if true, gdb and perf can attach to a server that holds TLS keys
+  tokens: false                  # if true, a new cluster starts with authentication enabled
 
 log:
   level: info

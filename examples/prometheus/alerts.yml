@@ -1,7 +1,7 @@
-# What to be told of a Chronos cluster. Each alert names the command that says more or helps.
+# Prometheus alerts for a Chronos cluster. Each description names a command that shows details or fixes the problem.
 #
-# Critical: work stands still, or will soon. Warning: somebody should look today. Times and limits are
-# a start: change them to what you promise. docs/reference/metrics.md has the table of all series.
+# A critical alert means that work has stopped or soon will. A warning needs attention within a day. Adjust the
+# durations and thresholds to your own requirements. docs/reference/metrics.md lists all metrics.
 
 groups:
   - name: chronos
@@ -11,75 +11,75 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node leads the cluster {{ $labels.job }}, so nothing starts
+          summary: "Cluster {{ $labels.job }} has no leader, so no jobs start"
           description: >-
-            "chronos cluster status" on any node says which nodes are missing; more than half of them must run.
+            Run "chronos status" on any node to see which nodes are down. A quorum (more than half of the voters) must
+            be running.
 
       - alert: ChronosNodeDown
         expr: max by (job) (chronos_nodes{state="down"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} node(s) of the cluster do not answer the leader"
+          summary: "The leader cannot reach {{ $value }} node(s)"
           description: >-
-            "chronos cluster status" names them. Start them again, or put others in their place with
-            "chronos cluster replace".
+            "chronos status" lists them. Restart them, or replace them with "chronos cluster replace".
 
       - alert: ChronosScheduleBroken
         expr: max by (job, schedule) (chronos_schedule_broken_since_timestamp_seconds) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The schedule {{ $labels.schedule }} fails since {{ $value | humanizeTimestamp }}"
+          summary: "Schedule {{ $labels.schedule }} has been failing since {{ $value | humanizeTimestamp }}"
           description: >-
-            "chronos schedule history {{ $labels.schedule }}" lists its runs, "chronos job logs ID" shows what one
-            has printed.
+            "chronos schedule history {{ $labels.schedule }}" lists its runs, and "chronos job logs ID" shows the
+            output of one.
 
-      # Only of schedules that say when their runs should begin and end: start_within, finish_within, longer_than.
+      # Applies only to schedules with deadlines: start_within, finish_within, longer_than.
       - alert: ChronosScheduleLate
         expr: max by (job, schedule) (chronos_schedule_late) == 1
         labels: {severity: warning}
         annotations:
-          summary: "A run of {{ $labels.schedule }} has not begun or ended in time, or takes too long"
+          summary: "A run of {{ $labels.schedule }} has missed a deadline or is running too long"
           description: >-
-            "chronos why {{ $labels.schedule }}" says what it waits for; "chronos job logs -f ID" shows what it does.
+            "chronos why {{ $labels.schedule }}" explains its state, and "chronos job logs -f ID" follows its output.
 
-      # Ticks that were not run because of a pause, an open run or their own rules are as somebody wanted it.
+      # Ticks skipped because of a pause, the overlap policy or a dependency are intentional, so they do not count.
       - alert: ChronosTicksNotRun
         expr: >-
           sum by (job, reason) (increase(chronos_ticks_total{outcome="skipped",reason=~"missed|window|cap"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "About {{ $value | humanize }} runs of schedules were left out: {{ $labels.reason }}"
+          summary: "About {{ $value | humanize }} schedule runs were skipped: {{ $labels.reason }}"
           description: >-
-            "chronos schedule missed" names the schedules; "chronos schedule backfill" runs what they left out.
+            "chronos schedule missed" lists the schedules, and "chronos schedule backfill" runs the missed ticks.
 
       - alert: ChronosQueueWaits
         expr: time() - max by (job, queue) (chronos_queue_oldest_pending_timestamp_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A job in the queue {{ $labels.queue }} waits for {{ $value | humanizeDuration }}"
+          summary: "A job in queue {{ $labels.queue }} has been waiting for {{ $value | humanizeDuration }}"
           description: >-
-            "chronos job list --state pending" names it, "chronos why ID" says what it waits for: workers, a limit,
-            a pause.
+            "chronos job list --state pending" lists the waiting jobs, and "chronos why ID" explains why one has not
+            started.
 
       - alert: ChronosWorkerAway
         expr: sum by (job, state) (chronos_workers{state=~"unreachable|held_off"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} worker(s) {{ $labels.state }}: jobs may be left there, and no new ones go there"
+          summary: "{{ $value }} worker(s) in state {{ $labels.state }} get no new jobs and may still hold some"
           description: >-
-            "chronos cluster status" says why. When a host will not come back: "chronos worker declare-lost WORKER".
+            "chronos status" shows the cause. If a host is permanently lost, run "chronos worker declare-lost WORKER".
 
       - alert: ChronosDiskLow
         expr: chronos_alarm{name="disk_full"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full; new jobs are refused soon"
+          summary: "The disk of {{ $labels.instance }} is nearly full; new jobs may be rejected"
           description: >-
-            Make room on the file system of its data directory, but delete nothing in there. "chronos cluster status"
-            says how much is free.
+            Free space on the file system of its data directory, but do not delete anything inside that directory.
+            "chronos status" shows the free space.
 
       - alert: ChronosStateDiverged
         expr: chronos_alarm{name=~"diverged|diverged_no_majority"} == 1
@@ -105,9 +105,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} raises the alarm {{ $labels.name }}"
+          summary: "{{ $labels.instance }} has raised the alarm {{ $labels.name }}"
           description: >-
-            "chronos cluster status" has its words; docs/operations/monitoring.md says what to do about each.
+            "chronos status" shows the details, and docs/operations/monitoring.md gives the remedy for each alarm.
 
       - alert: ChronosCommitsSlow
         expr: >-
@@ -115,25 +115,26 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One change in a hundred takes longer than {{ $value | humanizeDuration }}"
+          summary: "The 99th percentile of commit latency is {{ $value | humanizeDuration }}"
           description: >-
-            A disk or the network is slow: compare chronos_wal_sync_duration_seconds of the nodes, and MATCH in
-            "chronos cluster status".
+            A disk or the network is slow. Compare chronos_wal_sync_duration_seconds between the nodes, and the MATCH
+            column in "chronos status".
 
       - alert: ChronosPaused
         expr: max by (job, what) (chronos_paused) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "All {{ $labels.what }} of the cluster are paused for an hour"
+          summary: "A cluster-wide pause ({{ $labels.what }}) has lasted for an hour"
           description: >-
-            "chronos cluster status" says why; "chronos cluster resume" and "chronos schedule resume --all" end it.
+            "chronos status" shows the reason. End the pause with "chronos cluster resume" or "chronos schedule resume
+            --all".
 
       - alert: ChronosCertificateEnds
         expr: chronos_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "The certificate ({{ $labels.name }}) of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.name }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            Replace the file that tls.cert names and send the node SIGHUP. Certificates that the cluster makes by
-            itself are renewed a month before: see the node's log.
+            Replace the tls.cert file and send SIGHUP to the node. Certificates from the built-in CA are renewed
+            automatically a month before they expire; check the node's log for the reason why that failed.

@@ -1,5 +1,5 @@
-# An example for Prometheus: reads the metrics of each node of a Chronos cluster, and warns.
-# "promtool check config scrape.yml" looks at it.
+# An example Prometheus configuration that scrapes every node of a Chronos cluster and loads the alerts.
+# Validate it with "promtool check config scrape.yml".
 
 global:
   scrape_interval: 15s
@@ -8,11 +8,11 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  - job_name: chronos               # one for each cluster: the alerts tell clusters apart by it
-    scheme: https                   # http, where the nodes have no certificates
+  - job_name: chronos               # use one job per cluster; the alerts group by this label
+    scheme: https                   # use http if the nodes have no TLS
     tls_config:
-      ca_file: /etc/prometheus/chronos-ca.pem  # of the cluster: DATA_DIR/pki/ca.crt, or what tls.ca names
-    authorization:                  # left out for an open cluster
+      ca_file: /etc/prometheus/chronos-ca.pem  # the cluster's CA: DATA_DIR/pki/ca.crt, or the tls.ca file
+    authorization:                  # omit this if authentication is off
       # chronos token create prometheus --role viewer >chronos.token
       credentials_file: /etc/prometheus/chronos.token
     static_configs:

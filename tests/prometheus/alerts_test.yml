@@ -110,6 +110,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: c, schedule: x, severity: warning}
             exp_annotations:
-              summary: The schedule x fails since 1970-01-01 00:01:00 +0000 UTC
+              summary: Schedule x has been failing since 1970-01-01 00:01:00 +0000 UTC
               description: >-
-                "chronos schedule history x" lists its runs, "chronos job logs ID" shows what one has printed.
+                "chronos schedule history x" lists its runs, and "chronos job logs ID" shows the output of one.
