@@ -185,7 +185,7 @@ static int check_followed(struct plan *p, const struct step *s) {
         _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
         struct client_error e;
 
-        if (schedule_list_find(p->wanted, name) != SIZE_MAX)
+        if (schedule_list_find(p->wanted, name) != SIZE_MAX || strcmp(name, MASKED_VALUE) == 0)
             continue;
         if (schedule_list_find(&p->pruned, name) != SIZE_MAX)
             return cli_usage("%s: after: --prune would delete %.128s", s->label, name);

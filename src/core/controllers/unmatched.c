@@ -4,6 +4,7 @@
  * every round for a minute has found one, the alarm names the oldest job. Thread: the loop. */
 #include "base/words.h"
 #include "core/controllers/duties.h"
+#include "core/node/alarm_names.h"
 #include "lib/domain/job_id.h"
 
 #include <inttypes.h>
@@ -54,8 +55,9 @@ static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job 
     job_id_format(j->seq, id);
     if (u->count > 1)
         (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", u->count - 1);
-    (void) snprintf(u->alarm, sizeof(u->alarm), "no_worker: job %s%s need%s a worker with '%s': %s",
-                    id, more, u->count > 1 ? "" : "s", words_plain(all, asked, sizeof(asked)),
+    (void) snprintf(u->alarm, sizeof(u->alarm),
+                    ALARM_NO_WORKER ": job %s%s need%s a worker with '%s': %s", id, more,
+                    u->count > 1 ? "" : "s", words_plain(all, asked, sizeof(asked)),
                     words_plain(near, missing, sizeof(missing)));
 }
 

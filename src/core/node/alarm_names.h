@@ -5,4 +5,5 @@
 #define ALARM_DISK_FULL "disk_full"
 #define ALARM_DIVERGED "diverged"
 #define ALARM_NO_MAJORITY "diverged_no_majority"
+#define ALARM_NO_WORKER "no_worker"
 #define ALARM_REPAIRED "state_repaired"

@@ -69,6 +69,7 @@ void api_options_default(struct api_options *o) {
         .watches_max = 1000,
         .logs_max = 1000,
         .lists_max = 256,
+        .listing_ms_max = 2000,
         .backups_max = 2,
         .sessions_max = 10000,
         .sign_of_life_ms = 5000,

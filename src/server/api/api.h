@@ -38,6 +38,7 @@ struct api_options {
     size_t watches_max;            /* WatchJobs streams of this node. Default 1,000 */
     size_t logs_max;               /* GetJobLogs streams of this node. Default 1,000 */
     size_t lists_max;              /* ListJobs calls being scanned at once. Default 256 */
+    uint64_t listing_ms_max;       /* then a list call returns a partial page. Default 2,000 */
     size_t backups_max;            /* CreateBackup streams of this node. Default 2 */
     size_t sessions_max;           /* worker streams of this node. Default 10,000 */
     const char *admin_token_path;  /* borrowed; gets the first admin's token; NULL: no file does */

@@ -8,7 +8,6 @@
 #define PAGE_BYTES_MAX (3UL * 1024 * 1024) /* below the 4 MiB that clients accept by default */
 #define BUF_BYTES_MAX (PAGE_BYTES_MAX + 2UL * 1024 * 1024) /* one more record of any size */
 #define SLICE_NS (4 * NS_PER_MS)
-#define LISTING_NS_MAX (2 * NS_PER_S)
 
 void listing_free(struct listing *l) {
     ASSERT(!l->scan.queued);
@@ -75,7 +74,7 @@ bool listing_pause(struct listing *l) {
 
 static void slice(struct api_scan *scan) {
     struct listing *l = CONTAINER_OF(scan, struct listing, scan);
-    uint64_t now = uv_hrtime();
+    uint64_t now = uv_hrtime(), ns_max = l->api->o.listing_ms_max * NS_PER_MS;
     int r;
 
     if (api_reject_if_quarantined(l->call)) { /* the listing started before the quarantine */
@@ -83,7 +82,7 @@ static void slice(struct api_scan *scan) {
         return;
     }
     l->outcome = LISTING_END; /* what stays when the records run out */
-    l->slice_end_ns = now + SLICE_NS;
+    l->slice_end_ns = now + MIN(SLICE_NS, ns_max);
     l->slice_records = 0; /* each slice looks at one at least */
     arena_clear(&l->api->scratch);
     r = l->kind->scan(l);
@@ -92,7 +91,8 @@ static void slice(struct api_scan *scan) {
         listing_free(l);
         return;
     }
-    if (l->outcome == LISTING_MORE && mono_diff_ns((struct mono){now}, l->begun) < LISTING_NS_MAX) {
+    if (l->outcome == LISTING_MORE &&
+        (l->cursor_is_hidden || mono_diff_ns((struct mono){now}, l->begun) < ns_max)) {
         scan_queue(l->api, &l->scan);
         return;
     }

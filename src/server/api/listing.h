@@ -53,6 +53,8 @@ struct listing {
     uint64_t slice_end_ns;
     size_t slice_records;
     enum listing_outcome outcome;
+    /* A page token would now contain a name that the caller may not see, so the scan goes on. */
+    bool cursor_is_hidden;
 };
 
 /* May another listing begin? Else @call was answered. */

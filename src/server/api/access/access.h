@@ -63,6 +63,8 @@ bool access_sees_job(const struct fsm_token *t, const struct record_job *rec);
 bool access_sees_schedule(const struct fsm_token *t, const char *name, const char *queue);
 /* The same of a job of which only the number is known; false also when it cannot be read. */
 bool access_sees_number(struct api *a, const struct fsm_token *t, uint64_t seq);
+/* The same for a schedule of which only the name is known. */
+bool access_sees_name(struct api *a, const struct fsm_token *t, const char *schedule);
 /* Values of environment variables, in @spec, which is encoded and stays as it is where they may be
  * seen; else it is another one in @arena. 0, ERR_CORRUPT, -ENOMEM. */
 int access_hide_values(const struct fsm_token *t, struct slice *spec,

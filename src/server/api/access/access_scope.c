@@ -146,6 +146,10 @@ static int look_schedule(struct api *a, const struct fsm_token *t, const char *n
     return r;
 }
 
+bool access_sees_name(struct api *a, const struct fsm_token *t, const char *schedule) {
+    return !access_is_scoped(t) || look_schedule(a, t, schedule) == 0;
+}
+
 /* What is not there may not be there yet. */
 static bool is_too_early(const struct api_call *call, int r) {
     return r == FSM_READ_NOT_FOUND && !call->is_fresh;
@@ -287,7 +291,8 @@ static enum access_verdict check_schedule(struct api_call *call,
         return ACCESS_NO;
     }
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++)
-        v = schedule_verdict(call, spec->after[i], "spec.after");
+        if (strcmp(spec->after[i], MASKED_VALUE) != 0) /* the handler rejects that */
+            v = schedule_verdict(call, spec->after[i], "spec.after");
     return v;
 }
 

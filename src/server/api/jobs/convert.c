@@ -1,6 +1,6 @@
 #include "server/api/jobs/convert.h"
 
-#include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/api_impl.h"
 #include "base/units.h"
 #include "lib/codec/wire_field.h"
@@ -138,7 +138,7 @@ struct bytes *convert_job_response(struct slice job, uint64_t index) {
 void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t index) {
     struct api *a = call->api;
     struct slice job;
-    int r = access_hide_values(access_token(call), &rec->spec, &a->scratch);
+    int r = redact_job(call, rec, &a->scratch);
 
     if (r == 0)
         r = convert_job(call->seq, rec, convert_facts_of(replica_fsm(a->replica), call->seq),

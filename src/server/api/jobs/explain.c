@@ -2,12 +2,14 @@
  * Thread: the loop's. */
 #include "server/api/jobs/explain.h"
 
+#include "server/api/access/redact.h"
 #include "server/api/validate/validate_schedule.h"
 #include "lib/domain/job_id.h"
 #include "lib/cron/civil.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -53,6 +55,16 @@ void line_put_job(struct explain_line *l, uint64_t seq) {
 
     job_id_format(seq, id);
     line_put(l, "%s", id);
+}
+
+void line_hide_jobs(struct explain_line *l, struct api_call *call) {
+    struct arena *arena = &call->api->scratch;
+    const char *text = arena_printf(arena, "%.*s", (int) l->text.len, l->text.data);
+
+    text = text ? redact_job_ids(call, text, arena) : NULL;
+    buf_clear(&l->text);
+    if (!text || buf_append_str(&l->text, text) < 0)
+        l->failed = -ENOMEM;
 }
 
 void line_reply(struct explain_line *l, struct api_call *call) {

@@ -26,6 +26,8 @@ void line_put_time(struct explain_line *l, int64_t ms);
 void line_put_job(struct explain_line *l, uint64_t seq);
 /* Why the job of @rec has failed. */
 void line_put_failure(struct explain_line *l, const Chronos__Internal__V1__JobRecord *rec);
+/* Hides the ids in the line so far of jobs that the caller may not see. */
+void line_hide_jobs(struct explain_line *l, struct api_call *call);
 /* Answer @call, and free the line. */
 void line_reply(struct explain_line *l, struct api_call *call);
 

@@ -376,6 +376,8 @@ void explain_job(struct api_call *call, uint64_t seq) {
     line_put_job(&l, seq);
     line_put(&l, " ");
     put_job_state(&l, a->replica, seq, rec);
+    if (rec->after)
+        line_hide_jobs(&l, call);
     if (rec->schedule[0] != '\0') {
         line_put(&l, "; a run of schedule %s for ", rec->schedule);
         line_put_time(&l, rec->tick_s * 1000);

@@ -1,7 +1,7 @@
 /* ListJobs: pages of jobs; job_listing.h does the scan. `index` is the one from before the first
  * record of the first page was read, so a watch that begins there misses nothing.
  * Thread: the loop's. */
-#include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/jobs/job_listing.h"
 
@@ -17,7 +17,7 @@ static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_j
     struct api *a = jobs->base.api;
     struct record_job shown = *rec;
     struct slice job;
-    int r = access_hide_values(jobs->token, &shown.spec, &a->scratch);
+    int r = redact_job(jobs->base.call, &shown, &a->scratch);
 
     if (r < 0)
         return r;

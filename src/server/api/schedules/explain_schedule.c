@@ -2,6 +2,7 @@
  * Thread: the loop's. */
 #include "server/api/jobs/explain.h"
 
+#include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/message_check.h"
 #include "server/api/schedules/schedule_rpc.h"
@@ -97,8 +98,9 @@ static void put_reason(struct explain_line *l, const Chronos__Internal__V1__Tick
     }
 }
 
-static void put_last_tick(struct explain_line *l, struct api *a,
+static void put_last_tick(struct explain_line *l, struct api_call *call,
                           const Chronos__Internal__V1__ScheduleRecord *rec) {
+    struct api *a = call->api;
     Chronos__Internal__V1__TickRecord *t;
 
     if (rec->next_ordinal <= rec->first_ordinal ||
@@ -114,6 +116,8 @@ static void put_last_tick(struct explain_line *l, struct api *a,
     } else if (t->fired) {
         line_put(l, ", became ");
         line_put_job(l, t->job_seq);
+    } else if (redact_hides_upstream(call, t->after)) {
+        line_put(l, ", was skipped because of an upstream schedule that this token cannot see");
     } else {
         line_put(l, ", was skipped because ");
         put_reason(l, t);
@@ -277,7 +281,7 @@ void explain_schedule(struct api_call *call, const char *name) {
     put_state(&l, rec, spec, &pause, &next, t, e.s);
     put_ahead(&l, a, s);
     put_runs(&l, a, rec);
-    put_last_tick(&l, a, rec);
+    put_last_tick(&l, call, rec);
     put_last_run(&l, rec, &a->scratch);
     put_authors(&l, rec);
     line_reply(&l, call);

@@ -7,6 +7,8 @@
  * Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/notify/notify_rule.h"
 #include "core/scheduler/handover.h"
 #include "lib/domain/masked.h"
@@ -30,6 +32,9 @@ int schedule_rpc_find(struct api_call *call, const char *name, const struct fsm_
 
     if (r == 0)
         r = fsm_read_schedule(f, (*ret)->seq, &a->scratch, ret_rec);
+    /* The schedule may have moved to another queue since the caller's scope was checked. */
+    if (r == 0 && !access_sees_schedule(access_token(call), name, (*ret_rec)->queue))
+        r = FSM_READ_NOT_FOUND;
     if (r == 0)
         return 0;
     if (r == FSM_READ_NOT_FOUND) {
@@ -58,10 +63,20 @@ int schedule_rpc_definition(struct api_call *call, const Chronos__Internal__V1__
         api_fail_memory(call);
         return 1;
     }
+    redact_upstreams(call, *ret);
     return 0;
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
+
+/* @reason may name the dependents of a schedule, or the schedules of a cycle. */
+static void fail_refused(struct api_call *call, const char *reason) {
+    reason = redact_schedule_names(call, reason, &call->api->scratch);
+    if (reason)
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", reason);
+    else
+        api_fail_memory(call);
+}
 
 static int fail_result(struct api_call *call, const struct fsm_result *res, const char *field) {
     switch (res->code) {
@@ -89,7 +104,7 @@ static int fail_result(struct api_call *call, const struct fsm_result *res, cons
                  res->version);
         return 1;
     case FSM_REFUSED:
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", res->reason ? res->reason : "refused");
+        fail_refused(call, res->reason ? res->reason : "refused");
         return 1;
     case FSM_TERMINAL:
     case FSM_NOT_PENDING:

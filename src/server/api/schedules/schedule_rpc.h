@@ -66,13 +66,14 @@ int schedule_rpc_pause_of(struct api *a, const struct fsm_schedule *s,
                           const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                           struct schedule_rpc_pause *ret) _must_check_;
 
-/* A record as the public message, in @arena. 0; ERR_CORRUPT: the definition does not decode;
- * -ENOMEM; kv errors. */
-int schedule_rpc_view(struct api *a, const struct fsm_schedule *s,
+/* A record as the public message that the caller may see, in @arena. 0; ERR_CORRUPT: the definition
+ * does not decode; -ENOMEM; kv errors. */
+int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
                       const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                       Chronos__V1__Schedule **ret) _must_check_;
 /* A line of the history, in @arena; NULL when memory is out. */
-Chronos__V1__TickOutcome *schedule_rpc_outcome(const Chronos__Internal__V1__TickRecord *rec,
+Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
+                                               const Chronos__Internal__V1__TickRecord *rec,
                                                uint64_t ordinal, struct arena *arena) _must_check_;
 /* NULL when nothing is promised. 0 or -ENOMEM. */
 int schedule_rpc_promises(unsigned promises, struct arena *arena,
@@ -87,8 +88,9 @@ int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRe
                           Chronos__V1__RunOutcome **ret) _must_check_;
 /* Adds what lists have only when they are asked for it: its time in words, and which of its newest
  * ticks were not run. 0, -ENOMEM, kv errors. */
-int schedule_rpc_view_recent(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
-                             struct arena *arena, Chronos__V1__Schedule *out) _must_check_;
+int schedule_rpc_view_recent(struct api_call *call,
+                             const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
+                             Chronos__V1__Schedule *out) _must_check_;
 /* "every hour; and every day at 00:30; but not: ... (Europe/Berlin)". NULL when memory is out. */
 char *schedule_rpc_in_words(const Chronos__V1__ScheduleSpec *s, struct arena *arena) _must_check_;
 /* Answer with a ScheduleResponse of the schedule @seq. */

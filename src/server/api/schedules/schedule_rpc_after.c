@@ -2,6 +2,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/args/args.h"
+#include "server/api/access/access.h"
 
 #include <errno.h>
 #include <string.h>
@@ -26,9 +27,10 @@ char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct aren
 }
 
 struct names {
+    const struct fsm_token *token;
     struct arena *arena;
     const char *items[NAMES_MAX];
-    size_t count;
+    size_t count, hidden;
 };
 
 static int add_name(void *arg, const struct fsm_schedule *s,
@@ -36,6 +38,8 @@ static int add_name(void *arg, const struct fsm_schedule *s,
     struct names *n = arg;
 
     (void) s;
+    if (!access_sees_schedule(n->token, rec->name, rec->queue))
+        return ++n->hidden < NAMES_MAX ? 0 : 1;
     n->items[n->count] = arena_strdup(n->arena, rec->name);
     return n->items[n->count] && ++n->count < NAMES_MAX ? 0 : 1;
 }
@@ -49,6 +53,7 @@ void schedule_rpc_fail_after(struct api_call *call, const char *name) {
     /* Those that begin like it: a cluster may have a million. */
     arena_init(&records, FSM_SCHEDULE_BYTES_MAX * 4);
     if (n) {
+        n->token = access_token(call);
         n->arena = &a->scratch;
         if (fsm_scan_schedules(replica_fsm(a->replica), slice_of(name, MIN(strlen(name), 1UL)),
                                &records, add_name, n) >= 0)

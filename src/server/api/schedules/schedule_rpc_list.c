@@ -89,20 +89,18 @@ static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {
 
 static int take(struct schedule_rpc_list *l, const struct fsm_schedule *s,
                 const Chronos__Internal__V1__ScheduleRecord *rec) {
-    const struct fsm_token *token = access_token(l->l.call);
     Chronos__V1__Schedule *v;
     int r;
 
-    if (!wanted_by_state(l, s) || !access_sees_schedule(token, rec->name, rec->queue))
+    if (!wanted_by_state(l, s))
         return 0;
-    r = schedule_rpc_view(l->l.api, s, rec, &l->l.api->scratch, &v);
+    r = schedule_rpc_view(l->l.call, s, rec, &l->l.api->scratch, &v);
     if (r < 0)
         return r;
-    access_hide_spec(token, v->spec->job);
     if (!wanted(l, v))
         return 0;
     if (l->req->with_recent)
-        r = schedule_rpc_view_recent(l->l.api, rec, &l->l.api->scratch, v);
+        r = schedule_rpc_view_recent(l->l.call, rec, &l->l.api->scratch, v);
     return r < 0 ? r : listing_add_message(&l->l, &v->base);
 }
 
@@ -114,9 +112,11 @@ static int on_record(void *arg, const struct fsm_schedule *s,
     if (strncmp(rec->name, l->req->name_prefix, prefix) != 0)
         return 1; /* names are in order: none follows either */
     (void) snprintf(l->next.name, sizeof(l->next.name), "%s", rec->name);
+    l->l.cursor_is_hidden = !access_sees_schedule(access_token(l->l.call), rec->name, rec->queue);
     if (listing_pause(&l->l))
         return 1; /* this one is the first of the next slice */
-    return strcasestr(rec->name, l->req->name_contains) ? take(l, s, rec) : 0;
+    return !l->l.cursor_is_hidden && strcasestr(rec->name, l->req->name_contains) ? take(l, s, rec)
+                                                                                  : 0;
 }
 
 static void list_begin(struct listing *l) {

@@ -1,7 +1,6 @@
 /* GetSchedule, ListTicks, PreviewSchedule. Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
-#include "server/api/access/access.h"
 #include "server/api/page_token.h"
 
 #include <errno.h>
@@ -26,14 +25,13 @@ static void get(struct api_call *call, void *request) {
 
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0)
         return;
-    r = schedule_rpc_view(a, s, rec, &a->scratch, &resp.schedule);
+    r = schedule_rpc_view(call, s, rec, &a->scratch, &resp.schedule);
     if (r == 0)
-        r = schedule_rpc_view_recent(a, rec, &a->scratch, resp.schedule);
+        r = schedule_rpc_view_recent(call, rec, &a->scratch, resp.schedule);
     if (r < 0) {
         schedule_rpc_fail_read(call, "the schedule", r);
         return;
     }
-    access_hide_spec(access_token(call), resp.schedule->spec->job);
     resp.index = call->index;
     api_answer(call, &resp.base);
 }
@@ -74,9 +72,10 @@ static int ticks_begin(struct api_call *call, const Chronos__V1__ListTicksReques
 }
 
 /* Lines below @end, newest first. 0 with *ret_next: 0, or the end of the next page; negative. */
-static int ticks_fill(struct api *a, const Chronos__V1__ListTicksRequest *req,
+static int ticks_fill(struct api_call *call, const Chronos__V1__ListTicksRequest *req,
                       const Chronos__Internal__V1__ScheduleRecord *rec, uint64_t end,
                       Chronos__V1__ListTicksResponse *resp, uint64_t *ret_next) {
+    struct api *a = call->api;
     size_t most = req->page_size;
 
     *ret_next = 0;
@@ -95,7 +94,7 @@ static int ticks_fill(struct api *a, const Chronos__V1__ListTicksRequest *req,
             *ret_next = at;
             break;
         }
-        resp->ticks[resp->n_ticks] = schedule_rpc_outcome(tick, at - 1, &a->scratch);
+        resp->ticks[resp->n_ticks] = schedule_rpc_outcome(call, tick, at - 1, &a->scratch);
         if (!resp->ticks[resp->n_ticks])
             return -ENOMEM;
         if (tick->fired && !tick->waiting)
@@ -119,7 +118,7 @@ static void ticks(struct api_call *call, void *request) {
 
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0 || ticks_begin(call, req, rec, &end) != 0)
         return;
-    r = ticks_fill(call->api, req, rec, end, &resp, &next);
+    r = ticks_fill(call, req, rec, end, &resp, &next);
     if (r < 0) {
         schedule_rpc_fail_read(call, "the schedule's history", r);
         return;

@@ -5,8 +5,9 @@
 
 #define RECENT_TICKS 20
 
-int schedule_rpc_view_recent(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
-                             struct arena *arena, Chronos__V1__Schedule *out) {
+int schedule_rpc_view_recent(struct api_call *call,
+                             const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
+                             Chronos__V1__Schedule *out) {
     uint64_t end = rec->next_ordinal;
     uint64_t first = MAX(rec->first_ordinal, end > RECENT_TICKS ? end - RECENT_TICKS : 0);
 
@@ -17,13 +18,14 @@ int schedule_rpc_view_recent(struct api *a, const Chronos__Internal__V1__Schedul
     /* Most never skip one: then nothing is read. */
     for (uint64_t at = end; rec->skipped > 0 && at > first; at--) {
         Chronos__Internal__V1__TickRecord *tick;
-        int r = fsm_read_tick(replica_fsm(a->replica), rec->seq, at - 1, arena, &tick);
+        int r = fsm_read_tick(replica_fsm(call->api->replica), rec->seq, at - 1, arena, &tick);
 
         if (r < 0)
             return r;
         if (r > 0 || tick->fired)
             continue;
-        out->recent_not_run[out->n_recent_not_run] = schedule_rpc_outcome(tick, at - 1, arena);
+        out->recent_not_run[out->n_recent_not_run] =
+            schedule_rpc_outcome(call, tick, at - 1, arena);
         if (!out->recent_not_run[out->n_recent_not_run])
             return -ENOMEM;
         out->n_recent_not_run++;

@@ -16,10 +16,11 @@
  * (cleared). What the history no longer holds stays NULL and is left out. @output: of the command;
  * NULL when it was applied earlier.
  * 0 with *ret_count; negative. */
-static int run_outcomes(struct api *a, const struct fsm_output *output,
+static int run_outcomes(struct api_call *call, const struct fsm_output *output,
                         const struct fsm_result *result, Chronos__V1__TickOutcome ***ret,
                         size_t *ret_count) {
     size_t n = (size_t) MIN(result->ordinals, (uint64_t) FSM_RUN_TICKS_MAX), count = 0;
+    struct api *a = call->api;
     Chronos__V1__TickOutcome **all;
 
     arena_clear(&a->scratch);
@@ -43,7 +44,7 @@ static int run_outcomes(struct api *a, const struct fsm_output *output,
         rec.job_seq = t->job_seq;
         rec.decided_at_ms = output->now_ms;
         rec.generation = t->generation;
-        all[at] = schedule_rpc_outcome(&rec, t->ordinal, &a->scratch);
+        all[at] = schedule_rpc_outcome(call, &rec, t->ordinal, &a->scratch);
         if (!all[at])
             return -ENOMEM;
     }
@@ -58,7 +59,7 @@ static int run_outcomes(struct api *a, const struct fsm_output *output,
         if (r < 0)
             return r;
         if (!all[i] && r == 0)
-            all[i] = schedule_rpc_outcome(rec, ordinal, &a->scratch);
+            all[i] = schedule_rpc_outcome(call, rec, ordinal, &a->scratch);
         if (all[i])
             all[count++] = all[i];
     }
@@ -85,7 +86,7 @@ static void on_triggered(struct api_call *call, const struct replica_proposed *r
 
     if (!result)
         return;
-    r = run_outcomes(call->api, res->output, result, &outcomes, &count);
+    r = run_outcomes(call, res->output, result, &outcomes, &count);
     if (r < 0) {
         schedule_rpc_fail_read(call, "what the trigger did", r);
         return;
@@ -357,7 +358,7 @@ static int backfill_ticks(struct api_call *call, const struct timetable *t,
 static void reply_backfill(struct api_call *call, const struct fsm_output *output,
                            const struct fsm_result *result, uint64_t index) {
     Chronos__V1__BackfillScheduleResponse resp = CHRONOS__V1__BACKFILL_SCHEDULE_RESPONSE__INIT;
-    int r = run_outcomes(call->api, output, result, &resp.outcomes, &resp.n_outcomes);
+    int r = run_outcomes(call, output, result, &resp.outcomes, &resp.n_outcomes);
 
     if (r < 0) {
         schedule_rpc_fail_read(call, "what the backfill did", r);

@@ -1,6 +1,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
@@ -135,7 +136,8 @@ static char *job_id_in(uint64_t seq, struct arena *arena) {
     return id;
 }
 
-Chronos__V1__TickOutcome *schedule_rpc_outcome(const Chronos__Internal__V1__TickRecord *rec,
+Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
+                                               const Chronos__Internal__V1__TickRecord *rec,
                                                uint64_t ordinal, struct arena *arena) {
     Chronos__V1__TickOutcome *o = arena_alloc(arena, sizeof(*o));
 
@@ -153,7 +155,10 @@ Chronos__V1__TickOutcome *schedule_rpc_outcome(const Chronos__Internal__V1__Tick
     o->generation = rec->generation;
     o->ordinal = ordinal;
     o->after = rec->after;
-    return o->job_id && schedule_rpc_promises(rec->promises, arena, &o->promises) == 0 ? o : NULL;
+    if (!o->job_id || schedule_rpc_promises(rec->promises, arena, &o->promises) < 0)
+        return NULL;
+    redact_tick(call, o);
+    return o;
 }
 
 static int view_runs(const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
@@ -170,17 +175,18 @@ static int view_runs(const Chronos__Internal__V1__ScheduleRecord *rec, struct ar
     return 0;
 }
 
-static int view_last_tick(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+static int view_last_tick(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                           struct arena *arena, Chronos__V1__Schedule *out) {
     Chronos__Internal__V1__TickRecord *tick;
     int r;
 
     if (rec->next_ordinal <= rec->first_ordinal)
         return 0;
-    r = fsm_read_tick(replica_fsm(a->replica), rec->seq, rec->next_ordinal - 1, arena, &tick);
+    r = fsm_read_tick(replica_fsm(call->api->replica), rec->seq, rec->next_ordinal - 1, arena,
+                      &tick);
     if (r != 0)
         return r < 0 ? r : 0;
-    out->last_tick = schedule_rpc_outcome(tick, rec->next_ordinal - 1, arena);
+    out->last_tick = schedule_rpc_outcome(call, tick, rec->next_ordinal - 1, arena);
     return out->last_tick ? 0 : -ENOMEM;
 }
 
@@ -227,10 +233,11 @@ static int view_next(struct api *a, const struct fsm_schedule *s,
     return 0;
 }
 
-int schedule_rpc_view(struct api *a, const struct fsm_schedule *s,
+int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
                       const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                       Chronos__V1__Schedule **ret) {
     Chronos__V1__Schedule *out = arena_alloc(arena, sizeof(*out));
+    struct api *a = call->api;
     int r;
 
     ASSERT(s && rec);
@@ -249,10 +256,13 @@ int schedule_rpc_view(struct api *a, const struct fsm_schedule *s,
     if (r == 0)
         r = view_next(a, s, rec, out);
     if (r == 0)
-        r = view_last_tick(a, rec, arena, out);
-    if (r == 0)
-        *ret = out;
-    return r;
+        r = view_last_tick(call, rec, arena, out);
+    if (r != 0)
+        return r;
+    redact_upstreams(call, out->spec);
+    access_hide_spec(access_token(call), out->spec->job);
+    *ret = out;
+    return 0;
 }
 
 void schedule_rpc_fail_read(struct api_call *call, const char *what, int r) {
@@ -274,13 +284,15 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     arena_clear(&a->scratch);
     if (r == 0)
         r = fsm_read_schedule(f, seq, &a->scratch, &rec);
+    /* A repeated request with an idempotency key may find the schedule in another queue. */
+    if (r == 0 && !access_sees_schedule(access_token(call), rec->name, rec->queue))
+        r = FSM_READ_NOT_FOUND;
     if (r == 0)
-        r = schedule_rpc_view(a, s, rec, &a->scratch, &resp.schedule);
+        r = schedule_rpc_view(call, s, rec, &a->scratch, &resp.schedule);
     if (r != 0) {
         schedule_rpc_fail_read(call, "such a schedule", r);
         return;
     }
-    access_hide_spec(access_token(call), resp.schedule->spec->job);
     resp.index = index;
     api_answer(call, &resp.base);
 }

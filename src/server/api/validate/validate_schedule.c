@@ -1,5 +1,7 @@
 #include "server/api/validate/validate_schedule.h"
 
+#include "lib/domain/masked.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -283,6 +285,13 @@ int validate_schedule(Chronos__V1__ScheduleSpec *spec, const struct validate_sch
     }
     if (o->with_name && spec->name[0] == '\0')
         return bad(reterr, "name", "is missing");
+    for (size_t i = 0; i < spec->n_after; i++) {
+        if (strcmp(spec->after[i], MASKED_VALUE) == 0)
+            return bad(reterr, "after",
+                       MASKED_VALUE
+                       " stands for a schedule outside the scope of the token that "
+                       "read this definition; use a token that covers both schedules");
+    }
     r = field_rules_check(&rules_schedule_spec, &spec->base, "spec.", reterr);
     if (r == 0)
         r = check_combinations(spec, reterr);

@@ -1,0 +1,196 @@
+#include "server/api/access/redact.h"
+
+#include "core/fsm/record.h"
+#include "core/node/alarm_names.h"
+#include "lib/codec/wire.h"
+#include "lib/domain/job_id.h"
+#include "lib/domain/masked.h"
+#include "server/api/access/access.h"
+#include "server/api/api_impl.h"
+
+#include "chronos/generated/field_numbers.h"
+#include "chronos/v1/cluster_service.pb-c.h"
+
+#include <errno.h>
+#include <string.h>
+
+/* The characters of job ids and of the names of schedules. */
+#define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
+
+static char *masked(void) {
+    return (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
+}
+
+static bool is_scoped(const struct api_call *call) {
+    return access_is_scoped(access_token(call));
+}
+
+/* ---- texts ----------------------------------------------------------------------------------- */
+
+static bool is_hidden_job(struct api_call *call, const char *word) {
+    uint64_t seq;
+
+    return job_id_parse(word, &seq) == 0 && !access_sees_number(call->api, access_token(call), seq);
+}
+
+bool redact_hides_upstream(struct api_call *call, const char *name) {
+    return name[0] != '\0' && !access_sees_name(call->api, access_token(call), name);
+}
+
+/* A word that cannot be looked up is hidden too. */
+static bool is_hidden_schedule(struct api_call *call, const char *word) {
+    const struct fsm_schedule *s;
+
+    return fsm_schedule_find(replica_fsm(call->api->replica), slice_of_text(word), &s) !=
+               FSM_READ_NOT_FOUND &&
+           redact_hides_upstream(call, word);
+}
+
+static const char *redact_words(struct api_call *call, const char *text,
+                                bool (*is_hidden)(struct api_call *call, const char *word),
+                                struct arena *arena) {
+    const char *done = "";
+
+    if (!is_scoped(call))
+        return text;
+    for (const char *p = text; *p != '\0';) {
+        char word[FSM_SCHEDULE_NAME_BYTES_MAX + 1];
+        size_t len = strspn(p, NAME_CHARACTERS);
+        bool hide = false;
+
+        if (len > 0 && len < sizeof(word)) {
+            memcpy(word, p, len);
+            word[len] = '\0';
+            hide = is_hidden(call, word);
+        }
+        if (hide) {
+            done = arena_printf(arena, "%s%.*s" MASKED_VALUE, done, (int) (p - text), text);
+            if (!done)
+                return NULL;
+            text = p + len;
+        }
+        p += MAX(len, 1UL);
+    }
+    return done[0] != '\0' ? arena_printf(arena, "%s%s", done, text) : text;
+}
+
+const char *redact_job_ids(struct api_call *call, const char *text, struct arena *arena) {
+    return redact_words(call, text, is_hidden_job, arena);
+}
+
+const char *redact_schedule_names(struct api_call *call, const char *text, struct arena *arena) {
+    return redact_words(call, text, is_hidden_schedule, arena);
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+/* Hides the job ids in the repeated string field @number of the encoded message *@message. */
+static int redact_id_field(struct api_call *call, struct slice *message, uint32_t number,
+                           struct arena *arena) {
+    struct wire_reader fields = wire_reader_of(*message);
+    uint8_t *begin = arena_alloc(arena, message->len + FSM_AFTER_MAX * sizeof(MASKED_VALUE));
+    uint8_t *out = begin;
+    const uint8_t *copied = fields.p;
+    size_t hidden = 0;
+    struct wire_field field;
+    int r;
+
+    if (!begin)
+        return -ENOMEM;
+    for (const uint8_t *at = fields.p; (r = wire_next(&fields, &field)) == 0; at = fields.p) {
+        char id[JOB_ID_BYTES_MAX];
+
+        if (field.number != number || field.type != WIRE_LEN || field.bytes.len >= sizeof(id))
+            continue;
+        memcpy(id, field.bytes.data, field.bytes.len);
+        id[field.bytes.len] = '\0';
+        if (!is_hidden_job(call, id))
+            continue;
+        if (++hidden > FSM_AFTER_MAX)
+            return ERR_CORRUPT;
+        out = mempcpy(out, copied, (size_t) (at - copied));
+        out = wire_put_bytes(out, number, slice_of_text(MASKED_VALUE));
+        copied = fields.p;
+    }
+    if (r != WIRE_END)
+        return ERR_CORRUPT;
+    out = mempcpy(out, copied, (size_t) (fields.end - copied));
+    *message = slice_of(begin, (size_t) (out - begin));
+    return 0;
+}
+
+static int redact_message(struct api_call *call, struct slice *message, struct arena *arena) {
+    const char *text = arena_printf(arena, "%.*s", (int) message->len, message->data);
+
+    text = text ? redact_job_ids(call, text, arena) : NULL;
+    if (!text)
+        return -ENOMEM;
+    *message = slice_of_text(text);
+    return 0;
+}
+
+int redact_job(struct api_call *call, struct record_job *rec, struct arena *arena) {
+    int r = access_hide_values(access_token(call), &rec->spec, arena);
+
+    if (r < 0 || rec->after.len == 0 || !is_scoped(call))
+        return r;
+    r = redact_id_field(call, &rec->after, FIELD_FOLLOWED_JOBS_IDS, arena);
+    if (r == 0)
+        r = redact_id_field(call, &rec->spec, FIELD_JOB_SPEC_AFTER, arena);
+    /* The message of a cancelled job names the upstream job that caused the cancellation. */
+    if (r == 0 && rec->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED &&
+        rec->failure_message.len > 0)
+        r = redact_message(call, &rec->failure_message, arena);
+    return r;
+}
+
+/* ---- schedules ------------------------------------------------------------------------------- */
+
+void redact_upstreams(struct api_call *call, Chronos__V1__ScheduleSpec *spec) {
+    for (size_t i = 0; i < spec->n_after; i++)
+        if (redact_hides_upstream(call, spec->after[i]))
+            spec->after[i] = masked();
+}
+
+void redact_tick(struct api_call *call, Chronos__V1__TickOutcome *tick) {
+    if (!redact_hides_upstream(call, tick->after))
+        return;
+    tick->after = masked();
+    if (tick->job_id[0] != '\0')
+        tick->job_id = masked();
+}
+
+/* ---- the cluster's status -------------------------------------------------------------------- */
+
+/* An alarm is "NAME: details", after "node N: " in the list for the whole cluster. Returns false if
+ * memory is exhausted. */
+static bool redact_alarms(char **alarms, size_t count, struct arena *arena) {
+    for (size_t i = 0; i < count; i++) {
+        const char *name = strstr(alarms[i], ALARM_NO_WORKER ": ");
+
+        if (!name)
+            continue;
+        alarms[i] = arena_printf(arena,
+                                 "%.*s" ALARM_NO_WORKER
+                                 ": some jobs, possibly of other queues, "
+                                 "require labels that no connected worker has",
+                                 (int) (name - alarms[i]), alarms[i]);
+        if (!alarms[i])
+            return false;
+    }
+    return true;
+}
+
+struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena) {
+    Chronos__V1__GetClusterStatusResponse *s;
+    bool ok;
+
+    if (!is_scoped(call) ||
+        !memmem(status.data, status.len, ALARM_NO_WORKER, strlen(ALARM_NO_WORKER)))
+        return bytes_copy(status.data, status.len);
+    s = chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
+    ok = s && redact_alarms(s->alarms, s->n_alarms, arena);
+    for (size_t i = 0; ok && i < s->n_nodes; i++)
+        ok = redact_alarms(s->nodes[i]->alarms, s->nodes[i]->n_alarms, arena);
+    return ok ? api_pack(&s->base) : NULL;
+}

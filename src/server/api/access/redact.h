@@ -1,0 +1,36 @@
+/* Removes the names and job ids of other scopes from the responses to a scoped token.
+ *
+ * An object inside the token's scope can refer to one outside it: an admin may make one team's job
+ * or schedule depend on another team's. Such a reference is shown as "(hidden)". So is a reference
+ * to an object that no longer exists or cannot be read, because its scope is then unknown. For a
+ * caller without a scope, these functions change nothing. Thread: the loop. */
+#pragma once
+
+#include "base/arena.h"
+#include "server/api/api_call.h"
+
+#include "chronos/v1/schedule.pb-c.h"
+
+struct record_job;
+
+/* Hides the upstream jobs of @rec. Also hides the values of its environment variables if the caller
+ * may not see them. The replaced parts are in @arena. Returns 0, ERR_CORRUPT or -ENOMEM. */
+int redact_job(struct api_call *call, struct record_job *rec, struct arena *arena) _must_check_;
+
+/* Hides the upstream schedules of @spec. */
+void redact_upstreams(struct api_call *call, Chronos__V1__ScheduleSpec *spec);
+
+/* Returns true if the upstream schedule @name and its runs must be hidden. @name may be empty. */
+bool redact_hides_upstream(struct api_call *call, const char *name);
+
+/* Hides the upstream schedule that caused @tick to be skipped, and the run of that schedule. */
+void redact_tick(struct api_call *call, Chronos__V1__TickOutcome *tick);
+
+/* These hide the job ids, or the names of existing schedules, that occur in @text as whole words.
+ * They return @text or a string in @arena, or NULL if memory is exhausted. */
+const char *redact_job_ids(struct api_call *call, const char *text, struct arena *arena);
+const char *redact_schedule_names(struct api_call *call, const char *text, struct arena *arena);
+
+/* Returns a copy of the encoded GetClusterStatusResponse @status whose alarms name no job and no
+ * requirement of a job. Returns NULL if memory is exhausted. */
+struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena);
