@@ -37,7 +37,7 @@ MUTANTS = [
     ("reopen-ready-jobs-unsorted", OPEN, "    tally_loaded(f);\n", "", differs("tally")),
     ("reopen-audit-ignores-clock-steps", "src/core/fsm/access/audit.c",
      "f->audit.oldest_ms = rec.at_ms - rec.clock_steps_ms;", "f->audit.oldest_ms = rec.at_ms;",
-     differs("oldest_ms", "test_fsm_audit")),
+     differs("oldest_ms", "test_fsm_reopen")),
     ("reopen-without-notification-rule", "src/core/fsm/notify/notifiers.c",
      "buf_append(&f->notify.rule, value.data, value.len)", "0", differs("rule", "test_fsm_notices")),
     ("reopen-discards-the-index", "src/core/fsm/index/job_index.c",

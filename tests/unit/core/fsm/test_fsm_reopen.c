@@ -192,11 +192,24 @@ static void test_superseded_worker(void **state) {
     fixture_done(&x);
 }
 
+/* The age of the oldest audit record excludes the clock steps that preceded it. */
+static void test_audit_after_clock_step(void **state) {
+    struct fixture x;
+
+    (void) state;
+    start(&x);
+    turn_back(&x, 10000);
+    run(&x, cmd_asked(cmd_pause_queue("mail", 0), "ann", "", "PauseQueue", x.now_ms));
+    assert_int_equal(x.f->audit.oldest_ms, x.now_ms - 10000);
+    fixture_done(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_difference_is_named),    cmocka_unit_test(test_rejected_registration),
         cmocka_unit_test(test_stale_key_entry),        cmocka_unit_test(test_late_abilities),
         cmocka_unit_test(test_repeated_start_failure), cmocka_unit_test(test_superseded_worker),
+        cmocka_unit_test(test_audit_after_clock_step),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
