@@ -120,7 +120,7 @@ void sim_worker_kill(struct sim_worker *wk);
 /* Partitions the worker from all nodes for a while, sometimes for longer than the lost-worker
  * timeout. */
 void sim_worker_cut(struct sim_worker *wk);
-/* Its host is lost with its disk, and the replacement stays out of reach for a while. */
+/* Destroys the worker's host and disk. The replacement is unreachable for a while. */
 void sim_worker_destroy(struct sim_worker *wk);
 /* Stops the worker gracefully and then restarts it. */
 void sim_worker_stop(struct sim_worker *wk);

@@ -15,7 +15,6 @@
 
 #include "chronos/generated/schema_limits.h"
 
-/* Defaults for jobs that do not set these limits. They must match the worker's defaults. */
 #define LONGEST_MS (1LL << 50) /* small enough that adding a few cannot overflow */
 
 /* Returns the time limits in @spec. Specs come from validated requests; an undecodable one gets the
