@@ -234,12 +234,46 @@ static void test_step_lost(void **state) {
     cluster_free(c);
 }
 
+/* A leader that is still choosing among clocks stamps an entry by one that is ahead, and then
+ * chooses another. A step before that entry is applied must be measured from its stamp. Otherwise
+ * the time less the steps goes back, and every delay grows by the difference. */
+static void test_step_after_unapplied_stamp(void **state) {
+    const int64_t ahead_ms = 120000;
+    struct node_world *c = cluster_new(1);
+    struct node_world_node *n = &c->nodes[0];
+    struct answer answer;
+
+    (void) state;
+    n->hold_disk = true;
+    cluster_clock_forget(n->replica);
+    n->wall_off_ms = ahead_ms;
+    assert_int_equal(node_world_submit(c, 0, "", 0, MONO_NEVER, &answer), 0);
+    node_world_settle(c);
+    cluster_clock_forget(n->replica);
+    n->wall_off_ms = 0;
+    (void) cluster_clock_now(n->replica);
+    n->wall_off_ms = -DAY_MS;
+    replica_on_clock_changed(n->replica);
+    node_world_settle(c);
+    assert_true(cluster_clock_steps(n->replica));
+    n->hold_disk = false;
+    node_world_run(c, 100);
+    assert_true(llabs(stamp_off(c, 0) - fsm_clock_steps_ms(replica_fsm(n->replica)) - ahead_ms) <=
+                SLACK_MS);
+    cluster_free(c);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_leader_is_off),   cmocka_unit_test(test_nobody_better),
-        cmocka_unit_test(test_cold_start),      cmocka_unit_test(test_single),
-        cmocka_unit_test(test_step_read_again), cmocka_unit_test(test_step_inherited),
-        cmocka_unit_test(test_step_lost),       cmocka_unit_test(test_cold_start_without_agreement),
+        cmocka_unit_test(test_leader_is_off),
+        cmocka_unit_test(test_nobody_better),
+        cmocka_unit_test(test_cold_start),
+        cmocka_unit_test(test_single),
+        cmocka_unit_test(test_step_read_again),
+        cmocka_unit_test(test_step_inherited),
+        cmocka_unit_test(test_step_lost),
+        cmocka_unit_test(test_cold_start_without_agreement),
+        cmocka_unit_test(test_step_after_unapplied_stamp),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
