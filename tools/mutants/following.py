@@ -1,6 +1,6 @@
 """Bugs of schedules that follow schedules."""
 
-SEEN = "schedule s[0-9]+: |tells [0-9]+ transitions|goes from"
+SEEN = "schedule s[0-9]+: |tells [0-9]+ transitions|goes from|after a reopen"
 
 MUTANTS = [
     ("follow-links-lost-with-a-restart", "src/core/fsm/fsm_open.c",

@@ -70,9 +70,16 @@ void topology_backlog(struct world *w) {
     topology_wait(w, 2);
 }
 
+<<<<<<< HEAD
 /* Uses few clients and enough workers, so that runs and retries do not wait behind a backlog. */
+=======
+/* Few clients and enough workers, so that runs and retries do not wait behind a backlog. Half of
+ * the worlds leave out some features, because pauses and limits make reruns rare. */
+>>>>>>> f955d5df (Make reruns more frequent in the workload scenario)
 void topology_workload_draw(struct world *w) {
-    w->all_features = true;
+    w->all_features = rng_chance(&w->rng, 500);
+    w->features = 1U << SIM_PIPELINES | 1U << SIM_MANUAL_RETRIES;
+    w->no_history = true;
     w->workers_count = (unsigned) rng_range(&w->rng, 3, 4);
     w->clients_count = 2;
     w->client_gap_ns = 600 * NS_PER_MS;
@@ -80,7 +87,7 @@ void topology_workload_draw(struct world *w) {
     w->long_permille = MIN(w->long_permille, 10U);
 }
 
-/* All features are used together for long enough that chains of retries and reruns develop. In
+/* The features are used together for long enough that chains of retries and reruns develop. In
  * between, each node restarts, which rebuilds its state and completes a rolling upgrade. */
 void topology_workload(struct world *w) {
     uint64_t before = rng_range(&w->rng, 10, WORKLOAD_TIMEOUTS / 2);

@@ -65,7 +65,7 @@ void sim_jobs_retry(struct sim_node *n) {
     struct world *w = n->world;
     struct wanted all[ITEMS_MAX];
     size_t chosen = choose(w, all);
-    bool ignore_overlap = rng_chance(&w->rng, 200), skip_dependents = rng_chance(&w->rng, 150);
+    bool ignore_overlap = rng_chance(&w->rng, 200), skip_dependents = rng_chance(&w->rng, 250);
 
     for (size_t i = 0; i < chosen; i++)
         if (look_up(n, &all[i]))
