@@ -23,6 +23,7 @@
 #   make limits     the tests of job resource limits, in a virtual machine with cgroup v2
 #   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
 #   make test-package  installs, upgrades, removes and purges that package on a booted Debian 12
+#   make docs       regenerates the generated pages in docs/reference
 #   make format     rewrites the C files with clang-format
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)
 #   make install    honours DESTDIR and PREFIX
@@ -43,7 +44,7 @@ BUILD = build/release
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package format lint install clean
+.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -131,6 +132,12 @@ deb:
 test-package: deb
 	@$(INSTALL) test test-all
 	@tools/test_package.sh $(BUILD)
+
+docs:
+	@$(INSTALL)
+	@$(MAKE) --no-print-directory release
+	@cmake --build --preset release --target print_tables
+	@tools/generate/reference.py $(BUILD)
 
 format:
 	@tools/lint.sh format

@@ -38,6 +38,10 @@ endforeach()
 chronos_test_program(cron_next_lines unit/lib/cron/cron_next_lines.c DEPS platform)
 chronos_test_program(interop_server unit/net/rpc/interop_server.c DEPS net)
 
+# Prints the C tables from which `make docs` generates reference pages.
+add_executable(print_tables lint/print_tables.c)
+target_link_libraries(print_tables PRIVATE chronos_warnings chronos_server)
+
 # These tests make allocations fail (unit/base/nth_memory.h), or count them.
 foreach(name api_oom api_reflection api_submit fsm_memory fsm_oom fsm_reads_oom kv_mem raft_oom raft_parts_oom
     sched_oom snapshot_format storage_oom wal_faults)

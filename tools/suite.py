@@ -156,7 +156,7 @@ def tree_checks(build: Task, web: Task) -> Iterator[Task]:
         name = "check." + path.stem.removeprefix("check_")
         yield Task(name, [*script_command(path), "build/release"],
                    needs=(build, web) if name == "check.pages" else (build,),
-                   targets=("all",) if name == "check.touched" else ("chronos", "chronos-sim"))
+                   targets=("all",) if name == "check.touched" else ("chronos", "chronos-sim", "print_tables"))
 
 
 def all_tests() -> list[Task]:

@@ -1,0 +1,281 @@
+#!/usr/bin/python3
+"""Writes the generated pages of docs/reference. `make docs` runs it.
+
+Usage: reference.py BUILD_DIRECTORY
+
+The sources are the schemas, the --help texts of the built program, and the C tables that print_tables prints.
+"""
+import collections
+import dataclasses
+import itertools
+import pathlib
+import re
+import subprocess
+import sys
+from typing import Iterable, Iterator
+
+from limits import Limits, Quantity
+from methods import retry_class, role, routes
+from schema import PUBLIC, ROOT, Field, Message, Schema, write_if_changed
+from setting_notes import NOTES
+from spec_options import SpecField, spec_fields
+
+# An option that this many commands share is listed once, at the top of the page.
+COMMON_OPTION_USES = 20
+
+
+def output(*command: object) -> str:
+    return subprocess.run([str(word) for word in command], check=True, capture_output=True, text=True).stdout
+
+
+def page(title: str, source: str, *parts: str) -> str:
+    notice = f"<!-- `make docs` generates this page from {source}. Do not edit it. -->"
+    return "\n\n".join([f"# {title}", notice, *(part.strip("\n") for part in parts if part)]) + "\n"
+
+
+def table(heading: str, rows: Iterable[Iterable[object]]) -> str:
+    columns = heading.split(", ")
+    lines = ["| " + " | ".join(str(cell).replace("|", "\\|") for cell in row) + " |" for row in [columns, *rows]]
+    return "\n".join([lines[0], "|---" * len(columns) + "|", *lines[1:]])
+
+
+def code(text: str) -> str:
+    return f"`{text}`" if text else ""
+
+
+def prose(text: str) -> str:
+    """Escapes the characters that Markdown would interpret, except inside backticks."""
+    return re.sub(r"(`[^`]*`)|[*<~\[]", lambda match: match[1] or "\\" + match[0], text)
+
+
+def sentence(text: str) -> str:
+    """Turns a line of help into a table cell. A first word that is a name keeps its case."""
+    return prose((text[0].upper() if re.match(r"[a-z-]+[ ,:]", text) else text[0]) + text[1:]) + "."
+
+
+# ---- cli.md
+
+
+@dataclasses.dataclass
+class Command:
+    path: str
+    summary: str
+    usage: str
+    details: list[str]
+    options: dict[str, list[tuple[str, str]]]  # (syntax, help) by the title of the group
+    examples: str
+
+
+def read_commands(program: pathlib.Path, words: list[str]) -> Iterator[Command]:
+    """Yields a command and all its subcommands."""
+    head, usage, *blocks = output(program, *words, "--help").strip().split("\n\n")
+    command = Command(" ".join(["chronos", *words]), head.partition(" - ")[2], usage.removeprefix("Usage:\n"), [], {},
+                      "")
+    children = []
+    for block in blocks:
+        title, _, body = block.partition(":\n")
+        if title == "Commands":
+            children = [line.split()[0] for line in body.splitlines()]
+        elif title == "Examples":
+            command.examples = body
+        elif "\n" not in title and re.match(r" +(-\w, )?--", body):
+            entries = re.findall(r"^ {2,6}((?:-\w, )?--\S+(?: \S+)?)(?: {2,}|\n +)(.+)", body, re.M)
+            if len(entries) != len(re.findall(r"^ {2,6}-", body, re.M)):
+                raise SystemExit(f"{command.path} --help: cannot read the options under {title!r}")
+            command.options[title] = entries
+        elif not block.startswith('Run "chronos'):
+            command.details.append(block)
+    yield command
+    for child in children:
+        yield from read_commands(program, [*words, child])
+
+
+def code_block(text: str) -> str:
+    return "```\n" + re.sub(r"^  ", "", text, flags=re.M) + "\n```" if text else ""
+
+
+def option_table(options: list[tuple[str, str]]) -> str:
+    return table("Option, Description", ((code(syntax), sentence(text)) for syntax, text in options))
+
+
+def command_section(command: Command, common: list[tuple[str, str]], groups: dict[str, str]) -> str:
+    """`groups` maps each option table that was already printed to its command, so that it appears only once."""
+    parts = [f"{'#' * min(command.path.count(' ') + 1, 4)} {command.path}", sentence(command.summary),
+             code_block(command.usage)]
+    parts += [code_block(text) if re.search(r"^  ", text, re.M) else prose(text) for text in command.details]
+    shared = [syntax for options in command.options.values() for syntax, text in options if (syntax, text) in common]
+    for title, options in command.options.items():
+        own = [option for option in options if option not in common]
+        first = groups.setdefault(option_table(own), command.path)
+        if command.path == "chronos server":
+            parts.append("[Configuration](configuration.md) lists the options.")
+        elif first != command.path and len(own) > 4:
+            parts.append(f"{title}: the same as for [{first}](#{first.replace(' ', '-')}).")
+        elif own:
+            parts += [f"{title}:", option_table(own)]
+    if shared:
+        names = (code(re.sub(r"^-\w, | .*", "", syntax)) for syntax in shared)
+        parts.append(f"[Common options](#common-options): {', '.join(names)}.")
+    return "\n\n".join(part for part in [*parts, code_block(command.examples)] if part)
+
+
+def cli_page(program: pathlib.Path) -> str:
+    _, *commands = read_commands(program, [])
+    uses = collections.Counter(option for command in commands for group in command.options.values() for option in group)
+    common = [option for option, count in uses.items() if count >= COMMON_OPTION_USES]
+    groups: dict[str, str] = {}
+    return page(
+        "Commands", "the --help texts",
+        "`--help` after a command prints the same text. [Command-line conventions](cli-conventions.md) covers\n"
+        "exit codes, addresses, retries, output formats and units.",
+        table("Command, Purpose", ((f"[{c.path}](#{c.path.replace(' ', '-')})", sentence(c.summary))
+                                   for c in commands if c.path.count(" ") == 1)),
+        "## Common options", option_table(common), *(command_section(command, common, groups) for command in commands))
+
+
+# ---- configuration.md and metrics.md
+
+
+def setting_row(kind: str, name: str, default: str, low: str, high: str, value: str, text: str) -> list[str]:
+    """Moves a computed default from the help text into its column."""
+    if computed := re.search(r" \(default:? (.*)\)$", text):
+        text = text[:computed.start()]
+    bounds = " to ".join(f"{int(bound):,}" if bound.isdigit() else bound for bound in (low, high))
+    values = bounds if high != "0" else ", ".join(map(code, value.split("|")))
+    default = code(default) or (prose(computed[1]) if computed else "`false`" if value == "true|false" else "none")
+    return [code("--" * (kind == "flag") + name), default, values, f"{sentence(text)} {NOTES.get(name, '')}".strip()]
+
+
+def configuration_page(rows: list[list[str]]) -> str:
+    if unknown := set(NOTES) - {row[1] for row in rows}:
+        raise SystemExit(f"setting_notes.py: there is no setting {', '.join(sorted(unknown))}")
+    sections = itertools.groupby(rows, lambda row: row[1].split(".")[0] if row[0] == "setting" else "Other flags")
+    return page(
+        "Configuration", "src/common/config/config.c and tools/generate/setting_notes.py",
+        "These are the settings of `chronos server`. Each is both a flag and a key of the YAML file: `--node.id 2` is\n"
+        "`node: {id: 2}`. Flags override the file, which overrides the defaults. The server refuses to start with an\n"
+        "unknown key, a wrong type, a value out of range or an invalid combination.\n"
+        "[examples/chronos.yaml](../../examples/chronos.yaml) is a complete file.",
+        *(f"## {title}\n\n" + table("Setting, Default, Values, Description", (setting_row(*row) for row in section))
+          for title, section in sections))
+
+
+def metrics_page(rows: list[list[str]]) -> str:
+    titles = {"node": "Metrics of the node", "counted": "Events in the cluster", "leader": "State of the cluster"}
+    intros = {"node": "Kind *node*: each node reports these about itself.",
+              "counted": "Kind *counted*: each event is counted by the leader of the time. Sum over all nodes.",
+              "leader": "Kind *leader*: only the leader reports these, so aggregate them without `instance`."}
+    return page(
+        "Metrics", "src/server/api/metrics/metrics_table.c",
+        "Each node serves these at `/metrics`. [Monitoring](../operations/monitoring.md#prometheus) explains how\n"
+        "to scrape and aggregate them, and how many queues and schedules get their own series.",
+        *(f"## {title}\n\n{intros[kind]}\n\n" + table("Metric, Type, Description", (
+            (code(name + (f"{{{labels}}}" if labels else "")), type_name, prose(text))
+            for _, name, labels, type_name, row_kind, text in rows if row_kind == kind)) for kind,
+          title in titles.items()))
+
+
+# ---- job-spec.md
+
+
+def default_cell(x: Limits) -> str:
+    return x.default.short() if isinstance(x.default, Quantity) else code(x.default or "")
+
+
+def spec_row(x: SpecField) -> list[object]:
+    options = [f"-{x.letter}" * bool(x.letter), f"--{x.option}" * bool(x.option)]
+    option = ", ".join(code(name) for name in options if name)
+    option += f" (schedules: {code(x.field.tag('schedule_option'))})" if "schedule_option" in x.field.tags else ""
+    limits = [", ".join(map(code, x.enum.short_names()))] if x.enum else x.limits.phrases(short=True)
+    return [code(x.api_name), "" if x.submit_only else code(x.key), option, code(x.default) if x.enum
+            else default_cell(x.limits),
+            "; ".join(limits), x.level, prose(x.field.text)]
+
+
+def spec_table(schema: Schema, name: str) -> str:
+    return table("API field, YAML key, CLI option, Default, Limits, Level, Description",
+                 map(spec_row, spec_fields(schema, name)))
+
+
+def payload_rows(schema: Schema, job: Message) -> Iterator[list[object]]:
+    syntax = {"command": "`-- PROGRAM [ARGUMENT...]`", "shell": "`-s`, `--shell`"}
+
+    def row(message: Message, field: Field, payload: Field) -> list[object]:
+        name = payload.name if field is payload else f"{payload.name}.{field.name}"
+        text = payload.text if field is payload else f"{payload.text} {field.text}"
+        return [code(name), code(payload.name), syntax.get(payload.name, ""),
+                "; ".join(Limits(schema, message, field).phrases(short=True)), max(field.level, payload.level),
+                prose(text)]
+
+    for payload in (field for field in job.fields if field.oneof):
+        nested = schema.messages.get(payload.type_name)
+        yield from [row(nested, field, payload) for field in nested.fields] if nested and nested.fields \
+            else [row(job, payload, payload)]
+
+
+def job_spec_page(schema: Schema) -> str:
+    job, schedule = schema.messages[PUBLIC + "JobSpec"], schema.messages[PUBLIC + "ScheduleSpec"]
+    fields = spec_fields(schema, job.name) + spec_fields(schema, schedule.name)
+    groups = {x.parent.name: f"- `{x.parent.name}`: {prose(x.parent.text)} {prose(x.message.text)}" for x in fields
+              if x.parent}
+    enums = {x.enum.name: x.enum for x in fields if x.enum}
+    return page(
+        "Job and schedule specification", "the schemas in proto/chronos/v1",
+        "This page lists every field of a job and a schedule: its name in the gRPC and HTTP APIs, its key in a\n"
+        "[schedule file](schedule-file.md), and its option for `chronos job submit` and `chronos schedule create`.",
+        "- The API takes milliseconds, Unix milliseconds, bytes and thousandths. The CLI and YAML take\n"
+        "  [units](cli-conventions.md#times-and-units) such as `5m`, `512M` and `1.5`, and `none` for -1.\n"
+        "- A field that is 0 or empty is unset. It takes its default, and its limits do not apply.\n"
+        "- *Level* is the [feature level](../operations/upgrade.md#feature-levels) that the field needs.",
+        "Two fields are easy to misread:",
+        "- `max_attempts` does not retry a job that fails. It counts only attempts that are lost with their worker.\n"
+        "- In the API, `retry: {times: 0}` selects the default and runs a failing job three times. The CLI\n"
+        "  sends no policy for `--retry 0`, unless another retry option is set.",
+        "## Job", f"An encoded job has at most {job.tag('max_bytes')}. It needs exactly one of these payloads:",
+        table("API field, YAML key, CLI option, Limits, Level, Description", payload_rows(schema, job)),
+        "The other fields are optional. A field without a YAML key cannot be set in the job of a schedule.",
+        spec_table(schema, job.name),
+        "## Schedule", f"An encoded schedule has at most {schedule.tag('max_bytes')}, including its job. The job is in "
+        "the field and key `job`.", spec_table(schema, schedule.name),
+        "## Nested messages", "\n".join(groups.values()),
+        *(f"## {enum.name}\n\n{prose(enum.text)}\n\n" + table("CLI and YAML, API, Meaning", (
+            (code(short), code(value.name), prose(value.text))
+            for short, value in zip(enum.short_names(), enum.values.values()))) for enum in enums.values()))
+
+
+# ---- http-routes.md
+
+
+def routes_page(schema: Schema) -> str:
+    repeat = {"read": "yes", "repeatable": "yes", "keyed": "with a key", "targeted": "with a target", "once": "no"}
+    parts = []
+    for service, group in itertools.groupby(routes(schema), lambda route: route.method.service):
+        rows = ((code(f"{r.verb} {r.path}"), code(r.method.name), role(r.method),
+                 "no" if r.method.tag("scope") == "cluster" else "yes", repeat[retry_class(r.method)], r.method.level,
+                 prose(r.method.text.partition(". ")[0].removesuffix(".") + ".")) for r in group)
+        parts += [f"## {service.name}", prose(service.text),
+                  table("Route, Method, Role, Scoped token, Safe to repeat, Level, Description", rows)]
+    return page(
+        "HTTP routes", "the schemas in proto/",
+        "Each route calls one gRPC method. [HTTP API](http-api.md) explains requests, errors and events, and the\n"
+        "[schemas](../../proto/chronos/v1) and `/openapi.json` describe every field.",
+        "- *Role* is the lowest [role](../operations/security.md#roles-and-permissions) that may call the method.\n"
+        "- *Scoped token* shows whether a token that is limited to some queues or schedules may call it.\n"
+        "- *Safe to repeat* shows whether a client may send the request again after an unknown outcome.\n"
+        "  [Errors](errors.md) lists further conditions, such as passing the version of a schedule.\n"
+        "- *Level* is the [feature level](../operations/upgrade.md#feature-levels) that the cluster needs.", *parts)
+
+
+def pages(build: pathlib.Path) -> dict[pathlib.Path, str]:
+    schema = Schema()
+    rows = [line.split("\t") for line in output(build / "tests/print_tables").splitlines()]
+    texts = {"cli.md": cli_page(build / "chronos"),
+             "configuration.md": configuration_page([row for row in rows if row[0] != "metric"]),
+             "metrics.md": metrics_page([row for row in rows if row[0] == "metric"]),
+             "job-spec.md": job_spec_page(schema), "http-routes.md": routes_page(schema)}
+    return {ROOT / "docs/reference" / name: text for name, text in texts.items()}
+
+
+if __name__ == "__main__":
+    for path, text in pages(pathlib.Path(sys.argv[1])).items():
+        write_if_changed(path, text)

@@ -1,0 +1,62 @@
+"""Facts about settings that are too long for --help. They follow the help text in docs/reference/configuration.md."""
+
+NOTES = {
+    "node.id": "The ids in `cluster.members` have the same range.",
+    "node.data_dir": "See [Data directory](server.md#data-directory).",
+    "cluster.name": "It has 1 to 64 of the characters `A-Za-z0-9._-`. Changing it later has no effect.",
+    "cluster.raft.election_timeout": "It must be at least twice `heartbeat_timeout`. Each wait is chosen at random.",
+    "cluster.raft.snapshot_interval": "A snapshot makes the state durable, so that the log before it can be deleted. "
+                                      "This is the minimum interval.",
+    "cluster.raft.snapshot_threshold": "The entries in memory serve slow followers. A snapshot needs at least this "
+                                       "many new entries.",
+    "cluster.raft.log_bytes_max": "It must be at least `log_bytes_kept` plus two segments.",
+    "cluster.raft.log_bytes_kept": "A follower that is within this distance catches up without a copy of the whole "
+                                   "state.",
+    "cluster.raft.lease_reads": "Reads stay linearizable only if the nodes' clocks drift by less than "
+                                "`lease_drift_ppm`.",
+    "cluster.raft.lease_drift_ppm": "Only `lease_reads` uses it.",
+    "limits.pending_proposals": "Each node counts the writes of its own clients.",
+    "limits.commit_timeout": 'If no leader accepted the write, the result is "not submitted". A shorter deadline of '
+                             "the client takes precedence.",
+    "limits.uncommitted_bytes": "Further writes wait, up to `limits.pending_proposals`.",
+    "limits.uncommitted_entries": "Further writes wait, up to `limits.pending_proposals`.",
+    "limits.message_bytes": "It applies to requests, including HTTP bodies.",
+    "limits.jobs_per_call": "It also applies to `RetryJobs`.",
+    "limits.connections": 'Further connections are closed at once: the client reports `UNAVAILABLE` with "Socket '
+                          'closed" or "reset", and the node logs the reason. Each connection needs a file descriptor.'
+                          " The node raises its own limit as far as it may, and warns if that is not enough.",
+    "limits.connections_per_address": "An address is one IPv4 address or one IPv6 /64 network. This keeps one host "
+                                      "from using all of `limits.connections`.",
+    "wal.segment_bytes": "It must be a multiple of 4KiB.",
+    "storage.reserve_bytes": "This is the disk of the data directory. The error is `RESOURCE_EXHAUSTED`.",
+    "backup.schedule": "At most one backup is written every 10 seconds. See [Scheduled "
+                       "backups](../operations/backup-and-restore.md#scheduled-backups).",
+    "backup.dir": "It must exist, be writable and lie outside the data directory.",
+    "worker.enabled": "Its id is `node<id>`.",
+    "worker.slots": "The automatic value is 4 for each CPU.",
+    "worker.labels": "In the file, `worker.labels` is a mapping. A worker has at most 32 labels.",
+    "worker.heartbeat_interval": "The node sends this value to every worker that connects to it.",
+    "worker.lease": "It must be at least twice `worker.heartbeat_interval`. The node sends it to every worker that "
+                    "connects to it.",
+    "worker.lost_after": "It must be at least `worker.lease`. A job's own `lost_after` takes precedence.",
+    "worker.data_dir": "It applies to this node's own worker.",
+    "worker.keep_jobs": "See [Restarting without interrupting "
+                        "jobs](../guide/workers.md#restarting-without-interrupting-jobs).",
+    "worker.users": "See [Running jobs as other users](../guide/workers.md#running-jobs-as-other-users).",
+    "worker.cgroup": "See [Resource limits](../guide/workers.md#resource-limits).",
+    "notify.heartbeat": "It is an `http` or `https` URL. See [External "
+                        "heartbeat](../operations/monitoring.md#external-heartbeat).",
+    "notify.allow_addresses": "It lists up to 32 addresses or ranges. Public addresses are always allowed.",
+    "notify.smtp": "See [Notifications](../guide/notifications.md).",
+    "notify.smtp_password_file": "Only the first line is used.",
+    "notify.mail_from": "It is required with `notify.smtp`.",
+    "tls.cert": "See [TLS](../operations/tls.md).",
+    "security.debug": "This includes `perf`. It matters only with TLS, because the keys are then in memory.",
+    "security.tokens": "See [Authentication](../operations/security.md#authentication).",
+    "member": "The file has `cluster.members` instead, a list of `{id, address, client_address}`, which these flags "
+              "replace. There may be up to 15 members, and the default is this node alone. `--bootstrap` forms the "
+              "cluster from them, and later starts use them only to find the other nodes.",
+    "bootstrap": "Use it only for the first start.",
+    "new-admin-token": "It also turns authentication on.",
+    "config": "The short form is `-c`.",
+}
