@@ -71,6 +71,7 @@ struct after {
     size_t untold_count, untold_cap;
     uint64_t *ended; /* leaders that end with this command, in that order */
     size_t ended_count, ended_cap;
+    struct u64map finished; /* cache for one command: seq -> bool, true if the job completed */
     size_t room; /* followers that this command may still decide about */
 };
 

@@ -480,6 +480,32 @@ static void test_watches_yield(void **state) {
     }
 }
 
+static const struct kv_ops *real_ops;
+static size_t store_reads;
+
+static int counting_get(struct kv *kv, struct slice key, struct buf *out) {
+    store_reads++;
+    return real_ops->get(kv, key, out);
+}
+
+/* Goal: a batch reads a finished job once, however many of its jobs depend on it. */
+static void test_dependency_is_read_once(void **state) {
+    _cleanup_(freep) char *body =
+        repeat("{\"jobs\":[", "{\"spec\":{\"noop\":{},\"after\":[\"j11\"]}}", 1000, "]}");
+    struct world *w = *state;
+    struct kv_ops ops = *(real_ops = w->kv->ops);
+
+    expect(w, "POST /v1/jobs", "", "{\"spec\":{\"noop\":{}}}", "200", "j11");
+    expect(w, "POST /v1/jobs/j11/cancel", "", "", "200", "JOB_STATE_CANCELLED");
+    assert_int_equal(fsm_write_back(replica_fsm(w->replica)), 0);
+    ops.get = counting_get;
+    w->kv->ops = &ops;
+    expect(w, "POST /v1/jobs/batch", "", body, "200", "j12");
+    w->kv->ops = real_ops;
+    assert_in_range(store_reads, 1, 10);
+    expect(w, "GET /v1/jobs?page_size=1", "", "", "200", "JOB_STATE_CANCELLED");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_authentication_comes_first, setup, teardown),
@@ -494,6 +520,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_scope_yields, setup, teardown),
         cmocka_unit_test_setup_teardown(test_preview_yields, setup, teardown),
         cmocka_unit_test_setup_teardown(test_watches_yield, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_dependency_is_read_once, setup, teardown),
     };
 
     *(void **) &real_unpack = dlsym(RTLD_NEXT, "protobuf_c_message_unpack");

@@ -108,11 +108,30 @@ static bool is_open(const struct fsm *f, uint64_t seq) {
     return seqmap_get(&f->jobs, seq) || (l && l->untold);
 }
 
+/* Reads whether the finished job @seq completed. A record may have 1 MiB and a batch may name it
+ * 1,000 times, so each is read once per command. Returns 0, STORE_NOT_FOUND or a negative error. */
+static int read_completed(struct fsm *f, struct apply *a, uint64_t seq, bool *ret) {
+    static const bool values[] = {false, true};
+    const bool *known = u64map_get(&f->after.finished, seq);
+    struct record_job rec;
+    int r;
+
+    if (known) {
+        *ret = *known;
+        return 0;
+    }
+    r = jobs_read_ended(f, a, seq, &rec);
+    if (r != 0)
+        return r;
+    *ret = completed(rec.state);
+    return u64map_put(&f->after.finished, seq, (void *) (uintptr_t) &values[*ret]);
+}
+
 /* One leader more. *res is a refusal when it cannot be one. */
 static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t seq,
                struct fsm_result *res) {
     const struct after_leader *l = u64map_get(&f->after.leaders, seq);
-    struct record_job rec;
+    bool ok = false;
     int r;
 
     for (size_t i = 0; i < w->count; i++)
@@ -132,7 +151,7 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
         w->open++;
         return 0;
     }
-    r = seq > 0 ? jobs_read_ended(f, a, seq, &rec) : STORE_NOT_FOUND;
+    r = seq > 0 ? read_completed(f, a, seq, &ok) : STORE_NOT_FOUND;
     if (r < 0)
         return r;
     if (r == STORE_NOT_FOUND) {
@@ -141,7 +160,7 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
         return 0;
     }
     w->leaders[w->count++] = seq;
-    if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) && !completed(rec.state))
+    if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) && !ok)
         w->decided = seq;
     return 0;
 }
@@ -324,6 +343,7 @@ void after_free(struct fsm *f) {
         free_leader(s->value);
     u64map_done(&f->after.followers);
     u64map_done(&f->after.leaders);
+    u64map_done(&f->after.finished);
     free(f->after.untold);
     free(f->after.ended);
 }
@@ -479,6 +499,7 @@ static int tell(struct fsm *f, struct apply *a, uint64_t leader) {
 
 void after_command(struct fsm *f) {
     f->after.room = FSM_FOLLOWERS_MAX;
+    u64map_done(&f->after.finished);
 }
 
 int after_settle(struct fsm *f, struct apply *a) {
