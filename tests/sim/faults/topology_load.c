@@ -70,12 +70,8 @@ void topology_backlog(struct world *w) {
     topology_wait(w, 2);
 }
 
-<<<<<<< HEAD
-/* Uses few clients and enough workers, so that runs and retries do not wait behind a backlog. */
-=======
-/* Few clients and enough workers, so that runs and retries do not wait behind a backlog. Half of
- * the worlds leave out some features, because pauses and limits make reruns rare. */
->>>>>>> f955d5df (Make reruns more frequent in the workload scenario)
+/* Uses few clients and enough workers, so that runs and retries do not wait behind a backlog. Half
+ * of the worlds leave out some features, because pauses and limits make reruns rare. */
 void topology_workload_draw(struct world *w) {
     w->all_features = rng_chance(&w->rng, 500);
     w->features = 1U << SIM_PIPELINES | 1U << SIM_MANUAL_RETRIES;
