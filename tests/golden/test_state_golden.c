@@ -42,6 +42,7 @@ static const char *const answers[] = {
     [FSM_REFUSED] = "refused",
     [FSM_WORKER_DRAINING] = "worker_draining",
     [FSM_WORK_PAUSED] = "work_paused",
+    [FSM_UNIQUE_TAKEN] = "unique_taken",
     [FSM_NAME_TAKEN] = "name_taken",
     [FSM_VERSION_MISMATCH] = "version_mismatch",
     [FSM_PARTIAL] = "partial",
@@ -455,6 +456,95 @@ static void write_level_3(struct writer *w) {
     write_offers(w, 1700500140000);
 }
 
+/* Assigns job @seq and finishes it. Returns @seq. */
+static uint64_t write_run(struct writer *w, uint64_t seq, bool completes, int64_t t) {
+    const Chronos__V1__FailureReason exited = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE;
+
+    put(w, "assign", false, cmd_assign(seq, "worker-5", 1, t));
+    put(w, completes ? "complete" : "fail", false,
+        cmd_update(seq, fsm_applied_index(w->x.f), completes ? O(COMPLETED) : O(FAILED),
+                   completes ? 0 : exited, t));
+    return seq;
+}
+
+/* Writes a command that creates a job, and returns that job. */
+static uint64_t put_job(struct writer *w, const char *name, struct bytes *b) {
+    uint64_t seq = fsm_next_seq(w->x.f);
+
+    put(w, name, false, b);
+    assert_non_null(fsm_job_find(w->x.f, seq));
+    return seq;
+}
+
+static struct bytes *from_scoped_token(struct bytes *command, int64_t t) {
+    Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
+    Chronos__Internal__V1__LogCommand *c =
+        chronos__internal__v1__log_command__unpack(NULL, command->len, command->data);
+    struct bytes *b;
+
+    assert_non_null(c);
+    caller.name = pb_text("team");
+    caller.scoped = true;
+    c->caller = &caller;
+    b = fixture_encode(c, t);
+    c->caller = NULL;
+    chronos__internal__v1__log_command__free_unpacked(c, NULL);
+    (void) bytes_unref(command);
+    return b;
+}
+
+/* Level 4: a retry obeys its unique key, and the keys of scoped tokens belong to their queue. */
+static void write_keys(struct writer *w, int64_t t) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Unique unique = CHRONOS__V1__UNIQUE__INIT;
+    uint64_t failed, holder;
+
+    unique.key = pb_text("report");
+    unique.on_conflict = CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE;
+    spec.unique = &unique;
+    failed = write_run(w, put_job(w, "submit_unique", cmd_submit_spec(&spec, 1, t)), false, t);
+    holder = put_job(w, "submit_holder", cmd_submit_spec(&spec, 1, t));
+    put(w, "retry_key_held", false, cmd_retry(failed, t));
+    put(w, "cancel_holder", false, cmd_cancel(holder, t));
+    (void) put_job(w, "retry_key_free", cmd_retry(failed, t));
+    put(w, "submit_key_of_retry", false, cmd_submit_spec(&spec, 1, t));
+    unique.key = pb_text("scoped");
+    (void) put_job(w, "submit_scoped_unique", from_scoped_token(cmd_submit_spec(&spec, 1, t), t));
+    (void) put_job(w, "submit_scoped_key",
+                   from_scoped_token(cmd_submit("\x0a\x04true", "key-5", "cccc", 1, t), t));
+}
+
+/* Level 4: a retry waits for the open run, and then reruns the dependent schedule. */
+static void write_rerun(struct writer *w, int64_t t_s) {
+    struct tick_args due = {t_s + 1, 0, 0, R_(ON_TIME)};
+    const int64_t t = (t_s + 2) * 1000;
+    uint64_t upstream, failed, open, retry;
+
+    put(w, "put_upstream", false, cmd_put_schedule(&(struct put_args){.name = "dump"}, t_s * 1000));
+    upstream = w->x.out->results[0].schedule_seq;
+    put(w, "put_dependent", false,
+        cmd_put_schedule(&(struct put_args){.name = "upload", .after = {"dump"}}, t_s * 1000));
+    failed = put_job(w, "tick_fails", cmd_ticks(upstream, 1, t_s + 1, &due, 1, t));
+    (void) write_run(w, failed, false, t);
+    due = (struct tick_args){t_s + 2, 0, 0, R_(ON_TIME)};
+    open = put_job(w, "tick_stays_open", cmd_ticks(upstream, 1, t_s + 2, &due, 1, t));
+    retry = put_job(w, "retry_waits", cmd_retry(failed, t));
+    put(w, "cancel_open_run", false, cmd_cancel(open, t));
+    (void) write_run(w, retry, true, t);
+    assert_non_null(fsm_job_find(w->x.f, retry + 1));
+}
+
+static void write_level_4(struct writer *w) {
+    const int64_t t = 1700600000000;
+
+    put(w, "set_node_knows_4", false, cmd_set_node(1, 0xd1, "", "", 4, t));
+    put(w, "set_other_node_knows_4", false, cmd_set_node(3, 0xd3, "", "", 4, t));
+    put(w, "set_feature_level_4", false, cmd_set_feature_level(4, t));
+    put(w, "register_level_4", false, cmd_register("worker-5", 1, 4, 1, NULL, 0, t));
+    write_keys(w, t);
+    write_rerun(w, t / 1000);
+}
+
 static void write_entries(struct writer *w) {
     static const uint64_t three[] = {1, 2, 3}, two[] = {1, 3};
     const int64_t t = 1700000000000;
@@ -494,6 +584,7 @@ static void write_entries(struct writer *w) {
     write_schedules(w);
     write_level_2(w);
     write_level_3(w);
+    write_level_4(w);
 }
 
 static void write_records(struct kv *kv) {

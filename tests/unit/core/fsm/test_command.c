@@ -280,7 +280,7 @@ static void test_describe(void **state) {
         "PutSchedule s",
         "StepClock by_ms=-1500",
         "RewindSchedules items=1 first: schedule 5",
-        "DueJobs by its time",
+        "DueJobs advance the jobs that are due",
     };
     struct bytes *s[SAMPLES];
     char text[100];
