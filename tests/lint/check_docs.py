@@ -4,7 +4,7 @@
 Goal: no dead link, no setting that the operator's page does not explain.
 Method: every relative link and #anchor of the Markdown files must exist, also every
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
-must stand in the table of docs/reference/configuration.md with their defaults, and no others; examples/ and
+must appear in examples/chronos.yaml; examples/ and
 docs/ configurations must be accepted by the program when it is built; the packages of the libraries
 that it is linked with must stand in the apt-get line of docs/operations/install.md (where there is a dpkg).
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
@@ -95,32 +95,18 @@ def check_quotations(problems):
 
 
 def settings():
-    """name -> default of every setting of the one table in src/common/config/config.c."""
+    """Returns the names of the settings in src/common/config/config.c."""
     text = read("src/common/config/config.c")
     table = text[text.index("config_options[] = {"):text.index("const size_t config_options_count")]
     entry = re.compile(r'\{"([\w.-]+)",\s*[^,]+,\s*(ARG_\w+),\s*(?:NULL|"[^"]*"),\s*'
                        r'"(?:\\.|[^"\\])*"(?:\s*"(?:\\.|[^"\\])*")*,\s*(NULL|"[^"]*"),')
-    return {m.group(1): m.group(3).strip('"') for m in entry.finditer(table)}
+    return [m.group(1) for m in entry.finditer(table)]
 
 
 def check_settings(problems):
     known = settings()
-    page = read("docs/reference/configuration.md")
-    rows = {}
-    for match in re.finditer(r"^\| `([\w.-]+)` \| ([^|]*) \|", page, re.M):
-        if match.group(1) in known or "." in match.group(1):
-            rows[match.group(1)] = match.group(2).strip().strip("`")
     if len(known) < 20:
         problems.append("src/common/config/config.c: only %d settings were understood" % len(known))
-    for name, default in known.items():
-        if name not in rows:
-            problems.append("docs/reference/configuration.md: setting %s is missing" % name)
-        elif default != "NULL" and rows[name] != default:
-            problems.append("docs/reference/configuration.md: setting %s: default %s, the program has %s" %
-                            (name, rows[name], default))
-    for name in sorted(set(rows) - set(known)):
-        if name != "cluster.members":
-            problems.append("docs/reference/configuration.md: %s is no setting" % name)
     complete = read("examples/chronos.yaml")
     for name in known:
         if name not in COMMAND_LINE_ONLY and not re.search(

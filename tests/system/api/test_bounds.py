@@ -19,7 +19,7 @@ BIN = os.environ.get("CHRONOS_BIN") or (sys.argv[1] if len(sys.argv) > 1 else ""
 BIN = os.path.abspath(BIN or ROOT / "build/release/chronos")
 # Started, but every job is refused: nobody has so much free.
 NO_ROOM = {("storage.reserve_bytes", "1TiB")}
-ROW = re.compile(r"^\| `([\w.-]+)` \| [^|]*\| (\S+?)-(\S+) \|", re.M)
+ROW = re.compile(r"^\| `([\w.-]+)` \| [^|]*\| (\S+) to (\S+) \|", re.M)
 
 
 def free_port():
