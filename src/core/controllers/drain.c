@@ -1,9 +1,9 @@
-/* Drains ordered by an operator: leadership moves away.
+/* Transfers leadership away from a node that an operator has drained.
  *
- * What is drained stands in the state machine (Drain command), so every node acts on its own part:
- * the leader, when its own node is drained, hands over to a voter that is not; a node tells the
- * workers whose streams end here (session_drain.c). The scheduler gives them nothing by itself.
- * Thread: the loop. */
+ * Drains are stored in the state machine (the Drain command), so each node acts on them
+ * independently. If the leader's own node is drained, it transfers leadership to a voter that is
+ * not. Each node notifies its connected workers (session_drain.c), and the scheduler stops
+ * assigning jobs to drained workers. Thread: the loop. */
 #include "core/controllers/drain.h"
 
 #include "core/controllers/duties.h"
@@ -11,7 +11,7 @@
 #define DRAIN_RETRY_MS 500
 
 struct drain {
-    struct mono retry_at; /* MONO_NEVER: this node is not drained, or does not lead */
+    struct mono retry_at; /* MONO_NEVER unless this node is the leader and is drained */
 };
 
 static struct drain *drain_of(const struct replica *r) {
@@ -41,7 +41,7 @@ static void drain_turn(struct replica *r) {
     d->retry_at = mono_add_ms(replica_turn_at(r), DRAIN_RETRY_MS);
     to = replica_successor(r);
     if (to == 0)
-        return; /* nobody else can: it leads on */
+        return; /* no node can take over, so remain the leader */
     log_info(replica_env(r)->log, "node is drained; transferring leadership", "node=%llu to=%llu",
              (unsigned long long) self->id, (unsigned long long) to);
     replica_transfer_leadership(r, to);

@@ -1,14 +1,14 @@
-/* Jobs that wait for an instant: the leader sleeps until the first has come and proposes DueJobs.
+/* Fires job timers. The leader sleeps until the earliest timer expires, then proposes DueJobs.
  *
- * What is due is decided when the entry is applied, by its own stamp; so an entry that comes twice,
- * or from a leader that is none any more, does no harm. Thread: the loop. */
+ * The entry's own timestamp determines which timers have expired when it is applied. A duplicate
+ * entry, or one from a former leader, is therefore harmless. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
 
 struct due {
     bool in_flight;
-    struct mono at; /* when to look again */
+    struct mono at; /* when to check again */
 };
 
 static struct due *due_of(const struct replica *r) {
@@ -18,7 +18,7 @@ static struct due *due_of(const struct replica *r) {
 static void done(void *arg, const struct replica_proposed *res) {
     struct replica *r = arg;
 
-    (void) res; /* whatever was not done is due still */
+    (void) res; /* if the proposal failed, the timers are still due */
     due_of(r)->in_flight = false;
     replica_want_turn(r);
 }
@@ -45,8 +45,8 @@ static void turn(struct replica *r) {
     int rc;
 
     d->at = MONO_NEVER;
-    /* While the time is being set nothing is due: which one counts is not known yet. The entry that
-     * says it has the turn called, as the end of a proposal does. */
+    /* While a clock step is unapplied, the current time is uncertain, so no timer fires. Applying
+     * the step triggers another turn, and so does the completion of a proposal. */
     if (due_ms == INT64_MAX || !replica_leads(r) || d->in_flight || replica_wall_steps(r))
         return;
     now = replica_wall_at(r, &d->at);

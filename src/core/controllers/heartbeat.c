@@ -1,8 +1,8 @@
-/* Somebody outside watches the cluster: the leader calls an address every minute, as long as it
- * commits, and who does not hear of it any more sounds the alarm.
+/* Sends heartbeats to an external monitor. The leader requests a URL every minute for as long as it
+ * can commit entries, and the monitor raises an alarm if the requests stop.
  *
- * Before each call an entry goes through the log. DueJobs is taken because it changes nothing when
- * nothing is due. Thread: the loop. */
+ * Before each request the leader commits one entry. It uses DueJobs, which changes nothing if no
+ * timer has expired. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
@@ -11,12 +11,12 @@
 #include <string.h>
 
 #define EACH_MS 60000
-#define AGAIN_MS 5000 /* after an entry that was not committed */
+#define AGAIN_MS 5000 /* retry delay if the commit fails or the request cannot start */
 
 struct heartbeat {
-    bool busy;       /* a call may outlast the leadership */
-    struct mono at;  /* the next call */
-    char alarm[320]; /* "" = none */
+    bool busy;       /* a heartbeat is in progress; it may outlast the leadership */
+    struct mono at;  /* time of the next heartbeat */
+    char alarm[320]; /* "" if there is no alarm */
 };
 
 static struct heartbeat *heartbeat_of(const struct replica *r) {
@@ -63,7 +63,7 @@ static int propose(struct replica *r) {
 
 static bool is_on(const struct replica *r) {
     return replica_settings(r)->heartbeat_url && replica_env(r)->sender.send && replica_leads(r) &&
-           fsm_feature_level(replica_fsm(r)) >= 2; /* DueJobs */
+           fsm_feature_level(replica_fsm(r)) >= 2; /* required by DueJobs */
 }
 
 static void turn(struct replica *r) {
@@ -82,7 +82,8 @@ static struct mono deadline(const struct replica *r) {
     return is_on(r) && !h->busy ? h->at : MONO_NEVER;
 }
 
-/* A new leader calls at once; one that leads no more has nothing to say. */
+/* Resets the state after a leadership change. A new leader sends a heartbeat at once, and a former
+ * leader clears its alarm. */
 static void led(struct replica *r) {
     struct heartbeat *h = heartbeat_of(r);
 

@@ -1,6 +1,8 @@
-/* Jobs that this node's index does not cover yet (core/fsm/index/find.h): those of an older
- * release, or that came with a snapshot. They are taken into it a hundred at a time, so that no
- * turn feels it; until then lists scan them. Thread: the loop. */
+/* Adds older jobs to this node's job index (core/fsm/index/find.h).
+ *
+ * Jobs that were stored by an older release or received in a snapshot are not indexed at first.
+ * They are added about 100 at a time, so that the event loop does not stall. Until then, list
+ * queries scan them. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/index/find.h"
@@ -11,7 +13,7 @@
 #define DISK_FULL_MS 5000
 
 struct indexing {
-    struct mono at; /* of the next step */
+    struct mono at; /* time of the next step */
 };
 
 static void turn(struct replica *r) {

@@ -1,9 +1,10 @@
-/* Leases of workers, on the leader's monotonic clock.
+/* Tracks worker leases on the leader's monotonic clock.
  *
- * A worker that is silent for a whole lease is lost by a LoseWorker entry, never by a clock alone.
- * It keeps attempts for which a longer silence is borne; the entry comes again when the next of
- * them is due. A new leader does not know when it last spoke, so every silence begins again.
- * Thread: the loop. */
+ * If a worker sends no heartbeat for a whole lease, the leader proposes LoseWorker. Only that entry
+ * makes the worker lost; the passage of time alone does not. The worker keeps the attempts that
+ * have a longer lost-worker timeout, and LoseWorker is proposed again when the next of those
+ * expires. A new leader does not know the time of a worker's last heartbeat, so it restarts all
+ * timeouts. Thread: the loop. */
 #include "core/controllers/leases.h"
 
 #include "core/controllers/beats.h"
@@ -19,23 +20,23 @@
 #include <string.h>
 
 #define WORKER_TROUBLE_BYTES_MAX 256
-#define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* at the latest */
+#define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* maximum time between checks of a lost worker */
 
 struct lease {
     char *worker_id; /* owned; key of the map */
     uint64_t incarnation;
-    uint64_t registered_index; /* of the hello it began with, or that it knew of */
+    uint64_t registered_index; /* log index of the registration that the lease belongs to */
     struct mono last_beat;
-    bool beaten;   /* a heartbeat or registration came in this leader's term */
-    bool losing;   /* a LoseWorker is on its way */
-    bool draining; /* this process of the worker is stopping: no more work */
-    char *trouble; /* owned; why it cannot start jobs now, as it says; NULL = it can */
+    bool beaten;   /* a heartbeat or registration arrived in this leader's term */
+    bool losing;   /* a LoseWorker proposal is in flight */
+    bool draining; /* this worker process is stopping and accepts no more jobs */
+    char *trouble; /* owned; the worker's reason why it cannot start jobs, or NULL */
 };
 
 struct leases {
-    struct bytesmap by_worker; /* struct lease */
+    struct bytesmap by_worker; /* worker id -> struct lease */
     struct mono check_at;
-    struct mono before_over; /* MONO_NEVER: see leases_jobs_before() */
+    struct mono before_over; /* when jobs from before a restore are released, or MONO_NEVER */
 };
 
 static struct leases *leases_of(const struct replica *r) {
@@ -64,7 +65,7 @@ static void leases_free(struct replica *r) {
     bytesmap_done(&leases_of(r)->by_worker);
 }
 
-/* A lease for @w, full from now on. */
+/* Starts or restarts the lease of @w at its full length. Returns NULL if out of memory. */
 static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) {
     struct lease *l = lease_find(r, w->id);
     struct leases *ls = leases_of(r);
@@ -81,7 +82,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
             return NULL;
         }
     }
-    if (l->incarnation != w->incarnation) { /* another process: what the last one said is over */
+    if (l->incarnation != w->incarnation) { /* a new process: forget the old one's status */
         l->draining = false;
         free(l->trouble);
         l->trouble = NULL;
@@ -95,11 +96,14 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
     return l;
 }
 
-/* A backup does not know what its cluster gave to workers afterwards. They run it until they come
- * here, where they are told to end it, or until they must not bear the silence any longer: that
- * long after the beginning of this cluster, for the old one had ended by then. The time of the
- * beginning is in its number; a clock that makes no sense of it costs the whole time, never more.
- */
+/* Returns the time until which jobs from before a restore must be held, or MONO_NEVER if they need
+ * not be.
+ *
+ * A backup does not record the assignments that were made after it was taken. Workers keep running
+ * those jobs until they connect to the restored cluster, which stops them, or until their
+ * lost-worker timeout expires. The old cluster had stopped when this one was created, so the
+ * timeout is counted from that time, which is derived from this cluster's first log index. If the
+ * clock is wrong, the wait is still at most one full timeout. */
 static struct mono before_over(const struct replica *r) {
     const struct numbers_known began = {.greatest = fsm_begun_index(replica_fsm(r))};
     uint64_t borne_ns = MAX(lease_ns(r), replica_settings(r)->worker_lost_after_ns);
@@ -129,7 +133,7 @@ static int leases_init(struct replica *r) {
     return 0;
 }
 
-/* Leadership changed, or the state was replaced. Only the leader has leases. */
+/* Rebuilds the leases after a leadership change or a snapshot. Only the leader has leases. */
 static void leases_reset(struct replica *r) {
     struct leases *ls = leases_of(r);
 
@@ -152,18 +156,19 @@ static void leases_applied(struct replica *r, const struct fsm_output *out) {
         if (w->lost && w->running == 0)
             continue;
         if (w->lost)
-            leases_of(r)->check_at = replica_turn_at(r); /* something of it may be due next */
+            leases_of(r)->check_at = replica_turn_at(r); /* another attempt may be due */
         if (l && l->registered_index == w->registered_index)
-            continue; /* not this one: a hello of the same process counts as well */
+            continue; /* it has not registered again, not even from the same process */
         l = lease_start(r, w);
         if (!l)
             replica_fail(r, -ENOMEM, "leases: out of memory");
         else
-            l->beaten = !w->lost; /* registering is a sign of life */
+            l->beaten = !w->lost; /* a registration counts as a heartbeat */
     }
 }
 
-/* Without memory for the words the worker counts as able: its own refusals still hold. */
+/* Stores the worker's reason why it cannot start jobs. If memory is exhausted, the worker is
+ * treated as healthy. That is safe, because it still rejects the jobs that it cannot start. */
 static void take_trouble(struct replica *r, struct lease *l, const char *trouble) {
     if (!l->trouble && !trouble[0])
         return;
@@ -193,15 +198,16 @@ void leases_beat(struct replica *r, const char *worker_id, uint64_t incarnation,
     if (!leases_hold(r, worker_id, incarnation))
         return;
     if (!leases_alive(r, w))
-        scheduler_wake(r); /* back from a silence that no entry has made final */
+        scheduler_wake(r); /* the worker returned before it was declared lost */
     l->last_beat = replica_turn_at(r);
     l->beaten = true;
-    l->draining |= draining; /* no way back but a new process */
+    l->draining |= draining; /* only a new process clears this */
     take_trouble(r, l, trouble);
 }
 
-/* Whom a restored state remembers has its lease, so that what it still runs is not started anew
- * beside it; it is alive once it has come to this cluster. */
+/* Returns true if @w has an unexpired lease and has registered with this cluster. A worker that is
+ * known only from a restored backup also has a lease, so that its jobs are not started a second
+ * time, but it is not alive until it registers. */
 bool leases_alive(struct replica *r, const struct fsm_worker *w) {
     const struct lease *l = lease_find(r, w->id);
 
@@ -239,7 +245,7 @@ static int64_t age_ms(struct replica *r, const char *worker_id) {
 struct lose_arg {
     struct replica *replica;
     uint64_t incarnation;
-    char worker_id[]; /* the lease may be gone when the answer comes */
+    char worker_id[]; /* a copy, because the lease may be freed before the proposal completes */
 };
 
 static void lose_done(void *arg, const struct replica_proposed *res) {
@@ -249,7 +255,7 @@ static void lose_done(void *arg, const struct replica_proposed *res) {
         struct lease *l = lease_find(a->replica, a->worker_id);
 
         if (l && l->incarnation == a->incarnation && l->losing) {
-            l->losing = false; /* still silent? then it is proposed again, or what is due next */
+            l->losing = false; /* the next check proposes LoseWorker again if necessary */
             leases_of(a->replica)->check_at = replica_turn_at(a->replica);
         }
     }
@@ -306,8 +312,9 @@ static bool names_worker(struct slice command, const char *worker_id) {
     return found;
 }
 
-/* Its hello is in the log and not applied yet: a sign of life. A loss behind it would take away
- * what the worker is given in between, which it runs under its new lease. */
+/* Returns true if the log has an unapplied registration of the worker, which counts as a heartbeat.
+ * A LoseWorker entry after it would revoke the jobs assigned between the two entries, while the
+ * worker runs them under its new lease. */
 static bool said_hello(const struct replica *r, const char *worker_id) {
     for (uint64_t i = raft_last_index(replica_raft(r)); i >= replica_first_unapplied(r); i--) {
         struct slice command = replica_command_at(r, i);
@@ -318,8 +325,8 @@ static bool said_hello(const struct replica *r, const char *worker_id) {
     return false;
 }
 
-/* When its silence has to be in the log, for the first time or for the next attempt that it costs.
- */
+/* Returns when LoseWorker must next be proposed: when the lease expires or, if the worker is
+ * already lost, when the timeout of its next attempt expires. */
 static struct mono due_at(struct replica *r, const struct lease *l, const struct fsm_worker *w) {
     struct mono end = mono_add_ns(l->last_beat, lease_ns(r));
     int64_t left_ms;
@@ -353,7 +360,7 @@ static void leases_begin(struct replica *r) {
         scheduler_wake(r);
     }
     next = ls->before_over;
-    behind = !replica_offer_proposals(r); /* what came before stands before a loss in the log */
+    behind = !replica_offer_proposals(r); /* earlier proposals must precede LoseWorker */
     while ((s = bytesmap_next(&ls->by_worker, &pos))) {
         struct lease *l = s->value;
         const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), l->worker_id);
@@ -368,16 +375,16 @@ static void leases_begin(struct replica *r) {
             next = mono_min(next, mono_add_ms(replica_turn_at(r), 100));
     }
     ls->check_at = next;
-    (void) replica_offer_proposals(r); /* before anything else comes */
+    (void) replica_offer_proposals(r); /* append LoseWorker ahead of any later proposal */
 }
 
 static struct mono leases_deadline(const struct replica *r) {
     return replica_leads(r) ? leases_of(r)->check_at : MONO_NEVER;
 }
 
-/* ---- between nodes --------------------------------------------------------------------------- */
+/* ---- messages from other nodes --------------------------------------------------------------- */
 
-/* Beats of workers whose streams end at @from. */
+/* Handles the heartbeats that node @from forwards for its connected workers. */
 static void leases_message(struct replica *r, uint64_t from,
                            const Chronos__Internal__V1__PeerMessage *m) {
     for (size_t i = 0; i < m->n_worker_beats; i++) {
@@ -388,7 +395,7 @@ static void leases_message(struct replica *r, uint64_t from,
     }
 }
 
-/* ---- for people ------------------------------------------------------------------------------ */
+/* ---- status ---------------------------------------------------------------------------------- */
 
 const char *leases_state(struct replica *r, const struct fsm_worker *w) {
     if (w->lost)
@@ -429,8 +436,7 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->silent_since_ms = w->silent_since_ms;
         if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
             st->version = rec->version;
-            /* The two map entries have the same fields; protobuf-c gives each message its own type.
-             */
+            /* The two map entries have the same fields, but protobuf-c gives each its own type. */
             st->n_labels = 0;
             st->labels = arena_alloc(a, (rec->n_labels + 1) * sizeof(*st->labels));
             for (size_t i = 0; st->labels && i < rec->n_labels; i++) {

@@ -24,7 +24,7 @@ static struct slice text_of(const char *s) {
     return slice_of(s, strlen(s));
 }
 
-/* The name of an enum's value without what all have in common; "" for what nobody knows. */
+/* Returns the name of an enum value without @prefix, or "" if the value is 0 or unknown. */
 static const char *word_of(const ProtobufCEnumDescriptor *d, int value, const char *prefix) {
     const ProtobufCEnumValue *v = protobuf_c_enum_descriptor_get_value(d, value);
 
@@ -42,9 +42,10 @@ static const char *event_word(const notice *x) {
     return x->event > 0 && (size_t) x->event < ARRAY_LEN(words) ? words[x->event] : "unknown";
 }
 
-/* ---- for people ------------------------------------------------------------------------------ */
+/* ---- human-readable text --------------------------------------------------------------------- */
 
-/* Why the job ended as it did; "" when there is nothing to explain. */
+/* Returns the reason for the job's outcome or the missed ticks, "" if there is none, or NULL if out
+ * of memory. */
 static char *why_of(const notice *x, struct arena *a) {
     const char *message = x->message, *sep = message[0] ? ": " : "";
 
@@ -100,7 +101,7 @@ static const char *what_happened(const notice *x) {
     return "";
 }
 
-/* "schedule nightly is broken", "job j2x8 (backup) has failed" */
+/* Returns a headline such as "schedule nightly is failing" or "job j2x8 (backup) has failed". */
 static char *headline(const notice *x, struct arena *a) {
     char id[JOB_ID_BYTES_MAX];
 
@@ -113,7 +114,7 @@ static char *headline(const notice *x, struct arena *a) {
                           : arena_printf(a, "job %s %s", id, what_happened(x));
 }
 
-/* All that decides, in lines. */
+/* Appends the headline and the main details to @b, one per line. */
 static int write_text(const notice *x, const char *head, const char *why, struct buf *b) {
     char id[JOB_ID_BYTES_MAX], at[CIVIL_TEXT_BYTES];
     int r = buf_printf(b, "%s%s%s\n", head, why[0] ? ": " : "", why);
@@ -132,7 +133,7 @@ static int write_text(const notice *x, const char *head, const char *why, struct
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-/* "name": "text", when there is any; a comma before it. */
+/* Appends a comma and the member "name": "text", unless @text is empty. */
 static int put_text(struct buf *b, const char *name, const char *text) {
     int r = text[0] ? buf_printf(b, ", \"%s\": ", name) : 0;
 
@@ -167,7 +168,7 @@ static int put_job(struct buf *b, const notice *x) {
         r = put_text(b, "failure_reason",
                      word_of(&chronos__v1__failure_reason__descriptor, x->failure_reason,
                              "FAILURE_REASON_"));
-    /* 0 says something, too. */
+    /* Unlike other numbers, the exit code is included even if it is 0. */
     if (r == 0 && x->job_seq > 0)
         r = buf_printf(b, ", \"exit_code\": %" PRId32, x->exit_code);
     if (r == 0)
@@ -221,7 +222,8 @@ static int write_webhook(const notice *x, const char *head, const char *why, str
     return r == 0 ? buf_append_str(b, "}}") : r;
 }
 
-/* Slack gives "&", "<" and ">" a meaning: with them a text could call everybody in a channel. */
+/* Escapes "&", "<" and ">", which are markup in Slack. Otherwise a job's output could mention every
+ * member of a channel. */
 static int escape_slack(struct slice text, struct buf *b) {
     int r = 0;
 
@@ -231,7 +233,7 @@ static int escape_slack(struct slice text, struct buf *b) {
         r = c == '&'   ? buf_append_str(b, "&amp;")
             : c == '<' ? buf_append_str(b, "&lt;")
             : c == '>' ? buf_append_str(b, "&gt;")
-            : c == '`' ? buf_append_str(b, "'") /* it would end the block */
+            : c == '`' ? buf_append_str(b, "'") /* a backtick could end the code block */
                        : buf_append(b, &c, 1);
     }
     return r;
@@ -258,9 +260,9 @@ static int write_slack(const notice *x, struct slice text, struct buf *b) {
     return r == 0 ? buf_append_str(b, "}") : r;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the complete message -------------------------------------------------------------------- */
 
-/* Both secrets while one takes the place of the other. */
+/* Returns the signing secret, followed by the previous one while a rotation is in progress. */
 static const char *secrets_of(const Chronos__Internal__V1__NotifierRecord *n, int64_t now_ms,
                               struct arena *a) {
     return n->old_secret[0] && now_ms < n->old_until_ms

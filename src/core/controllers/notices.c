@@ -1,10 +1,10 @@
-/* Messages that wait are sent: the leader takes the oldest of each notifier, and proposes what
- * became of it.
+/* Delivers queued notifications. The leader sends the oldest notification of each notifier, and
+ * proposes SettleNotices with the outcome.
  *
- * One notifier never waits for another. When leadership moves between the sending and the entry
- * that says so, the next leader sends that message again, with the same id. While all work is
- * paused nothing is sent: a backup that is tried beside its cluster would tell what is not so.
- * Thread: the loop. */
+ * Notifiers are served independently, so a slow one does not delay the others. If leadership
+ * changes before the outcome is committed, the next leader sends the notification again with the
+ * same id. Nothing is sent while all work is paused. Otherwise a backup that is restored for a
+ * test, while its cluster is still running, would send false notifications. Thread: the loop. */
 #include "core/controllers/duties.h"
 #include "core/controllers/notice_text.h"
 
@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define AGAIN_MS 1000 /* after something that this node could not do */
+#define AGAIN_MS 1000 /* retry delay after a local failure */
 #define NOTICE_ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
@@ -30,21 +30,22 @@ struct lane {
 
 struct notices {
     struct lane lanes[FSM_NOTIFIERS_MAX];
-    struct mono at;  /* the next turn that has something to do */
-    bool look;       /* the alarm may be another one */
-    char alarm[512]; /* "" = none */
+    struct mono at;  /* when the next send or retry is due */
+    bool look;       /* the alarm must be recomputed */
+    char alarm[512]; /* "" if there is no alarm */
 };
 
 static struct notices *notices_of(const struct replica *r) {
     return replica_duty_state(r, &notices_duty);
 }
 
-/* ---- what became of it ----------------------------------------------------------------------- */
+/* ---- recording outcomes ---------------------------------------------------------------------- */
 
 static void proposed(void *arg, const struct replica_proposed *res) {
     struct lane *l = arg;
 
-    /* Not in the log: this or the next leader settles or sends it again. */
+    /* If the proposal failed, this leader proposes it again, or the next leader resends the
+     * notification. */
     l->state = res->status == REPLICA_OK ? LANE_FREE : LANE_TOLD;
     replica_want_turn(l->replica);
 }
@@ -115,7 +116,8 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     return rc;
 }
 
-/* The one that works for @n, else a free one; NULL: notifiers that are deleted have them all. */
+/* Returns the delivery slot ("lane") that @n is using, or else a free one. Returns NULL if there is
+ * none, because deliveries to deleted notifiers are still in progress. */
 static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
     struct lane *free = NULL;
 
@@ -128,7 +130,7 @@ static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
     return free;
 }
 
-/* Its oldest message, when it is time. */
+/* Sends the oldest notification of @n if it is due, and otherwise schedules the next check. */
 static void serve(struct replica *r, const struct fsm_notifier *n, struct wall now,
                   struct mono at) {
     struct notices *t = notices_of(r);
@@ -169,7 +171,7 @@ static const char *alarm_of(const struct replica *r) {
     return notices_of(r)->alarm;
 }
 
-/* ---- the duty -------------------------------------------------------------------------------- */
+/* ---- controller hooks ------------------------------------------------------------------------ */
 
 static void turn(struct replica *r) {
     struct notices *t = notices_of(r);

@@ -1,9 +1,9 @@
-/* The leader's scheduler loop: wakes on events, plans, proposes.
+/* The leader's scheduler loop, which plans job assignments and proposes them.
  *
- * A pass runs at the end of a turn in which something could have changed its answer (a job became
- * ready, a slot free, a worker came, leadership was won, a plan was applied), never on a tick.
- * When nothing waits, offers of free slots follow new submits into the log in the same turn, so
- * that one commit makes both true. Thread: the loop. */
+ * The loop does not poll. A pass runs at the end of an event-loop iteration in which the plan may
+ * have changed: a job became ready, a slot became free, a worker registered, this node became the
+ * leader, or a plan was applied. If no job is waiting, speculative assignments ("offers") of free
+ * slots are appended right after new submits, so that one commit covers both. Thread: the loop. */
 #include "core/controllers/scheduler.h"
 
 #include "core/controllers/duties.h"
@@ -41,8 +41,9 @@ static void scheduler_reset(struct replica *r) {
     replica_want_turn(r);
 }
 
-/* What could change the answer: a job became ready, a slot free, a worker came or went. A step of
- * the time moves the instant at which a paused or rate-limited queue opens. */
+/* Wakes the scheduler if the entry may change the plan, for example because a job became ready, a
+ * slot became free, or a worker joined or left. A clock step also counts, because it changes when a
+ * paused or rate-limited queue reopens. */
 static void scheduler_applied(struct replica *r, const struct fsm_output *out) {
     bool woken = out->workers_changed || out->nodes_changed || out->work_pause_changed ||
                  out->jobs_released ||
@@ -69,7 +70,7 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
 
     if (res->status == REPLICA_OK)
         sched_plan_applied(scheduler_of(r)->sched, a->plan, res->output);
-    /* Applied or surely lost: either way the state machine knows what is assigned. */
+    /* The plan was either applied or definitely lost, so the state shows all assignments. */
     sched_plan_done(scheduler_of(r)->sched, a->plan);
     scheduler_of(r)->plans_in_flight--;
     scheduler_wake(r);
@@ -77,12 +78,13 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
     free(a);
 }
 
-/* One that is stopping, or cannot start jobs, takes no more work. */
+/* Returns true if @w is alive, is not stopping and is able to start jobs. */
 static bool worker_takes_work(void *ctx, const struct fsm_worker *w) {
     return leases_alive(ctx, w) && !leases_draining(ctx, w) && !leases_trouble(ctx, w);
 }
 
-/* What silence is borne is said once, by the leader that assigns (core/fsm/workers/patience.c). */
+/* Sets the lost-worker timeouts of an assignment from this leader's settings. They are fixed from
+ * then on (core/fsm/workers/patience.c). */
 static void say_patience(const struct replica *r, Chronos__Internal__V1__AssignJobItem *item) {
     if (fsm_feature_level(replica_fsm(r)) < 2)
         return;
@@ -124,7 +126,7 @@ static int plan_propose(struct replica *r, Chronos__Internal__V1__AssignJobItem 
     return rc;
 }
 
-/* When the next plan is to be made, if nothing happens before. plan_done() wakes as well. */
+/* Schedules the next pass. An applied entry or plan_done() may trigger one earlier. */
 static void look_later(struct replica *r, struct scheduler *s, int64_t now_ms) {
     int64_t wake_ms = sched_wake_ms(s->sched);
     bool full = s->plans_in_flight == PLANS_IN_FLIGHT_MAX;
@@ -166,7 +168,8 @@ static void plan_waiting(struct replica *r, struct scheduler *s) {
     look_later(r, s, live.now_ms);
 }
 
-/* Jobs that the entries from @first to @last submit. Counting ends above FSM_OFFERS_MAX. */
+/* Returns the number of jobs that the entries from @first to @last submit. Stops counting above
+ * FSM_OFFERS_MAX. */
 static size_t count_submitted(const struct replica *r, uint64_t first, uint64_t last) {
     size_t jobs = 0;
 
@@ -181,8 +184,8 @@ static size_t count_submitted(const struct replica *r, uint64_t first, uint64_t 
     return jobs;
 }
 
-/* For the submits that were appended since the last look. A job without an offer makes all later
- * offers void until it is planned, so none is made meanwhile. */
+/* Proposes offers for the submits that were appended since the last call. A job without an offer
+ * invalidates all later offers until it is planned, so no offers are made in the meantime. */
 static void offer_to_new(struct replica *r, struct scheduler *s) {
     Chronos__Internal__V1__AssignJobItem items[FSM_OFFERS_MAX];
     uint64_t last = raft_last_index(replica_raft(r)), applied = replica_applied(r), plan = 0;

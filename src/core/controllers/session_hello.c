@@ -1,5 +1,5 @@
-/* A worker says hello: its registration goes through the log, then it is welcomed and told what is
- * its own and what is not any more. Thread: the loop. */
+/* Handles a worker's hello. The node commits the registration to the log, and then sends the worker
+ * a welcome, its assignments, and the list of attempts that it must kill. Thread: the loop. */
 #include "core/controllers/session_internal.h"
 
 #include "core/controllers/leases.h"
@@ -20,7 +20,7 @@ static bool worker_id_ok(const char *id) {
 
 static void send_assignments_held(struct worker_session *s);
 
-/* Attempts the worker named but that are not its own any more. */
+/* Sends the welcome. It lists the attempts that the worker holds but no longer owns. */
 static void send_welcome(struct worker_session *s) {
     struct replica *r = s->replica;
     Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
@@ -35,7 +35,7 @@ static void send_welcome(struct worker_session *s) {
         const char *a = replica_client_address(r, config->members[i].id);
 
         if (a && a[0])
-            addresses[w.n_node_addresses++] = (char *) (uintptr_t) a; /* packing reads only */
+            addresses[w.n_node_addresses++] = (char *) (uintptr_t) a; /* only read by packing */
     }
     w.node_addresses = addresses;
     w.kill = s->hello_kill;
@@ -86,7 +86,7 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
         return;
     }
     worker_session_set_state(s, SESSION_ACTIVE);
-    if (s->draining) /* on a follower its first heartbeat says so */
+    if (s->draining) /* on a follower, the first heartbeat reports this to the leader */
         (void) leases_beat(s->replica, s->worker_id, s->incarnation, true, "");
     log_info(replica_env(s->replica)->log, "worker connected", "worker=%s slots=%u held=%zu",
              s->worker_id, w->slots, s->hello_held_count);
@@ -99,7 +99,7 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
     s->hello_held_count = s->hello_kill_count = 0;
 }
 
-/* Everything that is assigned to the worker in the state: it ignores what it already has. */
+/* Sends all of the worker's current assignments. The worker ignores those that it already has. */
 static void send_assignments_held(struct worker_session *s) {
     const struct fsm_worker *w = fsm_worker_find(replica_fsm(s->replica), s->worker_id);
 
@@ -111,22 +111,24 @@ static void send_assignments_held(struct worker_session *s) {
     }
 }
 
-/* Two processes with one id would evict each other for ever: who is connected stays. A process that
- * was killed has no stream any more, or loses it with its lease. */
+/* Returns true if another process with the same worker id is connected. That process keeps the id,
+ * because otherwise the two would evict each other indefinitely. If it was killed, its stream is
+ * already closed, or is closed when its lease expires. */
 static bool id_in_use(const struct worker_session *s) {
     const struct worker_session *o = sessions_find(s->replica, s->worker_id);
 
     return o && o->incarnation != s->incarnation;
 }
 
-/* One more than the same process's session may exist at this node for a moment: the newest wins. */
+/* Ends the worker's older sessions on this node. A process that reconnects can briefly have two. */
 static void end_other_sessions(struct worker_session *s) {
     for (struct worker_session *o = sessions_of(s->replica)->first; o; o = o->next)
         if (o != s && o->worker_id && strcmp(o->worker_id, s->worker_id) == 0)
             worker_session_end(o, CODE_ABORTED, "the worker opened another session");
 }
 
-/* The refs of hello outlive the message: copied into the session's arena. */
+/* Copies the attempts listed in @h into the session's arena, because they must outlive the message.
+ * Returns false if out of memory. */
 static bool copy_held(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
     size_t n = h->n_running + h->n_finished;
 
@@ -152,7 +154,7 @@ static bool copy_held(struct worker_session *s, const Chronos__V1__WorkerHello *
     return true;
 }
 
-/* Attempts as the log names them; what is no job of this cluster is left out. False: no memory. */
+/* Converts @refs to the log's format, omitting invalid job ids. Returns false if out of memory. */
 static bool name_attempts(struct arena *a, Chronos__V1__AttemptRef *const *refs, size_t n,
                           Chronos__Internal__V1__HeldAttempt ***ret, size_t *ret_count) {
     Chronos__Internal__V1__HeldAttempt *named = arena_alloc(a, (n + 1) * sizeof(*named));
@@ -219,8 +221,8 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
         if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
             return -ENOMEM;
     }
-    /* 0 would say that the entry is of a program that did not tell. A node that has applied nothing
-     * yet has seen no registration, as at index 1: that is the first configuration. */
+    /* The value 0 marks an entry from an older release, so use at least 1. That is equivalent for a
+     * node that has applied nothing: entry 1 is the first configuration, not a registration. */
     item.applied_index = MAX(fsm_applied_index(replica_fsm(s->replica)), 1);
     body.items = items;
     body.n_items = 1;
@@ -229,8 +231,9 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
     return command_encode(&cmd, ret);
 }
 
-/* While another host has its id, a process that still has attempts is known by the name under which
- * they were set apart: they end there, and it gets nothing new. */
+/* Returns the id under which the worker registers. If another host has taken over its id and it
+ * still has attempts, that is the id of its superseded entry. It can finish those attempts, but it
+ * gets no new jobs. */
 static const char *name_of(const struct fsm *f, const Chronos__V1__WorkerHello *h) {
     const struct fsm_worker *w = fsm_worker_find(f, h->worker_id), *apart;
 
@@ -286,9 +289,10 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
     if (rc == 0) {
         worker_session_set_state(s, SESSION_REGISTERING);
         s->proposals_in_flight++;
-        /* Applied twice, its list of what is held would the second time miss what was assigned
-         * after the first, and give that to another attempt while it runs: so it is proposed again
-         * by itself only when apply can tell, by the worker's count of its hellos. */
+        /* If the registration were applied twice, its list of held attempts would lack the jobs
+         * assigned in between, and they would be reassigned while they run. The proposal is
+         * therefore retried automatically only if the worker numbers its hellos, which lets the
+         * state machine detect the duplicate. */
         rc = replica_propose(s->replica, command,
                              REPLICA_INTERNAL | (h->hello != 0 ? REPLICA_RETRY_SAFE : 0),
                              MONO_NEVER, hello_done, s);

@@ -16,11 +16,11 @@
 #define SHOWN_BYTES_MAX 100
 
 struct unmatched {
-    struct mono look_at;                  /* the next time */
-    struct fsm_requirement_cursor cursor; /* of this round */
-    uint64_t first, count;                /* found in this round */
-    struct mono since; /* each round has found one; MONO_NEVER: the last one has not */
-    char alarm[400];   /* "" = none */
+    struct mono look_at;                  /* time of the next check */
+    struct fsm_requirement_cursor cursor; /* position in this round */
+    uint64_t first, count;                /* oldest job and job count in this round */
+    struct mono since; /* since when every round has found a job, or MONO_NEVER */
+    char alarm[400];   /* "" if there is no alarm */
 };
 
 static struct unmatched *unmatched_of(const struct replica *r) {
@@ -44,7 +44,7 @@ static int init(struct replica *r) {
     return 0;
 }
 
-/* "no_worker: job j2x8 and 3 more wait for a worker with 'gpu=true': none of the 3 ... has that" */
+/* Sets the alarm, such as "no_worker: job j2x8 and 3 more need a worker with 'gpu=true': ...". */
 static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
     char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], near[256] = "", more[32] = "";
     char asked[SHOWN_BYTES_MAX], missing[SHOWN_BYTES_MAX];

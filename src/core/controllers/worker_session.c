@@ -80,7 +80,7 @@ int worker_session_new(struct replica *r, const struct worker_session_ops *ops, 
     return 0;
 }
 
-/* A proposal may still name the session: its memory goes with the last of them. */
+/* Frees the session once it is detached and no proposal in flight refers to it. */
 void worker_session_unref(struct worker_session *s) {
     if (s->proposals_in_flight > 0 || !s->detached)
         return;
@@ -153,7 +153,7 @@ void worker_session_beaten(struct replica *r, const char *worker_id, uint64_t in
         send_heartbeat_ack(s, sequence);
 }
 
-/* The leader has heard the beats that went there. */
+/* Passes the leader's acknowledgments of forwarded heartbeats to the workers. */
 static void sessions_message(struct replica *r, uint64_t from,
                              const Chronos__Internal__V1__PeerMessage *m) {
     (void) from;
@@ -184,7 +184,7 @@ static void on_event(struct replica *r, const struct fsm_event *e) {
     }
 }
 
-/* A worker that the log declared lost, or that lives on at another node, has no session here. */
+/* Ends the sessions of workers that were declared lost or have registered elsewhere. */
 static void workers_changed(struct replica *r) {
     for (struct worker_session *s = sessions_of(r)->first; s; s = s->next) {
         const struct fsm_worker *w;
@@ -192,8 +192,9 @@ static void workers_changed(struct replica *r) {
         if (s->state != SESSION_ACTIVE)
             continue;
         w = fsm_worker_find(replica_fsm(r), s->worker_id);
-        if (!w) { /* it has ended the last that was set apart for it, and is still owed that answer
-                   */
+        /* A superseded worker is removed when its last attempt finishes. Its session must first
+         * acknowledge that report, so sessions_turn() ends it. */
+        if (!w) {
             s->forgotten = true;
             replica_want_turn(r);
         } else if (w->lost || w->incarnation != s->incarnation ||
@@ -215,7 +216,8 @@ static void sessions_applied(struct replica *r, const struct fsm_output *out) {
     replica_want_turn(r);
 }
 
-/* The state jumped: workers say hello again and are told what is theirs. */
+/* Ends all sessions after a snapshot has replaced the state. The workers register again and receive
+ * their current assignments. */
 static void sessions_jumped(struct replica *r) {
     for (struct worker_session *s = sessions_of(r)->first; s; s = s->next)
         if (s->state == SESSION_REGISTERING || s->state == SESSION_ACTIVE)
@@ -248,7 +250,7 @@ int worker_session_log_request(struct worker_session *s, uint64_t request_id, ui
 
     if (s->state != SESSION_ACTIVE)
         return REPLICA_REFUSED;
-    worker_session_flush(s); /* it must know the attempt before it is asked for its output */
+    worker_session_flush(s); /* the assignment must reach the worker before the log request */
     if (worker_session_owes(s, job_seq))
         return REPLICA_REFUSED;
     job_id_format(job_seq, id);
@@ -299,18 +301,19 @@ void worker_session_message(struct worker_session *s, struct slice message) {
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY__NOT_SET:
     case _CHRONOS__V1__WORKER_MESSAGE__BODY__CASE_IS_INT_SIZE:
-        break; /* a message kind of a newer worker */
+        break; /* a message type from a newer worker */
     }
     arena_done(&arena);
 }
 
-/* Log data is paced by its reader, not by the worker's stream. */
+/* Resumes sending after the worker's stream has drained. This does not affect log data, whose flow
+ * is controlled by its reader. */
 void worker_session_writable(struct worker_session *s) {
     s->blocked = false;
     replica_want_turn(s->replica);
 }
 
-/* Streams are closed by who opened them, before the replica ends. */
+/* The owner of each session must free it before the replica is closed. */
 static void sessions_free(struct replica *r) {
     ASSERT(!sessions_of(r)->first);
 }

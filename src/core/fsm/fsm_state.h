@@ -2,9 +2,9 @@
  *
  * Each subject (jobs, queues, schedules and so on) is a folder. Its SUBJECT_shared.h declares the
  * functions that other subjects may call. Its *_internal.h headers are visible only to the folder
- * itself and to the files beside this one, which open, check and free the whole state.
- * tests/lint/check_layers.py enforces this. Invariants: see fsm_check_invariants. Thread: the loop.
- */
+ * itself and to the files in this directory, which open, check and free the whole state.
+ * tests/lint/check_layers.py enforces this. For the invariants, see fsm_check_invariants().
+ * Thread: the loop. */
 #pragma once
 
 #include "core/fsm/commands.h"
@@ -28,7 +28,7 @@
 #define S_FAILED CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
 #define S_CANCELLED CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED
 
-#define FSM_RECORD_BYTES_MAX (64UL * 1024 * 1024) /* a record can never come near this */
+#define FSM_RECORD_BYTES_MAX (64UL * 1024 * 1024) /* far above the size of any real record */
 
 __extension__ typedef unsigned __int128 fsm_u128;
 
@@ -52,9 +52,9 @@ struct work_pause {
     char reason[FSM_SCHEDULE_REASON_BYTES_MAX + 1];
 };
 
-/* What happens to a job by time alone (due.c). */
+/* The next timer of a job (jobs/due.c). */
 struct due_item {
-    int64_t at_ms; /* less the sum of clock steps */
+    int64_t at_ms; /* minus the sum of clock steps */
     struct fsm_job *job;
 };
 
@@ -63,63 +63,64 @@ struct due_heap {
     size_t count, cap;
 };
 
-/* Which jobs wait for which (jobs/after.c). */
+/* The job dependency graph (jobs/after.c). A "leader" is an upstream job, and a "follower" is a
+ * dependent job. */
 struct after {
-    struct u64map followers; /* seq -> struct after_follower: pending jobs that wait */
-    struct u64map leaders;   /* seq -> struct after_leader: what they wait for */
-    uint64_t *untold;        /* heap of leaders that ended; their followers come with DueJobs */
+    struct u64map followers; /* seq -> struct after_follower, for waiting dependents */
+    struct u64map leaders;   /* seq -> struct after_leader, for their upstream jobs */
+    uint64_t *untold;        /* heap of finished upstream jobs that are deferred to DueJobs */
     size_t untold_count, untold_cap;
-    uint64_t *ended; /* leaders that end with this command, in that order */
+    uint64_t *ended; /* upstream jobs that finished in this command, in order */
     size_t ended_count, ended_cap;
     struct u64map finished; /* cache for one command: seq -> bool, true if the job completed */
-    size_t room; /* followers that this command may still decide about */
+    size_t room;            /* number of dependents that this command may still process */
 };
 
-/* How long ended jobs stay, in StateMeta (retention.c). */
+/* The retention rules and totals of finished jobs, in StateMeta (retention.c). */
 struct retention {
     struct record_retention rules;
-    int64_t unsure_ms; /* 0: never was */
+    int64_t unsure_ms; /* when removal by age was last suspended; 0 if never */
     uint64_t bytes;
     uint64_t keyed_index;
     uint64_t removed;
     uint64_t removed_seq;
 };
 
-/* Who may come in (tokens.c). */
+/* The access tokens, and whether authentication is on (tokens.c). */
 struct tokens {
     enum fsm_access access;
-    struct bytesmap by_id;   /* to struct fsm_token, owned */
-    struct fsm_token *first; /* by id */
+    struct bytesmap by_id;   /* id -> struct fsm_token, owned */
+    struct fsm_token *first; /* sorted by id */
 };
 
-/* Figures for metrics (tally.h). */
+/* The job counters for metrics (tally.h). */
 struct tally {
-    uint64_t term; /* whose entries count */
-    bool counts;   /* the entry that is being applied is one of them */
+    uint64_t term; /* only entries of this term are counted */
+    bool counts;   /* the entry being applied has that term */
     struct bytesmap by_name;
     struct fsm_tally rows[FSM_TALLY_QUEUES_MAX];
     size_t count;
     struct fsm_tally rest;
 };
 
-/* Numbers of the audit trail's records, in StateMeta (audit.c). */
+/* The range of record numbers in the audit trail, in StateMeta (audit.c). */
 struct audit {
-    uint64_t removed;  /* all up to here are gone */
-    uint64_t last;     /* the newest */
-    int64_t oldest_ms; /* of the oldest, less the sum of clock steps */
+    uint64_t removed;  /* all records up to this number have been removed */
+    uint64_t last;     /* number of the newest record */
+    int64_t oldest_ms; /* time of the oldest record, minus the sum of clock steps */
 };
 
-/* Who is told of what (notifiers.c, notices.c). */
+/* The notifiers and the notification rule (notifiers.c, notices.c). */
 struct notify {
-    struct fsm_notifier *first; /* owned; by name */
+    struct fsm_notifier *first; /* owned; sorted by name */
     size_t count;
-    struct buf rule;   /* the cluster's */
-    struct buf notice; /* a message that is being made */
+    struct buf rule;   /* the cluster-wide rule, encoded */
+    struct buf notice; /* the notification being built */
 };
 
 /* The requirements of unfinished jobs (requirements.c). */
 struct requirements {
-    struct bytesmap by_key; /* to struct fsm_requirement, owned */
+    struct bytesmap by_key; /* key -> struct fsm_requirement, owned */
     struct order_tree busy, unmatched;
     uint64_t generation; /* increases when the workers change */
     int64_t sweep;       /* increases when a worker gains a free slot */
@@ -137,13 +138,13 @@ struct fsm {
     uint64_t applied_term;
     uint64_t next_seq;
     int64_t last_now_ms;
-    int64_t clock_steps_ms; /* sum of all StepClock */
+    int64_t clock_steps_ms; /* sum of all clock steps */
     fsm_u128 digest;        /* sum over all records; see store.c */
     uint64_t counts[JOB_STATE_COUNT];
-    struct buf config; /* RaftConfig, encoded; empty before the first */
+    struct buf config; /* encoded RaftConfig; empty until the first is applied */
     uint64_t config_index;
-    /* What an apply may write: anything that came with a later level than this is left out, so that
-     * nodes of both releases hold the same records while a cluster is upgraded. */
+    /* Limits the data that an apply may write. Fields from a later level are omitted, so that old
+     * and new nodes hold the same records during an upgrade. */
     uint32_t feature_level;
     uint64_t last_schedule_seq;
     struct schedules_pause schedules_pause;
@@ -152,23 +153,23 @@ struct fsm {
     struct retention retention;
     struct audit audit;
 
-    /* LocalRecord: this store's own, not replicated. */
+    /* The fields of LocalRecord, which belongs to this store and is not replicated. */
     uint64_t installed_index;
     uint64_t installed_term;
 
     /* Records not yet in the kv store. */
     struct overlay overlay;
-    bool written_behind; /* the store may still work on the last write-back */
+    bool written_behind; /* the store may still be writing the last write-back */
     uint64_t written_index;
-    struct kv_op *ops; /* owned scratch of write-backs */
+    struct kv_op *ops; /* owned; scratch space for write-backs */
     size_t ops_cap;
     struct job_index index;
 
-    /* Derived, memory only. */
-    struct seqmap jobs;            /* seq -> struct fsm_job, not ended */
-    struct after after;            /* jobs that follow others */
+    /* Derived from the records, and kept only in memory. */
+    struct seqmap jobs;            /* seq -> struct fsm_job, for unfinished jobs */
+    struct after after;            /* dependencies between jobs */
     struct bytesmap queues;        /* name -> struct fsm_queue, owned */
-    struct fsm_queue *queues_kept; /* with a record, by name; next: next */
+    struct fsm_queue *queues_kept; /* list of the queues that have a record, sorted by name */
     size_t queues_kept_count;
     struct order_tree queues_open;  /* fsm_queue.node */
     struct order_tree earlier_jobs; /* fsm_job.line; see enum fsm_place */
@@ -176,34 +177,34 @@ struct fsm {
     uint64_t turns;
     struct bytesmap unique; /* key -> struct unique_key, owned */
     struct tally tally;
-    uint64_t held; /* PENDING, but in no line */
+    uint64_t held; /* number of pending jobs that have a hold */
     struct due_heap due;
     uint64_t oldest_seq;       /* no job before it is unfinished */
     struct job_slab *slabs;    /* owned */
     struct fsm_job *free_jobs; /* linked by worker_next */
     struct bytesmap workers;   /* id -> struct fsm_worker, owned */
     struct fsm_worker *workers_first;
-    bool apart_idle; /* one that is apart has nothing left: it goes at the end of the command */
+    bool apart_idle; /* a superseded worker has no jobs left; remove it after this command */
     struct fsm_node *nodes_first; /* each inside a struct node (nodes.c), owned */
     size_t nodes_count;
     struct tokens tokens;
     struct notify notify;
     struct idem keys;
-    uint64_t keys_count;               /* "k" records */
+    uint64_t keys_count;               /* number of idempotency key records ("k") */
     struct u64map schedules;           /* seq -> struct fsm_schedule */
-    uint64_t schedules_paused;         /* of them, themselves */
+    uint64_t schedules_paused;         /* number of individually paused schedules */
     struct schedule_set *schedule_set; /* owned; private to schedules/ */
 
-    /* The shortest time after which a rule of some schedule lets a run go. */
+    /* The minimum age at which the retention rule of any schedule or queue can remove a job. */
     int64_t shortest_stay_ms;
 
     /* Reused by each apply. */
     struct arena arena;    /* strings of events */
     struct u64map retried; /* seq -> struct fsm_result, if this command did not retry it */
     struct buf read;       /* a record read from the kv store */
-    struct buf weighed;    /* its key and one, by store_weigh() */
+    struct buf weighed;    /* a key and its record, read by store_weigh() */
     struct buf encode;     /* a record being written */
-    struct buf earlier;    /* a part of it: what attempts_keep() made */
+    struct buf earlier;    /* its list of earlier attempts, built by attempts_keep() */
     struct fsm_result *results;
     size_t results_cap;
     struct fsm_event *events;
@@ -216,37 +217,40 @@ struct fsm {
     struct fsm_output output;
 };
 
-/* One apply. */
+/* The context for applying one log entry. */
 struct apply {
     uint64_t index;
-    int64_t now_ms; /* made monotonic */
+    int64_t now_ms; /* the entry's timestamp, adjusted so that it does not decrease */
     struct errtext *err;
-    size_t created_bytes; /* of specifications copied into runs of schedules */
-    /* Who asked for it; all empty when a node did, and below level 3. */
+    size_t created_bytes; /* total size of the specs copied into new jobs */
+    /* The client that requested the command. These fields are empty if a node proposed it, and
+     * below feature level 3. */
     struct item_caller caller;
-    struct slice who;   /* a name, or the host where there are none */
-    struct slice maker; /* the same, of the jobs that are made */
-    bool asked_before;  /* it changes nothing, and is no news */
-    uint32_t notices;   /* events of it that somebody is told of */
+    struct slice who;   /* the caller's name or, if it has none, its host */
+    struct slice maker; /* the submitter to record in new jobs */
+    bool asked_before;  /* the command repeats an earlier request and is not audited */
+    uint32_t notices;   /* number of this entry's events that have caused notifications */
 };
 
 /* ---- fsm_apply.c -------------------- */
 
 void apply_begin(struct fsm *f, uint64_t index, uint64_t term);
-/* @result: of what was applied in between; it is returned. */
+/* Finishes the apply that apply_begin() started. @result is 0 or the error from applying the entry,
+ * and is returned. On success, *ret is the output. */
 int apply_end(struct fsm *f, const struct apply *a, uint64_t term, int result,
               const struct fsm_output **ret) _must_check_;
 
 /* ---- helpers for the commands -------------------- */
 
-/* How long ago @at_ms was, stamped when the clock had been set by @steps_ms in all: what happens to
- * the clock makes nothing older or younger. */
+/* Returns the age of the timestamp @at_ms, which was taken when the sum of clock steps was
+ * @steps_ms. Clock steps do not affect the result. */
 static inline int64_t age_ms(const struct fsm *f, const struct apply *a, int64_t at_ms,
                              int64_t steps_ms) {
     return (a->now_ms - f->clock_steps_ms) - (at_ms - steps_ms);
 }
 
-/* A text without zero bytes, at most @max long: what reads it back takes them for its end. */
+/* Returns @s truncated at its first zero byte, and to at most @max bytes. Readers of the stored
+ * text would treat a zero byte as its end. */
 static inline struct slice text_cut(struct slice s, size_t max) {
     const void *zero = s.len > 0 ? memchr(s.data, 0, s.len) : NULL;
 

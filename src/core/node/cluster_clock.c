@@ -1,7 +1,8 @@
-/* Cluster time. See cluster_clock.h.
+/* Maintains the cluster time. See cluster_clock.h.
  *
- * Only this file reads the wall clock of the node. Voters tell theirs with every message, so
- * whoever has won an election has heard those of a majority with the votes. Thread: the loop. */
+ * Only this file reads the node's wall clock. Voters include their wall clock in every message, so
+ * the winner of an election has received the clocks of a majority with their votes.
+ * Thread: the loop. */
 #include "core/node/replica_internal.h"
 
 #include "core/fsm/command.h"
@@ -9,9 +10,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define HEARD_MS 5000 /* what was heard before that counts no more */
-#define ODD_MS 500    /* the own clock is believed that long: messages may have waited */
-#define NUDGE_MS 250  /* others' clocks, heard through messages, are not followed closer */
+#define HEARD_MS 5000 /* older readings of a peer's clock are ignored */
+#define ODD_MS 500    /* a disagreement must last this long, because messages can be delayed */
+#define NUDGE_MS 250  /* smaller differences from the peers' clocks are not corrected */
 #define ALARM_MS 600000
 #define HAND_OVER_MS 10000
 #define ENTRY_LATE_MS 60000
@@ -30,7 +31,7 @@ void cluster_clock_forget(struct replica *r) {
     r->clock.wanted_ms = r->clock.unapplied_ms = 0;
 }
 
-/* ---- the clocks ------------------------------------------------------------------------------ */
+/* ---- reading the clocks ---------------------------------------------------------------------- */
 
 static void own_was_set(struct replica *r, int64_t by_ms) {
     struct cluster_clock *c = &r->clock;
@@ -45,7 +46,7 @@ static void read_own(struct replica *r) {
     struct cluster_clock *c = &r->clock;
     struct mono mono = r->env.clock.mono(r->env.clock.ctx);
     struct wall wall = r->env.clock.wall(r->env.clock.ctx);
-    /* Nobody took the processor from us in between: only then they tell of the same instant. */
+    /* The two readings are comparable only if the thread was not descheduled between them. */
     bool together = mono_diff_ns(r->env.clock.mono(r->env.clock.ctx), mono) < 100 * NS_PER_MS;
     int64_t own_ms = wall.ms - mono_ms(mono), by_ms = own_ms - c->own_ms;
 
@@ -76,7 +77,8 @@ static bool is_heard(const struct replica *r, const struct peer *p) {
            mono_diff_ns(r->clock.mono, p->clock_at) < HEARD_MS * NS_PER_MS;
 }
 
-/* The clocks of the voters that are heard of; *ret_voters: how many there are. */
+/* Stores the known clocks of the voters in @ret and returns their count. *ret_own is true if this
+ * node is a voter, and *ret_voters is the total number of voters. */
 static size_t gather(const struct replica *r, int64_t *ret, bool *ret_own, size_t *ret_voters) {
     const struct raft_config *config = r->raft ? raft_config_latest(r->raft) : NULL;
     size_t n = 0;
@@ -101,7 +103,7 @@ static size_t gather(const struct replica *r, int64_t *ret, bool *ret_own, size_
     return n;
 }
 
-/* ---- following them -------------------------------------------------------------------------- */
+/* ---- following the majority ------------------------------------------------------------------ */
 
 static void move_to(struct cluster_clock *c, int64_t offset_ms) {
     if (offset_ms < c->offset_ms - CLOCK_STEP_MS)
@@ -110,20 +112,21 @@ static void move_to(struct cluster_clock *c, int64_t offset_ms) {
     c->wanted_ms = 0;
 }
 
-/* A majority agrees on @to_ms. */
+/* Adjusts the cluster time toward the offset @to_ms, on which a majority agrees. From feature level
+ * 2 on, a large change is only noted in wanted_ms, because it must be logged first. */
 static void follow(struct replica *r, int64_t to_ms) {
     struct cluster_clock *c = &r->clock;
     int64_t by_ms = to_ms - c->offset_ms;
 
     if (!c->settled) {
-        move_to(c, to_ms); /* nothing was done here by another time */
+        move_to(c, to_ms); /* no time was in use yet, so this is not a step */
         c->settled = true;
     } else if (llabs(by_ms) <= CLOCK_STEP_MS) {
         if (c->agreement.own || llabs(by_ms) > NUDGE_MS)
             c->offset_ms = to_ms;
         c->wanted_ms = 0;
     } else if (!c->agreement.own && mono_diff_ns(c->mono, c->odd_since) < ODD_MS * NS_PER_MS) {
-        c->wanted_ms = 0; /* perhaps this process slept, and what it reads now is old */
+        c->wanted_ms = 0; /* this process may have been suspended and be reading old messages */
     } else if (fsm_feature_level(r->fsm) < 2) {
         move_to(c, to_ms);
     } else {
@@ -150,13 +153,14 @@ static void look(struct replica *r) {
     }
     c->wanted_ms = 0;
     if (c->settled)
-        return; /* the monotonic clock goes on */
+        return; /* keep the offset, so that time advances with the monotonic clock */
     if (n == 0 || !r->fsm)
         move_to(c, c->own_ms);
     else
         move_to(c, clocks_choose(clocks, n, fsm_last_now_ms(r->fsm) - mono_ms(c->mono)));
-    /* The choice rests on the last stamp, and only a leader's state surely has that. An older one
-     * lets a clock win that is behind, and the node would later set the cluster's time to it. */
+    /* The choice depends on the last timestamp, which only a leader is certain to have. With an
+     * older timestamp, a clock that is behind could be chosen, and this node would later set the
+     * cluster time to it. Only a leader's choice is therefore final. */
     c->settled = voters > 0 && n > voters / 2 && replica_leads(r);
 }
 
@@ -173,7 +177,7 @@ struct wall replica_wall(struct replica *r) {
 }
 
 void replica_on_clock_changed(struct replica *r) {
-    r->wants_turn = true; /* a turn reads it */
+    r->wants_turn = true; /* the next turn reads the clock */
 }
 
 bool cluster_clock_steps(const struct replica *r) {
@@ -189,7 +193,7 @@ static void follow_step(struct replica *r, uint64_t index, int64_t now_ms) {
     stamp_ms = now_ms - mono_ms(c->mono);
     late_ms = c->agreement.agreed ? c->agreement.ms - stamp_ms : -1;
     if (late_ms >= 0 && (late_ms < ENTRY_LATE_MS || index <= c->old_index))
-        stamp_ms = c->agreement.ms; /* the entry was on its way, or the node was off, for so long */
+        stamp_ms = c->agreement.ms; /* the gap is replication delay or this node's downtime */
     if (llabs(stamp_ms - c->offset_ms) > CLOCK_STEP_MS)
         move_to(c, stamp_ms);
 }
@@ -199,17 +203,18 @@ void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
     bool followed = raft_role(r->raft) == RAFT_LEADER && c->step_term == raft_term(r->raft);
 
     log_warn(r->env.log, "cluster time was stepped", "now_ms=%lld", (long long) now_ms);
-    if (!followed) /* else since it was appended, or since the election */
+    if (!followed) /* a leader has already adjusted its time, on append or on election */
         follow_step(r, index, now_ms);
     if (!followed || index == c->step_index)
         c->unapplied_ms = 0;
 }
 
-/* ---- leading --------------------------------------------------------------------------------- */
+/* ---- on the leader --------------------------------------------------------------------------- */
 
-/* A stamp that is ahead of the log's steps makes everything older by the difference, and
- * idempotency keys expire. A step that this node appended in an earlier term may be lost, and one
- * of its predecessor may not be applied yet. */
+/* The leader's time must match the steps in its log. If its timestamps ran ahead, all ages would
+ * grow by the difference, and idempotency keys would expire early. Two cases need a correction: a
+ * step that this node appended in an earlier term may have been lost, and a step of the previous
+ * leader may not be applied yet. */
 void cluster_clock_led(struct replica *r) {
     struct cluster_clock *c = &r->clock;
 
@@ -227,7 +232,7 @@ void cluster_clock_led(struct replica *r) {
         look(r);
         before_ms = c->offset_ms;
         follow_step(r, i, v.now_ms);
-        c->settled = c->settled || i > c->old_index; /* no choice among clocks may undo it */
+        c->settled = c->settled || i > c->old_index; /* clocks_choose() must not undo the step */
         c->unapplied_ms = c->offset_ms - before_ms;
         c->step_index = i;
         c->step_term = raft_term(r->raft);
@@ -235,7 +240,8 @@ void cluster_clock_led(struct replica *r) {
     }
 }
 
-/* An entry on its own, stamped with the new time. Nobody waits for it. */
+/* Encodes a StepClock entry with the new time as its timestamp. It is not tracked as a proposal.
+ * Returns NULL on failure. */
 static struct bytes *encode_step(int64_t by_ms, struct wall now) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__StepClock body = CHRONOS__INTERNAL__V1__STEP_CLOCK__INIT;
@@ -253,7 +259,7 @@ static struct bytes *encode_step(int64_t by_ms, struct wall now) {
     return data;
 }
 
-/* The latest stamp of the entries that are not applied yet; 0 = there is none. */
+/* Returns the latest timestamp of the unapplied entries, or 0 if there are none. */
 static int64_t latest_unapplied_ms(const struct replica *r) {
     int64_t latest_ms = 0;
 
@@ -267,8 +273,9 @@ static int64_t latest_unapplied_ms(const struct replica *r) {
     return latest_ms;
 }
 
-/* The log tells of a step before anything is stamped with the new time. So does a leader that finds
- * the last stamp in the future: one whose clock was wrong led before it, or a backup is as old. */
+/* Appends a StepClock entry if the time has jumped, before any entry is stamped with the new time.
+ * This includes the case that the last timestamp lies in the future, because the previous leader's
+ * clock was wrong or the state came from a backup with such timestamps. */
 static void tell_step(struct replica *r) {
     struct cluster_clock *c = &r->clock;
     int64_t offset_ms = c->offset_ms + c->wanted_ms, now_ms = offset_ms + mono_ms(c->mono);
@@ -278,13 +285,14 @@ static void tell_step(struct replica *r) {
 
     if (fsm_feature_level(r->fsm) < 2 || now_ms <= 0 || cluster_clock_steps(r))
         return;
-    /* A new leader may have stamped by another clock before it chose this one. A step that is
-     * measured without those stamps is too short, and every wait grows by the difference. */
+    /* A new leader may have stamped entries with another clock before it chose this one. If those
+     * timestamps were ignored, the step would be too small, and every timer would be delayed by the
+     * difference. */
     if (llabs(now_ms - before_ms) > CLOCK_STEP_MS)
         before_ms = MAX(before_ms, latest_unapplied_ms(r));
     if (llabs(now_ms - before_ms) <= CLOCK_STEP_MS) {
         if (c->wanted_ms != 0)
-            move_to(c, offset_ms); /* the log is there already */
+            move_to(c, offset_ms); /* the log already has this time, so no entry is needed */
         return;
     }
     entry.data = encode_step(now_ms - before_ms, (struct wall){.ms = now_ms});
@@ -293,11 +301,12 @@ static void tell_step(struct replica *r) {
         c->unapplied_ms = offset_ms - c->offset_ms;
         move_to(c, offset_ms);
     }
-    bytes_unref(entry.data); /* not taken: tried again the next time */
+    bytes_unref(entry.data); /* if the append failed, the next turn retries it */
 }
 
-/* Leadership goes to a node whose clock is right. Not twice within HAND_OVER_MS, so that two nodes
- * that differ in whose clock that is do not pass it to and fro. */
+/* Transfers leadership to a node with a correct clock if the local clock is wrong. Transfers are at
+ * least HAND_OVER_MS apart, so that two nodes that disagree about which clock is correct do not
+ * pass leadership back and forth. */
 static void hand_over(struct replica *r) {
     struct raft_event ev = {.type = RAFT_EV_TRANSFER};
     struct cluster_clock *c = &r->clock;
@@ -308,7 +317,7 @@ static void hand_over(struct replica *r) {
         return;
     ev.transfer_to = membership_successor(r, true);
     if (ev.transfer_to == 0)
-        return; /* nobody better can: it leads on, by the others' clocks */
+        return; /* no better candidate, so keep leading with the majority's time */
     c->hand_over_at = mono_add_ms(c->mono, HAND_OVER_MS);
     log_warn(r->env.log, "the clock differs from the other nodes' clocks; transferring leadership",
              "node=%llu off_ms=%lld to=%llu", (unsigned long long) r->o.id,
@@ -324,7 +333,7 @@ void cluster_clock_turn(struct replica *r) {
     hand_over(r);
 }
 
-/* ---- whose clock is off ---------------------------------------------------------------------- */
+/* ---- reporting wrong clocks ------------------------------------------------------------------ */
 
 void cluster_clock_amount(int64_t ms, char ret[CLOCK_AMOUNT_BYTES]) {
     long long s = (llabs(ms) + 500) / 1000, hours = s / 3600;
@@ -355,7 +364,7 @@ bool cluster_clock_is_off(const struct replica *r, uint64_t id, int64_t *ret_off
     if (!found || n < 2)
         return false;
     right = c->agreement.ms;
-    if (!c->agreement.agreed) /* nobody knows who is right: of two each is off by half */
+    if (!c->agreement.agreed) /* use the median; of two clocks, each is off by half */
         right = clocks_middle(clocks, n);
     *ret_off_ms = own - right;
     return llabs(*ret_off_ms) > CLOCK_STEP_MS;

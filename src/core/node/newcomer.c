@@ -1,7 +1,7 @@
-/* What a request to add or replace a member says of the node to be: its id, addresses and disk.
+/* Validates the id, addresses and disk of the new node in a request to add or replace a member.
  *
- * Judged in words before anything is proposed, like the rest of a change (membership.c). Thread:
- * the loop. */
+ * Like the other checks of a membership change (membership.c), these run before anything is
+ * proposed, and give a human-readable reason for a rejection. Thread: the loop. */
 #include "core/node/replica_internal.h"
 
 #include "base/address.h"
@@ -71,7 +71,7 @@ static const char *address_of(struct replica *r, const struct raft_member *m) {
     return n && n->peer_address && n->peer_address[0] ? n->peer_address : m->address;
 }
 
-/* True when the address belongs to another member than @id. */
+/* Returns true, and rejects the request, if its address belongs to a member other than @id. */
 static bool judge_taken(struct replica *r, const change_call *c, uint64_t id,
                         struct change_verdict *v) {
     const struct raft_config *config = &v->config;
@@ -88,9 +88,10 @@ static bool judge_taken(struct replica *r, const change_call *c, uint64_t id,
     return false;
 }
 
-/* The id belongs to a member already: the same request again (id, address and disk; whether it was
- * to stay a learner is the business of promote and demote), or something else. The disk itself may
- * say that it is elsewhere now: a join whose address was wrong goes on when it is right. */
+/* Checks a request whose id already belongs to the member @m. It is accepted if it repeats the
+ * original request, with the same address and disk. The learner flag is not compared, because
+ * promote and demote change it. A request that proves the same disk may give a new address, so that
+ * a join with a wrong address can continue once the address is corrected. */
 void newcomer_judge_again(struct replica *r, const change_call *c, const struct raft_member *m,
                           struct change_verdict *v) {
     const struct fsm_node *n = fsm_node_find(r->fsm, m->id);
@@ -109,8 +110,9 @@ void newcomer_judge_again(struct replica *r, const change_call *c, const struct 
                           ull(m->id), address);
 }
 
-/* True when the members can connect to the address that an operator typed. A node that asks for
- * itself has seen to that, and knows better: on one host loopback is as good as any. */
+/* Returns true if the members can be expected to reach the new node's address. A loopback address
+ * is accepted if all members share a host, or if the node itself sent the request (which then
+ * includes its disk id), because the node has already checked its address. */
 static bool judge_way(struct replica *r, const change_call *c, uint64_t id,
                       struct change_verdict *v) {
     if (address_is_wildcard(c->peer_address)) {
@@ -137,14 +139,15 @@ static bool judge_way(struct replica *r, const change_call *c, uint64_t id,
     return true;
 }
 
-/* An id and an address for a member to be. True when it may be added. */
+/* Returns true if a node with @id and the requested address may be added. Otherwise stores the
+ * reason in @v. */
 bool newcomer_may_come(struct replica *r, const change_call *c, uint64_t id,
                        struct change_verdict *v) {
     const struct fsm_node *n = fsm_node_find(r->fsm, id);
     const struct raft_config *config = &v->config;
 
-    /* Who was removed by an entry that is not applied here yet looks like nobody: its id would be
-     * given away again. A disk that hangs keeps the state that far behind. */
+    /* If the removal of a node is not applied yet, its id looks unused and could be reused. A
+     * stalled disk can keep the state that far behind the log. */
     if (raft_config_latest_index(r->raft) > fsm_applied_index(r->fsm)) {
         v->settling = true;
         membership_refuse(v, CODE_UNAVAILABLE,

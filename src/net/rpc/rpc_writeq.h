@@ -10,8 +10,8 @@ struct rpc_writeq {
     size_t head;
     size_t count;
     size_t bytes;
-    size_t bytes_max; /* soft limit: above it, the writer is told to wait */
-    bool blocked;     /* the writer was told to wait and expects on_writable */
+    size_t bytes_max; /* soft limit: above it, the writer must wait */
+    bool blocked;     /* the writer is waiting for on_writable */
 };
 
 /* Writes fail at this multiple of the soft limit. */

@@ -1,8 +1,7 @@
-/* The receivers of notifications. They sometimes fail, lose their answer, reject a message or ask
- * for no more messages.
- *
- * At the end, each receiver must have got exactly the messages that the model expects, in order,
- * except for as many as its notifier has counted as lost. Thread: one. */
+/* Simulated receivers of notifications. They sometimes fail, lose their response, reject a
+ * notification or ask for no more. At the end, each receiver must have received exactly the
+ * notifications that the model expects, in order, except for as many as its notifier has counted as
+ * lost. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include "lib/domain/job_id.h"

@@ -8,8 +8,7 @@
 #include <string.h>
 
 #define SLOTS_MAX 10000
-#define MARGIN_MS 30000LL /* allowed delay between an assignment and the start of its time limit   \
-                           */
+#define MARGIN_MS 30000LL /* allowed delay before an attempt's time limit starts */
 
 /* ---- lost-worker timeouts -------------------------------------------------------------------- */
 

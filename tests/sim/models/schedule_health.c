@@ -25,7 +25,7 @@ static void recount(struct model_schedule *s) {
     }
 }
 
-/* ---- messages -------------------------------------------------------------------------------- */
+/* ---- notifications --------------------------------------------------------------------------- */
 
 static struct jm_rule rule_of(const struct schedule_model *m, const struct model_schedule *s) {
     return jm_rule_for(m->job_model, s->notify, s->queue_hash);
@@ -40,7 +40,8 @@ static bool is_reminder(const struct model_schedule *s, int64_t remind_ms) {
     return false;
 }
 
-/* A run has finished, or a retry has completed one. @failures is the count before that. */
+/* Records the notifications expected after a run has finished, or a retry has completed one.
+ * @failures is the previous number of consecutive failures. */
 static void notify_run(struct schedule_model *m, const struct model_schedule *s,
                        uint64_t failures) {
     const struct jm_rule rule = rule_of(m, s);
@@ -54,7 +55,7 @@ static void notify_run(struct schedule_model *m, const struct model_schedule *s,
     jm_notify(m->job_model, &rule, events, jm_text_hash(s->name));
 }
 
-/* The model knows whether a promise is broken, but not which entry notices it. */
+/* The model knows whether a deadline was missed, but not which entry detects it. */
 void model_health_permit(struct schedule_model *m) {
     for (const struct model_schedule *s = m->first; s && sim_has(m->world, SIM_NOTIFICATIONS);
          s = s->next) {

@@ -1,12 +1,13 @@
-/* SetAccess: a token is made or revoked, and the cluster asks for tokens or does not.
+/* SetAccess: creates or revokes a token, or turns authentication on or off.
  *
- * A cluster that asks for tokens always has one of an admin that does not expire: else nobody could
- * ever change anything again. Whoever proposes checks what a token may be called and may do; here
- * is decided what depends on the other tokens. */
+ * While authentication is on, the cluster always has an admin token that does not expire. Otherwise
+ * all administrators could be locked out. The proposer validates a token's name and permissions.
+ * This file makes the checks that depend on the other tokens. */
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/store.h"
 
-/* An admin that stays, @but not counted. */
+/* Returns true if there is an unscoped, unrevoked admin token without an expiry, other than
+ * @but. */
 static bool has_admin(const struct fsm *f, const struct fsm_token *but) {
     for (const struct fsm_token *t = f->tokens.first; t; t = t->next)
         if (t != but && t->role == FSM_ROLE_ADMIN && t->revoked_ms == 0 && t->expires_ms == 0 &&
@@ -15,7 +16,7 @@ static bool has_admin(const struct fsm *f, const struct fsm_token *but) {
     return false;
 }
 
-/* Whether the new token is such an admin. */
+/* Returns true if @s creates an unscoped admin token without an expiry. */
 static bool makes_admin(const struct item_set_access *s) {
     struct record_token rec;
     size_t at;

@@ -1,9 +1,9 @@
-/* Writing the audit trail, and finding one's way in it: see audit.h.
+/* Writes and searches the audit trail. See audit.h.
  *
- * Records are numbered without gaps, so the number of the oldest and of the newest are all that is
- * to be remembered. Each command removes a few that are too old or too many. What changes nothing
- * because it was asked before leaves no record: a call may be proposed twice when a leader is lost,
- * and is still one. Thread: the loop. */
+ * Records are numbered without gaps, so the state needs only the oldest and the newest number. Each
+ * command removes a few records that exceed the age limit or the count limit. A repeated request
+ * that changes nothing leaves no record, because a single call may be proposed twice after a
+ * failover. Thread: the loop. */
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/store.h"
 #include "lib/domain/job_id.h"
@@ -15,10 +15,10 @@
 #define PURGE_PER_COMMAND 4
 #define REFUSED_BYTES_MAX 200
 
-/* ---- what a command is about ----------------------------------------------------------------- */
+/* ---- the object of a command ----------------------------------------------------------------- */
 
 struct object {
-    const char *kind;  /* NULL: it leaves no record */
+    const char *kind;  /* NULL if the command is not audited */
     struct slice name; /* may point to @text */
     struct slice detail;
     char text[32];
@@ -106,7 +106,7 @@ static void of_set_access(const union record_item *i, struct object *ret) {
     struct record_token token;
     size_t at;
 
-    if (i->set_access.access != FSM_ACCESS_UNSAID) { /* perhaps with its first token */
+    if (i->set_access.access != FSM_ACCESS_UNSAID) { /* it may also create the first token */
         ret->kind = "access";
         ret->detail = on_off(i->set_access.access == FSM_ACCESS_TOKENS);
     } else if (i->set_access.revoke.len > 0) {
@@ -138,12 +138,12 @@ static void of_notifier(const union record_item *i, struct object *ret) {
         ret->detail = slice_of(detail, strlen(detail));
 }
 
-/* A node's number is known from the result. */
+/* Sets only the kind. audit_command() takes a node's id from the result. */
 static void of_use_join_token(const union record_item *i, struct object *ret) {
     ret->kind = machine(i->use_join_token.kind);
 }
 
-/* People know a token by its name. */
+/* Replaces the id of a revoked token with its name, which is how users refer to it. */
 static void name_token(const struct fsm *f, const union record_item *i, struct object *o) {
     const struct fsm_token *t = fsm_token_find(f, i->set_access.revoke);
 
@@ -151,7 +151,8 @@ static void name_token(const struct fsm *f, const union record_item *i, struct o
         set_name(o, "token", slice_of(t->name, strlen(t->name)));
 }
 
-/* Whatever a client can ask for has a row here. What only nodes propose has none. */
+/* Every command that a client can request has a row here. Commands that only nodes propose do
+ * not. */
 static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
                                                    struct object *ret) = {
     [BODY(SUBMIT_JOB)] = of_submit,
@@ -172,10 +173,10 @@ static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
     [BODY(SET_NOTIFIER)] = of_notifier,
 };
 
-/* ---- what came of it ------------------------------------------------------------------------- */
+/* ---- the outcome of a command ---------------------------------------------------------------- */
 
-/* Why nothing was done; "": it was. NULL: nothing is to be written, for the same was asked before,
- * or is asked anew with what is known now. */
+/* Returns the reason why the item was rejected, or "" if it succeeded. Returns NULL if it must not
+ * be recorded, because it repeats an earlier request or will be sent again with current data. */
 static const char *refusal(const struct fsm *f, const struct fsm_result *r) {
     switch (r->code) {
     case FSM_OK:
@@ -284,7 +285,7 @@ int audit_purge(struct fsm *f, const struct apply *a) {
 
 /* ---- callers --------------------------------------------------------------------------------- */
 
-/* Without the port: "10.0.0.7" of "10.0.0.7:51234". */
+/* Returns @address without its port, such as "10.0.0.7" for "10.0.0.7:51234". */
 static struct slice host_of(struct slice address) {
     for (size_t i = address.len; i > 0; i--)
         if (address.data[i - 1] == ':')
@@ -316,7 +317,7 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
 
     if (a->caller.method.len == 0 || a->asked_before || !objects[v->kind])
         return 0;
-    /* The first that was done, or if none was, the first that was refused. */
+    /* Record the first item that succeeded or, if none did, the first that was rejected. */
     for (size_t i = 0; i < f->output.results_count && command_items_next(&it, &raw) == 0; i++) {
         const char *why = refusal(f, &f->results[i]);
         union record_item item;
@@ -382,7 +383,8 @@ int fsm_find_audit(struct fsm *f, int64_t since_ms, uint64_t after_index, struct
                    uint64_t *ret_number) {
     uint64_t first = f->audit.removed + 1, end = f->audit.last + 1;
 
-    /* Indexes grow with the numbers, and so do stamps less the steps of the clock. */
+    /* Binary search: log indexes increase with the record number, and so do timestamps minus the
+     * sum of clock steps. */
     while (first < end) {
         uint64_t middle = first + (end - first) / 2;
         Chronos__Internal__V1__AuditRecord *rec;

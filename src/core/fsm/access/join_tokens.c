@@ -1,15 +1,15 @@
-/* PutJoinToken, UseJoinToken: what new machines may come in with.
+/* PutJoinToken and UseJoinToken: manage the tokens with which new machines join the cluster.
  *
- * A token lets in a number of machines of one kind until its time is over. The secret is nowhere
- * here, only its hash. All tokens are one record: there are few, and they are seldom looked at.
- * A machine is known by its key: one whose answer was lost asks again and is not counted twice.
- * What is used up or expired stays until its place is needed, so that whoever comes late is told
- * the reason. Thread: the loop. */
+ * A token admits a limited number of nodes, or of workers, until it expires. Only the hash of its
+ * secret is stored. All tokens share one record, because there are few and they are rarely read. A
+ * machine is identified by its key, so it is not counted twice if it repeats a request whose
+ * response was lost. A used or expired token is kept until its slot is needed, so that a late
+ * request gets the exact reason for its rejection. Thread: the loop. */
 #include "core/fsm/store.h"
 
 #include <errno.h>
 
-#define NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
+#define NODE_ID_MAX 65535 /* an entry identifies its proposer by a 16-bit node id */
 
 typedef Chronos__Internal__V1__JoinTokensRecord tokens_record;
 typedef Chronos__Internal__V1__JoinTokenRecord token_record;
@@ -18,7 +18,8 @@ static struct slice tokens_key(void) {
     return slice_of("pjoin", 5);
 }
 
-/* The record, to be changed in place: it is in the arena, with room for one more token. */
+/* Unpacks the record into the arena, where it can be modified, with capacity for one more token.
+ * Returns 0 or a negative error. */
 static int load(struct fsm *f, struct apply *a, struct overlay_entry **ret_entry,
                 tokens_record **ret) {
     struct overlay_entry *e;
@@ -59,7 +60,7 @@ static int save(struct fsm *f, struct overlay_entry *e, const tokens_record *t) 
     return store_put(f, e, slice_of(f->encode.data, f->encode.len));
 }
 
-/* Every byte is looked at, also behind a difference. */
+/* Returns true if @x and @y are equal. Compares in constant time if their lengths match. */
 static bool same(ProtobufCBinaryData x, struct slice y) {
     uint8_t differ = 0;
 
@@ -84,7 +85,7 @@ static bool is_over(const token_record *t, int64_t at_ms) {
     return t->uses == 0 || t->until_ms <= at_ms;
 }
 
-/* The oldest that is good for nothing goes. False: there is none. */
+/* Removes the oldest token that is used up or expired. Returns false if there is none. */
 static bool make_room(tokens_record *t, int64_t at_ms) {
     for (size_t i = 0; i < t->n_tokens; i++) {
         if (!is_over(t->tokens[i], at_ms))
@@ -145,7 +146,8 @@ int apply_put_join_token(struct fsm *f, struct apply *a, const void *item, struc
 
 /* ---- UseJoinToken ---------------------------------------------------------------------------- */
 
-/* Above all ids that were ever a member's or were given to a newcomer that is still on its way. */
+/* Returns an id above those of all past and present members, and of nodes that are still
+ * joining. */
 static uint64_t next_node_id(const struct fsm *f, const tokens_record *t) {
     uint64_t last = 0;
 
@@ -157,7 +159,7 @@ static uint64_t next_node_id(const struct fsm *f, const tokens_record *t) {
     return last + 1;
 }
 
-/* Who has come in with @one by this key; NULL: nobody. */
+/* Returns the machine that has joined with the token @one and @key, or NULL if there is none. */
 static const Chronos__Internal__V1__JoinedRecord *find_joined(const token_record *one,
                                                               struct slice key) {
     for (size_t i = 0; i < one->n_joined; i++)
@@ -166,7 +168,8 @@ static const Chronos__Internal__V1__JoinedRecord *find_joined(const token_record
     return NULL;
 }
 
-/* Why @one does not let in a machine; NULL: it does. @key may be empty: not known yet. */
+/* Returns the reason why @one does not admit the machine, or NULL if it does. @key is empty if it
+ * is not known yet. */
 static const char *check_use(const token_record *one, uint32_t kind, struct slice key,
                              int64_t at_ms) {
     if (one->until_ms <= at_ms)
@@ -196,7 +199,7 @@ int fsm_check_join(struct fsm *f, const struct fsm_join *j, int64_t now_ms, stru
     return 0;
 }
 
-/* One more machine that came in with @one. */
+/* Records that the machine @who has used the token @one. Returns 0 or -ENOMEM. */
 static int let_in(struct fsm *f, token_record *one, Chronos__Internal__V1__JoinedRecord *who) {
     Chronos__Internal__V1__JoinedRecord **all =
         arena_alloc(&f->arena, (one->n_joined + 1) * sizeof(*all));

@@ -1,8 +1,9 @@
-/* StepClock: the clocks that the cluster follows were set.
+/* StepClock: records a jump of the cluster time.
  *
- * The time itself is moved where every entry's stamp is taken (fsm_apply.c). Here is what else must
- * not notice: ages are differences of stamps less the sum of all steps, and what runs until an
- * instant runs until another one. The watermarks of schedules follow by RewindSchedules. */
+ * fsm_apply.c changes the time itself, where it reads each entry's timestamp. This file keeps
+ * durations unaffected. It updates the sum of clock steps, which is subtracted from timestamps to
+ * compute ages, and it shifts the drain deadlines by the step. The watermarks of schedules are
+ * corrected separately, by RewindSchedules. */
 #include "core/fsm/cluster/cluster_shared.h"
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_shared.h"
@@ -10,7 +11,7 @@
 
 #include <stdlib.h>
 
-#define STEP_MS_MAX 253402300799999LL /* to the end of the year 9999 */
+#define STEP_MS_MAX 253402300799999LL /* from 1970 to the end of the year 9999 */
 
 static int64_t moved(int64_t until_ms, int64_t by_ms) {
     return until_ms < INT64_MAX - STEP_MS_MAX ? MAX(until_ms + by_ms, 1) : until_ms;
@@ -53,7 +54,7 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
         lines_refresh_queue(f, q);
     retention_unsure(f, a->now_ms);
     f->work_pause.resumed_ms = MIN(f->work_pause.resumed_ms, a->now_ms);
-    if (p->resumed_ms > a->now_ms) { /* lifted at an instant that is still to come */
+    if (p->resumed_ms > a->now_ms) { /* the time of the resume now lies in the future */
         p->resumed_ms = a->now_ms;
         f->output.schedules_pause_changed = true;
     }

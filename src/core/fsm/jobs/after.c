@@ -1,14 +1,16 @@
-/* Jobs that follow others.
+/* Dependencies between jobs. In this code a "leader" is an upstream job, and a "follower" is a
+ * dependent job.
  *
- * A job may name others that must end first (its leaders). It is held until its rule is met: all of
- * them completed, all of them ended, or one of them failed. When the rule can no longer be met it
- * is cancelled, with the reason in its record.
+ * A dependent job is held until its rule is met: all of its upstream jobs have completed, all have
+ * finished, or one has failed. If the rule can no longer be met, the job is cancelled, and the
+ * reason is stored in its record.
  *
- * Who waits for whom is kept in memory and rebuilt from the records of the followers. A leader has
- * at most FSM_FOLLOWERS_MAX of them, and a command decides about no more than that many: when a
- * long chain falls, the leaders that are left are marked in their records (untold), and the DueJobs
- * that follow go on with the one of the lowest number. So every node decides the same with each
- * command, also one that was started anew in between. Thread: the loop. */
+ * The graph is kept in memory and rebuilt from the records of the dependents. A job has at most
+ * FSM_FOLLOWERS_MAX dependents, and one command processes at most that many. If a command exceeds
+ * this budget, as when a long chain is cancelled, the remaining upstream jobs are marked as
+ * "untold" in their records. Later DueJobs commands process them, lowest job number first. Every
+ * node thus makes the same decisions in each command, even if it restarted in between.
+ * Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 
 #include "core/fsm/jobs/jobs_internal.h"
@@ -27,7 +29,7 @@ static bool completed(int32_t state) {
     return state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED;
 }
 
-/* ---- numbers in arrays ----------------------------------------------------------------------- */
+/* ---- arrays of job numbers ------------------------------------------------------------------- */
 
 static int push(uint64_t **items, size_t *count, size_t *cap, uint64_t seq) {
     if (ARRAY_RESERVE(*items, *cap, *count + 1) < 0)
@@ -60,7 +62,7 @@ static void pop_untold(struct after *x) {
     heap_down(x, x->untold, x->untold_count, 0, x->untold[x->untold_count]);
 }
 
-/* The next of the jobs in a record. 0; 1: there is none left; ERR_CORRUPT. */
+/* Reads the next upstream job from a record's list. Returns 0, 1 at the end, or ERR_CORRUPT. */
 static int next_leader(struct wire_reader *ids, uint64_t *ret) {
     char id[JOB_ID_BYTES_MAX] = "";
     struct wire_field field;
@@ -74,9 +76,11 @@ static int next_leader(struct wire_reader *ids, uint64_t *ret) {
     return job_id_parse(id, ret) == 0 ? 0 : ERR_CORRUPT;
 }
 
-/* ---- what a specification says --------------------------------------------------------------- */
+/* ---- reading dependencies from a spec -------------------------------------------------------- */
 
-/* "j1h", or "#2": the job of an earlier place in the same call. 0: neither. */
+/* Returns the number of the job that @text refers to, or 0 if it is invalid. @text is a job id
+ * ("j1h") or the position of an earlier item in the same call ("#2"). *ret_more is the number of
+ * additional jobs that this item created. */
 static uint64_t leader_of(const struct fsm *f, struct slice text, const struct fsm_result *res,
                           uint64_t *ret_more) {
     char id[JOB_ID_BYTES_MAX];
@@ -127,7 +131,8 @@ static int read_completed(struct fsm *f, struct apply *a, uint64_t seq, bool *re
     return u64map_put(&f->after.finished, seq, (void *) (uintptr_t) &values[*ret]);
 }
 
-/* One leader more. *res is a refusal when it cannot be one. */
+/* Adds the upstream job @seq to @w. If it does not exist or a limit is exceeded, @res gets the
+ * reason. Returns 0 or a negative error. */
 static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t seq,
                struct fsm_result *res) {
     const struct after_leader *l = u64map_get(&f->after.leaders, seq);
@@ -174,7 +179,7 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
     int r;
 
     ret->count = 0;
-    /* Specifications come from checked requests; one that cannot be read follows nobody. */
+    /* Specs come from validated requests. Treat an undecodable one as having no dependencies. */
     if (f->feature_level < 2 || record_decode(&record_shape_job_spec, spec, &head, &at) < 0 ||
         head.after.len == 0)
         return 0;
@@ -193,7 +198,7 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
     return 0;
 }
 
-/* Whether a job without open leaders may start, or, with one that decides, at once. */
+/* Returns true if the rule of @w is already met, so that the job need not wait. */
 static bool is_met(const struct after_wants *w) {
     if (w->when == (int32_t) RULE(ANY_FAILED))
         return w->decided > 0;
@@ -225,7 +230,7 @@ int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
             ret->count = 0; /* the removed job may be the one whose failure met the rule */
             return 0;
         } else if (r == 0 && asked && asked->code == FSM_EXISTING) {
-            r = add(f, a, ret, asked->job_seq, res); /* it holds the unique key */
+            r = add(f, a, ret, asked->job_seq, res); /* this job holds the retry's unique key */
         } else if (r == 0 && asked && (state == S_FAILED || state == S_CANCELLED)) {
             refuse(res, "a job that it depends on could not be retried");
         } else if (r == 0) {
@@ -263,7 +268,7 @@ int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *r
     return 0;
 }
 
-/* ---- who waits for whom ---------------------------------------------------------------------- */
+/* ---- the dependency graph -------------------------------------------------------------------- */
 
 static void free_leader(struct after_leader *l) {
     free(l->followers);
@@ -280,7 +285,7 @@ static struct after_leader *leader_new(struct fsm *f, uint64_t seq) {
     return l;
 }
 
-/* Nobody asks for it any more. */
+/* Frees the graph node of the upstream job @seq, unless it has dependents or is still untold. */
 static void drop_leader(struct fsm *f, uint64_t seq) {
     struct after_leader *l = u64map_get(&f->after.leaders, seq);
 
@@ -394,7 +399,7 @@ bool fsm_after_needs(const struct fsm *f, uint64_t seq) {
     return u64map_get(&f->after.leaders, seq) != NULL;
 }
 
-/* ---- leaders end ----------------------------------------------------------------------------- */
+/* ---- when an upstream job finishes ----------------------------------------------------------- */
 
 int after_ends(struct fsm *f, uint64_t seq, struct record_job *rec) {
     struct after_leader *l = u64map_get(&f->after.leaders, seq);
@@ -465,7 +470,7 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
     struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     if (!x)
-        return 0; /* cancelled by another one that ended with this command */
+        return 0; /* another upstream job has already decided it in this command */
     ASSERT(j && x->open > 0);
     x->open--;
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && !ok)

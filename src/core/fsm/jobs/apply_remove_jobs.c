@@ -1,8 +1,8 @@
-/* RemoveJobs: ended jobs go, with their output.
+/* RemoveJobs: deletes finished jobs and their output.
  *
- * The leader names those that it found old, and here is decided whether each may go, by the rules
- * as they stand at this entry and by its stamp: a rule that was changed in between counts, and no
- * leader can remove what is still to be kept. */
+ * The leader only lists candidates. Each one is checked again here, using the current rules and the
+ * entry's timestamp. A rule that changed in the meantime therefore takes effect, and no leader can
+ * remove a job that must still be kept. */
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
 

@@ -1,13 +1,13 @@
-/* What happens to jobs by time alone, and when.
+/* Job timers: delayed starts, retry delays, queue timeouts and total timeouts.
  *
- * Each job that has not ended has at most one entry in a heap: the next instant at which something
- * is to be done to it. What that is follows from its record when the instant has come. The leader
- * sleeps until the first of them and proposes DueJobs (core/controllers/due.c).
+ * Each unfinished job has at most one entry in a heap, for its earliest timer. When that expires,
+ * the job's record determines the action. The leader sleeps until the first timer expires and then
+ * proposes DueJobs (core/controllers/due.c).
  *
- * An instant that is so long after something is kept less the sum of all steps of the clock:
- * setting the clock makes no wait longer or shorter. An instant that a user named is one of the
- * calendar and stays what it is; setting the clock brings it nearer or further away. Equal instants
- * go by job number, so that all nodes do the same in the same order. Thread: the loop. */
+ * Relative timers are stored minus the sum of clock steps, so setting the clock does not change
+ * their duration. A calendar time that a user specified is fixed, so setting the clock changes how
+ * long the job waits for it. Ties are broken by job number, so that all nodes process timers in the
+ * same order. Thread: the loop. */
 #include "core/fsm/schedules/schedules_shared.h"
 
 #include "core/fsm/jobs/after_internal.h"
@@ -55,15 +55,15 @@ static int set(struct fsm *f, struct fsm_job *j, int64_t at_ms) {
     return 0;
 }
 
-/* ---- what a record says ---------------------------------------------------------------------- */
+/* ---- the timers in a record ------------------------------------------------------------------ */
 
-/* INT64_MAX: nothing happens to it by time alone. An attempt that was asked to end is left alone.
- */
+/* Returns the job's earliest timer, minus the sum of clock steps, or INT64_MAX if it has none. The
+ * total timeout is ignored if the attempt was already asked to stop. */
 static int64_t next_of(const struct fsm *f, const struct record_job *rec, bool *ret_calendar) {
     int64_t at_ms = INT64_MAX;
 
     *ret_calendar = rec->run_at_ms != 0;
-    if (rec->run_at_ms != 0) /* no other instant is set before it may start */
+    if (rec->run_at_ms != 0) /* no other timer is set before the start time */
         return rec->run_at_ms - f->clock_steps_ms;
     if (rec->wait_until_ms != 0)
         at_ms = rec->wait_until_ms;
@@ -96,10 +96,10 @@ bool due_matches(const struct fsm *f, const struct fsm_job *j, const struct reco
 }
 
 int64_t due_in(const struct fsm *f, const struct apply *a, int64_t ms) {
-    return MAX(a->now_ms - f->clock_steps_ms + ms, (int64_t) 1); /* 0 is none */
+    return MAX(a->now_ms - f->clock_steps_ms + ms, (int64_t) 1); /* 0 would mean no timer */
 }
 
-/* What is run again by hand is run now. */
+/* Sets the start time or the delay of a new job. A manual retry skips the delay. */
 static void begin(const struct fsm *f, const struct apply *a, const struct record_job_spec *t,
                   struct record_job *rec) {
     if (t->run_at_ms > a->now_ms)
@@ -119,7 +119,7 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
             rec->end_by_ms = 0;
         return;
     }
-    /* Specifications come from checked requests; one that cannot be read has no times. */
+    /* Specs come from validated requests. Treat an undecodable one as having no timers. */
     if (f->feature_level < 2 ||
         record_decode(&record_shape_job_spec, record_job_options(rec), &t, &at) < 0)
         return;
@@ -172,7 +172,8 @@ void due_over(const struct fsm *f, struct record_job *rec) {
     rec->failure_message = slice_of(why, strlen(why));
 }
 
-/* What runs is asked to end, as by a cancel; its report then ends the job. */
+/* Handles an expired total timeout. A pending job fails at once. A running attempt is asked to
+ * stop, as for a cancellation, and the job finishes when the worker reports. */
 static int end_all(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                    struct overlay_entry *e) {
     if (j->state == S_PENDING) {

@@ -5,15 +5,17 @@
 
 /* ---- jobs.c -------------------- */
 
-/* A job in no list yet, state UNSPECIFIED. NULL: -ENOMEM. */
+/* Allocates a job in state UNSPECIFIED that is not in any list yet. Returns NULL if out of
+ * memory. */
 struct fsm_job *jobs_new(struct fsm *f, uint64_t seq) _must_check_;
 void jobs_free_all(struct fsm *f);
-/* The one setter of a job's state: asserts the edge, keeps lists and counters, writes @rec (whose
- * other fields the caller has set) and emits the event. @j is dead when the new state is terminal.
- */
+/* Changes the state of @j. No other function may do so. Asserts that the transition is valid,
+ * updates lists and counters, writes @rec (whose other fields the caller has set) and emits the
+ * event. If the new state is terminal, @j is freed. */
 int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                     struct overlay_entry *e, enum job_event event) _must_check_;
-/* What the specification of a job that is new in memory says of where and when it runs. */
+/* Initializes the placement requirements, queue and unique key of @j from its spec. Returns 0 or
+ * -ENOMEM. */
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
 /* Creates a pending job with the next number. @rec has its specification and origin; the rest is
  * filled in here. Only admission.c may call this. */
@@ -22,20 +24,24 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec,
 /* Applies the item @s, which retries a finished job (retry_job.c). */
 int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,
                struct fsm_result *res) _must_check_;
-/* Put @j into the list its state and its holds demand (also for fsm_open). */
+/* Adds @j to the list that matches its state and holds. Also used by fsm_open. */
 void jobs_link(struct fsm *f, struct fsm_job *j);
-/* What a pending job waits for, as its record says: FSM_HOLD_... Whoever adds a kind of waiting
- * adds a field to the record and a line here. */
+/* Returns the conditions that a pending job waits for, as a mask of FSM_HOLD_* bits. A new kind of
+ * hold needs a field in the record and a check in this function. */
 uint8_t jobs_holds(const struct record_job *rec);
-/* A client may come back and ask for @j, which has not ended, by a key. */
+/* Records that an idempotency key refers to the unfinished job @j, so that the job is kept as long
+ * as the key. Returns 0 or a negative error. */
 int jobs_note_key(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
-/* The attempt that @rec tells of is the first of a schedule's run, ... */
+/* Records the start of the current attempt in rec->began_ms, if it is the first attempt of a
+ * schedule's run. */
 void jobs_began(const struct fsm *f, struct record_job *rec);
-/* ... or would have been: no process of it was started. */
+/* Undoes jobs_began() for an attempt that never started a process. */
 void jobs_began_not(const struct fsm *f, struct record_job *rec);
-/* A name (worker id) as a string that lives until the next apply. */
+/* Returns @s, such as a worker id, as a string that is valid until the next apply. Returns NULL if
+ * out of memory. */
 const char *jobs_name(struct fsm *f, struct slice s) _must_check_;
-/* The record of a job that has ended, to be changed and put back. 0 or negative. */
+/* Opens the record of a finished job, to be changed and written with jobs_put_ended(). Returns 0 or
+ * a negative error. */
 int jobs_open_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_job *ret,
                     struct overlay_entry **ret_entry) _must_check_;
 int jobs_put_ended(struct fsm *f, const struct record_job *rec,
@@ -69,60 +75,66 @@ void unique_release(struct fsm *f, struct fsm_job *j);
 
 /* ---- due.c -------------------- */
 
-/* @rec has come to its state from @from, or was released (@from PENDING): set the instants that its
- * specification asks for, and forget those that are over. */
+/* Sets the timers that the job's spec asks for, and clears those that no longer apply. Call this
+ * when @rec has changed state from @from, or was released from a hold (@from is then PENDING). */
 void due_enter(const struct fsm *f, const struct apply *a, struct record_job *rec,
                Chronos__V1__JobState from);
-/* So long from now, as it is kept. */
+/* Returns the time @ms from now in its stored form, which excludes the sum of clock steps. */
 int64_t due_in(const struct fsm *f, const struct apply *a, int64_t ms);
-/* The running attempt of @rec ends because total_timeout is over: say so. */
+/* Sets the failure reason and message in @rec for an expired total_timeout. */
 void due_over(const struct fsm *f, struct record_job *rec);
-/* @rec is what @j is now: keep the next instant at which something happens to it. 0 or -ENOMEM. */
+/* Updates the heap entry of @j from its current record @rec. Returns 0 or -ENOMEM. */
 int due_follow(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
 void due_remove(struct fsm *f, struct fsm_job *j);
-/* Whether the heap says of @j what @rec does, and is one. */
+/* Returns true if the heap entry of @j matches @rec and is in heap order. */
 bool due_matches(const struct fsm *f, const struct fsm_job *j, const struct record_job *rec);
 
 /* ---- tally.c -------------------- */
 
 void tally_begin(struct fsm *f);
-/* Since when a ready job is so, as its record says: less the sum of clock steps. */
+/* Returns when the job became ready, minus the sum of clock steps. */
 int64_t tally_ready_ms(const struct record_job *rec);
 void tally_add_ready(struct fsm_job *j);
 void tally_remove_ready(struct fsm_job *j);
-/* All jobs are there: in the order in which they became ready. */
+/* Sorts the ready jobs by the time at which they became ready. Call this after loading all jobs. */
 void tally_loaded(struct fsm *f);
-/* @event has happened to @j. @rec: as it is now, but its state. */
+/* Counts @event for @j. @rec must be up to date, except for its state. */
 void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                  const struct record_job *rec, enum job_event event);
-/* Recount; assertion on difference. */
+/* Recomputes the gauges and asserts that they match. */
 void tally_check(const struct fsm *f);
 
 /* ---- retries.c -------------------- */
 
-/* A report ends the attempt of @rec by @event. What becomes of the job: JOB_EVENT_FAIL_RETRY when
- * it is tried again, @rec saying when; JOB_EVENT_FAIL when its time was over. */
+/* Applies the retry policy to an attempt that @report ends with @event. Returns
+ * JOB_EVENT_FAIL_RETRY if the job is retried, and stores the time of the retry in @rec. Returns
+ * JOB_EVENT_FAIL if the attempt was stopped by the total timeout. Otherwise returns @event. */
 enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_t seq,
                              const struct item_update *report, struct record_job *rec,
                              enum job_event event);
 
 /* ---- attempts.c -------------------- */
 
-/* The running attempt ends and its job does not: note it in @rec, whose list then lives until the
- * next call. @report: what its worker says; NULL: the worker was lost. */
+/* Adds the running attempt to the earlier attempts in @rec, when the attempt ends but the job does
+ * not. The new list is valid until the next call. @report is the worker's report, or NULL if the
+ * worker was lost. */
 int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
                   Chronos__V1__AttemptEnd end, const struct item_update *report) _must_check_;
-/* The worker of @j could not start it. *ret_go_on: another one has not tried. */
+/* Records that the worker of @j could not start it. *ret_go_on is true if the job should be tried
+ * on another worker. Returns 0 or a negative error. */
 int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) _must_check_;
-/* Who could not start @j, from its record. 0, ERR_CORRUPT, -ENOMEM. */
+/* Loads the set of workers that could not start @j from its record. Returns 0, ERR_CORRUPT or
+ * -ENOMEM. */
 int attempts_load(struct fsm_job *j, const struct record_job *rec) _must_check_;
 bool attempts_match(const struct fsm_job *j, const struct record_job *rec);
 
 /* ---- each.c -------------------- */
 
-/* 0 or -ENOMEM; then each_end() follows. */
+/* Starts iterating over the workers that match @spec. Returns 0 or -ENOMEM. After a success, the
+ * caller must call each_end(). */
 int each_begin(struct fsm *f, struct slice spec, struct each *ret) _must_check_;
-/* The one for the next worker, valid until the next call; as it was submitted when nobody fits. */
+/* Returns the spec for the next worker, which is valid until the next call. If no worker matches,
+ * returns the spec as it was submitted. */
 struct slice each_next(const struct fsm *f, struct each *e);
 void each_end(struct each *e);
 
@@ -130,31 +142,34 @@ void each_end(struct each *e);
 
 #define RETENTION_LOOK_AGAIN_MS (3600LL * 1000)
 #define RETENTION_DIGEST_BYTES 88
-/* Append it to what is digested, once there is any of it. */
+/* Writes the retention state at @p for the digest, unless it is all zero. Returns the new end. */
 uint8_t *retention_digest(const struct fsm *f, uint8_t *p);
-/* False: there is nothing of it. */
+/* Copies @t to @ret. Returns false if all fields are zero. */
 bool retention_encode(const struct retention *t, Chronos__Internal__V1__RetentionState *ret);
-/* False: impossible facts. */
+/* Reads the retention state from @m. Returns false if it is invalid. */
 bool retention_decode(const Chronos__Internal__V1__StateMeta *m,
                       struct retention *ret) _must_check_;
 
-/* A sum that ends at INT64_MAX. */
+/* Returns @at_ms + @by_ms, saturating at INT64_MAX. */
 int64_t retention_later(int64_t at_ms, int64_t by_ms);
-/* ... which run of @s it is, when it is made, ... */
+/* Stores in @rec the run number of a new job of the schedule @s. */
 void retention_note_run(const struct fsm *f, struct record_schedule *s, struct record_job *rec);
-/* ... and what it counts for from its end on. @j is still in its queue. */
+/* Stores the size of a job that has finished in @rec, and adds it to the retention totals. @j must
+ * still be in its queue. Returns 0 or a negative error. */
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
                        struct record_job *rec) _must_check_;
 bool retention_rules_ok(const struct record_retention *r);
-/* Somebody needs the ended job @seq: it stays. Whatever keeps numbers of jobs says so here. */
+/* Returns true if the finished job @seq is still referenced and must be kept. Any new feature that
+ * stores job numbers must add its check to this function. */
 bool retention_is_needed(const struct fsm *f, uint64_t seq);
-/* When the ended job @seq may go: at or before @now_ms, now; INT64_MAX: never by itself. Less the
- * steps of the clock, as are the results of the other functions here. 0, ERR_CORRUPT, negative. */
+/* Computes when the finished job @seq may be removed, minus the sum of clock steps. A time that is
+ * not in the future means now, and INT64_MAX means that no rule removes the job. Returns 0,
+ * ERR_CORRUPT or another negative error. */
 int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int64_t now_ms,
                   int64_t *ret_due_ms) _must_check_;
 
 /* ---- keys.c: idempotency -------------------- */
 
-/* Forget up to @budget keys that have expired, or for which there would be no room if @wanted more
- * were remembered. */
+/* Deletes up to @budget idempotency keys that have expired, or that must be evicted to make space
+ * for @wanted new ones. */
 int keys_purge(struct fsm *f, struct apply *a, uint64_t wanted, unsigned budget) _must_check_;

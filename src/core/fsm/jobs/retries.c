@@ -1,11 +1,10 @@
-/* Whether a job that has failed is tried again, and when.
+/* Decides whether and when a failed job is retried automatically.
  *
- * Only a job that asks for it, and only what its command did: an exit code that is not marked
- * final, a signal, the time limit. Attempts that were lost with their worker are counted apart, by
- * max_attempts. Waits grow by a factor up to a cap. They differ by up to a tenth, derived from the
- * job and the attempt, so that what failed together does not come back together, and every node
- * still finds the same instant.
- * Thread: the loop. */
+ * A job is retried only if it has a retry policy and its command failed, with an exit code that is
+ * not marked as final, a signal or a timeout. Attempts that were lost with their worker are limited
+ * separately, by max_attempts. The delay grows exponentially up to a maximum. A jitter of up to 10%
+ * keeps jobs that failed together from being retried together. The jitter is derived from the job
+ * and attempt numbers, so every node computes the same time. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #include "base/rand.h"
@@ -13,9 +12,9 @@
 #include "chronos/generated/schema_limits.h"
 
 #define EXIT_AGAIN_LATER 75 /* EX_TEMPFAIL of sysexits.h */
-#define SPREAD 10000        /* of which a tenth is a thousand */
+#define SPREAD 10000        /* the jitter is computed in ten-thousandths of the delay */
 
-/* False: it asks for none. */
+/* Reads the retry policy from @spec and applies its defaults. Returns false if there is none. */
 static bool policy_of(struct slice spec, struct record_retry *ret) {
     struct record_job_spec t;
     size_t at;
@@ -55,7 +54,7 @@ static int64_t wait_ms(const struct record_retry *p, uint64_t seq, const struct 
     return ms + ms * ((int64_t) rng_below(&rng, SPREAD / 5 + 1) - SPREAD / 10) / SPREAD;
 }
 
-/* What the command itself did. */
+/* Returns true if @reason is a failure of the command itself. */
 static bool is_failed_try(int32_t reason) {
     return reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE ||
            reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL ||
@@ -80,7 +79,7 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
         return event;
     until_ms = due_in(f, a, wait_ms(&p, seq, rec));
     if (rec->end_by_ms > 0 && until_ms >= rec->end_by_ms)
-        return event; /* it would only wait for its end */
+        return event; /* the total timeout would expire before the retry */
     rec->wait_until_ms = until_ms;
     return JOB_EVENT_FAIL_RETRY;
 }

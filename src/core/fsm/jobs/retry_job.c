@@ -16,7 +16,7 @@
 #include <errno.h>
 
 #define CHAIN_MAX 1000        /* retries of one job that are followed to find the newest */
-#define CHAIN_STEP_BYTES 1024 /* what each step counts against FSM_CREATED_BYTES_MAX */
+#define CHAIN_STEP_BYTES 1024 /* cost of each step, counted against FSM_CREATED_BYTES_MAX */
 
 int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
                       Chronos__V1__JobState *ret_state) {

@@ -1,6 +1,7 @@
-/* SetNotifier: a notifier is made, changed, tried or deleted; or who is told in the whole cluster.
+/* SetNotifier: creates, tests or deletes a notifier, rotates its secret, or sets the cluster-wide
+ * notification rule.
  *
- * Whoever proposes has checked addresses and secrets; here is decided what depends on the other
+ * The proposer validates addresses and secrets. This file makes the checks that depend on the other
  * notifiers. */
 #include "core/fsm/notify/notices_internal.h"
 
@@ -40,7 +41,8 @@ static bool same(struct slice a, struct slice b) {
     return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
-/* One that is asked for twice, because the first answer was lost, is made once. */
+/* Handles the creation of a notifier that already exists. An identical request succeeds without a
+ * change, because the client may be repeating a call whose response was lost. */
 static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
                         struct slice with, struct fsm_result *res) {
     struct record_notifier rec, wanted;
@@ -58,7 +60,8 @@ static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifie
     return 0;
 }
 
-/* The old secret signs for a while, too, so that a receiver can change over in peace. */
+/* Rotates the signing secret. Notifications are also signed with the old secret for a while, so
+ * that the receiver has time to switch. */
 static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct slice with,
                          struct fsm_result *res) {
     struct record_notifier rec, fresh;
@@ -85,7 +88,8 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
     return notifiers_put(f, n, &rec, e);
 }
 
-/* It leaves at once, whatever the receiver has said before. */
+/* Queues a test notification. Also enables the notifier and clears its backoff, so that delivery
+ * starts at once regardless of the receiver's earlier responses. */
 static int test(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct fsm_result *res) {
     struct record_notice x = {.event = FSM_NOTICE_TEST};
     struct record_notifier rec;

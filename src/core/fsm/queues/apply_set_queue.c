@@ -1,7 +1,7 @@
-/* SetQueue: what a queue may do.
+/* SetQueue: changes the settings of a queue.
  *
- * What runs goes on whatever the new limits are: they say what may start. A queue whose settings
- * are all back to none has no record. */
+ * Limits only control which jobs may start, so running jobs are not affected. If all settings are
+ * reset to their defaults, the queue's record is deleted. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"
@@ -49,7 +49,8 @@ static void take(const struct item_set_queue *s, struct record_queue *r) {
         r->notify = s->notify;
 }
 
-/* What has ended is counted while a limit asks for it, each time anew. */
+/* Starts or stops counting the queue's finished jobs. They are counted only while a count or size
+ * limit is set, and the count restarts from zero each time. */
 static void count_ended(struct fsm *f, const struct apply *a, struct fsm_queue *q) {
     bool counts = q->limits.keep_jobs_max > 0 || q->limits.keep_bytes_max > 0;
 
@@ -94,7 +95,7 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
         queue_unkeep(f, q);
     }
     lines_refresh_queue(f, q);
-    f->output.jobs_released = true; /* perhaps: the scheduler looks */
+    f->output.jobs_released = true; /* jobs may now be able to start, so wake the scheduler */
     f->output.retention_changed =
         (s->fields & (SET_REMOVE_AFTER | SET_KEEP_JOBS | SET_KEEP_BYTES)) != 0;
     return r;

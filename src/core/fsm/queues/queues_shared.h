@@ -5,7 +5,7 @@
 
 /* ---- queues.c -------------------- */
 
-/* Attaches a job that is new in memory to its queue, lane and group. Returns 0 or -ENOMEM. */
+/* Attaches a newly created or loaded job to its queue, lane and group. Returns 0 or -ENOMEM. */
 int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec) _must_check_;
 void queues_leave(struct fsm *f, struct fsm_job *j);
 /* Updates the queue's counters for a state change of @j. */

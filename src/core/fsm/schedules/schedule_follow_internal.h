@@ -88,7 +88,8 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
 /* Queues an event for the dependents when the job @rec finishes a schedule's run. */
 int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
-/* The retry @job_seq, whose record is @rec, has completed a run of f->work. */
+/* Queues an event for the dependents when the retry @job_seq, whose record is @rec, has completed a
+ * run of f->work. */
 int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *rec,
                        uint64_t job_seq) _must_check_;
 /* Queues an event saying that the ticks that f->work skipped after @after_s will be decided

@@ -1,11 +1,12 @@
-/* What the files of fsm/ about schedules share.
+/* Declarations that are private to schedules/.
  *
- * One schedule is worked on at a time: loaded from its record into f->work, changed, stored. A run
- * of it that ends meanwhile (a pending one that is cancelled) is taken off f->work, so that nothing
- * decides on a record that is being rewritten.
- * Invariants, between commands: open_runs are exactly the unfinished jobs of the schedule and their
- * retries; a tick waits only while a run is open; a run other than the first open one was allowed
- * to start beside others. Thread: the loop. */
+ * One schedule is modified at a time. It is loaded from its record into f->work, changed, and
+ * stored. If one of its runs finishes in the meantime (because a pending run is cancelled), the
+ * change is made in f->work, so that no decision uses the outdated record.
+ *
+ * Invariants between commands: open_runs lists exactly the unfinished jobs of the schedule and
+ * their retries. A tick is buffered only while a run is open. Every open run other than the first
+ * was allowed to overlap. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/fsm_state.h"
@@ -14,7 +15,8 @@
 
 #define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define OVERLAP(x) CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_##x
-#define REASON_NOT_RUN_FIRST REASON(WINDOW) /* from here on reasons say why a tick did not run */
+/* This reason and all later ones explain why a tick did not run. */
+#define REASON_NOT_RUN_FIRST REASON(WINDOW)
 
 struct schedule_wait {
     int64_t tick_s;
@@ -22,20 +24,20 @@ struct schedule_wait {
     int32_t cause; /* Chronos__V1__TickReason, as it was proposed */
 };
 
-/* Ticks that made a job, or will, without one between them that did not. */
+/* A range of consecutive ticks that have all created a job, or will create one. */
 struct schedule_ran {
     int64_t first_s, last_s;
 };
 #define SCHEDULE_RAN_MAX 8
 
-/* The schedule that is being worked on. */
+/* The schedule that is being modified. */
 struct schedule_work {
-    struct fsm_schedule *view; /* NULL: none */
+    struct fsm_schedule *view; /* NULL if no schedule is loaded */
     struct overlay_entry *entry;
     struct record_schedule rec; /* slices into the entry, the command or the arena */
     bool rerun;                 /* the tick that is being decided is a rerun (schedule_rerun.c) */
-    struct slice once;          /* the job of the run that is being started; empty: rec.job */
-    uint64_t *open;             /* owned, as all three: reused */
+    struct slice once;          /* overrides rec.job for the run being started, unless empty */
+    uint64_t *open;             /* owned and reused, as are waits and packed */
     size_t open_count, open_cap;
     struct schedule_wait *waits;
     size_t waits_count, waits_cap;
@@ -45,28 +47,28 @@ struct schedule_work {
     uint8_t ran_packed[2 * SCHEDULE_RAN_MAX * 10];
 };
 
-/* When schedules have a promise to be judged (promises.c). */
+/* The earliest pending run deadline ("promise") of one schedule (promises.c). */
 struct promise_due {
-    struct order_node node; /* at: less the sum of clock steps; tie: of the schedule */
+    struct order_node node; /* at: the deadline minus the sum of clock steps; tie: schedule seq */
 };
 
 struct promises {
-    struct u64map by_seq; /* of schedules -> struct promise_due, owned */
+    struct u64map by_seq; /* schedule seq -> struct promise_due, owned */
     struct order_tree due;
 };
 
-/* The schedules in memory, besides the map by number in struct fsm. */
+/* The in-memory state of all schedules, except for the map by number in struct fsm. */
 struct schedule_set {
     struct fsm_schedule *first, *last;
     struct schedule_slab *slabs; /* owned */
     struct fsm_schedule *unused; /* linked by next */
     struct follow follow;        /* the dependencies between schedules */
-    struct promises promises;    /* the deadlines that are still to be judged */
+    struct promises promises;    /* the deadlines that have not been evaluated yet */
     struct u64map unwell;        /* seq -> struct fsm_schedule; see schedule_health.c */
-    struct u64map troubled;      /* of those, the failing and the late ones */
+    struct u64map troubled;      /* the subset of unwell that is failing or late */
 };
 
-/* The next @count numbers of a packed field. 0, WIRE_END, ERR_PROTO. */
+/* Reads the next @count numbers of a packed field. Returns 0, WIRE_END or ERR_PROTO. */
 static inline int numbers_next(struct wire_reader *r, uint64_t *ret, size_t count) {
     for (size_t i = 0; i < count; i++) {
         int rc = wire_next_varint(r, &ret[i]);
@@ -87,49 +89,51 @@ void promises_free(struct fsm *f);
 /* Returns true if a schedule or a global pause has ever existed. Until then neither is part of the
  * digest, so a state without schedules keeps the digest that it had in the first release. */
 bool schedules_ever(const struct fsm *f);
-/* A schedule without record, at the end of the list: @seq is the greatest so far. NULL: -ENOMEM. */
+/* Appends a schedule to the list without writing a record. @seq must be the highest so far. Returns
+ * NULL if out of memory. */
 struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) _must_check_;
 void schedules_remove(struct fsm *f, struct fsm_schedule *s);
 bool schedules_name_ok(struct slice name);
-/* 0 with *ret, STORE_NOT_FOUND, negative. */
+/* Finds a schedule by name. Returns 0, STORE_NOT_FOUND or a negative error. */
 int schedules_find(struct fsm *f, struct slice name, struct fsm_schedule **ret,
                    struct errtext *err) _must_check_;
-/* The view says what the record says. */
+/* Updates the in-memory view @s from the record @rec. */
 void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, size_t open_count,
                     const struct schedule_wait *waits, size_t waits_count);
 int schedules_emit(struct fsm *f, uint64_t seq, enum fsm_schedule_change change) _must_check_;
-/* A run started by hand: neither pause nor max_runs holds it. */
+/* Returns true if @cause is a manual run, which is exempt from pauses and max_runs. */
 bool schedules_by_hand(int32_t cause);
 
-/* ---- schedule_work.c: a record, loaded and stored -------------------- */
+/* ---- schedule_work.c: loading and storing a record -------------------- */
 
-/* Read @s into f->work; fills what the flat decoding of the record leaves. A pause that is over is
- * taken off. */
+/* Loads the record of @s into f->work, including its lists, and clears an expired pause. Returns 0
+ * or a negative error. */
 int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) _must_check_;
-/* A new one: an empty record under @seq. */
+/* Initializes f->work with an empty record for the new schedule @s. */
 int schedule_load_new(struct fsm *f, struct fsm_schedule *s) _must_check_;
-/* Write f->work back, refresh the view, tell. f->work is free then. */
+/* Writes the record in f->work, updates the view and emits the event @change. f->work can then be
+ * used for another schedule. Returns 0 or a negative error. */
 int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change change) _must_check_;
-/* The open runs and the waiting ticks of @rec, whose whole bytes are @bytes, into @w. False: the
- * bytes are malformed or more than there can be. *ret_r is -ENOMEM or 0. */
+/* Decodes the packed @open_runs, and the buffered ticks of the encoded record @bytes, into @w.
+ * Returns false if they are malformed or exceed their limits. *ret_r is 0 or -ENOMEM. */
 bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct slice bytes,
                          int *ret_r) _must_check_;
 int schedule_add_open(struct schedule_work *w, uint64_t job_seq) _must_check_;
 int schedule_add_wait(struct schedule_work *w, struct schedule_wait wait) _must_check_;
 
-/* ---- schedule_ran.c: which ticks of f->work made a job -------------------- */
+/* ---- schedule_ran.c: the ticks of f->work that created a job -------------------- */
 
-/* From the packed pairs of a record. False: malformed. */
+/* Decodes the packed ranges of a record into @w. Returns false if they are malformed. */
 bool ran_read(struct schedule_work *w, struct slice packed) _must_check_;
-/* Into w->rec.ran_s. */
+/* Encodes the ranges into w->rec.ran_s. */
 void ran_pack(struct schedule_work *w);
 bool ran_has(const struct schedule_work *w, int64_t tick_s);
-/* @before_s: the tick before it, when that one is known. */
+/* Marks @tick_s as run. @before_s is the preceding tick, or -1 if that is unknown. */
 void ran_add(struct schedule_work *w, int64_t before_s, int64_t tick_s);
-/* It comes to nothing after all. */
+/* Unmarks @tick_s, because it will not run after all. */
 void ran_remove(struct schedule_work *w, int64_t tick_s);
 
-/* ---- schedule_history.c: the lines of f->work -------------------- */
+/* ---- schedule_history.c: the history lines of f->work -------------------- */
 
 struct outcome {
     int64_t tick_s;
@@ -140,133 +144,141 @@ struct outcome {
     bool fired;
     bool waiting;
     uint64_t job_seq;
-    struct slice after; /* name; see schedule_follow_internal.h */
-    bool apart;         /* it shares no line with what came before */
+    struct slice after; /* name of the upstream schedule; see schedule_follow_internal.h */
+    bool apart;         /* do not merge it into the previous history line */
 };
 
-/* A new line, or one more tick in the newest. *ret_ordinal may be NULL. */
+/* Adds @o to the history, as a new line or merged into the newest one. @ret_ordinal may be NULL. */
 int history_add(struct fsm *f, struct apply *a, const struct outcome *o,
                 uint64_t *ret_ordinal) _must_check_;
-/* What has become of a tick that waited; a new line when its own is no longer kept. */
+/* Records the final outcome of a buffered tick in its line @ordinal. If that line is no longer
+ * stored, adds a new one. */
 int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal,
                      const struct outcome *o) _must_check_;
-/* Withdraw what was decided about ticks after @now_s and not run; note in f->work which ran.
- * *ret_s: the instant up to which every tick has its outcome then. */
+/* Withdraws the outcomes of the ticks after @now_s that did not run, and marks those that ran in
+ * f->work. *ret_s is the time up to which all ticks still have an outcome. */
 int history_rewind(struct fsm *f, struct apply *a, int64_t now_s, int64_t *ret_s) _must_check_;
-/* Withdraw what f->work did not run after @after_s because schedule @name did not. */
+/* Withdraws the ticks after @after_s that f->work skipped because the upstream schedule @name did
+ * not run them. */
 int history_unfollow(struct fsm *f, struct apply *a, struct slice name,
                      int64_t after_s) _must_check_;
-/* What became of promises, in the line @ordinal, unless it is no longer kept. */
+/* Stores the deadline outcomes @promises in the line @ordinal, if that line is still stored. */
 int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned promises) _must_check_;
 /* Reads the line that decided @tick_s of the schedule @s: the newest one that ran it, or else the
- * newest one that covers it. *ret has no `after`. Returns 0, STORE_NOT_FOUND or a negative error.
- */
+ * newest one that covers it. `after` is not set in *ret. Returns 0, STORE_NOT_FOUND or a negative
+ * error. */
 int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
                  struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
 /* Sets `rerun` in the line @ordinal of f->work. */
 int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
 int history_drop_all(struct fsm *f, struct apply *a) _must_check_;
 
-/* ---- schedule_each.c: ticks of f->work that make several jobs -------------------- */
+/* ---- schedule_each.c: ticks of f->work that create several jobs -------------------- */
 
-/* @count jobs from @first on are the run of one tick. */
+/* Records that the @count jobs starting at @first form the run of one tick. */
 int each_add(struct fsm *f, uint64_t first, uint64_t count) _must_check_;
-/* A job of f->work has ended. */
+/* Records that the job @job_seq of f->work has finished, and describes its run in @ret. */
 int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
                    struct run_end *ret) _must_check_;
 /* Returns true if @job_seq belongs to an unfinished run of @rec that has several jobs. */
 bool each_is_open(const struct record_schedule *rec, uint64_t job_seq);
-/* The retry of @job_seq has completed while other jobs of its run are still unfinished. */
+/* Records that the retry of @job_seq has completed while other jobs of its run are unfinished. */
 int each_mended(struct fsm *f, uint64_t job_seq) _must_check_;
 bool each_record_ok(const struct record_schedule *rec);
 bool each_ended_ok(const struct record_schedule *rec);
-/* When the first of those jobs of the open run @first began that have ended; 0: none had. */
+/* Returns the earliest start time among the finished jobs of the open run @first, or 0 if none of
+ * them had started. */
 int64_t each_began_ms(const struct fsm *f, uint64_t first);
 
-/* ---- schedule_health.c: whether f->work is well -------------------- */
+/* ---- schedule_health.c: the health of f->work -------------------- */
 
 enum health_kind {
-    HEALTH_FAILED,    /* a run has; the first in a row breaks the schedule */
-    HEALTH_FIXED,     /* a run has completed, and so it is no longer broken */
-    HEALTH_ENDED,     /* a run has completed or was cancelled, which changes nothing else */
-    HEALTH_MISSED,    /* ticks were to run and did not */
-    HEALTH_LATE,      /* a run has not begun or ended in time */
-    HEALTH_LONG,      /* a run takes longer than it should */
-    HEALTH_WITHDRAWN, /* of those some are still to come: the clock was ahead */
+    HEALTH_FAILED,    /* a run failed; the first failure marks the schedule as failing */
+    HEALTH_FIXED,     /* a run completed, so the schedule has recovered */
+    HEALTH_ENDED,     /* a run completed or was cancelled, and the health is unchanged */
+    HEALTH_MISSED,    /* ticks that should have run did not */
+    HEALTH_LATE,      /* a run missed its start or finish deadline */
+    HEALTH_LONG,      /* a run is taking too long */
+    HEALTH_WITHDRAWN, /* missed ticks lie in the future again, because the clock was ahead */
 };
 
 struct health_change {
     enum health_kind kind;
     const struct fsm_run
-        *run; /* whose end it is, or which is late; NULL with MISSED and WITHDRAWN, ... */
-    const struct outcome *tick; /* ... which has this */
-    unsigned broken;            /* with LATE and LONG: which promises were broken just now */
-    /* How it is from now on. f->work->rec still says how it was. */
-    uint64_t failures; /* in a row */
+        /* The run that finished or is late. NULL for MISSED and WITHDRAWN. */
+        *run;
+    const struct outcome *tick; /* for MISSED and WITHDRAWN: the ticks concerned */
+    unsigned broken;            /* for LATE and LONG: the deadlines that were just missed */
+    /* The new health. f->work->rec still has the old values. */
+    uint64_t failures; /* consecutive failures */
     int64_t broken_since_ms;
     uint64_t missed;
 };
 
-/* The one setter of a schedule's health: every change of it goes through here, once, in the order
- * of the log. f->work is the schedule; its last_line is that of c->run already. */
+/* Changes the health of f->work. Every change goes through this function exactly once, in log
+ * order. The record's last_line must already be that of c->run. */
 int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
-/* When the newest of the runs before the last one ended that failed; 0: none is known. */
+/* Returns the finish time of the most recent failed run before the newest run, or 0 if none is
+ * stored. */
 int64_t health_failed_before(const struct fsm *f);
-/* Tell whoever is to hear of it (notices_schedule.c); f->work->rec says how it was. */
+/* Queues the notifications for @c (notices_schedule.c). f->work->rec must still have the old
+ * health. */
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
-/* The run of a tick of f->work has ended, with the job of @rec. */
+/* Updates the health of f->work after the job @rec has finished one of its runs. */
 int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
-/* @rec, a retry of a job of f->work, has completed. *ret_run_completed is true if that completes a
- * finished run. */
+/* Updates the health after @rec, a retry of a job of f->work, has completed. *ret_run_completed is
+ * true if that completes a finished run. */
 int health_retry_completed(struct fsm *f, struct apply *a, const struct record_job *rec,
                            uint64_t job_seq, bool *ret_run_completed) _must_check_;
 /* Returns the state of the run of @rec that has the job @job_seq, or S_NONE if that run is not
  * among the newest finished ones. */
 Chronos__V1__JobState health_run_state(const struct record_schedule *rec, uint64_t job_seq);
-/* Ticks of f->work came to nothing. */
+/* Updates the health of f->work for ticks that did not run. */
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) _must_check_;
-/* The outcome in @line is withdrawn. */
+/* Reduces the count of missed ticks when the outcome in @line is withdrawn. */
 int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *line,
                     const struct outcome *o) _must_check_;
 /* See fsm_schedule_usual_ms(). */
 int64_t health_usual_ms(const struct record_schedule *rec);
 bool health_record_ok(const struct record_schedule *rec);
-/* Keep @s, whose view is new, among those that are unwell or not. 0 or -ENOMEM. */
+/* Updates the sets of unhealthy schedules after the view @s has changed. Returns 0 or -ENOMEM. */
 int health_list(struct fsm *f, struct fsm_schedule *s) _must_check_;
 
-/* ---- promises.c: what f->work promises of its runs -------------------- */
+/* ---- promises.c: the deadlines of the runs of f->work -------------------- */
 
-/* The outcomes of promises for ticks that were to run and did not; 0: there are none. */
+/* Returns the deadline outcomes for ticks that should have run but did not, or 0 if there are
+ * none. */
 unsigned promises_not_run(const struct fsm *f, const struct outcome *o);
-/* A tick runs, or is to: its line is @ordinal. @waited_in: the line that it had while it waited; 0:
- * it did not. */
+/* Starts tracking the deadlines of a tick that runs or is buffered. @ordinal is its history line.
+ * @waited_in is the line that it had while it was buffered, or 0 if it was not. */
 int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal,
                   uint64_t waited_in) _must_check_;
-/* One that waited comes to nothing. */
+/* Stops tracking a buffered tick that will not run. */
 int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
-/* A run is over: judge what is left, and say so in @end. */
+/* Evaluates the remaining deadlines of a finished run, and stores the outcomes in @end. */
 int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) _must_check_;
 bool promises_record_ok(const struct record_schedule *rec);
-/* Some run that has not ended has broken one. */
+/* Returns true if an unfinished run in @packed has missed a deadline. */
 bool promises_are_late(struct slice packed);
-/* The record of @seq has these open ones. 0 or -ENOMEM. */
+/* Updates the earliest deadline of the schedule @seq from @packed, the tracked ticks in its record.
+ * Returns 0 or -ENOMEM. */
 int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) _must_check_;
 bool promises_match(const struct fsm *f, uint64_t seq, struct slice packed);
 void promises_forget(struct fsm *f, uint64_t seq);
 
-/* ---- schedule_run.c: what becomes of a tick of f->work -------------------- */
+/* ---- schedule_run.c: deciding the ticks of f->work -------------------- */
 
-/* Decide one tick that may run: start, wait, or skip. */
+/* Decides whether a tick that is eligible to run is started, buffered or skipped. */
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
                     bool ignore_overlap) _must_check_;
-/* Start what waits and may start now. */
+/* Starts the buffered ticks that may run now. */
 int schedule_settle(struct fsm *f, struct apply *a) _must_check_;
-/* All waiting ticks come to nothing, for @reason. */
+/* Drops all buffered ticks, and records them as not run for @reason. */
 int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) _must_check_;
-/* Ask all open runs to stop; with @kill at once. */
+/* Asks all open runs to stop. If @kill is true, they are killed at once. */
 int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) _must_check_;
-/* Whether the state says that a tick at @at_ms does not run. */
+/* Returns true if the schedule, all schedules or all work were paused at @at_ms. */
 bool schedule_paused_at(const struct fsm *f, const struct record_schedule *rec, int64_t at_ms);
 
 int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_seq) _must_check_;
@@ -280,7 +292,7 @@ int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_rerun.c -------------------- */
 
-/* What became of one tick of an upstream schedule. */
+/* The outcome of one tick of an upstream schedule. */
 struct tick_outcome {
     bool over; /* its run has finished, or it was not run */
     bool ran;
@@ -294,13 +306,13 @@ int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
 /* ---- fsm_check_schedules.c -------------------- */
 
 struct schedules_recount {
-    uint64_t schedules, names, lines; /* records */
-    uint64_t open_jobs;               /* jobs of schedules there are that have not ended */
+    uint64_t schedules, names, lines; /* number of records of each kind */
+    uint64_t open_jobs;               /* unfinished jobs of existing schedules */
 };
-/* One record. @value must not be read again from the store meanwhile. */
+/* Checks and counts one record. The caller must not read the store while @value is in use. */
 void schedules_check_record(const struct fsm *f, struct schedules_recount *c, struct slice key,
                             struct slice value);
 void schedules_check_job(const struct fsm *f, struct schedules_recount *c,
                          const struct record_job *rec);
-/* All of them together, once all records were seen. */
+/* Checks the totals, after all records have been counted. */
 void schedules_check_all(struct fsm *f, const struct schedules_recount *c);

@@ -1,8 +1,8 @@
-/* Which schedule follows which: the links, and what can be none.
+/* Maintains and validates the dependency graph of schedules.
  *
- * They are kept in memory in both directions and rebuilt from the records of those that follow.
- * Whatever hangs together is bounded, so that a tick, which may decide about all of it, costs no
- * more than that. There is no cycle. Thread: the loop. */
+ * The links are kept in memory in both directions, and rebuilt from the records of the dependent
+ * schedules. The graph has no cycles. One tick can affect every schedule that is connected to its
+ * own, so the size of a connected group is limited to bound that cost. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define NAMED_MAX 3 /* of those that follow one */
+#define NAMED_MAX 3 /* dependent schedules that an error message lists */
 
 const struct schedule_links *links_of(const struct fsm *f, uint64_t seq) {
     return u64map_get(&f->schedule_set->follow.links, seq);
@@ -47,7 +47,8 @@ static int add_after(struct schedule_links *l, uint64_t seq) {
     return 0;
 }
 
-/* By number: what a command does must not depend on when a node was started. */
+/* Moves the dependent that was just appended into its place by number. The order must not depend on
+ * when the node was started, because it affects the result of a command. */
 static void sort_after(struct schedule_links *l) {
     for (size_t i = l->after_count - 1; i > 0 && l->after[i - 1] > l->after[i]; i--) {
         uint64_t x = l->after[i];
@@ -142,12 +143,12 @@ int follow_name(struct fsm *f, struct apply *a, uint64_t seq, struct slice *ret)
     return 0;
 }
 
-/* ---- what can be no link --------------------------------------------------------------------- */
+/* ---- validating dependencies ----------------------------------------------------------------- */
 
-/* Schedules that hang together with one, found in steps. */
+/* The schedules that a breadth-first search of the graph has reached. */
 struct group {
     uint64_t seqs[FSM_SCHEDULE_GROUP_MAX];
-    size_t from[FSM_SCHEDULE_GROUP_MAX]; /* over which of them each was found */
+    size_t from[FSM_SCHEDULE_GROUP_MAX]; /* index of the schedule from which each was reached */
     size_t count;
     bool full;
 };
@@ -170,7 +171,8 @@ static int refuse_with(struct fsm_result *res, char *text) {
     return 0;
 }
 
-/* "a follows b, which follows c, which follows a": from the one at @at back to the first. */
+/* Rejects the command with a message such as "a depends on b, which depends on a". The cycle is the
+ * search path that ends at index @at. */
 static int refuse_cycle(struct fsm *f, struct apply *a, const struct group *g, size_t at,
                         struct slice name, struct fsm_result *res) {
     char *text =
@@ -196,7 +198,7 @@ static int refuse_cycle(struct fsm *f, struct apply *a, const struct group *g, s
     return refuse_with(res, text);
 }
 
-/* Up from those that are named. */
+/* Rejects the command if the schedule @seq is upstream of any schedule in @w. */
 static int check_cycle(struct fsm *f, struct apply *a, uint64_t seq, struct slice name,
                        const struct follow_wants *w, struct fsm_result *res) {
     struct group g = {0};
@@ -215,7 +217,8 @@ static int check_cycle(struct fsm *f, struct apply *a, uint64_t seq, struct slic
     return 0;
 }
 
-/* In both directions. What @seq follows so far no longer counts. */
+/* Rejects the command if too many schedules would be connected, following links in both directions.
+ * @w replaces the current upstream schedules of @seq. */
 static void check_group(const struct fsm *f, uint64_t seq, const struct follow_wants *w,
                         struct fsm_result *res) {
     struct group g = {0};
@@ -237,7 +240,8 @@ static void check_group(const struct fsm *f, uint64_t seq, const struct follow_w
                            "spec.after: at most 100 schedules can be connected by dependencies"));
 }
 
-/* Whoever answers looks for one with a name like it. */
+/* Rejects an unknown upstream schedule. The reason is only its name, so that the API can suggest a
+ * similar one. */
 static int refuse_missing(struct fsm *f, struct slice name, struct fsm_result *res) {
     res->reason = arena_printf(&f->arena, "%.*s", (int) MIN(name.len, 128UL), name.data);
     res->code = FSM_NOT_FOUND;
@@ -289,7 +293,7 @@ int follow_read(struct fsm *f, struct apply *a, uint64_t seq, struct slice name,
     int r = 0;
 
     *ret = (struct follow_wants){0};
-    /* Specifications come from checked requests; what cannot be read names nobody. */
+    /* Specs come from validated requests. Parsing stops at the first malformed field. */
     while (f->feature_level >= 2 && r == 0 && res->code == FSM_OK &&
            wire_next(&fields, &field) == 0)
         if (field.number == FIELD_SCHEDULE_SPEC_AFTER && field.type == WIRE_LEN)

@@ -1,5 +1,6 @@
-/* ForgetWorkers: lost workers that will not come back are no longer remembered. One that does
- * registers anew, as any other. Those that have jobs stay: what becomes of these hangs on them. */
+/* ForgetWorkers: deletes the records of lost workers that are not expected to return. If one does
+ * return, it registers like a new worker. A worker that still has jobs is kept, because the outcome
+ * of those jobs depends on it. */
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
 

@@ -1,5 +1,5 @@
-/* Why no worker has the labels that a job asks for, in a few words: what is missing most often
- * where all else is there. */
+/* Explains briefly why no worker has the labels that a job requires. The message names the selector
+ * term that is most often the only one that a worker fails. */
 #include "core/fsm/fsm_state.h"
 #include "lib/domain/require.h"
 
@@ -9,7 +9,7 @@
 
 struct near {
     struct require_term terms[TERMS_MAX];
-    size_t only[TERMS_MAX]; /* workers that lack this one and nothing else */
+    size_t only[TERMS_MAX]; /* for each term, the number of workers that fail only that term */
     size_t terms_count, workers;
 };
 
@@ -17,7 +17,7 @@ static bool is_here(const struct fsm *f, const struct fsm_worker *w) {
     return !w->lost && !w->apart && w->registered_index >= f->begun_index;
 }
 
-/* False: it has all. */
+/* Counts @w and the terms that it fails. Returns false if it satisfies all of them. */
 static bool add(struct near *n, const struct fsm_worker *w) {
     struct require_labels labels = {.worker = w->id, .labels = w->labels};
     size_t missing = 0, last = 0;
