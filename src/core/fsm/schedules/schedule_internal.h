@@ -204,9 +204,7 @@ enum health_kind {
 
 struct health_change {
     enum health_kind kind;
-    const struct fsm_run
-        /* The run that finished or is late. NULL for MISSED and WITHDRAWN. */
-        *run;
+    const struct fsm_run *run;  /* the finished or late run; NULL for MISSED and WITHDRAWN */
     const struct outcome *tick; /* for MISSED and WITHDRAWN: the ticks concerned */
     unsigned broken;            /* for LATE and LONG: the deadlines that were just missed */
     /* The new health. f->work->rec still has the old values. */
