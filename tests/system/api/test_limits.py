@@ -104,7 +104,7 @@ def test_few_files(c):
     w, node = start_with_files(64)
     c.equal("64 open files: exit code", node.wait(10), 1)
     c.check("it says what is too few, how many it needs and where that is set",
-            all(x in node.log() for x in ("64 open files", "256", "ulimit", "LimitNOFILE")),
+            all(x in node.log() for x in ("limit is 64", "256", "ulimit", "LimitNOFILE")),
             node.log())
     c.equal("nothing was created", os.listdir(node.data_dir), [])
     w.stop()
