@@ -14,7 +14,7 @@
 
 #define COLUMNS 16
 #define LINE_BYTES_MAX 4096
-#define TEST_MS 30000
+#define TEST_MS 75000 /* longer than the time limit of an HTTP delivery */
 #define LOOK_MS 50
 #define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
@@ -312,29 +312,34 @@ static const struct arg_command cmd_notify_delete = {
 
 /* ---- test ------------------------------------------------------------------------------------ */
 
-/* Checks the delivery of notification @number. @lost is the notifier's count of lost notifications
- * before the test. Returns the exit code, or -1 if there is no result yet. */
+/* Checks the delivery of notification @number. *lost is the notifier's count of lost notifications
+ * when the test was last seen waiting. Returns the exit code, or -1 if there is no result yet. */
 static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, uint64_t number,
-                uint64_t lost) {
+                uint64_t *lost) {
     _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *res = NULL;
     int r = cli_call(c, req->name, &req->base, &res);
+    const Chronos__V1__Notifier *n = r == 0 ? res->notifier : NULL;
 
-    if (r != 0)
-        return r;
-    r = -1;
-    if (res->notifier && res->notifier->settled >= number && res->notifier->lost == lost) {
-        r = EXIT_CODE_OK;
-    } else if (res->notifier && res->notifier->error[0] && res->notifier->tries > 0) {
-        fprintf(
-            stderr,
-            "chronos notify test: %s; delivery will be retried, see \"chronos notify get %s\"\n",
-            res->notifier->error, req->name);
-        r = EXIT_CODE_FAILED;
-    } else if (res->notifier && res->notifier->settled >= number) {
-        fprintf(stderr, "chronos notify test: %s\n", res->notifier->error);
-        r = EXIT_CODE_FAILED;
+    if (!n)
+        return r != 0 ? r : -1;
+    if (n->settled >= number) {
+        /* A successful delivery clears the error. */
+        if (n->lost == *lost || (n->settled == number && !n->error[0]))
+            return EXIT_CODE_OK;
+        fprintf(stderr, "chronos notify test: %s\n",
+                n->error[0] ? n->error : "a notification was lost, possibly the test; try again");
+        return EXIT_CODE_FAILED;
     }
-    return r;
+    *lost = n->lost;
+    /* TestNotifier clears the retry time. Until it is set again, the error predates this test. */
+    if (n->next_try_at_ms == 0 || n->tries == 0)
+        return -1;
+    fprintf(stderr,
+            "chronos notify test: %s%s; delivery will be retried, see \"chronos notify get %s\"\n",
+            n->settled + 1 < number ? "the test waits for an earlier notification, which failed: "
+                                    : "",
+            n->error, req->name);
+    return EXIT_CODE_FAILED;
 }
 
 static int run_test(void *values, char **rest, size_t rest_count) {
@@ -345,6 +350,7 @@ static int run_test(void *values, char **rest, size_t rest_count) {
     Chronos__V1__GetNotifierRequest get = CHRONOS__V1__GET_NOTIFIER_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *before = NULL;
     const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
+    uint64_t lost;
     int r = cli_connect(common, &c);
 
     ASSERT(rest_count == 1);
@@ -356,9 +362,10 @@ static int run_test(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     r = -1;
+    lost = before->notifier ? before->notifier->lost : 0;
     for (unsigned i = 0; r < 0 && i < TEST_MS / LOOK_MS; i++) {
         (void) nanosleep(&pause, NULL);
-        r = look(c, &get, res->number, before->notifier ? before->notifier->lost : 0);
+        r = look(c, &get, res->number, &lost);
     }
     if (common->output == CLI_JSON)
         cli_print_json(json_pack("{s:s, s:b}", "name", rest[0], "delivered", r == EXIT_CODE_OK));
@@ -366,8 +373,8 @@ static int run_test(void *values, char **rest, size_t rest_count) {
         printf("The test notification was delivered to %s.\n", rest[0]);
     if (r >= 0)
         return r;
-    fprintf(stderr, "chronos notify test: no result after 30 s; see \"chronos notify get %s\"\n",
-            rest[0]);
+    fprintf(stderr, "chronos notify test: no result after %d s; see \"chronos notify get %s\"\n",
+            TEST_MS / 1000, rest[0]);
     return EXIT_CODE_FAILED;
 }
 

@@ -13,6 +13,7 @@ import hmac
 import json
 import pathlib
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
@@ -146,6 +147,23 @@ def test_answers(c, w):
     w.cli("notify", "delete", "bad")
 
 
+def test_own_result(c, w):
+    """The command "notify test" reports the deliveries that it causes, not an earlier error."""
+    w.receiver.answer("/back", 404)
+    w.create("back", "--webhook", w.receiver.url + "/back")
+    w.cluster.cli("notify", "test", "back")
+    w.receiver.answer("/back", 503)
+    _, _, err = w.cluster.cli("notify", "test", "back")
+    c.check("a test that waits for an earlier notification reports the new error",
+            "earlier notification" in err and "HTTP 503" in err, err)
+    w.receiver.answer("/back", 204)
+    w.receiver.hold("/back")
+    threading.Timer(0.5, w.receiver.release, ["/back"]).start()
+    code, _, err = w.cluster.cli("notify", "test", "back")
+    c.equal("a test succeeds once the receiver has recovered", (code, err), (0, ""))
+    w.cli("notify", "delete", "back")
+
+
 def test_mail(c, w):
     w.create("night", "--email", "oncall@example.com")
     c.check("a mail is sent", "was delivered to night" in w.cli("notify", "test", "night"))
@@ -233,6 +251,6 @@ def test_leader_killed(c, w):
 
 if __name__ == "__main__":
     world = World()
-    checks.run(*checks.bind(world, test_heartbeat, test_broken_and_fixed, test_schedule, test_answers, test_mail,
-                            test_crontab, test_refused, test_secrets, test_leader_killed),
+    checks.run(*checks.bind(world, test_heartbeat, test_broken_and_fixed, test_schedule, test_answers,
+                            test_own_result, test_mail, test_crontab, test_refused, test_secrets, test_leader_killed),
                on_failure=world.cluster.print_logs)
