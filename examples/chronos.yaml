@@ -83,6 +83,9 @@ worker:
 #   heartbeat: https://example.com/KEY  # requested every minute while the cluster is working
 #   allow_addresses: 10.0.0.0/8    # non-public addresses that webhooks may use
 #   ca: /etc/chronos/receivers.pem # CA certificates for verifying receivers
+#   proxy: http://proxy.example.com:3128  # proxy for webhooks and the heartbeat
+#   no_proxy: 10.0.0.0/8           # receivers that are reached without the proxy
+#   proxy_resolves: false          # true: the proxy resolves names and must block private addresses
 #   smtp: smtp://mail.example.com:587  # mail server for email notifications
 #   smtp_user: chronos
 #   smtp_password_file: /etc/chronos/smtp-password

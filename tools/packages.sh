@@ -12,7 +12,7 @@ done
 # Asked once: a question for each package takes seconds on a busy machine.
 installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' 2>/dev/null || true)
 missing=()
-programs=() # PACKAGE:CMD
+programs=() # PACKAGE:CMD=PATH
 group=
 while IFS= read -r line; do
     if [[ $line =~ ^\[(.*)\]$ ]]; then
@@ -27,8 +27,9 @@ while IFS= read -r line; do
         command -v "${BASH_REMATCH[1]}" >/dev/null; then
         continue
     fi
-    if [[ $line =~ \#[[:space:]]*only:([A-Za-z0-9._-]+) ]]; then
-        command -v "${BASH_REMATCH[1]}" >/dev/null || programs+=("$name:${BASH_REMATCH[1]}")
+    if [[ $line =~ \#[[:space:]]*only:([A-Za-z0-9._-]+)(=([A-Za-z0-9./_-]+))? ]]; then
+        command -v "${BASH_REMATCH[1]}" >/dev/null ||
+            programs+=("$name:${BASH_REMATCH[1]}=${BASH_REMATCH[3]:-usr/bin/${BASH_REMATCH[1]}}")
         continue
     fi
     [[ $'\n'$installed$'\n' == *$'\n'"installed $name"$'\n'* ]] || missing+=("$name")
@@ -36,7 +37,7 @@ done <"$list"
 [[ $((${#missing[@]} + ${#programs[@]})) -gt 0 ]] || exit 0
 
 if ! command -v apt-get >/dev/null; then
-    echo "This is not a Debian system. Install what corresponds to: ${missing[*]} ${programs[*]#*:}" >&2
+    echo "This is not a Debian system. Install what corresponds to: ${missing[*]} ${programs[*]%%:*}" >&2
     exit 1
 fi
 if [[ $(id -u) -eq 0 ]]; then
@@ -51,17 +52,17 @@ else
     exit 1
 fi
 
-take() { # PACKAGE:CMD
-    local dir
+take() { # PACKAGE:CMD=PATH
+    local dir program=${1#*:}
     dir=$(mktemp -d)
     (cd "$dir" && apt-get download -q "${1%%:*}") && dpkg-deb -x "$dir"/*.deb "$dir/files" &&
-        "${run[@]}" install -m 755 "$dir/files/usr/bin/${1#*:}" "${CHRONOS_PROGRAMS:-/usr/local/bin}/"
+        "${run[@]}" install -m 755 "$dir/files/${1#*=}" "${CHRONOS_PROGRAMS:-/usr/local/bin}/${program%=*}"
     local code=$?
     rm -rf "$dir"
     return "$code"
 }
 for program in "${programs[@]}"; do
-    echo "Taking ${program#*:} out of the package ${program%%:*}"
+    echo "Taking ${program#*=} out of the package ${program%%:*}"
     take "$program" || { "${run[@]}" apt-get update -q && take "$program"; }
 done
 [[ ${#missing[@]} -gt 0 ]] || exit 0

@@ -485,6 +485,9 @@ static int start_sender(struct server *s) {
     char password[PASSWORD_BYTES_MAX] = "";
     const struct sender_options o = {.allow = c->notify.allow_addresses,
                                      .ca_file = c->notify.ca,
+                                     .proxy = c->notify.proxy,
+                                     .no_proxy = c->notify.no_proxy,
+                                     .proxy_resolves = c->notify.proxy_resolves,
                                      .smtp = c->notify.smtp,
                                      .smtp_user = c->notify.smtp_user,
                                      .smtp_password = password,

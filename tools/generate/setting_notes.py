@@ -47,7 +47,8 @@ NOTES = {
     "notify.heartbeat": "It is an `http` or `https` URL. See [External "
                         "heartbeat](../operations/monitoring.md#external-heartbeat).",
     "notify.allow_addresses": "It lists up to 32 addresses or ranges. Public addresses are always allowed.",
-    "notify.smtp": "See [Notifications](../guide/notifications.md).",
+    "notify.proxy": "See [Using a proxy](../guide/notifications.md#using-a-proxy).",
+    "notify.smtp": "See [Email](../guide/notifications.md#email).",
     "notify.smtp_password_file": "Only the first line is used.",
     "notify.mail_from": "It is required with `notify.smtp`.",
     "tls.cert": "See [TLS](../operations/tls.md).",

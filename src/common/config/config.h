@@ -122,6 +122,8 @@ struct config {
         const char *smtp;            /* NULL = no mails */
         const char *smtp_user, *smtp_password_file;
         const char *mail_from;
+        const char *proxy, *no_proxy; /* NULL = none */
+        bool proxy_resolves;
     } notify;
     struct {
         const char *cert, *key; /* of the client port; NULL = no TLS */

@@ -5,6 +5,7 @@
 #include "base/url.h"
 #include "common/backup/backup_times.h"
 #include "platform/crypto/join_token.h"
+#include "net/outbound/sender.h"
 #include "net/outbound/sender_guard.h"
 
 #include <ctype.h>
@@ -516,10 +517,29 @@ static void drop_empty(const char **text) {
         *text = NULL;
 }
 
+static int check_proxy(struct config *c, struct errtext *reterr) {
+    struct sender_guard ranges;
+    struct errtext why = {""};
+
+    drop_empty(&c->notify.proxy);
+    drop_empty(&c->notify.no_proxy);
+    if (!c->notify.proxy && (c->notify.no_proxy || c->notify.proxy_resolves))
+        return refuse(c, "notify.proxy", reterr,
+                      "is missing; notify.no_proxy and notify.proxy_resolves require it");
+    if (c->notify.proxy && !sender_proxy_is_valid(c->notify.proxy))
+        return refuse(c, "notify.proxy", reterr,
+                      "must be an http:// or https:// URL with a port, for example "
+                      "http://proxy.example.com:3128");
+    if (sender_guard_init(&ranges, c->notify.no_proxy, &why) != 0)
+        return refuse(c, "notify.no_proxy", reterr, why.s);
+    return 0;
+}
+
 /* As for backups an empty text is a setting that is not made. */
 static int check_notify(struct config *c, struct errtext *reterr) {
     struct sender_guard guard;
     struct errtext why = {""};
+    int r;
 
     drop_empty(&c->notify.heartbeat);
     drop_empty(&c->notify.allow_addresses);
@@ -536,7 +556,8 @@ static int check_notify(struct config *c, struct errtext *reterr) {
         errtext_set(&why, "%.200s: %s", c->notify.ca, strerror(errno));
         return refuse(c, "notify.ca", reterr, why.s);
     }
-    return check_mail(c, reterr);
+    r = check_proxy(c, reterr);
+    return r != 0 ? r : check_mail(c, reterr);
 }
 
 /* A shell makes a home of it, a file does not: it would become a directory of that name. */

@@ -1,11 +1,10 @@
 /* The outbound client for webhooks, heartbeat URLs and email. It uses libcurl.
  *
- * A separate thread does the work, so the loop never waits for DNS, for a receiver or for the
- * system's certificates to load. The thread starts with the first message. API clients choose the
- * webhook URLs, so these are restricted: sender_guard.h checks each address, redirects are not
- * followed, no proxy is used, certificates are verified, and at most 64 KiB of a response is read.
- * The mail server comes from the node's settings and is not restricted. Thread: all functions and
- * callbacks run on the event loop. */
+ * Separate threads do the work, so the loop never waits for DNS, for a receiver or for the system's
+ * certificates to load. API clients choose the webhook URLs, so these are restricted:
+ * sender_guard.h checks each address, redirects are not followed, certificates are verified, and at
+ * most 64 KiB of a response is read. The mail server and the proxy come from the node's settings
+ * and are not restricted. Thread: all functions and callbacks run on the event loop. */
 #pragma once
 
 #include "base/env.h"
@@ -15,6 +14,9 @@
 struct sender_options {
     const char *allow;         /* see sender_guard_init(); NULL = public addresses only */
     const char *ca_file;       /* PEM; NULL = the system's certificates */
+    const char *proxy;         /* for HTTP and HTTPS; see sender_proxy_is_valid(); NULL = none */
+    const char *no_proxy;      /* addresses that bypass the proxy, in the syntax of @allow */
+    bool proxy_resolves;       /* the proxy gets host names instead of checked addresses */
     const char *smtp;          /* "smtp://HOST:PORT" or smtps; NULL disables email */
     const char *smtp_user;     /* NULL = none */
     const char *smtp_password; /* used with smtp_user */
@@ -25,6 +27,8 @@ struct sender_options {
 
 struct sender;
 
+/* Returns true if @url has the form http[s]://[USER:PASSWORD@]HOST:PORT. */
+bool sender_proxy_is_valid(const char *url);
 /* Creates a sender and copies @o. Returns 0, ERR_CONFIG with a message, -ENOMEM or -errno. */
 int sender_new(uv_loop_t *loop, const struct sender_options *o, struct sender **ret,
                struct errtext *reterr) _must_check_;

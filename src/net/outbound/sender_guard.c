@@ -127,17 +127,32 @@ static const char *special_of(const uint8_t address[16]) {
     return "a reserved address";
 }
 
+/* Returns false if @to is not an IP address. */
+static bool address_of(const struct sockaddr *to, uint8_t out[16]) {
+    if (to->sa_family == AF_INET)
+        map_v4(&((const struct sockaddr_in *) (const void *) to)->sin_addr, out);
+    else if (to->sa_family == AF_INET6)
+        memcpy(out, &((const struct sockaddr_in6 *) (const void *) to)->sin6_addr, 16);
+    else
+        return false;
+    return true;
+}
+
+bool sender_guard_lists(const struct sender_guard *g, const struct sockaddr *to) {
+    uint8_t address[16];
+
+    if (!address_of(to, address))
+        return false;
+    for (size_t i = 0; i < g->count; i++)
+        if (is_in(address, &g->allowed[i]))
+            return true;
+    return false;
+}
+
 const char *sender_guard_check(const struct sender_guard *g, const struct sockaddr *to) {
     uint8_t address[16];
 
-    if (to->sa_family == AF_INET)
-        map_v4(&((const struct sockaddr_in *) (const void *) to)->sin_addr, address);
-    else if (to->sa_family == AF_INET6)
-        memcpy(address, &((const struct sockaddr_in6 *) (const void *) to)->sin6_addr, 16);
-    else
+    if (!address_of(to, address))
         return "not an IP address";
-    for (size_t i = 0; i < g->count; i++)
-        if (is_in(address, &g->allowed[i]))
-            return NULL;
-    return special_of(address);
+    return sender_guard_lists(g, to) ? NULL : special_of(address);
 }

@@ -28,3 +28,5 @@ int sender_guard_init(struct sender_guard *g, const char *list,
                       struct errtext *reterr) _must_check_;
 /* Returns NULL if a connection to @to is allowed. Otherwise describes the kind of address. */
 const char *sender_guard_check(const struct sender_guard *g, const struct sockaddr *to);
+/* Returns true if @to is in one of the ranges that @g was initialized with. */
+bool sender_guard_lists(const struct sender_guard *g, const struct sockaddr *to);

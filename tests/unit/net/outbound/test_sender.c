@@ -7,6 +7,7 @@
 #include "net/outbound/sender.h"
 
 #include "net/outbound/sender_mail.h"
+#include "net/outbound/sender_reply.h"
 #include "platform/crypto/sender_sign.h"
 
 #include "unit/platform/os_test.h"
@@ -81,6 +82,41 @@ static void test_mail(void **state) {
     assert_non_null(strstr((const char *) b.data, "\r\nSubject: =?utf-8?B?YnJva2VuOiBy"));
     assert_non_null(strstr((const char *) b.data, "\r\n\r\nYQ0KLg0KUVVJVA==\r\n"));
     buf_done(&b);
+}
+
+static void test_outcomes(void **state) {
+    static const long retried[] = {301, 401, 403, 404, 405, 408, 429, 500, 502, 503};
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(retried); i++)
+        assert_int_equal(sender_reply_http(retried[i]), ENV_SENT_FAILED);
+    assert_int_equal(sender_reply_http(299), ENV_SENT_OK);
+    assert_int_equal(sender_reply_http(413), ENV_SENT_REFUSED);
+    assert_int_equal(sender_reply_smtp(550, false), ENV_SENT_FAILED);
+    assert_int_equal(sender_reply_smtp(451, true), ENV_SENT_FAILED);
+    assert_int_equal(sender_reply_smtp(554, true), ENV_SENT_REFUSED);
+}
+
+static void test_quoted_text(void **state) {
+    static const char *const cases[][2] = {
+        {" \r\n", "E"},
+        {"no_service\n", "E: no_service"},
+        {"a\r\nb\x1b[2J\xc2\x9b\xe2\x80\xae\xff \xc3\xa4", "E: a b [2J ? \xc3\xa4"},
+        {"\n<html><h1>Not Found</h1><p", "E: Not Found"},
+        {"a <b@c> d", "E: a <b@c> d"},
+        {"POST /v1/T123/0123456789ab", "E: POST /v1/***/***"},
+        {"%2F01234567 T1234", "E: %*** T1234"},
+        {"one two three four five s\xe2\x82\xac", "E: one two three four five s..."},
+    };
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        char out[32] = "E";
+
+        sender_reply_quote(slice_of(cases[i][0], strlen(cases[i][0])), "/v1/T123/0123456789ab", out,
+                           sizeof(out));
+        assert_string_equal(out, cases[i][1]);
+    }
 }
 
 /* ---- a receiver ------------------------------------------------------------------------------ */
@@ -177,7 +213,7 @@ static void begin(struct fixture *f, const char *allow) {
     struct errtext why;
     char resolve[64];
 
-    (void) snprintf(resolve, sizeof(resolve), "hook.test:%d:127.0.0.1", f->r.port);
+    (void) snprintf(resolve, sizeof(resolve), "hook.test:%d:127.0.0.2,127.0.0.1", f->r.port);
     o.resolve = resolve;
     assert_int_equal(sender_new(&f->loop, &o, &f->sender, &why), 0);
 }
@@ -216,6 +252,7 @@ static enum env_sent_code post(struct fixture *f, const char *host, const char *
 
 #define EMPTY "Content-Length: 0\r\n\r\n"
 
+/* The guard blocks the first address of hook.test, and the second one accepts the request. */
 static void test_webhook(void **state) {
     struct fixture *f = *state;
 
@@ -249,8 +286,26 @@ static void test_answers(void **state) {
     (void) snprintf(redirect, sizeof(redirect),
                     "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:%d/other\r\n" EMPTY,
                     f->r.port);
-    assert_int_equal(post(f, "127.0.0.1", redirect), ENV_SENT_REFUSED);
+    assert_int_equal(post(f, "127.0.0.1", redirect), ENV_SENT_FAILED);
     assert_int_equal(f->r.connections, 6); /* it was not followed */
+}
+
+static void test_error_text(void **state) {
+    struct fixture *f = *state;
+
+    begin(f, "127.0.0.1");
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 404 No\r\n\r\nCannot POST /secret-path\n"),
+                     ENV_SENT_FAILED);
+    assert_non_null(strstr(f->last.why, "returned HTTP 404: Cannot POST /***"));
+}
+
+/* The status acknowledges the notification, even if the connection then breaks. */
+static void test_incomplete_body(void **state) {
+    struct fixture *f = *state;
+
+    begin(f, "127.0.0.1");
+    assert_int_equal(post(f, "127.0.0.1", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok"),
+                     ENV_SENT_OK);
 }
 
 /* An answer without an end is cut off, and was an answer all the same. */
@@ -301,7 +356,11 @@ int main(void) {
         cmocka_unit_test(test_signature),
         cmocka_unit_test(test_secrets),
         cmocka_unit_test(test_mail),
+        cmocka_unit_test(test_outcomes),
+        cmocka_unit_test(test_quoted_text),
         NET(test_webhook),
+        NET(test_error_text),
+        NET(test_incomplete_body),
         NET(test_answers),
         NET(test_long_answer),
         NET(test_guarded),
