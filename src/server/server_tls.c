@@ -68,11 +68,11 @@ int server_tls_start(struct server *s) {
 #define DAY_MS (24LL * 3600 * 1000)
 #define LOOK_MS (3600ULL * 1000)
 
-static int read_ends(const char *path, struct wall *ret, struct errtext *why) {
+/* Checks that the next start or reload will find a certificate in the file. */
+static int check_file(const char *path, struct errtext *why) {
     _cleanup_(freep) char *text = calloc(1, CERT_TEXT_BYTES_MAX + 1);
     ssize_t n = text ? files_read_text(path, text, CERT_TEXT_BYTES_MAX + 1) : 0;
     struct cert_facts facts;
-    int r;
 
     if (!text)
         return -ENOMEM;
@@ -80,32 +80,36 @@ static int read_ends(const char *path, struct wall *ret, struct errtext *why) {
         errtext_set(why, "%s", strerror((int) -n));
         return ERR_CONFIG;
     }
-    r = cert_read(text, &facts, why);
-    if (r == 0)
-        *ret = facts.ends;
-    return r;
+    return cert_read(text, &facts, why);
 }
 
+/* Sets the alarm from the loaded certificates. The file may have been replaced since. */
 static void look(struct server *s) {
+    const char *path = s->config.tls.cert, *which;
+    struct tls_ends ends, peers = {0};
     struct errtext why = {0};
-    char text[400] = "";
-    struct wall ends = {0};
+    char text[400] = "", when[32] = "has expired";
     int64_t left_ms;
+    bool issuer_first;
 
-    if (read_ends(s->config.tls.cert, &ends, &why) < 0) {
-        (void) snprintf(text, sizeof(text), "certificate: %.200s cannot be read: %.100s",
-                        s->config.tls.cert, why.s);
-    } else {
-        left_ms = ends.ms - replica_wall(s->replica).ms;
-        if (left_ms <= 0)
-            (void) snprintf(text, sizeof(text),
-                            "certificate: %.200s has expired; replace it and send SIGHUP",
-                            s->config.tls.cert);
-        else if (left_ms < ENDS_SOON_DAYS * DAY_MS)
-            (void) snprintf(text, sizeof(text),
-                            "certificate: %.200s expires in %d days; replace it and send SIGHUP",
-                            s->config.tls.cert, (int) (left_ms / DAY_MS));
-    }
+    tls_context_ends(s->tls, &ends);
+    if (s->peers_in)
+        tls_context_ends(s->peers_in, &peers);
+    if (peers.own.ms > 0 && peers.own.ms < ends.own.ms)
+        ends = peers; /* a reload succeeded only for the client port */
+    issuer_first = ends.authority.ms > 0 && ends.authority.ms < ends.own.ms;
+    which = issuer_first ? "the issuer of the certificate" : "the certificate";
+    left_ms = (issuer_first ? ends.authority.ms : ends.own.ms) - replica_wall(s->replica).ms;
+    if (left_ms > 0)
+        (void) snprintf(when, sizeof(when), "expires in %d days", (int) (left_ms / DAY_MS));
+    if (left_ms < ENDS_SOON_DAYS * DAY_MS)
+        (void) snprintf(text, sizeof(text),
+                        "certificate: %s loaded from %.200s %s; replace it, send SIGHUP, and check "
+                        "the log for reload errors",
+                        which, path, when);
+    else if (check_file(path, &why) < 0)
+        (void) snprintf(text, sizeof(text), "certificate: %.200s cannot be read: %.100s", path,
+                        why.s);
     certificates_set_alarm(s->replica, text);
 }
 

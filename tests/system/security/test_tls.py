@@ -124,6 +124,31 @@ def test_reload(c, w):
             lambda: "cannot reload the certificates" in node.log(), 5) and number() != before)
 
 
+def test_expiry_alarm(c, w):
+    """The alarm describes the certificate that is served, even if the file has changed."""
+    node = w.nodes[0]
+
+    def alarms_after_reload():
+        before = node.log().count("reload")
+        os.kill(node.pid, signal.SIGHUP)
+        c.require("the node handles SIGHUP", checks.wait_for(lambda: node.log().count("reload") > before, 5))
+        return cli("status", address=node.address, env=environment())[1]
+    certificate("node", days="3")
+    c.check("a certificate that expires soon raises the alarm", "expires in 2 days" in alarms_after_reload())
+    shutil.copy(path("client.pem"), path("node.pem"))
+    c.check("the alarm stays if its replacement cannot be loaded", "expires in 2 days" in alarms_after_reload())
+    authority("brief", extra=("-days", "2"))
+    certificate("node", by="brief")
+    pathlib.Path(path("node.pem")).write_bytes(read("node.pem") + read("brief.pem"))
+    trusted = read("ca.pem")
+    pathlib.Path(path("ca.pem")).write_bytes(trusted + read("brief.pem"))
+    c.check("an issuer that expires soon raises the alarm", "the issuer of" in alarms_after_reload())
+    pathlib.Path(path("ca.pem")).write_bytes(trusted)
+    certificate("node")
+    status = alarms_after_reload()
+    c.check("the alarm clears when a new certificate is loaded", status and "certificate:" not in status, status)
+
+
 def test_peers(c):
     """Three nodes that speak TLS with each other; their one certificate names all three ids."""
     certificate("nodes", names="".join(f",URI:chronos:node:{i}" for i in (1, 2, 3)))
@@ -213,6 +238,6 @@ if __name__ == "__main__":
     if not checks.wait_for(lambda: readyz(world.nodes[0], "client").startswith("HTTP/1.1 200"), 15):
         world.print_logs()
         sys.exit("the node is not ready")
-    checks.run(*checks.bind(world, test_works, test_refused, test_reload, test_memory),
+    checks.run(*checks.bind(world, test_works, test_refused, test_reload, test_expiry_alarm, test_memory),
                test_peers,
                on_failure=world.print_logs)
