@@ -6,8 +6,14 @@
 groups:
   - name: chronos
     rules:
+      # A cluster that is entirely down has no series of its own. It is known from the label app="chronos" of its
+      # targets (see scrape.yml), or from the series that it had during the last day. If you retire a cluster, silence
+      # this alert for a day.
       - alert: ChronosNoLeader
-        expr: max by (job) (chronos_node_leader) < 1 or absent(chronos_node_leader)
+        expr: >-
+          (group by (job) (up{app="chronos"} or last_over_time(chronos_node_leader[1d]))
+            unless on (job) chronos_node_leader == 1)
+          or (absent_over_time(chronos_node_leader[1d]) unless on () up{app="chronos"})
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -44,9 +50,18 @@ groups:
             "chronos why {{ $labels.schedule }}" explains its state, and "chronos job logs -f ID" follows its output.
 
       # Ticks skipped because of a pause, the overlap policy or a dependency are intentional, so they do not count.
+      # After an outage, the first sample already includes the missed ticks, and increase() does not see them. The
+      # first term therefore takes the whole counter of a node that has just started, and the second compares with
+      # the last sample before a gap.
       - alert: ChronosTicksNotRun
         expr: >-
-          sum by (job, reason) (increase(chronos_ticks_total{outcome="skipped",reason=~"missed|window|cap"}[15m])) > 0
+          sum by (job, reason) (
+            (chronos_ticks_total{outcome="skipped",reason=~"missed|window|cap"}
+              and on (job, instance) time() - process_start_time_seconds < 900)
+            or (chronos_ticks_total{outcome="skipped",reason=~"missed|window|cap"}
+              - last_over_time(chronos_ticks_total{outcome="skipped"}[1d] offset 15m) > 0)
+            or increase(chronos_ticks_total{outcome="skipped",reason=~"missed|window|cap"}[15m])
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "About {{ $value | humanize }} schedule runs were skipped: {{ $labels.reason }}"

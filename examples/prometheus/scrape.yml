@@ -20,3 +20,5 @@ scrape_configs:
           - 10.0.0.1:7400
           - 10.0.0.2:7400
           - 10.0.0.3:7400
+        labels:
+          app: chronos              # lets ChronosNoLeader recognize a cluster that is entirely down

@@ -62,6 +62,40 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ChronosNoLeader", alertstate="firing", severity="critical"}', value: 1}
 
+  - name: clusters are entirely down next to a healthy one
+    interval: 1m
+    input_series:
+      - {series: 'chronos_node_leader{job="healthy", instance="a"}', values: '1x60'}
+      - {series: 'up{job="healthy", instance="a", app="chronos"}', values: '1x60'}
+      - {series: 'up{job="healthy", instance="b", app="chronos"}', values: '0x60'}
+      - {series: 'chronos_node_leader{job="unlabelled", instance="c"}', values: '1x10 stale'}
+      - {series: 'up{job="never-seen", instance="d", app="chronos"}', values: '0x60'}
+      - {series: 'up{job="another-service", instance="e"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="ChronosNoLeader", job="unlabelled"}', value: 1}
+          - {labels: '{alertname="ChronosNoLeader", job="never-seen"}', value: 1}
+
+  - name: ticks are missed during an outage of 25 minutes
+    interval: 1m
+    input_series:
+      # The node restarts, and its counter reaches the same value as before.
+      - {series: 'chronos_ticks_total{job="restarted", outcome="skipped", reason="missed"}', values: '24x30 stale _x24 24x40'}
+      - {series: 'process_start_time_seconds{job="restarted"}', values: '-9000x30 stale _x24 3350x40'}
+      # The node was suspended or cut off, and keeps running.
+      - {series: 'chronos_ticks_total{job="suspended", outcome="skipped", reason="window"}', values: '3x30 stale _x24 27x40'}
+      - {series: 'process_start_time_seconds{job="suspended"}', values: '-9000x30 stale _x24 -9000x40'}
+      # Only the scrapes were interrupted.
+      - {series: 'chronos_ticks_total{job="unscraped", outcome="skipped", reason="missed"}', values: '3x30 stale _x24 3x40'}
+      - {series: 'process_start_time_seconds{job="unscraped"}', values: '-9000x30 stale _x24 -9000x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ChronosTicksNotRun"})
+        eval_time: 58m
+        exp_samples: [{labels: '{job="restarted"}', value: 1}, {labels: '{job="suspended"}', value: 1}]
+      - {expr: 'ALERTS{alertname="ChronosTicksNotRun"}', eval_time: 75m, exp_samples: []}
+
   - name: a bad day
     interval: 1m
     input_series:
