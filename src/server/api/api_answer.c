@@ -32,7 +32,7 @@ int api_job_id(struct api_call *call, const char *id, uint64_t *ret_seq) {
 const struct fsm_result *api_result(struct api_call *call, const struct replica_proposed *res) {
     if (res->output->results_count == 1)
         return &res->output->results[0];
-    api_fail(call, RPC_INTERNAL, "a command about one thing gave %zu results",
+    api_fail(call, RPC_INTERNAL, "expected one result from the command, but got %zu",
              res->output->results_count);
     return NULL;
 }
@@ -165,12 +165,12 @@ void api_fail_read(struct api_call *call, const char *what, int r) {
         api_fail_memory(call);
     else if (r == ERR_CORRUPT && fsm_store_damaged(replica_fsm(call->api->replica)))
         api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_DAMAGED,
-                         "the record of %s is damaged on this node's disk, and the node stops; ask "
-                         "another node",
+                         "cannot read %s because this node's store is corrupt; the node is "
+                         "stopping, so retry at another node",
                          what);
     else
-        api_fail(call, r == ERR_CORRUPT ? RPC_DATA_LOSS : RPC_INTERNAL,
-                 "the record of %s cannot be read: %s", what, err_name(r));
+        api_fail(call, r == ERR_CORRUPT ? RPC_DATA_LOSS : RPC_INTERNAL, "cannot read %s: %s", what,
+                 err_name(r));
 }
 
 void api_fail_status(struct api_call *call, enum status_kind kind, enum replica_status status) {

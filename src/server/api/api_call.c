@@ -135,7 +135,7 @@ static void *read_request(struct api_call *call) {
     if (call->web && !web_parse(call->web, start))
         return NULL;
     if (m->request_bytes_max > 0 && call->request.len > m->request_bytes_max) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s: are too long", m->long_field);
+        api_fail(call, RPC_INVALID_ARGUMENT, "%s: the list is too long", m->long_field);
         return NULL;
     }
     return api_decode(call, start);

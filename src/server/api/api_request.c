@@ -37,7 +37,7 @@ void *api_unpack(struct api_call *call, const ProtobufCMessageDescriptor *d, str
 bool api_reject_unless_small(struct api_call *call, struct slice request) {
     if (request.len <= API_SMALL_REQUEST_BYTES_MAX)
         return false;
-    api_fail(call, RPC_INVALID_ARGUMENT, "a request of %s must be at most %zu bytes, but has %zu",
+    api_fail(call, RPC_INVALID_ARGUMENT, "a %s request must be at most %zu bytes, but has %zu",
              call->served->method->name, API_SMALL_REQUEST_BYTES_MAX, request.len);
     return true;
 }

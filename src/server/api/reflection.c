@@ -351,7 +351,8 @@ static int answer_file(const struct reflection_file *file, const char *what, con
     char text[192];
 
     if (!file) {
-        (void) snprintf(text, sizeof(text), "no %s of that name, which has %zu bytes", what,
+        (void) snprintf(text, sizeof(text),
+                        "there is no %s with that name (the name is %zu bytes long)", what,
                         strlen(name));
         return answer_error(arena, RPC_NOT_FOUND, text, ret);
     }

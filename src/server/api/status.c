@@ -36,11 +36,11 @@ static const struct status_row status_rows[2][REPLICA_DIVERGED + 1] =
                      "outcome unknown: this node is stopping; retry at another node "
                      "with the same idempotency key"},
                 [REPLICA_REFUSED] = {RPC_INTERNAL, RPC_REASON_NONE, STATUS_NONE,
-                                     "the write was refused"},
+                                     "the write was rejected"},
                 [REPLICA_NO_SPACE] =
                     {RPC_RESOURCE_EXHAUSTED, RPC_REASON_DISK_FULL, STATUS_RETRY_AFTER,
-                     "not submitted: the disk is nearly full and what is free is "
-                     "reserved for running work; safe to retry once there is room"},
+                     "not submitted: the disk is nearly full and the remaining space is reserved "
+                     "for running work; safe to retry once space has been freed"},
                 [REPLICA_DIVERGED] = {RPC_UNAVAILABLE, RPC_REASON_FAILED, STATUS_LEADER_ADDRESS,
                                       "not submitted: this node's state has diverged and is being "
                                       "repaired; safe to retry at another node"},
@@ -54,12 +54,11 @@ static const struct status_row status_rows[2][REPLICA_DIVERGED + 1] =
                     {RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, STATUS_LEADER_ADDRESS,
                      "this node cannot reach a quorum (no leader within @); safe to retry"},
                 [REPLICA_UNKNOWN] = {RPC_DEADLINE_EXCEEDED, RPC_REASON_UNCONFIRMED, STATUS_NONE,
-                                     "no answer within @; safe to retry"},
+                                     "no response within @; safe to retry"},
                 [REPLICA_STOPPING] = {RPC_UNAVAILABLE, RPC_REASON_STOPPING, STATUS_LEADER_ADDRESS,
                                       "this node is stopping; retry at another node"},
-                [REPLICA_REFUSED] =
-                    {RPC_UNAVAILABLE, RPC_REASON_UNREACHABLE, STATUS_NONE,
-                     "the node that has the answer cannot be reached; safe to retry"},
+                [REPLICA_REFUSED] = {RPC_UNAVAILABLE, RPC_REASON_UNREACHABLE, STATUS_NONE,
+                                     "the node that has the data cannot be reached; safe to retry"},
                 [REPLICA_NO_SPACE] = {RPC_INTERNAL, RPC_REASON_NONE, STATUS_NONE,
                                       "reads need no space"},
                 [REPLICA_DIVERGED] = {RPC_UNAVAILABLE, RPC_REASON_FAILED, STATUS_LEADER_ADDRESS,

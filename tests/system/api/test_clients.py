@@ -201,7 +201,7 @@ def test_batch_and_list(nodes, pb):
     page = nodes[0].job("ListJobs", js.ListJobsRequest(queue=queue, command_contains="needle-43"))
     check(len(page.jobs) == 0, "command_contains found what is not there")
     first = nodes[0].job("ListJobs", js.ListJobsRequest(queue=queue, page_size=5))
-    expect_error(grpc.StatusCode.INVALID_ARGUMENT, "other filters", nodes[0].job, "ListJobs",
+    expect_error(grpc.StatusCode.INVALID_ARGUMENT, "different filters", nodes[0].job, "ListJobs",
                  js.ListJobsRequest(queue="other", page_token=first.next_page_token))
 
 
@@ -249,7 +249,7 @@ def test_cancel(nodes, pb):
     check(again.job.state == j.JOB_STATE_CANCELLED, "cancel is not idempotent")
     done = nodes[0].job("SubmitJob", js.SubmitJobRequest(spec=j.JobSpec(noop=j.Noop()))).job_id
     wait_terminal(nodes[0], done)
-    expect_error(grpc.StatusCode.FAILED_PRECONDITION, "already ended", nodes[0].job, "CancelJob",
+    expect_error(grpc.StatusCode.FAILED_PRECONDITION, "already finished", nodes[0].job, "CancelJob",
                  js.CancelJobRequest(job_id=done))
     expect_error(grpc.StatusCode.NOT_FOUND, "", nodes[0].job, "CancelJob",
                  js.CancelJobRequest(job_id="jczzzzzzzzzzzz"))

@@ -81,7 +81,7 @@ def test_one_call(c):
                                   rpc.shell("true", after=["#9"])]).results
     ids = [r.job_id for r in results]
     c.check("a job that was refused has no followers", not ids[1] and not ids[3] and
-            "#1 is a job that was refused" in results[3].message, results)
+            "#1 is a job that was rejected" in results[3].message, results)
     c.check("nor one that comes later", not ids[5] and "#9" in results[5].message, results[5])
     c.check("the others run", checks.wait_for(
         lambda: client.get(ids[4]).state == rpc.COMPLETED, 20), client.get(ids[4]))

@@ -100,11 +100,11 @@ def test_earlier_attempts(c, w):
     code, out, err = w.cluster.cli("job", "logs", "--attempt", "1", job_id)
     c.equal("job logs --attempt", (code, out, err), (0, "attempt 1\n", ""))
     code, _, err = w.cluster.cli("job", "logs", "--attempt", "7", job_id)
-    c.check("one that never was", code == 3 and "has had 2" in err, (code, err))
+    c.check("one that never was", code == 3 and "latest attempt is 2" in err, (code, err))
     silent = w.submit(rpc.shell("[ $CHRONOS_ATTEMPT != 1 ] || { kill -9 $PPID; sleep 60; }"))
     w.wait(silent)
     code, _, err = w.cluster.cli("job", "logs", "--attempt", "1", silent)
-    c.check("one that wrote nothing", code == 3 and "keeps no output of attempt 1" in err, err)
+    c.check("one that wrote nothing", code == 3 and "has no output for attempt 1" in err, err)
     code, out, _ = w.cluster.cli("job", "get", job_id)
     c.check("job get", code == 0 and f"1 on {first.worker_id}" in out and "requeued" in out, out)
 
@@ -121,7 +121,7 @@ def test_not_the_end(c, w):
                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     c.equal("the first attempt is followed", p.stdout.readline(), "1\n")
     code, out, err = w.cluster.cli("job", "logs", "--attempt", "7", job_id)
-    c.check("an attempt that has not been", code == 3 and out == "" and "has had 1" in err,
+    c.check("an attempt that has not been", code == 3 and out == "" and "latest attempt is 1" in err,
             (code, out, err))
     pathlib.Path(f"{flag}-1").touch()
     _, err = p.communicate(timeout=20)

@@ -124,8 +124,8 @@ BAD: list = [
     ("spec.cron[0]", "", {"cron": ["0 0 30 2 *"]}),
     ("spec.cron[0]", "", {"cron": ["*" * 1000000]}),
     ("spec.cron[0]", "column", {"cron": ["0 0 1 1 \x01"]}),
-    ("spec.cron", "no instant is left", {"cron": ["@at 2001-01-01T00:00:00Z"]}),
-    ("spec.cron[1]", "stands alone", {"cron": [YEARLY, "@manual"]}),
+    ("spec.cron", "all matching times are", {"cron": ["@at 2001-01-01T00:00:00Z"]}),
+    ("spec.cron[1]", "cannot be combined with other", {"cron": [YEARLY, "@manual"]}),
     ("spec.exclude[0]", "column", {"exclude": ["x"]}),
     ("spec.time_zone", "Mars/Olympus", {"time_zone": "Mars/Olympus"}),
     ("spec.time_zone", "must be the name", {"time_zone": "../etc/passwd"}),
@@ -134,7 +134,7 @@ BAD: list = [
     ("spec.missed", "one of MISSED_POLICY_ONCE", {"missed": 7}),
     ("spec.overlap", "one of OVERLAP_POLICY_SKIP", {"overlap": 7}),
     ("spec.end_ms", "after start_ms", {"start_ms": utc(2030, 1, 2), "end_ms": utc(2030, 1, 1)}),
-    ("spec.end_ms", "has passed", {"end_ms": utc(2001, 1, 1)}),
+    ("spec.end_ms", "is in the past", {"end_ms": utc(2001, 1, 1)}),
     ("spec.start_ms", "the end of 2199-12-31", {"start_ms": -5}),
     ("spec.catchup_window_ms", "366 days", {"catchup_window_ms": 10 ** 15}),
     ("spec.jitter_ms", "smallest interval", {"cron": ["@every 10s"], "jitter_ms": 10000}),
@@ -160,8 +160,8 @@ def test_bad_input(c, w):
                 s.job.CopyFrom(v)
             else:
                 setattr(s, k, v)
-        for call in (api.create, api.update) if "no instant" not in text and \
-                "passed" not in text else (api.create,):
+        for call in (api.create, api.update) if "all matching times" not in text and \
+                "is in the past" not in text else (api.create,):
             refused(c, f"{call.__name__} {field}", "INVALID_ARGUMENT", field, lambda: call(s))
             refused(c, f"{call.__name__} {field}", "INVALID_ARGUMENT", text, lambda: call(s))
     s = spec("bad")
@@ -263,7 +263,7 @@ def test_lists(c, w):
     c.equal("pages, in order, all of them", (names, pages),
             ([f"list-{i:02}" for i in range(25)], 4))
     page = api("ListSchedules", name_prefix="list-", page_size=7)
-    refused(c, "a token with other filters", "INVALID_ARGUMENT", "other filters",
+    refused(c, "a token with other filters", "INVALID_ARGUMENT", "different filters",
             lambda: api("ListSchedules", page_token=page.next_page_token))
     c.equal("by labels, all of which must match", len(api(
         "ListSchedules", labels={"even": "True", "all": "yes"}).schedules), 13)

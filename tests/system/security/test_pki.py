@@ -126,7 +126,7 @@ def test_strangers(c, w):
     c.check("plain text", code == 4, (code, err))
     (w.files(STRANGER) / "ca.crt").write_bytes((w.files(1) / "chronos-data/pki/ca.crt").read_bytes())
     code, _, err = w.run(STRANGER, "env", "CHRONOS_TLS_CA=ca.crt", BIN, "cluster", "status", *at)
-    c.check("TLS without a token", code != 0 and "asks for a token" in err, (code, err))
+    c.check("TLS without a token", code != 0 and "requires a token" in err, (code, err))
 
 
 def join(w, token, kind="server"):
@@ -292,7 +292,7 @@ def test_removed(c, w):
     c.check("a node is removed", code == 0, err)
     c.equal("it ends", w.ends(3), REFUSED)
     code, _, err = look()
-    c.check("and its certificate opens nothing", code != 0 and "asks for a token" in err, err)
+    c.check("and its certificate opens nothing", code != 0 and "requires a token" in err, err)
     c.check("its open stream ends", checks.wait_for(lambda: watch.poll() is not None, 5),
             watched.read_text("utf-8")[-300:])
 

@@ -54,7 +54,7 @@ static void test_membership_checks(void **state) {
     add.client_address = text("");
     add.disk.data = disk;
     add.disk.len = 17;
-    expect(w, "AddNode", &add.base, RPC_INVALID_ARGUMENT, "disk: 16 bytes");
+    expect(w, "AddNode", &add.base, RPC_INVALID_ARGUMENT, "disk: must be empty, or 16 bytes");
     add.disk.len = 16;
     expect(w, "AddNode", &add.base, RPC_INVALID_ARGUMENT, "not all zero");
     add.disk.len = 0;

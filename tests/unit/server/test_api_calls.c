@@ -312,7 +312,7 @@ static void test_watch(void **state) {
     watch(w, 1, &old);
     os_test_run_until(&w->loop, has_ended, &old);
     assert_int_equal(old.code, RPC_OUT_OF_RANGE);
-    assert_non_null(strstr(old.message, "oldest index to watch after is"));
+    assert_non_null(strstr(old.message, "oldest usable index is"));
     watch(w, 1u << 30, &future);
     os_test_run_until(&w->loop, has_ended, &future);
     assert_int_equal(future.code, RPC_OUT_OF_RANGE);

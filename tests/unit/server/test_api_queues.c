@@ -52,7 +52,8 @@ static void test_checks(void **state) {
     settings.rate = NULL;
     set.fields = fields;
     set.n_fields = 1;
-    expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT, "fields: must be of max_running");
+    expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT,
+           "fields: each must be one of max_running");
     set.n_fields = 0;
     set.name = text("a b");
     expect(w, "SetQueue", &set.base, RPC_INVALID_ARGUMENT, "name: must consist of");

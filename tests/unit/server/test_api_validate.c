@@ -471,7 +471,7 @@ static const struct {
     {run_at_late, "spec.run_at_ms: must be 0"},
     {delay_good, NULL},
     {delay_negative, "spec.delay_ms: must be 0"},
-    {delay_and_run_at, "spec.delay_ms: set one of"},
+    {delay_and_run_at, "spec.delay_ms: cannot be combined with run_at_ms"},
     {user_good, NULL},
     {user_option, "spec.user: must not start with a hyphen"},
     {user_list, "spec.user: must consist of [A-Za-z0-9._@$-]"},

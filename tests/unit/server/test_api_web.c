@@ -105,7 +105,7 @@ static void test_requests(void **state) {
         {"GET /v1/jobs?page_size=x", "", "", "400",
          "\"detail\":\"page_size: must be a whole number from 0 to 4294967295\""},
         {"GET /v1/jobs?page_siz=1", "", "", "400", "\"field\":\"page_siz\""},
-        {"GET /v1/jobs?%zz=1", "", "", "400", "is not encoded"},
+        {"GET /v1/jobs?%zz=1", "", "", "400", "invalid percent-encoding"},
         {"GET /v1/jobs/x", "", "", "400", "\"field\":\"job_id\""},
         {"GET /v1/jobs/j3999", "", "", "404", "\"code\":\"NOT_FOUND\""},
         {"POST /v1/jobs", JSON, "{\"spec\": {\"noop\": {}}}", "200", "\"job_id\":\"j"},
@@ -128,8 +128,8 @@ static void test_requests(void **state) {
         {"GET /healthz", "", "", "200", "ok"},
         {"POST /healthz", "", "", "405", "allow: GET"},
         /* Browsers that show a page of somebody else. */
-        {"POST /v1/jobs", JSON "Origin: http://evil.example\r\n", "{}", "403", "other sites"},
-        {"GET /v1/jobs", "Sec-Fetch-Site: cross-site\r\n", "", "403", "other sites"},
+        {"POST /v1/jobs", JSON "Origin: http://evil.example\r\n", "{}", "403", "cross-origin"},
+        {"GET /v1/jobs", "Sec-Fetch-Site: cross-site\r\n", "", "403", "cross-origin"},
         {"GET /v1/jobs", "Sec-Fetch-Site: same-origin\r\nOrigin: http://localhost\r\n", "", "200",
          "jobs"},
         /* Calls of gRPC come over HTTP/2. */

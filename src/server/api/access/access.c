@@ -98,17 +98,17 @@ static const struct fsm_token *identify(struct api *a, const char *text) {
 static const char *role_name(enum fsm_role role) {
     switch (role) {
     case FSM_ROLE_VIEWER:
-        return "a viewer";
+        return "viewer";
     case FSM_ROLE_SUBMITTER:
-        return "a submitter";
+        return "submitter";
     case FSM_ROLE_OPERATOR:
-        return "an operator";
+        return "operator";
     case FSM_ROLE_ADMIN:
-        return "an admin";
+        return "admin";
     case FSM_ROLE_WORKER:
-        return "a worker";
+        return "worker";
     }
-    return "nobody";
+    return "unknown";
 }
 
 /* The first that may. */
@@ -137,14 +137,16 @@ static enum access_verdict check_role(struct api_call *call, const struct fsm_to
     bool is_worker = t->role == FSM_ROLE_WORKER;
 
     if (is_worker != (wanted == FSM_ROLE_WORKER) || t->role < wanted) {
-        api_fail(call, RPC_PERMISSION_DENIED, "%s takes the role of %s; the token %s is that of %s",
-                 m->name, role_name(wanted), t->name, role_name(t->role));
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "%s requires the %s role, but the token %s has the %s role", m->name,
+                 role_name(wanted), t->name, role_name(t->role));
         return ACCESS_NO;
     }
     if (!m->scope && access_is_scoped(t)) {
         api_fail(call, RPC_PERMISSION_DENIED,
-                 "%s concerns all queues and schedules; the token %s is for some of them", m->name,
-                 t->name);
+                 "%s applies to the whole cluster, but the token %s is limited to some queues or "
+                 "schedules",
+                 m->name, t->name);
         return ACCESS_NO;
     }
     return ACCESS_YES;
@@ -160,9 +162,7 @@ void access_confirm(struct api *a, struct mono since) {
 static void refuse_for_now(struct api_call *call, uint64_t wait_ms) {
     struct errtext text;
 
-    errtext_set(&text,
-                "this address has shown too many tokens that are not good: the next one is looked "
-                "at in %" PRIu64 " s",
+    errtext_set(&text, "too many invalid tokens from this address; retry in %" PRIu64 " s",
                 (wait_ms + 999) / 1000);
     refused_note(call, text.s);
     api_fail_for(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_GUESSING, wait_ms, text.s);
@@ -181,10 +181,10 @@ static enum access_verdict refuse(struct api_call *call, struct mono now) {
     if (!call->is_fresh)
         return ACCESS_ASK; /* it may have been made a moment ago */
     if (guesses_note(&a->access->guesses, origin, now) == GUESSES_FREE)
-        log_warn(a->o.log, "an address shows tokens that are not good", "address=%s",
-                 rpc_call_peer(call->rpc));
+        log_warn(a->o.log, "repeated authentication failures; throttling this address",
+                 "address=%s", rpc_call_peer(call->rpc));
     api_fail(call, RPC_UNAUTHENTICATED,
-             "the token is not good: it was revoked, has expired, or is of another cluster");
+             "the token is invalid: it was revoked, has expired, or belongs to another cluster");
     return ACCESS_NO;
 }
 
@@ -239,8 +239,9 @@ enum access_verdict access_check(struct api_call *call) {
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
         if (!a->closing)
             return ACCESS_YES;
-        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
-                         "this cluster is being formed, and will ask for tokens");
+        api_fail_because(
+            call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
+            "this cluster is still initializing and will require a token; retry shortly");
         return ACCESS_NO;
     }
     text = shown(call);
@@ -249,7 +250,7 @@ enum access_verdict access_check(struct api_call *call) {
         return ACCESS_YES;
     if (!text) {
         api_fail(call, RPC_UNAUTHENTICATED,
-                 "this cluster asks for a token: \"chronos login\", or CHRONOS_TOKEN");
+                 "this cluster requires a token; run \"chronos login\" or set CHRONOS_TOKEN");
         return ACCESS_NO;
     }
     now = (struct mono){uv_hrtime()};
@@ -292,7 +293,7 @@ static enum access_verdict refuse_page_token(struct page_call *p, const struct p
     if (wait_ms > 0) {
         (void) snprintf(seconds, sizeof(seconds), "%" PRIu64, (wait_ms + 999) / 1000);
         refuse_page(p, page, "", 429, a,
-                    "this address has shown too many tokens that are not good\n");
+                    "too many invalid tokens from this address; retry later\n");
         http_answer_add(a, "retry-after", seconds);
         return ACCESS_NO;
     }
@@ -300,10 +301,12 @@ static enum access_verdict refuse_page_token(struct page_call *p, const struct p
         return ACCESS_ASK; /* it may have been made a moment ago */
     (void) guesses_note(g, origin, now);
     if (p->state == PAGE_STATE_FRESH)
-        refuse_page(p, page, "", 401, a, "the token is not good here\n");
+        refuse_page(
+            p, page, "", 401, a,
+            "the token is invalid: it was revoked, has expired, or belongs to another cluster\n");
     else
         refuse_page(p, page, "", 503, a,
-                    "this node does not know the token, and cannot ask the leader about it\n");
+                    "this node does not know the token and cannot reach the leader to verify it\n");
     return ACCESS_NO;
 }
 
@@ -322,11 +325,14 @@ enum access_verdict access_check_page(struct page_call *p, const struct page *pa
     if (fsm_access(replica_fsm(p->api->replica)) != FSM_ACCESS_TOKENS) {
         if (!p->api->closing)
             return ACCESS_YES;
-        http_answer_text(a, 503, "this cluster is being formed, and will ask for tokens\n");
+        http_answer_text(
+            a, 503, "this cluster is still initializing and will require a token; retry shortly\n");
         return ACCESS_NO;
     }
     if (!text) {
-        refuse_page(p, page, "", 401, a, "this cluster asks for a token\n");
+        refuse_page(p, page, "", 401, a,
+                    "this cluster requires a token; send it in the header \"Authorization: Bearer "
+                    "TOKEN\"\n");
         return ACCESS_NO;
     }
     t = identify(p->api, text);
@@ -334,7 +340,8 @@ enum access_verdict access_check_page(struct page_call *p, const struct page *pa
         return refuse_page_token(p, page, a);
     if (t->role == FSM_ROLE_WORKER || t->role < wanted ||
         (!page->for_some && access_is_scoped(t))) {
-        refuse_page(p, page, t->name, 403, a, "the token does not allow this\n");
+        refuse_page(p, page, t->name, 403, a,
+                    "the token's role or scope does not permit reading this page\n");
         return ACCESS_NO;
     }
     p->token = t;

@@ -70,11 +70,14 @@ static const struct fsm_result *result_of(struct api_call *call,
     if (!result || result->code == FSM_OK)
         return result;
     if (result->code == FSM_NAME_TAKEN)
-        api_fail(call, RPC_ALREADY_EXISTS, "name: there is a good token of this name already");
+        api_fail(
+            call, RPC_ALREADY_EXISTS,
+            "name: a valid token with this name already exists; revoke it or choose another name");
     else if (result->code == FSM_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND, "token: there is none of this id or name");
+        api_fail(call, RPC_NOT_FOUND, "token: there is no token with this id or name");
     else
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason ? result->reason : "refused");
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s",
+                 result->reason ? result->reason : "the request was rejected");
     return NULL;
 }
 
@@ -109,7 +112,7 @@ static char *join(struct api_call *call, char *const *words, size_t count, const
         size_t more = strlen(words[i]);
 
         if (len + more + 1 > FSM_TOKEN_SCOPE_BYTES_MAX) {
-            api_fail(call, RPC_INVALID_ARGUMENT, "%s: must be at most %d bytes together", field,
+            api_fail(call, RPC_INVALID_ARGUMENT, "%s: must be at most %d bytes in total", field,
                      FSM_TOKEN_SCOPE_BYTES_MAX);
             return NULL;
         }
@@ -289,7 +292,7 @@ static void keep_admin(const struct api *a, const char *text) {
     int r = a->o.admin_token_path ? token_file_write(a->o.admin_token_path, text) : 0;
 
     if (r < 0)
-        log_warn(a->o.log, "the admin's token was not written to a file", "file=%s error=\"%s\"",
+        log_warn(a->o.log, "cannot write the admin token file", "file=%s error=\"%s\"",
                  a->o.admin_token_path, err_name(r));
 }
 

@@ -247,7 +247,7 @@ static enum access_verdict check_queue(struct api_call *call, const char *queue,
 
     if (access_sees_queue(t, queue))
         return ACCESS_YES;
-    api_fail(call, RPC_PERMISSION_DENIED, "%s: the token %s is not for the queue %s", field,
+    api_fail(call, RPC_PERMISSION_DENIED, "%s: the token %s has no access to the queue %s", field,
              t->name, queue);
     return ACCESS_NO;
 }
@@ -286,8 +286,8 @@ static enum access_verdict check_schedule(struct api_call *call,
     queue = spec->job->queue[0] != '\0' ? spec->job->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT;
     if (!access_sees_schedule(t, spec->name, queue)) {
         api_fail(call, RPC_PERMISSION_DENIED,
-                 "spec.name: the token %s is not for a schedule %s in the queue %s", t->name,
-                 spec->name, queue);
+                 "spec.name: the token %s has no access to a schedule named %s in the queue %s",
+                 t->name, spec->name, queue);
         return ACCESS_NO;
     }
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++)
@@ -387,7 +387,10 @@ static enum access_verdict check_name(struct api_call *call, const char *name) {
         return ACCESS_YES;
     if (name[0] != '\0')
         return schedule_verdict(call, name, "name");
-    api_fail(call, RPC_PERMISSION_DENIED, "name: the token %s is not for all schedules", t->name);
+    api_fail(call, RPC_PERMISSION_DENIED,
+             "name: the token %s is limited to some queues or schedules and cannot act on all "
+             "schedules; name one schedule",
+             t->name);
     return ACCESS_NO;
 }
 

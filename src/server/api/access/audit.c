@@ -206,9 +206,10 @@ void handle_list_audit(struct api_call *call, void *request) {
         list_refused(call);
     else if (req->page_token[0] && page_token_parse(req->page_token, &token) != 0)
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "page_token: is not the next_page_token of an earlier answer");
+                 "page_token: is not the next_page_token of an earlier response");
     else if (req->page_token[0] && token.filter_hash != hash_of(req))
-        api_fail(call, RPC_INVALID_ARGUMENT, "page_token: belongs to a request with other filters");
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "page_token: belongs to a request with different filters");
     else
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, list);
 }

@@ -23,8 +23,8 @@ static bool signs(struct api_call *call) {
     if (call->api->o.authority)
         return true;
     api_fail(call, RPC_FAILED_PRECONDITION,
-             "this cluster did not make its certificates itself, so it signs none; nodes join it "
-             "with --join ADDRESS");
+             "this cluster does not issue its own certificates; add "
+             "nodes with --join ADDRESS");
     return false;
 }
 
@@ -77,7 +77,7 @@ void handle_create_join_token(struct api_call *call, void *request) {
     if (!signs(call))
         return;
     if (req->secret_sha256.len != FSM_JOIN_HASH_BYTES) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "secret_sha256: must have 32 bytes");
+        api_fail(call, RPC_INVALID_ARGUMENT, "secret_sha256: must be 32 bytes long");
         return;
     }
     body.hash = req->secret_sha256;
@@ -103,12 +103,12 @@ static bool is_plain_word(const char *s, size_t max, const char *more) {
 /* NULL, or what is wrong with what a newcomer says of itself. */
 static const char *check_newcomer(const Chronos__V1__JoinRequest *req) {
     if (req->secret.len != JOIN_TOKEN_SECRET_BYTES)
-        return "secret: must have 32 bytes";
+        return "secret: must be 32 bytes long";
     if (req->kind == CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER)
         return req->worker_id[0] != '\0' ? NULL : "worker_id: is missing";
     for (size_t i = 0; i < req->n_hosts; i++)
         if (!is_plain_word(req->hosts[i], CERT_HOST_BYTES_MAX - 1, ".-_:"))
-            return "hosts: names and addresses of the node";
+            return "hosts: must contain only host names and IP addresses";
     return NULL;
 }
 
@@ -150,7 +150,7 @@ static void let_in(struct api_call *call, const Chronos__V1__JoinRequest *req, u
         resp.authority_key = (char *) (uintptr_t) call->api->o.authority->key;
     resp.node_id = who.node_id;
     resp.cluster_id = cluster;
-    log_info(call->api->o.log, "a machine came in with a join token",
+    log_info(call->api->o.log, "machine joined with a join token",
              "kind=%s node=%llu worker=\"%s\" from=%s", is_node ? "node" : "worker",
              (unsigned long long) who.node_id, is_node ? "" : who.worker_id,
              rpc_call_peer(call->rpc));
@@ -158,7 +158,7 @@ static void let_in(struct api_call *call, const Chronos__V1__JoinRequest *req, u
 }
 
 static void refuse_newcomer(struct api_call *call, const char *why) {
-    log_warn(call->api->o.log, "refused a join token", "from=%s why=\"%s\"",
+    log_warn(call->api->o.log, "rejected a join token", "from=%s why=\"%s\"",
              rpc_call_peer(call->rpc), why);
     api_fail(call, RPC_PERMISSION_DENIED, "%s", why);
 }
@@ -167,8 +167,8 @@ static void refuse_newcomer(struct api_call *call, const char *why) {
 static void refuse_unknown(struct api_call *call) {
     if (!access_is_guessing(call))
         refuse_newcomer(call,
-                        "this cluster has no such join token; ask for a new one (chronos "
-                        "cluster join-token)");
+                        "this cluster has no such join token; create a new one with \"chronos "
+                        "cluster join-token\"");
 }
 
 static void on_used(struct api_call *call, const struct replica_proposed *res) {
@@ -282,7 +282,7 @@ void handle_renew_certificate(struct api_call *call, void *request) {
         return;
     if (!rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, worker, sizeof(worker))) {
         api_fail(call, RPC_PERMISSION_DENIED,
-                 "only a worker that shows its certificate gets a new one");
+                 "only a worker that presents its current certificate can renew it");
         return;
     }
     (void) hex_encode(replica_cluster_id(call->api->replica), 16, cluster);

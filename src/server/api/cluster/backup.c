@@ -62,12 +62,13 @@ static void fail(struct api_backup *b, int rc) {
     if (rc == -ENOMEM)
         api_fail_memory(b->call);
     else if (rc == -EBUSY)
-        api_fail_because(
-            b->call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_BUSY,
-            "this node reads its state for others already (backups, new members); try again");
+        api_fail_because(b->call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_BUSY,
+                         "this node is already streaming its state for other backups or new "
+                         "members; try again later");
     else if (rc == -ENOSPC || rc == -EDQUOT)
-        api_fail_because(b->call, RPC_UNAVAILABLE, RPC_REASON_DISK_FULL,
-                         "this node cannot be backed up while its disk is full; ask another node");
+        api_fail_because(
+            b->call, RPC_UNAVAILABLE, RPC_REASON_DISK_FULL,
+            "this node cannot be backed up while its disk is full; retry at another node");
     else
         api_fail(b->call, RPC_INTERNAL, "the state could not be read: %s", err_name(rc));
 }
@@ -195,7 +196,7 @@ void handle_create_backup(struct api_call *call, void *request) {
     (void) request; /* it is empty */
     if (a->backups_count >= a->o.backups_max) {
         api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_TOO_MANY,
-                         "this node makes at most %zu backups at once", a->o.backups_max);
+                         "this node runs at most %zu backups at once", a->o.backups_max);
         return;
     }
     b = backup_new(call);

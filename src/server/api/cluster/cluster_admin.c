@@ -21,7 +21,7 @@ static bool disk_ok(struct api_call *call, const ProtobufCBinaryData *disk) {
 
     if (disk->len == 0 || (disk->len == DISK_BYTES && memcmp(disk->data, none, sizeof(none)) != 0))
         return true;
-    api_fail(call, RPC_INVALID_ARGUMENT, "disk: 16 bytes that are not all zero expected, or none");
+    api_fail(call, RPC_INVALID_ARGUMENT, "disk: must be empty, or 16 bytes that are not all zero");
     return false;
 }
 
@@ -169,10 +169,10 @@ static void on_drained(struct api_call *call, const struct replica_proposed *res
     if (!result)
         return;
     if (result->code == FSM_NOT_FOUND) {
-        api_fail(call, RPC_NOT_FOUND, "node_id, worker_id: no such node or worker is known");
+        api_fail(call, RPC_NOT_FOUND, "node_id, worker_id: there is no such node or worker");
     } else if (result->code != FSM_OK) {
         api_fail(call, RPC_FAILED_PRECONDITION,
-                 "the drain was refused: the node is no member of this cluster any more");
+                 "cannot drain the node because it is no longer a member of this cluster");
     } else {
         resp.index = res->index;
         api_answer(call, &resp.base);

@@ -15,11 +15,12 @@ static bool is_done(struct api_call *call, const struct replica_proposed *res) {
     if (result->code == FSM_OK)
         return true;
     if (result->code == FSM_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND,
-                 "worker_id: no such worker is known; the cluster's status lists them");
+        api_fail(
+            call, RPC_NOT_FOUND,
+            "worker_id: there is no such worker; \"chronos worker list\" shows the known workers");
     else
         api_fail(call, RPC_FAILED_PRECONDITION, "worker_id: %s",
-                 result->reason ? result->reason : "the worker has come back meanwhile");
+                 result->reason ? result->reason : "the worker has reconnected");
     return false;
 }
 

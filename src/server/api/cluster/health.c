@@ -60,7 +60,7 @@ void health_on_ready(const struct page_call *p, struct http_answer *ret) {
     else if (replica_is_quarantined(p->api->replica))
         http_answer_text(ret, 503, "this node's state has diverged and is being repaired\n");
     else if (replica_leader(p->api->replica) == 0)
-        http_answer_text(ret, 503, "this node knows no leader\n");
+        http_answer_text(ret, 503, "this node has no leader\n");
     else
         http_answer_text(ret, 200, "ok\n");
 }

@@ -53,8 +53,8 @@ static bool is_itself(struct api_session *s, struct slice message) {
     same = m->body_case != CHRONOS__V1__WORKER_MESSAGE__BODY_HELLO ||
            strcmp(m->hello->worker_id, name) == 0;
     if (!same) {
-        (void) snprintf(why, sizeof(why), "the certificate is of worker %s, not of %.100s", name,
-                        m->hello->worker_id);
+        (void) snprintf(why, sizeof(why), "the certificate belongs to worker %s, not to %.100s",
+                        name, m->hello->worker_id);
         session_finish(s, RPC_PERMISSION_DENIED, why);
     }
     return same;

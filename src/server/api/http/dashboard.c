@@ -63,8 +63,9 @@ void dashboard_on_get(const struct page_call *p, struct http_answer *ret) {
             continue;
         if (files[i].data == files[i].end)
             http_answer_text(ret, 404,
-                             "This program was built without its dashboard: node or its packages "
-                             "were not there.\nThe command line shows the same: chronos --help\n");
+                             "This build does not include the dashboard, because Node.js or its "
+                             "packages were missing at build time.\nThe command line provides the "
+                             "same information; see \"chronos --help\".\n");
         else
             answer(p, &files[i], ret);
     }

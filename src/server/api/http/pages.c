@@ -58,7 +58,7 @@ bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
     if (status != 0) {
         http_answer_text(&answer, status, why);
     } else if (strcmp(q.method, "GET") != 0) {
-        http_answer_text(&answer, 405, "only GET\n");
+        http_answer_text(&answer, 405, "this page supports only GET and HEAD\n");
         http_answer_add(&answer, "allow", "GET, HEAD");
     } else {
         enum access_verdict verdict = access_check_page(&call, page, &answer);

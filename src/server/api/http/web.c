@@ -75,9 +75,10 @@ static void refuse_verb(struct rpc_call *rpc, const struct http_request *q, cons
 
     http_answer_init(&a);
     if (verbs[0] == '\0')
-        errtext_set(&why, "there is nothing at %.200s; /openapi.json says what there is", q->path);
+        errtext_set(&why, "there is no endpoint at %.200s; /openapi.json lists the endpoints",
+                    q->path);
     else
-        errtext_set(&why, "%.200s is for %s", q->path, verbs);
+        errtext_set(&why, "%.200s supports only %s", q->path, verbs);
     if (verbs[0] != '\0' && asks)
         a.status = 204;
     else
@@ -109,7 +110,7 @@ static bool read_cookie(struct web_call *w, const struct http_request *q) {
 /* A login has its token in the body, so it is the only request parsed before authentication. */
 static void log_in(struct web_call *w, const struct http_request *q, const struct route_match *m,
                    struct slice body) {
-    struct errtext why = {"the body: is too large for a login"};
+    struct errtext why = {"request body: is too large for a login"};
     unsigned status =
         body.len > API_SMALL_REQUEST_BYTES_MAX ? 413 : web_request_read(w, q, m, body, &why);
 

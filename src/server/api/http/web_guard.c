@@ -67,12 +67,14 @@ static bool is_own_name(const struct api *a, const char *host) {
 
 unsigned web_guard(const struct api *a, const struct http_request *q, const char **why) {
     if (is_foreign(q)) {
-        *why = "requests of other sites' pages are not answered";
+        *why = "cross-origin requests are not allowed";
         return 403;
     }
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS &&
         is_loopback(http_request_peer(q)) && !is_own_name(a, http_request_header(q, "host"))) {
-        *why = "this node is open to its own host and has another name: ask for localhost";
+        *why =
+            "the Host header does not name this node; while authentication is off, use localhost "
+            "or an IP address";
         return 421;
     }
     return 0;

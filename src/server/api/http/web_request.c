@@ -63,7 +63,7 @@ static unsigned put(struct reading *r, json_t *o, const char *shown, const char 
         return no_memory(r);
     if (old && !same) {
         json_decref(value);
-        return refuse(r, 400, shown, "is given twice, and differently");
+        return refuse(r, 400, shown, "is given twice with different values");
     }
     return json_object_set_new(o, name, value) == 0 ? 0 : no_memory(r);
 }
@@ -89,14 +89,14 @@ static unsigned set(struct reading *r, const char *path, const char *text) {
     json_t *o = r->fields;
 
     if (snprintf(name, sizeof(name), "%s", path) >= (int) sizeof(name))
-        return refuse(r, 400, path, "is no field");
+        return refuse(r, 400, path, "is not a known field");
     rest = name;
     /* Keys of labels may have dots. */
     while ((end = strpbrk(rest, ".[")) && *end == '.' && o) {
         *end = '\0';
         f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
         if (!f || f->type != PROTOBUF_C_TYPE_MESSAGE || f->label == PROTOBUF_C_LABEL_REPEATED)
-            return refuse(r, 400, path, "is no field");
+            return refuse(r, 400, path, "is not a known field");
         d = f->descriptor;
         o = object_in(o, rest);
         rest = end + 1;
@@ -107,12 +107,12 @@ static unsigned set(struct reading *r, const char *path, const char *text) {
         *end++ = '\0';
         f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
         if (!f || !json_is_map(f))
-            return refuse(r, 400, path, "is no field");
+            return refuse(r, 400, path, "is not a known field");
         o = o ? object_in(o, rest) : NULL;
         return o ? put(r, o, path, end, json_string(text)) : no_memory(r);
     }
     if (!o)
-        return refuse(r, 400, path, "is in something that is no object");
+        return refuse(r, 400, path, "has a parent field that is not an object");
     f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
     if (!f)
         return put(r, o, path, rest, json_string(text));
@@ -134,7 +134,7 @@ static unsigned read_path(struct reading *r, const struct route_match *m) {
         memcpy(name, f->name.data, f->name.len);
         name[f->name.len] = '\0';
         if (f->value.len > TEXT_BYTES_MAX || !routes_decode(f->value, /* plus= */ false, text))
-            return refuse(r, 400, name, "is not encoded as URLs are");
+            return refuse(r, 400, name, "is too long or has invalid percent-encoding");
         status = set(r, name, text);
     }
     return status;
@@ -150,9 +150,9 @@ static unsigned read_wait(struct reading *r, const char *value) {
     uint64_t ms = 0;
 
     if (strcmp(r->w->route->method, "SubmitJob") != 0 && strcmp(r->w->route->method, "GetJob") != 0)
-        return refuse(r, 400, "wait", "is for submitting or reading one job");
+        return refuse(r, 400, "wait", "is supported only when submitting or reading one job");
     if (units_parse_duration(value, &ms, &e) != 0 || ms == 0 || ms > WAIT_MS_MAX)
-        return refuse(r, 400, "wait", "must be a time up to 1h, such as 30s");
+        return refuse(r, 400, "wait", "must be a duration of at most 1h, such as 30s");
     r->w->wait_end = mono_add_ns(r->w->said, ms * NS_PER_MS);
     return 0;
 }
@@ -175,7 +175,8 @@ static unsigned read_query(struct reading *r, const char *query) {
 
         if (len > TEXT_BYTES_MAX || !routes_decode(slice_of(query, name_len), true, name) ||
             !routes_decode(slice_of(query + from, len - from), true, value))
-            return refuse(r, 400, "the query", "is not encoded as URLs are");
+            return refuse(r, 400, "query string",
+                          "has a parameter that is too long or has invalid percent-encoding");
         if (name[0] != '\0')
             status = read_parameter(r, name, value);
         query += len + (query[len] == '&');
@@ -191,10 +192,12 @@ static unsigned read_version(struct reading *r, const char *tag) {
     if (strcmp(tag, "*") == 0)
         return 0;
     if (!has_field(r, "version"))
-        return refuse(r, 400, "If-Match", "is not for this: it has no version");
+        return refuse(r, 400, "If-Match",
+                      "is not supported by this method, which has no version field");
     if (len < 3 || len > sizeof(number) || tag[0] != '"' || tag[len - 1] != '"' ||
         strspn(tag + 1, "0123456789") != len - 2)
-        return refuse(r, 400, "If-Match", "must be one ETag of this API, such as \"5\"");
+        return refuse(r, 400, "If-Match",
+                      "must be a single ETag returned by this API, such as \"5\"");
     memcpy(number, tag + 1, len - 2);
     number[len - 2] = '\0';
     r->w->has_version = true;
@@ -209,7 +212,9 @@ static unsigned read_headers(struct reading *r, const struct http_request *q) {
     unsigned status = 0;
 
     if (key && !has_field(r, "idempotency_key"))
-        return refuse(r, 400, "Idempotency-Key", "is not for this; it may be repeated as it is");
+        return refuse(
+            r, 400, "Idempotency-Key",
+            "is not supported by this method; in a batch, set idempotency_key in each job");
     if (key)
         status = set(r, "idempotency_key", key);
     if (status == 0 && tag)
@@ -239,25 +244,27 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
         return r->fields ? 0 : no_memory(r);
     }
     if (strcmp(q->method, "GET") == 0)
-        return refuse(r, 400, "the body", "is not read with GET: fields are given in the query");
+        return refuse(r, 400, "request body",
+                      "is not allowed with GET; pass the fields in the query string");
     if (!is_json(http_request_header(q, "content-type")))
-        return refuse(r, 415, "the body",
-                      "must be JSON, and say so: \"Content-Type: application/json\" (curl --json)");
+        return refuse(
+            r, 415, "request body",
+            "must be JSON, with the header \"Content-Type: application/json\" (curl --json)");
     if (encoding && strcasecmp(encoding, "identity") != 0)
-        return refuse(r, 415, "the body", "must not be compressed");
+        return refuse(r, 415, "request body", "must not be compressed");
     size = json_measure(body);
     if (size.containers > BODY_CONTAINERS_MAX || size.values > BODY_VALUES_MAX)
-        return refuse(r, 413, "the body",
+        return refuse(r, 413, "request body",
                       "must have at most 50,000 objects and arrays and 1,048,576 values; send "
                       "several smaller requests");
     r->fields = json_loadb((const char *) body.data, body.len, JSON_REJECT_DUPLICATES, &e);
     if (!r->fields) {
-        errtext_set(r->why, "the body is no JSON: line %d, column %d: %s", e.line, e.column,
-                    e.text);
+        errtext_set(r->why, "request body: is not valid JSON: line %d, column %d: %s", e.line,
+                    e.column, e.text);
         return 400;
     }
     if (!json_is_object(r->fields))
-        return refuse(r, 400, "the body", "must be an object");
+        return refuse(r, 400, "request body", "must be a JSON object");
     return 0;
 }
 
@@ -269,7 +276,8 @@ static unsigned read_login(struct reading *r) {
 
     if (len == 0 || json_object_size(r->fields) != 1 || len + 8 > WEB_TOKEN_BYTES_MAX ||
         strspn(token, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-") != len)
-        return refuse(r, 400, "token", "must be a token, and nothing else is needed");
+        return refuse(r, 400, "token",
+                      "must be a well-formed token and the only field in the request");
     free(w->token);
     w->token = malloc(len + 8);
     if (!w->token)
@@ -285,7 +293,8 @@ static unsigned check_wait(struct reading *r) {
     const char *run_on = json_string_value(json_object_get(spec, "run_on"));
 
     if (r->w->wait_end.ns != MONO_NEVER.ns && run_on && strcmp(run_on, "RUN_ON_EACH") == 0)
-        return refuse(r, 400, "wait", "is for one job, and this makes one for each worker");
+        return refuse(r, 400, "wait",
+                      "cannot be combined with RUN_ON_EACH, which creates one job for each worker");
     return 0;
 }
 

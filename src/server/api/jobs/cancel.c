@@ -15,7 +15,7 @@ static void answer(struct api_call *call, uint64_t index, bool was_terminal) {
     if (r != 0)
         convert_fail_read(call, call->seq, r);
     else if (was_terminal && rec.state != CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED)
-        api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already ended, as %s",
+        api_fail(call, RPC_FAILED_PRECONDITION, "job_id: the job has already finished in state %s",
                  convert_state_name((Chronos__V1__JobState) rec.state));
     else
         convert_reply_job(call, &rec, index);

@@ -218,7 +218,7 @@ static const char *stay_text(int64_t ms, char out[UNITS_TEXT_BYTES_MAX]) {
     const int64_t day_ms = 24LL * 3600 * 1000;
 
     if (ms <= 0)
-        return "ever";
+        return "an unlimited time";
     if (ms % day_ms != 0)
         return units_print_duration((uint64_t) ms, out);
     (void) snprintf(out, UNITS_TEXT_BYTES_MAX, "%" PRId64 " day%s", ms / day_ms,
@@ -236,11 +236,11 @@ bool convert_removed(const struct fsm *f, uint64_t seq, struct errtext *ret) {
     job_id_format(seq, id);
     fsm_retention(f, &t);
     errtext_set(ret,
-                "job %s was removed: ended jobs stay for %s, failed ones for %s, runs of schedules "
-                "for %s%s, unless their queue or schedule says otherwise",
+                "job %s was removed by retention: finished jobs are kept for %s, failed jobs for "
+                "%s and runs of schedules for %s%s, unless their queue or schedule overrides this",
                 id, stay_text(t.ended_ms, ended), stay_text(t.failed_ms, failed),
                 stay_text(t.runs_ms, runs),
-                t.max_jobs > 0 || t.max_bytes > 0 ? ", and the oldest go when there are too many"
+                t.max_jobs > 0 || t.max_bytes > 0 ? " (less if a count or size limit is reached)"
                                                   : "");
     return true;
 }

@@ -92,8 +92,9 @@ int job_listing_scan(struct listing *base) {
 
 void job_listing_fail(struct listing *base, int r) {
     if (r == -ENOSPC || r == -EDQUOT) /* what is not in the store yet is not in order */
-        api_fail_because(base->call, RPC_UNAVAILABLE, RPC_REASON_DISK_FULL,
-                         "this node cannot list jobs while its disk is full; ask another node");
+        api_fail_because(
+            base->call, RPC_UNAVAILABLE, RPC_REASON_DISK_FULL,
+            "this node cannot list jobs while its disk is full; retry at another node");
     else
         api_fail_read(base->call, "a job", r);
 }
@@ -109,12 +110,13 @@ static int take_request(struct job_listing *l, const Chronos__V1__ListJobsReques
     if (req->page_token[0] == '\0')
         return 0;
     if (page_token_parse(req->page_token, &token) != 0) {
-        errtext_set(reterr, "page_token: is not the next_page_token of an earlier answer");
+        errtext_set(reterr, "page_token: is not the next_page_token of an earlier response");
         return 1;
     }
     if (token.filter_hash != job_filter_hash(&l->filter) ||
         token.ascending != l->filter.ascending) {
-        errtext_set(reterr, "page_token: belongs to a request with other filters or order");
+        errtext_set(reterr,
+                    "page_token: belongs to a request with different filters or a different order");
         return 1;
     }
     l->next_seq = token.next_seq;

@@ -225,12 +225,12 @@ static void unavailable(struct api_logs *l, const char *why, bool nothing_kept) 
     logs_set_state(l, LOGS_ENDED);
     if (nothing_kept)
         api_fail(l->call, RPC_NOT_FOUND,
-                 "attempt: worker %s keeps no output of attempt %" PRIu32
-                 ": it wrote none, or that was too long ago",
+                 "attempt: worker %s has no output for attempt %" PRIu32
+                 "; the attempt wrote none, or the output has been deleted",
                  l->worker_id, l->attempt);
     else
         api_fail_because(l->call, RPC_UNAVAILABLE, RPC_REASON_UNREACHABLE,
-                         "the output of attempt %" PRIu32 " cannot be had: %s", l->attempt, why);
+                         "the output of attempt %" PRIu32 " is unavailable: %s", l->attempt, why);
 }
 
 /* ---- the fetch ------------------------------------------------------------------------------- */
@@ -326,15 +326,15 @@ static void no_such_attempt(struct api_logs *l, const Chronos__Internal__V1__Job
 
     if (rec->attempt == 0) {
         logs_set_state(l, LOGS_ENDED);
-        api_fail(l->call, RPC_NOT_FOUND, "attempt: the job has not had any yet");
+        api_fail(l->call, RPC_NOT_FOUND, "attempt: the job has not started yet");
         return;
     }
     if (rec->earlier && rec->earlier->n_items > 0)
         first = MIN(first, rec->earlier->items[0]->attempt);
     logs_set_state(l, LOGS_ENDED);
     api_fail(l->call, RPC_NOT_FOUND,
-             "attempt: %" PRIu32 " was asked for; the job has had %" PRIu32
-             ", the first that is still known is %" PRIu32,
+             "attempt: there is no record of attempt %" PRIu32 "; the latest attempt is %" PRIu32
+             " and the oldest recorded one is %" PRIu32,
              l->attempt, rec->attempt, first);
 }
 

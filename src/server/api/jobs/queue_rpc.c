@@ -140,8 +140,8 @@ void handle_set_queue(struct api_call *call, void *request) {
     body.fields = bits_of(req);
     if (body.fields == 0) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "fields: must be of max_running, max_running_per_key, fair, max_pending, rate, "
-                 "remove_after_ms, keep_jobs_max, keep_bytes_max, notify");
+                 "fields: each must be one of max_running, max_running_per_key, fair, max_pending, "
+                 "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify");
         return;
     }
     /* Older nodes know no such field: where there is nothing to set it is not named. */
@@ -169,7 +169,7 @@ void handle_pause_queue(struct api_call *call, void *request) {
 
     if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: must be in the future; 0 = until it is resumed");
+                 "until_ms: must be in the future, or 0 to pause until resumed");
         return;
     }
     body.name = req->name;

@@ -227,8 +227,8 @@ static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *re
         struct wanted *w = &x->items[x->count];
 
         if (job_id_parse(req->job_ids[x->count], &w->seq) != 0) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "job_ids[%zu]: is no job id, as a submit returned it", x->count);
+            api_fail(call, RPC_INVALID_ARGUMENT, "job_ids[%zu]: is not a job id such as j11",
+                     x->count);
             return false;
         }
         w->origin = w->seq;

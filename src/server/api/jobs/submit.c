@@ -36,33 +36,34 @@ static enum rpc_code result_code(const struct fsm_result *res, struct errtext *r
     case FSM_KEY_CONFLICT:
         if (res->job_seq > 0) {
             job_id_format(res->job_seq, id);
-            errtext_set(ret_text,
-                        "idempotency_key: was used with another request, which became job %s", id);
+            errtext_set(
+                ret_text,
+                "idempotency_key: was already used with a different request, which created job %s",
+                id);
         } else {
-            errtext_set(ret_text, "idempotency_key: was used with another request");
+            errtext_set(ret_text, "idempotency_key: was already used with a different request");
         }
         return RPC_ALREADY_EXISTS;
     case FSM_UNIQUE_TAKEN:
         job_id_format(res->job_seq, id);
-        errtext_set(ret_text, "spec.unique.key: job %s has it and has not ended", id);
+        errtext_set(ret_text, "spec.unique.key: job %s holds this key and has not finished", id);
         return RPC_ALREADY_EXISTS;
     case FSM_QUEUE_FULL:
         errtext_set(ret_text,
-                    "not submitted: as many jobs wait in its queue as it may hold "
-                    "(max_pending); safe to retry later");
+                    "not submitted: the queue is full (max_pending); safe to retry later");
         return RPC_RESOURCE_EXHAUSTED;
     case FSM_NOT_FOUND:
         if (res->job_seq > 0) {
             job_id_format(res->job_seq, id);
-            errtext_set(ret_text, "spec.after: there is no job %s (any more)", id);
+            errtext_set(ret_text, "spec.after: job %s does not exist or has been removed", id);
         } else {
             errtext_set(ret_text,
-                        "spec.after: \"#0\" is the first job of the same call, if that was "
-                        "accepted; others are named by their ids");
+                        "spec.after: a reference such as \"#0\" must name an earlier job of the "
+                        "same call that was accepted; refer to other jobs by id");
         }
         return RPC_NOT_FOUND;
     case FSM_REFUSED:
-        errtext_set(ret_text, "%s", res->reason ? res->reason : "spec: refused");
+        errtext_set(ret_text, "%s", res->reason ? res->reason : "spec: was rejected");
         return RPC_FAILED_PRECONDITION;
     case FSM_TERMINAL:
     case FSM_NOT_PENDING:
@@ -280,7 +281,7 @@ static void on_jobs_done(struct api_call *call, const struct replica_proposed *r
     const struct batch *b = call->data;
 
     if (res->output->results_count != b->submitted)
-        api_fail(call, RPC_INTERNAL, "a submit of %zu jobs gave %zu results", b->submitted,
+        api_fail(call, RPC_INTERNAL, "a submit of %zu jobs returned %zu results", b->submitted,
                  res->output->results_count);
     else
         api_reply(call, batch_encode(call->api, b, res->output->results, res->index));
@@ -298,8 +299,7 @@ static int move_places(struct api *a, Chronos__V1__JobSpec *spec, const struct b
             continue;
         if (from >= at || b->refused[from]) {
             errtext_set(reterr, "spec.after[%zu]: %s is %s", i, spec->after[i],
-                        from >= at ? "no job before this one in the call"
-                                   : "a job that was refused");
+                        from >= at ? "not an earlier job of this call" : "a job that was rejected");
             return VALIDATE_BAD;
         }
         for (size_t k = 0; k < from; k++)

@@ -84,9 +84,9 @@ static bool wants(const struct api_watch *w, uint64_t seq) {
 static void end_out_of_range(struct api_watch *w, uint64_t oldest) {
     watch_set_state(w, WATCH_ENDED);
     api_fail(w->call, RPC_OUT_OF_RANGE,
-             "after_index: events after %" PRIu64
-             " are no longer kept here, the oldest index to "
-             "watch after is %" PRIu64 "; list the jobs and watch after the list's index",
+             "after_index: this node no longer keeps the events after %" PRIu64
+             "; the oldest usable index is %" PRIu64
+             ". List the jobs again and watch from the index of that response",
              w->cursor, oldest);
 }
 

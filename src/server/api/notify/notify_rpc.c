@@ -35,11 +35,12 @@ static const struct fsm_result *result_of(struct api_call *call,
     if (!result || result->code == FSM_OK)
         return result;
     if (result->code == FSM_NAME_TAKEN)
-        api_fail(call, RPC_ALREADY_EXISTS, "name: there is another notifier of this name");
+        api_fail(call, RPC_ALREADY_EXISTS, "name: a notifier with this name already exists");
     else if (result->code == FSM_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier of this name");
+        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier with this name");
     else
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason ? result->reason : "refused");
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s",
+                 result->reason ? result->reason : "the request was rejected");
     return NULL;
 }
 
@@ -63,7 +64,7 @@ static char *take_secret(struct api_call *call, const char *given) {
     }
     if (given[0] && (strchr(given, ' ') || sender_sign_check(given, &why) != 0)) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "secret: must be whsec_ and 24 to 64 random bytes in base64");
+                 "secret: must be whsec_ followed by 24 to 64 random bytes in base64");
         return NULL;
     }
     if (given[0])
@@ -257,7 +258,7 @@ static void get(struct api_call *call, void *request) {
     int r = n ? view_of(call->api, n, &view) : 0;
 
     if (!n) {
-        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier of this name");
+        api_fail(call, RPC_NOT_FOUND, "name: there is no notifier with this name");
         return;
     }
     if (r < 0) {

@@ -28,8 +28,8 @@ static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, con
             if (api_look_again(call))
                 return 1;
             api_fail(call, RPC_INVALID_ARGUMENT,
-                     "%s.to[%zu]: there is no notifier %.64s: make it first, with \"chronos notify "
-                     "create\"",
+                     "%s.to[%zu]: there is no notifier %.64s; create it first with \"chronos "
+                     "notify create\"",
                      field, i, rule->to[i]);
             return 1;
         }

@@ -88,23 +88,24 @@ static int fail_result(struct api_call *call, const struct fsm_result *res, cons
             schedule_rpc_fail_after(call, res->reason);
             return 1;
         }
-        api_fail(call, RPC_NOT_FOUND, "%s: there is no schedule of this name", field);
+        api_fail(call, RPC_NOT_FOUND, "%s: there is no schedule with this name", field);
         return 1;
     case FSM_NAME_TAKEN:
         api_fail(call, RPC_ALREADY_EXISTS,
-                 "%s: there is a schedule of this name already: update it, or take another name",
+                 "%s: a schedule with this name already exists; update it or choose another name",
                  field);
         return 1;
     case FSM_KEY_CONFLICT:
-        api_fail(call, RPC_ALREADY_EXISTS, "idempotency_key: was used with another request");
+        api_fail(call, RPC_ALREADY_EXISTS,
+                 "idempotency_key: was already used with a different request");
         return 1;
     case FSM_VERSION_MISMATCH:
         api_fail(call, RPC_ABORTED,
-                 "version: the schedule is at version %" PRIu64 ": read it and try again",
+                 "version: the schedule is at version %" PRIu64 "; read it again and retry",
                  res->version);
         return 1;
     case FSM_REFUSED:
-        fail_refused(call, res->reason ? res->reason : "refused");
+        fail_refused(call, res->reason ? res->reason : "the request was rejected");
         return 1;
     case FSM_TERMINAL:
     case FSM_NOT_PENDING:
@@ -118,8 +119,7 @@ static int fail_result(struct api_call *call, const struct fsm_result *res, cons
     case FSM_PARTIAL:
         break;
     }
-    api_fail(call, RPC_INTERNAL, "unexpected result %d of a command about a schedule",
-             (int) res->code);
+    api_fail(call, RPC_INTERNAL, "unexpected result %d of a schedule command", (int) res->code);
     return 1;
 }
 
@@ -299,7 +299,7 @@ static bool may_update(struct api_call *call, const Chronos__V1__UpdateScheduleR
     else
         api_fail(call, RPC_ABORTED,
                  "version: the schedule is at version %" PRIu64 ", not %" PRIu64
-                 ": read it and try again",
+                 "; read it again and retry",
                  rec->version, req->version);
     return false;
 }
@@ -325,9 +325,7 @@ static int begin_generation(struct api_call *call, const struct fsm_schedule *s,
     if (before && s->runs_left > 0 &&
         handover_of(before, after, timetable_name_hash(name), s->watermark_s, h->at_ms, &x) > 0) {
         api_fail(call, RPC_FAILED_PRECONDITION,
-                 "name: %s has too many late ticks to decide about; update it when it has caught "
-                 "up",
-                 name);
+                 "name: %s has too many overdue ticks; update it after it has caught up", name);
         return 1;
     }
     put->new_generation = true;

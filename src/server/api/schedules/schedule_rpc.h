@@ -96,7 +96,7 @@ char *schedule_rpc_in_words(const Chronos__V1__ScheduleSpec *s, struct arena *ar
 /* Answer with a ScheduleResponse of the schedule @seq. */
 void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index);
 /* Fail with what a read of the state returned. @what: "the schedule nightly". */
-/* "after backup and sync, when it fails"; NULL: memory is out. */
+/* "after backup and sync, on failure"; NULL: memory is out. */
 char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct arena *arena);
 /* A definition names a schedule that is not there. */
 void schedule_rpc_fail_after(struct api_call *call, const char *name);

@@ -82,7 +82,7 @@ void handle_pause_schedule(struct api_call *call, void *request) {
         return;
     if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: must be in the future; 0 = until it is resumed");
+                 "until_ms: must be in the future, or 0 to pause until resumed");
         return;
     }
     body.name = req->name;

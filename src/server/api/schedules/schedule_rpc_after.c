@@ -22,8 +22,8 @@ char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct aren
         return text;
     return arena_printf(arena, "%s, %s", text,
                         spec->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE
-                            ? "however it ends"
-                            : "when it fails");
+                            ? "regardless of the outcome"
+                            : "on failure");
 }
 
 struct names {

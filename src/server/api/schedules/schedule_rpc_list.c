@@ -159,12 +159,12 @@ static int list_check(struct schedule_rpc_list *l) {
     }
     if (schedule_page_parse(req->page_token, &l->next) != 0) {
         api_fail(l->l.call, RPC_INVALID_ARGUMENT,
-                 "page_token: is not the next_page_token of an earlier answer");
+                 "page_token: is not the next_page_token of an earlier response");
         return 1;
     }
     if (l->next.filter_hash != l->filter_hash) {
         api_fail(l->l.call, RPC_INVALID_ARGUMENT,
-                 "page_token: belongs to a request with other filters");
+                 "page_token: belongs to a request with different filters");
         return 1;
     }
     return 0;

@@ -59,12 +59,12 @@ static int ticks_begin(struct api_call *call, const Chronos__V1__ListTicksReques
         return 0;
     if (page_token_parse(req->page_token, &token) != 0) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "page_token: is not the next_page_token of an earlier answer");
+                 "page_token: is not the next_page_token of an earlier response");
         return 1;
     }
     if (token.filter_hash != ticks_hash(rec->seq, req->only_missed)) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "page_token: belongs to another schedule or to a request with other filters");
+                 "page_token: belongs to another schedule or to a request with different filters");
         return 1;
     }
     *ret_end = MIN(token.next_seq, rec->next_ordinal);
@@ -225,7 +225,7 @@ static void preview_answer(struct api_call *call, const Chronos__V1__PreviewSche
     struct previewing *p;
 
     if (timetable_zone(t) && !timetable_zone(t)->tz) {
-        api_fail(call, RPC_FAILED_PRECONDITION, "the schedule has no ticks here: %s",
+        api_fail(call, RPC_FAILED_PRECONDITION, "this node cannot compute the schedule's ticks: %s",
                  timetable_zone(t)->error.s);
         return;
     }
@@ -262,7 +262,8 @@ static void preview_stored(struct api_call *call, void *request) {
     if (t)
         preview_answer(call, req, spec, t);
     else
-        api_fail(call, RPC_FAILED_PRECONDITION, "the schedule has no ticks here: %s", e.s);
+        api_fail(call, RPC_FAILED_PRECONDITION, "this node cannot compute the schedule's ticks: %s",
+                 e.s);
 }
 
 /* One with its job is what somebody is about to write: it is refused now if it would be then. */
@@ -301,7 +302,7 @@ void handle_preview_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PreviewScheduleRequest *req = request;
 
     if ((req->name[0] != '\0') == (req->spec != NULL))
-        api_fail(call, RPC_INVALID_ARGUMENT, "name: set one of name and spec");
+        api_fail(call, RPC_INVALID_ARGUMENT, "name: set exactly one of name and spec");
     else if (req->spec && req->spec->job)
         preview_whole(call, req);
     else if (req->spec)

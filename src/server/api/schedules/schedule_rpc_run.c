@@ -88,7 +88,7 @@ static void on_triggered(struct api_call *call, const struct replica_proposed *r
         return;
     r = run_outcomes(call, res->output, result, &outcomes, &count);
     if (r < 0) {
-        schedule_rpc_fail_read(call, "what the trigger did", r);
+        schedule_rpc_fail_read(call, "the result of the trigger", r);
         return;
     }
     resp.outcome = count > 0 ? outcomes[0] : NULL;
@@ -138,7 +138,7 @@ static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleReq
     }
     if (req->n_args > 0 && spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "args: the schedule's job is a line for the shell, which takes none; use env");
+                 "args: cannot be used because the schedule runs a shell command; use env instead");
         return 1;
     }
     if (req->n_args > 0) {
@@ -332,8 +332,9 @@ static int backfill_ticks(struct api_call *call, const struct timetable *t,
         if (i.at_s >= until_s)
             break;
         if (steps > SCHEDULES_STEPS_MAX) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "until_ms: the range is too long to search at once; take a shorter one");
+            api_fail(
+                call, RPC_INVALID_ARGUMENT,
+                "until_ms: the range is too long to search in one call; choose a shorter range");
             return 1;
         }
         at = i.at_s;
@@ -341,8 +342,8 @@ static int backfill_ticks(struct api_call *call, const struct timetable *t,
             continue;
         if (missed && at < missed->begin_s) {
             api_fail(call, RPC_INVALID_ARGUMENT,
-                     "from_ms: there are ticks in the range from before what the history still "
-                     "holds (schedule history); take a later one");
+                     "from_ms: the range includes ticks that are older than the retained schedule "
+                     "history; choose a later start");
             return 1;
         }
         if (missed && !was_missed(missed, at))
@@ -361,7 +362,7 @@ static void reply_backfill(struct api_call *call, const struct fsm_output *outpu
     int r = run_outcomes(call, output, result, &resp.outcomes, &resp.n_outcomes);
 
     if (r < 0) {
-        schedule_rpc_fail_read(call, "what the backfill did", r);
+        schedule_rpc_fail_read(call, "the result of the backfill", r);
         return;
     }
     resp.ticks = result->ordinals;
@@ -413,7 +414,8 @@ static bool backfill_known(struct api_call *call, const Chronos__V1__BackfillSch
     backfill_hash(req, hash);
     if (rec->schedule_seq != schedule_seq || rec->request_hash.len != sizeof(hash) ||
         memcmp(rec->request_hash.data, hash, sizeof(hash)) != 0) {
-        api_fail(call, RPC_ALREADY_EXISTS, "idempotency_key: was used with another request");
+        api_fail(call, RPC_ALREADY_EXISTS,
+                 "idempotency_key: was already used with a different request");
         return true;
     }
     reply_backfill(call, NULL,
@@ -436,8 +438,8 @@ static void backfill_run(struct api_call *call, const Chronos__V1__BackfillSched
 
     if (count > most) {
         api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: there are more than %zu ticks in the range, which is the most at once "
-                 "for this schedule; take a shorter one",
+                 "until_ms: the range has more than %zu ticks, the limit for one backfill of this "
+                 "schedule; choose a shorter range",
                  most);
         return;
     }
@@ -476,12 +478,13 @@ static void backfill(struct api_call *call, void *request) {
         return;
     if (spec->n_after > 0) {
         api_fail(call, RPC_FAILED_PRECONDITION,
-                 "name: %s has no ticks of its own: it follows those that are backfilled of %s",
+                 "name: %s has no ticks of its own because it depends on other schedules; backfill "
+                 "%s instead",
                  req->name, spec->after[0]);
         return;
     }
     if (!t || (timetable_zone(t) && !timetable_zone(t)->tz)) {
-        api_fail(call, RPC_FAILED_PRECONDITION, "the schedule has no ticks here: %s",
+        api_fail(call, RPC_FAILED_PRECONDITION, "this node cannot compute the schedule's ticks: %s",
                  t ? timetable_zone(t)->error.s : e.s);
         return;
     }
@@ -500,7 +503,7 @@ void handle_backfill_schedule(struct api_call *call, void *request) {
     int64_t now_ms = replica_wall(call->api->replica).ms;
 
     if (req->from_ms <= 0 || req->from_ms > now_ms)
-        api_fail(call, RPC_INVALID_ARGUMENT, "from_ms: must be an instant in the past");
+        api_fail(call, RPC_INVALID_ARGUMENT, "from_ms: must be a time in the past");
     else if (req->until_ms <= req->from_ms)
         api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must be after from_ms");
     else if (req->until_ms > now_ms)

@@ -268,7 +268,7 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
 void schedule_rpc_fail_read(struct api_call *call, const char *what, int r) {
     ASSERT(r != 0);
     if (r == FSM_READ_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND, "name: there is no longer %s", what);
+        api_fail(call, RPC_NOT_FOUND, "name: %s no longer exists", what);
     else
         api_fail_read(call, what, r);
 }
@@ -290,7 +290,7 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     if (r == 0)
         r = schedule_rpc_view(call, s, rec, &a->scratch, &resp.schedule);
     if (r != 0) {
-        schedule_rpc_fail_read(call, "such a schedule", r);
+        schedule_rpc_fail_read(call, "the schedule", r);
         return;
     }
     resp.index = index;

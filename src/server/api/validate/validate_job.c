@@ -139,11 +139,10 @@ static int check_after(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
         if (job_id_parse(s->after[i], &seq) == 0 ||
             validate_job_place(s->after[i]) != VALIDATE_NO_PLACE)
             continue;
-        errtext_set(
-            reterr,
-            "spec.after[%zu]: must be the id of a job, like j1h, or \"#0\" for the first job "
-            "of the same call",
-            i);
+        errtext_set(reterr,
+                    "spec.after[%zu]: must be a job id such as j1h, or a reference such as \"#0\" "
+                    "for the first job of the same call",
+                    i);
         return VALIDATE_BAD;
     }
     return 0;
@@ -151,7 +150,7 @@ static int check_after(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
 
 static int check_timing(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     if (s->run_at_ms != 0 && s->delay_ms != 0)
-        return bad(reterr, "delay_ms", "set one of run_at_ms and delay_ms");
+        return bad(reterr, "delay_ms", "cannot be combined with run_at_ms");
     if (s->retry && s->retry->max_delay_ms != 0 && s->retry->max_delay_ms < s->retry->delay_ms)
         return bad(reterr, "retry.max_delay_ms", "must not be less than delay_ms");
     return check_after(s, reterr);
@@ -177,7 +176,7 @@ int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_by
         return -ENOMEM;
     bytes = chronos__v1__job_spec__get_packed_size(spec);
     if (bytes > SCHEMA_JOB_SPEC_BYTES_MAX) {
-        errtext_set(reterr, "spec: must be at most %d bytes encoded, is %zu",
+        errtext_set(reterr, "spec: must be at most %d bytes when encoded, but is %zu",
                     SCHEMA_JOB_SPEC_BYTES_MAX, bytes);
         return VALIDATE_BAD;
     }

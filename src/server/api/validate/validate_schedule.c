@@ -33,7 +33,7 @@ static int check_combinations(const Chronos__V1__ScheduleSpec *s, struct errtext
         return bad(reterr, "keep_runs", "must be at most keep_runs_max");
     if (s->finish_within_ms > 0 && s->finish_within_ms <= s->start_within_ms)
         return bad(reterr, "finish_within_ms",
-                   "must be more than start_within_ms: both count from the tick");
+                   "must be greater than start_within_ms, because both are measured from the tick");
     if (s->longer_than_ms < 0 && s->longer_than_ms >= -1000)
         return bad(
             reterr, "longer_than_ms",
@@ -51,7 +51,7 @@ static int check_zone(const Chronos__V1__ScheduleSpec *s, const struct validate_
 
     if (!tz_name_ok(s->time_zone) || strlen(s->time_zone) >= TZ_NAME_BYTES_MAX)
         return bad(reterr, "time_zone",
-                   "must be the name of a time zone such as Europe/Berlin; empty = UTC");
+                   "must be the name of a time zone such as Europe/Berlin, or empty for UTC");
     r = zones_find(o->zones, s->time_zone, &tz, &why);
     if (r == -ENOMEM)
         return r;
@@ -83,13 +83,14 @@ static int check_expressions(const Chronos__V1__ScheduleSpec *s, struct errtext 
         return bad(reterr, "cron", "is missing; use @manual for a schedule without ticks");
     for (size_t i = 0; i < s->n_cron && s->n_cron > 1; i++) {
         if (is_manual(s->cron[i])) {
-            errtext_set(reterr, "spec.cron[%zu]: @manual stands alone", i);
+            errtext_set(reterr, "spec.cron[%zu]: @manual cannot be combined with other expressions",
+                        i);
             return VALIDATE_BAD;
         }
     }
     for (size_t i = 0; i < s->n_exclude; i++) {
         if (is_manual(s->exclude[i])) {
-            errtext_set(reterr, "spec.exclude[%zu]: @manual names no instants", i);
+            errtext_set(reterr, "spec.exclude[%zu]: @manual cannot be used as an exclusion", i);
             return VALIDATE_BAD;
         }
     }
@@ -131,15 +132,15 @@ static int check_ticks(const Chronos__V1__ScheduleSpec *s, const struct validate
     smallest = smallest_interval(t, o->now_s, &none);
     if (o->must_tick && none && !is_manual(s->cron[0])) {
         if (s->end_ms != 0 && s->end_ms / 1000 <= o->now_s)
-            return bad(reterr, "end_ms", "has passed already: the schedule would never fire");
+            return bad(reterr, "end_ms", "is in the past, so the schedule would never fire");
         return bad(reterr, "cron",
-                   "no instant is left to fire at: all are in the past, excluded, "
-                   "or outside of start_ms and end_ms");
+                   "the schedule would never fire: all matching times are in the past, excluded, "
+                   "or outside start_ms and end_ms");
     }
     if (smallest != CRON_NEVER && s->spread_ms + s->jitter_ms >= smallest * 1000) {
         errtext_set(reterr,
-                    "spec.%s: spread_ms and jitter_ms together must be below the smallest interval "
-                    "between ticks, here %" PRId64 " ms",
+                    "spec.%s: the sum of spread_ms and jitter_ms must be less than the smallest "
+                    "interval between ticks, which is %" PRId64 " ms",
                     s->jitter_ms > 0 ? "jitter_ms" : "spread_ms", smallest * 1000);
         return VALIDATE_BAD;
     }
@@ -335,7 +336,7 @@ int validate_schedule_pack(Chronos__V1__ScheduleSpec *spec, struct arena *arena,
     if (r != 0)
         return r;
     if (ret->spec.len + ret->job.len > SCHEMA_SCHEDULE_SPEC_BYTES_MAX) {
-        errtext_set(reterr, "spec: must be at most %d bytes encoded, is %zu",
+        errtext_set(reterr, "spec: must be at most %d bytes when encoded, but is %zu",
                     SCHEMA_SCHEDULE_SPEC_BYTES_MAX, ret->spec.len + ret->job.len);
         return VALIDATE_BAD;
     }
