@@ -1,4 +1,4 @@
-/* What handlers say, and the requests that they read: see api_call.h. */
+/* Helpers that handlers use to read requests and send responses. See api_call.h. */
 #include "server/api/api_call.h"
 
 #include "server/api/api_impl.h"
@@ -37,7 +37,7 @@ const struct fsm_result *api_result(struct api_call *call, const struct replica_
     return NULL;
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 struct bytes *api_pack(const ProtobufCMessage *m) {
     size_t len = protobuf_c_message_get_packed_size(m);
@@ -132,8 +132,8 @@ void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason
     end(call, code, text, &md, 1);
 }
 
-/* "retry-after-ms", and the same for libraries of gRPC that repeat calls by themselves. @number is
- * theirs as long as they are used. */
+/* Sets "retry-after-ms" in @md, and the equivalent key for gRPC libraries that retry automatically.
+ * Both point to @number, which must outlive @md. */
 static void put_retry(uint64_t wait_ms, char number[24], struct rpc_metadata md[2]) {
     (void) snprintf(number, 24, "%" PRIu64, wait_ms);
     md[0] = (struct rpc_metadata){.key = "retry-after-ms", .value = number};

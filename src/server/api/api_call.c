@@ -16,7 +16,7 @@
 #define CALLS_POOL_MAX 1024
 #define FAIL_TEXT_BYTES 600
 
-/* ---- the object ------------------------------------------------------------------------------ */
+/* ---- allocation ------------------------------------------------------------------------------ */
 
 struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_served *served) {
     struct api_call *call = a->calls_free;
@@ -60,7 +60,7 @@ static void call_free(struct api_call *call) {
     a->calls_free_count++;
 }
 
-/* ---- what the transport brings --------------------------------------------------------------- */
+/* ---- call lifecycle -------------------------------------------------------------------------- */
 
 static void count(struct api_served *served, enum rpc_code code, uint64_t spent_ns) {
     ASSERT((size_t) code < ARRAY_LEN(served->counts.ended));
@@ -75,7 +75,7 @@ void api_call_ended(struct api_call *call, enum rpc_code code) {
     count(call->served, code, mono_diff_ns((struct mono){uv_hrtime()}, call->started));
 }
 
-/* No memory for a call: its client is told all the same. */
+/* Fails an RPC for which no api_call could be allocated. */
 static void refuse_memory(struct rpc_call *rpc, struct api_served *served) {
     const struct rpc_metadata md = {.key = RPC_REASON_KEY,
                                     .value = rpc_reason_row(RPC_REASON_NO_MEMORY)->word};
@@ -103,7 +103,7 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     start(call, NULL);
 }
 
-/* What the state here does not say is asked of the leader, and all is looked at again. */
+/* Waits for a read barrier and then restarts the call, because the local state may be stale. */
 static void ask(struct api_call *call) {
     int r;
 
@@ -118,15 +118,16 @@ static void ask(struct api_call *call) {
 }
 
 bool api_look_again(struct api_call *call) {
-    /* A call that has waited for a read or a command has seen all that came before it. */
+    /* If the call has already waited for a read or a command, the state includes every earlier
+     * write. */
     if (call->resumed || call->served->method->kind != RPC_UNARY)
         return false;
     ask(call);
     return true;
 }
 
-/* Returns the message of an authenticated call. Returns NULL if the call was failed, or if the
- * background thread has the request; start() then runs again. */
+/* Returns the message of an authenticated call. Returns NULL if the call has failed, or if the
+ * background thread is decoding the request; start() then runs again. */
 static void *read_request(struct api_call *call) {
     const struct api_method *m = call->served->method;
 
@@ -177,7 +178,7 @@ static void start(struct api_call *call, void *message) {
     const struct api_method *m = call->served->method;
     enum access_verdict verdict;
 
-    /* Nothing was handed on, so the text of a read is right for a write as well. */
+    /* Nothing has been proposed yet, so the error for a read is also correct for a write. */
     if (call->api->stopping && !m->while_stopping) {
         api_fail_status(call, STATUS_READ, REPLICA_STOPPING);
         return;
@@ -205,7 +206,8 @@ static void start(struct api_call *call, void *message) {
 void api_call_run(struct api_call *call, struct slice request) {
     const struct api_method *m = call->served->method;
 
-    /* Messages of the client may come at once: such a call does not wait. */
+    /* A bidirectional stream cannot wait for a barrier, because the client's messages may arrive
+     * immediately. */
     call->is_fresh = m->kind == RPC_BIDI_STREAM;
     if (m->kind != RPC_UNARY) {
         CHAIN_PUSH(call->api->streams, call);
@@ -233,11 +235,11 @@ void api_call_gone(struct api_call *call) {
     }
     if (call->on_gone)
         call->on_gone(call);
-    if (!call->waiting) /* else a proposal goes on, and its answer is dropped */
+    if (!call->waiting) /* otherwise api_resume() frees it and drops the result */
         call_free(call);
 }
 
-/* ---- the same for gRPC ----------------------------------------------------------------------- */
+/* ---- gRPC transport callbacks ---------------------------------------------------------------- */
 
 static void on_call(void *ctx, struct rpc_call *rpc, struct slice request) {
     struct api *a = ctx;
@@ -275,7 +277,7 @@ static void on_gone(void *ctx, struct rpc_call *rpc) {
         api_call_gone(call);
 }
 
-/* ---- the table as the transport wants it ----------------------------------------------------- */
+/* ---- the transport's method table ------------------------------------------------------------ */
 
 int api_calls_init(struct api *a) {
     a->served = calloc(api_methods_count, sizeof(*a->served));
@@ -327,7 +329,7 @@ const struct api_counts *api_counts_of(const struct api *a, size_t i) {
     return i < api_methods_count ? &a->served[i].counts : NULL;
 }
 
-/* ---- asking the replica ---------------------------------------------------------------------- */
+/* ---- reads and proposals --------------------------------------------------------------------- */
 
 struct api_call *api_wait(struct api_call *call) {
     ASSERT(!call->ended && !call->waiting);
@@ -351,7 +353,7 @@ bool api_resume(struct api_call *call) {
         return false;
     }
     arena_clear(&call->api->scratch);
-    return !call->ended; /* a stream that was ended while it waited */
+    return !call->ended; /* a stream can be closed while it waits */
 }
 
 void api_fail_error(struct api_call *call, int r) {

@@ -22,30 +22,30 @@ typedef void api_handler(struct api_call *call, void *request);
 
 enum access_verdict {
     ACCESS_YES,
-    ACCESS_NO,    /* and the call was failed in words */
-    ACCESS_ASK,   /* the state here may be too old to say it */
+    ACCESS_NO,    /* the call has been failed with an error message */
+    ACCESS_ASK,   /* the local state may be too stale to decide */
     ACCESS_LATER, /* only from an api_scope: its time slice is over; call it again */
 };
 
-/* Whether @call may do what its request asks for, with what belongs to queues and schedules. */
+/* Checks that the caller's token covers the jobs, queues and schedules that @request refers to. */
 typedef enum access_verdict api_scope(struct api_call *call, const ProtobufCMessage *request);
 
-/* Who may call a method. An admin may do what an operator may, and so on up to anybody; a worker is
- * none of them. */
+/* The role that a method requires. Each role from API_ANYBODY to API_ADMIN includes the rights of
+ * those before it. API_WORKER is outside this hierarchy. */
 enum api_right {
-    API_NOBODY, /* a row that does not say it */
+    API_NOBODY, /* not set; the method cannot be called */
     API_ANYBODY,
-    API_VIEWER,    /* looks */
-    API_SUBMITTER, /* has jobs and schedules */
-    API_OPERATOR,  /* holds up or moves everybody's work */
-    API_ADMIN,     /* changes the members, takes all data away */
+    API_VIEWER,    /* reads */
+    API_SUBMITTER, /* manages jobs and schedules */
+    API_OPERATOR,  /* pauses or moves the work of all users */
+    API_ADMIN,     /* changes the membership and can export all data */
     API_WORKER,    /* runs jobs */
 };
 
 struct api_method {
     const ProtobufCServiceDescriptor *service;
     const char *name;
-    enum status_kind access; /* a STATUS_READ proposes nothing */
+    enum status_kind access; /* a STATUS_READ method proposes no command */
     enum api_right right;
     api_scope *scope; /* NULL if the method affects the whole cluster and rejects scoped tokens */
     uint32_t level;   /* the feature level that the method requires */

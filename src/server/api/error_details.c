@@ -13,7 +13,7 @@
 #define RAW_BYTES_MAX (ERROR_DETAILS_BYTES_MAX / 4 * 3 - 3)
 #define FIELD_BYTES_MAX 200
 
-/* --- protobuf's wire format --- */
+/* --- protobuf wire format --- */
 
 static int put_varint(struct buf *b, uint64_t v) {
     uint8_t out[VARINT_BYTES_MAX];
@@ -33,7 +33,7 @@ static int put_buf(struct buf *b, unsigned field, const struct buf *from) {
     return put_bytes(b, field, from->data, from->len);
 }
 
-/* --- the messages, from the innermost --- */
+/* --- the nested messages, innermost first --- */
 
 static int encode(unsigned code, const char *text, size_t field_len, struct buf *status) {
     _cleanup_(buf_done) struct buf violation = {.max = RAW_BYTES_MAX};
@@ -59,7 +59,7 @@ static int encode(unsigned code, const char *text, size_t field_len, struct buf 
     return r == 0 ? put_buf(status, 3, &any) : r;
 }
 
-/* "spec.env["A"]": the length before ": "; 0 when the text begins with something else. */
+/* A field path, such as spec.env["A"], is the text before the first ": ". */
 size_t error_details_field(const char *text) {
     const char *end = strstr(text, ": ");
     size_t len = end ? (size_t) (end - text) : 0;
@@ -83,6 +83,6 @@ bool error_details_of(unsigned code, const char *text, char ret[ERROR_DETAILS_BY
     if (field_len == 0 || encode(code, text, field_len, &status) < 0)
         return false;
     (void) base64_encode(status.data, status.len, ret);
-    ret[strcspn(ret, "=")] = '\0'; /* gRPC asks for unpadded base64 */
+    ret[strcspn(ret, "=")] = '\0'; /* gRPC recommends unpadded base64 */
     return true;
 }

@@ -13,9 +13,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A revoked token is taken nowhere any more after a second. */
+/* The maximum age of the state that a token is checked against. It ensures that every node rejects
+ * a revoked token within a second. */
 #define FRESH_NS (500 * NS_PER_MS)
-/* Streams outlive an election, and not much more. */
+/* The same limit for open streams. It is just long enough for a stream to survive an election. */
 #define STREAM_FRESH_NS (5 * NS_PER_S)
 #define ASK_MS 3000
 #define HEADER "authorization"
@@ -24,10 +25,10 @@
 struct access {
     struct token_hasher *hasher; /* owned */
     struct guesses guesses;
-    struct mono confirmed; /* the state here was as new as the leader's then */
-    struct mono asked;     /* since when the next answer about it is waited for, for streams */
+    struct mono confirmed; /* when the local state was last known to be current */
+    struct mono asked;     /* when the pending read barrier for streams was requested */
     bool asking;
-    size_t removed_nodes; /* when the streams were last checked */
+    size_t removed_nodes; /* their number when the streams were last checked */
 };
 
 struct access *access_new(void) {
@@ -47,7 +48,7 @@ struct access *access_free(struct access *x) {
     return NULL;
 }
 
-/* ---- who ------------------------------------------------------------------------------------- */
+/* ---- authentication -------------------------------------------------------------------------- */
 
 static const struct fsm_token *find(const struct api_call *call) {
     return fsm_token_find(replica_fsm(call->api->replica),
@@ -63,7 +64,7 @@ struct api_caller api_caller(const struct api_call *call) {
 }
 
 const struct fsm_token *access_token(const struct api_call *call) {
-    /* Forgotten while the call waited. */
+    /* Stands in for a token that was deleted while the call waited. Its scope matches nothing. */
     static const struct fsm_token nobody = {
         .id = "", .name = "", .queues = "/", .schedules = "/", .created_by = "", .revoked_ms = 1};
     const struct fsm_token *t;
@@ -78,7 +79,7 @@ static bool is_good(const struct api *a, const struct fsm_token *t) {
     return fsm_token_good(replica_fsm(a->replica), t, replica_wall(a->replica).ms);
 }
 
-/* The token that @text is, if it is good. */
+/* Returns the token in the Authorization header value @text, or NULL if it is not valid. */
 static const struct fsm_token *identify(struct api *a, const char *text) {
     uint8_t hash[TOKEN_HASH_BYTES];
     const struct fsm_token *t;
@@ -93,7 +94,7 @@ static const struct fsm_token *identify(struct api *a, const char *text) {
     return t && token_equal(t->secret, hash) && is_good(a, t) ? t : NULL;
 }
 
-/* ---- what ------------------------------------------------------------------------------------ */
+/* ---- authorization --------------------------------------------------------------------------- */
 
 static const char *role_name(enum fsm_role role) {
     switch (role) {
@@ -111,7 +112,7 @@ static const char *role_name(enum fsm_role role) {
     return "unknown";
 }
 
-/* The first that may. */
+/* Returns the lowest role that has @right. */
 static enum fsm_role role_of(enum api_right right) {
     switch (right) {
     case API_ANYBODY:
@@ -152,7 +153,7 @@ static enum access_verdict check_role(struct api_call *call, const struct fsm_to
     return ACCESS_YES;
 }
 
-/* ---- the check ------------------------------------------------------------------------------- */
+/* ---- checking a call ------------------------------------------------------------------------- */
 
 void access_confirm(struct api *a, struct mono since) {
     if (since.ns > a->access->confirmed.ns)
@@ -168,7 +169,7 @@ static void refuse_for_now(struct api_call *call, uint64_t wait_ms) {
     api_fail_for(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_GUESSING, wait_ms, text.s);
 }
 
-/* It shows a token that is not good here. */
+/* Handles a call whose token is invalid according to the local state. */
 static enum access_verdict refuse(struct api_call *call, struct mono now) {
     struct api *a = call->api;
     uint64_t origin = rpc_call_origin(call->rpc);
@@ -179,7 +180,7 @@ static enum access_verdict refuse(struct api_call *call, struct mono now) {
         return ACCESS_NO;
     }
     if (!call->is_fresh)
-        return ACCESS_ASK; /* it may have been made a moment ago */
+        return ACCESS_ASK; /* the token may have just been created */
     if (guesses_note(&a->access->guesses, origin, now) == GUESSES_FREE)
         log_warn(a->o.log, "repeated authentication failures; throttling this address",
                  "address=%s", rpc_call_peer(call->rpc));
@@ -208,8 +209,9 @@ static bool was_removed(const struct api_call *call, const char *node) {
     return n && n->removed;
 }
 
-/* Machines show certificates. A node's is good for everything: it can write the log as well. One
- * that joins is not known yet. */
+/* Returns true if the caller's certificate grants @right. A node's certificate grants every right,
+ * because a node can write to the log anyway. A node that is missing from the state is accepted,
+ * because it may be joining. */
 static bool is_machine(const struct api_call *call, enum api_right right) {
     char name[FSM_WORKER_ID_BYTES_MAX + 1];
 
@@ -219,7 +221,7 @@ static bool is_machine(const struct api_call *call, enum api_right right) {
             rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, name, sizeof(name)));
 }
 
-/* Browsers show theirs in a cookie. */
+/* Returns the caller's credentials, or NULL. Browsers send theirs in a cookie. */
 static const char *shown(const struct api_call *call) {
     if (call->web && call->web->token)
         return call->web->token;
@@ -268,7 +270,7 @@ enum access_verdict access_check(struct api_call *call) {
 
 static void refuse_page(struct page_call *p, const struct page *page, const char *name,
                         unsigned status, struct http_answer *a, const char *text) {
-    const char *address = strchr(http_request_peer(p->request), ':'); /* behind "ipv4:" */
+    const char *address = strchr(http_request_peer(p->request), ':'); /* skips "ipv4:" */
 
     refused_add(p->api->refused,
                 &(struct refused_call){.name = name,
@@ -281,7 +283,7 @@ static void refuse_page(struct page_call *p, const struct page *page, const char
         http_answer_add(a, "www-authenticate", "Bearer realm=\"chronos\"");
 }
 
-/* It shows a token that is not good here. */
+/* Handles a page request whose token is invalid according to the local state. */
 static enum access_verdict refuse_page_token(struct page_call *p, const struct page *page,
                                              struct http_answer *a) {
     struct guesses *g = &p->api->access->guesses;
@@ -298,7 +300,7 @@ static enum access_verdict refuse_page_token(struct page_call *p, const struct p
         return ACCESS_NO;
     }
     if (p->state == PAGE_STATE_LOCAL)
-        return ACCESS_ASK; /* it may have been made a moment ago */
+        return ACCESS_ASK; /* the token may have just been created */
     (void) guesses_note(g, origin, now);
     if (p->state == PAGE_STATE_FRESH)
         refuse_page(
@@ -310,8 +312,8 @@ static enum access_verdict refuse_page_token(struct page_call *p, const struct p
     return ACCESS_NO;
 }
 
-/* A node without contact to the others must still show its metrics, like its status. So a token
- * that is good here is taken without asking the leader. */
+/* A node that is cut off from the cluster must still serve its metrics, as it does its status.
+ * Therefore a token that is valid in the local state is accepted without asking the leader. */
 enum access_verdict access_check_page(struct page_call *p, const struct page *page,
                                       struct http_answer *a) {
     char room[WEB_TOKEN_BYTES_MAX];
@@ -398,7 +400,8 @@ void access_tick(struct api *a, struct mono now) {
             c->is_machine = c->token_id[0] == '\0' && is_machine(c, right);
         if (c->is_machine)
             continue;
-        /* A worker can do nothing with a node that has no contact, and keeps its jobs. */
+        /* Worker streams need no fresh state: a worker can change nothing through a node that is
+         * cut off, and it keeps its jobs. */
         wanted = wanted || right != API_WORKER;
         if (!t || !is_good(a, t) ||
             (right != API_WORKER && mono_diff_ns(now, since) > STREAM_FRESH_NS))

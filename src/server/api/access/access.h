@@ -1,12 +1,15 @@
-/* Who calls, and what they may do.
+/* Authentication and authorization of API calls.
  *
- * What it is: the check of each call, between the transport and its handler (api_call.c). In an
- * open cluster it says yes to everything. In one that asks for tokens the row of the method says
- * which role it takes and how its request names what belongs to a queue or schedule; both are
- * refused unless allowed. A node knows tokens by the replicated state, so it takes none when that
- * may be old: it must have been as new as the leader's a moment ago, or is asked for before the
- * call goes on. What it is not: the state of the tokens (core/fsm/access/tokens.h). Private to
- * api/. Thread: the loop's. */
+ * Every call is checked between the transport and its handler (api_call.c). If authentication is
+ * off, all calls are allowed. Otherwise the method's row in the method table specifies the required
+ * role, and a scope function that checks the queues and schedules that the request refers to.
+ * Access is denied by default.
+ *
+ * Tokens are part of the replicated state (core/fsm/access/tokens.h). A node accepts a token only
+ * if its state was recently confirmed to be as new as the leader's. Otherwise the call waits for a
+ * read barrier first.
+ *
+ * Private to api/. Thread: the event loop. */
 #pragma once
 
 #include "server/api/api_methods.h"
@@ -21,52 +24,55 @@ struct http_answer;
 struct page;
 struct page_call;
 
-/* All strings are borrowed until the handler, or what it has the replica call back, returns. */
+/* The identity of a caller. The strings are borrowed until the current handler or replica callback
+ * returns. */
 struct api_caller {
-    const char *name;     /* of the token; "" when the cluster is open */
-    const char *token_id; /* the same */
-    const char *address;  /* "ipv4:127.0.0.1:5012"; "" when the client has gone */
+    const char *name;     /* the token's name; "" if authentication is off */
+    const char *token_id; /* "" if authentication is off */
+    const char *address;  /* "ipv4:127.0.0.1:5012"; "" if the client has disconnected */
 };
 
 struct api_caller api_caller(const struct api_call *call);
 
-/* ---- the check (access.c) -------------------------------------------------------------------- */
+/* ---- access checks (access.c) ---------------------------------------------------------------- */
 
 struct access;
 
-/* NULL without memory. */
+/* Returns NULL if out of memory. */
 struct access *access_new(void) _must_check_;
 struct access *access_free(struct access *x); /* NULL allowed; returns NULL */
 
-/* Whether it may call its method at all. */
+/* Authenticates @call and checks that its role permits the method. */
 enum access_verdict access_check(struct api_call *call);
-/* The same for a page, which is for reading. ACCESS_YES: @p->token is set. ACCESS_NO: @a says why.
- * ACCESS_ASK comes only with PAGE_STATE_LOCAL. */
+/* Does the same for a page. On ACCESS_YES, @p->token is set. On ACCESS_NO, @a contains the error.
+ * ACCESS_ASK is returned only with PAGE_STATE_LOCAL. */
 enum access_verdict access_check_page(struct page_call *p, const struct page *page,
                                       struct http_answer *a);
-/* It showed a secret that is none, in whatever form. True: its address has done so too often, and
- * the call was told to wait; false: it is to be refused in the caller's own words. */
+/* Records that @call presented an invalid secret of any kind. Returns true if its address is
+ * throttled, in which case the call has been failed. Otherwise the caller must reject the call. */
 bool access_is_guessing(struct api_call *call);
-/* The state here is known to have been as new as the leader's at @since. */
+/* Records that the local state was as new as the leader's at time @since. */
 void access_confirm(struct api *a, struct mono since);
-/* End streams whose callers may not be here any more. */
+/* Closes the streams whose callers are no longer authorized. */
 void access_tick(struct api *a, struct mono now);
 
-/* ---- for handlers that show what belongs to several (access_scope.c) ------------------------- */
+/* ---- scope checks for handlers that return many objects (access_scope.c) --------------------- */
 
-/* The caller's, valid until the next apply. NULL: it may see and do everything. */
+/* Returns the caller's token, which is valid until the next apply, or NULL if the caller is
+ * unrestricted. */
 const struct fsm_token *access_token(const struct api_call *call);
-/* For some queues or schedules only. */
+/* Returns true if @t is limited to some queues or schedules. */
 bool access_is_scoped(const struct fsm_token *t);
 bool access_sees_queue(const struct fsm_token *t, const char *queue);
 bool access_sees_job(const struct fsm_token *t, const struct record_job *rec);
 bool access_sees_schedule(const struct fsm_token *t, const char *name, const char *queue);
-/* The same of a job of which only the number is known; false also when it cannot be read. */
+/* Returns true if @t may see the job with sequence number @seq. For a scoped token, it returns
+ * false if the job cannot be read. */
 bool access_sees_number(struct api *a, const struct fsm_token *t, uint64_t seq);
-/* The same for a schedule of which only the name is known. */
+/* Does the same for the schedule with the given name. */
 bool access_sees_name(struct api *a, const struct fsm_token *t, const char *schedule);
-/* Values of environment variables, in @spec, which is encoded and stays as it is where they may be
- * seen; else it is another one in @arena. 0, ERR_CORRUPT, -ENOMEM. */
+/* Masks the values of the environment variables in the encoded @spec, unless @t may see them. The
+ * masked copy is allocated in @arena. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int access_hide_values(const struct fsm_token *t, struct slice *spec,
                        struct arena *arena) _must_check_;
 void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec);

@@ -1,7 +1,9 @@
-/* AccessService: tokens are made, shown and revoked; the cluster is closed and opened.
+/* AccessService: creates, lists and revokes tokens, and turns authentication on and off.
  *
- * A secret is made here and leaves only with the answer: the log gets its hash. It is wiped with
- * the call. Thread: the loop's. */
+ * A token's secret is generated here and appears only in the response. The Raft log stores its
+ * hash. The secret is wiped from memory when the call is freed.
+ *
+ * Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "server/api/access/access.h"
@@ -13,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- a secret until the call is over --------------------------------------------------------- */
+/* ---- secrets --------------------------------------------------------------------------------- */
 
 struct made {
     struct token token;
@@ -25,7 +27,7 @@ static void wipe(void *data) {
     free(data);
 }
 
-/* NULL: the call was failed. */
+/* Generates a token that @call owns. Returns NULL if the call has failed. */
 static struct made *make_token(struct api_call *call) {
     struct token_hasher *h = token_hasher_new();
     struct made *t = calloc(1, sizeof(*t));
@@ -47,22 +49,23 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetAccess *bod
 
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_ACCESS;
     cmd.set_access = body;
-    /* Not proposed twice: the second would find the first. */
+    /* The proposal is not retried, because a duplicate would conflict with the first command. */
     api_propose(call, &cmd, 0, done);
 }
 
-/* With the hash of @t in the place of its secret. */
+/* Proposes @body with the id of @t and the hash of its secret. */
 static void propose_token(struct api_call *call, struct made *t,
                           Chronos__Internal__V1__SetAccess *body, api_proposed_fn *done) {
     struct api_caller who = api_caller(call);
 
     body->token->id = t->token.id;
     body->token->secret = (ProtobufCBinaryData){.data = t->hash, .len = sizeof(t->hash)};
-    body->token->created_by = (char *) (uintptr_t) who.name; /* packing reads only */
+    body->token->created_by = (char *) (uintptr_t) who.name; /* packing only reads it */
     propose(call, body, done);
 }
 
-/* The one result; NULL: the call was failed. */
+/* Returns the command's single result if it succeeded. Otherwise fails the call and returns
+ * NULL. */
 static const struct fsm_result *result_of(struct api_call *call,
                                           const struct replica_proposed *res) {
     const struct fsm_result *result = api_result(call, res);
@@ -98,7 +101,7 @@ static void on_created(struct api_call *call, const struct replica_proposed *res
     explicit_bzero(text, sizeof(text));
 }
 
-/* The words of a scope with spaces between them; NULL: the call was failed. */
+/* Joins the patterns of a scope with spaces. Returns NULL if the call has failed. */
 static char *join(struct api_call *call, char *const *words, size_t count, const char *field) {
     char *out = arena_alloc(&call->api->scratch, FSM_TOKEN_SCOPE_BYTES_MAX + 1);
     size_t len = 0;
@@ -152,7 +155,7 @@ void handle_create_token(struct api_call *call, void *request) {
 
 /* ---- ListTokens, GetCaller ------------------------------------------------------------------- */
 
-/* The words of @text, in @arena. 0 or -ENOMEM. */
+/* Splits @text at spaces into an array in @arena. Returns 0 or -ENOMEM. */
 static int split(const char *text, struct arena *arena, char ***ret, size_t *ret_count) {
     size_t most = 1;
 
@@ -174,7 +177,7 @@ static int split(const char *text, struct arena *arena, char ***ret, size_t *ret
     return 0;
 }
 
-/* NULL without memory. */
+/* Converts @t to its API message. Returns NULL if out of memory. */
 static Chronos__V1__Token *view_of(const struct api *a, const struct fsm_token *t,
                                    struct arena *arena) {
     Chronos__V1__Token *out = arena_alloc(arena, sizeof(*out));
@@ -182,7 +185,7 @@ static Chronos__V1__Token *view_of(const struct api *a, const struct fsm_token *
     if (!out)
         return NULL;
     chronos__v1__token__init(out);
-    out->id = (char *) (uintptr_t) t->id; /* packing reads only */
+    out->id = (char *) (uintptr_t) t->id; /* packing only reads it */
     out->name = (char *) (uintptr_t) t->name;
     out->created_by = (char *) (uintptr_t) t->created_by;
     out->role = (Chronos__V1__Role) t->role;
@@ -256,7 +259,8 @@ static void on_revoked(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-/* The good token of that name, else the last one that was: who asks again hears that it is done. */
+/* Returns the valid token called @name, or else the newest one with that name, so that a repeated
+ * revocation succeeds. Returns NULL if there is none. */
 static const struct fsm_token *token_named(const struct api *a, const char *name) {
     const struct fsm *f = replica_fsm(a->replica);
     const struct fsm_token *last = NULL;
@@ -277,7 +281,7 @@ static void revoke_named(struct api_call *call, void *request) {
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
     const struct fsm_token *t = token_named(call->api, req->token);
 
-    body.revoke = t ? (char *) (uintptr_t) t->id : req->token; /* packing reads only */
+    body.revoke = t ? (char *) (uintptr_t) t->id : req->token; /* packing only reads it */
     propose(call, &body, on_revoked);
 }
 
@@ -287,7 +291,7 @@ void handle_revoke_token(struct api_call *call, void *request) {
 
 /* ---- CloseCluster, OpenCluster --------------------------------------------------------------- */
 
-/* The file is for whoever works on this host; the answer has the same for all others. */
+/* Writes the admin token to a file for users of this host. Other users get it from the response. */
 static void keep_admin(const struct api *a, const char *text) {
     int r = a->o.admin_token_path ? token_file_write(a->o.admin_token_path, text) : 0;
 
@@ -338,7 +342,8 @@ static void close_cluster(struct api_call *call, void *request) {
     t = make_token(call);
     if (!t)
         return;
-    rec.name = (char *) (uintptr_t) (name_is_free ? "admin" : t->token.id); /* packing reads only */
+    /* Packing only reads it. */
+    rec.name = (char *) (uintptr_t) (name_is_free ? "admin" : t->token.id);
     rec.role = FSM_ROLE_ADMIN;
     body.token = &rec;
     propose_token(call, t, &body, on_closed);

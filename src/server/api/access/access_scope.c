@@ -1,8 +1,10 @@
-/* Which jobs, schedules and queues a token is for.
+/* Token scopes: the jobs, schedules and queues that a token may access.
  *
- * A token for some queues is for the jobs there, and for the schedules whose jobs go there. One for
- * some schedules is for these; without queues also for their jobs, and for no others. What is not
- * the caller's is answered like what is not there. Thread: the loop's. */
+ * A token limited to queues covers the jobs in those queues and the schedules that submit to them.
+ * A token limited to schedules covers those schedules. If it names no queues, it also covers their
+ * jobs, and no other jobs. A job or schedule outside the scope is reported as not found.
+ *
+ * Thread: the event loop. */
 #include "server/api/access/access.h"
 
 #include "server/api/api_impl.h"
@@ -15,7 +17,7 @@
 #include <errno.h>
 #include <string.h>
 
-#define LOOK_BYTES_MAX (16UL * 1024 * 1024) /* one record */
+#define LOOK_BYTES_MAX (16UL * 1024 * 1024) /* enough for one record */
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
@@ -29,7 +31,7 @@ bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right) 
     return right == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT && t->role > FSM_ROLE_VIEWER;
 }
 
-/* Whether @text is what @pattern says, whose "*" stand for any characters. */
+/* Returns true if @text matches @pattern, in which "*" matches any sequence of characters. */
 static bool matches(struct slice pattern, struct slice text) {
     size_t at = 0, star = SIZE_MAX, from = 0, i = 0;
 
@@ -52,7 +54,7 @@ static bool matches(struct slice pattern, struct slice text) {
     return at == pattern.len;
 }
 
-/* One of the words of @list. */
+/* Returns true if @text matches one of the space-separated patterns in @list. */
 static bool is_one_of(const char *list, struct slice text) {
     for (const char *p = list; *p != '\0'; p += *p == ' ') {
         size_t len = strcspn(p, " ");
@@ -83,7 +85,7 @@ bool access_sees_schedule(const struct fsm_token *t, const char *name, const cha
            (t->queues[0] == '\0' || is_one_of(t->queues, slice_of_text(queue)));
 }
 
-/* ---- values of variables --------------------------------------------------------------------- */
+/* ---- masking environment variables ----------------------------------------------------------- */
 
 void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec) {
     if (!spec || access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_ENVIRONMENT))
@@ -109,12 +111,13 @@ int access_hide_values(const struct fsm_token *t, struct slice *spec, struct are
     return 0;
 }
 
-/* ---- what is there --------------------------------------------------------------------------- */
+/* ---- existing jobs and schedules ------------------------------------------------------------- */
 
-/* 0; FSM_READ_NOT_FOUND: it is not there, or not @t's; negative. */
+/* Returns 0 if @t may see the job, FSM_READ_NOT_FOUND if the job does not exist or is out of scope,
+ * or a negative error. */
 static int look_job(struct api *a, const struct fsm_token *t, uint64_t seq) {
     struct record_job rec;
-    struct arena arena; /* that of the api holds the request */
+    struct arena arena; /* the scratch arena holds the request */
     int r;
 
     arena_init(&arena, LOOK_BYTES_MAX);
@@ -150,7 +153,7 @@ bool access_sees_name(struct api *a, const struct fsm_token *t, const char *sche
     return !access_is_scoped(t) || look_schedule(a, t, schedule) == 0;
 }
 
-/* What is not there may not be there yet. */
+/* Returns true if the object may be missing only because the local state is stale. */
 static bool is_too_early(const struct api_call *call, int r) {
     return r == FSM_READ_NOT_FOUND && !call->is_fresh;
 }
@@ -181,9 +184,10 @@ static enum access_verdict schedule_verdict(struct api_call *call, const char *n
     return ACCESS_NO;
 }
 
-/* ---- what a job is made of ------------------------------------------------------------------- */
+/* ---- job specifications ---------------------------------------------------------------------- */
 
-/* Returns false with the reason if @spec needs a right that @t lacks. @field is where it stands. */
+/* Returns false with the reason if @spec needs a right that @t lacks. @field is the path of @spec
+ * in the request. */
 static bool may_define(const struct fsm_token *t, const Chronos__V1__JobSpec *spec,
                        const char *field, struct errtext *ret_why) {
     if (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
@@ -256,7 +260,7 @@ static enum access_verdict check_job(struct api_call *call, const Chronos__V1__J
     enum access_verdict v;
 
     if (!spec)
-        return ACCESS_YES; /* the handler says what is missing */
+        return ACCESS_YES; /* the handler reports the missing field */
     v = check_rights(call, spec, "spec");
     if (v != ACCESS_YES || !access_is_scoped(access_token(call)))
         return v;
@@ -326,8 +330,8 @@ enum access_verdict scope_submit(struct api_call *call, const ProtobufCMessage *
     return check_job(call, req->spec);
 }
 
-/* Notes that an item of the request has the verdict @v. Returns the verdict so far, or ACCESS_LATER
- * if the remaining items must wait for the next loop iteration. */
+/* Records that an item of the request has the verdict @v. Returns the verdict so far, or
+ * ACCESS_LATER if the remaining items must wait for the next loop iteration. */
 static enum access_verdict note_item(struct api_call *call, enum access_verdict v) {
     call->scope_checked++;
     return v == ACCESS_YES && api_slice_is_over(call) ? ACCESS_LATER : v;
@@ -345,7 +349,7 @@ enum access_verdict scope_submits(struct api_call *call, const ProtobufCMessage 
 static enum access_verdict check_id(struct api_call *call, const char *id) {
     uint64_t seq;
 
-    /* What is no id at all is told by the handler. */
+    /* The handler reports a malformed id. */
     return access_is_scoped(access_token(call)) && job_id_parse(id, &seq) == 0
                ? job_verdict(call, seq)
                : ACCESS_YES;
@@ -370,7 +374,7 @@ enum access_verdict scope_create(struct api_call *call, const ProtobufCMessage *
     return check_schedule(call, req->spec);
 }
 
-/* Of another queue before, and after. */
+/* An update can change the queue, so both the old and the new definition must be in scope. */
 enum access_verdict scope_update(struct api_call *call, const ProtobufCMessage *request) {
     const Chronos__V1__UpdateScheduleRequest *req = (const void *) request;
     enum access_verdict v = check_schedule(call, req->spec);
@@ -398,7 +402,8 @@ enum access_verdict scope_schedule(struct api_call *call, const ProtobufCMessage
     return check_name(call, text_of(request, "name"));
 }
 
-/* Other arguments or variables make another job of it: who gives them needs what that one takes. */
+/* Extra arguments or variables make it a different job, so a caller that passes them needs the
+ * rights to define that job. */
 enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage *request) {
     const Chronos__V1__TriggerScheduleRequest *req = (const void *) request;
     struct fsm *f = replica_fsm(call->api->replica);
@@ -413,13 +418,13 @@ enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage 
         return v;
     r = fsm_schedule_find(f, slice_of(req->name, strlen(req->name)), &s);
     if (r == FSM_READ_NOT_FOUND)
-        return is_too_early(call, r) ? ACCESS_ASK : ACCESS_YES; /* the handler says it */
+        return is_too_early(call, r) ? ACCESS_ASK : ACCESS_YES; /* the handler reports it */
     arena_init(&arena, LOOK_BYTES_MAX);
     if (r == 0)
         r = fsm_read_schedule(f, s->seq, &arena, &rec);
     if (r == 0)
         spec = chronos__v1__job_spec__unpack(arena_pb(&arena), rec->job.len, rec->job.data);
-    if (!spec) /* the handler's own read might succeed, with no right checked */
+    if (!spec) /* the handler's own read might succeed and bypass the check */
         api_fail_read(call, "a schedule", r < 0 ? r : -ENOMEM);
     v = spec ? check_rights(call, spec, "the schedule's job") : ACCESS_NO;
     arena_done(&arena);

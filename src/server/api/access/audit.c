@@ -11,16 +11,16 @@
 #include <stdio.h>
 #include <string.h>
 
-#define LOOKED_AT_MAX 2000 /* records for one page: a few milliseconds */
+#define LOOKED_AT_MAX 2000 /* records scanned per page, which takes a few milliseconds */
 #define FIND_BYTES_MAX (1UL << 20)
 
-/* ---- who asks -------------------------------------------------------------------------------- */
+/* ---- the caller ------------------------------------------------------------------------------ */
 
 static bool members_know(const struct api_call *call) {
     return fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_AUDIT_LEVEL;
 }
 
-/* Of the token or certificate; "" where there is neither. */
+/* Stores the name of the caller's token or certificate in @out, or "" if it has neither. */
 static void name_of(const struct api_call *call, char out[FSM_AUDIT_NAME_BYTES_MAX + 1]) {
     const char *token = api_caller(call).name;
 
@@ -36,13 +36,13 @@ bool audit_caller(const struct api_call *call, struct audit_caller *ret) {
     if (!members_know(call))
         return false;
     name_of(call, ret->name);
-    address = strchr(api_caller(call).address, ':'); /* behind "ipv4:" */
+    address = strchr(api_caller(call).address, ':'); /* skips "ipv4:" */
     (void) snprintf(ret->address, sizeof(ret->address), "%s", address ? address + 1 : "");
     chronos__internal__v1__caller__init(&ret->pb);
     ret->pb.name = ret->name;
     ret->pb.address = ret->address;
     ret->pb.scoped = access_is_scoped(access_token(call));
-    ret->pb.method = (char *) (uintptr_t) call->served->method->name; /* packing reads only */
+    ret->pb.method = (char *) (uintptr_t) call->served->method->name; /* packing only reads it */
     return true;
 }
 
@@ -55,7 +55,7 @@ const char *audit_submitter(const struct api_call *call, char out[FSM_AUDIT_NAME
 
 /* ---- ListAudit ------------------------------------------------------------------------------- */
 
-/* So that a page token is refused with other filters than its own. */
+/* Hashes the filters of @req, so that a page token cannot be used with different filters. */
 static uint64_t hash_of(const Chronos__V1__ListAuditRequest *req) {
     uint64_t h = 0xcbf29ce484222325ULL; /* FNV-1a */
     const char *texts[] = {req->name, req->object};
@@ -69,7 +69,8 @@ static uint64_t hash_of(const Chronos__V1__ListAuditRequest *req) {
     return (h ^ (uint64_t) req->since_ms) * 0x100000001b3ULL ^ req->after_index;
 }
 
-/* Where there is no name, the host is one. */
+/* Returns true if @rec was caused by @name. A record without a name is matched by its address, with
+ * or without the port. */
 static bool is_by(const Chronos__Internal__V1__AuditRecord *rec, const char *name) {
     size_t len = strlen(name);
 
@@ -105,7 +106,8 @@ static Chronos__V1__AuditEntry *entry_of(struct arena *arena,
     return e;
 }
 
-/* The records from *@at on into @resp, as many as one page has; *@at is where to go on. */
+/* Fills @resp with one page of matching records, starting at *@at, and advances *@at to the next
+ * record to scan. Returns 0 or a negative error. */
 static int fill(struct api *a, const Chronos__V1__ListAuditRequest *req, uint64_t last,
                 uint64_t *at, Chronos__V1__ListAuditResponse *resp) {
     size_t size = req->page_size;
@@ -129,9 +131,9 @@ static int fill(struct api *a, const Chronos__V1__ListAuditRequest *req, uint64_
     return 0;
 }
 
-/* The first record that may be wanted. */
+/* Finds the first record that can match @req. Returns 0 or a negative error. */
 static int find(struct fsm *f, const Chronos__V1__ListAuditRequest *req, uint64_t *ret) {
-    struct arena arena; /* the request is in the scratch one */
+    struct arena arena; /* the scratch arena holds the request */
     int r;
 
     arena_init(&arena, FIND_BYTES_MAX);
@@ -151,7 +153,7 @@ static void list(struct api_call *call, void *request) {
 
     (void) fsm_audit_range(f, &first, &last);
     if (req->page_token[0] && page_token_parse(req->page_token, &token) == 0)
-        at = MAX(token.next_seq, first); /* what came before may be gone by now */
+        at = MAX(token.next_seq, first); /* older records may have been removed */
     else
         r = find(f, req, &at);
     if (r == 0)
@@ -170,7 +172,7 @@ static void list(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-/* The newest lines of this node's file, as they are. */
+/* Responds with the newest lines of this node's refused.log, unchanged. */
 static void list_refused(struct api_call *call) {
     Chronos__V1__ListAuditResponse resp = CHRONOS__V1__LIST_AUDIT_RESPONSE__INIT;
     struct arena *scratch = &call->api->scratch;

@@ -2,7 +2,7 @@
 
 #define FORGET_NS (60 * NS_PER_S)
 #define WAIT_MS_MIN 1000ULL
-#define DOUBLINGS_MAX 8U /* to about four minutes */
+#define DOUBLINGS_MAX 8U /* the longest wait is about four minutes */
 
 static size_t row_of(uint64_t origin) {
     return (size_t) ((origin * 0x9e3779b97f4a7c15ULL) >> 56) % GUESSES_ROWS;
@@ -17,7 +17,7 @@ uint64_t guesses_wait_ms(const struct guesses *g, uint64_t origin, struct mono n
     return 0;
 }
 
-/* Its own place, or that of the one that has been quiet longest. */
+/* Returns the entry of @origin in @row, or else the entry that has been idle the longest. */
 static struct guess *place_of(struct guess *row, uint64_t origin) {
     struct guess *quietest = row;
 

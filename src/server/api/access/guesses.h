@@ -1,28 +1,30 @@
-/* Addresses that show tokens which are none: after a few they wait longer each time.
+/* Throttles addresses that fail authentication. After GUESSES_FREE failures, the wait doubles with
+ * each further failure.
  *
- * A good token is taken whatever its address did before, so nobody can lock out others. What it
- * costs is bounded: with too many addresses at once the one that has been quiet longest is
- * forgotten. Pure. Thread: any. */
+ * A valid token is always accepted, so one client cannot lock out others at the same address. The
+ * table has a fixed size. If a row is full, the address that has been idle the longest is evicted.
+ *
+ * Pure. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
 #include "base/time.h"
 
-#define GUESSES_FREE 10 /* within a minute of each other */
+#define GUESSES_FREE 10 /* failures, each within a minute of the previous one */
 #define GUESSES_ROWS 256
 #define GUESSES_PLACES 4
 
 struct guess {
-    uint64_t origin; /* 0: none */
+    uint64_t origin; /* 0 if the entry is unused */
     uint32_t count;
-    struct mono until; /* nothing is looked at before; at least when it showed the last one */
+    struct mono until; /* the end of the wait, or the time of the last failure */
 };
 
 struct guesses {
     struct guess table[GUESSES_ROWS][GUESSES_PLACES];
 };
 
-/* How long @origin has to wait. */
+/* Returns how long @origin must still wait, or 0 if it is not throttled. */
 uint64_t guesses_wait_ms(const struct guesses *g, uint64_t origin, struct mono now);
-/* It showed a token that is none. Returns how many it has shown lately. */
+/* Records a failed authentication. Returns the number of recent failures of @origin. */
 uint32_t guesses_note(struct guesses *g, uint64_t origin, struct mono now);

@@ -1,8 +1,9 @@
-/* JoinService: machines come into a cluster that signs its own certificates.
+/* JoinService: admits nodes and workers to a cluster that issues its own certificates.
  *
- * Any node answers: each has the authority's key, and what a secret is good for is in the state.
- * The log has the hash of the secret and of the newcomer's key, nothing else of them.
- * Thread: the loop's. */
+ * Any node can serve these calls, because every node has the CA key and join tokens are in the
+ * replicated state. The Raft log stores only hashes of the secret and of the new machine's key.
+ *
+ * Thread: the event loop. */
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 
@@ -18,7 +19,7 @@
 STATIC_ASSERT(SCHEMA_JOIN_REQUEST_HOSTS_ITEMS_MAX + 2 <= CERT_HOSTS_MAX,
               "a certificate also names localhost and 127.0.0.1");
 
-/* False: the call was failed. */
+/* Returns true if this node can sign certificates. Otherwise fails the call. */
 static bool signs(struct api_call *call) {
     if (call->api->o.authority)
         return true;
@@ -40,7 +41,7 @@ static size_t find_addresses(const struct api_call *call, char **ret, size_t max
         const char *address = x->removed ? NULL : replica_client_address(r, x->id);
 
         if (address && address[0])
-            ret[n++] = (char *) (uintptr_t) address; /* packing reads only */
+            ret[n++] = (char *) (uintptr_t) address; /* packing only reads it */
     }
     return n;
 }
@@ -100,7 +101,7 @@ static bool is_plain_word(const char *s, size_t max, const char *more) {
     return len > 0 && len <= max;
 }
 
-/* NULL, or what is wrong with what a newcomer says of itself. */
+/* Validates a join request. Returns an error message, or NULL if the request is valid. */
 static const char *check_newcomer(const Chronos__V1__JoinRequest *req) {
     if (req->secret.len != JOIN_TOKEN_SECRET_BYTES)
         return "secret: must be 32 bytes long";
@@ -163,7 +164,7 @@ static void refuse_newcomer(struct api_call *call, const char *why) {
     api_fail(call, RPC_PERMISSION_DENIED, "%s", why);
 }
 
-/* Whoever guesses gets slower. */
+/* Rejects an unknown join token. The failure counts toward throttling the address. */
 static void refuse_unknown(struct api_call *call) {
     if (!access_is_guessing(call))
         refuse_newcomer(call,
@@ -191,7 +192,7 @@ static void on_used(struct api_call *call, const struct replica_proposed *res) {
         let_in(call, request, node_id);
 }
 
-/* False: the call was failed. */
+/* Checks @j against the local state. Returns false if the call has failed. */
 static bool may_join(struct api_call *call, const struct fsm_join *j) {
     struct replica *r = call->api->replica;
     const char *why = NULL;
@@ -206,7 +207,8 @@ static bool may_join(struct api_call *call, const struct fsm_join *j) {
     return !call->ended;
 }
 
-/* Strangers get no further than this: what they say is never in the log. */
+/* Checks the join token before proposing, so that an unauthenticated request never reaches the Raft
+ * log. */
 static void on_look(struct api_call *call, void *request) {
     const Chronos__V1__JoinRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;

@@ -12,24 +12,24 @@
 
 #define FILE_NAME "refused.log"
 #define OLD_FILE_NAME "refused.log.1"
-#define FILE_BYTES_MAX (1024UL * 1024) /* then it becomes the old one */
+#define FILE_BYTES_MAX (1024UL * 1024) /* at this size the file is rotated */
 #define KEPT_BYTES_MAX (256UL * 1024)  /* in memory */
 #define WAITING_BYTES_MAX (64UL * 1024)
 #define LINE_BYTES_MAX 1024
-/* So many at once, then so many a second. */
+/* The rate limit in lines: the burst size and the sustained rate. */
 #define BURST 100U
 #define PER_SECOND 10U
 
 struct refused {
     const struct env *env;
     struct buf kept;
-    struct buf waiting; /* for the file */
-    struct buf writing; /* while `busy` the other thread's */
+    struct buf waiting; /* lines that are not written yet */
+    struct buf writing; /* owned by the disk thread while `busy` */
     struct disk_job job;
     bool busy;
-    uint64_t left_out; /* since the last line */
-    uint64_t allowed;  /* lines, in thousandths */
-    struct mono since; /* counted up to here */
+    uint64_t left_out; /* calls dropped since the last line */
+    uint64_t allowed;  /* remaining budget, in thousandths of a line */
+    struct mono since; /* when `allowed` was last refilled */
 };
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -56,7 +56,7 @@ static int append(const struct disk *d, struct slice text) {
     return rc;
 }
 
-/* On the other thread. A full disk loses lines and nothing else. */
+/* Runs on the bulk disk thread. If the disk is full, the lines are dropped. */
 static void write_lines(struct disk_job *job) {
     struct refused *r = CONTAINER_OF(job, struct refused, job);
 
@@ -87,13 +87,13 @@ static void write_begin(struct refused *r) {
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-/* A line that finds no memory is lost: nothing else may fail because of it. */
+/* Appends a line. If out of memory, drops the line, because logging must not fail a call. */
 static void put(struct buf *b, const void *line, size_t len) {
     if (buf_append(b, line, len) < 0)
         return;
 }
 
-/* The oldest half goes when there is no room. */
+/* Adds a line to the in-memory copy. If that is full, drops its older half first. */
 static void keep(struct refused *r, const char *line, size_t len) {
     struct buf *b = &r->kept;
 
@@ -113,7 +113,8 @@ static void add(struct refused *r, const char *line, size_t len) {
     write_begin(r);
 }
 
-/* What would end the text or the line, or is no ASCII, is replaced. */
+/* Copies @s to @out for use in a JSON string, and returns @out. Quotes, backslashes, control
+ * characters and non-ASCII bytes become "?". */
 static const char *clean(const char *s, char out[256]) {
     size_t n = strnlen(s, 255);
 
@@ -123,7 +124,7 @@ static const char *clean(const char *s, char out[256]) {
     return out;
 }
 
-/* Whether there is room for one more line now. */
+/* Returns true if the rate limit allows another line, and charges for that line. */
 static bool allow(struct refused *r) {
     struct mono now = r->env->clock.mono(r->env->clock.ctx);
     uint64_t ms = mono_diff_ns(now, r->since) / NS_PER_MS;
@@ -162,7 +163,7 @@ void refused_add(struct refused *r, const struct refused_call *c, struct wall no
 
 void refused_note(struct api_call *call, const char *reason) {
     struct api_caller who = api_caller(call);
-    const char *address = strchr(who.address, ':'); /* behind "ipv4:" */
+    const char *address = strchr(who.address, ':'); /* skips "ipv4:" */
 
     refused_add(call->api->refused,
                 &(struct refused_call){.name = who.name,
@@ -176,9 +177,9 @@ struct slice refused_lines(const struct refused *r) {
     return slice_of(r->kept.data, r->kept.len);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- lifecycle ------------------------------------------------------------------------------- */
 
-/* The end of the file, from a whole line on. What cannot be read is not shown. */
+/* Loads the end of the file into memory, starting at a line boundary. Read errors are ignored. */
 static void load(struct refused *r) {
     const struct disk *d = &r->env->disk;
     struct disk_file *f = NULL;
@@ -196,7 +197,7 @@ static void load(struct refused *r) {
         line = from > 0 ? memchr(data, '\n', n) : NULL;
         line = line ? line + 1 : data;
         put(&r->kept, line, n - (size_t) (line - data));
-        if (data[n - 1] != '\n') /* a crash has cut it: the next one begins a line */
+        if (data[n - 1] != '\n') /* a crash truncated the last line */
             add(r, "\n", 1);
     }
     free(data);

@@ -1,5 +1,4 @@
-/* ClusterService.SetWorkPause: all work stops, or goes on.
- * Thread: the loop's. */
+/* ClusterService.SetWorkPause: pauses or resumes all work. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -28,6 +27,6 @@ void handle_set_work_pause(struct api_call *call, void *request) {
     body.reason = req->reason;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_PAUSE_WORK;
     cmd.pause_work = &body;
-    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_set);
 }

@@ -1,5 +1,4 @@
-/* ClusterService.SetRetention: how long ended jobs stay.
- * Thread: the loop's. */
+/* ClusterService.SetRetention: sets how long finished jobs are kept. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -43,6 +42,6 @@ void handle_set_retention(struct api_call *call, void *request) {
     body.max_bytes = t->max_bytes;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_RETENTION;
     cmd.set_retention = &body;
-    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_set);
 }

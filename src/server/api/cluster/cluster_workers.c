@@ -1,12 +1,14 @@
-/* ClusterService.DeclareWorkerLost and ForgetWorker: an operator says that nothing runs at a worker
- * any more, and that it need not be remembered. Thread: the loop's. */
+/* ClusterService.DeclareWorkerLost and ForgetWorker. With the first, an operator declares that a
+ * worker no longer runs any jobs. The second removes the worker's record.
+ *
+ * Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <string.h>
 
-/* False: the call was failed. */
+/* Returns true if the command succeeded. Otherwise fails the call. */
 static bool is_done(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *result = api_result(call, res);
 
@@ -29,7 +31,7 @@ static void on_declared(struct api_call *call, const struct replica_proposed *re
 
     if (!is_done(call, res))
         return;
-    for (size_t i = 0; i < res->output->events_count; i++) /* ends of others may follow from it */
+    for (size_t i = 0; i < res->output->events_count; i++) /* may include dependent jobs */
         resp.jobs += res->output->events[i].from == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING &&
                      res->output->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
     resp.index = res->index;
@@ -49,7 +51,7 @@ void handle_declare_worker_lost(struct api_call *call, void *request) {
     body.n_items = 1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
     cmd.lose_worker = &body;
-    /* Not proposed twice: the worker may have come back in between. */
+    /* The proposal is not retried, because the worker may have reconnected in the meantime. */
     api_propose(call, &cmd, 0, on_declared);
 }
 
@@ -75,6 +77,7 @@ void handle_forget_worker(struct api_call *call, void *request) {
     body.n_items = 1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_FORGET_WORKERS;
     cmd.forget_workers = &body;
-    /* Not proposed twice: the worker may have come back, and be lost again, in between. */
+    /* The proposal is not retried, because the worker may have reconnected and been lost again in
+     * the meantime. */
     api_propose(call, &cmd, 0, on_forgotten);
 }

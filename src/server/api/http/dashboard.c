@@ -1,6 +1,8 @@
-/* The dashboard: four files that are part of the program, each compressed when it was built
- * (web/build.js). What they show they ask for like any other client, so there is nothing in them
- * that anybody may not see. Thread: the loop's. */
+/* Serves the dashboard: four files that are compressed at build time (web/build.js) and embedded in
+ * the program. The dashboard fetches its data through the API like any other client, so the files
+ * themselves need no authentication.
+ *
+ * Thread: the event loop. */
 #include "server/api/http/pages.h"
 
 #include "server/api/http/dashboard_files.h"
@@ -9,8 +11,9 @@
 #include <string.h>
 #include <xxhash.h>
 
-/* The page runs its own script and style and talks to its own node, and nothing else: a text that
- * got into it as markup could neither run nor send anything. Nobody may show it in a frame. */
+/* The Content Security Policy. The page may load only its own script and style, and connect only to
+ * its own node, so injected markup can neither run code nor send data. The page cannot be
+ * framed. */
 #define POLICY                                                                                     \
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "                \
     "img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
@@ -37,8 +40,8 @@ static void answer(const struct page_call *p, const struct file *f, struct http_
     (void) snprintf(tag, sizeof(tag), "\"%016llx\"",
                     (unsigned long long) XXH3_64bits(f->data, len));
     http_answer_add(ret, "etag", tag);
-    /* Kept by the browser, and asked for each time whether it is still the same: after an upgrade
-     * it is not. */
+    /* The browser may cache the file but must revalidate it each time, because an upgrade changes
+     * it. */
     http_answer_add(ret, "cache-control", "no-cache");
     http_answer_add(ret, "content-security-policy", POLICY);
     http_answer_add(ret, "referrer-policy", "no-referrer");

@@ -1,7 +1,7 @@
 #include "server/api/http/dashboard_files.h"
 
-/* A byte behind each: the next one's first byte must not be this one's end, also when this one is
- * empty. */
+/* Embeds a file. A padding byte follows it, so that its end never has the same address as the start
+ * of the next file, even if it is empty. */
 #define FILE_OF(symbol, name)                                                                      \
     __asm__(                                                                                       \
         ".section .rodata\n"                                                                       \

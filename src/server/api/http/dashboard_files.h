@@ -1,5 +1,5 @@
-/* The files of the dashboard as web/build.sh made them, gzip. Empty: the program was built without
- * them. Constant; lives as long as the program. */
+/* The gzip-compressed dashboard files that web/build.sh produces. They are empty if the program was
+ * built without the dashboard. The data is constant and static. */
 #pragma once
 
 #include <stdint.h>

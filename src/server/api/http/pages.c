@@ -25,7 +25,7 @@ static void openapi_on_get(const struct page_call *p, struct http_answer *ret) {
 
 /* clang-format off */
 const struct page pages[] = {
-    /* path, also below it, who may, also tokens for some queues and schedules, what it shows */
+    /* path, is a prefix, required role, allows scoped tokens, handler */
     {"/healthz", false, API_ANYBODY, true, health_on_live},
     {"/readyz", false, API_ANYBODY, true, health_on_ready},
     {"/metrics", false, API_VIEWER, false, metrics_on_get},

@@ -1,8 +1,9 @@
-/* What a node answers to GET, beside its methods: one row each, in pages.c.
+/* Pages: the HTTP GET endpoints that are not API methods, such as /metrics.
  *
- * What it is: the table, and who may see what. Nothing is shown before the row has allowed it.
- * What it is not: HTTP itself (net/rpc/http.h).
- * Private to api/. Thread: the loop's. */
+ * Each page has a row in the table in pages.c, which specifies who may read it. Access is checked
+ * before the page's handler runs. HTTP itself is implemented in net/rpc/http.h.
+ *
+ * Private to api/. Thread: the event loop. */
 #pragma once
 
 #include "server/api/api_methods.h"
@@ -11,30 +12,30 @@
 struct api;
 struct fsm_token;
 
-/* How new this node's state is known to be. */
+/* How fresh the local state is known to be. */
 enum page_state {
     PAGE_STATE_LOCAL,  /* the leader was not asked */
     PAGE_STATE_FRESH,  /* at least as new as the request */
-    PAGE_STATE_CUT_OFF /* the leader could not be asked */
+    PAGE_STATE_CUT_OFF /* the leader could not be reached */
 };
 
-/* Everything is borrowed for the call. */
+/* A request for a page. All pointers are borrowed for the duration of the call. */
 struct page_call {
     struct api *api;
     const struct http_request *request;
     enum page_state state;
-    const struct fsm_token *token; /* the caller's; NULL: may see everything, or anybody may */
+    const struct fsm_token *token; /* NULL if the caller is unrestricted or the page is public */
 };
 
-/* Gives @ret, which says 404 at first, its content with the functions of net/rpc/http.h. */
+/* Fills @ret using the functions of net/rpc/http.h. The initial status is 404. */
 typedef void page_get(const struct page_call *p, struct http_answer *ret);
 
 struct page {
     const char *path;
-    bool below; /* and whatever begins so */
+    bool below; /* also matches every path with this prefix */
     enum api_right right;
-    /* It leaves out what page_call.token may not see; without that, tokens for some queues or
-     * schedules are refused. */
+    /* If true, the page omits anything that page_call.token may not see. If false, scoped tokens
+     * are rejected. */
     bool for_some;
     page_get *get;
 };
@@ -42,14 +43,15 @@ struct page {
 extern const struct page pages[];
 extern const size_t pages_count;
 
-/* NULL: there is no such page. */
+/* Returns the page for @path, or NULL if there is none. */
 const struct page *pages_find(const char *path);
-/* Answer @rpc with @page. False, only with PAGE_STATE_LOCAL: there is no answer yet, because this
- * node does not know the caller's token. Ask the leader, and call again. */
+/* Responds to @rpc with @page and returns true. With PAGE_STATE_LOCAL, it returns false without
+ * responding if this node does not know the caller's token. The caller must then wait for a read
+ * barrier and call it again. */
 bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
                   enum page_state state);
 
-/* ---- the pages, one file per group ----------------------------------------------------------- */
+/* ---- page handlers --------------------------------------------------------------------------- */
 
 page_get health_on_live;
 page_get health_on_ready;

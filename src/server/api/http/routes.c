@@ -9,9 +9,10 @@
 
 const size_t routes_count = ARRAY_LEN(routes);
 
-/* ---- finding one ----------------------------------------------------------------------------- */
+/* ---- route lookup ---------------------------------------------------------------------------- */
 
-/* The next part of a path, which begins with a slash. */
+/* Returns the next segment of *@path, which must start with a slash, and advances *@path past
+ * it. */
 static struct slice part_of(const char **path) {
     const char *from = *path + 1;
     size_t len = strcspn(from, "/");
@@ -45,8 +46,8 @@ static void add_verb(struct route_match *m, const char *verb) {
         (void) snprintf(m->verbs + len, sizeof(m->verbs) - len, "%s%s", len > 0 ? ", " : "", verb);
 }
 
-/* "/v1/GetJob": a program that has the schemas needs no other path. All fields are in the body, or
- * in the query of a stream. */
+/* Matches a path such as "/v1/GetJob", so that a client generated from the schemas needs no route
+ * table. All fields are then in the body, or in the query string for a stream. */
 static void find_by_name(const char *verb, const char *path, struct route_match *ret) {
     static const char before[] = "/v1/";
     const char *name = path + sizeof(before) - 1;
@@ -83,7 +84,7 @@ void routes_find(const char *verb, const char *path, struct route_match *ret) {
         find_by_name(verb, path, ret);
 }
 
-/* ---- what URLs are made of ------------------------------------------------------------------- */
+/* ---- URL decoding ---------------------------------------------------------------------------- */
 
 bool routes_decode(struct slice text, bool plus, char *out) {
     for (size_t i = 0; i < text.len; i++) {

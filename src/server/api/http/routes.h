@@ -12,16 +12,17 @@
 #define ROUTE_VERBS_BYTES_MAX 64
 
 struct route {
-    const char *verb; /* "GET", also for HEAD; "POST", "PUT", "DELETE" */
-    const char *path; /* "/v1/jobs/{job_id}": what is in braces is a field of the request */
+    const char *verb; /* "GET" (includes HEAD), "POST", "PUT" or "DELETE" */
+    const char *path; /* "/v1/jobs/{job_id}"; braces enclose a field of the request */
     const ProtobufCServiceDescriptor *service;
     const char *method;
-    /* Streams: NULL = server-sent events; else what the messages' `data` are together. */
+    /* For streams: the content type of the concatenated `data` fields of the messages, or NULL for
+     * server-sent events. */
     const char *content;
-    /* Streams: the field of the request that a client goes on with, and that says where a message
-     * ends; NULL = it cannot go on. */
+    /* For streams: the request field that holds the position from which a client resumes, or NULL
+     * if the stream cannot be resumed. */
     const char *resume;
-    bool is_login; /* of a browser: the token comes in the body, and a cookie back */
+    bool is_login; /* browser login: takes the token in the body and sets a cookie */
     bool is_logout;
     bool get_by_name; /* /v1/METHOD takes GET instead of POST */
 };
@@ -29,20 +30,20 @@ struct route {
 extern const struct route routes[];
 extern const size_t routes_count;
 
-/* What stands in the path for a field; still percent-encoded. */
+/* A path parameter. The value is still percent-encoded. */
 struct route_field {
     struct slice name, value;
 };
 
 struct route_match {
-    const struct route *route; /* NULL: none */
+    const struct route *route; /* NULL if no route matches */
     struct route_field fields[ROUTE_FIELDS_MAX];
     size_t fields_count;
-    char verbs[ROUTE_VERBS_BYTES_MAX]; /* that the path has: "GET, POST"; "" = it is not known */
+    char verbs[ROUTE_VERBS_BYTES_MAX]; /* allowed for the path: "GET, POST"; "" if unknown */
 };
 
 void routes_find(const char *verb, const char *path, struct route_match *ret);
 
-/* A part of a URL as it is meant: %41 is A, and with @plus a + is a space. @out has room for
- * text.len + 1. False: a code that is none, or a NUL. */
+/* Percent-decodes @text into @out, which must hold text.len + 1 bytes. If @plus is true, "+"
+ * becomes a space. Returns false if an escape is invalid or encodes NUL. */
 bool routes_decode(struct slice text, bool plus, char *out);

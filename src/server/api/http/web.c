@@ -8,10 +8,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Well below the 10 s after which Prometheus gives up a scrape. */
+/* Well below the default scrape timeout of Prometheus, which is 10 s. */
 #define PAGE_ASK_MS 2000
 
-/* ---- the object ------------------------------------------------------------------------------ */
+/* ---- allocation ------------------------------------------------------------------------------ */
 
 static struct web_call *web_new(struct api *a, struct rpc_call *rpc, const struct route *route) {
     struct web_call *w = calloc(1, sizeof(*w));
@@ -43,7 +43,7 @@ static void web_free(struct web_call *w) {
     free(w);
 }
 
-/* ---- the call -------------------------------------------------------------------------------- */
+/* ---- dispatch -------------------------------------------------------------------------------- */
 
 static void run(struct web_call *w, const ProtobufCServiceDescriptor *service, const char *method,
                 struct slice request) {
@@ -67,7 +67,8 @@ void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, cons
     run(w, service, method, slice_of(w->request.data, w->request.len));
 }
 
-/* The path is known, and not for this verb; or not at all. */
+/* Responds to a request that matches no route: 404 if the path is unknown, or 405 if the path does
+ * not support the verb. OPTIONS on a known path gets 204. */
 static void refuse_verb(struct rpc_call *rpc, const struct http_request *q, const char *verbs) {
     _cleanup_(http_answer_done) struct http_answer a = {0};
     bool asks = strcmp(q->method, "OPTIONS") == 0;
@@ -97,7 +98,8 @@ static void log_out(const struct api *a, struct rpc_call *rpc) {
     rpc_call_answer(rpc, &answer);
 }
 
-/* A cookie stands in for the header. Returns false if there is no memory. */
+/* Takes the token from the cookie if there is no Authorization header. Returns false if out of
+ * memory. */
 static bool read_cookie(struct web_call *w, const struct http_request *q) {
     char room[WEB_TOKEN_BYTES_MAX];
 
@@ -192,7 +194,7 @@ void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body) {
         call_method(a, rpc, &q, &m, body);
 }
 
-/* ---- what the transport says later ----------------------------------------------------------- */
+/* ---- transport callbacks --------------------------------------------------------------------- */
 
 void web_on_writable(void *ctx, struct rpc_call *rpc) {
     struct web_call *w = rpc_call_user(rpc);
@@ -220,7 +222,7 @@ void web_on_gone(void *ctx, struct rpc_call *rpc) {
     if (w->call)
         api_call_gone(w->call);
     w->rpc = NULL;
-    if (!w->page) /* else the replica still has it */
+    if (!w->page) /* otherwise on_page_fresh() frees it */
         web_free(w);
 }
 

@@ -1,9 +1,10 @@
-/* The methods over plain HTTP, with JSON.
+/* The API methods over plain HTTP with JSON.
  *
- * What it is: a request becomes the message that a client of gRPC would have sent, and goes the
- * same way (api_call.h): rights, limits, counters and handlers are the same. Only the words of the
- * answer differ. What it is not: the table of paths (routes.h), pages (pages.h). Private to api/.
- * Thread: the loop's. */
+ * A request is converted to the message that a gRPC client would send, and then takes the same path
+ * (api_call.h), with the same access checks, limits, counters and handlers. Only the encoding of
+ * the response differs. The route table is in routes.h, and pages are in pages.h.
+ *
+ * Private to api/. Thread: the event loop. */
 #pragma once
 
 #include "server/api/api_call.h"
@@ -16,88 +17,90 @@
 
 struct page;
 
-/* What is to be done when the call that runs now is over: see web_wait.c. */
+/* The step that follows when the current call has finished. See web_wait.c. */
 enum web_next { WEB_NOTHING, WEB_LOOK, WEB_WATCH };
 
 struct web_call {
     struct api *api;
-    struct rpc_call *rpc;      /* NULL: the client has gone while its page waited */
-    struct api_call *call;     /* of the method; NULL: none runs */
+    struct rpc_call *rpc;      /* NULL if the client disconnected while its page waited */
+    struct api_call *call;     /* the running API call, or NULL */
     const struct route *route; /* NULL for a page */
     struct route_match match;  /* points into the path, which `rpc` owns */
-    const struct page *page;   /* waits for the leader's word on its token; NULL: none does */
-    struct buf request;        /* the method's message */
-    char *token;               /* owned: what was shown otherwise than in the header, or NULL */
-    bool parsed; /* `request` is set; until then the call's request is the JSON body */
-    bool has_version;          /* the client names the version that it knows */
-    bool in_events;            /* a stream's messages become server-sent events */
-    bool began;                /* the answer's first part is on its way */
-    struct mono said;          /* when something was written last */
-    struct mono wait_end; /* the answer is a job that has ended; MONO_NEVER: it is not waited for */
+    const struct page *page;   /* the page that waits for a read barrier, or NULL */
+    struct buf request;        /* the encoded request message */
+    char *token;               /* owned; the token from a cookie or a login body, or NULL */
+    bool parsed;          /* `request` is set; until then the call's request is the JSON body */
+    bool has_version;     /* the request has an If-Match version */
+    bool in_events;       /* a stream's messages become server-sent events */
+    bool began;           /* the response headers have been sent */
+    struct mono said;     /* the time of the last write */
+    struct mono wait_end; /* the deadline of "?wait=", or MONO_NEVER without it */
     enum web_next next;
-    bool watches;   /* the call that runs is for the waiting only */
-    uint64_t index; /* what has happened until then is known */
+    bool watches;   /* the running call is the internal watch of "?wait=" */
+    uint64_t index; /* the log index after which that watch starts */
     char job_id[JOB_ID_BYTES_MAX];
-    struct web_call *prev, *next_call; /* in the list of the api */
+    struct web_call *prev, *next_call; /* in api.web_calls */
 };
 
-/* For the transport: the row of RPC_PLAIN. */
+/* Transport callbacks for RPC_PLAIN requests. */
 void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body);
 void web_on_gone(void *ctx, struct rpc_call *rpc);
 void web_on_writable(void *ctx, struct rpc_call *rpc);
 void web_tick(struct api *a, struct mono now);
-/* Run @method, of @service, with @w->request. */
+/* Calls @method of @service with @w->request. */
 void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, const char *method);
 
 /* ---- the request (web_request.c) ------------------------------------------------------------- */
 
 /* Turns the JSON body in w->call->request into the method's message, and returns true. Returns
- * false if the call was failed, or if the body is too large to parse on the loop. In that case
- * @later runs when the background thread has parsed it. (web_parse.c) */
+ * false if the call has failed, or if the body is too large to parse on the loop. In that case
+ * @later runs when the background thread has parsed it. Defined in web_parse.c. */
 bool web_parse(struct web_call *w, api_handler *later) _must_check_;
 /* Sets request, has_version, in_events and wait_end of @w, and for a login its token. Returns 0, or
- * the status to reject the request with, and @why. Thread: any. */
+ * an HTTP error status with the message in @why. Thread: any. */
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body,
                           struct errtext *why) _must_check_;
 
-/* ---- the answer (web_answer.c): what api_answer.c has to say --------------------------------- */
+/* ---- the response (web_answer.c), called by api_answer.c ------------------------------------- */
 
 /* Rendering a response of this size as JSON takes less than 3 ms. */
 #define WEB_INLINE_REPLY_BYTES_MAX ((size_t) 8 * 1024)
 
 void web_reply(struct web_call *w, struct bytes *reply);
-/* As rpc_call_write(). */
+/* Writes one message of a stream. Returns the same values as rpc_call_write(). */
 int web_write(struct web_call *w, struct bytes *message);
 void web_finish(struct web_call *w, enum rpc_code code, const char *message,
                 const struct rpc_metadata *md, size_t count);
-/* A sign of life in a quiet stream. */
+/* Sends a keepalive on an idle event stream. */
 void web_answer_tick(struct web_call *w, struct mono now);
-/* An answer of RFC 9457 to what never became a call. */
+/* Fills @a with an RFC 9457 problem, for a request that was rejected before it became a call. */
 void web_problem(struct http_answer *a, unsigned status, const char *detail);
 /* Sends such a problem as the whole response. */
 void web_reject(struct rpc_call *rpc, unsigned status, const char *detail);
-/* Borrowed by nobody; NULL without memory. */
+/* Serializes @j, without taking its reference. Returns NULL if out of memory. */
 struct bytes *web_json(json_t *j) _must_check_;
 
 /* ---- waiting for a job (web_wait.c) ---------------------------------------------------------- */
 
-/* Whether what came is for the waiting and not for the client. The first is only for calls with
- * wait_end. */
+/* These functions return true if the wait has consumed the reply, message or status, which must
+ * then not be sent to the client. Call the first one only if wait_end is set. */
 bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m);
 bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m);
 bool web_wait_takes_end(struct web_call *w, enum rpc_code code);
 void web_wait_tick(struct web_call *w, struct mono now);
-/* The call before is over. */
+/* Starts the next step. The previous call must have finished. */
 void web_wait_go_on(struct web_call *w);
 
 /* ---- browsers (web_guard.c) ------------------------------------------------------------------ */
 
-/* Whether a page of somebody else may have sent it; @why says so. 0, or the status. */
+/* Rejects cross-origin requests and DNS rebinding. Returns 0, or an HTTP error status with the
+ * message in @why. */
 unsigned web_guard(const struct api *a, const struct http_request *q, const char **why);
-/* "Bearer chr_...", as the request's header or its cookie has it. NULL: none. @room is for the
- * second. */
+/* web_guard_token() returns "Bearer chr_..." from the Authorization header or the cookie, or NULL
+ * if there is neither. A token from the cookie is stored in @room. */
 #define WEB_TOKEN_BYTES_MAX 256
 const char *web_guard_token(const struct http_request *q, char room[WEB_TOKEN_BYTES_MAX]);
-/* The answer to a login with @token, "Bearer ..."; NULL: to its end. */
+/* Sets the login cookie to @token, which has the form "Bearer ...". If @token is NULL, clears the
+ * cookie. */
 void web_guard_set_cookie(const struct api *a, const char *token, struct http_answer *answer);

@@ -1,5 +1,5 @@
-/* What a method's handler says, as HTTP has it: JSON, problems (RFC 9457), server-sent events, or
- * the bytes alone. See web.h. Thread: the loop's, except for render_run(). */
+/* Converts the output of a handler to an HTTP response: JSON, an RFC 9457 problem, server-sent
+ * events or raw bytes. See web.h. Thread: the event loop, except for render_run(). */
 #include "server/api/http/web.h"
 
 #include "server/api/api_impl.h"
@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Proxies give up a stream that says nothing for a minute. */
+/* The keepalive interval. Proxies close a stream that is idle for a minute. */
 #define SIGN_OF_LIFE_MS 15000
 #define PROBLEM_TYPE "application/problem+json"
 
@@ -31,8 +31,8 @@ struct bytes *web_json(json_t *j) {
     return b;
 }
 
-/* Initializes @arena and unpacks @b into it. Returns NULL if there is no memory. The scratch arena
- * is not used: nothing clears it between the messages of a stream. */
+/* Initializes @arena and unpacks @b into it. Returns NULL if out of memory. The scratch arena is
+ * not used, because nothing clears it between the messages of a stream. */
 static ProtobufCMessage *unpack(const ProtobufCMessageDescriptor *type, const struct bytes *b,
                                 struct arena *arena) {
     arena_init(arena, API_SCRATCH_BYTES_MAX);
@@ -46,7 +46,7 @@ struct code_row {
     unsigned status;
 };
 
-/* Where one code has several causes, status_of_code() looks at them. */
+/* The default HTTP status of each code. status_of_code() refines codes that have several causes. */
 static const struct code_row codes[API_CODES_COUNT] = {
     [RPC_OK] = {"OK", 200},
     [RPC_CANCELLED] = {"CANCELLED", 499},
@@ -82,14 +82,14 @@ static unsigned status_of_code(const struct web_call *w, enum rpc_code code, con
         return 412;
     if (code == RPC_OUT_OF_RANGE && w->route->resume)
         return 410;
-    /* It is not the client who does too much. */
+    /* These are problems of the server, so 429 would wrongly blame the client. */
     if (why == RPC_REASON_NO_MEMORY || why == RPC_REASON_DISK_FULL)
         return 503;
     return codes[code].status;
 }
 
 static void add(json_t *o, const char *name, const char *text) {
-    if (text[0] != '\0') /* without memory web_json() has less to say */
+    if (text[0] != '\0') /* if out of memory, the field is omitted */
         (void) json_object_set_new(o, name, json_text((const uint8_t *) text, strlen(text)));
 }
 
@@ -138,7 +138,7 @@ void web_reject(struct rpc_call *rpc, unsigned status, const char *detail) {
     rpc_call_answer(rpc, &a);
 }
 
-/* ---- the end of a call ----------------------------------------------------------------------- */
+/* ---- finishing a call ------------------------------------------------------------------------ */
 
 static void add_retry_after(struct http_answer *a, const char *ms) {
     char seconds[24];
@@ -149,7 +149,7 @@ static void add_retry_after(struct http_answer *a, const char *ms) {
     http_answer_add(a, "retry-after", seconds);
 }
 
-/* The answer has begun: its status can no longer say it. */
+/* Reports an error after the HTTP status has already been sent. Takes the reference to @o. */
 static void end_with_problem(struct web_call *w, json_t *o) {
     _cleanup_(bytes_unrefp) struct bytes *b = NULL;
     char *text = w->in_events && o ? json_dumps(o, JSON_COMPACT) : NULL;
@@ -157,7 +157,7 @@ static void end_with_problem(struct web_call *w, json_t *o) {
 
     json_decref(o);
     if (!text) {
-        rpc_call_cut(w->rpc); /* the client sees that there was to be more */
+        rpc_call_cut(w->rpc); /* the client sees a truncated response */
         return;
     }
     buf_init(&event, 2 * strlen(text) + 64);
@@ -179,7 +179,7 @@ static void begin(struct web_call *w) {
     http_answer_init(&a);
     a.status = 200;
     a.type = w->in_events ? "text/event-stream" : w->route->content;
-    if (w->in_events) /* nginx would keep events for itself */
+    if (w->in_events) /* otherwise nginx buffers the events */
         http_answer_add(&a, "x-accel-buffering", "no");
     rpc_call_begin(w->rpc, &a);
 }
@@ -199,7 +199,7 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
         return;
     }
     o = problem(status, codes[code].name, reason, message ? message : "");
-    if (o && w->job_id[0] != '\0') /* it is submitted, whatever became of the waiting */
+    if (o && w->job_id[0] != '\0') /* the job exists even if the wait failed */
         add(o, "job_id", w->job_id);
     if (w->began) {
         end_with_problem(w, o);
@@ -211,11 +211,11 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
     rpc_call_answer(w->rpc, &a);
 }
 
-/* ---- one answer ------------------------------------------------------------------------------ */
+/* ---- unary responses ------------------------------------------------------------------------- */
 
-/* A response as JSON, and the facts from it that decide the status and the headers. */
+/* A response as JSON, and the values from it that determine the status and the headers. */
 struct rendered {
-    struct bytes *body; /* owned; NULL if there was no memory */
+    struct bytes *body; /* owned; NULL if out of memory */
     char etag[32];      /* "\"5\"", the version of a schedule; otherwise empty */
     bool job_finished;
     bool asks_for_tokens;
@@ -253,7 +253,7 @@ static void send_rendered(struct web_call *w, const struct rendered *r) {
         return;
     }
     http_answer_init(&a);
-    /* A job that is waited for and has not ended in time is no answer yet. */
+    /* If the wait timed out before the job finished, the status is 202 Accepted. */
     a.status = w->wait_end.ns != MONO_NEVER.ns && !r->job_finished ? 202 : 200;
     http_answer_body(&a, "application/json", r->body);
     if (r->etag[0] != '\0') {
@@ -333,7 +333,7 @@ static const ProtobufCFieldDescriptor *field(const ProtobufCMessage *m, const ch
     return protobuf_c_message_descriptor_get_field_by_name(m->descriptor, name);
 }
 
-/* `data` of the message; empty when it has none. */
+/* Returns the `data` field of @m, or an empty slice if it has none. */
 static struct slice data_of(const ProtobufCMessage *m) {
     const ProtobufCFieldDescriptor *f = field(m, "data");
     const ProtobufCBinaryData *d = f ? (const void *) ((const char *) m + f->offset) : NULL;
@@ -348,15 +348,16 @@ static uint64_t number_of(const ProtobufCMessage *m, const char *name) {
     return *(const uint64_t *) (const void *) ((const char *) m + f->offset);
 }
 
-/* What a client says to get what follows @m. An event has a whole message, so its id is right for
- * all that is in it. */
+/* Returns the event id with which a client resumes after @m. Each event contains a whole message,
+ * so the id covers everything in that message. */
 static uint64_t id_of(const struct web_call *w, const ProtobufCMessage *m) {
     if (strcmp(w->route->resume, "offset") == 0)
         return number_of(m, "offset") + data_of(m).len;
     return number_of(m, "index");
 }
 
-/* A sign of life of WatchJobs: its id moves the client on, and without data it is no event. */
+/* Returns true if @m is a keepalive of WatchJobs. It is sent as an id without data, which advances
+ * the client's position without dispatching an event. */
 static bool is_quiet(const ProtobufCMessage *m) {
     const ProtobufCFieldDescriptor *f = field(m, "events");
 
@@ -405,7 +406,7 @@ int web_write(struct web_call *w, struct bytes *message) {
     }
     if (b)
         return rpc_call_put(w->rpc, b);
-    rpc_call_cut(w->rpc); /* a hole would go unnoticed */
+    rpc_call_cut(w->rpc); /* the client would not notice a missing message */
     return 0;
 }
 

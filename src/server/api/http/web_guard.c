@@ -1,10 +1,13 @@
-/* What browsers do for other people's pages, and what this node lets them. See web.h.
+/* Protects against requests that a browser sends on behalf of other sites. See web.h.
  *
- * A page of somebody else can send requests here from the browser of a person who may come in.
- * Browsers say which page it was (Fetch Metadata, the Origin header), and nothing else than our own
- * pages may. A name that its owner has pointed at 127.0.0.1 makes his page "our own": where no
- * token is asked for, only names that are this node's are answered (DNS rebinding).
- * Thread: the loop's. */
+ * Cross-site request forgery: another site's page can send requests through the browser of an
+ * authorized user. Browsers identify the originating page in the Sec-Fetch-Site and Origin headers,
+ * and only this node's own pages are accepted.
+ *
+ * DNS rebinding: a site that points its name at 127.0.0.1 appears to be the same origin. Therefore,
+ * while authentication is off, a request from loopback must name this node in its Host header.
+ *
+ * Thread: the event loop. */
 #include "server/api/api_impl.h"
 #include "server/api/http/web.h"
 
@@ -14,13 +17,13 @@
 
 #define COOKIE "chronos_token="
 
-/* ---- whose page ------------------------------------------------------------------------------ */
+/* ---- origin check ---------------------------------------------------------------------------- */
 
 static bool is_word(const char *text, const char *word) {
     return strcasecmp(text, word) == 0;
 }
 
-/* "http://host:port" is the page's, "host:port" who was asked. */
+/* Returns true if @origin ("http://host:port") matches the Host header @host ("host:port"). */
 static bool is_same(const char *origin, const char *host) {
     const char *name = strstr(origin, "://");
 
@@ -36,20 +39,20 @@ static bool is_foreign(const struct http_request *q) {
     return origin && !is_same(origin, http_request_header(q, "host"));
 }
 
-/* ---- whose name ------------------------------------------------------------------------------ */
+/* ---- Host header check ----------------------------------------------------------------------- */
 
 static bool is_loopback(const char *peer) {
     return strncmp(peer, "ipv4:127.", 9) == 0 || strncmp(peer, "ipv6:[::1]", 10) == 0;
 }
 
-/* The length of "name" in "name:port". */
+/* Returns the length of "name" in "name:port". */
 static size_t name_len(const char *host) {
     const char *end = host[0] == '[' ? strchr(host, ']') : NULL;
 
     return end ? (size_t) (end + 1 - host) : strcspn(host, ":");
 }
 
-/* Nobody can point an address somewhere else. */
+/* Returns true if @host is an IP address, which cannot be rebound. */
 static bool is_address(const char *host, size_t len) {
     return host[0] == '[' || (len > 0 && strspn(host, "0123456789.") == len);
 }
@@ -82,8 +85,8 @@ unsigned web_guard(const struct api *a, const struct http_request *q, const char
 
 /* ---- cookies --------------------------------------------------------------------------------- */
 
-/* Browsers send the cookie by themselves: what changes something must come with a word on whose
- * page it was. */
+/* Returns true if the cookie may authenticate @q. Browsers send cookies automatically, so a request
+ * other than GET must have a header that identifies its origin. */
 static bool is_sure(const struct http_request *q) {
     return strcmp(q->method, "GET") == 0 || http_request_header(q, "sec-fetch-site") ||
            http_request_header(q, "origin");

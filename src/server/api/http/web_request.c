@@ -1,6 +1,6 @@
-/* What a method's request is made of: the path, the query, headers and the body, which say the same
- * fields in different places. They become one JSON object, which json_read.h turns into the
- * message. See web.h. Thread: any. */
+/* Builds a method's request from the path, query string, headers and body of an HTTP request. The
+ * fields from all four are merged into one JSON object, which json_read.h converts to the message.
+ * See web.h. Thread: any. */
 #include "server/api/http/web.h"
 
 #include "base/units.h"
@@ -14,7 +14,7 @@
 
 #define WAIT_MS_MAX (60ULL * 60 * 1000)
 #define NAME_BYTES_MAX 128
-#define TEXT_BYTES_MAX ((size_t) 8 * 1024) /* of a URL's part */
+#define TEXT_BYTES_MAX ((size_t) 8 * 1024) /* for one component of a URL */
 /* These bound the memory of a parse. A batch of 1,000 jobs has at most 11,002 objects and arrays,
  * and a request with more values than this would not fit into the scratch arena. */
 #define BODY_CONTAINERS_MAX 50000
@@ -41,10 +41,10 @@ static bool has_field(const struct reading *r, const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(r->type, name) != NULL;
 }
 
-/* ---- one field by its name ------------------------------------------------------------------- */
+/* ---- setting a field by name ----------------------------------------------------------------- */
 
-/* The object in @o that is called @name; it is made when it is missing. Borrowed; NULL: it is
- * something else, or there is no memory. */
+/* Returns the object called @name in @o, creating it if necessary. The result is borrowed. Returns
+ * NULL if the member has another type or if out of memory. */
 static json_t *object_in(json_t *o, const char *name) {
     json_t *child = json_object_get(o, name);
 
@@ -53,7 +53,7 @@ static json_t *object_in(json_t *o, const char *name) {
     return json_is_object(child) ? child : NULL;
 }
 
-/* Takes @value. */
+/* Sets @name in @o and takes the reference to @value. Returns 0 or an HTTP error status. */
 static unsigned put(struct reading *r, json_t *o, const char *shown, const char *name,
                     json_t *value) {
     json_t *old = json_object_get(o, name);
@@ -80,8 +80,8 @@ static unsigned append(struct reading *r, json_t *o, const char *name, json_t *v
     return json_array_append_new(list, value) == 0 ? 0 : no_memory(r);
 }
 
-/* "name", "spec.name", "labels[team]": @text is what it says there. Unknown names stay in as they
- * are: json_to_message() refuses them in words. */
+/* Sets the field at @path ("name", "spec.name" or "labels[team]") to @text. Unknown names are kept,
+ * so that json_to_message() reports them. Returns 0 or an HTTP error status. */
 static unsigned set(struct reading *r, const char *path, const char *text) {
     const ProtobufCMessageDescriptor *d = r->type;
     const ProtobufCFieldDescriptor *f = NULL;
@@ -91,7 +91,7 @@ static unsigned set(struct reading *r, const char *path, const char *text) {
     if (snprintf(name, sizeof(name), "%s", path) >= (int) sizeof(name))
         return refuse(r, 400, path, "is not a known field");
     rest = name;
-    /* Keys of labels may have dots. */
+    /* Stop at "[", because label keys may contain dots. */
     while ((end = strpbrk(rest, ".[")) && *end == '.' && o) {
         *end = '\0';
         f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
@@ -121,7 +121,7 @@ static unsigned set(struct reading *r, const char *path, const char *text) {
     return put(r, o, path, rest, json_of_text(f, text));
 }
 
-/* ---- the places ------------------------------------------------------------------------------ */
+/* ---- the parts of the HTTP request ----------------------------------------------------------- */
 
 static unsigned read_path(struct reading *r, const struct route_match *m) {
     char name[NAME_BYTES_MAX], text[TEXT_BYTES_MAX + 1];
@@ -144,7 +144,7 @@ static bool is_off(const char *value) {
     return strcmp(value, "false") == 0;
 }
 
-/* "?wait=30s" */
+/* Parses the parameter "?wait=30s". */
 static unsigned read_wait(struct reading *r, const char *value) {
     struct errtext e = {""};
     uint64_t ms = 0;
@@ -184,7 +184,7 @@ static unsigned read_query(struct reading *r, const char *query) {
     return status;
 }
 
-/* "\"5\"", as this API writes it. */
+/* Parses the If-Match header, which contains an ETag of this API such as "5". */
 static unsigned read_version(struct reading *r, const char *tag) {
     char number[24];
     size_t len = strlen(tag);
@@ -220,7 +220,7 @@ static unsigned read_headers(struct reading *r, const struct http_request *q) {
     if (status == 0 && tag)
         status = read_version(r, tag);
     if (status == 0 && last && last[0] != '\0' && resume) {
-        /* A browser repeats the first URL, and says here how far it came. */
+        /* A browser reconnects with the original URL and sends its position in this header. */
         (void) json_object_del(r->fields, resume);
         status = set(r, resume, last);
     }
@@ -268,7 +268,8 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     return 0;
 }
 
-/* {"token": "chr_..."} is shown as if it had been in the header. */
+/* Reads the login body {"token": "chr_..."}. The token is then treated like one from the
+ * Authorization header. */
 static unsigned read_login(struct reading *r) {
     const char *token = json_string_value(json_object_get(r->fields, "token"));
     size_t len = token ? strlen(token) : 0;
@@ -287,7 +288,8 @@ static unsigned read_login(struct reading *r) {
     return 0;
 }
 
-/* Several jobs would be several answers. */
+/* Rejects "?wait=" for a submission that creates several jobs, because the response holds only
+ * one. */
 static unsigned check_wait(struct reading *r) {
     const json_t *spec = json_object_get(r->fields, "spec");
     const char *run_on = json_string_value(json_object_get(spec, "run_on"));

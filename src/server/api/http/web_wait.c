@@ -1,13 +1,13 @@
-/* "?wait=30s": the answer is the job when it has ended.
+/* Implements "?wait=30s", which delays the response until the job has finished.
  *
- *              submitted             not ended yet
- * SubmitJob ------------> GetJob ------------------> WatchJobs, after the index of the answer
+ *              submitted             not finished
+ * SubmitJob ------------> GetJob ------------------> WatchJobs, after the index of that response
  *                           ^                           |
- *                           +---it ended, time is over--+
+ *                           +---finished, or timeout----+
  *
- * So every step is a call as clients make it, and nothing that happens in between is missed. A call
- * can only begin when the one before is over: web_on_writable() comes from the loop.
- * See web.h. Thread: the loop's. */
+ * Each step is an ordinary API call, and the watch misses no event between the steps. A call can
+ * start only after the previous one has finished, so the next step runs from the event loop, in
+ * web_on_writable(). See web.h. Thread: the event loop. */
 #include "server/api/api_impl.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/http/web.h"
@@ -58,7 +58,7 @@ bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m) {
 }
 
 bool web_wait_takes_end(struct web_call *w, enum rpc_code code) {
-    /* Events are kept for a while only: the job itself says how it stands. */
+    /* If the events have expired, read the job's current state instead. */
     if (!w->watches || code != RPC_OUT_OF_RANGE)
         return false;
     go(w, WEB_LOOK);

@@ -1,5 +1,4 @@
-/* QueueService: settings of queues, and what is in them.
- * Thread: the loop's. */
+/* QueueService: the settings and job counts of queues. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "server/api/access/access.h"
@@ -11,14 +10,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A queue as clients see it, with all that it points to. */
+/* A Queue message together with its submessages. */
 struct view {
     Chronos__V1__Queue queue;
     Chronos__V1__QueueSettings settings;
     Chronos__V1__Rate rate;
 };
 
-/* @v is to stay where it is. 0 or negative. */
+/* Fills @v, which must not be moved afterward because it points into itself. Returns 0 or a
+ * negative error. */
 static int view_of(struct api *a, const char *name, struct view *v) {
     struct fsm *f = replica_fsm(a->replica);
     const struct fsm_queue *q = fsm_queue_find(f, name);
@@ -96,7 +96,7 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
     }
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_QUEUE;
     cmd.set_queue = body;
-    /* Not proposed twice: the second would undo what was told to somebody else in between. */
+    /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_changed);
 }
 
@@ -104,7 +104,7 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
 
 static const struct {
     const char *name;
-    uint32_t bit; /* of SetQueue.fields */
+    uint32_t bit; /* in SetQueue.fields */
 } fields[] = {
     {"max_running", 1U << 3},    {"max_running_per_key", 1U << 4},
     {"fair", 1U << 5},           {"max_pending", 1U << 6},
@@ -114,7 +114,8 @@ static const struct {
 };
 #define PAUSE_BIT (1U << 9)
 
-/* 0: one of them is none. */
+/* Returns the mask of the fields that @req names, or of all fields if it names none. Returns 0 if a
+ * name is unknown. */
 static uint32_t bits_of(const Chronos__V1__SetQueueRequest *req) {
     uint32_t bits = 0;
 
@@ -144,7 +145,7 @@ void handle_set_queue(struct api_call *call, void *request) {
                  "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify");
         return;
     }
-    /* Older nodes know no such field: where there is nothing to set it is not named. */
+    /* Older nodes do not know this field, so omit it if there is no rule to set. */
     if (!s->notify && fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL)
         body.fields &= ~NOTIFY_BIT;
     if ((body.fields & NOTIFY_BIT) &&
@@ -212,7 +213,8 @@ void handle_get_queue(struct api_call *call, void *request) {
     api_read(call, req->consistency, request, get);
 }
 
-/* 0 or negative. @found: one more than a page has, so that the last page is known for one. */
+/* Fills @resp with one page. If another page follows, @found has one more entry than @size. Returns
+ * 0 or a negative error. */
 static int fill_page(struct api *a, const struct fsm_queue **found, size_t count, size_t size,
                      Chronos__V1__ListQueuesResponse *resp) {
     size_t n = MIN(count, size);
@@ -233,7 +235,8 @@ static int fill_page(struct api *a, const struct fsm_queue **found, size_t count
     return 0;
 }
 
-/* Those behind @after that the caller may see, at most @most. */
+/* Finds at most @most queues that sort after @after and are visible to the caller. Returns their
+ * number. */
 static size_t find(struct api_call *call, const char *after, const struct fsm_queue **found,
                    size_t most) {
     const struct fsm_token *t = access_token(call);

@@ -2,7 +2,7 @@
  *
  * The handler checks the caller's permission for each job and sorts the jobs into dependency order.
  * The state machine decides everything else. It retries each job at most once, so both the node and
- * the client may safely repeat the request. Thread: the loop. */
+ * the client may safely repeat the request. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "lib/domain/job_id.h"
@@ -25,7 +25,7 @@ struct wanted {
     const char *message;
 };
 
-/* What a call keeps until its command is applied. */
+/* The state that a call keeps until its command is applied. */
 struct retries {
     struct arena texts;
     size_t count;

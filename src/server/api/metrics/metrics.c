@@ -1,4 +1,4 @@
-/* The page, and what a node tells of itself. See metrics.h. */
+/* The /metrics page, and the metrics that describe this node. See metrics.h. */
 #include "server/api/metrics/metrics.h"
 
 #include "server/api/api_impl.h"
@@ -63,10 +63,9 @@ static void put_storage(struct metrics_text *t, const struct replica_figures *f)
     metrics_value(t, NULL, f->state_bytes);
 }
 
-/* ---- what is wrong ----------------------------------------------------------------------------
- */
+/* ---- alarms and certificates ----------------------------------------------------------------- */
 
-/* Alarms begin with their name and a colon. */
+/* Returns true if @alarm is called @name. An alarm starts with its name and a colon. */
 static bool is_named(const char *alarm, const char *name) {
     size_t n = strlen(name);
 
@@ -81,7 +80,7 @@ static bool is_raised(const char *const *alarms, size_t count, const char *name)
 }
 
 static void put_alarms(const struct api *a, struct metrics_text *t) {
-    /* Those have a value also while nothing is wrong. */
+    /* These alarms are reported as 0 while they are not raised. */
     static const char *const known[] = {ALARM_DISK_FULL, "clock_suspect",   "scrub",
                                         "no_worker",     "backup_overdue",  "backup_failed",
                                         ALARM_DIVERGED,  ALARM_NO_MAJORITY, ALARM_REPAIRED};

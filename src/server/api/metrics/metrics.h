@@ -1,14 +1,17 @@
-/* What a node tells a Prometheus server: one page of text.
+/* Prometheus metrics, served as one page of text.
  *
- * Three kinds of series, so that sums over all nodes are right
- * (docs/internals/adr/0043-metrics.md): those of the node itself; counters of what happens in the
- * cluster, where each event counts on the node that led then, all nodes having the series; and what
- * is in the cluster, from the leader only. Nothing is counted here: the figures are kept as things
- * happen, so a page costs the same however many jobs and schedules there are.
+ * There are three kinds of series, so that sums over all nodes are correct
+ * (docs/internals/adr/0043-metrics.md). Node series describe the node itself. Event counters exist
+ * on all nodes, but each event is counted only by the node that was the leader at the time. Cluster
+ * gauges are reported only by the leader.
+ *
+ * The values are maintained as events happen, so the cost of a scrape does not depend on the number
+ * of jobs and schedules.
  *
  * To add a metric, add a row to metrics_table.c, call metrics_begin() and write its values in one
  * of metrics*.c, and run `make docs`.
- * Private to api/. Thread: the loop's. */
+ *
+ * Private to api/. Thread: the event loop. */
 #pragma once
 
 #include "server/api/metrics/metrics_text.h"
@@ -37,14 +40,14 @@ extern const size_t metrics_table_count;
 /* Starts the family @name, which must be in the table. Its values follow. */
 void metrics_begin(struct metrics_text *t, const char *name);
 
-/* Append the page to @out. 0; -ENOMEM; ERR_LIMIT. */
+/* Appends the page to @out. Returns 0, -ENOMEM or ERR_LIMIT. */
 int metrics_write(struct api *a, struct buf *out) _must_check_;
 
-/* ---- its parts --------------------------------------------------------------------------------
- */
+/* ---- parts of the page ----------------------------------------------------------------------- */
 
 #define METRICS_WORD_BYTES 48
-/* FAILURE_REASON_EXIT_CODE as "exit_code". */
+/* Converts an enum value to a label value, such as FAILURE_REASON_EXIT_CODE to "exit_code". Returns
+ * @ret. */
 const char *metrics_word(const ProtobufCEnumDescriptor *d, int value, char ret[METRICS_WORD_BYTES]);
 
 void metrics_jobs(struct api *a, struct metrics_text *t);    /* metrics_jobs.c */

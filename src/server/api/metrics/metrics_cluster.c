@@ -1,4 +1,4 @@
-/* Schedules, workers, members. See metrics.h. */
+/* Metrics of schedules, workers and members. See metrics.h. */
 #include "server/api/metrics/metrics.h"
 
 #include "server/api/api_impl.h"
@@ -12,13 +12,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Named on a page: each is a read of the state. */
+/* The maximum number of unhealthy schedules named on a page. Each costs a read of the state. */
 #define TROUBLES_MAX 200
 
-/* ---- what has happened: on all nodes --------------------------------------------------------- */
+/* ---- event counters, on all nodes ------------------------------------------------------------ */
 
-/* All reasons have a value from the start: ticks that were missed while there was no leader are
- * the first that a new one decides, and must be seen as an increase. */
+/* Writes a series for every reason, even if it is 0. A new leader starts by deciding the ticks that
+ * were missed during the election, and Prometheus must see them as an increase. */
 static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text *t) {
     const ProtobufCEnumDescriptor *d = &chronos__v1__tick_reason__descriptor;
     char word[METRICS_WORD_BYTES];
@@ -26,7 +26,7 @@ static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text
     for (unsigned i = 0; i < d->n_values; i++) {
         int reason = d->values[i].value;
 
-        /* What was not run has its reasons from WINDOW on. */
+        /* The reasons from WINDOW onward are those of skipped ticks. */
         if (reason > 0 && (reason < CHRONOS__V1__TICK_REASON__TICK_REASON_WINDOW) == fired)
             metrics_value(t,
                           METRICS_LABELS("outcome", fired ? "fired" : "skipped", "reason",
@@ -45,8 +45,7 @@ static void put_ticks(const struct api *a, struct metrics_text *t) {
     metrics_buckets(t, NULL, &f->late, &buckets_late);
 }
 
-/* ---- what is: on the leader -------------------------------------------------------------------
- */
+/* ---- gauges, on the leader only -------------------------------------------------------------- */
 
 static void put_schedules(const struct api *a, struct metrics_text *t) {
     const struct fsm *f = replica_fsm(a->replica);
@@ -65,7 +64,7 @@ static void put_schedules(const struct api *a, struct metrics_text *t) {
     metrics_value(t, METRICS_LABELS("what", "work"), work.paused);
 }
 
-/* What is wrong with schedules has their names: whoever is told must not look for them. */
+/* Writes the unhealthy schedules with their names as labels, so that an alert can name them. */
 static void put_troubles(const struct api *a, struct metrics_text *t) {
     struct fsm *f = replica_fsm(a->replica);
     struct fsm_trouble *found = calloc(TROUBLES_MAX, sizeof(*found));
@@ -90,7 +89,7 @@ static void put_troubles(const struct api *a, struct metrics_text *t) {
     free(found);
 }
 
-/* Bounded: there are at most FSM_WORKERS_MAX, and usually a few. */
+/* Scans all workers. There are at most FSM_WORKERS_MAX, and usually only a few. */
 static void put_workers(const struct api *a, struct metrics_text *t) {
     static const char *const states[] = {"live",    "draining",    "held_off",
                                          "awaited", "unreachable", "lost"};

@@ -1,4 +1,4 @@
-/* Jobs by queue. See metrics.h, and core/fsm/jobs/tally.h, which counts. */
+/* Metrics of jobs, by queue. See metrics.h. The counters are kept in core/fsm/jobs/tally.h. */
 #include "server/api/metrics/metrics.h"
 
 #include "server/api/api_impl.h"
@@ -9,7 +9,8 @@
 typedef void put_row(const struct api *a, const struct fsm_tally *row, const char *queue,
                      struct metrics_text *t);
 
-/* The last row is that of all queues without one of their own. No queue can be called as it is. */
+/* Calls @put for each row. The last row combines the queues that have no row of their own. Its
+ * label, "(other)", is not a valid queue name. */
 static void each(const struct api *a, struct metrics_text *t, put_row *put) {
     const struct fsm *f = replica_fsm(a->replica);
     const struct fsm_tally *row;
@@ -19,7 +20,7 @@ static void each(const struct api *a, struct metrics_text *t, put_row *put) {
             put(a, row, row->is_rest ? "(other)" : row->name, t);
 }
 
-/* ---- what has happened: on all nodes --------------------------------------------------------- */
+/* ---- event counters, on all nodes ------------------------------------------------------------ */
 
 static void put_submitted(const struct api *a, const struct fsm_tally *row, const char *queue,
                           struct metrics_text *t) {
@@ -27,7 +28,8 @@ static void put_submitted(const struct api *a, const struct fsm_tally *row, cons
     metrics_value(t, METRICS_LABELS("queue", queue), row->submitted);
 }
 
-/* The usual outcomes are there from the start, so that the first one is seen as an increase. */
+/* Writes the common outcomes even if they are 0, so that Prometheus sees the first one as an
+ * increase. */
 static void put_finished(const struct api *a, const struct fsm_tally *row, const char *queue,
                          struct metrics_text *t) {
     char word[METRICS_WORD_BYTES];
@@ -86,8 +88,7 @@ static void put_events(const struct api *a, struct metrics_text *t) {
     each(a, t, put_run);
 }
 
-/* ---- what is: on the leader -------------------------------------------------------------------
- */
+/* ---- gauges, on the leader only -------------------------------------------------------------- */
 
 static void put_states(const struct api *a, const struct fsm_tally *row, const char *queue,
                        struct metrics_text *t) {
@@ -104,7 +105,8 @@ static void put_oldest(const struct api *a, const struct fsm_tally *row, const c
                    fsm_tally_oldest_ms(replica_fsm(a->replica), row));
 }
 
-/* What an operator has set, beside what there is. */
+/* Writes the configured limits with the same labels as chronos_jobs, so that they can be
+ * compared. */
 static void put_limit(const struct api *a, const struct fsm_tally *row, const char *queue,
                       struct metrics_text *t) {
     const struct fsm_queue *q =

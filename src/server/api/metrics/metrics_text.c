@@ -18,7 +18,8 @@ static void put_str(struct metrics_text *t, const char *s) {
     put(t, s, strlen(s));
 }
 
-/* Whoever reads it refuses the whole page for one byte that is not UTF-8. */
+/* Writes an escaped label value. Invalid UTF-8 becomes "?", because Prometheus would reject the
+ * whole page. */
 static void put_escaped(struct metrics_text *t, const char *s) {
     while (*s) {
         size_t n = utf8_decode((const uint8_t *) s, strnlen(s, 4), NULL);
@@ -41,7 +42,7 @@ void metrics_family(struct metrics_text *t, const char *name, const char *type, 
         t->error = buf_printf(t->out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
-/* @le: the limit of a bucket, or NULL. */
+/* Writes one sample. @le is the upper bound of a histogram bucket, or NULL. */
 static void line(struct metrics_text *t, const char *suffix, const char *const *labels,
                  const char *le, const char *value) {
     const char *before = "{";
@@ -75,7 +76,8 @@ static void count_line(struct metrics_text *t, const char *suffix, const char *c
     line(t, suffix, labels, le, text);
 }
 
-/* @value in parts of a second, without zeros that say nothing: 1500 ms are "1.5". */
+/* Formats @value, in units of 1/@per_second s, as seconds without trailing zeros: 1500 ms becomes
+ * "1.5". Returns @out. */
 static const char *seconds(uint64_t value, uint32_t per_second, char out[SECONDS_TEXT_BYTES]) {
     int digits = per_second == 1000000 ? 6 : 3;
     size_t n;

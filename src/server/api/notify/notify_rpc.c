@@ -1,7 +1,10 @@
-/* NotifyService: where messages go, and who is told of what.
+/* NotifyService: manages notifiers and the cluster's notification rule.
  *
- * Addresses and secrets go into the state, for whoever leads has to use them; they are in no
- * answer, no log line and no audit record. Thread: the loop's. */
+ * URLs and secrets are stored in the replicated state, because any leader must be able to use them.
+ * They never appear in log messages or audit records. Responses contain only the site of a URL, and
+ * a secret only when it is set.
+ *
+ * Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "server/api/notify/notify_rule.h"
@@ -27,7 +30,8 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetNotifier *b
     api_propose(call, &cmd, 0, done);
 }
 
-/* The one result; NULL: the call was failed. */
+/* Returns the command's single result if it succeeded. Otherwise fails the call and returns
+ * NULL. */
 static const struct fsm_result *result_of(struct api_call *call,
                                           const struct replica_proposed *res) {
     const struct fsm_result *result = api_result(call, res);
@@ -51,7 +55,8 @@ static void wipe(void *data) {
     free(data);
 }
 
-/* @given, or a new one, kept for the answer. NULL: the call was failed. */
+/* Returns a copy of @given, or a new secret if @given is empty. @call keeps it for the response.
+ * Returns NULL if the call has failed. */
 static char *take_secret(struct api_call *call, const char *given) {
     char *secret = calloc(1, SENDER_SECRET_TEXT_BYTES);
     struct errtext why;
@@ -84,7 +89,7 @@ static void on_created(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-/* 0; 1: the call was failed. */
+/* Validates a new notifier. Returns 0, or 1 if the call has failed. */
 static int check_new(struct api_call *call, const Chronos__V1__CreateNotifierRequest *req) {
     struct errtext why = {""};
 
@@ -100,7 +105,7 @@ static int check_new(struct api_call *call, const Chronos__V1__CreateNotifierReq
     return 1;
 }
 
-/* NULL: the call was failed. */
+/* Encodes @rec into the scratch arena. Returns false if the call has failed. */
 static bool pack(struct api_call *call, const Chronos__Internal__V1__NotifierRecord *rec,
                  ProtobufCBinaryData *ret) {
     ret->len = chronos__internal__v1__notifier_record__get_packed_size(rec);
@@ -219,7 +224,7 @@ void handle_set_notify_rule(struct api_call *call, void *request) {
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-/* 0 or negative. */
+/* Converts @n to its API message. Returns 0 or a negative error. */
 static int view_of(struct api *a, const struct fsm_notifier *n, Chronos__V1__Notifier *ret) {
     struct fsm *f = replica_fsm(a->replica);
     Chronos__Internal__V1__NotifierRecord *rec;

@@ -15,7 +15,7 @@ static bool is_event(const char *word) {
     return false;
 }
 
-/* 0; 1: the call was failed, or begins anew. */
+/* Validates @rule. Returns 0, or 1 if the call has failed or restarts. */
 static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field) {
     const struct fsm *f = replica_fsm(call->api->replica);
     char prefix[32];

@@ -1,11 +1,11 @@
-/* A NotifyRule that a client wants to have, wherever it stands. Thread: the loop's. */
+/* Validates a NotifyRule, which can appear in several kinds of request. Thread: the event loop. */
 #pragma once
 
 #include "server/api/api_call.h"
 
 #include "chronos/v1/notify.pb-c.h"
 
-/* Check @rule, which may be NULL, and pack it into the scratch arena. @field: where it stands.
- * 0; 1 = the call was failed, or begins anew (api_look_again). */
+/* Validates @rule, which may be NULL, and encodes it into the scratch arena. @field is its path in
+ * the request. Returns 0, or 1 if the call has failed or restarts (api_look_again). */
 int notify_rule_take(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field,
                      ProtobufCBinaryData *ret) _must_check_;

@@ -1,4 +1,4 @@
-/* Schedules that follow others, in words. Thread: the loop's. */
+/* Descriptions and error messages for dependent schedules. Thread: the event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/args/args.h"
@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <string.h>
 
-#define NAMES_MAX 1000 /* that are looked at for one to suggest */
+#define NAMES_MAX 1000 /* candidates examined for a "did you mean" suggestion */
 
 char *schedule_rpc_after_text(const Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
     char *text = arena_strdup(arena, "after ");
@@ -50,7 +50,8 @@ void schedule_rpc_fail_after(struct api_call *call, const char *name) {
     const char *near = NULL;
     struct arena records;
 
-    /* Those that begin like it: a cluster may have a million. */
+    /* Scan only the names with the same first character, because a cluster may have a million
+     * schedules. */
     arena_init(&records, FSM_SCHEDULE_BYTES_MAX * 4);
     if (n) {
         n->token = access_token(call);

@@ -1,4 +1,5 @@
-/* What a list of schedules shows beside their runs. Thread: the loop's. */
+/* Adds the description and the recent ticks that did not run to a Schedule message. Thread: the
+ * event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
 #include <errno.h>
@@ -15,7 +16,7 @@ int schedule_rpc_view_recent(struct api_call *call,
     out->recent_not_run = arena_alloc(arena, RECENT_TICKS * sizeof(*out->recent_not_run));
     if (!out->in_words || !out->recent_not_run)
         return -ENOMEM;
-    /* Most never skip one: then nothing is read. */
+    /* Most schedules never skip a tick, and then no history is read. */
     for (uint64_t at = end; rec->skipped > 0 && at > first; at--) {
         Chronos__Internal__V1__TickRecord *tick;
         int r = fsm_read_tick(replica_fsm(call->api->replica), rec->seq, at - 1, arena, &tick);

@@ -1,5 +1,4 @@
-/* TriggerSchedule, BackfillSchedule: runs by hand.
- * Thread: the loop's. */
+/* TriggerSchedule and BackfillSchedule: manual runs of a schedule. Thread: the event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "server/api/access/access.h"
@@ -10,12 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TRIGGER_TRIES_MAX 16 /* then somebody changes the schedule all the time */
+#define TRIGGER_TRIES_MAX 16 /* limits retries if the schedule keeps changing */
 
-/* What became of the ticks of a RunSchedule, one for each in their order, in the scratch arena
- * (cleared). What the history no longer holds stays NULL and is left out. @output: of the command;
- * NULL when it was applied earlier.
- * 0 with *ret_count; negative. */
+/* Builds the outcomes of the ticks of a RunSchedule command, in order, in the scratch arena
+ * (cleared first). Ticks that are no longer in the history are omitted. @output is the command's
+ * output, or NULL if an earlier request applied it. Returns 0 or a negative error. */
 static int run_outcomes(struct api_call *call, const struct fsm_output *output,
                         const struct fsm_result *result, Chronos__V1__TickOutcome ***ret,
                         size_t *ret_count) {
@@ -53,7 +51,7 @@ static int run_outcomes(struct api_call *call, const struct fsm_output *output,
         uint64_t ordinal = result->first_ordinal + i;
         int r = 0;
 
-        if (!all[i]) /* the key was known: what the first request did is in the history */
+        if (!all[i]) /* a repeated request: read the original outcome from the history */
             r = fsm_read_tick(replica_fsm(a->replica), result->schedule_seq, ordinal, &a->scratch,
                               &rec);
         if (r < 0)
@@ -96,7 +94,8 @@ static void on_triggered(struct api_call *call, const struct replica_proposed *r
     api_answer(call, &resp.base);
 }
 
-/* Its variables behind those of the job: of two of one name the last one counts. 0 or -ENOMEM. */
+/* Appends the variables of @req to those of @spec. If a name occurs twice, the last value wins.
+ * Returns 0 or -ENOMEM. */
 static int once_env(const Chronos__V1__TriggerScheduleRequest *req, struct arena *arena,
                     Chronos__V1__JobSpec *spec) {
     size_t n = spec->n_env;
@@ -121,8 +120,8 @@ static int once_env(const Chronos__V1__TriggerScheduleRequest *req, struct arena
     return 0;
 }
 
-/* The job of the schedule as this run alone has it, packed into the scratch arena.
- * 0; 1: the call was failed. */
+/* Applies the arguments and variables of @req to the schedule's @job, and encodes the result into
+ * the scratch arena. Returns 0, or 1 if the call has failed. */
 static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleRequest *req,
                     ProtobufCBinaryData job, ProtobufCBinaryData *ret) {
     struct arena *arena = &call->api->scratch;
@@ -156,7 +155,7 @@ static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleReq
     r = validate_job(spec, arena, &bytes, &e);
     ret->len = bytes;
     ret->data = r == 0 ? arena_alloc(arena, bytes + 1) : NULL;
-    if (r > 0) /* "spec.env[...]: ..." */
+    if (r > 0) /* strips the prefix of "spec.env[...]: ..." */
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s + strlen("spec."));
     else if (!ret->data)
         api_fail_memory(call);
@@ -165,7 +164,7 @@ static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleReq
     return ret->data ? 0 : 1;
 }
 
-/* A hash of what the key stands for. */
+/* Computes the request hash that is stored with the idempotency key. */
 static void trigger_hash(const Chronos__V1__TriggerScheduleRequest *req, struct slice changes,
                          uint8_t ret[SCHEDULES_HASH_BYTES]) {
     const struct slice parts[] = {
@@ -173,7 +172,7 @@ static void trigger_hash(const Chronos__V1__TriggerScheduleRequest *req, struct 
         slice_of(req->ignore_overlap ? "ignore_overlap" : "", req->ignore_overlap ? 14 : 0),
         changes};
 
-    /* Without changes: what nodes of 0.1.0 make of the same request. */
+    /* Without overrides, the hash must equal the one that version 0.1.0 computes. */
     schedule_rpc_hash(parts, changes.len > 0 ? 4 : 3, ret);
 }
 
@@ -197,7 +196,7 @@ static void propose_trigger(struct api_call *call, const Chronos__V1__TriggerSch
 static api_handler trigger_once;
 
 static void on_triggered_once(struct api_call *call, const struct replica_proposed *res) {
-    /* The schedule was changed after its job had been read. */
+    /* Retry if the schedule was updated after its job was read. */
     if (res->output->results_count == 1 && res->output->results[0].code == FSM_VERSION_MISMATCH &&
         call->tries < TRIGGER_TRIES_MAX) {
         call->tries++;
@@ -213,7 +212,7 @@ static int by_name(const void *a, const void *b) {
     return strcmp((*x)->key, (*y)->key);
 }
 
-/* With variables or arguments of its own: made from the schedule as it is now. */
+/* Triggers a run with extra variables or arguments, based on the schedule's current job. */
 static void trigger_once(struct api_call *call, void *request) {
     const Chronos__V1__TriggerScheduleRequest *req = request;
     Chronos__V1__TriggerScheduleRequest changes = CHRONOS__V1__TRIGGER_SCHEDULE_REQUEST__INIT;
@@ -227,7 +226,7 @@ static void trigger_once(struct api_call *call, void *request) {
         once_job(call, req, rec->job, &body.job) != 0)
         return;
     body.version = rec->version;
-    /* A map has no order: the same request may come with another one. */
+    /* Sort the map, because a repeated request may list its entries in a different order. */
     if (req->n_env > 0)
         qsort(req->env, req->n_env, sizeof(*req->env), by_name);
     changes.env = req->env;
@@ -256,16 +255,16 @@ void handle_trigger_schedule(struct api_call *call, void *request) {
 
 /* ---- backfill -------------------------------------------------------------------------------- */
 
-/* The first whole second that is not before it. */
+/* Converts @ms to seconds, rounding up. */
 static int64_t second_from(int64_t ms) {
     return (ms + 999) / 1000;
 }
 
-/* The lines that are kept of a schedule's history, oldest first. */
+/* The retained history records of a schedule, oldest first. */
 struct history {
     Chronos__Internal__V1__TickRecord **lines;
     size_t count;
-    int64_t begin_s; /* what became of earlier ticks is not known */
+    int64_t begin_s; /* the outcomes of earlier ticks are unknown */
 };
 
 static bool is_by_hand(const Chronos__Internal__V1__TickRecord *l) {
@@ -273,7 +272,7 @@ static bool is_by_hand(const Chronos__Internal__V1__TickRecord *l) {
            l->cause == CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
 }
 
-/* 0; 1: the call was failed. */
+/* Reads the history into the scratch arena. Returns 0, or 1 if the call has failed. */
 static int read_history(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                         uint64_t schedule_seq, struct history *ret) {
     struct api *a = call->api;
@@ -303,8 +302,8 @@ static int read_history(struct api_call *call, const Chronos__Internal__V1__Sche
     return 0;
 }
 
-/* Whether the tick was not run. The newest line about it counts: it may have been run by hand since
- * it was missed. */
+/* Returns true if the tick did not run. The newest record of the tick decides, because a missed
+ * tick may have been backfilled since. */
 static bool was_missed(const struct history *h, int64_t tick_s) {
     for (size_t i = h->count; i > 0; i--) {
         const Chronos__Internal__V1__TickRecord *l = h->lines[i - 1];
@@ -317,8 +316,9 @@ static bool was_missed(const struct history *h, int64_t tick_s) {
     return false;
 }
 
-/* The ticks from @from_s to before @until_s; with @missed only those that were. *ret_count may be
- * one more than the bound: too many. 0; 1: the call was failed. */
+/* Collects the ticks in [@from_s, @until_s). If @missed is not NULL, collects only the missed ones.
+ * If there are too many, *ret_count is FSM_RUN_TICKS_MAX + 1. Returns 0, or 1 if the call has
+ * failed. */
 static int backfill_ticks(struct api_call *call, const struct timetable *t,
                           const struct history *missed, int64_t from_s, int64_t until_s,
                           int64_t *ticks, size_t *ret_count) {
@@ -377,7 +377,8 @@ static void on_backfilled(struct api_call *call, const struct replica_proposed *
         reply_backfill(call, res->output, result, res->index);
 }
 
-/* What the key is bound to: the instants as they are counted, in whole seconds. */
+/* Computes the request hash that is stored with the idempotency key. The range is rounded to
+ * seconds, as it is for selecting ticks. */
 static void backfill_hash(const Chronos__V1__BackfillScheduleRequest *req,
                           uint8_t ret[SCHEDULES_HASH_BYTES]) {
     uint8_t range[16];
@@ -392,8 +393,8 @@ static void backfill_hash(const Chronos__V1__BackfillScheduleRequest *req,
     schedule_rpc_hash(parts, req->only_missed ? 5 : 4, ret);
 }
 
-/* A request that was carried out before is answered from the history, whatever the schedule's ticks
- * are by now. True: the call was answered. */
+/* If the idempotency key is known, responds from the history, even if the schedule's ticks have
+ * changed since. Returns true if the call has finished. */
 static bool backfill_known(struct api_call *call, const Chronos__V1__BackfillScheduleRequest *req,
                            uint64_t schedule_seq) {
     struct api *a = call->api;
@@ -426,7 +427,8 @@ static bool backfill_known(struct api_call *call, const Chronos__V1__BackfillSch
     return true;
 }
 
-/* What is to be run is known: refuse, count, or propose. */
+/* Proposes the backfill of @ticks. Rejects it if there are too many, and only reports their number
+ * for a dry run. */
 static void backfill_run(struct api_call *call, const Chronos__V1__BackfillScheduleRequest *req,
                          uint32_t job_bytes, int64_t *ticks, size_t count) {
     Chronos__V1__BackfillScheduleResponse resp = CHRONOS__V1__BACKFILL_SCHEDULE_RESPONSE__INIT;
@@ -458,7 +460,7 @@ static void backfill_run(struct api_call *call, const Chronos__V1__BackfillSched
         body.idempotency_key = req->idempotency_key;
         body.request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
     }
-    /* Without a key it is not proposed twice: each time would be other jobs. */
+    /* Without a key the proposal is not retried, because a duplicate would create more jobs. */
     propose_run(call, &body, with_key ? REPLICA_RETRY_SAFE : 0, on_backfilled);
 }
 

@@ -1,4 +1,4 @@
-/* What became of a schedule's runs, as messages. Thread: the loop's. */
+/* Converts the outcomes of a schedule's runs to API messages. Thread: the event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "server/api/message_check.h"
@@ -60,7 +60,7 @@ static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice l
     return o;
 }
 
-/* Those that should have begun or ended by now. */
+/* Adds the late runs, which should have started or finished by now. Returns 0 or -ENOMEM. */
 static int view_late(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
                      struct arena *arena, Chronos__V1__Schedule *out) {
     struct fsm_run late[LATE_RUNS_MAX];
@@ -109,7 +109,8 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
     return 0;
 }
 
-/* By its record alone: it goes on, or the schedule no longer remembers it. */
+/* Builds an outcome from the job record alone, for a run that is unfinished or is no longer among
+ * the schedule's recent runs. Returns NULL if out of memory. */
 static Chronos__V1__RunOutcome *of_job(uint64_t seq, const Chronos__Internal__V1__JobRecord *rec,
                                        struct arena *arena) {
     struct slice output = slice_of(rec->output_tail.data, rec->output_tail.len);
