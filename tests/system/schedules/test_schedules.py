@@ -424,7 +424,7 @@ def test_trigger_with_changes(c, w):
     refused(c, "a shell line takes no arguments", "INVALID_ARGUMENT", "args: ",
             lambda: api.trigger("line", args=["x"]))
     c.check("but variables", api.trigger("line", env={"A": "1"}).fired)
-    refused(c, "it cannot wait for the open run", "FAILED_PRECONDITION", "cannot wait",
+    refused(c, "it cannot wait for the open run", "FAILED_PRECONDITION", "cannot be buffered",
             lambda: api.trigger("line", env={"A": "1"}))
     c.check("it may run beside", api.trigger("line", env={"A": "1"}, ignore_overlap=True).fired)
     api.delete("line", cancel_open_runs=True)

@@ -152,7 +152,8 @@ def test_cut_off(c, world):
         with contextlib.closing(http.client.HTTPConnection(last.address, timeout=30)) as connection:
             connection.request("POST", "/v1/login", f'{{"token": "{world.token}"}}',
                                {"Content-Type": "application/json"})
-            _, _, err = world.cli("job", "list", "--stale", "--timeout", "2s", "-a", last.address)
+            _, _, err = world.cli("job", "list", "--stale", "--timeout", "2s", "-a", last.address,
+                                  env={"CHRONOS_TOKEN": world.token})
             c.check("the CLI reports the lost quorum", "quorum" in err, err)
             body = connection.getresponse().read().decode()
             c.check("so does a login, which does not suggest a stale read",
