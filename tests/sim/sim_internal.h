@@ -319,6 +319,7 @@ struct world {
     uint32_t schedule_permille; /* of what clients do */
     uint32_t features;          /* bits of enum sim_feature */
     bool all_features;
+    bool plants_nodes; /* the scenario adds node records to the states of some nodes */
     bool records_history;
     bool no_history;     /* the scenario makes calls that a history does not record */
     uint64_t batch_keys; /* keyed items of batches so far */

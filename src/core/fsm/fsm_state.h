@@ -127,7 +127,8 @@ struct requirements {
     uint64_t last_number;
 };
 
-struct fsm {
+/* There is one per node, so its fields are grouped by subject and not by size. */
+struct fsm { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     struct kv *kv; /* borrowed */
     struct fsm_options options;
     bool failed;        /* an apply or write-back returned an error: only fsm_free is legal */

@@ -242,7 +242,8 @@ COMPARER(after_untold, struct after) {
 SHAPE(after_shape,
     U64MAP(followers, follower_shape), U64MAP(leaders, leader_shape), SAME(untold_count),
     CUSTOM(untold, after_untold), SAME(ended_count),
-    LOCAL(untold_cap), LOCAL(ended), LOCAL(ended_cap), LOCAL(room)); /* set by each command */
+    LOCAL(untold_cap), LOCAL(ended), LOCAL(ended_cap),
+    LOCAL(room), LOCAL(finished)); /* set by each command */
 #undef SHAPE_TYPE
 
 /* ---- jobs ------------------------------------------------------------------------------------ */

@@ -13,6 +13,7 @@
 
 void topology_divergence_draw(struct world *w) {
     w->nodes_count = w->first_count = (unsigned) rng_range(&w->rng, 2, 7);
+    w->plants_nodes = true;
     w->workers_count = MIN(w->workers_count, w->nodes_count);
     if (rng_chance(&w->rng, 300))
         w->node_options.raft.unapplied_bytes_max = rng_below(&w->rng, 4096);

@@ -67,6 +67,8 @@ void sim_join_token_change(struct sim_node *n) {
     use.key = numbered(w, FSM_JOIN_KEY_BYTES, rng_below(&w->rng, JM_JOIN_USES_MAX + 1));
     use.node_id =
         use.kind == FSM_JOIN_NODE && rng_chance(&w->rng, 300) ? rng_range(&w->rng, 20, 30) : 0;
+    if (use.kind == FSM_JOIN_NODE && w->plants_nodes) /* the next free id differs between nodes */
+        use.node_id = 20;
     command.body_case = creates ? SIM_BODY(PUT_JOIN_TOKEN) : SIM_BODY(USE_JOIN_TOKEN);
     if (creates)
         command.put_join_token = &put;

@@ -362,7 +362,7 @@ def test_server_of_worker_lost(c):
     node.start()
     c.require("server lost: the node is back", checks.wait_for(node.status, 5))
     c.check("server lost: it sees the worker of its predecessor", checks.wait_for(
-        lambda: "worker of an earlier server is still running" in node.log(), 5))
+        lambda: "worker started by an earlier server is still running" in node.log(), 5))
     c.equal("server lost: the worker is still the same process", node.worker_pid, pid)
     node.kill(signal.SIGTERM)
     c.check("server lost: stopping the node stops that worker too",

@@ -15,8 +15,6 @@ def pack(directory, target):
 
 
 def unpack(archive, target):
+    safely = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}
     with tarfile.open(archive) as t:
-        if hasattr(tarfile, "data_filter"):
-            t.extractall(target, filter="data")
-        else:
-            t.extractall(target)
+        t.extractall(target, **safely)
