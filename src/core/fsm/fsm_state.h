@@ -128,7 +128,8 @@ struct requirements {
 };
 
 /* There is one per node, so its fields are grouped by subject and not by size. */
-struct fsm { /* NOLINT(clang-analyzer-optin.performance.Padding) */
+/* NOLINTNEXTLINE(clang-analyzer-optin.performance.Padding) */
+struct fsm {
     struct kv *kv; /* borrowed */
     struct fsm_options options;
     bool failed;        /* an apply or write-back returned an error: only fsm_free is legal */

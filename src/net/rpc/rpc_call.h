@@ -27,7 +27,7 @@ struct rpc_calls {
     const struct rpc_method *plain; /* borrowed; may be NULL */
     size_t message_bytes_max;
     size_t write_queue_bytes_max;
-    struct buf unpacked; /* the message that was packed: rpc_pack.h */
+    struct buf unpacked;        /* the message that was packed: rpc_pack.h */
     struct gzip_reader *gzip;   /* owned; set while `unpacked` is incomplete */
     struct rpc_call *unpacking; /* the call that `gzip` works for */
     void *ctx;
