@@ -67,6 +67,7 @@ static void lane_refresh(struct fsm *f, struct fsm_lane *l) {
 void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to) {
     struct order_tree *from = g->tree, *in_lane = &g->lane->groups;
 
+    ASSERT(g->lane);
     if (from)
         order_remove(from, &g->node);
     g->tree = to;
