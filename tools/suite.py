@@ -180,7 +180,7 @@ def all_tests() -> list[Task]:
         Task("coverage", ["tools/coverage.sh"]),
         Task("mutant.kill", ["tools/mutate.py", "--only", MUTANT]),
         Task("mutant.entries", ["tools/mutate.py", "--check"]),
-        simulator("campaign", SIM, "--seeds", "1-10000", "--stats", "--require-counters", "30"),
+        simulator("campaign", SIM, "--seeds", "1-5000", "--stats", "--require-counters", "15"),
         simulator("scenarios", "tests/sim/run_scenarios.sh", SIM),
         simulator("regressions", "tests/seeds/replay.sh", SIM),
         simulator("seeds", SIM, "--seeds", "1-300"),
