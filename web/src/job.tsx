@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks';
 import { cancel, runAgain, runNow, submit, type OtherValues } from './acts';
 import { call, maySubmit } from './api';
+import { Explanation } from './explanation';
 import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { Output } from './output';
@@ -197,7 +198,7 @@ export function JobPage({ id }: { id: string }) {
     async () => {
       const [{ job }, why] = await Promise.all([call('GetJob', { job_id: id }), call('Explain', { job_id: id })]);
       setOver(hasEnded(job.state));
-      return { job, why: why.text };
+      return { job, why };
     },
     isOver ? 0 : REFRESH_MS,
   );
@@ -220,7 +221,7 @@ export function JobPage({ id }: { id: string }) {
           return (
             <>
               <StateLine job={job} />
-              <p class={job.state === 'JOB_STATE_FAILED' ? 'why bad' : 'why'}>{plain(why)}</p>
+              <Explanation of={why} isBad={job.state === 'JOB_STATE_FAILED'} />
               <div class="beside">
                 <div>
                   {attempt > 0 ? (

@@ -3,6 +3,7 @@ import { useState } from 'preact/hooks';
 import { pause, resume, runNow } from './acts';
 import { call, mayPause, maySubmit } from './api';
 import { barOfTick, Bars, Legend, summary } from './bars';
+import { Explanation } from './explanation';
 import { Pager, usePages } from './list';
 import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
@@ -229,6 +230,9 @@ function Definition({ s }: { s: Schedule }) {
   );
 }
 
+/* Returns true if the schedule has a problem that Explain reports. Explain omits missed deadlines. */
+const isFailing = (s: Schedule): boolean => s.alarm !== '' || s.consecutive_failures > 0;
+
 export function SchedulePage({ name }: { name: string }) {
   const loaded = useLoad(
     name,
@@ -239,7 +243,8 @@ export function SchedulePage({ name }: { name: string }) {
       ]);
       const hasTicks = schedule.spec.cron.length > 0 && !schedule.finished;
       const next = hasTicks ? await call('PreviewSchedule', { name, count: NEXT }) : undefined;
-      return { s: schedule, ticks, instants: next?.instants ?? [] };
+      const why = schedule.paused || isFailing(schedule) ? await call('Explain', { schedule: name }) : undefined;
+      return { s: schedule, why, ticks, instants: next?.instants ?? [] };
     },
     REFRESH_MS,
   );
@@ -250,7 +255,7 @@ export function SchedulePage({ name }: { name: string }) {
       </nav>
       <Heading title={name}>{loaded.data && <Buttons s={loaded.data.s} reload={loaded.reload} />}</Heading>
       <Shown of={loaded}>
-        {({ s, ticks, instants }) => (
+        {({ s, why, ticks, instants }) => (
           <>
             <p class="state-line">
               <State state={scheduleState(s)} />
@@ -263,7 +268,8 @@ export function SchedulePage({ name }: { name: string }) {
               {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
             </p>
             {s.spec.description && <p>{plain(s.spec.description)}</p>}
-            {isUnwell(s) && <p class="why bad">{plain(unwellText(s))}</p>}
+            {why && <Explanation of={why} isBad={isFailing(s)} />}
+            {isUnwell(s) && !isFailing(s) && <p class="why bad">{plain(unwellText(s))}</p>}
             <div class="beside">
               <div>
                 <Durations s={s} ticks={ticks.ticks} />

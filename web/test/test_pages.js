@@ -72,6 +72,15 @@ async function brokenFirst() {
   await first.getByRole('link', { name: 'last run of backup' }).click();
   await see(output.getByText('the disk is full'));
   await see(page.getByText('exit code 3'));
+  const why = page.getByRole('region', { name: 'Explanation' });
+  assert.match(await why.locator('strong').innerText(), /^j\w+ failed: its command returned exit code 3$/);
+  await see(why.getByRole('listitem').getByText('It is a run of schedule backup'));
+  assert.match(await why.locator('code').innerText(), /^chronos job logs j\w+$/);
+  await page.getByRole('navigation', { name: 'Breadcrumb' }).getByRole('link', { name: 'backup' }).click();
+  await see(why.getByText('backup is failing'));
+  await see(why.getByText('Last line of output: the disk is full'));
+  await page.goBack();
+  await see(output.getByText('the disk is full'));
 }
 
 async function runAgain() {

@@ -1,4 +1,4 @@
-/* `chronos why`: one line about a job or a schedule, from replicated state. */
+/* `chronos why` prints the server's explanation of the state of a job or a schedule. */
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/commands.h"
@@ -9,7 +9,7 @@ struct why_values {
     bool job, schedule;
 };
 
-/* What the cluster says about it, or the gRPC code. */
+/* Requests the explanation of @job or @schedule. Returns 0, or nonzero with *@reterr set. */
 static int ask(struct client *c, char *job, char *schedule, Chronos__V1__ExplainResponse **ret,
                struct client_error *reterr) {
     Chronos__V1__ExplainRequest req = CHRONOS__V1__EXPLAIN_REQUEST__INIT;
@@ -21,16 +21,28 @@ static int ask(struct client *c, char *job, char *schedule, Chronos__V1__Explain
     return cli_try(c, &req.base, ret, reterr);
 }
 
-static void print(const Chronos__V1__ExplainResponse *res, uint32_t output) {
-    _cleanup_(freep) char *line = text_line(res->text);
+static void print_line(const char *prefix, const char *text, const char *suffix) {
+    _cleanup_(freep) char *line = text_line(text);
 
-    if (output == CLI_JSON)
-        cli_print_message(&res->base);
-    else
-        puts(line);
+    printf("%s%s%s\n", prefix, line, suffix);
 }
 
-/* It is not there, or its text cannot be an id or a name at all. */
+static void print(const Chronos__V1__ExplainResponse *res, uint32_t output) {
+    if (output == CLI_JSON) {
+        cli_print_message(&res->base);
+        return;
+    }
+    /* A server older than 0.4.0 sends only the one-line text. */
+    print_line("", res->headline[0] != '\0' ? res->headline : res->text, "");
+    for (size_t i = 0; i < res->n_details; i++)
+        print_line("  ", res->details[i], "");
+    if (res->command[0] != '\0') {
+        print_line("", res->command_purpose, ":");
+        print_line("  ", res->command, "");
+    }
+}
+
+/* Returns true if the object does not exist, or if the argument is not a valid id or name. */
 static bool names_nothing(const struct client_error *e) {
     return e->code == RPC_NOT_FOUND || e->code == RPC_INVALID_ARGUMENT;
 }
@@ -45,7 +57,7 @@ static int run(void *values, char **rest, size_t rest_count) {
 
     ASSERT(rest_count == 1);
     if (v->job && v->schedule)
-        return cli_usage("give either --job or --schedule, not both");
+        return cli_usage("--job and --schedule cannot be used together");
     r = cli_connect(&v->common, &c);
     if (r != 0)
         return r;
@@ -55,7 +67,7 @@ static int run(void *values, char **rest, size_t rest_count) {
         r = ask(c, NULL, rest[0], &res, &e);
     if (r != 0) {
         if (names_nothing(&e) && !v->job && !v->schedule && job_id_parse(rest[0], &seq) == 0)
-            e = of_job; /* it may have been there */
+            e = of_job; /* this error reports whether retention removed the job */
         else if (names_nothing(&e) && !v->job && !v->schedule)
             (void) snprintf(e.message, sizeof(e.message), "there is no such job or schedule");
         r = cli_fail(rest[0], &e);
@@ -67,18 +79,20 @@ static int run(void *values, char **rest, size_t rest_count) {
 }
 
 static const struct arg_option options[] = {
-    {"job", 0, ARG_FLAG, NULL, "it is the id of a job", NULL, NULL,
+    {"job", 0, ARG_FLAG, NULL, "treat the argument as a job id", NULL, NULL,
      offsetof(struct why_values, job), 0, 0},
-    {"schedule", 0, ARG_FLAG, NULL, "it is the name of a schedule", NULL, NULL,
+    {"schedule", 0, ARG_FLAG, NULL, "treat the argument as a schedule name", NULL, NULL,
      offsetof(struct why_values, schedule), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
 const struct arg_command cmd_why = {
     .name = "why",
-    .summary = "say in one line why a job or schedule is where it is",
+    .summary = "explain the state of a job or schedule",
     .positional = "JOB|SCHEDULE",
-    .details = "Taken for a job's id first, unless told otherwise.",
+    .details =
+        "Prints a headline, the details and, if there is one, a suggested command. Without\n"
+        "--job or --schedule, the argument is tried as a job id and then as a schedule name.",
     .examples =
         "  chronos why j21a\n"
         "  chronos why report",

@@ -42,8 +42,8 @@ def test_command_line(c):
     alarm = submit(w, "--after", both, "--when", "any_failed", "--", "true")
     clean = submit(w, "--after", alarm, "--when", "all_done", "--", "true")
     c.check("what it waits for is told", w.cli("why", both)[1].startswith(
-        f"{both} is waiting for job {first} and 1 more, which it follows, to end"),
-        w.cli("why", both))
+        f"{both} is waiting for upstream job {first} and 1 more to finish\n") and
+        w.cli("why", both)[1].endswith(f"\n  chronos why {first}\n"), w.cli("why", both))
     c.equal("and is in its record", job(w, both)["after"], [first, then])
     leader = w.leader()
     leader.kill(signal.SIGKILL)

@@ -107,8 +107,8 @@ def test_alone(c):
     c.require("it runs", checks.wait_for(lambda: client.get(job).state == rpc.RUNNING, 10))
     w.cli("cluster", "drain", "1", "--timeout", "1m")
     _, out, _ = w.cli("why", job)
-    c.check("why: what the drain does to it", "is draining: if it still runs in 5"
-            in out and "it begins elsewhere" in out, out)
+    c.check("why: what the drain does to it", "is draining. If the job is still running in 5"
+            in out and "it restarts elsewhere" in out, out)
     begun = time.monotonic()
     code, out, err = w.cli("cluster", "drain", "1", "--wait", "--timeout", "10s", seconds=60)
     c.check("the only node is drained when its attempts have ended", code == 0 and
@@ -170,7 +170,8 @@ def test_sigterm(c):
     c.check("it is not ready any more, and still answers", checks.wait_for(
         lambda: ready() == b"this node is stopping\n", 1, 0.01))
     c.check("why: what becomes of its jobs", checks.wait_for(
-        lambda: "is stopping: when its time" in w.cli("why", there)[1], 1, 0.01), w.cli("why", there))
+        lambda: "is shutting down. If the job outlasts" in w.cli("why", there)[1], 1, 0.01),
+        w.cli("why", there))
     c.equal("SIGTERM: exit code", leader.wait(40), 0)
     c.check("every attempt finished or was released", checks.wait_for(
         lambda: all(client.get(j).state == rpc.COMPLETED for j in jobs), 20, 0.1),

@@ -183,9 +183,10 @@ def test_unlike_hosts(c, w):
 
     def said():
         texts = [w.cluster.cli("why", j)[1] for j in jobs]
-        return next((t for t in texts if "is waiting" in t and "cannot start on first" in t), None)
+        return next((t for t in texts if "is waiting" in t and "could not start on first" in t), None)
     text = checks.wait_for(said, 3)
-    c.check("why: it waits for the one that may have it", text and "all 1 slots" in text, text)
+    c.check("why: it waits for the one that may have it", text and
+            "All slots are in use (1 slot on 1 eligible worker)" in text, text)
     ended = [w.wait(j) for j in jobs]
     c.check("all ran where the program is", all(
         j.state == rpc.COMPLETED and j.worker_id == "with" and j.output_tail == b"ran\n"

@@ -95,8 +95,9 @@ def test_shown(c, w):
     _, out, _ = w.cli("job", "list")
     c.check("shown: by job list", "worker unreachable" in out, out)
     _, out, _ = w.cli("why", job_id)
-    c.check("shown: why says what follows", "out of reach since" in out and "then it fails" in out and
-            "declare-lost web1" in out, out)
+    c.check("shown: why says what follows", "unreachable since" in out and "then fails" in out and
+            out.startswith(f"{job_id} is assigned to worker web1, which is unreachable\n") and
+            out.endswith("\n  chronos worker declare-lost web1\n"), out)
     _, out, _ = w.cli("cluster", "status")
     c.check("shown: the alarm names worker, jobs and what would help",
             "ALARM   worker web1: unreachable since" in out and "1 job is still assigned to it" in out and

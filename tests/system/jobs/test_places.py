@@ -77,7 +77,8 @@ def test_places(c):
     waits = submit(w, "--require", "gpu=true, zone=c")
     text = w.cli("why", waits)[1]
     c.check("nobody has that: it waits and says what is missing",
-            "waiting for a worker with gpu=true, zone=c: 2 of 3 workers match everything except zone=c" in text, text)
+            "waiting for a worker with gpu=true, zone=c\n"
+            "  Currently, 2 of 3 workers match everything except zone=c\n" in text, text)
     c.equal("and holds up nobody", places(w, [submit(w)]) <= {"plain", "east", "west"}, True)
     east.terminate()
     east.wait(30)

@@ -6,6 +6,7 @@ processes, while the leader is killed every 3 seconds, and all of them get their
 is not held up. The commands set, show and lift limits, and say why a job waits. Method: each job
 writes a line when it begins and when it ends; the records have the same as stamps.
 """
+import json
 import pathlib
 import sys
 import time
@@ -119,12 +120,21 @@ def test_why(c, w):
     first = w.submit("a")
     w.runs(first)
     waits = [w.submit("a"), w.submit("a")]
-    c.check("why names the limit and what would help",
-            "runs 1 of 1" in w.why(waits[0]) and "--max-running" in w.why(waits[0]),
-            w.why(waits[0]))
-    c.check("and how many are in front", "1 job is in front" in w.why(waits[1]), w.why(waits[1]))
+    parts = json.loads(w.cluster.cli("why", waits[0], "-o", "json")[1])
+    headline = f"{waits[0]} is waiting because queue a is at its concurrency limit"
+    limit, submitted = "The queue is running 1 job, and the limit is 1", parts["details"][-1]
+    command = "chronos queue set a --max-running N"
+    c.equal("why names the limit and what would help",
+            [parts[name] for name in ("headline", "details", "command_purpose", "command")],
+            [headline, [limit, submitted], "To raise the limit", command])
+    c.equal("each part is printed on its own line", w.why(waits[0]),
+            f"{headline}\n  {limit}\n  {submitted}\nTo raise the limit:\n  {command}\n")
+    c.equal("the text field contains all parts on one line", parts["text"],
+            f"{headline}. {limit}. {submitted}. To raise the limit: {command}")
+    c.check("and how many are in front", "1 job is ahead of it" in w.why(waits[1]), w.why(waits[1]))
     w.queue("pause", "a", "--reason", "disks")
-    c.check("a pause is said as well", "queue a is paused" in w.why(waits[0]), w.why(waits[0]))
+    c.check("a pause is said as well", "queue a is paused" in w.why(waits[0]) and
+            w.why(waits[0]).endswith("\n  chronos queue resume a\n"), w.why(waits[0]))
     c.check("and listed with its reason", "disks" in w.queue("get", "a"))
     w.client.cancel(first)
     w.queue("resume", "a")

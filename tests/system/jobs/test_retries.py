@@ -58,8 +58,8 @@ def test_between_tries(c, w):
     c.check("between tries a job is pending and says when it goes on", job.state == rpc.PENDING and
             0.8 * 3600000 < job.starts_at_ms - job.created_at_ms < 1.2 * 3600000, job)
     code, out, _ = w.cluster.cli("why", job_id)
-    c.check("why says when, and what failed", code == 0 and "is tried again at" in out and
-            "exit code 4" in out, out)
+    c.check("why says when, and what failed", code == 0 and "will be retried at" in out and
+            "exit code 4" in out and f"\n  chronos job logs --attempt 1 {job_id}\n" in out, out)
     code, out, _ = w.cluster.cli("job", "list", "--state", "pending")
     c.check("so does the list", code == 0 and "failed, retries" in out, out)
     w.client.cancel(job_id)

@@ -72,8 +72,8 @@ def test_command_line(c):
                        (("missed", "alarm"), run["job_id"])):
         out = w.cli("schedule", *args)
         c.check(f"schedule {args[0]} says so", text in out[1], out)
-    c.check("why, too", "it runs after backup" in w.cli("why", "verify")[1] and
-            f"how run {run['job_id']} of verify ended" in w.cli("why", "alarm")[1],
+    c.check("why, too", "verify runs after backup" in w.cli("why", "verify")[1] and
+            f"the outcome of run {run['job_id']} of verify" in w.cli("why", "alarm")[1],
             (w.cli("why", "verify"), w.cli("why", "alarm")))
     for args, text in (
             (("create", "x", "--after", "bakcup", "--", "true"), "did you mean backup?"),

@@ -50,7 +50,9 @@ def test_broken(c):
         out = w.cli(*args)[1]
         c.check(f"{args[1]} has result and output, escaped", "exit code 3" in out and
                 r"\x1b[31mdisk" in out and "\x1b" not in out, out)
-    c.check("why, too", "2 runs in a row have failed" in w.cli("why", "backup")[1])
+    out = w.cli("why", "backup")[1]
+    c.check("why, too", out.startswith("backup is failing: 2 runs in a row have failed") and
+            "Last line of output: ?[31mdisk" in out and "\n  chronos job logs j" in out, out)
     c.check("logs of the last run", "disk | full" in w.cli("job", "logs", "backup")[1])
     code, out, _ = w.cli("check", "backup")
     c.check("check: critical, with numbers behind the only bar", code == 2 and

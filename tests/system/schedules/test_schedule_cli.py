@@ -194,8 +194,9 @@ def test_life(c, world):
     c.check("pause: shown", state["paused"] and state["pause_reason"] == "upgrade" and
             abs(state["paused_until_ms"] / 1000 - time.time() - 7200) < 60, state)
     code, out, _ = world.cli("why", "beat")
-    c.check("why: paused", code == 0 and "paused" in out and "upgrade" in out and
-            out.count("\n") == 1, out)
+    c.check("why: paused", code == 0 and out.startswith("beat is paused until ") and
+            out.splitlines()[1] == "  Reason: upgrade" and
+            out.endswith("\nTo resume it:\n  chronos schedule resume beat\n"), out)
     code, out, _ = world.cli("schedule", "list", "--state", "paused", "-o", "json")
     c.equal("list --state paused", [s["spec"]["name"] for s in json.loads(out)["schedules"]],
             ["beat"])
@@ -277,7 +278,8 @@ def test_update_and_runs(c, world):
     code, out, _ = world.cli("why", "report")
     c.check("why: an open run is named", code == 0 and job in out, out)
     code, out, _ = world.cli("why", job)
-    c.check("why: a job", code == 0 and out.count("\n") == 1, out)
+    c.check("why: a job", code == 0 and out.startswith(f"{job} is ") and
+            "\n  It is a run of schedule report for " in out, out)
     code, out, _ = world.cli("schedule", "trigger", "report", "--ignore-overlap")
     c.check("trigger --ignore-overlap", code == 0 and out.startswith("j"), out)
     code, out, _ = world.cli("schedule", "backfill", "report", "--from", "2026-06-01", "--until",

@@ -284,7 +284,7 @@ def test_pause(c, w):
     c.check("paused already", not api.pause("held", reason="a reason").changed)
     s = api.get("held")
     c.equal("as it stands", (s.paused, s.pause_reason, s.next_run_ms), (True, "a reason", 0))
-    c.check("explained", "paused: a reason" in api.explain(schedule="held"),
+    c.check("explained", "held is paused. Reason: a reason" in api.explain(schedule="held"),
             api.explain(schedule="held"))
     skipped = checks.wait_for(lambda: api.get("held").skipped, 10)
     line = api.ticks("held", only_missed=True).ticks[0]
@@ -330,8 +330,8 @@ def test_trigger_and_why(c, w):
     c.check("overlap is honoured", not second.fired and second.job_id == first.job_id and
             second.reason == S.TICK_REASON_OVERLAP, second)
     text = api.explain(schedule="slow")
-    c.check("explained", f"run {first.job_id} is still open since 20" in text and
-            f"was skipped because run {first.job_id} was still open" in text, text)
+    c.check("explained", f"Run {first.job_id} was created at 20" in text and " is still " in text and
+            f"was skipped because run {first.job_id} had not finished" in text, text)
     beside = api.trigger("slow", ignore_overlap=True)
     c.check("unless told not to", beside.fired and beside.job_id != first.job_id, beside)
     c.equal("two are open", list(api.get("slow").open_job_ids), [first.job_id, beside.job_id])
@@ -342,7 +342,7 @@ def test_trigger_and_why(c, w):
     checks.wait_for(lambda: w.nodes[0].client.get(failed).state == rpc.FAILED, 20)
     text = api.explain(job_id=failed)
     c.check("a failed job explained", text.startswith(
-        f"{failed} failed: its command ended with exit code 3; it ended at 20"), text)
+        f"{failed} failed: its command returned exit code 3. It finished at 20"), text)
     api.delete("slow", cancel_open_runs=True)
     c.check("its runs are cancelled with it", checks.wait_for(
         lambda: all(w.nodes[0].client.get(j).state == rpc.CANCELLED
@@ -481,7 +481,7 @@ def test_runs(c, w):
             "%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(t.tick_ms // 1000))))
         begun = calendar.timegm(time.strptime(started[:19], "%Y-%m-%dT%H:%M:%S")) * 1000
         c.check("its start is not before its tick", t.tick_ms <= begun <= t.tick_ms + 20000, started)
-    c.check("explained", "finished: all of its 5 runs" in api.explain(schedule="every"),
+    c.check("explained", "finished: it reached its limit of 5 runs" in api.explain(schedule="every"),
             api.explain(schedule="every"))
 
 
@@ -618,7 +618,7 @@ def test_lost_zone(c):
     c.equal("is found by it", [x.spec.name for x in api("ListSchedules", only_alarmed=True).schedules],
             ["lost"])
     text = api.explain(schedule="lost")
-    c.check("explained", "it does not fire: time zone Lost" in text, text)
+    c.check("explained", "lost cannot fire: time zone Lost" in text, text)
     refused(c, "preview", "FAILED_PRECONDITION", "time zone Lost",
             lambda: api("PreviewSchedule", name="lost"))
     refused(c, "backfill", "FAILED_PRECONDITION", "time zone Lost",

@@ -125,7 +125,7 @@ def test_worker(c):
     c.check("its lease is over", checks.wait_for(
         lambda: client.get(runs).state == rpc.PENDING, 20, 0.1), client.get(runs))
     c.equal("it got nothing", client.get(job).attempt, 0)
-    c.check("why says what is missing", "none is connected" in w.cli("why", job)[1])
+    c.check("why says what is missing", "no worker is connected" in w.cli("why", job)[1])
     w.stop()
 
 
@@ -175,7 +175,8 @@ def test_drill(c):
     c.check("the status says so", "PAUSED" in out and "--paused" in out, out)
     for what in (job, "often"):
         out = w.cli("why", what)[1]
-        c.check(f"and why {what}", "all work is paused" in out, out)
+        c.check(f"and why {what}", "all work is paused" in out and
+                out.endswith("\n  chronos cluster resume\n"), out)
     c.check("and the list of schedules", "paused" in w.cli("schedule", "list")[1])
     code, out, err = w.cli("cluster", "resume")
     c.check("resume", code == 0 and "has resumed" in out, out + err)

@@ -34,7 +34,7 @@ struct scene {
     struct caller admin, team, other_team, worker;
     struct api_stream session;
     json_t *other_ids; /* array: the ids of the other team's jobs */
-    const char *own_upstream, *own_cancelled;
+    const char *own_upstream, *own_cancelled, *own_waiting;
     json_t *revealing; /* object: the methods and pages whose responses contained a canary */
     bool may_reveal;   /* the token is not scoped, so canaries are expected */
 };
@@ -107,7 +107,7 @@ static void run_jobs(struct scene *s) {
                   ", 'unique': {'key': 'shared'}}}");
     s->own_upstream = text_at(rpc_do(&s->admin, "SubmitJob", "{'spec': {" OWN_JOB "}}"), "job_id");
     s->own_cancelled = submit_own_after(s, failed, s->own_upstream);
-    (void) submit_own_after(s, running, s->own_upstream);
+    s->own_waiting = submit_own_after(s, running, s->own_upstream);
     (void) rpc_do(&s->admin, "SubmitJob", "{'spec': {" OWN_JOB ", 'require': 'own-selector=yes'}}");
     (void) rpc_do(&s->other_team, "PauseQueue",
                   "{'name': 'canary-paused', 'reason': 'canary-why'}");
@@ -411,7 +411,7 @@ static void test_own_names_remain(void **state) {
     assert_string_equal(text_at(r, "job.after.0"), "(hidden)");
     assert_string_equal(text_at(r, "job.after.1"), s.own_upstream);
     assert_true(json_equal(json_at(r, "job.after"), json_at(r, "job.spec.after")));
-    assert_contains(text_at(r, "job.failure_message"), "job (hidden),");
+    assert_contains(text_at(r, "job.failure_message"), "its dependency (hidden) did not");
     r = rpc_do(&s.team, "GetSchedule", "{'name': 'own-down'}");
     assert_string_equal(text_at(r, "schedule.in_words"), "after (hidden)");
     assert_string_equal(text_at(r, "schedule.last_tick.after"), "(hidden)");
@@ -427,6 +427,27 @@ static void test_own_names_remain(void **state) {
     status = json_dumps(json_at(rpc_do(&s.team, "GetClusterStatus", "{}"), "alarms"), 0);
     assert_contains(status, "node 1: no_worker: ");
     assert_contains(status, "worker w1: gets no work");
+    scene_done(&s);
+}
+
+/* An explanation hides the other scope in each of its parts, and suggests no command for it. */
+static void test_explanation_parts(void **state) {
+    const json_t *r;
+    struct scene s;
+
+    (void) state;
+    scene_init(&s, "ROLE_OPERATOR", ", 'queues': ['own']");
+    r = rpc_do(&s.admin, "Explain", "{'job_id': '%s'}", s.own_waiting);
+    assert_contains(text_at(r, "command"), "chronos why j");
+    r = rpc_do(&s.team, "Explain", "{'job_id': '%s'}", s.own_waiting);
+    assert_contains(text_at(r, "headline"), "upstream job (hidden) and 1 more");
+    assert_contains(text_at(r, "text"), text_at(r, "headline"));
+    assert_string_equal(text_at(r, "command"), "");
+    r = rpc_do(&s.team, "Explain", "{'job_id': '%s'}", s.own_cancelled);
+    assert_contains(text_at(r, "details.0"), "(hidden)");
+    r = rpc_do(&s.team, "Explain", "{'schedule': 'own-down'}");
+    assert_string_equal(text_at(r, "headline"), "own-down runs after (hidden)");
+    assert_contains(text_at(r, "details.0"), "an upstream schedule that this token cannot see");
     scene_done(&s);
 }
 
@@ -451,9 +472,10 @@ static void test_hidden_upstream_is_kept(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_queue_token),      cmocka_unit_test(test_schedule_token),
-        cmocka_unit_test(test_viewer_of_both),   cmocka_unit_test(test_unscoped_token),
-        cmocka_unit_test(test_own_names_remain), cmocka_unit_test(test_hidden_upstream_is_kept),
+        cmocka_unit_test(test_queue_token),       cmocka_unit_test(test_schedule_token),
+        cmocka_unit_test(test_viewer_of_both),    cmocka_unit_test(test_unscoped_token),
+        cmocka_unit_test(test_own_names_remain),  cmocka_unit_test(test_hidden_upstream_is_kept),
+        cmocka_unit_test(test_explanation_parts),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,103 +1,144 @@
-/* Explain: one line, from replicated state alone, about why a job or a schedule is where it is.
- * Thread: the loop's. */
+/* The Explain handler and the functions that build an explanation. See explain.h. */
 #include "server/api/jobs/explain.h"
 
-#include "server/api/access/redact.h"
-#include "server/api/validate/validate_schedule.h"
-#include "lib/domain/job_id.h"
+#include "base/units.h"
 #include "lib/cron/civil.h"
+#include "lib/domain/job_id.h"
+#include "server/api/access/redact.h"
+#include "server/api/message_check.h"
 
-#include "chronos/v1/schedule_service.pb-c.h"
-
-#include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-/* ---- the line -------------------------------------------------------------------------------- */
+#define PART_BYTES_MAX 1024
 
-void line_init(struct explain_line *l) {
-    l->failed = 0;
-    buf_init(&l->text, EXPLAIN_LINE_BYTES_MAX);
+/* ---- formatting ------------------------------------------------------------------------------ */
+
+/* Returns @text. If it is NULL, records that memory ran out and returns an empty string. */
+static char *checked(struct explanation *x, const char *text) {
+    x->out_of_memory = x->out_of_memory || !text;
+    return (char *) (uintptr_t) (text ? text : ""); /* packing does not modify it */
 }
 
-void line_put(struct explain_line *l, const char *fmt, ...) {
-    char part[1024];
+/* Formats one line of valid UTF-8 in the scratch arena. */
+_printf_(2, 0) static char *format(struct explanation *x, const char *fmt, va_list ap) {
+    char part[PART_BYTES_MAX];
+
+    (void) vsnprintf(part, sizeof(part), fmt, ap);
+    for (char *p = part; *p != '\0'; p++)
+        if ((unsigned char) *p < ' ' || *p == 0x7f)
+            *p = '?';
+    return checked(x, message_text(slice_of_text(part), &x->call->api->scratch));
+}
+
+const char *explain_text(struct explanation *x, const char *fmt, ...) {
+    const char *text;
     va_list ap;
-    int r;
 
     va_start(ap, fmt);
-    (void) vsnprintf(part, sizeof(part), fmt, ap);
+    text = format(x, fmt, ap);
     va_end(ap);
-    r = buf_append_str(&l->text, part);
-    if (r < 0)
-        l->failed = r;
+    return text;
 }
 
-void line_put_quoted(struct explain_line *l, const char *text) {
-    char clean[257];
-    size_t n = 0;
-
-    for (; n < sizeof(clean) - 1 && text[n]; n++)
-        clean[n] = (unsigned char) text[n] < 0x20 || (unsigned char) text[n] > 0x7e ? '?' : text[n];
-    clean[n] = '\0';
-    line_put(l, "%s", clean);
-}
-
-void line_put_time(struct explain_line *l, int64_t ms) {
+const char *explain_time(struct explanation *x, int64_t ms) {
     char text[CIVIL_TEXT_BYTES];
 
-    line_put(l, "%s", civil_print(ms / 1000, "Z", text));
+    return explain_text(x, "%s", civil_print(ms / 1000, "Z", text));
 }
 
-void line_put_job(struct explain_line *l, uint64_t seq) {
+const char *explain_duration(struct explanation *x, int64_t ms) {
+    char text[UNITS_TEXT_BYTES_MAX];
+
+    return explain_text(x, "%s", units_print_duration((uint64_t) ms, text));
+}
+
+const char *explain_id(struct explanation *x, uint64_t job_seq) {
     char id[JOB_ID_BYTES_MAX];
 
-    job_id_format(seq, id);
-    line_put(l, "%s", id);
+    job_id_format(job_seq, id);
+    return explain_text(x, "%s", id);
 }
 
-void line_hide_jobs(struct explain_line *l, struct api_call *call) {
-    struct arena *arena = &call->api->scratch;
-    const char *text = arena_printf(arena, "%.*s", (int) l->text.len, l->text.data);
-
-    text = text ? redact_job_ids(call, text, arena) : NULL;
-    buf_clear(&l->text);
-    if (!text || buf_append_str(&l->text, text) < 0)
-        l->failed = -ENOMEM;
+const char *explain_count(struct explanation *x, uint64_t count, const char *noun) {
+    return explain_text(x, "%" PRIu64 " %s%s", count, noun, count == 1 ? "" : "s");
 }
 
-void line_reply(struct explain_line *l, struct api_call *call) {
-    Chronos__V1__ExplainResponse resp = CHRONOS__V1__EXPLAIN_RESPONSE__INIT;
-    int r = l->failed;
+const char *explain_redact(struct explanation *x, const char *text) {
+    return checked(x, redact_job_ids(x->call, text, &x->call->api->scratch));
+}
 
-    if (r == 0)
-        r = buf_append(&l->text, "", 1);
-    resp.text = (char *) l->text.data;
-    resp.index = call->index;
-    if (r < 0)
-        api_fail_memory(call);
+/* ---- the parts of an explanation ------------------------------------------------------------- */
+
+void explain_detail(struct explanation *x, const char *fmt, ...) {
+    va_list ap;
+
+    ASSERT(x->response.n_details < EXPLAIN_DETAILS_MAX);
+    va_start(ap, fmt);
+    x->details[x->response.n_details++] = format(x, fmt, ap);
+    va_end(ap);
+}
+
+void explain_state(struct explanation *x, const char *fmt, ...) {
+    const char *predicate;
+    va_list ap;
+
+    va_start(ap, fmt);
+    predicate = format(x, fmt, ap);
+    va_end(ap);
+    if (x->response.headline[0] == '\0')
+        x->response.headline = checked(x, explain_text(x, "%s %s", x->subject, predicate));
     else
-        api_answer(call, &resp.base);
-    buf_done(&l->text);
+        explain_detail(x, "It %s", predicate);
 }
 
-/* ---- the call -------------------------------------------------------------------------------- */
+void explain_suggest(struct explanation *x, const char *purpose, const char *fmt, ...) {
+    va_list ap;
+
+    if (x->response.command[0] != '\0')
+        return;
+    x->response.command_purpose = checked(x, purpose);
+    va_start(ap, fmt);
+    x->response.command = format(x, fmt, ap);
+    va_end(ap);
+}
+
+/* Joins all parts into the one-line `text` field and sends the response. */
+static void respond(struct explanation *x) {
+    Chronos__V1__ExplainResponse *r = &x->response;
+    struct arena *arena = &x->call->api->scratch;
+
+    r->details = x->details;
+    r->index = x->call->index;
+    r->text = r->headline;
+    for (size_t i = 0; i < r->n_details; i++)
+        r->text = checked(x, arena_printf(arena, "%s. %s", r->text, r->details[i]));
+    if (r->command[0] != '\0')
+        r->text =
+            checked(x, arena_printf(arena, "%s. %s: %s", r->text, r->command_purpose, r->command));
+    if (x->out_of_memory)
+        api_fail_memory(x->call);
+    else
+        api_answer(x->call, &r->base);
+}
+
+/* ---- the handler ----------------------------------------------------------------------------- */
 
 static void explain(struct api_call *call, void *request) {
     const Chronos__V1__ExplainRequest *req = request;
+    struct explanation x = {.call = call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
 
-    if (req->job_id[0] == '\0')
-        explain_schedule(call, req->schedule);
-    else
-        explain_job(call, call->seq);
+    if (req->job_id[0] != '\0' ? explain_job(&x, call->seq) : explain_schedule(&x, req->schedule))
+        respond(&x);
 }
 
 void handle_explain(struct api_call *call, void *request) {
     const Chronos__V1__ExplainRequest *req = request;
 
     if ((req->job_id[0] != '\0') == (req->schedule[0] != '\0')) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "job_id: set one of job_id and schedule");
+        api_fail(call, RPC_INVALID_ARGUMENT, "job_id: set exactly one of job_id and schedule");
         return;
     }
     if (req->job_id[0] != '\0' && api_job_id(call, req->job_id, &call->seq) != 0)

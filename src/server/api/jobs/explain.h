@@ -1,35 +1,62 @@
-/* What the files of Explain share: the line that they write. Private to api/.
+/* Explain describes why a job or a schedule is in its current state. Private to api/.
  *
- * explain.c           the call, and the line
- * explain_job.c       about a job
- * explain_queue.c     what of its queue keeps a job waiting
- * explain_schedule.c  about a schedule
- * Thread: the loop's. */
+ * explain.c           the handler, and the functions that build an explanation
+ * explain_job.c       jobs in each state
+ * explain_wait.c      the reasons why a pending job has not started
+ * explain_schedule.c  schedules
+ *
+ * An explanation has a headline, details and at most one suggested command. Write each part
+ * without a final period. Arguments may be untrusted: control characters and invalid UTF-8 are
+ * replaced, and long parts are truncated. If memory runs out, the call fails when the explanation
+ * is sent, so callers need no checks.
+ *
+ * The builders do not redact. A name or job id that may belong to another scope must pass through
+ * explain_redact() or redact.h before it is used in any part, including the command.
+ * Thread: the event loop. */
 #pragma once
 
 #include "server/api/api_impl.h"
-#include "base/buf.h"
 
-#define EXPLAIN_LINE_BYTES_MAX 4096
+#include "chronos/v1/schedule_service.pb-c.h"
 
-/* What does not fit, or finds no memory, is seen by line_reply(). */
-struct explain_line {
-    struct buf text;
-    int failed;
+#define EXPLAIN_DETAILS_MAX 24
+
+/* An explanation under construction. Its strings are valid until the call's callback returns. */
+struct explanation {
+    struct api_call *call;
+    const char *subject; /* the job's id or the schedule's name */
+    Chronos__V1__ExplainResponse response;
+    char *details[EXPLAIN_DETAILS_MAX];
+    bool out_of_memory;
 };
 
-void line_init(struct explain_line *l);
-void line_put(struct explain_line *l, const char *fmt, ...) _printf_(2, 3);
-/* A client's text inside the line: what would break it is replaced. */
-void line_put_quoted(struct explain_line *l, const char *text);
-void line_put_time(struct explain_line *l, int64_t ms);
-void line_put_job(struct explain_line *l, uint64_t seq);
-/* Why the job of @rec has failed. */
-void line_put_failure(struct explain_line *l, const Chronos__Internal__V1__JobRecord *rec);
-/* Hides the ids in the line so far of jobs that the caller may not see. */
-void line_hide_jobs(struct explain_line *l, struct api_call *call);
-/* Answer @call, and free the line. */
-void line_reply(struct explain_line *l, struct api_call *call);
+/* States a fact about the subject, given as a predicate such as "is paused". The first call sets
+ * the headline. Each later call adds a detail that starts with "It". */
+void explain_state(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
+/* Adds a detail, which is a sentence. */
+void explain_detail(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
+/* Suggests a command, unless one is already suggested. @purpose is a static phrase such as
+ * "To resume the queue". */
+void explain_suggest(struct explanation *x, const char *purpose, const char *fmt, ...)
+    _printf_(3, 4);
 
-void explain_job(struct api_call *call, uint64_t seq);
-void explain_schedule(struct api_call *call, const char *name);
+/* The following functions format an argument for those above. They never return NULL. */
+const char *explain_text(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
+const char *explain_time(struct explanation *x, int64_t ms);
+const char *explain_duration(struct explanation *x, int64_t ms);
+const char *explain_id(struct explanation *x, uint64_t job_seq);
+/* Returns "1 job" or "2 jobs". */
+const char *explain_count(struct explanation *x, uint64_t count, const char *noun);
+/* Returns @text with "(hidden)" in place of each job id that the caller may not see. */
+const char *explain_redact(struct explanation *x, const char *text);
+/* Returns a clause such as "its command returned exit code 3". */
+const char *explain_failure(struct explanation *x, Chronos__V1__FailureReason reason, int exit_code,
+                            int term_signal);
+
+/* These two fill in @x and return true. If the object cannot be read, they send an error response
+ * and return false. */
+bool explain_job(struct explanation *x, uint64_t seq) _must_check_;
+bool explain_schedule(struct explanation *x, const char *name) _must_check_;
+/* States why the pending job @j has not started. */
+void explain_wait(struct explanation *x, const struct fsm_job *j,
+                  const Chronos__Internal__V1__JobRecord *rec);

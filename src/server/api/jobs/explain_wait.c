@@ -1,0 +1,254 @@
+/* Explains why a pending job has not started. Each state_* function that returns bool checks one
+ * cause. If the cause applies, the function adds it to the explanation and returns true. See
+ * explain.h. */
+#include "server/api/jobs/explain.h"
+
+#include "core/controllers/leases.h"
+#include "lib/domain/masked.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define AHEAD_MAX 10000 /* limits the cost of counting the jobs ahead in the queue */
+
+struct waiting {
+    struct explanation *x;
+    struct replica *replica;
+    const struct fsm *fsm;
+    const struct fsm_job *job;
+    const Chronos__Internal__V1__JobRecord *rec;
+};
+
+static void add_jobs_ahead(const struct waiting *w) {
+    size_t ahead = fsm_lines_before(w->fsm, w->job, AHEAD_MAX + 1);
+
+    if (ahead > AHEAD_MAX)
+        explain_detail(w->x, "More than %d jobs are ahead of it", AHEAD_MAX);
+    else if (ahead > 0)
+        explain_detail(w->x, "%zu job%s ahead of it", ahead, ahead == 1 ? " is" : "s are");
+}
+
+/* ---- the job is not ready -------------------------------------------------------------------- */
+
+static void state_dependencies(const struct waiting *w) {
+    struct explanation *x = w->x;
+    uint64_t seq;
+    size_t open = fsm_after_open(w->fsm, w->job->seq, &seq);
+    const char *first;
+
+    if (open == 0)
+        return;
+    first = explain_redact(x, explain_id(x, seq));
+    explain_state(x, "is waiting for upstream job %s%s to finish", first,
+                  open > 1 ? explain_text(x, " and %zu more", open - 1) : "");
+    if (strcmp(first, MASKED_VALUE) != 0)
+        explain_suggest(x, "To check the upstream job", "chronos why %s", first);
+}
+
+static void state_backoff(const struct waiting *w, const char *until) {
+    const Chronos__Internal__V1__JobRecord *rec = w->rec;
+    const Chronos__V1__EarlierAttempt *last = NULL;
+    struct explanation *x = w->x;
+
+    explain_state(x, "has failed %s and will be retried at %s",
+                  explain_count(x, rec->failures, "time"), until);
+    for (size_t i = 0; rec->earlier && i < rec->earlier->n_items; i++)
+        if (rec->earlier->items[i]->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED)
+            last = rec->earlier->items[i];
+    if (!last)
+        return;
+    explain_detail(x, "Attempt %u failed on worker %s: %s", last->attempt, last->worker_id,
+                   explain_failure(x, last->failure_reason, last->exit_code, last->term_signal));
+    explain_suggest(x, "To see the output of that attempt", "chronos job logs --attempt %u %s",
+                    last->attempt, x->subject);
+}
+
+/* States every hold, because all of them must end before the job can start. */
+static bool state_holds(const struct waiting *w) {
+    const Chronos__Internal__V1__JobRecord *rec = w->rec;
+    const char *until = explain_time(
+        w->x, rec->run_at_ms ? rec->run_at_ms : rec->wait_until_ms + fsm_clock_steps_ms(w->fsm));
+
+    if (w->job->holds == 0)
+        return false;
+    if (w->job->holds & FSM_HOLD_OVERLAP)
+        explain_state(w->x, "is waiting for the other runs of its schedule to finish");
+    state_dependencies(w);
+    if ((w->job->holds & FSM_HOLD_TIME) && rec->failures > 0)
+        state_backoff(w, until);
+    else if (w->job->holds & FSM_HOLD_TIME)
+        explain_state(w->x, "is delayed until %s", until);
+    return true;
+}
+
+/* ---- pauses and limits ----------------------------------------------------------------------- */
+
+static bool state_work_pause(const struct waiting *w) {
+    struct fsm_work_pause pause;
+
+    fsm_work_pause(w->fsm, &pause);
+    if (!pause.paused)
+        return false;
+    explain_state(w->x, "is waiting because all work is paused");
+    explain_detail(w->x, "The pause started at %s", explain_time(w->x, pause.since_ms));
+    if (pause.reason[0] != '\0')
+        explain_detail(w->x, "Reason: %s", pause.reason);
+    explain_suggest(w->x, "To resume all work", "chronos cluster resume");
+    return true;
+}
+
+static bool state_queue_limit(const struct waiting *w) {
+    const struct fsm_queue *q = w->job->lane->queue;
+    struct explanation *x = w->x;
+    int64_t until_ms;
+
+    switch (fsm_queue_waits(w->fsm, w->job, replica_wall(w->replica).ms, &until_ms)) {
+    case FSM_QUEUE_OPEN:
+        return false;
+    case FSM_QUEUE_PAUSED:
+        explain_state(x, "is waiting because queue %s is paused", q->name);
+        if (until_ms > 0)
+            explain_detail(x, "The pause ends at %s", explain_time(x, until_ms));
+        explain_suggest(x, "To resume the queue", "chronos queue resume %s", q->name);
+        return true;
+    case FSM_QUEUE_MAX_RUNNING:
+        explain_state(x, "is waiting because queue %s is at its concurrency limit", q->name);
+        explain_detail(x, "The queue is running %s, and the limit is %" PRIu32,
+                       explain_count(x, q->running, "job"), q->limits.max_running);
+        explain_suggest(x, "To raise the limit", "chronos queue set %s --max-running N", q->name);
+        break;
+    case FSM_QUEUE_MAX_PER_KEY:
+        explain_state(x, "is waiting because queue %s is at its per-key concurrency limit",
+                      q->name);
+        explain_detail(x,
+                       "The queue is running %s with the limit key %s, and the limit is %" PRIu32,
+                       explain_count(x, w->job->lane->running, "job"), w->job->lane->key,
+                       q->limits.max_running_per_key);
+        explain_suggest(x, "To raise the limit", "chronos queue set %s --per-key N", q->name);
+        break;
+    case FSM_QUEUE_RATE:
+        explain_state(x, "is waiting because queue %s is at its rate limit", q->name);
+        explain_detail(x, "The queue starts at most %s per %s, and the next one can start at %s",
+                       explain_count(x, q->limits.rate_starts, "job"),
+                       explain_duration(x, (int64_t) q->limits.rate_period_ms),
+                       explain_time(x, until_ms));
+        explain_suggest(x, "To raise the limit", "chronos queue set %s --rate N/TIME", q->name);
+        break;
+    }
+    add_jobs_ahead(w);
+    return true;
+}
+
+/* ---- workers --------------------------------------------------------------------------------- */
+
+static void suggest_workers(struct explanation *x) {
+    explain_suggest(x, "To list the workers", "chronos worker list");
+}
+
+static bool state_no_match(const struct waiting *w) {
+    char labels[FSM_REQUIRE_BYTES_MAX], near[256];
+
+    if (!fsm_nobody_fits(w->fsm, w->job, near, sizeof(near)))
+        return false;
+    explain_state(w->x, "is waiting for a worker with %s", fsm_requires(w->job, labels));
+    explain_detail(w->x, "Currently, %s", near);
+    suggest_workers(w->x);
+    return true;
+}
+
+/* The connected workers that are eligible for a job. */
+struct fleet {
+    size_t connected, draining;
+    size_t unhealthy;             /* workers that cannot start jobs */
+    const char *worker, *trouble; /* the first of these, and its problem */
+    uint32_t slots, running;      /* of the workers that accept jobs */
+};
+
+/* Counts the eligible workers. A worker that failed to start the job is not eligible as long as
+ * another worker has not tried it. */
+static struct fleet fleet_of(const struct waiting *w) {
+    const struct fsm_job *j = w->job;
+    bool has_needs = j->wants && fsm_somebody_can(w->fsm, j), skip_refusers;
+    struct fleet fleet = {0};
+    struct fsm_able able;
+
+    fsm_able(w->fsm, &able);
+    skip_refusers = has_needs || fsm_untried(&able, j);
+    for (const struct fsm_worker *k = fsm_worker_first(w->fsm); k; k = k->next) {
+        if (k->lost || k->registered_index < fsm_begun_index(w->fsm) ||
+            (skip_refusers && fsm_refused_by(j, k)) || (has_needs && !fsm_can(k, j)))
+            continue;
+        fleet.connected++;
+        if (k->draining) {
+            fleet.draining++;
+        } else if (!leases_trouble(w->replica, k)) {
+            fleet.slots += k->slots;
+            fleet.running += k->running;
+        } else if (fleet.unhealthy++ == 0) {
+            fleet.worker = k->id;
+            fleet.trouble = leases_trouble(w->replica, k);
+        }
+    }
+    return fleet;
+}
+
+static bool state_no_worker(const struct waiting *w, struct fleet fleet) {
+    const char *needs = w->job->wants;
+
+    if (fleet.connected > fleet.draining + fleet.unhealthy)
+        return false;
+    if (fleet.connected == 0 && needs) {
+        explain_state(w->x,
+                      "is waiting because no connected worker supports its requirements (%.*s)",
+                      (int) strcspn(needs, "\n"), needs);
+    } else if (fleet.connected == 0) {
+        explain_state(w->x, "is waiting because no worker is connected");
+    } else if (fleet.unhealthy == 0) {
+        explain_state(w->x, "is waiting because every eligible worker is draining");
+        explain_detail(w->x, "Draining workers: %zu", fleet.draining);
+    } else {
+        explain_state(w->x, "is waiting because %s cannot start jobs",
+                      explain_count(w->x, fleet.unhealthy, "worker"));
+        explain_detail(w->x, "Worker %s reports: %s", fleet.worker, fleet.trouble);
+    }
+    suggest_workers(w->x);
+    return true;
+}
+
+static bool state_restore_hold(const struct waiting *w) {
+    int64_t left_ms = leases_job_held_ms(w->replica, w->job->seq);
+
+    if (left_ms <= 0)
+        return false;
+    explain_state(w->x,
+                  "is waiting because a worker from before the restore may still be running it");
+    explain_detail(w->x, "The wait ends in at most %" PRId64 " s", left_ms / 1000 + 1);
+    return true;
+}
+
+static void state_slots(const struct waiting *w, struct fleet fleet) {
+    if (fleet.running < fleet.slots) {
+        explain_state(w->x, "is about to be assigned to a worker");
+        explain_detail(w->x, "Free slots: %u of %u", fleet.slots - fleet.running, fleet.slots);
+        return;
+    }
+    explain_state(w->x, "is waiting for a free worker slot");
+    explain_detail(
+        w->x, "All slots are in use (%s on %s)", explain_count(w->x, fleet.slots, "slot"),
+        explain_count(w->x, fleet.connected - fleet.draining - fleet.unhealthy, "eligible worker"));
+    add_jobs_ahead(w);
+    explain_suggest(w->x, "To list the running jobs", "chronos job list --state running");
+}
+
+void explain_wait(struct explanation *x, const struct fsm_job *j,
+                  const Chronos__Internal__V1__JobRecord *rec) {
+    struct replica *r = x->call->api->replica;
+    const struct waiting w = {.x = x, .replica = r, .fsm = replica_fsm(r), .job = j, .rec = rec};
+    struct fleet fleet;
+
+    if (state_holds(&w) || state_work_pause(&w) || state_queue_limit(&w) || state_no_match(&w))
+        return;
+    fleet = fleet_of(&w);
+    if (!state_no_worker(&w, fleet) && !state_restore_hold(&w))
+        state_slots(&w, fleet);
+}
