@@ -422,11 +422,11 @@ static void test_own_names_remain(void **state) {
     (void) rpc_do(&s.team, "GetJob", "{'job_id': '%s'}", text_at(r, "schedule.last_tick.job_id"));
     r = rpc_try(&s.team, "DeleteSchedule", "{'name': 'own-up'}");
     assert_int_equal(code_of(r), RPC_FAILED_PRECONDITION);
-    assert_contains(text_at(r, "message"), "own-sibling, (hidden):");
+    assert_contains(text_at(r, "message"), "own-sibling, (hidden);");
     assert_int_equal(json_array_size(list_all(&s.team, "ListSchedules", "schedules")), 4);
     status = json_dumps(json_at(rpc_do(&s.team, "GetClusterStatus", "{}"), "alarms"), 0);
     assert_contains(status, "node 1: no_worker: ");
-    assert_contains(status, "worker w1: gets no work");
+    assert_contains(status, "worker w1: cannot start jobs");
     scene_done(&s);
 }
 
