@@ -127,6 +127,8 @@ struct requirements {
     uint64_t last_number;
 };
 
+/* There is one per node, so its fields are grouped by subject and not by size. */
+/* NOLINTNEXTLINE(clang-analyzer-optin.performance.Padding) */
 struct fsm {
     struct kv *kv; /* borrowed */
     struct fsm_options options;

@@ -42,8 +42,8 @@ def test_command_line(c):
     alarm = submit(w, "--after", both, "--when", "any_failed", "--", "true")
     clean = submit(w, "--after", alarm, "--when", "all_done", "--", "true")
     c.check("what it waits for is told", w.cli("why", both)[1].startswith(
-        f"{both} is waiting for job {first} and 1 more, which it follows, to end"),
-        w.cli("why", both))
+        f"{both} is waiting for upstream job {first} and 1 more to finish\n") and
+        w.cli("why", both)[1].endswith(f"\n  chronos why {first}\n"), w.cli("why", both))
     c.equal("and is in its record", job(w, both)["after"], [first, then])
     leader = w.leader()
     leader.kill(signal.SIGKILL)
@@ -81,7 +81,7 @@ def test_one_call(c):
                                   rpc.shell("true", after=["#9"])]).results
     ids = [r.job_id for r in results]
     c.check("a job that was refused has no followers", not ids[1] and not ids[3] and
-            "#1 is a job that was refused" in results[3].message, results)
+            "#1 is a job that was rejected" in results[3].message, results)
     c.check("nor one that comes later", not ids[5] and "#9" in results[5].message, results[5])
     c.check("the others run", checks.wait_for(
         lambda: client.get(ids[4]).state == rpc.COMPLETED, 20), client.get(ids[4]))

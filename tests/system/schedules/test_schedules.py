@@ -124,8 +124,8 @@ BAD: list = [
     ("spec.cron[0]", "", {"cron": ["0 0 30 2 *"]}),
     ("spec.cron[0]", "", {"cron": ["*" * 1000000]}),
     ("spec.cron[0]", "column", {"cron": ["0 0 1 1 \x01"]}),
-    ("spec.cron", "no instant is left", {"cron": ["@at 2001-01-01T00:00:00Z"]}),
-    ("spec.cron[1]", "stands alone", {"cron": [YEARLY, "@manual"]}),
+    ("spec.cron", "all matching times are", {"cron": ["@at 2001-01-01T00:00:00Z"]}),
+    ("spec.cron[1]", "cannot be combined with other", {"cron": [YEARLY, "@manual"]}),
     ("spec.exclude[0]", "column", {"exclude": ["x"]}),
     ("spec.time_zone", "Mars/Olympus", {"time_zone": "Mars/Olympus"}),
     ("spec.time_zone", "must be the name", {"time_zone": "../etc/passwd"}),
@@ -134,7 +134,7 @@ BAD: list = [
     ("spec.missed", "one of MISSED_POLICY_ONCE", {"missed": 7}),
     ("spec.overlap", "one of OVERLAP_POLICY_SKIP", {"overlap": 7}),
     ("spec.end_ms", "after start_ms", {"start_ms": utc(2030, 1, 2), "end_ms": utc(2030, 1, 1)}),
-    ("spec.end_ms", "has passed", {"end_ms": utc(2001, 1, 1)}),
+    ("spec.end_ms", "is in the past", {"end_ms": utc(2001, 1, 1)}),
     ("spec.start_ms", "the end of 2199-12-31", {"start_ms": -5}),
     ("spec.catchup_window_ms", "366 days", {"catchup_window_ms": 10 ** 15}),
     ("spec.jitter_ms", "smallest interval", {"cron": ["@every 10s"], "jitter_ms": 10000}),
@@ -160,8 +160,8 @@ def test_bad_input(c, w):
                 s.job.CopyFrom(v)
             else:
                 setattr(s, k, v)
-        for call in (api.create, api.update) if "no instant" not in text and \
-                "passed" not in text else (api.create,):
+        for call in (api.create, api.update) if "all matching times" not in text and \
+                "is in the past" not in text else (api.create,):
             refused(c, f"{call.__name__} {field}", "INVALID_ARGUMENT", field, lambda: call(s))
             refused(c, f"{call.__name__} {field}", "INVALID_ARGUMENT", text, lambda: call(s))
     s = spec("bad")
@@ -263,7 +263,7 @@ def test_lists(c, w):
     c.equal("pages, in order, all of them", (names, pages),
             ([f"list-{i:02}" for i in range(25)], 4))
     page = api("ListSchedules", name_prefix="list-", page_size=7)
-    refused(c, "a token with other filters", "INVALID_ARGUMENT", "other filters",
+    refused(c, "a token with other filters", "INVALID_ARGUMENT", "different filters",
             lambda: api("ListSchedules", page_token=page.next_page_token))
     c.equal("by labels, all of which must match", len(api(
         "ListSchedules", labels={"even": "True", "all": "yes"}).schedules), 13)
@@ -284,7 +284,7 @@ def test_pause(c, w):
     c.check("paused already", not api.pause("held", reason="a reason").changed)
     s = api.get("held")
     c.equal("as it stands", (s.paused, s.pause_reason, s.next_run_ms), (True, "a reason", 0))
-    c.check("explained", "paused: a reason" in api.explain(schedule="held"),
+    c.check("explained", "held is paused. Reason: a reason" in api.explain(schedule="held"),
             api.explain(schedule="held"))
     skipped = checks.wait_for(lambda: api.get("held").skipped, 10)
     line = api.ticks("held", only_missed=True).ticks[0]
@@ -330,8 +330,8 @@ def test_trigger_and_why(c, w):
     c.check("overlap is honoured", not second.fired and second.job_id == first.job_id and
             second.reason == S.TICK_REASON_OVERLAP, second)
     text = api.explain(schedule="slow")
-    c.check("explained", f"run {first.job_id} is still open since 20" in text and
-            f"was skipped because run {first.job_id} was still open" in text, text)
+    c.check("explained", f"Run {first.job_id} was created at 20" in text and " is still " in text and
+            f"was skipped because run {first.job_id} had not finished" in text, text)
     beside = api.trigger("slow", ignore_overlap=True)
     c.check("unless told not to", beside.fired and beside.job_id != first.job_id, beside)
     c.equal("two are open", list(api.get("slow").open_job_ids), [first.job_id, beside.job_id])
@@ -342,7 +342,7 @@ def test_trigger_and_why(c, w):
     checks.wait_for(lambda: w.nodes[0].client.get(failed).state == rpc.FAILED, 20)
     text = api.explain(job_id=failed)
     c.check("a failed job explained", text.startswith(
-        f"{failed} failed: its command ended with exit code 3; it ended at 20"), text)
+        f"{failed} failed: its command returned exit code 3. It finished at 20"), text)
     api.delete("slow", cancel_open_runs=True)
     c.check("its runs are cancelled with it", checks.wait_for(
         lambda: all(w.nodes[0].client.get(j).state == rpc.CANCELLED
@@ -424,7 +424,7 @@ def test_trigger_with_changes(c, w):
     refused(c, "a shell line takes no arguments", "INVALID_ARGUMENT", "args: ",
             lambda: api.trigger("line", args=["x"]))
     c.check("but variables", api.trigger("line", env={"A": "1"}).fired)
-    refused(c, "it cannot wait for the open run", "FAILED_PRECONDITION", "cannot wait",
+    refused(c, "it cannot wait for the open run", "FAILED_PRECONDITION", "cannot be buffered",
             lambda: api.trigger("line", env={"A": "1"}))
     c.check("it may run beside", api.trigger("line", env={"A": "1"}, ignore_overlap=True).fired)
     api.delete("line", cancel_open_runs=True)
@@ -481,7 +481,7 @@ def test_runs(c, w):
             "%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(t.tick_ms // 1000))))
         begun = calendar.timegm(time.strptime(started[:19], "%Y-%m-%dT%H:%M:%S")) * 1000
         c.check("its start is not before its tick", t.tick_ms <= begun <= t.tick_ms + 20000, started)
-    c.check("explained", "finished: all of its 5 runs" in api.explain(schedule="every"),
+    c.check("explained", "finished: it reached its limit of 5 runs" in api.explain(schedule="every"),
             api.explain(schedule="every"))
 
 
@@ -618,7 +618,7 @@ def test_lost_zone(c):
     c.equal("is found by it", [x.spec.name for x in api("ListSchedules", only_alarmed=True).schedules],
             ["lost"])
     text = api.explain(schedule="lost")
-    c.check("explained", "it does not fire: time zone Lost" in text, text)
+    c.check("explained", "lost cannot fire: time zone Lost" in text, text)
     refused(c, "preview", "FAILED_PRECONDITION", "time zone Lost",
             lambda: api("PreviewSchedule", name="lost"))
     refused(c, "backfill", "FAILED_PRECONDITION", "time zone Lost",

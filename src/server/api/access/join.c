@@ -1,8 +1,9 @@
-/* JoinService: machines come into a cluster that signs its own certificates.
+/* JoinService: admits nodes and workers to a cluster that issues its own certificates.
  *
- * Any node answers: each has the authority's key, and what a secret is good for is in the state.
- * The log has the hash of the secret and of the newcomer's key, nothing else of them.
- * Thread: the loop's. */
+ * Any node can serve these calls, because every node has the CA key and join tokens are in the
+ * replicated state. The Raft log stores only hashes of the secret and of the new machine's key.
+ *
+ * Thread: the event loop. */
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 
@@ -18,13 +19,13 @@
 STATIC_ASSERT(SCHEMA_JOIN_REQUEST_HOSTS_ITEMS_MAX + 2 <= CERT_HOSTS_MAX,
               "a certificate also names localhost and 127.0.0.1");
 
-/* False: the call was failed. */
+/* Returns true if this node can sign certificates. Otherwise fails the call. */
 static bool signs(struct api_call *call) {
     if (call->api->o.authority)
         return true;
     api_fail(call, RPC_FAILED_PRECONDITION,
-             "this cluster did not make its certificates itself, so it signs none; nodes join it "
-             "with --join ADDRESS");
+             "this cluster does not issue its own certificates; add "
+             "nodes with --join ADDRESS");
     return false;
 }
 
@@ -40,7 +41,7 @@ static size_t find_addresses(const struct api_call *call, char **ret, size_t max
         const char *address = x->removed ? NULL : replica_client_address(r, x->id);
 
         if (address && address[0])
-            ret[n++] = (char *) (uintptr_t) address; /* packing reads only */
+            ret[n++] = (char *) (uintptr_t) address; /* packing only reads it */
     }
     return n;
 }
@@ -77,7 +78,7 @@ void handle_create_join_token(struct api_call *call, void *request) {
     if (!signs(call))
         return;
     if (req->secret_sha256.len != FSM_JOIN_HASH_BYTES) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "secret_sha256: must have 32 bytes");
+        api_fail(call, RPC_INVALID_ARGUMENT, "secret_sha256: must be 32 bytes long");
         return;
     }
     body.hash = req->secret_sha256;
@@ -100,15 +101,15 @@ static bool is_plain_word(const char *s, size_t max, const char *more) {
     return len > 0 && len <= max;
 }
 
-/* NULL, or what is wrong with what a newcomer says of itself. */
+/* Validates a join request. Returns an error message, or NULL if the request is valid. */
 static const char *check_newcomer(const Chronos__V1__JoinRequest *req) {
     if (req->secret.len != JOIN_TOKEN_SECRET_BYTES)
-        return "secret: must have 32 bytes";
+        return "secret: must be 32 bytes long";
     if (req->kind == CHRONOS__V1__MACHINE_KIND__MACHINE_WORKER)
         return req->worker_id[0] != '\0' ? NULL : "worker_id: is missing";
     for (size_t i = 0; i < req->n_hosts; i++)
         if (!is_plain_word(req->hosts[i], CERT_HOST_BYTES_MAX - 1, ".-_:"))
-            return "hosts: names and addresses of the node";
+            return "hosts: must contain only host names and IP addresses";
     return NULL;
 }
 
@@ -150,7 +151,7 @@ static void let_in(struct api_call *call, const Chronos__V1__JoinRequest *req, u
         resp.authority_key = (char *) (uintptr_t) call->api->o.authority->key;
     resp.node_id = who.node_id;
     resp.cluster_id = cluster;
-    log_info(call->api->o.log, "a machine came in with a join token",
+    log_info(call->api->o.log, "machine joined with a join token",
              "kind=%s node=%llu worker=\"%s\" from=%s", is_node ? "node" : "worker",
              (unsigned long long) who.node_id, is_node ? "" : who.worker_id,
              rpc_call_peer(call->rpc));
@@ -158,17 +159,17 @@ static void let_in(struct api_call *call, const Chronos__V1__JoinRequest *req, u
 }
 
 static void refuse_newcomer(struct api_call *call, const char *why) {
-    log_warn(call->api->o.log, "refused a join token", "from=%s why=\"%s\"",
+    log_warn(call->api->o.log, "rejected a join token", "from=%s why=\"%s\"",
              rpc_call_peer(call->rpc), why);
     api_fail(call, RPC_PERMISSION_DENIED, "%s", why);
 }
 
-/* Whoever guesses gets slower. */
+/* Rejects an unknown join token. The failure counts toward throttling the address. */
 static void refuse_unknown(struct api_call *call) {
     if (!access_is_guessing(call))
         refuse_newcomer(call,
-                        "this cluster has no such join token; ask for a new one (chronos "
-                        "cluster join-token)");
+                        "this cluster has no such join token; create a new one with \"chronos "
+                        "cluster join-token\"");
 }
 
 static void on_used(struct api_call *call, const struct replica_proposed *res) {
@@ -191,7 +192,7 @@ static void on_used(struct api_call *call, const struct replica_proposed *res) {
         let_in(call, request, node_id);
 }
 
-/* False: the call was failed. */
+/* Checks @j against the local state. Returns false if the call has failed. */
 static bool may_join(struct api_call *call, const struct fsm_join *j) {
     struct replica *r = call->api->replica;
     const char *why = NULL;
@@ -206,7 +207,8 @@ static bool may_join(struct api_call *call, const struct fsm_join *j) {
     return !call->ended;
 }
 
-/* Strangers get no further than this: what they say is never in the log. */
+/* Checks the join token before proposing, so that an unauthenticated request never reaches the Raft
+ * log. */
 static void on_look(struct api_call *call, void *request) {
     const Chronos__V1__JoinRequest *req = request;
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
@@ -282,7 +284,7 @@ void handle_renew_certificate(struct api_call *call, void *request) {
         return;
     if (!rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, worker, sizeof(worker))) {
         api_fail(call, RPC_PERMISSION_DENIED,
-                 "only a worker that shows its certificate gets a new one");
+                 "only a worker that presents its current certificate can renew it");
         return;
     }
     (void) hex_encode(replica_cluster_id(call->api->replica), 16, cluster);

@@ -1,12 +1,14 @@
-/* ClusterService.DeclareWorkerLost and ForgetWorker: an operator says that nothing runs at a worker
- * any more, and that it need not be remembered. Thread: the loop's. */
+/* ClusterService.DeclareWorkerLost and ForgetWorker. With the first, an operator declares that a
+ * worker no longer runs any jobs. The second removes the worker's record.
+ *
+ * Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <string.h>
 
-/* False: the call was failed. */
+/* Returns true if the command succeeded. Otherwise fails the call. */
 static bool is_done(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *result = api_result(call, res);
 
@@ -15,11 +17,12 @@ static bool is_done(struct api_call *call, const struct replica_proposed *res) {
     if (result->code == FSM_OK)
         return true;
     if (result->code == FSM_NOT_FOUND)
-        api_fail(call, RPC_NOT_FOUND,
-                 "worker_id: no such worker is known; the cluster's status lists them");
+        api_fail(
+            call, RPC_NOT_FOUND,
+            "worker_id: there is no such worker; \"chronos worker list\" shows the known workers");
     else
         api_fail(call, RPC_FAILED_PRECONDITION, "worker_id: %s",
-                 result->reason ? result->reason : "the worker has come back meanwhile");
+                 result->reason ? result->reason : "the worker has reconnected");
     return false;
 }
 
@@ -28,7 +31,7 @@ static void on_declared(struct api_call *call, const struct replica_proposed *re
 
     if (!is_done(call, res))
         return;
-    for (size_t i = 0; i < res->output->events_count; i++) /* ends of others may follow from it */
+    for (size_t i = 0; i < res->output->events_count; i++) /* may include dependent jobs */
         resp.jobs += res->output->events[i].from == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING &&
                      res->output->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;
     resp.index = res->index;
@@ -48,7 +51,7 @@ void handle_declare_worker_lost(struct api_call *call, void *request) {
     body.n_items = 1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_LOSE_WORKER;
     cmd.lose_worker = &body;
-    /* Not proposed twice: the worker may have come back in between. */
+    /* The proposal is not retried, because the worker may have reconnected in the meantime. */
     api_propose(call, &cmd, 0, on_declared);
 }
 
@@ -74,6 +77,7 @@ void handle_forget_worker(struct api_call *call, void *request) {
     body.n_items = 1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_FORGET_WORKERS;
     cmd.forget_workers = &body;
-    /* Not proposed twice: the worker may have come back, and be lost again, in between. */
+    /* The proposal is not retried, because the worker may have reconnected and been lost again in
+     * the meantime. */
     api_propose(call, &cmd, 0, on_forgotten);
 }

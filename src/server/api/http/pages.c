@@ -25,7 +25,7 @@ static void openapi_on_get(const struct page_call *p, struct http_answer *ret) {
 
 /* clang-format off */
 const struct page pages[] = {
-    /* path, also below it, who may, also tokens for some queues and schedules, what it shows */
+    /* path, is a prefix, required role, allows scoped tokens, handler */
     {"/healthz", false, API_ANYBODY, true, health_on_live},
     {"/readyz", false, API_ANYBODY, true, health_on_ready},
     {"/metrics", false, API_VIEWER, false, metrics_on_get},
@@ -58,7 +58,7 @@ bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
     if (status != 0) {
         http_answer_text(&answer, status, why);
     } else if (strcmp(q.method, "GET") != 0) {
-        http_answer_text(&answer, 405, "only GET\n");
+        http_answer_text(&answer, 405, "this page supports only GET and HEAD\n");
         http_answer_add(&answer, "allow", "GET, HEAD");
     } else {
         enum access_verdict verdict = access_check_page(&call, page, &answer);

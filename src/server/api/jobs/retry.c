@@ -2,7 +2,7 @@
  *
  * The handler checks the caller's permission for each job and sorts the jobs into dependency order.
  * The state machine decides everything else. It retries each job at most once, so both the node and
- * the client may safely repeat the request. Thread: the loop. */
+ * the client may safely repeat the request. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
 #include "lib/domain/job_id.h"
@@ -25,7 +25,7 @@ struct wanted {
     const char *message;
 };
 
-/* What a call keeps until its command is applied. */
+/* The state that a call keeps until its command is applied. */
 struct retries {
     struct arena texts;
     size_t count;
@@ -227,8 +227,8 @@ static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *re
         struct wanted *w = &x->items[x->count];
 
         if (job_id_parse(req->job_ids[x->count], &w->seq) != 0) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "job_ids[%zu]: is no job id, as a submit returned it", x->count);
+            api_fail(call, RPC_INVALID_ARGUMENT, "job_ids[%zu]: is not a job id such as j11",
+                     x->count);
             return false;
         }
         w->origin = w->seq;
