@@ -10,6 +10,7 @@ import json
 import pathlib
 import re
 import sys
+import time
 import urllib.error
 import urllib.request
 
@@ -139,7 +140,7 @@ def test_page(c, w):
     def troubles():
         texts[:] = [get(n)[1] for n in w.cluster.live()]
         return {(name, dict(labels)["schedule"]) for p in map(parse, texts) for name, labels in p
-                if name.startswith("chronos_schedule_")}
+                if name.startswith("chronos_schedule_") and "last_success" not in name}
     want = {("chronos_schedule_broken_since_timestamp_seconds", "bad.one"),
             ("chronos_schedule_late", "late_one")}
     c.check("what is wrong with schedules has their names",
@@ -159,6 +160,30 @@ def test_page(c, w):
     c.check("nothing secret", SECRET not in "".join(texts))
 
 
+def test_schedule_series(c, w):
+    def value(name):
+        return parse(get(w.cluster.leader())[1]).get(
+            (f"chronos_schedule_last_success_{name}_seconds", frozenset({("schedule", "books")})))
+
+    def run():
+        before = total(w.read(), "chronos_jobs_finished_total", queue="nightly")
+        w.cluster.leader().client.schedule("TriggerSchedule", name="books")
+        return checks.wait_for(lambda: total(w.read(), "chronos_jobs_finished_total", queue="nightly") > before, 20)
+    mark = pathlib.Path(w.cluster.directory, "ran")
+    w.cluster.cli("schedule", "create", "books", "--cron", "@manual", "--queue", "nightly", "--shell",
+                  f"mkdir {mark} && sleep 0.3")
+    failed = ("chronos_jobs_finished_total",
+              frozenset({("queue", "nightly"), ("outcome", "failed"), ("reason", "timeout")}))
+    c.check("every node has the counters of the schedule's queue before its first run",
+            checks.wait_for(lambda: [p.get(failed) for p in w.read()] == [0, 0, 0], 10))
+    c.equal("there is no last success yet", (value("timestamp"), value("duration")), (0, None))
+    started = time.time()
+    c.require("a run succeeds", run())
+    success = value("timestamp"), value("duration")
+    c.check("its time and duration are reported",
+            started - 1 <= success[0] <= time.time() + 1 and 0.3 <= success[1] <= time.time() - started, success)
+
+
 def test_closed(c, w):
     code, out, err = w.cluster.cli("cluster", "close")
     admin = re.search(r"chr_\w+", out)
@@ -174,7 +199,8 @@ def test_closed(c, w):
 
 
 def main():
-    checks.run(*checks.bind(Watched(), test_counts, test_leader_is_killed, test_page, test_closed))
+    checks.run(*checks.bind(Watched(), test_counts, test_leader_is_killed, test_page, test_schedule_series,
+                            test_closed))
 
 
 if __name__ == "__main__":

@@ -5,6 +5,8 @@
 
 #include "server/api/metrics/metrics.h"
 
+#include "chronos/v1/schedule_service.pb-c.h"
+
 #include <string.h>
 
 #define PAGE_BYTES_MAX (8UL * 1024 * 1024)
@@ -135,6 +137,11 @@ static void test_follower(void **state) {
     (void) state;
     has(page, "chronos_node_leader 0");
     has(page, "chronos_ticks_total{outcome=\"fired\",reason=\"on_time\"} 0");
+    has(page, "chronos_jobs_submitted_total{queue=\"default\"} 0");
+    has(page, "chronos_job_run_seconds_count{queue=\"default\"} 0");
+    has(page,
+        "chronos_rpc_handled_total{method=\"chronos.v1.JobService/SubmitJob\",code=\"INTERNAL\"} "
+        "0");
     has_no(page, "chronos_jobs{");
     has_no(page, "chronos_workers");
     has_no(page, "chronos_schedules");
@@ -143,12 +150,57 @@ static void test_follower(void **state) {
     world_free(w);
 }
 
+static size_t count_of(const char *page, const char *text) {
+    size_t n = 0;
+
+    for (; (page = strstr(page, text)); page++)
+        n++;
+    return n;
+}
+
+/* Goal: the number of series stays within its limits if each schedule has its own queue. */
+static void test_limits(void **state) {
+    struct world *w = world_new(1, 1000, 256);
+    struct answer a;
+    char *page;
+
+    (void) state;
+    submit(w, 5000, &a);
+    free(a.data);
+    for (int i = 0; i < METRICS_SCHEDULES_MAX + 2; i++) {
+        Chronos__V1__CreateScheduleRequest req = CHRONOS__V1__CREATE_SCHEDULE_REQUEST__INIT;
+        Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
+        Chronos__V1__SubmitJobRequest unused;
+        Chronos__V1__JobSpec job;
+        Chronos__V1__Noop noop;
+        char name[16], manual[] = "@manual", *cron = manual;
+
+        (void) snprintf(name, sizeof(name), "s%d", i);
+        noop_request(&unused, &job, &noop);
+        spec.name = job.queue = name;
+        spec.job = &job;
+        spec.n_cron = 1;
+        spec.cron = &cron;
+        req.spec = &spec;
+        call(w, "/chronos.v1.ScheduleService/CreateSchedule", &req.base, 5000, &a);
+        assert_int_equal(a.code, RPC_OK);
+        free(a.data);
+    }
+    page = page_of(w);
+    assert_int_equal(count_of(page, "_last_success_timestamp_seconds{"), METRICS_SCHEDULES_MAX);
+    has(page, "chronos_schedule_last_success_timestamp_seconds{schedule=\"s0\"} 0");
+    has(page, "chronos_schedules_omitted 2");
+    assert_int_equal(count_of(page, "chronos_jobs_submitted_total{"), FSM_TALLY_QUEUES_MAX + 1);
+    has(page, "chronos_jobs_submitted_total{queue=\"(other)\"} 0");
+    free(page);
+    world_free(w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_text),
-        cmocka_unit_test(test_no_room),
-        cmocka_unit_test(test_leader),
-        cmocka_unit_test(test_follower),
+        cmocka_unit_test(test_text),   cmocka_unit_test(test_no_room),
+        cmocka_unit_test(test_leader), cmocka_unit_test(test_follower),
+        cmocka_unit_test(test_limits),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

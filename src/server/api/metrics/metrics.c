@@ -9,6 +9,7 @@
 #include "net/rpc/rpc_code.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define ALARM_NAME_BYTES 64
@@ -83,7 +84,8 @@ static void put_alarms(const struct api *a, struct metrics_text *t) {
     /* These alarms are reported as 0 while they are not raised. */
     static const char *const known[] = {ALARM_DISK_FULL, "clock_suspect",   "scrub",
                                         "no_worker",     "backup_overdue",  "backup_failed",
-                                        ALARM_DIVERGED,  ALARM_NO_MAJORITY, ALARM_REPAIRED};
+                                        ALARM_DIVERGED,  ALARM_NO_MAJORITY, ALARM_REPAIRED,
+                                        "certificate",   "notify",          "heartbeat"};
     const char *alarms[REPLICA_ALARMS_MAX];
     size_t count = replica_alarms(a->replica, alarms);
 
@@ -126,11 +128,10 @@ static void put_calls(const struct api *a, struct metrics_text *t) {
     metrics_begin(t, "chronos_rpc_handled_total");
     for (size_t i = 0; (c = api_counts_of(a, i)); i++)
         for (size_t code = 0; code < ARRAY_LEN(c->ended); code++)
-            if (code == RPC_OK || c->ended[code] > 0)
-                metrics_value(t,
-                              METRICS_LABELS("method", c->path + 1, "code",
-                                             rpc_code_name((enum rpc_code) code)),
-                              c->ended[code]);
+            metrics_value(
+                t,
+                METRICS_LABELS("method", c->path + 1, "code", rpc_code_name((enum rpc_code) code)),
+                c->ended[code]);
     metrics_begin(t, "chronos_rpc_handling_seconds_total");
     for (size_t i = 0; (c = api_counts_of(a, i)); i++)
         metrics_us(t, METRICS_LABELS("method", c->path + 1), c->spent_ns / NS_PER_US);
@@ -160,8 +161,12 @@ static void put_process(const struct api *a, struct metrics_text *t,
 int metrics_write(struct api *a, struct buf *out) {
     const char *version = replica_settings(a->replica)->version;
     struct metrics_text t = {.out = out};
+    _cleanup_(freep) struct metrics_schedules *schedules = calloc(1, sizeof(*schedules));
     struct replica_figures f;
 
+    if (!schedules)
+        return -ENOMEM;
+    metrics_schedules_read(a, schedules);
     replica_figures(a->replica, &f);
     metrics_begin(&t, "chronos_build_info");
     metrics_value(&t, METRICS_LABELS("version", version ? version : ""), 1);
@@ -172,7 +177,8 @@ int metrics_write(struct api *a, struct buf *out) {
     put_certificates(a, &t);
     put_calls(a, &t);
     put_process(a, &t, &f);
-    metrics_jobs(a, &t);
+    metrics_jobs(a, schedules, &t);
+    metrics_schedules_write(a, schedules, &t);
     metrics_cluster(a, &t);
     return t.error;
 }

@@ -6,7 +6,10 @@
  * gauges are reported only by the leader.
  *
  * The values are maintained as events happen, so the cost of a scrape does not depend on the number
- * of jobs and schedules.
+ * of jobs. It reads a bounded number of schedules.
+ *
+ * Prometheus does not count the first sample of a series as an increase, so every counter must be
+ * written as 0 before its first event.
  *
  * To add a metric, add a row to metrics_table.c, call metrics_begin() and write its values in one
  * of metrics*.c, and run `make docs`.
@@ -15,6 +18,8 @@
 #pragma once
 
 #include "server/api/metrics/metrics_text.h"
+
+#include "core/fsm/fsm.h"
 
 #include <protobuf-c/protobuf-c.h>
 
@@ -50,5 +55,29 @@ int metrics_write(struct api *a, struct buf *out) _must_check_;
  * @ret. */
 const char *metrics_word(const ProtobufCEnumDescriptor *d, int value, char ret[METRICS_WORD_BYTES]);
 
-void metrics_jobs(struct api *a, struct metrics_text *t);    /* metrics_jobs.c */
-void metrics_cluster(struct api *a, struct metrics_text *t); /* metrics_cluster.c */
+#define METRICS_SCHEDULES_MAX 1000
+
+struct metrics_schedule {
+    char name[FSM_SCHEDULE_NAME_BYTES_MAX + 1];
+    int64_t success_ms;  /* when the last successful run finished, or 0 */
+    int64_t duration_ms; /* of that run */
+};
+
+/* The data that one scrape reads from the records of schedules. */
+struct metrics_schedules {
+    struct metrics_schedule items[METRICS_SCHEDULES_MAX];
+    size_t count;
+    /* The queues that will get jobs but have no counters yet: the default and those of @items. */
+    char queues[FSM_TALLY_QUEUES_MAX][FSM_QUEUE_BYTES_MAX + 1];
+    size_t queue_count;
+};
+
+/* Fills @all, which must be zeroed. */
+void metrics_schedules_read(struct api *a, struct metrics_schedules *all);
+void metrics_schedules_write(struct api *a, const struct metrics_schedules *all,
+                             struct metrics_text *t);
+/* Returns true if no further queue can get its own series. */
+bool metrics_queues_full(const struct fsm *f, const struct metrics_schedules *all);
+
+void metrics_jobs(struct api *a, const struct metrics_schedules *all, struct metrics_text *t);
+void metrics_cluster(struct api *a, struct metrics_text *t);

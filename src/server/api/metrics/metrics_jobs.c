@@ -4,7 +4,7 @@
 #include "server/api/api_impl.h"
 #include "core/node/duty.h"
 
-#define EXIT_CODE CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE
+#define OTHER_QUEUES "(other)"
 
 typedef void put_row(const struct api *a, const struct fsm_tally *row, const char *queue,
                      struct metrics_text *t);
@@ -17,7 +17,7 @@ static void each(const struct api *a, struct metrics_text *t, put_row *put) {
 
     for (size_t i = 0; (row = fsm_tally_at(f, i)); i++)
         if (!row->is_rest || row->submitted + row->pending + row->running > 0)
-            put(a, row, row->is_rest ? "(other)" : row->name, t);
+            put(a, row, row->is_rest ? OTHER_QUEUES : row->name, t);
 }
 
 /* ---- event counters, on all nodes ------------------------------------------------------------ */
@@ -28,10 +28,9 @@ static void put_submitted(const struct api *a, const struct fsm_tally *row, cons
     metrics_value(t, METRICS_LABELS("queue", queue), row->submitted);
 }
 
-/* Writes the common outcomes even if they are 0, so that Prometheus sees the first one as an
- * increase. */
 static void put_finished(const struct api *a, const struct fsm_tally *row, const char *queue,
                          struct metrics_text *t) {
+    const ProtobufCEnumDescriptor *reasons = &chronos__v1__failure_reason__descriptor;
     char word[METRICS_WORD_BYTES];
 
     (void) a;
@@ -40,12 +39,11 @@ static void put_finished(const struct api *a, const struct fsm_tally *row, const
     metrics_value(t, METRICS_LABELS("queue", queue, "outcome", "cancelled", "reason", ""),
                   row->cancelled);
     for (int i = 0; i < FSM_TALLY_REASONS; i++)
-        if (row->failed[i] > 0 || i == (int) EXIT_CODE)
-            metrics_value(
-                t,
-                METRICS_LABELS("queue", queue, "outcome", "failed", "reason",
-                               metrics_word(&chronos__v1__failure_reason__descriptor, i, word)),
-                row->failed[i]);
+        if (row->failed[i] > 0 || (i > 0 && protobuf_c_enum_descriptor_get_value(reasons, i)))
+            metrics_value(t,
+                          METRICS_LABELS("queue", queue, "outcome", "failed", "reason",
+                                         metrics_word(reasons, i, word)),
+                          row->failed[i]);
 }
 
 static void put_repeated(const struct api *a, const struct fsm_tally *row, const char *queue,
@@ -64,28 +62,41 @@ static void put_repeated(const struct api *a, const struct fsm_tally *row, const
 static void put_wait(const struct api *a, const struct fsm_tally *row, const char *queue,
                      struct metrics_text *t) {
     (void) a;
-    if (buckets_count(&row->wait) > 0)
-        metrics_buckets(t, METRICS_LABELS("queue", queue), &row->wait, &buckets_long);
+    metrics_buckets(t, METRICS_LABELS("queue", queue), &row->wait, &buckets_long);
 }
 
 static void put_run(const struct api *a, const struct fsm_tally *row, const char *queue,
                     struct metrics_text *t) {
     (void) a;
-    if (buckets_count(&row->run) > 0)
-        metrics_buckets(t, METRICS_LABELS("queue", queue), &row->run, &buckets_long);
+    metrics_buckets(t, METRICS_LABELS("queue", queue), &row->run, &buckets_long);
 }
 
-static void put_events(const struct api *a, struct metrics_text *t) {
+/* Calls @put for each row, and with zeros for each queue that is expected to get jobs. */
+static void each_counted(const struct api *a, const struct metrics_schedules *all,
+                         struct metrics_text *t, put_row *put) {
+    static const struct fsm_tally zeros = {0};
+    const struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_tally *row;
+
+    for (size_t i = 0; i < all->queue_count; i++)
+        put(a, &zeros, all->queues[i], t);
+    for (size_t i = 0; (row = fsm_tally_at(f, i)); i++)
+        if (!row->is_rest || metrics_queues_full(f, all))
+            put(a, row, row->is_rest ? OTHER_QUEUES : row->name, t);
+}
+
+static void put_events(const struct api *a, const struct metrics_schedules *all,
+                       struct metrics_text *t) {
     metrics_begin(t, "chronos_jobs_submitted_total");
-    each(a, t, put_submitted);
+    each_counted(a, all, t, put_submitted);
     metrics_begin(t, "chronos_jobs_finished_total");
-    each(a, t, put_finished);
+    each_counted(a, all, t, put_finished);
     metrics_begin(t, "chronos_attempts_repeated_total");
-    each(a, t, put_repeated);
+    each_counted(a, all, t, put_repeated);
     metrics_begin(t, "chronos_job_wait_seconds");
-    each(a, t, put_wait);
+    each_counted(a, all, t, put_wait);
     metrics_begin(t, "chronos_job_run_seconds");
-    each(a, t, put_run);
+    each_counted(a, all, t, put_run);
 }
 
 /* ---- gauges, on the leader only -------------------------------------------------------------- */
@@ -149,8 +160,8 @@ static void put_present(const struct api *a, struct metrics_text *t) {
                       fsm_jobs_count(replica_fsm(a->replica), ended[i]));
 }
 
-void metrics_jobs(struct api *a, struct metrics_text *t) {
-    put_events(a, t);
+void metrics_jobs(struct api *a, const struct metrics_schedules *all, struct metrics_text *t) {
+    put_events(a, all, t);
     if (replica_is_leader(a->replica))
         put_present(a, t);
 }

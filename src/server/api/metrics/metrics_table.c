@@ -89,6 +89,14 @@ const struct metric metrics_table[] = {
     {"chronos_schedule_late", "schedule", "gauge", METRIC_LEADER,
      "1 while a run of the schedule is past its start or finish deadline or takes too long, and "
      "absent otherwise."},
+    {"chronos_schedule_last_success_timestamp_seconds", "schedule", "gauge", METRIC_LEADER,
+     "Time at which the schedule's last successful run finished, or 0 if none of its last 20 runs "
+     "succeeded. Only the 1,000 oldest schedules are reported."},
+    {"chronos_schedule_last_success_duration_seconds", "schedule", "gauge", METRIC_LEADER,
+     "Duration of the schedule's last successful run, including retries. It is absent if there "
+     "was none."},
+    {"chronos_schedules_omitted", "", "gauge", METRIC_LEADER,
+     "Schedules that have no last-success series because of the limit of 1,000."},
     {"chronos_workers", "state", "gauge", METRIC_LEADER,
      "Workers, by the states that \"chronos status\" shows."},
     {"chronos_worker_slots", "state", "gauge", METRIC_LEADER,

@@ -1,0 +1,90 @@
+/* Metrics that need the records of schedules. See metrics.h.
+ *
+ * Only the oldest METRICS_SCHEDULES_MAX schedules are read. This bounds the cost of a scrape, and a
+ * new schedule never displaces the series of an existing one. */
+#include "server/api/metrics/metrics.h"
+
+#include "server/api/api_impl.h"
+#include "core/node/duty.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define RECORD_BYTES_MAX ((size_t) 16 * 1024 * 1024)
+
+static bool has_series(const struct fsm *f, const struct metrics_schedules *all,
+                       const char *queue) {
+    const struct fsm_tally *row;
+
+    for (size_t i = 0; i < all->queue_count; i++)
+        if (strcmp(all->queues[i], queue) == 0)
+            return true;
+    for (size_t i = 0; (row = fsm_tally_at(f, i)); i++)
+        if (strcmp(row->name, queue) == 0)
+            return true;
+    return false;
+}
+
+/* Adds @queue to the unused queues, if it has no row yet and a row would be available for it. */
+static void add_queue(const struct fsm *f, struct metrics_schedules *all, const char *queue) {
+    if (!metrics_queues_full(f, all) && !has_series(f, all, queue))
+        (void) snprintf(all->queues[all->queue_count++], sizeof(all->queues[0]), "%s", queue);
+}
+
+bool metrics_queues_full(const struct fsm *f, const struct metrics_schedules *all) {
+    /* The shared row follows the others, so its index is their number. */
+    return fsm_tally_at(f, FSM_TALLY_QUEUES_MAX - all->queue_count) != NULL;
+}
+
+static void take_last_success(const Chronos__Internal__V1__ScheduleRecord *rec,
+                              struct metrics_schedule *out) {
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    size_t count = fsm_schedule_runs(rec, runs);
+
+    for (const struct fsm_run *x = runs; x < runs + count; x++) {
+        if (x->state != CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
+            x->ended_ms < out->success_ms)
+            continue;
+        out->success_ms = x->ended_ms;
+        out->duration_ms = x->began_ms != 0 ? x->ended_ms - x->began_ms : 0;
+    }
+}
+
+void metrics_schedules_read(struct api *a, struct metrics_schedules *all) {
+    struct fsm *f = replica_fsm(a->replica);
+    struct arena arena;
+
+    add_queue(f, all, SCHEMA_JOB_SPEC_QUEUE_DEFAULT);
+    arena_init(&arena, RECORD_BYTES_MAX);
+    for (const struct fsm_schedule *s = fsm_schedule_first(f);
+         s && all->count < METRICS_SCHEDULES_MAX; s = s->next) {
+        struct metrics_schedule *out = &all->items[all->count];
+        Chronos__Internal__V1__ScheduleRecord *rec;
+
+        arena_clear(&arena);
+        if (fsm_read_schedule(f, s->seq, &arena, &rec) != 0)
+            break; /* keep the rest of the page; chronos_schedules_omitted shows the loss */
+        (void) snprintf(out->name, sizeof(out->name), "%s", rec->name);
+        take_last_success(rec, out);
+        add_queue(f, all, rec->queue);
+        all->count++;
+    }
+    arena_done(&arena);
+}
+
+void metrics_schedules_write(struct api *a, const struct metrics_schedules *all,
+                             struct metrics_text *t) {
+    const struct metrics_schedule *end = all->items + all->count;
+
+    if (!replica_is_leader(a->replica))
+        return;
+    metrics_begin(t, "chronos_schedule_last_success_timestamp_seconds");
+    for (const struct metrics_schedule *s = all->items; s < end; s++)
+        metrics_ms(t, METRICS_LABELS("schedule", s->name), s->success_ms);
+    metrics_begin(t, "chronos_schedule_last_success_duration_seconds");
+    for (const struct metrics_schedule *s = all->items; s < end; s++)
+        if (s->success_ms != 0)
+            metrics_ms(t, METRICS_LABELS("schedule", s->name), s->duration_ms);
+    metrics_begin(t, "chronos_schedules_omitted");
+    metrics_value(t, NULL, fsm_schedules_count(replica_fsm(a->replica)) - all->count);
+}
