@@ -294,6 +294,7 @@ struct world {
     uint64_t lease_ns, beat_ns, commit_timeout_ns;
     uint64_t client_gap_ns;
     uint64_t slow_ns;       /* at most, of a message that is slow */
+    uint64_t hang_until_ns; /* until then, some attempts do not finish */
     uint32_t long_permille; /* of attempts that may outlive a lease */
     uint64_t lost_after_ns; /* a silence borne, of jobs that do not say it */
     bool old_workers;       /* programs of the release before are among them */

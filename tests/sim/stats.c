@@ -143,6 +143,7 @@ static const char *const names[] = {
     [SIM_STAT_PLAYED_CLOCKS] = "scenarios wrong-clocks",
     [SIM_STAT_PLAYED_QUICK_RESTART] = "scenarios quick-restart",
     [SIM_STAT_PLAYED_DIVERGENCE] = "scenarios divergence",
+    [SIM_STAT_PLAYED_STALL] = "scenarios stall",
     [SIM_STAT_DIVERGENCES] = "divergences planted",
     [SIM_STAT_DIVERGENCES_UNDECIDED] = "divergences without a majority",
     [SIM_STAT_QUARANTINED_LEADERS] = "leaders quarantined",
@@ -221,6 +222,10 @@ static const char *const names[] = {
     [SIM_STAT_RUNS_FAILED] = "runs of schedules that failed",
     [SIM_STAT_PROMISES_BROKEN] = "runs that did not start in time, as promised",
     [SIM_STAT_RUNS_MENDED] = "of them those that completed when they were run again",
+    [SIM_STAT_OVERDUE] = "schedules whose runs were long overdue",
+    [SIM_STAT_DEPENDENTS_OVERDUE] = "dependent schedules whose runs were long overdue",
+    [SIM_STAT_STALL_NOTICES] = "failures reported while a stall was possible",
+    [SIM_STAT_REPORTS_DEFERRED] = "failures reported after a rule or notifier changed",
     [SIM_STAT_CLOCK_STEPS] = "steps of the cluster's time",
     [SIM_STAT_SCHEDULES_REWOUND] = "schedules brought back to now",
     [SIM_STAT_PLANS_STALE] = "plans that came too late",
@@ -308,6 +313,12 @@ static const struct {
     {SIM_STAT_MODELS_LOST, SIM_STAT_INFORMATIVE},     /* what could not be compared: the fewer the
                                                          better */
     {SIM_STAT_JOB_MODELS_LOST, SIM_STAT_INFORMATIVE}, /* likewise */
+    /* These are common only with --scenario stall. */
+    {SIM_STAT_PLAYED_STALL, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_OVERDUE, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_DEPENDENTS_OVERDUE, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_STALL_NOTICES, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_REPORTS_DEFERRED, SIM_STAT_INFORMATIVE},
     /* Only --scenario divergence reaches these. */
     {SIM_STAT_PLAYED_DIVERGENCE, SIM_STAT_INFORMATIVE},
     {SIM_STAT_DIVERGENCES, SIM_STAT_INFORMATIVE},

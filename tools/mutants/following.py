@@ -15,8 +15,8 @@ MUTANTS = [
      "    if (x->had != all)\n        return WAIT;\n", "", {"says": SEEN}),
     # Clients seldom backfill the same past tick of two schedules.
     ("follow-backfill-passed-by-the-clock", "src/core/fsm/schedules/schedule_follow.c",
-     "        if (o->items[i].held || (o->items[i].had & bit))\n            i++;\n        else",
-     "        if (o->items[i].had & bit)\n            i++;\n        else",
+     "held || (o->items[i].had & bit)) {\n            i++;\n            continue;\n        }\n        unshared",
+     "had & bit) {\n            i++;\n            continue;\n        }\n        unshared",
      {"says": "test_backfilled", "by": ["test_fsm_follow"]}),
     ("follow-span-recorded-by-each", "src/core/fsm/schedules/schedule_follow.c",
      "    bool known = e->tick_s <= rec->gap_last_s && e->last_tick_s >= rec->gap_first_s;", "    bool known = false;",

@@ -9,7 +9,7 @@ import { Output } from './output';
 import { link } from './route';
 import type { Job } from './types';
 import { Act, Facts, Heading, Shown, State, tell, Time } from './ui';
-import { attemptEnds, commandText, elapsedText, hasEnded, jobState, now, plain, resultText } from './words';
+import { attemptEnds, commandText, elapsedText, hasEnded, jobState, liveState, now, plain, resultText } from './words';
 
 const REFRESH_MS = 2000;
 
@@ -125,7 +125,7 @@ function StateLine({ job }: { job: Job }) {
   return (
     <p class="state-line">
       <span role="status">
-        <State state={jobState(job.state)} />
+        <State state={liveState(job)} />
         {job.cancel_requested && !hasEnded(job.state) && ' (being cancelled)'}
         {job.state === 'JOB_STATE_FAILED' && result && `, ${result}`}
       </span>

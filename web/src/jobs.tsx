@@ -6,7 +6,7 @@ import { useLoad } from './load';
 import { link } from './route';
 import type { Job, JobState } from './types';
 import { Command, Empty, Heading, Shown, State, Time } from './ui';
-import { commandText, elapsedText, jobState, now, plain, resultText } from './words';
+import { commandText, elapsedText, jobState, liveState, now, plain, resultText } from './words';
 
 const ROWS = 50;
 const REFRESH_MS = 5000;
@@ -32,7 +32,7 @@ function Row({ job }: { job: Job }) {
         </span>
       </th>
       <td class="two">
-        <State state={jobState(job.state)} />
+        <State state={liveState(job)} />
         {job.state === 'JOB_STATE_FAILED' && <span class="quiet">{resultText(job)}</span>}
       </td>
       <td class="at-worker">{plain(job.worker_id)}</td>

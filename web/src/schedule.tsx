@@ -14,7 +14,7 @@ import {
   commandText,
   elapsedText,
   isUnwell,
-  jobState,
+  runState,
   outcomeText,
   plain,
   reasonText,
@@ -91,7 +91,7 @@ function Durations({ s, ticks }: { s: Schedule; ticks: TickOutcome[] }) {
 }
 
 function TickRow({ t }: { t: TickOutcome }) {
-  const late = t.decided_at_ms - t.tick_ms;
+  const late = (t.run?.started_at_ms ?? 0) - t.tick_ms;
   const isByHand = t.reason === 'TICK_REASON_TRIGGER' || t.reason === 'TICK_REASON_BACKFILL';
   return (
     <tr>
@@ -106,7 +106,7 @@ function TickRow({ t }: { t: TickOutcome }) {
       </th>
       <td>
         {t.run ? (
-          <State state={jobState(t.run.state)} />
+          <State state={runState(t.run)} />
         ) : (
           <State state={[outcomeText(t), t.waiting ? 'warn' : t.fired ? 'quiet' : 'off']} />
         )}

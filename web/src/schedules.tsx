@@ -7,7 +7,7 @@ import { useLoad } from './load';
 import { link } from './route';
 import type { Methods, Schedule } from './types';
 import { Act, Command, Empty, Heading, Shown, State, Time } from './ui';
-import { elapsedText, isUnwell, jobState, now, plain, resultText, scheduleState, unwellText } from './words';
+import { elapsedText, isStalled, isUnwell, jobState, now, plain, resultText, scheduleState, unwellText } from './words';
 
 const ROWS = 50;
 const UNWELL_ROWS = 20;
@@ -60,9 +60,15 @@ function LastRun({ s }: { s: Schedule }) {
     return (
       <>
         <a href={link('jobs', id)}>
-          <State state={['Running', 'run']} />
+          <State state={s.running_jobs > 0 ? ['Running', 'run'] : ['Waiting', 'warn']} />
         </a>
-        <span class="quiet">{s.open_job_ids.length > 1 ? `${String(s.open_job_ids.length)} active runs` : id}</span>
+        <span class="quiet">
+          {s.running_jobs === 0 && !isStalled(s)
+            ? plain(s.waiting_reason)
+            : s.open_job_ids.length > 1
+              ? `${String(s.open_job_ids.length)} active runs`
+              : id}
+        </span>
       </>
     );
   }
@@ -100,7 +106,7 @@ function Why({ s }: { s: Schedule }) {
   return (
     <p class="cause">
       {plain(unwellText(s))}
-      {run && s.consecutive_failures > 0 && !s.alarm && `: ${resultText(run)}`}
+      {run && s.consecutive_failures > 0 && !s.alarm && !isStalled(s) && `: ${resultText(run)}`}
       {run?.last_line && s.consecutive_failures > 0 && <code>{plain(run.last_line)}</code>}
     </p>
   );

@@ -1,6 +1,6 @@
 /* The words of the command line (src/cli), so that a page and `chronos` say the same. */
 import { signal } from '@preact/signals';
-import type { Job, JobSpec, JobState, RunOutcome, Schedule, TickOutcome } from './types';
+import type { HealthReason, Job, JobSpec, JobState, RunOutcome, Schedule, TickOutcome } from './types';
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
@@ -91,6 +91,10 @@ const jobStates: Record<JobState, [string, Tone]> = {
 };
 
 export const jobState = (s: JobState): [string, Tone] => jobStates[s];
+/* A job on an unreachable worker is not known to be running. */
+export const liveState = (j: Job): [string, Tone] =>
+  j.unreachable_since_ms > 0 ? ['Unreachable', 'bad'] : jobState(j.state);
+export const runState = (r: RunOutcome): [string, Tone] => (r.waiting_reason ? ['Waiting', 'warn'] : jobState(r.state));
 export const hasEnded = (s: JobState): boolean =>
   s === 'JOB_STATE_COMPLETED' || s === 'JOB_STATE_FAILED' || s === 'JOB_STATE_CANCELLED';
 
@@ -130,23 +134,35 @@ export const attemptEnds: Record<string, string> = {
 
 /* ---- schedules ------------------------------------------------------------------------------- */
 
-/* What makes it unwell goes before the states of the command line: it is what somebody has to look at. */
+const problems: Partial<Record<HealthReason, string>> = {
+  HEALTH_REASON_CANNOT_FIRE: 'alarm',
+  HEALTH_REASON_LATE: 'late',
+  HEALTH_REASON_LONG: 'late',
+  HEALTH_REASON_MISSED: 'missed',
+};
+
+const healthReason = (s: Schedule): HealthReason => s.health?.reason ?? 'HEALTH_REASON_NONE';
+
+/* A problem takes precedence over the states "finished" and "paused". */
 export function scheduleState(s: Schedule): [string, Tone] {
-  if (s.alarm) return ['alarm', 'bad'];
-  if (s.consecutive_failures > 0) return ['failing', 'bad'];
-  if (s.late_runs.length > 0) return ['late', 'bad'];
-  if (s.missed > 0) return ['missed', 'bad'];
+  if (healthReason(s) !== 'HEALTH_REASON_NONE') return [problems[healthReason(s)] ?? 'failing', 'bad'];
   if (s.finished) return ['finished', 'quiet'];
   return s.paused ? ['paused', 'warn'] : ['active', 'quiet'];
 }
 
 export const isUnwell = (s: Schedule): boolean => scheduleState(s)[1] === 'bad';
 
+/* Returns true if the schedule is failing because due runs do not happen. */
+export const isStalled = (s: Schedule): boolean =>
+  scheduleState(s)[0] === 'failing' && healthReason(s) !== 'HEALTH_REASON_FAILED';
+
 /* Why it is unwell. */
 export function unwellText(s: Schedule): string {
   const n = s.consecutive_failures;
   const late = s.late_runs[0];
   if (s.alarm) return s.alarm;
+  if (s.health && isStalled(s))
+    return `Failing since ${timeText(s.health.failing_since_ms)}: ${s.health.message}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (n === 1) return `The last run failed at ${timeText(s.broken_since_ms)}`;
   if (n > 1) return `${String(n)} runs failed in a row since ${timeText(s.broken_since_ms)}`;
   if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;
@@ -160,8 +176,10 @@ function lateText({ promises: p, state }: RunOutcome): string {
   return state === 'JOB_STATE_RUNNING' ? 'started late' : 'missed its start deadline';
 }
 
+const ON_TIME_MS = 2000;
+
 const reasons: Record<string, string> = {
-  TICK_REASON_ON_TIME: 'on time',
+  TICK_REASON_ON_TIME: 'created on time',
   TICK_REASON_FAILOVER: 'late: leader changed',
   TICK_REASON_CATCH_UP: 'late: caught up',
   TICK_REASON_TRIGGER: 'manual',
@@ -182,6 +200,12 @@ const reasons: Record<string, string> = {
 
 export function reasonText(t: TickOutcome): string {
   const reason = reasons[t.reason] ?? 'unknown';
+  if (t.run?.waiting_reason) return t.run.waiting_reason;
+  if (t.run && t.reason === 'TICK_REASON_ON_TIME') {
+    const waited = t.run.started_at_ms - t.decided_at_ms;
+    if (t.run.started_at_ms === 0) return 'not started';
+    return waited > ON_TIME_MS ? `waited ${elapsedText(waited)} to start` : 'on time';
+  }
   if (!t.after) return reason;
   if (t.reason !== 'TICK_REASON_NOT_FOLLOWED') return `${reason}, while waiting for ${t.after}`;
   return `upstream ${t.after} ${t.job_id ? 'did not have the required result' : 'did not run'}`;

@@ -7,6 +7,7 @@
 #include "cli/commands.h"
 #include "cli/must.h"
 #include "core/node/alarm_names.h"
+#include "lib/domain/health.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "base/array.h"
@@ -84,24 +85,31 @@ static void add_failure(struct check *c, const char *about, const struct client_
 
 /* ---- schedules ------------------------------------------------------------------------------- */
 
+/* The values of HealthStatus are those of the exit codes. */
+static enum status status_of(Chronos__V1__HealthReason reason) {
+    return (enum status) health_status(reason);
+}
+
 static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const char *about) {
     char result[64], failures[SCHEDULE_FAILURES_BYTES], late[256];
 
-    if (schedule_is_broken(s)) {
+    if (schedule_is_stalled(s)) {
         c->broken++;
-        add(c, CRITICAL, about, "%s%s%s%s%s", schedule_failures_text(s, failures),
-            s->last_run ? ": " : "",
+        add(c, status_of(schedule_health(s)), about, "%s%s%s", schedule_failures_text(s, failures),
+            s->waiting_reason[0] ? "; " : "", s->waiting_reason);
+    } else if (schedule_is_broken(s)) {
+        c->broken++;
+        add(c, status_of(HEALTH_REASON(FAILED)), about, "%s%s%s%s%s",
+            schedule_failures_text(s, failures), s->last_run ? ": " : "",
             s->last_run ? schedule_run_text(s->last_run, result, sizeof(result)) : "",
             s->last_run && s->last_run->last_line[0] ? ": " : "",
             s->last_run ? s->last_run->last_line : "");
     }
     for (size_t i = 0; i < s->n_late_runs; i++) {
-        const Chronos__V1__Promises *p = s->late_runs[i]->promises;
-        bool only_long = p && p->start != CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN &&
-                         p->finish != CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN;
+        bool only_long = schedule_run_is_only_long(s->late_runs[i]);
 
         c->late++;
-        add(c, only_long ? WARNING : CRITICAL, about, "%s",
+        add(c, status_of(only_long ? HEALTH_REASON(LONG) : HEALTH_REASON(LATE)), about, "%s",
             schedule_late_text(s->late_runs[i], late, sizeof(late)));
     }
 }
@@ -112,12 +120,13 @@ static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
 
     (void) snprintf(about, sizeof(about), "schedule %.128s", s->spec->name);
     if (s->alarm[0])
-        add(c, CRITICAL, about, "cannot fire: %s", s->alarm);
+        add(c, status_of(HEALTH_REASON(CANNOT_FIRE)), about, "cannot fire: %s", s->alarm);
     look_at_runs(c, s, about);
     if (s->missed > 0) {
         c->missed += s->missed;
-        add(c, WARNING, about, "%" PRIu64 " tick%s did not run; see \"chronos schedule missed\"",
-            s->missed, s->missed == 1 ? "" : "s");
+        add(c, status_of(HEALTH_REASON(MISSED)), about,
+            "%" PRIu64 " tick%s did not run; see \"chronos schedule missed\"", s->missed,
+            s->missed == 1 ? "" : "s");
     }
     return 0;
 }

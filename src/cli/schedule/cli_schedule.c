@@ -26,10 +26,16 @@ int schedule_needs_level_2(struct client *c, const char *name, const char *featu
     return cli_fail(name, &e);
 }
 
-/* An answer without the schedule that it is about is none. */
+/* Prints the warnings of a response, and rejects one that has no schedule. */
 static int check_response(Chronos__V1__ScheduleResponse **io, struct client_error *reterr) {
-    if ((*io)->schedule && (*io)->schedule->spec)
+    if ((*io)->schedule && (*io)->schedule->spec) {
+        for (size_t i = 0; i < (*io)->n_warnings; i++) {
+            _cleanup_(freep) char *text = text_line((*io)->warnings[i]);
+
+            fprintf(stderr, "warning: %s: %s\n", (*io)->schedule->spec->name, text);
+        }
         return 0;
+    }
     chronos__v1__schedule_response__free_unpacked(*io, NULL);
     *io = NULL;
     *reterr =

@@ -63,11 +63,17 @@ struct schedule_filter {
 int schedule_each(struct client *c, const struct schedule_filter *f,
                   int (*each)(void *arg, const Chronos__V1__Schedule *s), void *arg) _must_check_;
 
-/* Its last run that was not cancelled has failed. */
+/* Returns the node's assessment. For a node older than 0.4.0, derives it from the other fields. */
+Chronos__V1__HealthReason schedule_health(const Chronos__V1__Schedule *s);
+/* Returns true if the last run failed, or if due runs do not happen. */
 bool schedule_is_broken(const Chronos__V1__Schedule *s);
+/* Returns true if the schedule is failing because due runs do not happen. */
+bool schedule_is_stalled(const Chronos__V1__Schedule *s);
+/* Returns true if an open run has missed only its longer_than deadline. */
+bool schedule_run_is_only_long(const Chronos__V1__RunOutcome *r);
 /* Describes the failures of a failing schedule: "3 runs failed in a row since ...". Returns @out.
  */
-#define SCHEDULE_FAILURES_BYTES 96
+#define SCHEDULE_FAILURES_BYTES 256
 const char *schedule_failures_text(const Chronos__V1__Schedule *s,
                                    char out[SCHEDULE_FAILURES_BYTES]);
 /* "ok", "exit code 3", "running". Returns @out. */

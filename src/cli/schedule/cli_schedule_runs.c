@@ -2,13 +2,40 @@
 #include "cli/job/cli_job.h"
 #include "cli/schedule/cli_schedule.h"
 
+#include "lib/domain/health.h"
+
 #include <inttypes.h>
 #include <string.h>
 
 #define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 
+bool schedule_run_is_only_long(const Chronos__V1__RunOutcome *r) {
+    const Chronos__V1__Promises *p = r->promises;
+
+    return p && p->start != CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN &&
+           p->finish != CHRONOS__V1__PROMISE_OUTCOME__PROMISE_OUTCOME_BROKEN;
+}
+
+Chronos__V1__HealthReason schedule_health(const Chronos__V1__Schedule *s) {
+    struct health_facts facts = {.cannot_fire = s->alarm[0] != '\0',
+                                 .failed = s->consecutive_failures > 0,
+                                 .too_long = s->n_late_runs > 0,
+                                 .missed = s->missed > 0};
+
+    if (s->health)
+        return s->health->reason;
+    for (size_t i = 0; i < s->n_late_runs; i++)
+        facts.late = facts.late || !schedule_run_is_only_long(s->late_runs[i]);
+    return health_reason(&facts);
+}
+
 bool schedule_is_broken(const Chronos__V1__Schedule *s) {
-    return s->consecutive_failures > 0;
+    return s->health ? s->health->failing_since_ms != 0 : s->consecutive_failures > 0;
+}
+
+bool schedule_is_stalled(const Chronos__V1__Schedule *s) {
+    return schedule_is_broken(s) && schedule_health(s) != HEALTH_REASON(FAILED) &&
+           (s->consecutive_failures == 0 || schedule_health(s) != HEALTH_REASON(CANNOT_FIRE));
 }
 
 const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes) {
@@ -21,7 +48,7 @@ const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_
     else if (r->state == STATE(CANCELLED))
         text = "cancelled";
     else if (r->state == STATE(RUNNING))
-        text = "running";
+        text = r->waiting_reason[0] != '\0' ? "unreachable" : "running";
     (void) snprintf(out, bytes, "%s", text);
     return out;
 }
@@ -41,7 +68,10 @@ const char *schedule_failures_text(const Chronos__V1__Schedule *s,
     char when[32];
 
     (void) text_time(s->broken_since_ms, when);
-    if (s->consecutive_failures == 1)
+    if (schedule_is_stalled(s))
+        (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "%s; failing since %s", s->health->message,
+                        text_time(s->health->failing_since_ms, when));
+    else if (s->consecutive_failures == 1)
         (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "the last run failed at %s", when);
     else
         (void) snprintf(out, SCHEDULE_FAILURES_BYTES, "%" PRIu64 " runs failed in a row since %s",
@@ -97,6 +127,7 @@ void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
 
     if (schedule_is_broken(s))
         text_field(columns, "Failing", schedule_failures_text(s, text));
+    text_field(columns, "Waiting", s->waiting_reason);
     if (s->missed > 0) {
         (void) snprintf(text, sizeof(text), "%" PRIu64 " tick%s since the last successful run",
                         s->missed, s->missed == 1 ? "" : "s");

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define LABEL_COLUMNS 14
+#define ON_TIME_MS 2000
 
 const char *schedule_state(const Chronos__V1__Schedule *s) {
     if (s->finished)
@@ -58,7 +59,7 @@ const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t
 const char *schedule_reason_text(Chronos__V1__TickReason r) {
     switch (r) {
     case CHRONOS__V1__TICK_REASON__TICK_REASON_ON_TIME:
-        return "on time";
+        return "created on time";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_FAILOVER:
         return "late: leader changed";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_CATCH_UP:
@@ -112,18 +113,29 @@ const struct table_column schedule_tick_columns[SCHEDULE_TICK_COLUMNS] = {
     {"JOB", TABLE_LEFT, false},  {"LATE", TABLE_RIGHT, false},   {"DETAILS", TABLE_LEFT, true},
 };
 
-/* How late a tick's run was decided; of what was asked for by hand that says nothing. */
+/* Returns the time from the tick to the start of its run. A manual run is never late. */
 static const char *lateness(const Chronos__V1__TickOutcome *o, char out[32]) {
-    bool by_hand = o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER ||
-                   o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
+    bool manual = o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER ||
+                  o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
 
-    if (!o->fired || o->waiting || by_hand || o->decided_at_ms < o->tick_ms)
+    if (!o->run || manual || o->run->started_at_ms < o->tick_ms)
         return "-";
-    return text_elapsed(o->decided_at_ms - o->tick_ms, out);
+    return text_elapsed(o->run->started_at_ms - o->tick_ms, out);
 }
 
-/* With whom decided it, where that was another schedule. */
+/* Describes why a tick ran or did not run. "On time" means that its run started promptly. */
 static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
+    char waited[32];
+
+    if (o->run && o->run->waiting_reason[0] != '\0')
+        return o->run->waiting_reason;
+    if (o->run && o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_ON_TIME) {
+        if (o->run->started_at_ms == 0)
+            return "not started";
+        (void) snprintf(out, 256, "waited %s to start",
+                        text_elapsed(MAX(o->run->started_at_ms - o->decided_at_ms, 0L), waited));
+        return o->run->started_at_ms - o->decided_at_ms > ON_TIME_MS ? out : "on time";
+    }
     if (o->after[0] == '\0')
         return schedule_reason_text(o->reason);
     if (o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED)

@@ -52,7 +52,9 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
     else
         table_add(t, NULL, "-");
     table_add(t, NULL, "%s", schedule_took_text(r, took));
-    if (r)
+    if (schedule_is_stalled(s))
+        table_add(t, "31", "%s", s->waiting_reason[0] ? s->waiting_reason : s->health->message);
+    else if (r)
         table_add(t, schedule_run_colour(r), "%s%s%s", schedule_run_text(r, result, sizeof(result)),
                   r->last_line[0] ? ": " : "", r->last_line);
     else
@@ -68,6 +70,8 @@ static void add_row(const struct listing *l, struct table *t, const Chronos__V1_
         table_add(t, "31", "failing");
     else if (active && s->n_late_runs > 0)
         table_add(t, "31", "late");
+    else if (active && s->waiting_reason[0] != '\0' && s->running_jobs == 0)
+        table_add(t, "33", "waiting");
     else
         table_add(t, schedule_state_colour(s), "%s", schedule_state(s));
     (void) schedule_next_text(s, next, sizeof(next));

@@ -34,6 +34,7 @@
 #define FSM_ADMISSION_LEVEL 4   /* retries obey all rules, and keys can be scoped */
 #define FSM_REOPEN_LEVEL 4      /* apply decides the same whether or not the node was restarted */
 #define FSM_WORDING_LEVEL 4     /* stored messages use their current wording */
+#define FSM_STALL_LEVEL 4       /* schedules whose due runs do not happen are failing */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)

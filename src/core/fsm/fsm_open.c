@@ -372,7 +372,7 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
     l->f->schedules_paused += s->paused;
     r = health_list(l->f, s);
     if (r == 0)
-        r = promises_follow(l->f, rec.seq, rec.promised);
+        r = promises_follow(l->f, &rec);
     if (r < 0)
         return r;
     if (!health_record_ok(&rec))

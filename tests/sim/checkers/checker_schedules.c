@@ -245,7 +245,7 @@ static void check_view(struct schedule_model *m, struct sim_node *n, const struc
         differs(w, n, s, "open runs", v->open_runs, s->open_count);
     if (v->buffered != s->waits_count)
         differs(w, n, s, "waiting ticks", v->buffered, s->waits_count);
-    if (v->broken != (s->failures > 0))
+    if (v->broken != (s->failures > 0 || v->stalled))
         differs(w, n, s, "broken", v->broken, s->failures > 0);
     if (v->alarmed != s->alarmed)
         differs(w, n, s, "alarm", v->alarmed, s->alarmed);
@@ -308,6 +308,8 @@ void checker_schedules(struct world *w, struct sim_node *n, bool all) {
         check_view(m, n, s, v);
         if (s->news || all)
             checker_health(m, n, s);
+        if (!w->failed)
+            checker_stall(m, n, s, v);
         v = v ? v->next : NULL;
         for (uint64_t i = s->first_ordinal; i < s->next_ordinal && !w->failed; i++)
             if (all || s->lines[i % MODEL_LINES].news)

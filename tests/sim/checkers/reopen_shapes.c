@@ -435,7 +435,8 @@ SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
 SHAPE(schedule_shape,
     SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
-    SAME(promised), SAME(late), SAME(unwell), CUSTOM(next, schedule_next),
+    SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
+    CUSTOM(next, schedule_next),
     CUSTOM(prev, schedule_prev));
 #undef SHAPE_TYPE
 
@@ -487,7 +488,7 @@ COMPARER(work_once, struct schedule_work) {
 
 #define SHAPE_TYPE struct schedule_work
 SHAPE(work_shape,
-    SAME(view), SAME(rerun), CUSTOM(once, work_once), /* unset between commands */
+    SAME(view), SAME(rerun), SAME(replacing), CUSTOM(once, work_once), /* unset between commands */
     /* Set by schedule_load(), or scratch. */
     LOCAL(entry), LOCAL(rec), LOCAL(open), LOCAL(open_count), LOCAL(open_cap), LOCAL(waits),
     LOCAL(waits_count), LOCAL(waits_cap), LOCAL(ran), LOCAL(ran_count), LOCAL(packed),

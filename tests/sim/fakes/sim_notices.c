@@ -3,6 +3,7 @@
  * notifications that the model expects, in order, except for as many as its notifier has counted as
  * lost. Single-threaded. */
 #include "sim/checkers/checker_model.h"
+#include "sim/models/schedule_model.h"
 
 #include "lib/domain/job_id.h"
 
@@ -168,6 +169,7 @@ static void check_receiver(struct world *w, unsigned to, const struct jm_notifie
         if (!match(expected, m, matched) &&
             !u64map_get(&expected->permitted, jm_message_key(m->index, m->event, m->subject)))
             fail_message(w, to, m, "was sent although no rule asks for it");
+        checker_stall_message(w->checker.schedules, to, m);
         if (x->id < newest && m->index > since && lost == 0)
             fail_message(w, to, m, "came after a later one");
         newest = MAX(newest, x->id);

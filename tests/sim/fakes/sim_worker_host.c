@@ -67,6 +67,8 @@ bool sim_worker_can_start(const struct sim_worker *wk, uint64_t seq,
 uint64_t sim_worker_draw_duration_ns(struct world *w) {
     bool may_be_slow = !w->healing && !w->restored;
 
+    if (w->now_ns < w->hang_until_ns && rng_chance(&w->rng, 300))
+        return w->hang_until_ns - w->now_ns;
     if (may_be_slow && rng_chance(&w->rng, w->long_permille))
         return rng_range(&w->rng, NS_PER_MS, 2 * w->lease_ns);
     /* Retries meet open runs and unique keys only if jobs take a while. */

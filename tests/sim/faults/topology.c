@@ -533,6 +533,11 @@ static const struct entry entries[] = {
      topology_divergence,
      topology_divergence_draw,
      SIM_STAT_PLAYED_DIVERGENCE},
+    {{"stall", "jobs hang for longer than the grace period of their schedules, and then recover"},
+     {1, 3},
+     topology_stall,
+     topology_stall_draw,
+     SIM_STAT_PLAYED_STALL},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is

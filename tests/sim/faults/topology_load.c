@@ -7,6 +7,8 @@
 #define SETTLE_TIMEOUTS 20
 #define BACKLOG_TIMEOUTS 30
 #define WORKLOAD_TIMEOUTS 90
+#define STALL_ROUNDS 14
+#define STALL_ROUND_TIMEOUTS 20
 
 void topology_crowd_draw(struct world *w) {
     w->node_options.wal.segment_bytes = 128 * 1024;
@@ -98,4 +100,35 @@ void topology_workload(struct world *w) {
         topology_wait(w, 2);
     }
     topology_wait(w, WORKLOAD_TIMEOUTS - before);
+}
+
+void topology_stall_draw(struct world *w) {
+    topology_workload_draw(w);
+    w->all_features = false;
+    w->features = 1U << SIM_PIPELINES | 1U << SIM_NOTIFICATIONS;
+}
+
+/* Clients define schedules and then leave them alone while attempts hang. Rules and notifiers keep
+ * changing, and a node restarts in between. */
+void topology_stall(struct world *w) {
+    const unsigned restart_in = (unsigned) rng_below(&w->rng, STALL_ROUNDS);
+
+    w->busy = true;
+    topology_wait(w, 20);
+    w->idle = true;
+    w->hang_until_ns = w->now_ns + (STALL_ROUNDS - 1) * STALL_ROUND_TIMEOUTS * TIMEOUT_NS;
+    for (unsigned i = 0; i < STALL_ROUNDS && !w->failed; i++) {
+        struct sim_node *n = topology_leader(w);
+
+        if (n && i == restart_in) {
+            sim_node_crash(n, false);
+            (void) sim_node_start(n);
+        } else if (n && sim_level(n) >= FSM_NOTICES_LEVEL) {
+            arena_clear(&w->arena);
+            sim_notifier_change(n);
+            sim_node_turn(n);
+        }
+        topology_wait(w, STALL_ROUND_TIMEOUTS);
+    }
+    w->idle = false;
 }

@@ -320,8 +320,10 @@ bool job_model_apply(struct job_model *m, uint64_t index,
         if (m->schedules)
             schedule_model_begin(m->schedules, c);
         command(m, c);
-        if (m->schedules)
+        if (m->schedules) {
             model_follow_settle(m->schedules);
+            model_stall_command_done(m->schedules, c->body_case == BODY(STEP_CLOCK));
+        }
         jm_follow_tell(m);
         jm_forget_workers(m);
     } else {

@@ -532,6 +532,8 @@ struct jm_rule jm_rule_read(ProtobufCBinaryData encoded);
 struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash);
 /* Expects one message, for the first of the JM_EVENT() bits in @events that @rule asks for. */
 void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject);
+/* Returns true if @rule asks for @event and has a recipient. */
+bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int event);
 /* Allows the current entry to cause messages for @event, if @rule asks for them. */
 void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event, uint64_t subject);
 /* @j does not belong to a schedule. */

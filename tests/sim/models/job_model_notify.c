@@ -114,6 +114,10 @@ void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events,
     }
 }
 
+bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int event) {
+    return rule->when & 1U << event && recipients(m, rule) != 0;
+}
+
 void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event,
                       uint64_t subject) {
     unsigned to = rule->when & 1U << event ? recipients(m, rule) : 0;

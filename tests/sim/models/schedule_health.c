@@ -40,27 +40,54 @@ static bool is_reminder(const struct model_schedule *s, int64_t remind_ms) {
     return false;
 }
 
+/* Returns true if the rule asks for a notification about the current failure. */
+static bool is_to_report(const struct schedule_model *m, const struct model_schedule *s,
+                         const struct jm_rule *rule) {
+    return !s->reported && s->failures >= rule->after &&
+           jm_notify_wanted(m->job_model, rule, FSM_NOTICE_BROKEN);
+}
+
+void model_health_report(struct schedule_model *m, struct model_schedule *s) {
+    const struct jm_rule rule = rule_of(m, s);
+
+    if (m->level < MODEL_STALL_LEVEL || s->stall.possible || !is_to_report(m, s, &rule))
+        return;
+    jm_notify(m->job_model, &rule, JM_EVENT(BROKEN), jm_text_hash(s->name));
+    sim_count(m->world, SIM_STAT_REPORTS_DEFERRED);
+    s->reported = true;
+}
+
 /* Records the notifications expected after a run has finished, or a retry has completed one.
  * @failures is the previous number of consecutive failures. */
-static void notify_run(struct schedule_model *m, const struct model_schedule *s,
-                       uint64_t failures) {
+static void notify_run(struct schedule_model *m, struct model_schedule *s, uint64_t failures) {
     const struct jm_rule rule = rule_of(m, s);
+    const bool tracks = m->level >= MODEL_STALL_LEVEL, failed = s->failures == failures + 1;
+    const bool first = tracks ? is_to_report(m, s, &rule) : s->failures == rule.after;
+    const bool reported = tracks ? s->reported : s->failures > rule.after;
     unsigned events = JM_EVENT(FINISHED);
 
-    if (s->failures == failures + 1 &&
-        (s->failures == rule.after || (s->failures > rule.after && is_reminder(s, rule.remind_ms))))
+    if (tracks && s->stall.possible) {
+        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_FINISHED, jm_text_hash(s->name));
+        return;
+    }
+    if (failed && (first || (reported && is_reminder(s, rule.remind_ms))))
         events |= JM_EVENT(BROKEN);
-    if (s->failures == 0 && failures >= rule.after)
+    if (s->failures == 0 && (failures >= rule.after || s->reported))
         events |= JM_EVENT(FIXED);
     jm_notify(m->job_model, &rule, events, jm_text_hash(s->name));
+    s->reported = tracks && s->failures > 0 && (s->reported || (failed && first));
+    s->stall.possible = !tracks && s->failures > 0;
 }
 
 /* The model knows whether a deadline was missed, but not which entry detects it. */
 void model_health_permit(struct schedule_model *m) {
-    for (const struct model_schedule *s = m->first; s && sim_has(m->world, SIM_NOTIFICATIONS);
-         s = s->next) {
-        const struct jm_rule rule = rule_of(m, s);
+    for (struct model_schedule *s = m->first; s; s = s->next) {
+        struct jm_rule rule;
 
+        model_stall_permit(m, s);
+        if (!sim_has(m->world, SIM_NOTIFICATIONS))
+            continue;
+        rule = rule_of(m, s);
         jm_notify_permit(m->job_model, &rule, FSM_NOTICE_LATE, jm_text_hash(s->name));
         jm_notify_permit(m->job_model, &rule, FSM_NOTICE_LONG, jm_text_hash(s->name));
     }
@@ -83,6 +110,13 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
         recount(s);
     }
     notify_run(m, s, failures);
+    if (run.state == S_FAILED)
+        model_stall_excuse(s);
+    if (run.state == S_COMPLETED)
+        model_stall_may_end(m, s);
+    /* With --on each, a success does not count while an older run is open. */
+    if (run.state == S_COMPLETED && (!s->on_each || s->open_count == 1))
+        model_stall_ended(m, s);
 }
 
 void model_health_job(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
@@ -137,11 +171,12 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
         s->missed = i == 0 ? 0 : s->missed;
         recount(s);
         notify_run(m, s, failures);
+        model_stall_may_end(m, s);
     }
     s->news = true;
 }
 
-static bool is_missed(int reason) {
+bool model_is_missed(int reason) {
     return reason == TICK_REASON(WINDOW) || reason == TICK_REASON(MISSED) ||
            reason == TICK_REASON(CAP);
 }
@@ -152,15 +187,17 @@ static bool is_promised(const struct model_schedule *s, const struct model_line 
            l->cause != TICK_REASON(BACKFILL) && s->promises.start_ms + s->promises.finish_ms > 0;
 }
 
-void model_health_line(const struct schedule_model *m, struct model_schedule *s,
+void model_health_line(struct schedule_model *m, struct model_schedule *s,
                        const struct model_line *l, bool withdrawn) {
-    bool counts = is_missed(l->reason) || (withdrawn ? l->promises != 0 : is_promised(s, l));
+    bool counts = model_is_missed(l->reason) || (withdrawn ? l->promises != 0 : is_promised(s, l));
 
     if (m->level < LEVEL || l->fired || !counts)
         return;
     s->missed = withdrawn ? s->missed - MIN(s->missed, l->count) : s->missed + l->count;
     s->news = true;
-    if (!withdrawn) {
+    if (withdrawn) {
+        model_stall_may_end(m, s);
+    } else if (m->level < MODEL_STALL_LEVEL || s->missed == l->count) {
         const struct jm_rule rule = rule_of(m, s);
 
         jm_notify(m->job_model, &rule, JM_EVENT(MISSED), jm_text_hash(s->name));
@@ -192,6 +229,9 @@ void checker_health(struct schedule_model *m, struct sim_node *n, struct model_s
         return;
     }
     count = fsm_schedule_runs(rec, runs);
+    for (size_t i = 0; i < count; i++)
+        if (runs[i].state == S_COMPLETED)
+            s->stall.longest_ms = MAX(s->stall.longest_ms, runs[i].ended_ms - runs[i].began_ms);
     if (rec->consecutive_failures != s->failures || rec->broken_since_ms != s->broken_since_ms ||
         rec->missed != s->missed || count != s->runs_count)
         sim_fail(

@@ -41,6 +41,8 @@ struct schedule_model *schedule_model_free(struct schedule_model *m) {
         free(x->value);
     u64map_done(&m->jobs);
     u64map_done(&m->runs);
+    u64map_done(&m->streak_at);
+    u64map_done(&m->streak_reports);
     free(m->news);
     free(m);
     return NULL;
@@ -118,6 +120,7 @@ static void define(struct schedule_model *m, struct model_schedule *s,
                                           .finish_ms = spec->finish_within_ms};
     s->notify = jm_rule_of(spec->notify);
     model_health_permit(m);
+    model_stall_excuse(s);
     s->max_runs = p->max_runs;
     s->version++;
     memcpy(s->before, b->seqs, sizeof(s->before));
@@ -401,8 +404,10 @@ static struct jm_result set_alarm(struct schedule_model *m,
     if (s && s->alarmed != (x->text[0] != '\0')) {
         model_touch(m, &s->pause);
         s->alarmed = !s->alarmed;
-        if (!s->alarmed)
+        if (!s->alarmed) {
             sim_count(m->world, SIM_STAT_ALARMS_CLEARED);
+            model_stall_may_end(m, s);
+        }
     }
     return (struct jm_result){.code = s ? FSM_OK : FSM_NOT_FOUND, .schedule_seq = x->schedule_seq};
 }

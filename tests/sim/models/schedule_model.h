@@ -145,6 +145,19 @@ struct model_run {
     int state;
 };
 
+#define MODEL_STALL_LEVEL 4
+
+/* Bounds on the stall of a schedule (schedule_stall.c). Times exclude the steps of the clock. */
+struct model_stall {
+    int64_t first_ms; /* no run has been expected for longer than since this time; 0 if none is */
+    bool possible;    /* the schedule may be stalled, or has been failing since level 3 */
+    uint64_t streak;  /* identifies the time between two possible recoveries */
+    uint64_t counted; /* the last streak that was counted as overdue */
+    uint64_t ticks;   /* due ticks without a success or an excuse */
+    int64_t since_ms, age_ms; /* the start of those ticks, and the time until the newest */
+    int64_t longest_ms;       /* of all completed runs */
+};
+
 #define MODEL_LINES 128
 
 struct model_schedule {
@@ -189,6 +202,8 @@ struct model_schedule {
     size_t runs_count;
     uint64_t failures, missed;
     int64_t broken_since_ms;
+    bool reported; /* a notification about the current failure has been sent */
+    struct model_stall stall;
     bool news; /* of these, not compared yet */
     uint64_t first_ordinal, next_ordinal;
     struct model_line lines[MODEL_LINES]; /* by ordinal */
@@ -232,6 +247,9 @@ struct schedule_model {
     bool revising;                      /* while a skipped tick is decided again */
     struct model_news *news;            /* owned */
     size_t news_count, news_cap;
+    uint64_t streaks;             /* the newest model_stall.streak */
+    struct u64map streak_at;      /* by jm_message_key(): the streak that an entry may report */
+    struct u64map streak_reports; /* by streak and notifier: the entry that reported it */
     bool ending; /* the world has healed: what is due must come within J8's bounds */
     uint64_t ending_at;
 };
@@ -292,11 +310,29 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
                          struct model_job *first);
 /* Returns true if the run that begins with the job @first is among the newest 20. */
 bool model_is_recent(const struct model_schedule *s, uint64_t first);
-void model_health_line(const struct schedule_model *m, struct model_schedule *s,
+void model_health_line(struct schedule_model *m, struct model_schedule *s,
                        const struct model_line *l, bool withdrawn);
 /* Allows the current entry to cause the messages about promises that the rules ask for. */
 void model_health_permit(struct schedule_model *m);
 void checker_health(struct schedule_model *m, struct sim_node *n, struct model_schedule *s);
+/* Expects the notification about a failure if a rule has begun to ask for it. */
+void model_health_report(struct schedule_model *m, struct model_schedule *s);
+bool model_is_missed(int reason);
+/* schedule_stall.c: runs that do not happen. */
+void model_stall_line(struct schedule_model *m, struct model_schedule *s,
+                      const struct model_line *l);
+/* Restarts the count of due ticks, because something deliberate has happened. */
+void model_stall_excuse(struct model_schedule *s);
+/* Allows the current entry to report a stall of @s. */
+void model_stall_permit(struct schedule_model *m, struct model_schedule *s);
+/* The current entry may end a stall of @s, or certainly ends it. */
+void model_stall_may_end(struct schedule_model *m, struct model_schedule *s);
+void model_stall_ended(struct schedule_model *m, struct model_schedule *s);
+void model_stall_command_done(struct schedule_model *m, bool clock_was_set);
+void checker_stall(struct schedule_model *m, struct sim_node *n, struct model_schedule *s,
+                   const struct fsm_schedule *v);
+/* Checks a message that the notifier @to has received. */
+void checker_stall_message(struct schedule_model *m, unsigned to, const struct jm_message *x);
 /* schedule_promises.c: what is promised of runs. */
 void model_promise_line(const struct schedule_model *m, const struct model_schedule *s,
                         struct model_line *l);

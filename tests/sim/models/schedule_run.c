@@ -179,6 +179,7 @@ uint64_t model_add_line(struct schedule_model *m, struct model_schedule *s, stru
     uint64_t next = s->next_ordinal, ordinal = add_line(m, s, l);
 
     model_health_line(m, s, &l, false);
+    model_stall_line(m, s, &l);
     tell(m, s, &l, ordinal < next, false);
     return ordinal;
 }
@@ -511,6 +512,8 @@ void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by
     remove_open(m, s, job->seq);
     if (by_schedule)
         return;
+    if (s->open_count + s->waits_count == 0)
+        model_stall_excuse(s);
     model_touch(m, &s->pause);
     if (job->state == S_FAILED && !is_retry)
         pause_failed(m, s);

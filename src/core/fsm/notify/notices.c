@@ -104,32 +104,6 @@ static int queue_rule(struct fsm *f, struct apply *a, struct slice name, struct 
     return notify_rule_read(slice_of(copy, rec.notify.len), ret) ? 0 : ERR_CORRUPT;
 }
 
-/* Returns true if a schedule has been failing long enough for another reminder. @before_ms is the
- * time of the previous failure. Reminder periods are counted from the first failure, so they need
- * no stored state. */
-static bool is_reminder(const struct notify_rule *rule, const struct record_notice *x,
-                        int64_t now_ms, int64_t before_ms) {
-    int64_t since_ms = x->broken_since_ms, each_ms = rule->remind_ms;
-
-    return each_ms > 0 && x->failures > rule->after && (rule->when & BIT(BROKEN)) &&
-           (now_ms - since_ms) / each_ms > (before_ms - since_ms) / each_ms;
-}
-
-/* Returns the first of @events that @rule asks for, or 0. For a schedule, BROKEN and FIXED also
- * depend on the number of consecutive failures. */
-static unsigned pick(const struct notify_rule *rule, unsigned events,
-                     const struct record_notice *x) {
-    if (x->schedule.len > 0 && x->failures != rule->after)
-        events &= ~BIT(BROKEN);
-    if (x->schedule.len > 0 && x->failures < rule->after)
-        events &= ~BIT(FIXED);
-    events &= rule->when;
-    for (unsigned i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_FINISHED; i++)
-        if (events >> i & 1U)
-            return i;
-    return 0;
-}
-
 struct slice notices_last_lines(struct slice output) {
     size_t begin = output.len, lines = 0;
 
@@ -141,39 +115,45 @@ struct slice notices_last_lines(struct slice output) {
     return slice_of(output.data + begin, output.len - begin);
 }
 
-int notices_add(struct fsm *f, struct apply *a, struct record_notice *x, unsigned events,
-                struct slice schedule_rule, int64_t before_ms) {
-    struct notify_rule rule, next;
+int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slice schedule_rule,
+                 struct notify_rule *ret) {
+    struct notify_rule next;
+    int r;
+
+    if (!notify_rule_read(schedule_rule, ret))
+        return ERR_CORRUPT;
+    r = queue_rule(f, a, queue, &next);
+    if (r < 0)
+        return r;
+    notify_rule_inherit(ret, &next);
+    if (!notify_rule_read(fsm_notify_rule(f), &next))
+        return ERR_CORRUPT;
+    notify_rule_inherit(ret, &next);
+    notify_rule_finish(ret);
+    return 0;
+}
+
+int32_t notices_pick(const struct notify_rule *rule, unsigned events) {
+    return events & rule->when ? __builtin_ctz(events & rule->when) : 0;
+}
+
+int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
+                 struct record_notice *x) {
     bool told = false;
     int r;
 
-    if (!f->notify.first)
-        return 0;
-    if (!notify_rule_read(schedule_rule, &rule))
-        return ERR_CORRUPT;
-    r = queue_rule(f, a, x->queue, &next);
-    if (r < 0)
-        return r;
-    notify_rule_inherit(&rule, &next);
-    if (!notify_rule_read(fsm_notify_rule(f), &next))
-        return ERR_CORRUPT;
-    notify_rule_inherit(&rule, &next);
-    notify_rule_finish(&rule);
-    x->event = before_ms > 0 && is_reminder(&rule, x, a->now_ms, before_ms)
-                   ? (int32_t) FSM_NOTICE_STILL
-                   : (int32_t) pick(&rule, events, x);
-    if (x->event == 0 || notify_rule_names(&rule, "none"))
+    if (x->event == 0 || notify_rule_names(rule, "none"))
         return 0;
     x->output = notices_last_lines(x->output);
     r = encode(f, a, x);
     /* If the rule names no active notifier, fall back to all notifiers that are not only_named. */
     for (int all = 0; r == 0 && !told && all < 2; all++)
         for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
-            if (!n->off && (all ? !n->only_named : notify_rule_names(&rule, n->name))) {
+            if (!n->off && (all ? !n->only_named : notify_rule_names(rule, n->name))) {
                 told = true;
                 r = add_to(f, a, n);
             }
-    return r;
+    return r < 0 ? r : told;
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
@@ -194,6 +174,7 @@ static int had_failed(struct fsm *f, struct apply *a, const struct record_job *r
 int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
     unsigned events = BIT(FINISHED);
     struct record_job_spec named;
+    struct notify_rule rule;
     struct record_notice x;
     bool was_broken;
     size_t at;
@@ -221,5 +202,10 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
                                .message = rec->failure_message,
                                .output = rec->output_tail,
                                .worker = rec->worker_id};
-    return notices_add(f, a, &x, events, (struct slice){0}, 0);
+    r = notices_rule(f, a, x.queue, (struct slice){0}, &rule);
+    if (r < 0)
+        return r;
+    x.event = notices_pick(&rule, events);
+    r = notices_send(f, a, &rule, &x);
+    return MIN(r, 0);
 }

@@ -18,16 +18,6 @@ static inline struct slice notices_key(uint64_t notifier, uint64_t notice,
     return slice_of(out, NOTICE_KEY_BYTES);
 }
 
-/* A decoded chronos.v1.NotifyRule. A zero field means "inherit" until notify_rule_finish() applies
- * the defaults. */
-struct notify_rule {
-    struct slice to[FSM_NOTIFY_TO_MAX]; /* borrowed */
-    size_t to_count;                    /* after notify_rule_finish(), 0 means all notifiers */
-    unsigned when;                      /* bit mask of 1 << enum fsm_notice_event */
-    uint32_t after;
-    int64_t remind_ms; /* after notify_rule_finish(), 0 means no reminders */
-};
-
 /* Decodes @rule. Returns false if it is invalid. */
 bool notify_rule_read(struct slice rule, struct notify_rule *ret) _must_check_;
 void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from);

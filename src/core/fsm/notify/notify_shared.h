@@ -3,17 +3,30 @@
 
 #include "core/fsm/fsm_state.h"
 
+/* A decoded chronos.v1.NotifyRule. A zero field means "inherit" until notify_rule_finish() applies
+ * the defaults. */
+struct notify_rule {
+    struct slice to[FSM_NOTIFY_TO_MAX]; /* borrowed */
+    size_t to_count;                    /* after notify_rule_finish(), 0 means all notifiers */
+    unsigned when;                      /* bit mask of 1 << enum fsm_notice_event */
+    uint32_t after;
+    int64_t remind_ms; /* after notify_rule_finish(), 0 means no reminders */
+};
+
 /* ---- notifiers.c, notices.c -------------------- */
 
 /* Queues the notifications for a finished job that is not a run of a schedule. */
 int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq,
                       const struct record_job *rec) _must_check_;
-/* Queues notifications for an event. @events is a mask of the event types (1 << enum
- * fsm_notice_event) that it can be reported as; the first one that the effective rule asks for is
- * used. @x describes the event, except for its type, timestamp and id. @schedule_rule is the
- * NotifyRule of the schedule concerned, or empty. @before_ms is the time of the previous failure if
- * the schedule is still failing, and otherwise 0. */
-int notices_add(struct fsm *f, struct apply *a, struct record_notice *x, unsigned events,
-                struct slice schedule_rule, int64_t before_ms) _must_check_;
+/* Gets the effective rule for an event in @queue. @schedule_rule is the NotifyRule of the schedule
+ * concerned, or empty. */
+int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slice schedule_rule,
+                 struct notify_rule *ret) _must_check_;
+/* Returns the first of @events, a mask of 1 << enum fsm_notice_event, that @rule asks for, or 0. */
+int32_t notices_pick(const struct notify_rule *rule, unsigned events);
+/* Queues @x for the recipients of @rule, unless x->event is 0. Sets its timestamp and id. Returns 1
+ * if it has a recipient, 0 if not, or a negative error. */
+int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
+                 struct record_notice *x) _must_check_;
 /* Returns the tail of @output that fits into a notification. */
 struct slice notices_last_lines(struct slice output);

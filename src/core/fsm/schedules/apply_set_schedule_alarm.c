@@ -26,5 +26,6 @@ int apply_set_schedule_alarm(struct fsm *f, struct apply *a, const void *item, s
         return 0;
     }
     rec->alarm = text;
-    return schedule_store(f, a, FSM_SCHEDULE_STATE);
+    r = stall_alarm_changed(f, a);
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
 }

@@ -71,7 +71,8 @@ static void check_view(const struct fsm_schedule *s, const struct record_schedul
     ASSERT(want.open_runs == s->open_runs && want.buffered == s->buffered);
     ASSERT(want.job_bytes == s->job_bytes && want.alarmed == s->alarmed);
     ASSERT(want.broken == s->broken && want.promised == s->promised);
-    ASSERT(want.unwell == s->unwell);
+    ASSERT(want.health == s->health && want.stalled == s->stalled);
+    ASSERT(want.expecting == s->expecting && want.unreported == s->unreported);
 }
 
 /* At most one, and the job knows whose run it is. */
@@ -111,7 +112,7 @@ static void check_follows(const struct fsm *f, const struct record_schedule *rec
     ASSERT(follow_record_ok(rec));
     ASSERT(each_record_ok(rec));
     ASSERT(health_record_ok(rec));
-    ASSERT(promises_match(f, rec->seq, rec->promised));
+    ASSERT(promises_match(f, rec));
     ASSERT(count == (l ? l->before_count : 0));
     ASSERT(count == 0 || rec->watermark_s == 0);
     for (size_t i = 0; i < count; i++) {

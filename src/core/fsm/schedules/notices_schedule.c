@@ -1,4 +1,8 @@
-/* Creates notifications for changes in the health of a schedule. Thread: the loop. */
+/* Creates notifications for changes in the health of a schedule.
+ *
+ * From feature level 4 on, the record tracks whether the current failure has been reported. It is
+ * reported once, as soon as a rule asks for it and has a recipient, and its end is reported once.
+ * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -6,28 +10,10 @@
 #include "core/fsm/store.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #define BIT(event) (1U << FSM_NOTICE_##event)
-
-static unsigned events_of(enum health_kind kind) {
-    switch (kind) {
-    case HEALTH_FAILED:
-        return BIT(BROKEN) | BIT(FINISHED);
-    case HEALTH_FIXED:
-        return BIT(FIXED) | BIT(FINISHED);
-    case HEALTH_ENDED:
-        return BIT(FINISHED);
-    case HEALTH_MISSED:
-        return BIT(MISSED);
-    case HEALTH_LATE:
-        return BIT(LATE);
-    case HEALTH_LONG:
-        return BIT(LONG);
-    case HEALTH_WITHDRAWN:
-        break;
-    }
-    return 0;
-}
+#define REPORTS_PER_COMMAND 1000 /* further schedules report at their next failure or tick */
 
 static int copy(struct fsm *f, struct slice *s) {
     const void *mine = s->len > 0 ? arena_memdup(&f->arena, s->data, s->len) : NULL;
@@ -63,38 +49,178 @@ static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
     return r < 0 ? r : copy(f, &x->job_name);
 }
 
+/* ---- choosing the event ---------------------------------------------------------------------- */
+
+static bool is_failing(const struct health_change *c) {
+    return c->failures > 0 || c->stall != HEALTH_REASON(NONE);
+}
+
+static bool has_finished_run(const struct health_change *c) {
+    return c->kind == HEALTH_FAILED || c->kind == HEALTH_FIXED || c->kind == HEALTH_ENDED;
+}
+
+/* Returns true if a failure or a stalled tick is the first in a new reminder period. The periods
+ * are counted from the start of the failure, so they need no stored state. */
+static bool is_reminder(const struct notify_rule *rule, const struct health_change *c,
+                        int64_t since_ms) {
+    return rule->remind_ms > 0 && (rule->when & BIT(BROKEN)) && c->before_ms > 0 &&
+           (c->kind == HEALTH_FAILED || c->kind == HEALTH_STALL) && is_failing(c) &&
+           (c->at_ms - since_ms) / rule->remind_ms > (c->before_ms - since_ms) / rule->remind_ms;
+}
+
+/* Returns the events, besides failure and recovery, that @c can be reported as. */
+static unsigned other_events(const struct fsm *f, const struct health_change *c) {
+    if (c->kind == HEALTH_MISSED) /* from level 4 on, only the first since the last success */
+        return f->feature_level < FSM_STALL_LEVEL || f->work->rec.missed == 0 ? BIT(MISSED) : 0;
+    if (c->kind == HEALTH_LATE || c->kind == HEALTH_LONG)
+        return c->kind == HEALTH_LATE ? BIT(LATE) : BIT(LONG);
+    return has_finished_run(c) ? BIT(FINISHED) : 0;
+}
+
+static int32_t event_at_level_3(const struct fsm *f, const struct notify_rule *rule,
+                                const struct health_change *c) {
+    unsigned events = other_events(f, c);
+
+    if (c->failures > rule->after && is_reminder(rule, c, c->broken_since_ms))
+        return FSM_NOTICE_STILL;
+    if (c->kind == HEALTH_FAILED && c->failures == rule->after)
+        events |= BIT(BROKEN);
+    if (c->kind == HEALTH_FIXED && f->work->rec.consecutive_failures >= rule->after)
+        events |= BIT(FIXED);
+    return notices_pick(rule, events);
+}
+
+/* Returns the number of consecutive runs that have failed or have not happened. */
+static uint64_t count_failures(const struct record_schedule *rec, uint64_t failures, bool stalled) {
+    return failures + (stalled ? MAX(rec->expected_ticks, 1UL) : 0);
+}
+
+static bool was_reported(const struct record_schedule *rec, const struct notify_rule *rule) {
+    return rec->report == REPORT_SENT ||
+           (rec->report == REPORT_NONE && rec->consecutive_failures >= rule->after);
+}
+
+static int32_t event_of(const struct fsm *f, const struct notify_rule *rule,
+                        const struct health_change *c) {
+    const struct record_schedule *rec = &f->work->rec;
+    const bool reported = was_reported(rec, rule);
+    unsigned events = other_events(f, c);
+
+    if (f->feature_level < FSM_STALL_LEVEL)
+        return event_at_level_3(f, rule, c);
+    if (reported &&
+        is_reminder(rule, c, fsm_failing_since_ms(c->broken_since_ms, rec->stalled_since_ms)))
+        return FSM_NOTICE_STILL;
+    if (!reported && (c->kind == HEALTH_FAILED || c->kind == HEALTH_STALL) &&
+        count_failures(rec, c->failures, c->stall != HEALTH_REASON(NONE)) >= rule->after)
+        events |= BIT(BROKEN);
+    /* A rule may ask for recoveries only. */
+    if (!is_failing(c) && (reported || count_failures(rec, rec->consecutive_failures,
+                                                      rec->stall != 0) >= rule->after))
+        events |= BIT(FIXED);
+    return notices_pick(rule, events);
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static int describe(struct fsm *f, struct apply *a, const struct health_change *c,
+                    struct record_notice *x) {
+    const struct schedule_work *w = f->work;
+    const bool recovers = c->kind == HEALTH_FIXED || x->event == FSM_NOTICE_FIXED;
+
+    x->failures = recovers ? w->rec.consecutive_failures : c->failures;
+    x->broken_since_ms = fsm_failing_since_ms(
+        recovers ? w->rec.broken_since_ms : c->broken_since_ms, w->rec.stalled_since_ms);
+    if (recovers || c->kind == HEALTH_STALL)
+        x->stall = recovers ? w->rec.stall : (int32_t) c->stall;
+    if (c->tick) {
+        x->tick_s = c->tick->tick_s;
+        x->last_tick_s = c->tick->last_tick_s;
+        x->count = c->tick->count;
+        x->tick_reason = c->tick->reason;
+    } else if (c->run) {
+        x->tick_s = x->last_tick_s = c->run->tick_s;
+        x->job_seq = c->run->job_seq;
+        x->state = (int32_t) c->run->state;
+        x->failure_reason = (int32_t) c->run->reason;
+        x->exit_code = c->run->exit_code;
+        x->term_signal = c->run->term_signal;
+    } else {
+        x->tick_s = x->last_tick_s = w->rec.due_tick_s;
+        x->job_seq = w->open_count > 0 ? w->open[0] : 0;
+    }
+    return c->run && c->kind != HEALTH_LATE && c->kind != HEALTH_LONG ? tell_job(f, a, x) : 0;
+}
+
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) {
-    const struct record_schedule *s = &f->work->rec;
-    unsigned events = events_of(c->kind);
-    struct record_schedule_spec told;
-    struct record_notice x = {.schedule = s->name, .queue = s->queue};
-    size_t at;
+    struct record_schedule *rec = &f->work->rec;
+    struct record_notice x = {.schedule = rec->name, .queue = rec->queue};
+    bool reported = rec->report == REPORT_SENT;
     int r = 0;
 
-    if (!f->notify.first || events == 0)
-        return 0;
-    /* The API validates schedule specs, but the state machine must tolerate any bytes. */
-    if (record_decode(&record_shape_schedule_spec, s->spec, &told, &at) < 0 ||
-        !fsm_notify_rule_ok(told.notify))
-        told = (struct record_schedule_spec){0};
-    x.failures = c->kind == HEALTH_FIXED ? s->consecutive_failures : c->failures;
-    x.broken_since_ms = c->kind == HEALTH_FIXED ? s->broken_since_ms : c->broken_since_ms;
-    if (c->tick) {
-        x.tick_s = c->tick->tick_s;
-        x.last_tick_s = c->tick->last_tick_s;
-        x.count = c->tick->count;
-        x.tick_reason = c->tick->reason;
-    } else {
-        x.tick_s = x.last_tick_s = c->run->tick_s;
-        x.job_seq = c->run->job_seq;
-        x.state = (int32_t) c->run->state;
-        x.failure_reason = (int32_t) c->run->reason;
-        x.exit_code = c->run->exit_code;
-        x.term_signal = c->run->term_signal;
+    if (f->notify.first) {
+        struct slice own = schedule_spec_of(rec->spec).notify;
+        struct notify_rule rule;
+
+        /* The API validates schedule specs, but the state machine must tolerate any bytes. */
+        r = notices_rule(f, a, rec->queue, fsm_notify_rule_ok(own) ? own : (struct slice){0},
+                         &rule);
+        if (r < 0)
+            return r;
+        x.event = event_of(f, &rule, c);
+        r = x.event != 0 ? describe(f, a, c, &x) : 0;
+        if (r == 0)
+            r = notices_send(f, a, &rule, &x);
+        reported = was_reported(rec, &rule) || (r > 0 && x.event == FSM_NOTICE_BROKEN);
     }
-    if (events & (BIT(FINISHED)))
-        r = tell_job(f, a, &x);
-    return r < 0 ? r
-                 : notices_add(f, a, &x, events, told.notify,
-                               c->kind == HEALTH_FAILED ? health_failed_before(f) : 0);
+    if (f->feature_level >= FSM_STALL_LEVEL)
+        rec->report = !is_failing(c) ? REPORT_NONE : reported ? REPORT_SENT : REPORT_PENDING;
+    return MIN(r, 0);
+}
+
+/* ---- failures that no rule had asked for ----------------------------------------------------- */
+
+int notices_unreported(struct fsm *f, struct apply *a) {
+    struct health_change c = health_unchanged(f, HEALTH_STALL);
+    struct fsm_run run;
+
+    if (f->work->rec.report != REPORT_PENDING)
+        return 0;
+    if (c.stall == HEALTH_REASON(NONE) && health_last_failed(f, /* skip= */ 0, &run))
+        c.run = &run;
+    return notices_health(f, a, &c);
+}
+
+static int by_number(const void *a, const void *b) {
+    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+
+    return (x > y) - (x < y);
+}
+
+int schedules_rules_changed(struct fsm *f, struct apply *a) {
+    const struct u64map *troubled = &f->schedule_set->troubled;
+    const struct u64map_slot *slot;
+    size_t count = 0, pos = 0;
+    uint64_t *seqs;
+    int r = 0;
+
+    if (!f->notify.first || troubled->count == 0)
+        return 0;
+    seqs = calloc(troubled->count, sizeof(*seqs));
+    if (!seqs)
+        return -ENOMEM;
+    while ((slot = u64map_next(troubled, &pos)))
+        if (((const struct fsm_schedule *) slot->value)->unreported)
+            seqs[count++] = ((const struct fsm_schedule *) slot->value)->seq;
+    qsort(seqs, count, sizeof(*seqs), by_number); /* the order of the map differs between nodes */
+    for (size_t i = 0; r == 0 && i < MIN(count, (size_t) REPORTS_PER_COMMAND); i++) {
+        r = schedule_load(f, a, u64map_get(&f->schedules, seqs[i]));
+        if (r == 0)
+            r = notices_unreported(f, a);
+        if (r == 0 && f->work->rec.report == REPORT_SENT)
+            r = schedule_store(f, a, FSM_SCHEDULE_STATE);
+        f->work->view = NULL;
+    }
+    free(seqs);
+    return r;
 }

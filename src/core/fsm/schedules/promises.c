@@ -24,6 +24,7 @@
 #define NUMBERS 9 /* varints per tick in the record */
 #define VARINT_BYTES_MAX 10
 #define LEVEL 3
+#define MULTIPLE_MS_MIN 10000 /* short runs easily take several times their usual duration */
 #define TICKS_MAX (FSM_SCHEDULE_OPEN_MAX + FSM_SCHEDULE_BUFFERED_MAX)
 
 struct promised {
@@ -97,14 +98,14 @@ bool promises_record_ok(const struct record_schedule *rec) {
     return next_of_all(rec->promised, &at_ms);
 }
 
-bool promises_are_late(struct slice packed) {
+unsigned promises_broken(struct slice packed) {
     struct wire_reader r = wire_reader_of(packed);
+    unsigned outcomes = 0;
     struct promised x;
 
     while (next_promised(&r, &x) == 0)
-        if (x.outcomes & PROMISES_BROKEN)
-            return true;
-    return false;
+        outcomes |= x.outcomes & PROMISES_BROKEN;
+    return outcomes;
 }
 
 size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struct fsm_run *ret,
@@ -124,13 +125,6 @@ size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struc
     return n;
 }
 
-static struct record_schedule_spec wants_of(const struct record_schedule *rec) {
-    struct record_schedule_spec x, none = {0};
-    size_t at;
-
-    return record_decode(&record_shape_schedule_spec, rec->spec, &x, &at) < 0 ? none : x;
-}
-
 /* ---- the earliest deadline of each schedule -------------------------------------------------- */
 
 void promises_forget(struct fsm *f, uint64_t seq) {
@@ -144,11 +138,21 @@ void promises_forget(struct fsm *f, uint64_t seq) {
     free(d);
 }
 
-int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) {
-    struct promise_due *d;
+/* Returns the time of the schedule's next deadline or stall check, or INT64_MAX. */
+static int64_t timer_of(const struct record_schedule *rec) {
     int64_t at_ms;
 
-    if (packed.len == 0 || !next_of_all(packed, &at_ms) || at_ms == INT64_MAX) {
+    if (!next_of_all(rec->promised, &at_ms))
+        at_ms = INT64_MAX;
+    return rec->check_ms != 0 ? MIN(at_ms, rec->check_ms) : at_ms;
+}
+
+int promises_follow(struct fsm *f, const struct record_schedule *rec) {
+    const int64_t at_ms = timer_of(rec);
+    const uint64_t seq = rec->seq;
+    struct promise_due *d;
+
+    if (at_ms == INT64_MAX) {
         promises_forget(f, seq);
         return 0;
     }
@@ -169,11 +173,10 @@ int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) {
     return 0;
 }
 
-bool promises_match(const struct fsm *f, uint64_t seq, struct slice packed) {
-    const struct promise_due *d = u64map_get(&f->schedule_set->promises.by_seq, seq);
-    int64_t at_ms;
+bool promises_match(const struct fsm *f, const struct record_schedule *rec) {
+    const struct promise_due *d = u64map_get(&f->schedule_set->promises.by_seq, rec->seq);
 
-    return next_of_all(packed, &at_ms) && at_ms == (d ? d->node.at : INT64_MAX);
+    return timer_of(rec) == (d ? d->node.at : INT64_MAX);
 }
 
 int64_t promises_due_ms(const struct fsm *f) {
@@ -247,7 +250,6 @@ static void judge_length(struct promised *x, const struct standing *s) {
 
 static int tell(struct fsm *f, struct apply *a, const struct promised *x, const struct standing *s,
                 enum health_kind kind, unsigned broken) {
-    const struct record_schedule *rec = &f->work->rec;
     const struct fsm_run run = {
         .first_job = x->first,
         .jobs = (uint32_t) x->jobs,
@@ -261,13 +263,10 @@ static int tell(struct fsm *f, struct apply *a, const struct promised *x, const 
         .began_ms = s->began_ms != 0 ? s->began_ms + f->clock_steps_ms : 0,
         .promises = x->outcomes,
     };
-    const struct health_change c = {.kind = kind,
-                                    .run = &run,
-                                    .broken = broken,
-                                    .failures = rec->consecutive_failures,
-                                    .broken_since_ms = rec->broken_since_ms,
-                                    .missed = rec->missed};
+    struct health_change c = health_unchanged(f, kind);
 
+    c.run = &run;
+    c.broken = broken;
     return broken ? schedule_health_set(f, a, &c) : 0;
 }
 
@@ -340,7 +339,7 @@ unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
         (o->reason != (int32_t) REASON(WINDOW) && o->reason != (int32_t) REASON(MISSED) &&
          o->reason != (int32_t) REASON(CAP) && o->reason != (int32_t) REASON(OVERLAP)))
         return 0;
-    w = wants_of(&f->work->rec);
+    w = schedule_spec_of(f->work->rec.spec);
     return (w.start_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_START : 0U) |
            (w.finish_within_ms > 0 ? PROMISE_BROKEN << 2 * PROMISE_FINISH : 0U);
 }
@@ -348,12 +347,13 @@ unsigned promises_not_run(const struct fsm *f, const struct outcome *o) {
 /* Returns the duration above which a run is too long, or 0 if there is no limit or the usual
  * duration is not known yet. */
 static int64_t long_of(const struct fsm *f, const struct record_schedule_spec *w) {
+    const int64_t floor_ms = f->feature_level >= FSM_STALL_LEVEL ? MULTIPLE_MS_MIN : 1;
     int64_t usual_ms;
 
     if (w->longer_than_ms >= 0)
         return w->longer_than_ms;
     usual_ms = health_usual_ms(&f->work->rec);
-    return usual_ms > 0 ? MAX(usual_ms * -w->longer_than_ms / 1000, (int64_t) 1) : 0;
+    return usual_ms > 0 ? MAX(usual_ms * -w->longer_than_ms / 1000, floor_ms) : 0;
 }
 
 static int start_waiting(struct change *c, struct promised *x) {
@@ -388,7 +388,7 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
 
     if (f->feature_level < LEVEL)
         return 0;
-    w = wants_of(&f->work->rec);
+    w = schedule_spec_of(f->work->rec.spec);
     if (!o->waiting) {
         c.with.first = o->job_seq;
         c.with.jobs = count_jobs(f->work, o->job_seq);

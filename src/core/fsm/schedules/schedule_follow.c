@@ -107,15 +107,8 @@ bool follow_record_ok(const struct record_schedule *rec) {
            (o.count == 0 || count > 1) && rec->gap_first_s <= rec->gap_last_s;
 }
 
-static struct record_schedule_spec rule_of(struct slice spec) {
-    struct record_schedule_spec x, none = {0};
-    size_t at;
-
-    return record_decode(&record_shape_schedule_spec, spec, &x, &at) < 0 ? none : x;
-}
-
 bool follow_same_rule(struct slice spec, struct slice other) {
-    struct record_schedule_spec x = rule_of(spec), y = rule_of(other);
+    struct record_schedule_spec x = schedule_spec_of(spec), y = schedule_spec_of(other);
 
     return x.when == y.when && x.start_ms == y.start_ms && x.end_ms == y.end_ms;
 }
@@ -231,6 +224,13 @@ int follow_withdraw(struct fsm *f, int64_t after_s) {
         f, (struct follow_event){.seq = f->work->rec.seq, .withdrawn = true, .tick_s = after_s});
 }
 
+int follow_announce(struct fsm *f, int64_t tick_s) {
+    const struct follow_event e = {
+        .seq = f->work->rec.seq, .announces = true, .tick_s = tick_s, .last_tick_s = tick_s};
+
+    return is_followed(f, e.seq) ? note(f, e) : 0;
+}
+
 /* ---- one tick of f->work --------------------------------------------------------------------- */
 
 static enum verdict judge(const struct open_tick *x, size_t before_count, int32_t when) {
@@ -268,6 +268,8 @@ static int not_run(struct fsm *f, struct apply *a, struct outcome o, uint64_t by
         o.reason = REASON(NOT_FOLLOWED);
     if (!schedules_by_hand(o.cause))
         o.cause = REASON(NOT_FOLLOWED);
+    if (r == 0)
+        r = stall_tick_held_up(f, a, &o, by);
     return r < 0 ? r : history_add(f, a, &o, NULL);
 }
 
@@ -376,14 +378,20 @@ static bool by_clock(int32_t cause) {
 }
 
 /* Upstream schedule @bit has reached @tick_s. Drops the earlier open ticks that it never had,
- * unless they are held, because they can no longer be shared by all upstream schedules. */
-static void pass(struct open_ticks *o, uint32_t bit, int64_t tick_s) {
+ * unless they are held, because they can no longer be shared by all upstream schedules. Returns the
+ * upstream schedules that had the dropped ticks, as a bit mask. */
+static uint32_t pass(struct open_ticks *o, uint32_t bit, int64_t tick_s) {
+    uint32_t unshared = 0;
+
     for (size_t i = 0; i < o->count && o->items[i].tick_s < tick_s;) {
-        if (o->items[i].held || (o->items[i].had & bit))
+        if (o->items[i].held || (o->items[i].had & bit)) {
             i++;
-        else
-            take_out(o, i);
+            continue;
+        }
+        unshared |= o->items[i].had;
+        take_out(o, i);
     }
+    return unshared;
 }
 
 static int skip_one(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, uint64_t by) {
@@ -465,7 +473,7 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
     struct open_ticks o;
     struct open_tick x;
     size_t which = 0, i;
-    int r;
+    int r = 0;
 
     while (l->before[which] != e->seq)
         which++;
@@ -479,17 +487,19 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
         o.items[i].bad &= ~(1U << which);
     }
     if (e->begins && by_clock(e->cause))
-        pass(&o, 1U << which, e->tick_s);
-    if (e->count > 1)
+        r = stall_ticks_unshared(f, a, pass(&o, 1U << which, e->tick_s));
+    if (r == 0 && e->count > 1)
         r = close_span(f, a, &o, 1U << which, e);
-    else
-        r = e->begins ? begin(f, a, l, &o, e) : 0;
+    else if (r == 0 && e->begins)
+        r = begin(f, a, l, &o, e);
     i = place_of(&o, e->tick_s);
     if (r == 0 && e->count == 1 && has(&o, i, e->tick_s)) {
         o.items[i].had |= e->begins ? 1U << which : 0;
         if (e->ends && (o.items[i].had & ~o.items[i].over & 1U << which))
             take_end(&o.items[i], which, e);
         x = o.items[i];
+        if (x.had == (1U << l->before_count) - 1)
+            f->work->rec.unshared = f->work->rec.unshared_rounds = 0;
         if (judge(&x, l->before_count, when) != WAIT) {
             take_out(&o, i);
             r = decide(f, a, &x, judge(&x, l->before_count, when), l, e);
@@ -512,6 +522,7 @@ int follow_drop_open(struct fsm *f, struct apply *a) {
         r = skip_one(f, a, o.items[i].tick_s, REASON(DELETED), l->before[o.items[i].by]);
     f->work->rec.open_ticks = (struct slice){0};
     f->work->rec.gap_first_s = f->work->rec.gap_last_s = 0;
+    f->work->rec.unshared = f->work->rec.unshared_rounds = 0;
     return r;
 }
 
@@ -519,7 +530,7 @@ int follow_drop_open(struct fsm *f, struct apply *a) {
 
 static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
                 const struct follow_event *e) {
-    struct record_schedule_spec rule = rule_of(f->work->rec.spec);
+    struct record_schedule_spec rule = schedule_spec_of(f->work->rec.spec);
     struct slice name;
     int r;
 
@@ -530,6 +541,8 @@ static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
     if (e->last_tick_s * 1000 < rule.start_ms ||
         (rule.end_ms > 0 && e->tick_s * 1000 >= rule.end_ms))
         return 0; /* outside this schedule's start and end */
+    if (e->announces)
+        return stall_tick_announced(f, a, e->tick_s);
     return l->before_count == 1 ? after_one(f, a, l, e, rule.when)
                                 : after_several(f, a, l, e, rule.when);
 }
@@ -538,7 +551,7 @@ static int tell(struct fsm *f, struct apply *a, uint64_t seq, const struct follo
     const struct schedule_links *l = links_of(f, seq);
     int r;
 
-    if (l->before_count == 1 ? !e->ends && !e->withdrawn : e->withdrawn)
+    if (l->before_count == 1 ? !e->ends && !e->withdrawn && !e->announces : e->withdrawn)
         return 0; /* only a fan-in needs the start of a tick, and it ignores withdrawals */
     r = schedule_load(f, a, u64map_get(&f->schedules, seq));
     if (r == 0)

@@ -21,6 +21,7 @@ struct schedule_links {
 /* An event for one tick, or a range of ticks, of a schedule that has dependents. */
 struct follow_event {
     uint64_t seq;
+    bool announces; /* the tick is due; no other flag is set (schedule_stall.c) */
     bool begins;    /* the schedule has the tick */
     bool ends;      /* the tick has finished or was skipped */
     bool withdrawn; /* the skipped ticks after tick_s will be decided again */
@@ -95,6 +96,8 @@ int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *
 /* Queues an event saying that the ticks that f->work skipped after @after_s will be decided
  * again. */
 int follow_withdraw(struct fsm *f, int64_t after_s) _must_check_;
+/* Queues an event saying that @tick_s is due in f->work. */
+int follow_announce(struct fsm *f, int64_t tick_s) _must_check_;
 /* Delivers all queued events to the dependent schedules. Call this at the end of each command. */
 int follow_settle(struct fsm *f, struct apply *a) _must_check_;
 /* Drops all open ticks of f->work, because it is being edited. */

@@ -1,9 +1,9 @@
 /* Tracks the outcomes of a schedule's runs and derives its health.
  *
- * A schedule is failing ("broken") from the time a run fails with all of its tries until a run
- * completes. Cancelled runs do not affect health. Manual runs count like any other. A manual retry
- * is not a separate run: if it completes, the original run counts as completed, as if it had never
- * failed. Deleting a schedule deletes its health.
+ * A schedule is failing ("broken") from the time a run fails with all of its tries, or it stalls
+ * (schedule_stall.c), until a run completes. Cancelled runs do not affect health. Manual runs count
+ * like any other. A manual retry is not a separate run: if it completes, the original run counts as
+ * completed, as if it had never failed. Deleting a schedule deletes its health.
  *
  * Health is tracked from feature level 3 on; runs that finished earlier are unknown. Thread: the
  * loop. */
@@ -92,7 +92,40 @@ bool health_record_ok(const struct record_schedule *rec) {
     struct runs runs;
 
     return read_runs(rec->runs, &runs) && each_ended_ok(rec) &&
-           rec->last_line.len <= FSM_SCHEDULE_LINE_BYTES_MAX && promises_record_ok(rec);
+           rec->last_line.len <= FSM_SCHEDULE_LINE_BYTES_MAX && promises_record_ok(rec) &&
+           rec->stall >= 0 && rec->stall <= (int32_t) HEALTH_REASON(CANNOT_FIRE) &&
+           rec->report <= REPORT_SENT;
+}
+
+void health_view(struct fsm_schedule *s, const struct record_schedule *rec) {
+    const unsigned broken = promises_broken(rec->promised);
+    const struct health_facts facts = {
+        .cannot_fire = rec->alarm.len > 0,
+        .stall = (Chronos__V1__HealthReason) rec->stall,
+        .failed = rec->consecutive_failures > 0,
+        .late = fsm_promise(broken, PROMISE_START) || fsm_promise(broken, PROMISE_FINISH),
+        .too_long = fsm_promise(broken, PROMISE_LENGTH),
+        .missed = rec->missed > 0,
+    };
+
+    s->stalled = rec->stall != 0;
+    s->broken = facts.failed || s->stalled;
+    s->expecting = rec->expected_ms != 0;
+    s->unreported = rec->report == REPORT_PENDING;
+    s->late = broken != 0;
+    s->health = (uint8_t) health_reason(&facts);
+}
+
+int64_t health_longest_ms(const struct record_schedule *rec) {
+    int64_t longest_ms = 0;
+    struct runs runs;
+
+    if (!read_runs(rec->runs, &runs))
+        return 0;
+    for (const struct fsm_run *x = runs.items; x < runs.items + runs.count; x++)
+        if (x->state == S_COMPLETED && x->began_ms != 0)
+            longest_ms = MAX(longest_ms, x->ended_ms - x->began_ms);
+    return longest_ms;
 }
 
 int64_t health_usual_ms(const struct record_schedule *rec) {
@@ -155,7 +188,9 @@ int fsm_schedule_next_trouble(struct fsm *f, size_t *pos, struct fsm_trouble *re
     if (r != 0 || record_decode(&record_shape_schedule, value, &rec, &at) < 0 ||
         rec.name.len >= sizeof(ret->name))
         return r < 0 ? r : ERR_CORRUPT;
-    *ret = (struct fsm_trouble){.broken_since_ms = rec.broken_since_ms, .late = s->late};
+    *ret = (struct fsm_trouble){.broken_since_ms =
+                                    fsm_failing_since_ms(rec.broken_since_ms, rec.stalled_since_ms),
+                                .late = s->late};
     memcpy(ret->name, rec.name.data, rec.name.len);
     return 0;
 }
@@ -170,23 +205,35 @@ static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
 }
 
 int health_list(struct fsm *f, struct fsm_schedule *s) {
-    int r = keep_in(&f->schedule_set->unwell, s, s->unwell);
+    int r = keep_in(&f->schedule_set->unwell, s, s->health != 0);
 
     return r < 0 ? r : keep_in(&f->schedule_set->troubled, s, s->broken || s->late);
 }
 
-int64_t health_failed_before(const struct fsm *f) {
+bool health_last_failed(const struct fsm *f, size_t skip, struct fsm_run *ret) {
     struct runs runs;
 
     if (!read_runs(f->work->rec.runs, &runs))
-        return 0;
-    for (size_t i = runs.count; i >= 2; i--)
-        if (runs.items[i - 2].state == S_FAILED)
-            return runs.items[i - 2].ended_ms;
-    return 0;
+        return false;
+    runs.count -= MIN(runs.count, skip);
+    while (runs.count > 0 && runs.items[runs.count - 1].state != S_FAILED)
+        runs.count--;
+    if (runs.count > 0)
+        *ret = runs.items[runs.count - 1];
+    return runs.count > 0;
 }
 
 /* ---- changing the health --------------------------------------------------------------------- */
+
+struct health_change health_unchanged(const struct fsm *f, enum health_kind kind) {
+    const struct record_schedule *rec = &f->work->rec;
+
+    return (struct health_change){.kind = kind,
+                                  .failures = rec->consecutive_failures,
+                                  .broken_since_ms = rec->broken_since_ms,
+                                  .missed = rec->missed,
+                                  .stall = (Chronos__V1__HealthReason) rec->stall};
+}
 
 int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) {
     struct record_schedule *rec = &f->work->rec;
@@ -195,8 +242,12 @@ int schedule_health_set(struct fsm *f, struct apply *a, const struct health_chan
     ASSERT(f->work->view);
     ASSERT(f->feature_level >= LEVEL);
     ASSERT((c->failures > 0) == (c->broken_since_ms != 0));
-    ASSERT((c->tick == NULL) != (c->run == NULL));
+    ASSERT(c->kind == HEALTH_STALL || (c->tick == NULL) != (c->run == NULL));
+    if (rec->stall == 0 && c->stall != HEALTH_REASON(NONE))
+        rec->stalled_since_ms = a->now_ms;
     r = notices_health(f, a, c);
+    rec->stall = (int32_t) c->stall;
+    rec->stalled_since_ms = rec->stall != 0 ? rec->stalled_since_ms : 0;
     rec->consecutive_failures = c->failures;
     rec->broken_since_ms = c->broken_since_ms;
     rec->missed = c->missed;
@@ -259,14 +310,10 @@ static int add_run(struct fsm *f, const struct fsm_run *run) {
 }
 
 /* Returns the schedule's health after its newest run, @run, has finished. */
-static struct health_change change_by(const struct record_schedule *rec,
-                                      const struct fsm_run *run) {
-    struct health_change c = {.kind = HEALTH_ENDED,
-                              .run = run,
-                              .failures = rec->consecutive_failures,
-                              .broken_since_ms = rec->broken_since_ms,
-                              .missed = rec->missed};
+static struct health_change change_by(const struct fsm *f, const struct fsm_run *run) {
+    struct health_change c = health_unchanged(f, HEALTH_ENDED);
 
+    c.run = run;
     if (run->state == S_FAILED) {
         c.kind = HEALTH_FAILED;
         c.broken_since_ms = c.failures++ == 0 ? MAX(run->ended_ms, (int64_t) 1) : c.broken_since_ms;
@@ -293,6 +340,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
         .ended_ms = a->now_ms,
         .promises = end->promises,
     };
+    struct fsm_run failed;
     struct health_change c;
     int r;
 
@@ -306,7 +354,10 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     }
     if (r == 0)
         r = add_run(f, &run);
-    c = change_by(&f->work->rec, &run);
+    c = change_by(f, &run);
+    c.at_ms = a->now_ms;
+    c.before_ms = health_last_failed(f, /* skip= */ 1, &failed) ? failed.ended_ms : 0;
+    c.stall = stall_run_ended(f, a, &run, /* is_retry= */ false);
     return r < 0 ? r : schedule_health_set(f, a, &c);
 }
 
@@ -353,6 +404,7 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
     if (newest)
         r = keep_line(f, rec->output_tail);
     count_failures(runs, at, &c);
+    c.stall = stall_run_ended(f, a, run, /* is_retry= */ true);
     if (s->consecutive_failures > 0 && c.failures == 0)
         c.kind = HEALTH_FIXED;
     if (r == 0)
@@ -391,26 +443,24 @@ Chronos__V1__JobState health_run_state(const struct record_schedule *rec, uint64
 
 /* ---- ticks that did not run ------------------------------------------------------------------ */
 
-static bool is_missed(int32_t reason) {
+bool health_is_missed(int32_t reason) {
     return reason == (int32_t) REASON(WINDOW) || reason == (int32_t) REASON(MISSED) ||
            reason == (int32_t) REASON(CAP);
 }
 
 static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
                       const struct outcome *o, uint64_t missed) {
-    const struct health_change c = {.kind = kind,
-                                    .tick = o,
-                                    .failures = f->work->rec.consecutive_failures,
-                                    .broken_since_ms = f->work->rec.broken_since_ms,
-                                    .missed = missed};
+    struct health_change c = health_unchanged(f, kind);
 
+    c.tick = o;
+    c.missed = missed;
     return schedule_health_set(f, a, &c);
 }
 
 /* An overlap skip is normally intended. It counts as missed only if the schedule has a start or
  * finish deadline. */
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
-    if (f->feature_level < LEVEL || (!is_missed(o->reason) && promises_not_run(f, o) == 0))
+    if (f->feature_level < LEVEL || (!health_is_missed(o->reason) && promises_not_run(f, o) == 0))
         return 0;
     return set_missed(f, a, HEALTH_MISSED, o, f->work->rec.missed + o->count);
 }
@@ -418,8 +468,10 @@ int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
 int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *line,
                     const struct outcome *o) {
     uint64_t missed = f->work->rec.missed;
+    int r;
 
-    if (missed == 0 || (!is_missed(line->reason) && line->promises == 0))
+    if (missed == 0 || (!health_is_missed(line->reason) && line->promises == 0))
         return 0;
-    return set_missed(f, a, HEALTH_WITHDRAWN, o, missed - MIN(missed, o->count));
+    r = set_missed(f, a, HEALTH_WITHDRAWN, o, missed - MIN(missed, o->count));
+    return r < 0 ? r : stall_ticks_withdrawn(f, a);
 }

@@ -56,6 +56,11 @@ struct slice fsm_last_line(struct slice output);
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos);
 uint64_t fsm_schedules_unwell(const struct fsm *f); /* returns their count */
 
+/* Returns when a schedule began to fail, or 0. A stall never precedes the current failures. */
+static inline int64_t fsm_failing_since_ms(int64_t broken_since_ms, int64_t stalled_since_ms) {
+    return broken_since_ms != 0 ? broken_since_ms : stalled_since_ms;
+}
+
 /* The data that metrics report for a failing or late schedule. */
 struct fsm_trouble {
     char name[FSM_SCHEDULE_NAME_BYTES_MAX + 1];

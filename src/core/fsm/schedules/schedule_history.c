@@ -165,6 +165,8 @@ int history_add(struct fsm *f, struct apply *a, const struct outcome *o, uint64_
 
     if (r == 0)
         r = health_not_run(f, a, o);
+    if (r == 0)
+        r = stall_tick_decided(f, a, o);
     return r < 0 ? r : follow_tell(f, o, joined, /* again= */ false);
 }
 

@@ -12,6 +12,7 @@
 #include "core/fsm/fsm_state.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/schedules/schedule_follow_internal.h"
+#include "lib/domain/health.h"
 
 #define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define OVERLAP(x) CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_##x
@@ -36,6 +37,7 @@ struct schedule_work {
     struct overlay_entry *entry;
     struct record_schedule rec; /* slices into the entry, the command or the arena */
     bool rerun;                 /* the tick that is being decided is a rerun (schedule_rerun.c) */
+    bool replacing;             /* the overlap policy is cancelling the open runs */
     struct slice once;          /* overrides rec.job for the run being started, unless empty */
     uint64_t *open;             /* owned and reused, as are waits and packed */
     size_t open_count, open_cap;
@@ -118,6 +120,8 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
  * Returns false if they are malformed or exceed their limits. *ret_r is 0 or -ENOMEM. */
 bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct slice bytes,
                          int *ret_r) _must_check_;
+/* Decodes a stored ScheduleSpec. If it is malformed, all fields are unset. */
+struct record_schedule_spec schedule_spec_of(struct slice spec);
 int schedule_add_open(struct schedule_work *w, uint64_t job_seq) _must_check_;
 int schedule_add_wait(struct schedule_work *w, struct schedule_wait wait) _must_check_;
 
@@ -200,28 +204,37 @@ enum health_kind {
     HEALTH_LATE,      /* a run missed its start or finish deadline */
     HEALTH_LONG,      /* a run is taking too long */
     HEALTH_WITHDRAWN, /* missed ticks lie in the future again, because the clock was ahead */
+    HEALTH_STALL,     /* a stall has begun, changed or ended, or has lasted for another tick */
 };
+
+enum health_report { REPORT_NONE, REPORT_PENDING, REPORT_SENT }; /* ScheduleRecord.report */
 
 struct health_change {
     enum health_kind kind;
-    const struct fsm_run *run;  /* the finished or late run; NULL for MISSED and WITHDRAWN */
+    const struct fsm_run *run;  /* the finished or late run; NULL for MISSED, WITHDRAWN and STALL */
     const struct outcome *tick; /* for MISSED and WITHDRAWN: the ticks concerned */
     unsigned broken;            /* for LATE and LONG: the deadlines that were just missed */
+    int64_t at_ms, before_ms;   /* for reminders: this failure or tick, and the previous one or 0 */
     /* The new health. f->work->rec still has the old values. */
     uint64_t failures; /* consecutive failures */
     int64_t broken_since_ms;
     uint64_t missed;
+    Chronos__V1__HealthReason stall;
 };
 
+/* Returns a change of @kind that keeps the health of f->work. */
+struct health_change health_unchanged(const struct fsm *f, enum health_kind kind);
 /* Changes the health of f->work. Every change goes through this function exactly once, in log
  * order. The record's last_line must already be that of c->run. */
 int schedule_health_set(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
-/* Returns the finish time of the most recent failed run before the newest run, or 0 if none is
- * stored. */
-int64_t health_failed_before(const struct fsm *f);
+/* Stores the newest failed run of f->work in *ret, ignoring the newest @skip runs. Returns false if
+ * there is none. */
+bool health_last_failed(const struct fsm *f, size_t skip, struct fsm_run *ret);
 /* Queues the notifications for @c (notices_schedule.c). f->work->rec must still have the old
  * health. */
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) _must_check_;
+/* Reports the current failure of f->work if that is still pending and its rule now asks for it. */
+int notices_unreported(struct fsm *f, struct apply *a) _must_check_;
 /* Updates the health of f->work after the job @rec has finished one of its runs. */
 int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
@@ -239,6 +252,12 @@ int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *li
                     const struct outcome *o) _must_check_;
 /* See fsm_schedule_usual_ms(). */
 int64_t health_usual_ms(const struct record_schedule *rec);
+/* Returns the duration of the longest stored run that completed, or 0. */
+int64_t health_longest_ms(const struct record_schedule *rec);
+/* Returns true if the TickReason @reason means that a tick was missed. */
+bool health_is_missed(int32_t reason);
+/* Sets the health fields of @s from its record. */
+void health_view(struct fsm_schedule *s, const struct record_schedule *rec);
 bool health_record_ok(const struct record_schedule *rec);
 /* Updates the sets of unhealthy schedules after the view @s has changed. Returns 0 or -ENOMEM. */
 int health_list(struct fsm *f, struct fsm_schedule *s) _must_check_;
@@ -257,13 +276,33 @@ int promises_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) _must_che
 /* Evaluates the remaining deadlines of a finished run, and stores the outcomes in @end. */
 int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) _must_check_;
 bool promises_record_ok(const struct record_schedule *rec);
-/* Returns true if an unfinished run in @packed has missed a deadline. */
-bool promises_are_late(struct slice packed);
-/* Updates the earliest deadline of the schedule @seq from @packed, the tracked ticks in its record.
- * Returns 0 or -ENOMEM. */
-int promises_follow(struct fsm *f, uint64_t seq, struct slice packed) _must_check_;
-bool promises_match(const struct fsm *f, uint64_t seq, struct slice packed);
+/* Returns the PROMISE_BROKEN bits of all unfinished runs in @packed. */
+unsigned promises_broken(struct slice packed);
+/* Updates the timer of the schedule @rec, which covers its deadlines and its stall check. Returns 0
+ * or -ENOMEM. */
+int promises_follow(struct fsm *f, const struct record_schedule *rec) _must_check_;
+bool promises_match(const struct fsm *f, const struct record_schedule *rec);
 void promises_forget(struct fsm *f, uint64_t seq);
+
+/* ---- schedule_stall.c: due runs of f->work that do not succeed -------------------- */
+
+/* Notes a tick that has been added to the history. */
+int stall_tick_decided(struct fsm *f, struct apply *a, const struct outcome *o) _must_check_;
+/* Notes a finished run, or one that a manual retry has completed. Returns the new stall reason. */
+Chronos__V1__HealthReason stall_run_ended(struct fsm *f, const struct apply *a,
+                                          const struct fsm_run *run, bool is_retry);
+int stall_alarm_changed(struct fsm *f, struct apply *a) _must_check_;
+int stall_ticks_withdrawn(struct fsm *f, struct apply *a) _must_check_;
+/* Notes that @tick_s is due in an upstream schedule. */
+int stall_tick_announced(struct fsm *f, struct apply *a, int64_t tick_s) _must_check_;
+/* Notes that the tick @o is skipped because of the upstream schedule @by. */
+int stall_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *o,
+                       uint64_t by) _must_check_;
+/* Notes that ticks of the @upstreams, a bit mask, were not shared by the other upstream schedules.
+ */
+int stall_ticks_unshared(struct fsm *f, struct apply *a, uint32_t upstreams) _must_check_;
+/* Checks the expectation if that is due, and sets the time of the next check. */
+int stall_review(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_run.c: deciding the ticks of f->work -------------------- */
 

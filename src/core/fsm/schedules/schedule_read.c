@@ -222,7 +222,7 @@ static int pick_unwell(void *arg, const struct fsm_schedule *s,
                        const Chronos__Internal__V1__ScheduleRecord *rec) {
     const struct pick *p = arg;
 
-    return s->unwell ? p->each(p->arg, s, rec) : 0;
+    return s->health != 0 ? p->each(p->arg, s, rec) : 0;
 }
 
 int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena, each_fn *each,

@@ -238,8 +238,10 @@ static int cancel_other(struct fsm *f, struct apply *a, int64_t tick_s, int32_t 
 static int terminate_other(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     int r = schedule_drop_waits(f, a, REASON(OVERLAP));
 
+    f->work->replacing = true;
     if (r == 0)
         r = schedule_cancel_runs(f, a, true);
+    f->work->replacing = false;
     return r < 0 ? r : start(f, a, tick_s, cause, true);
 }
 

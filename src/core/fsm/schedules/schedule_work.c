@@ -194,7 +194,11 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
     ASSERT(change != FSM_SCHEDULE_REMOVED);
     ASSERT(w->waits_count == 0 || w->open_count > 0);
     w->rec.updated_index = a->index;
-    r = pack_open(w);
+    r = stall_review(f, a);
+    if (r == 0 && change == FSM_SCHEDULE_PUT) /* its notification rule may have changed */
+        r = notices_unreported(f, a);
+    if (r == 0)
+        r = pack_open(w);
     ran_pack(w);
     if (r == 0)
         r = record_encode(&record_shape_schedule, &w->rec, &f->encode);
@@ -207,12 +211,19 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
     f->schedules_paused += w->view->paused;
     r = health_list(f, w->view);
     if (r == 0)
-        r = promises_follow(f, seq, w->rec.promised);
+        r = promises_follow(f, &w->rec);
     if (r < 0)
         return r;
     w->view = NULL; /* its slices point into what is overwritten now */
     r = store_put(f, w->entry, slice_of(f->encode.data, f->encode.len));
     return r < 0 ? r : schedules_emit(f, seq, change);
+}
+
+struct record_schedule_spec schedule_spec_of(struct slice spec) {
+    struct record_schedule_spec x, none = {0};
+    size_t at;
+
+    return record_decode(&record_shape_schedule_spec, spec, &x, &at) < 0 ? none : x;
 }
 
 int schedules_peek(struct fsm *f, uint64_t seq, struct record_schedule *ret) {

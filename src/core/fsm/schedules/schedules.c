@@ -157,10 +157,8 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->buffered = (uint32_t) waits_count;
     s->job_bytes = (uint32_t) rec->job.len;
     s->alarmed = rec->alarm.len > 0;
-    s->broken = rec->consecutive_failures > 0;
     s->promised = rec->promised.len > 0;
-    s->late = promises_are_late(rec->promised);
-    s->unwell = s->broken || s->late || s->alarmed || rec->missed > 0;
+    health_view(s, rec);
 }
 
 int schedules_emit(struct fsm *f, uint64_t seq, enum fsm_schedule_change change) {

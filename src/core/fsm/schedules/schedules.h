@@ -44,10 +44,13 @@ struct fsm_schedule {
     uint32_t job_bytes; /* what each run copies */
     bool paused;        /* itself. May be over: fsm_schedule_paused */
     bool alarmed;       /* SetScheduleAlarm with a text */
-    bool broken;        /* the last run that was not cancelled has failed */
-    bool promised;      /* something is, of runs that have not ended */
-    bool late;          /* a run that has not ended has broken a promise */
-    bool unwell;        /* broken, late, alarmed or with missed ticks */
+    bool broken;        /* it is failing: the last run failed, or it is stalled */
+    bool stalled;       /* due runs do not succeed (schedule_stall.c) */
+    bool expecting;     /* a run has been due since the last one finished */
+    bool unreported;    /* it is failing, and no notification has been sent */
+    bool promised;      /* open runs have deadlines */
+    bool late;          /* an open run has missed a deadline */
+    uint8_t health;     /* a chronos.v1.HealthReason; 0 if it has no problem */
     struct fsm_schedule *next, *prev; /* all, by seq */
 };
 

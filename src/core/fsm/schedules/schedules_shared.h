@@ -24,6 +24,11 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
 int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
 
+/* ---- notices_schedule.c -------------------- */
+
+/* Reports failing schedules that no rule had asked for, after a rule or a notifier has changed. */
+int schedules_rules_changed(struct fsm *f, struct apply *a) _must_check_;
+
 /* ---- promises.c -------------------- */
 
 /* Returns the time of the earliest pending run deadline, or INT64_MAX if there is none. */

@@ -2,6 +2,7 @@
  * run. Problems are stated first, so that they become the headline. See explain.h. */
 #include "server/api/jobs/explain.h"
 
+#include "lib/domain/health.h"
 #include "server/api/access/redact.h"
 #include "server/api/message_check.h"
 #include "server/api/schedules/schedule_rpc.h"
@@ -38,8 +39,20 @@ static void state_pause(struct explanation *x, const struct fsm_schedule *s,
         explain_suggest(x, "To resume all schedules", "chronos schedule resume --all");
 }
 
-static void state_failures(struct explanation *x,
+static void state_problems(struct explanation *x, const struct fsm_schedule *s,
                            const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const Chronos__V1__HealthReason reason = (Chronos__V1__HealthReason) s->health;
+    struct api *a = x->call->api;
+    const char *warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
+
+    if (s->stalled) {
+        explain_state(x, "is failing: %s", health_text(rec->stall));
+        explain_detail(x, "This was detected at %s", explain_time(x, rec->stalled_since_ms));
+    } else if (reason != HEALTH_REASON(NONE) && !s->broken && !s->alarmed) {
+        explain_state(x, "needs attention: %s", health_text(reason));
+    }
+    if (warning)
+        explain_state(x, "has a dependency problem: %s", warning);
     if (rec->consecutive_failures == 1)
         explain_state(x, "is failing");
     else if (rec->consecutive_failures > 1)
@@ -97,6 +110,7 @@ static void add_clock_ahead(struct explanation *x, const struct fsm_schedule *s)
 static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
     struct api *a = x->call->api;
     Chronos__Internal__V1__JobRecord *job;
+    char *waiting = NULL;
 
     if (rec->n_open_runs == 0)
         return;
@@ -105,6 +119,8 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
                        explain_id(x, rec->open_runs[0]), explain_time(x, job->created_at_ms),
                        job->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ? "running"
                                                                                : "pending");
+    if (schedule_rpc_waiting_reason(x->call, rec->open_runs[0], &waiting) == 0 && waiting)
+        explain_detail(x, "Job %s", waiting);
     if (rec->n_open_runs > 1)
         explain_detail(x, "In total, %zu runs are unfinished", rec->n_open_runs);
     if (rec->n_buffered > 0)
@@ -239,7 +255,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
         explain_suggest(x, "To see its definition", "chronos schedule get %s", rec->name);
     }
     state_pause(x, s, &pause);
-    state_failures(x, rec);
+    state_problems(x, s, rec);
     if (next.run_ms != 0)
         state_next_run(x, &next, t);
     else

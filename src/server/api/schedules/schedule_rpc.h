@@ -86,6 +86,19 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
 int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
                           uint64_t job_seq, struct arena *arena,
                           Chronos__V1__RunOutcome **ret) _must_check_;
+/* Sets the health of @out, and the fields about its running and waiting jobs. Returns 0 or a
+ * negative error. */
+int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s,
+                             const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
+                             Chronos__V1__Schedule *out) _must_check_;
+/* If the job @job_seq is unfinished and is not running on a reachable worker, stores the reason in
+ * *ret, in the API's scratch arena. Returns 0 or a negative error. */
+int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **ret) _must_check_;
+/* Returns a warning if the upstream schedules of @rec share no tick. Returns NULL if they do, or if
+ * that cannot be determined quickly; the state machine then detects it when the ticks pass. */
+char *schedule_rpc_dependency_warning(struct api *a,
+                                      const Chronos__Internal__V1__ScheduleRecord *rec,
+                                      struct arena *arena);
 /* Adds what lists have only when they are asked for it: its time in words, and which of its newest
  * ticks were not run. 0, -ENOMEM, kv errors. */
 int schedule_rpc_view_recent(struct api_call *call,

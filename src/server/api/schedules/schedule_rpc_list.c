@@ -56,7 +56,7 @@ static bool has_labels(const Chronos__V1__ListSchedulesRequest *req,
 /* What can be told before the definition is decoded. */
 static bool wanted_by_state(struct schedule_rpc_list *l, const struct fsm_schedule *s) {
     if ((l->req->only_alarmed && !s->alarmed) || (l->req->only_broken && !s->broken) ||
-        (l->req->only_unwell && !s->unwell))
+        (l->req->only_unwell && s->health == 0))
         return false;
     return !l->req->only_paused || fsm_schedule_paused(replica_fsm(l->l.api->replica), s,
                                                        replica_wall(l->l.api->replica).ms);

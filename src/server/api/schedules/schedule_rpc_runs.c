@@ -121,6 +121,8 @@ static Chronos__V1__RunOutcome *of_job(uint64_t seq, const Chronos__Internal__V1
     o->tick_ms = rec->tick_s * 1000;
     o->state = rec->state;
     o->started_at_ms = rec->started_at_ms;
+    if (rec->earlier && rec->earlier->n_items > 0 && rec->earlier->items[0]->started_at_ms > 0)
+        o->started_at_ms = rec->earlier->items[0]->started_at_ms; /* the first attempt */
     o->ended_at_ms = rec->finished_at_ms;
     if (rec->started_at_ms > 0 && rec->finished_at_ms > rec->started_at_ms)
         o->duration_ms = rec->finished_at_ms - rec->started_at_ms;

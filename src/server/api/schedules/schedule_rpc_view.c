@@ -254,6 +254,8 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
     if (r == 0)
         r = schedule_rpc_view_runs(a, rec, arena, out);
     if (r == 0)
+        r = schedule_rpc_view_health(call, s, rec, arena, out);
+    if (r == 0)
         r = view_next(a, s, rec, out);
     if (r == 0)
         r = view_last_tick(call, rec, arena, out);
@@ -280,6 +282,7 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     const struct fsm_schedule *s = fsm_schedule_by_seq(f, seq);
     Chronos__Internal__V1__ScheduleRecord *rec;
     int r = s ? 0 : FSM_READ_NOT_FOUND;
+    char *warning;
 
     arena_clear(&a->scratch);
     if (r == 0)
@@ -293,6 +296,9 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
         schedule_rpc_fail_read(call, "the schedule", r);
         return;
     }
+    warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
+    resp.warnings = &warning;
+    resp.n_warnings = warning != NULL;
     resp.index = index;
     api_answer(call, &resp.base);
 }

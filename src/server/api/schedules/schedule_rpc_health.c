@@ -1,0 +1,158 @@
+/* Describes the health of a schedule, why its jobs wait, and dependencies that can never be
+ * satisfied. Thread: the loop. */
+#include "server/api/schedules/schedule_rpc.h"
+
+#include "lib/cron/civil.h"
+#include "lib/domain/health.h"
+#include "server/api/jobs/explain.h"
+
+#include <errno.h>
+
+#define RECORD_ARENA_BYTES_MAX (8UL * 1024 * 1024)
+/* These two bound the time that the search for a shared tick takes on the loop. */
+#define ANCESTORS_MAX 32
+#define SEARCH_STEPS_MAX 20000
+
+/* ---- waiting jobs ---------------------------------------------------------------------------- */
+
+static bool is_running(const struct fsm_job *j) {
+    return j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING && !j->worker->lost;
+}
+
+int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **ret) {
+    struct explanation x = {.call = call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
+    struct fsm *f = replica_fsm(call->api->replica);
+    const struct fsm_job *j = fsm_job_find(f, job_seq);
+    Chronos__Internal__V1__JobRecord *rec;
+    struct arena own;
+    int r = 0;
+
+    if (!j || is_running(j))
+        return 0;
+    x.subject = explain_id(&x, job_seq);
+    arena_init(&own, RECORD_ARENA_BYTES_MAX);
+    if (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+        explain_state(&x, "is assigned to worker %s, which is unreachable", j->worker->id);
+    else if ((r = fsm_read_job(f, job_seq, &own, &rec)) == 0)
+        explain_wait(&x, j, rec);
+    arena_done(&own);
+    if (r < 0 || x.out_of_memory)
+        return r < 0 ? r : -ENOMEM;
+    *ret = x.response.headline;
+    return 0;
+}
+
+/* ---- health ---------------------------------------------------------------------------------- */
+
+int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s,
+                             const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
+                             Chronos__V1__Schedule *out) {
+    const struct fsm *f = replica_fsm(call->api->replica);
+    uint64_t waiting = 0;
+
+    out->health = arena_alloc(arena, sizeof(*out->health));
+    if (!out->health)
+        return -ENOMEM;
+    chronos__v1__schedule_health__init(out->health);
+    out->health->reason = (Chronos__V1__HealthReason) s->health;
+    out->health->status = health_status(out->health->reason);
+    out->health->message = (char *) (uintptr_t) health_text(out->health->reason);
+    out->health->failing_since_ms =
+        fsm_failing_since_ms(rec->broken_since_ms, rec->stalled_since_ms);
+    for (size_t i = 0; i < rec->n_open_runs; i++) {
+        const struct fsm_job *j = fsm_job_find(f, rec->open_runs[i]);
+
+        if (j && is_running(j))
+            out->running_jobs++;
+        else if (waiting == 0)
+            waiting = rec->open_runs[i];
+    }
+    return schedule_rpc_waiting_reason(call, waiting, &out->waiting_reason);
+}
+
+/* ---- upstream schedules without a shared tick ------------------------------------------------ */
+
+struct ancestors {
+    uint64_t seqs[ANCESTORS_MAX];
+    size_t count;
+    struct timetable *roots[ANCESTORS_MAX]; /* owned; of the ancestors that have expressions */
+    size_t roots_count;
+    bool incomplete;
+};
+
+static void add_upstreams(struct ancestors *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
+    for (size_t i = 0; i < rec->n_follows; i++) {
+        size_t k = 0;
+
+        while (k < x->count && x->seqs[k] != rec->follows[i])
+            k++;
+        if (k == ANCESTORS_MAX)
+            x->incomplete = true;
+        else if (k == x->count)
+            x->seqs[x->count++] = rec->follows[i];
+    }
+}
+
+static int visit(struct api *a, uint64_t seq, struct arena *arena, struct ancestors *x) {
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__V1__ScheduleSpec *spec;
+    int r = fsm_read_schedule(replica_fsm(a->replica), seq, arena, &rec);
+
+    if (r != 0)
+        return r;
+    add_upstreams(x, rec);
+    if (rec->n_follows > 0)
+        return 0;
+    spec = chronos__v1__schedule_spec__unpack(arena_pb(arena), rec->spec.len, rec->spec.data);
+    r = spec ? timetable_new(spec, ticks_zones(a->replica), &x->roots[x->roots_count], NULL)
+             : -ENOMEM;
+    x->roots_count += r == 0;
+    return r;
+}
+
+/* Searches for a tick of all roots after @after_s. Returns 0 if it finds one. Otherwise returns the
+ * time up to which there is none, or CRON_NEVER. */
+static int64_t no_shared_tick_until(const struct ancestors *x, int64_t after_s) {
+    int64_t candidate_s = after_s + 1;
+    uint32_t steps = 0;
+    size_t agreeing = 0;
+
+    for (size_t i = 0; agreeing < x->roots_count; i = (i + 1) % x->roots_count) {
+        struct timetable_instant next = timetable_next(x->roots[i], candidate_s - 1, &steps);
+
+        if (next.at_s == CRON_NEVER || ++steps >= SEARCH_STEPS_MAX)
+            return next.at_s == CRON_NEVER ? CRON_NEVER : candidate_s;
+        agreeing = !next.is_tick ? 0 : next.at_s == candidate_s ? agreeing + 1 : 1;
+        candidate_s = next.at_s + !next.is_tick;
+    }
+    return 0;
+}
+
+char *schedule_rpc_dependency_warning(struct api *a,
+                                      const Chronos__Internal__V1__ScheduleRecord *rec,
+                                      struct arena *arena) {
+    struct ancestors x = {0};
+    char until[CIVIL_TEXT_BYTES];
+    int64_t until_s = 0;
+    struct arena own;
+
+    add_upstreams(&x, rec);
+    arena_init(&own, RECORD_ARENA_BYTES_MAX);
+    for (size_t i = 0; i < x.count && !x.incomplete; i++) {
+        arena_clear(&own);
+        if (visit(a, x.seqs[i], &own, &x) != 0)
+            x.incomplete = true;
+    }
+    arena_done(&own);
+    if (!x.incomplete && x.roots_count > 1)
+        until_s = no_shared_tick_until(&x, replica_wall(a->replica).ms / 1000);
+    for (size_t i = 0; i < x.roots_count; i++)
+        (void) timetable_unref(x.roots[i]);
+    if (until_s == 0)
+        return NULL;
+    return arena_printf(arena,
+                        "its upstream schedules have no tick in common%s%s, so it may never run; "
+                        "give them the same times, or make one of them depend on the other",
+                        until_s == CRON_NEVER ? "" : " up to at least ",
+                        until_s == CRON_NEVER ? "" : civil_print(until_s, "Z", until));
+}

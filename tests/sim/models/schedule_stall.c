@@ -1,0 +1,188 @@
+/* Schedule model: runs that do not happen. See schedule_model.h.
+ *
+ * The model does not predict the entry at which a schedule stalls. It checks bounds instead:
+ *
+ * - A schedule whose ticks have been due for long enough without a success must be failing.
+ * - A schedule must not be stalled before the shortest grace period has passed.
+ * - Each failure is reported at most once to each notifier, apart from reminders, and at least once
+ *   if a rule asks for it.
+ *
+ * While a schedule cannot be stalled, schedule_health.c predicts its notifications exactly. */
+#include "sim/models/schedule_model.h"
+
+#include "sim/checkers/checker_model.h"
+
+#define GRACE_MS 30000
+#define TICKS_IGNORED                                                                              \
+    3 /* after a pause, the state machine may start to count a few ticks later                     \
+       */
+#define TICKS_OVERDUE 8
+#define ANY_STREAK UINT64_MAX
+
+static int64_t now_of(const struct schedule_model *m) {
+    return m->now_ms - m->steps_ms;
+}
+
+/* ---- runs that are overdue ------------------------------------------------------------------- */
+
+static int64_t allowed_ms(const struct model_schedule *s) {
+    return MAX(MAX((int64_t) GRACE_MS, 2 * s->stall.longest_ms),
+               MAX(s->promises.start_ms, s->promises.finish_ms));
+}
+
+static bool is_overdue(const struct model_schedule *s) {
+    return s->stall.ticks >= TICKS_OVERDUE && s->stall.age_ms >= allowed_ms(s);
+}
+
+static void count_tick(const struct schedule_model *m, struct model_schedule *s) {
+    if (++s->stall.ticks <= TICKS_IGNORED)
+        s->stall.since_ms = now_of(m);
+    s->stall.age_ms = now_of(m) - s->stall.since_ms;
+}
+
+void model_stall_excuse(struct model_schedule *s) {
+    s->stall.ticks = 0;
+}
+
+/* A dependent schedule is held up by an overdue upstream schedule, or by its own open run. */
+static void count_for_dependents(const struct schedule_model *m, const struct model_schedule *s) {
+    for (struct model_schedule *d = m->first; d; d = d->next) {
+        if (d->before_count != 1 || d->before[0] != s->seq)
+            continue;
+        if ((is_overdue(s) || d->open_count > 0) && d->max_runs == 0 && d->rule.end_ms == 0 &&
+            d->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED &&
+            d->rule.start_ms == 0)
+            count_tick(m, d);
+        else
+            model_stall_excuse(d);
+    }
+}
+
+void model_stall_line(struct schedule_model *m, struct model_schedule *s,
+                      const struct model_line *l) {
+    bool manual = l->cause == TICK_REASON(TRIGGER) || l->cause == TICK_REASON(BACKFILL);
+
+    if (m->level < MODEL_STALL_LEVEL ||
+        (!l->fired && l->reason != TICK_REASON(OVERLAP) && !model_is_missed(l->reason)))
+        return;
+    if (s->stall.first_ms == 0)
+        s->stall.first_ms = now_of(m);
+    if (model_follows(s) && (l->fired || l->reason != TICK_REASON(OVERLAP))) {
+        model_stall_excuse(s);
+    } else if (!model_follows(s) && !manual) {
+        count_tick(m, s);
+        count_for_dependents(m, s);
+    }
+}
+
+/* ---- notifications --------------------------------------------------------------------------- */
+
+static void remember_streak(struct schedule_model *m, const struct model_schedule *s,
+                            uint64_t streak) {
+    uint64_t key = jm_message_key(m->index, FSM_NOTICE_BROKEN, jm_text_hash(s->name));
+    uint64_t known = (uint64_t) (uintptr_t) u64map_get(&m->streak_at, key);
+
+    /* An entry that ends one failure and begins another may report either. */
+    streak = known != 0 && known != streak ? ANY_STREAK : streak;
+    if (u64map_put(&m->streak_at, key, (void *) (uintptr_t) streak) < 0)
+        m->world->no_memory = true;
+}
+
+void model_stall_permit(struct schedule_model *m, struct model_schedule *s) {
+    const struct jm_rule rule = jm_rule_for(m->job_model, s->notify, s->queue_hash);
+    struct model_stall *x = &s->stall;
+
+    if (m->level < MODEL_STALL_LEVEL)
+        return;
+    if (x->streak == 0)
+        x->streak = ++m->streaks;
+    if (s->alarmed && x->first_ms == 0)
+        x->first_ms = now_of(m);
+    x->possible = x->possible || model_follows(s) ||
+                  (x->first_ms != 0 && now_of(m) - x->first_ms >= GRACE_MS);
+    if (!x->possible || !sim_has(m->world, SIM_NOTIFICATIONS))
+        return;
+    jm_notify_permit(m->job_model, &rule, FSM_NOTICE_BROKEN, jm_text_hash(s->name));
+    remember_streak(m, s, rule.remind_ms > 0 ? ANY_STREAK : x->streak);
+}
+
+void model_stall_may_end(struct schedule_model *m, struct model_schedule *s) {
+    const struct jm_rule rule = jm_rule_for(m->job_model, s->notify, s->queue_hash);
+
+    model_stall_excuse(s);
+    for (struct model_schedule *d = m->first; d; d = d->next)
+        if (d->before_count == 1 && d->before[0] == s->seq)
+            model_stall_excuse(d);
+    if (s->stall.possible)
+        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_FIXED, jm_text_hash(s->name));
+    s->stall.streak = 0;
+    model_stall_permit(m, s);
+}
+
+void model_stall_ended(struct schedule_model *m, struct model_schedule *s) {
+    s->stall.possible = model_follows(s);
+    s->stall.first_ms = now_of(m); /* other runs may still be open */
+    s->reported = false;
+}
+
+void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
+    for (struct model_schedule *s = m->first; s; s = s->next) {
+        const struct jm_queue *q = jm_find_queue(m->job_model, s->queue_hash);
+
+        if (clock_was_set || model_paused(m, s, m->now_ms) || (q && q->paused)) {
+            model_stall_excuse(s);
+            for (struct model_schedule *d = m->first; d; d = d->next)
+                if (d->before_count == 1 && d->before[0] == s->seq)
+                    model_stall_excuse(d);
+        }
+        model_stall_permit(m, s);
+        model_health_report(m, s);
+    }
+}
+
+/* ---- comparison with the nodes --------------------------------------------------------------- */
+
+/* Checks that a failure which a rule asks for is marked as reported. */
+static void check_reported(struct schedule_model *m, struct sim_node *n, struct model_schedule *s,
+                           const struct fsm_schedule *v) {
+    const struct jm_rule rule = jm_rule_for(m->job_model, s->notify, s->queue_hash);
+
+    if (v->unreported && !m->job_model->notify_unknown &&
+        jm_notify_wanted(m->job_model, &rule, FSM_NOTICE_BROKEN) &&
+        s->failures + v->stalled >= rule.after)
+        sim_fail(m->world, "node %u: schedule %s is failing, and no notification is sent",
+                 n->slot + 1, s->name);
+}
+
+void checker_stall(struct schedule_model *m, struct sim_node *n, struct model_schedule *s,
+                   const struct fsm_schedule *v) {
+    if (v->stalled && !s->stall.possible)
+        sim_fail(m->world, "node %u: schedule %s is stalled before any grace period has passed",
+                 n->slot + 1, s->name);
+    if (is_overdue(s) && !v->broken)
+        sim_fail(m->world,
+                 "node %u: schedule %s looks healthy after %llu ticks in %lld ms without a success",
+                 n->slot + 1, s->name, (unsigned long long) s->stall.ticks,
+                 (long long) s->stall.age_ms);
+    if (is_overdue(s) && s->stall.counted != s->stall.streak) {
+        s->stall.counted = s->stall.streak;
+        sim_count(m->world, model_follows(s) ? SIM_STAT_DEPENDENTS_OVERDUE : SIM_STAT_OVERDUE);
+    }
+    check_reported(m, n, s, v);
+}
+
+void checker_stall_message(struct schedule_model *m, unsigned to, const struct jm_message *x) {
+    uint64_t streak = (uint64_t) (uintptr_t) u64map_get(
+        &m->streak_at, jm_message_key(x->index, x->event, x->subject));
+    uint64_t key = streak * JM_NOTIFIERS + to, first;
+
+    if (streak == 0 || streak == ANY_STREAK)
+        return;
+    first = (uint64_t) (uintptr_t) u64map_get(&m->streak_reports, key);
+    if (first != 0 && first != x->index)
+        sim_fail(m->world, "notifier %s: the entries %llu and %llu report the same failure",
+                 jm_notifier_names[to], (unsigned long long) first, (unsigned long long) x->index);
+    else if (u64map_put(&m->streak_reports, key, (void *) (uintptr_t) x->index) < 0)
+        m->world->no_memory = true;
+    sim_count(m->world, SIM_STAT_STALL_NOTICES);
+}

@@ -1,0 +1,466 @@
+/* A schedule whose due runs do not succeed is failing, and is reported exactly once.
+ * Method: commands are applied one by one, and timers fire as the leader would fire them. The state
+ * machine is reopened from its store before time passes. */
+#include "lib/domain/health.h"
+#include "unit/core/fsm/schedule_steps.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+#define MINUTE 60
+#define HOUR 3600
+#define DAY 86400
+
+static struct fixture x;
+static char events[64]; /* one letter for each notification */
+
+static void apply(struct bytes *command) {
+    assert_int_equal(fixture_do(&x, command), FSM_OK);
+}
+
+static int without_notifier(void **state) {
+    (void) state;
+    steps_begin(&x);
+    apply(cmd_set_feature_level(4, x.now_ms));
+    return 0;
+}
+
+static int set_up(void **state) {
+    (void) without_notifier(state);
+    apply(cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
+    return 0;
+}
+
+static int tear_down(void **state) {
+    (void) state;
+    fsm_check_invariants(x.f);
+    fixture_done(&x);
+    return 0;
+}
+
+static void pass(int64_t seconds) {
+    const int64_t until_ms = x.now_ms + seconds * 1000;
+
+    assert_int_equal(fsm_write_back(x.f), 0);
+    fixture_reopen(&x);
+    while (fsm_due_ms(x.f) <= until_ms) {
+        x.now_ms = MAX(x.now_ms, fsm_due_ms(x.f));
+        apply(cmd_due(x.now_ms));
+    }
+    x.now_ms = until_ms;
+}
+
+/* Lets @seconds pass, decides a tick, and returns its job. */
+static uint64_t tick_in(uint64_t schedule, int64_t seconds) {
+    pass(seconds);
+    return steps_tick(&x, schedule, x.now_ms / 1000)->job_seq;
+}
+
+static uint64_t start(uint64_t job) {
+    (void) steps_run_job(&x, job);
+    return job;
+}
+
+static void run(uint64_t job, enum ending how) {
+    steps_end_job(&x, start(job), how);
+}
+
+static uint64_t newest_job(void) {
+    return fsm_next_seq(x.f) - 1;
+}
+
+#define assert_health(seq, reason)                                                                 \
+    assert_int_equal(fsm_schedule_by_seq(x.f, seq)->health, HEALTH_REASON(reason))
+
+/* Returns the notifications about @name: F for failed, R for recovered, S for a reminder, M for
+ * missed and ? for any other. */
+static const char *sent(const char *name) {
+    const struct fsm_notifier *n = fsm_notifier_find(x.f, "ops");
+    struct arena arena;
+    size_t count = 0;
+
+    arena_init(&arena, 1 << 20);
+    for (uint64_t i = n->first; i < n->next; i++) {
+        Chronos__Internal__V1__NoticeRecord *rec;
+
+        assert_int_equal(fsm_read_notice(x.f, n->number, i, &arena, &rec), 0);
+        assert_true(count + 1 < sizeof(events));
+        if (strcmp(rec->schedule, name) == 0)
+            events[count++] = "?FRM????S"[MIN(rec->event, FSM_NOTICE_STILL)];
+    }
+    arena_done(&arena);
+    events[count] = '\0';
+    return events;
+}
+
+static void set_rule(uint32_t after, int64_t remind_ms, const char *event) {
+    Chronos__V1__NotifyRule rule = CHRONOS__V1__NOTIFY_RULE__INIT;
+    char *when[] = {pb_text(event)};
+
+    rule.after = after;
+    rule.remind_ms = remind_ms;
+    rule.when = when;
+    rule.n_when = event != NULL;
+    apply(cmd_set_notifier(FSM_NOTIFIER_RULE, "", &rule, x.now_ms));
+}
+
+/* ---- a schedule's own runs ------------------------------------------------------------------- */
+
+/* Goal: the grace period is one interval, but between 30 seconds and 15 minutes. */
+static void test_grace_period(void **state) {
+    uint64_t daily = steps_put(&x, &(struct put_args){.name = "daily"});
+    uint64_t often = steps_put(&x, &(struct put_args){.name = "often"});
+    uint64_t fast = steps_put(&x, &(struct put_args){.name = "fast"});
+    uint64_t job = tick_in(daily, DAY);
+
+    (void) state;
+    pass(15 * MINUTE - 1);
+    assert_health(daily, NONE);
+    pass(1);
+    assert_health(daily, WAITING);
+    (void) tick_in(daily, DAY);
+    run(job, SUCCESS);
+    assert_health(daily, NONE);
+    assert_string_equal(sent("daily"), "FR");
+
+    (void) tick_in(often, 1);
+    (void) tick_in(often, 5 * MINUTE);
+    assert_health(often, WAITING);
+
+    for (int i = 0; i < 30; i++)
+        (void) tick_in(fast, 1);
+    assert_health(fast, NONE);
+    pass(1);
+    assert_health(fast, WAITING);
+}
+
+static void test_a_long_run_is_healthy(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    uint64_t job = start(tick_in(s, DAY));
+
+    (void) state;
+    pass(20 * HOUR);
+    steps_end_job(&x, job, SUCCESS);
+    assert_string_equal(sent("s"), "");
+    assert_true(fsm_due_ms(x.f) == INT64_MAX);
+}
+
+/* Goal: under every overlap policy, a schedule whose runs hang is reported once. */
+static void test_hanging_runs(void **state) {
+    (void) state;
+    for (int policy = P_(SKIP); policy <= P_(ALLOW); policy++) {
+        const char name[] = {(char) ('a' + policy), '\0'};
+        uint64_t s = steps_put(&x, &(struct put_args){.name = name, .overlap = policy});
+
+        for (int i = 0; i < 8; i++) {
+            const struct fsm_job *j;
+
+            assert_int_equal(fsm_schedule_by_seq(x.f, s)->broken, i >= 4);
+            (void) tick_in(s, HOUR);
+            for (uint64_t seq = 1; seq <= newest_job(); seq++)
+                if ((j = fsm_job_find(x.f, seq)) && j->cancel_requested)
+                    assert_int_equal(fixture_update(&x, seq, j->fencing_token, O(CANCELLED)), 0);
+            if ((j = fsm_job_find(x.f, newest_job())) && j->state == S(PENDING))
+                (void) start(j->seq);
+        }
+        assert_health(s, NO_PROGRESS);
+        assert_string_equal(sent(name), "F");
+    }
+}
+
+static void test_replaced_before_starting(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(TERMINATE_OTHER)});
+
+    (void) state;
+    for (int i = 0; i < 4; i++)
+        (void) tick_in(s, MINUTE);
+    assert_health(s, NO_PROGRESS);
+}
+
+/* Goal: once a run has been seen to outlast the interval, skipped ticks are normal. */
+static void test_usual_duration_is_learned(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    for (int round = 0; round < 3; round++) {
+        uint64_t job = start(tick_in(s, MINUTE));
+
+        for (int i = 0; i < 10; i++)
+            (void) tick_in(s, MINUTE);
+        steps_end_job(&x, job, SUCCESS);
+    }
+    assert_string_equal(sent("s"), "FR");
+}
+
+static void test_attempts_keep_failing(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .max_attempts = 100});
+    uint64_t job = tick_in(s, DAY);
+
+    (void) state;
+    for (uint64_t life = 1; life <= 3; life++) {
+        assert_health(s, NONE);
+        apply(cmd_assign(job, WORKER, life, x.now_ms));
+        pass(10 * MINUTE - 1);
+        apply(cmd_register(WORKER, life + 1, 1, 1, NULL, 0, x.now_ms));
+    }
+    pass(MINUTE);
+    assert_health(s, RETRYING);
+}
+
+static void test_missed_tick(void **state) {
+    uint64_t lost = steps_put(&x, &(struct put_args){.name = "lost"});
+    uint64_t caught = steps_put(&x, &(struct put_args){.name = "caught"});
+
+    (void) state;
+    pass(DAY);
+    assert_int_equal(steps_tick_as(&x, lost, 2000, R_(WINDOW)), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, caught, 2000, R_(MISSED)), FSM_OK);
+    assert_int_equal(steps_tick_as(&x, caught, 3000, R_(CATCH_UP)), FSM_OK);
+    pass(5);
+    run(newest_job(), SUCCESS);
+    assert_health(lost, MISSED);
+    pass(15 * MINUTE);
+    assert_health(lost, NOT_RUN);
+    assert_string_equal(sent("caught"), "");
+}
+
+static void test_cannot_fire(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    apply(cmd_schedule_alarm(s, "unknown zone", x.now_ms));
+    pass(HOUR);
+    apply(cmd_schedule_alarm(s, "", x.now_ms));
+    pass(HOUR);
+    assert_health(s, NONE);
+    assert_string_equal(sent("s"), "FR");
+}
+
+/* Goal: pauses, a cancellation and a later start deadline are deliberate. */
+static void test_deliberate_causes(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    uint64_t slow = steps_put(&x, &(struct put_args){.name = "slow", .start_within_ms = 7200000});
+
+    (void) state;
+    apply(cmd_cancel(tick_in(s, DAY), x.now_ms));
+    (void) tick_in(s, DAY);
+    apply(cmd_pause_work(true, "", x.now_ms));
+    pass(HOUR - 1);
+    apply(cmd_pause_work(false, "", x.now_ms));
+    pass(MINUTE);
+    assert_health(s, NONE);
+    run(newest_job(), SUCCESS);
+
+    (void) tick_in(slow, 1);
+    pass(2 * HOUR - 1);
+    assert_health(slow, NONE);
+    run(newest_job(), SUCCESS);
+
+    apply(cmd_pause_queue("default", x.now_ms));
+    for (int i = 0; i < 10; i++)
+        (void) tick_in(s, HOUR);
+    assert_string_equal(sent("s"), "");
+}
+
+static void test_not_below_level_4(void **state) {
+    uint64_t s;
+
+    (void) state;
+    steps_begin(&x);
+    apply(cmd_set_feature_level(3, x.now_ms));
+    s = steps_put(&x, &(struct put_args){.name = "s"});
+    for (int i = 0; i < 10; i++)
+        (void) tick_in(s, HOUR);
+    assert_health(s, NONE);
+    apply(cmd_set_feature_level(4, x.now_ms));
+    (void) tick_in(s, HOUR);
+    pass(15 * MINUTE);
+    assert_health(s, WAITING);
+}
+
+/* ---- dependent schedules --------------------------------------------------------------------- */
+
+static void test_failed_upstream(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t c = steps_put(&x, &(struct put_args){.name = "c", .after = {"b"}});
+    uint64_t cleanup = steps_put(
+        &x, &(struct put_args){.name = "cleanup", .after = {"b"}, .when = RULE(ANY_FAILED)});
+    uint64_t failed = tick_in(a, DAY);
+
+    (void) state;
+    run(failed, FAILURE);
+    assert_health(b, UPSTREAM);
+    assert_health(c, UPSTREAM);
+    apply(cmd_retry(failed, x.now_ms));
+    for (int i = 0; i < 3; i++)
+        run(newest_job(), SUCCESS);
+    pass(DAY);
+    assert_string_equal(sent("c"), "FR");
+    assert_health(cleanup, NONE);
+}
+
+static void test_slow_stalled_and_paused_upstream(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t job = start(tick_in(a, DAY));
+
+    (void) state;
+    pass(5 * HOUR);
+    steps_end_job(&x, job, SUCCESS);
+    pass(MINUTE);
+    run(newest_job(), SUCCESS);
+    assert_int_equal(steps_pause(&x, "a", true, 0), FSM_OK);
+    for (int i = 0; i < 10; i++)
+        (void) tick_in(a, DAY);
+    assert_int_equal(steps_pause(&x, "a", false, 0), FSM_OK);
+    assert_string_equal(sent("b"), "");
+    (void) tick_in(a, DAY);
+    pass(15 * MINUTE);
+    assert_health(b, UPSTREAM);
+}
+
+/* Goal: the deadline of a dependent schedule expires although its run does not exist yet. */
+static void test_deadline_counts_from_the_tick(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t c =
+        steps_put(&x, &(struct put_args){.name = "c", .after = {"b"}, .start_within_ms = 60000});
+
+    (void) state;
+    (void) start(tick_in(a, DAY));
+    pass(MINUTE);
+    assert_health(c, NONE);
+    pass(1);
+    assert_health(c, UPSTREAM);
+    assert_health(b, NONE);
+}
+
+static void test_fan_in(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b"});
+    uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"a", "b"}});
+
+    (void) state;
+    for (int hour = 1; hour <= 96; hour++) { /* hourly and daily */
+        run(tick_in(a, HOUR), SUCCESS);
+        if (hour % 24 != 0)
+            continue;
+        run(tick_in(b, 0), SUCCESS);
+        run(newest_job(), SUCCESS);
+    }
+    assert_string_equal(sent("d"), "");
+    for (int day = 0; day < 5; day++) {
+        run(tick_in(a, 23 * HOUR), SUCCESS);
+        run(tick_in(b, HOUR), SUCCESS);
+    }
+    assert_health(d, NO_SHARED_TICK);
+    assert_string_equal(sent("d"), "F");
+}
+
+/* ---- notifications --------------------------------------------------------------------------- */
+
+static void test_notifier_added_during_a_failure(void **state) {
+    uint64_t failing = steps_put(&x, &(struct put_args){.name = "failing"});
+    uint64_t stalled = steps_put(&x, &(struct put_args){.name = "stalled"});
+
+    (void) state;
+    (void) tick_in(stalled, DAY);
+    run(tick_in(failing, DAY), FAILURE);
+    apply(cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
+    assert_string_equal(sent("stalled"), "F");
+    run(tick_in(failing, DAY), FAILURE);
+    run(tick_in(failing, DAY), SUCCESS);
+    assert_string_equal(sent("failing"), "FR");
+}
+
+static void test_rule_changed_during_a_failure(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    set_rule(5, 0, NULL);
+    for (int i = 0; i < 3; i++)
+        run(tick_in(s, DAY), FAILURE);
+    assert_string_equal(sent("s"), "");
+    set_rule(2, 0, NULL);
+    assert_string_equal(sent("s"), "F");
+    set_rule(4, 0, NULL);
+    run(tick_in(s, DAY), FAILURE);
+    set_rule(9, 0, NULL);
+    run(tick_in(s, DAY), SUCCESS);
+    assert_string_equal(sent("s"), "FR");
+}
+
+/* Goal: ticks that do not run count toward notify_after and cause reminders, like failed runs. */
+static void test_threshold_and_reminders_of_a_stall(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    uint64_t job = tick_in(s, HOUR);
+
+    (void) state;
+    set_rule(3, DAY * 1000LL, NULL);
+    (void) tick_in(s, HOUR);
+    assert_string_equal(sent("s"), "");
+    for (int i = 0; i < 50; i++)
+        (void) tick_in(s, HOUR);
+    run(job, FAILURE);
+    assert_health(s, FAILED);
+    assert_string_equal(sent("s"), "FSS");
+}
+
+static void test_missed_ticks_are_reported_once(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    set_rule(0, 0, "missed");
+    for (int round = 0; round < 2; round++) {
+        for (int i = 0; i < 5; i++)
+            assert_int_equal(steps_tick_as(&x, s, x.now_ms / 1000 + 1, R_(MISSED)), FSM_OK);
+        run(tick_in(s, 1), SUCCESS);
+    }
+    assert_string_equal(sent("s"), "MM");
+}
+
+static void test_multiple_has_a_floor(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .longer_than_ms = -3000});
+
+    (void) state;
+    for (int i = 0; i < 3; i++)
+        run(tick_in(s, HOUR), SUCCESS);
+    (void) start(tick_in(s, HOUR));
+    pass(10);
+    assert_health(s, NONE);
+    pass(1);
+    assert_health(s, LONG);
+}
+
+#define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(test_grace_period),
+        TEST(test_a_long_run_is_healthy),
+        TEST(test_hanging_runs),
+        TEST(test_replaced_before_starting),
+        TEST(test_usual_duration_is_learned),
+        TEST(test_attempts_keep_failing),
+        TEST(test_missed_tick),
+        TEST(test_cannot_fire),
+        TEST(test_deliberate_causes),
+        cmocka_unit_test_teardown(test_not_below_level_4, tear_down),
+        TEST(test_failed_upstream),
+        TEST(test_slow_stalled_and_paused_upstream),
+        TEST(test_deadline_counts_from_the_tick),
+        TEST(test_fan_in),
+        cmocka_unit_test_setup_teardown(test_notifier_added_during_a_failure, without_notifier,
+                                        tear_down),
+        TEST(test_rule_changed_during_a_failure),
+        TEST(test_threshold_and_reminders_of_a_stall),
+        TEST(test_missed_ticks_are_reported_once),
+        TEST(test_multiple_has_a_floor),
+    };
+
+    return cmocka_run_group_tests_name("fsm stall", tests, NULL, NULL);
+}
