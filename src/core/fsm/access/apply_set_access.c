@@ -46,7 +46,8 @@ static int make(struct fsm *f, const struct apply *a, const struct item_set_acce
     rec.expires_ms = s->ttl_ms > 0 ? a->now_ms - f->clock_steps_ms + s->ttl_ms : 0;
     rec.revoked_ms = 0;
     if (!tokens_record_ok(&rec) || s->ttl_ms < 0 || s->ttl_ms > FSM_TOKEN_TTL_MS_MAX) {
-        refuse(res, "token: cannot be");
+        refuse(res, STORED_TEXT(f, "token: cannot be",
+                                "token: its name, role, scope or lifetime is invalid"));
         return 0;
     }
     if (fsm_token_find(f, rec.id) || name_taken(f, a, rec.name)) {
@@ -100,7 +101,10 @@ int apply_set_access(struct fsm *f, struct apply *a, const void *item, struct sl
 
     (void) raw;
     if (s->access > FSM_ACCESS_TOKENS || (s->revoke.len > 0 && (s->access || s->token.len > 0))) {
-        refuse(res, "access: cannot be");
+        refuse(res,
+               STORED_TEXT(
+                   f, "access: cannot be",
+                   "access: the mode is unknown, or a revocation is combined with another change"));
         return 0;
     }
     if (s->revoke.len > 0)

@@ -132,8 +132,7 @@ static void of_notifier(const union record_item *i, struct object *ret) {
     uint32_t action = i->set_notifier.action;
     const char *detail = action < ARRAY_LEN(details) ? details[action] : NULL;
 
-    set_name(ret, action == FSM_NOTIFIER_RULE ? "rule of messages" : "notifier",
-             i->set_notifier.name);
+    set_name(ret, "notifier", i->set_notifier.name);
     if (detail)
         ret->detail = slice_of(detail, strlen(detail));
 }
@@ -335,6 +334,8 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
         objects[v->kind](&item, &object);
         if (v->kind == BODY(SET_ACCESS) && item.set_access.revoke.len > 0)
             name_token(f, &item, &object);
+        if (v->kind == BODY(SET_NOTIFIER) && item.set_notifier.action == FSM_NOTIFIER_RULE)
+            object.kind = STORED_TEXT(f, "rule of messages", "notification rule");
         if (f->results[i].node_id > 0)
             set_number(&object, object.kind, f->results[i].node_id);
     }

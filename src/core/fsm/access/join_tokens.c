@@ -233,9 +233,11 @@ int apply_use_join_token(struct fsm *f, struct apply *a, const void *item, struc
         res->code = FSM_NOT_FOUND;
         return 0;
     }
-    why = s->key.len != FSM_JOIN_KEY_BYTES || s->node_id > NODE_ID_MAX
-              ? "key, node_id: not what a newcomer sends"
-              : check_use(one, s->kind, s->key, a->now_ms - f->clock_steps_ms);
+    why =
+        s->key.len != FSM_JOIN_KEY_BYTES || s->node_id > NODE_ID_MAX
+            ? STORED_TEXT(f, "key, node_id: not what a newcomer sends",
+                          "key, node_id: the key has the wrong length, or the node id is too large")
+            : check_use(one, s->kind, s->key, a->now_ms - f->clock_steps_ms);
     if (why) {
         refuse(res, why);
         return 0;

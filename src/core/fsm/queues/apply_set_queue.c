@@ -71,7 +71,9 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     take(s, &rec);
     to = queue_limits_of(&rec);
     if (!queue_limits_ok(&to) || !fsm_notify_rule_ok(rec.notify)) {
-        refuse(res, "rate, paused_until_ms, remove_after_ms, notify: cannot be");
+        refuse(res, STORED_TEXT(
+                        f, "rate, paused_until_ms, remove_after_ms, notify: cannot be",
+                        "settings: rate, paused_until_ms, remove_after_ms or notify is invalid"));
         return 0;
     }
     if (!q->kept && queue_limits_any(&to) && f->queues_kept_count >= FSM_QUEUES_MAX) {
