@@ -85,9 +85,24 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
+/* HTTP clients remove "." and ".." from a path. Earlier releases accepted these names, so a queue
+ * that has settings or unfinished jobs can still be changed. Returns true if the call has failed or
+ * restarts. */
+static bool reject_dot_name(struct api_call *call, const char *name) {
+    if ((strcmp(name, ".") != 0 && strcmp(name, "..") != 0) ||
+        fsm_queue_find(replica_fsm(call->api->replica), name))
+        return false;
+    if (!api_look_again(call))
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "name: \".\" and \"..\" cannot be used in a URL; choose another name");
+    return true;
+}
+
 static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
 
+    if (reject_dot_name(call, body->name))
+        return;
     call->data = strdup(body->name);
     call->data_free = free;
     if (!call->data) {
