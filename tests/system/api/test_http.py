@@ -5,6 +5,8 @@ Goal: jobs, schedules, errors and events over HTTP/1.1 and HTTP/2 do what they d
 events and comes again, to another node, misses none and gets none twice while the leader is killed;
 tokens go as far as their role. Method: real nodes; what a client was told is compared with itself.
 """
+import contextlib
+import gzip
 import http.client
 import json
 import pathlib
@@ -195,9 +197,29 @@ def test_rights(c, world):
     c.equal("nor from nowhere", ask(node, "POST", "/v1/jobs", job, shown)[0], 401)
 
 
+def test_dashboard_encoding(c, world):
+    def fetch(encoding):
+        with contextlib.closing(http.client.HTTPConnection(world.nodes[0].address, timeout=HANGS_S)) as h:
+            h.request("GET", "/pages/app.js", headers={"Accept-Encoding": encoding})
+            r = h.getresponse()
+            return r.status, r.headers, r.read()
+    status, packed, body = fetch("br, GZIP;q=0.5")
+    if status == 404:
+        c.skip("the encoding of the dashboard", "this build does not include the dashboard")
+        return
+    c.equal("a client that accepts gzip gets it", (packed["Content-Encoding"], packed["Vary"]),
+            ("gzip", "accept-encoding"))
+    for encoding in ("identity", "", "gzip;q=0.0, br;q=1", "gzipped"):
+        _, headers, plain = fetch(encoding)
+        c.check(f"Accept-Encoding: {encoding} gets the plain file, with its own ETag",
+                plain == gzip.decompress(body) and "Content-Encoding" not in headers and
+                headers["ETag"] != packed["ETag"], headers)
+
+
 def main():
     world = Cluster()
-    checks.run(*checks.bind(world, test_jobs, test_schedules, test_errors, test_events, test_rights),
+    checks.run(*checks.bind(world, test_jobs, test_schedules, test_errors, test_dashboard_encoding, test_events,
+                            test_rights),
                on_failure=world.print_logs)
 
 

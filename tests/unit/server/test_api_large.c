@@ -212,8 +212,8 @@ static void test_authentication_comes_first(void **state) {
     expect(w, "POST /v1/jobs", "", body, "401", "UNAUTHENTICATED");
     expect(w, "POST /v1/jobs", "Authorization: Bearer chr_x\r\n", body, "401", "UNAUTHENTICATED");
     expect(w, "POST /v1/jobs", viewer, body, "403", "PERMISSION_DENIED");
-    expect(w, "POST /v1/login", "", body, "413", "too large for a login");
-    expect(w, "POST /v1/join", "", body, "400", "at most 16384 bytes");
+    expect(w, "POST /v1/login", "", body, "413", "at most 16 KiB");
+    expect(w, "POST /v1/join", "", body, "413", "at most 16 KiB");
     call_repeated(w, "/grpc.health.v1.Health/Check", slice_of("\x78\x00", 2), 100000, &a);
     assert_non_null(strstr(a.message, "at most 16384 bytes"));
     assert_in_range(allocations[true], 0, FEW_ALLOCATIONS);

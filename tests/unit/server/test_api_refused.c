@@ -90,7 +90,7 @@ static long size_of(const struct place *p, const char *name) {
 /* What a stranger says stays within its quotes; the next run of the node still has it. */
 static void test_line(void **state) {
     static const char expected[] =
-        "{\"at_ms\": 77, \"name\": \"a?b??\", \"address\": \"10.0.0.7:1\", "
+        "{\"at_ms\": 77, \"name\": \"a\\\"b?\\\\\", \"address\": \"10.0.0.7:1\", "
         "\"method\": \"GetJob\", \"reason\": \"no?\"}\n";
     struct slice text;
     struct place p;

@@ -113,13 +113,16 @@ static void add(struct refused *r, const char *line, size_t len) {
     write_begin(r);
 }
 
-/* Copies @s to @out for use in a JSON string, and returns @out. Quotes, backslashes, control
- * characters and non-ASCII bytes become "?". */
+/* Copies @s to @out for use in a JSON string, and returns @out. Quotes and backslashes are escaped.
+ * Control characters and non-ASCII bytes become "?". A long text is truncated. */
 static const char *clean(const char *s, char out[256]) {
-    size_t n = strnlen(s, 255);
+    size_t n = 0;
 
-    for (size_t i = 0; i < n; i++)
-        out[i] = s[i] < 0x20 || s[i] > 0x7e || s[i] == '"' || s[i] == '\\' ? '?' : s[i];
+    for (; *s != '\0' && n + 2 < 256; s++) {
+        if (*s == '"' || *s == '\\')
+            out[n++] = '\\';
+        out[n++] = *s < 0x20 || *s > 0x7e ? '?' : *s;
+    }
     out[n] = '\0';
     return out;
 }

@@ -5,11 +5,15 @@
  * Thread: the event loop. */
 #include "server/api/http/pages.h"
 
+#include "net/rpc/gzip.h"
 #include "server/api/http/dashboard_files.h"
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <xxhash.h>
+
+#define FILE_BYTES_MAX (4UL << 20) /* uncompressed */
 
 /* The Content Security Policy. The page may load only its own script and style, and connect only to
  * its own node, so injected markup can neither run code nor send data. The page cannot be
@@ -32,14 +36,45 @@ static const struct file files[] = {
     {"/pages/icon.svg", "image/svg+xml", dashboard_icon, dashboard_icon_end},
 };
 
+/* Returns true if the Accept-Encoding header @list names gzip with a weight other than 0. */
+static bool accepts_gzip(const char *list) {
+    for (const char *p = list; p && *p != '\0'; p += strcspn(p, ",")) {
+        p += strspn(p, ", \t");
+        if (strcspn(p, ",; \t") != 4 || strncasecmp(p, "gzip", 4) != 0)
+            continue;
+        p += strcspn(p, ",=");
+        return *p != '=' || strcspn(p, "123456789") < strcspn(p, ",");
+    }
+    return false;
+}
+
+/* Returns the decompressed contents of a file, or NULL if out of memory. */
+static struct bytes *decompress(struct slice packed) {
+    struct gzip_reader *reader = gzip_reader_new();
+    int r = reader ? GZIP_MORE : -ENOMEM;
+    struct bytes *plain;
+    struct buf out;
+    size_t work = 0;
+
+    buf_init(&out, FILE_BYTES_MAX);
+    while (r == GZIP_MORE)
+        r = gzip_read(reader, packed, &out, &work);
+    plain = r == 0 ? bytes_copy(out.data, out.len) : NULL;
+    buf_done(&out);
+    (void) gzip_reader_free(reader);
+    return plain;
+}
+
 static void answer(const struct page_call *p, const struct file *f, struct http_answer *ret) {
     size_t len = (size_t) (f->end - f->data);
     const char *known = http_request_header(p->request, "if-none-match");
+    bool gzip = accepts_gzip(http_request_header(p->request, "accept-encoding"));
     char tag[32];
 
-    (void) snprintf(tag, sizeof(tag), "\"%016llx\"",
-                    (unsigned long long) XXH3_64bits(f->data, len));
+    (void) snprintf(tag, sizeof(tag), "\"%016llx%s\"",
+                    (unsigned long long) XXH3_64bits(f->data, len), gzip ? "" : "-plain");
     http_answer_add(ret, "etag", tag);
+    http_answer_add(ret, "vary", "accept-encoding");
     /* The browser may cache the file but must revalidate it each time, because an upgrade changes
      * it. */
     http_answer_add(ret, "cache-control", "no-cache");
@@ -49,13 +84,15 @@ static void answer(const struct page_call *p, const struct file *f, struct http_
         ret->status = 304;
         return;
     }
-    _cleanup_(bytes_unrefp) struct bytes *body = bytes_copy(f->data, len);
+    _cleanup_(bytes_unrefp) struct bytes *body =
+        gzip ? bytes_copy(f->data, len) : decompress(slice_of(f->data, len));
 
     if (!body) {
         ret->error = -ENOMEM;
         return;
     }
-    http_answer_add(ret, "content-encoding", "gzip");
+    if (gzip)
+        http_answer_add(ret, "content-encoding", "gzip");
     http_answer_body(ret, f->type, body);
     ret->status = 200;
 }

@@ -112,15 +112,20 @@ static bool read_cookie(struct web_call *w, const struct http_request *q) {
 /* A login has its token in the body, so it is the only request parsed before authentication. */
 static void log_in(struct web_call *w, const struct http_request *q, const struct route_match *m,
                    struct slice body) {
-    struct errtext why = {"request body: is too large for a login"};
-    unsigned status =
-        body.len > API_SMALL_REQUEST_BYTES_MAX ? 413 : web_request_read(w, q, m, body, &why);
+    struct errtext why = {""};
+    unsigned status = web_request_read(w, q, m, body, &why);
 
     w->parsed = status == 0;
     if (w->parsed)
         web_run(w, m->route->service, m->route->method);
     else
         web_reject(w->rpc, status, why.s);
+}
+
+/* Returns true if @route can be called without authentication. */
+static bool is_public(struct api *a, const struct route *route) {
+    return route->is_login ||
+           api_served_find(a, route->service, route->method)->method->right == API_ANYBODY;
 }
 
 static void call_method(struct api *a, struct rpc_call *rpc, const struct http_request *q,
@@ -190,6 +195,8 @@ void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body) {
         refuse_verb(rpc, &q, m.verbs);
     else if (m.route->is_logout)
         log_out(a, rpc);
+    else if (body.len > API_SMALL_REQUEST_BYTES_MAX && is_public(a, m.route))
+        web_reject(rpc, 413, "request body: must be at most 16 KiB for this endpoint");
     else
         call_method(a, rpc, &q, &m, body);
 }
