@@ -103,6 +103,21 @@ int field_options_pair(const char *option, const struct schedule_field *f, Proto
     return 0;
 }
 
+int field_options_check_labels(const struct arg_list *labels) {
+    for (size_t i = 0; i < labels->count; i++) {
+        const char *label = labels->items[i];
+        size_t key_len = strcspn(label, "=");
+
+        for (size_t k = 0; k < i; k++)
+            if (strncmp(labels->items[k], label, key_len + 1) == 0 &&
+                strcmp(labels->items[k], label) != 0)
+                return cli_usage(
+                    "--label %.*s: accepts only one value; run the command once for each value",
+                    (int) MIN(key_len, 64UL), label);
+    }
+    return 0;
+}
+
 /* Sets one value. Like the functions below, returns 0 or the exit code after printing the error. */
 static int set_one(const struct target *t, const struct schedule_field *f, const char *text) {
     struct errtext why = {""};

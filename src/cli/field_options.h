@@ -39,6 +39,9 @@ int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec
  * errors. Returns 0, or the exit code after printing the error. */
 int field_options_pair(const char *option, const struct schedule_field *f, ProtobufCMessage *m,
                        const char *text, struct arena *arena) _must_check_;
+/* Checks the --label options that select the objects to change. A key must not have two values,
+ * because only the last one would apply. Returns 0, or the exit code after printing the error. */
+int field_options_check_labels(const struct arg_list *labels) _must_check_;
 /* Prints the field's values, one per line, after @label. Prints nothing if the field is unset. */
 void field_options_print(int columns, const char *label, const struct schedule_field *f,
                          const ProtobufCMessage *m);

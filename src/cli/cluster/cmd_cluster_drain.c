@@ -218,6 +218,8 @@ static int run_worker_undrain(void *values, char **rest, size_t rest_count) {
             offsetof(struct drain_values, worker), 0, 0                                            \
     }
 
+static const char *const selectors[] = {"worker", NULL};
+
 /* The time limit of the call is called otherwise: here --timeout is the drain's. At least 1 ms: 0
  * asks the cluster for its default. */
 static const struct arg_option drain_options[] = {
@@ -247,6 +249,7 @@ const struct arg_command cmd_cluster_drain = {
         "  chronos cluster drain 2 --timeout 5m",
     ARG_OPTIONS(drain_options, struct drain_values),
     .rest_max = 1,
+    .selectors = selectors,
     .run = run_drain,
 };
 
@@ -259,6 +262,7 @@ const struct arg_command cmd_cluster_undrain = {
     .examples = "  chronos cluster undrain 2",
     ARG_OPTIONS(undrain_options, struct drain_values),
     .rest_max = 1,
+    .selectors = selectors,
     .run = run_undrain,
 };
 

@@ -1,4 +1,5 @@
 /* `chronos job cancel`: cancels jobs by id, or page by page by filter. */
+#include "cli/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
@@ -185,7 +186,9 @@ static int cancel_by_filter(const struct cancel_values *v) {
     int r;
 
     arena_init(&arena, LABELS_BYTES_MAX);
-    r = job_filter_fill(&v->filter, &list, &arena);
+    r = field_options_check_labels(&v->filter.labels);
+    if (r == 0)
+        r = job_filter_fill(&v->filter, &list, &arena);
     for (size_t i = 0; r == 0 && i < list.n_states; i++)
         if (cli_job_state_is_terminal(list.states[i]))
             r = cli_usage("--state %s: only pending and running jobs can be cancelled",
@@ -238,6 +241,7 @@ const struct arg_command cmd_job_cancel = {
         "  chronos job cancel --label batch=42",
     ARG_OPTIONS(options, struct cancel_values),
     .groups = groups,
+    .selectors = job_filter_selectors,
     .rest_max = CANCEL_IDS_MAX,
     .run = run,
 };

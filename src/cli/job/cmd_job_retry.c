@@ -1,5 +1,6 @@
 /* `chronos job retry`: retries failed or cancelled jobs, selected by id or by filter. The cluster
  * retries each job at most once, so the command is safe to repeat. */
+#include "cli/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
@@ -101,8 +102,8 @@ struct outcome {
 };
 
 static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJobResult *res) {
+    o->failed += res->code != RPC_OK || res->unique_key_held;
     if (res->code != RPC_OK) {
-        o->failed++;
         fprintf(stderr, "chronos: %s: %s\n", id, res->message);
     } else if (o->jobs) {
         cli_json_add(o->jobs,
@@ -175,7 +176,10 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     if (o.jobs)
         cli_print_json(o.jobs); /* even after a failure, report the retries that succeeded */
     else if (v->dry_run)
-        fprintf(stderr, "%zu job%s would be retried\n", count, count == 1 ? "" : "s");
+        fprintf(stderr, "%zu failed job%s\n%s", count, count == 1 ? " matches." : "s match.",
+                count > 0 ? "A dry run does not check unique keys, max_pending, dependencies or "
+                            "permissions, which can prevent a retry.\n"
+                          : "");
     else if (count == 0)
         fprintf(stderr, "No matching failed job is left to retry.\n");
     return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
@@ -198,7 +202,9 @@ static int run(void *values, char **rest, size_t rest_count) {
     if (!v->failed && (has_filter(v) || v->dry_run))
         return cli_usage(
             "filters and --dry-run require --failed and cannot be combined with job ids");
-    r = cli_connect(&v->filter.common, &c);
+    r = field_options_check_labels(&v->filter.labels);
+    if (r == 0)
+        r = cli_connect(&v->filter.common, &c);
     if (r == 0 && v->failed)
         r = find(c, v, &found);
     if (r == 0)
@@ -230,7 +236,9 @@ const struct arg_command cmd_job_retry = {
     .positional = "[ID...]",
     .details =
         "Each job is retried at most once, so the command is safe to repeat. The new job\n"
-        "obeys the same rules as a submitted one: unique key, dependencies and queue limits.\n\n"
+        "obeys the same rules as a submitted one: unique key, dependencies and queue limits.\n"
+        "If a job cannot be retried, the others still are, and the exit code is 1. --dry-run\n"
+        "does not check these rules.\n\n"
         "If the job was a run of a schedule, it waits for the schedule's unfinished runs.\n"
         "When it completes, the dependent schedules that were skipped because of its failure\n"
         "run too.",
@@ -239,6 +247,7 @@ const struct arg_command cmd_job_retry = {
         "  chronos job retry --failed --since 03:00 --label db=main --dry-run",
     ARG_OPTIONS(options, struct retry_values),
     .groups = groups,
+    .selectors = job_filter_selectors,
     .rest_max = IDS_MAX,
     .run = run,
 };

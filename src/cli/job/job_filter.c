@@ -42,6 +42,8 @@ static bool retry_option_at(size_t i, struct arg_option *ret) {
 
 const struct arg_group job_filter_all_options = {"Filters", option_at};
 const struct arg_group job_filter_options = {"Filters", retry_option_at};
+const char *const job_filter_selectors[] = {"worker", "queue", "schedule", "contains",
+                                            "since",  "until", NULL};
 
 bool job_filter_is_given(const struct job_filter *f) {
     return f->states.count > 0 || f->worker || f->labels.count > 0 || f->queue || f->schedule ||

@@ -20,6 +20,7 @@ struct job_filter {
 };
 extern const struct arg_group job_filter_all_options;
 extern const struct arg_group job_filter_options; /* without --state and --worker */
+extern const char *const job_filter_selectors[];  /* for arg_command.selectors */
 
 /* Returns true if at least one filter was given. */
 bool job_filter_is_given(const struct job_filter *f);

@@ -147,7 +147,9 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
 
     if (p->v->all + (count > 0) + (f.labels->count > 0) != 1)
         return cli_usage("specify exactly one of NAME..., --label and --all");
-    r = cli_connect(&p->v->common, &p->client);
+    r = field_options_check_labels(f.labels);
+    if (r == 0)
+        r = cli_connect(&p->v->common, &p->client);
     if (r != 0)
         return r;
     if (p->v->all)

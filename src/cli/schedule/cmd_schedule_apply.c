@@ -1,6 +1,7 @@
 /* `chronos schedule apply` and `export`: definitions in files. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "cli/field_options.h"
 #include "cli/specfile/crontab.h"
 #include "cli/must.h"
 #include "lib/domain/masked.h"
@@ -46,7 +47,7 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
     struct schedule_list l = {0};
     struct errtext why = {""};
     struct arena arena;
-    int r = 0;
+    int r;
 
     (void) rest;
     ASSERT(rest_count == 0);
@@ -54,6 +55,7 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml");
     if (v->labels.count > 0 && !v->prune)
         return cli_usage("--label requires --prune");
+    r = field_options_check_labels(&v->labels);
     arena_init(&arena, SCHEDULE_ARENA_BYTES);
     for (size_t i = 0; r == 0 && i < v->files.count; i++)
         r = read_yaml(v->files.items[i], &arena, &l);

@@ -269,12 +269,31 @@ bool args_is_path(const struct arg_option *opt) {
            (strcmp(opt->value_name, "DIR") == 0 || strcmp(opt->value_name, "FILE") == 0);
 }
 
+/* Returns true if @opt is a selector that already has a value other than @text. */
+static bool is_conflict(const struct parse *p, const struct arg_option *opt, const char *text) {
+    for (const char *const *name = p->cmd->selectors; name && *name; name++) {
+        const char *earlier;
+
+        if (strcmp(*name, opt->name) != 0)
+            continue;
+        ASSERT(opt->kind == ARG_STRING && !opt->def);
+        memcpy(&earlier, field_of(opt, p->values), sizeof(earlier));
+        return earlier && strcmp(earlier, text) != 0;
+    }
+    return false;
+}
+
 static int parse_value(struct parse *p, const struct arg_option *opt, const char *text) {
     struct errtext why;
     int r;
 
     if (text[0] == '\0' && opt->kind != ARG_TEXT && !p->cmd->empty_resets) {
         errtext_set(p->reterr, "--%s: the value is empty; give a value or omit the option",
+                    opt->name);
+        return PARSE_REFUSED;
+    }
+    if (is_conflict(p, opt, text)) {
+        errtext_set(p->reterr, "--%s: accepts only one value; run the command once for each value",
                     opt->name);
         return PARSE_REFUSED;
     }

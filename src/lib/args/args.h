@@ -80,6 +80,10 @@ struct arg_command {
     int usage_code;         /* what a wrong command line ends with; 0 = EXIT_CODE_USAGE */
     /* The beginning of a long option will do when no other begins so: it was released like that. */
     bool abbreviates;
+    /* The names of the ARG_STRING options that must not be repeated with another value, because
+     * they select the objects to change. NULL-terminated, or NULL. Otherwise the last value wins.
+     */
+    const char *const *selectors;
     const struct arg_command *const *children; /* NULL-terminated, or NULL */
     const struct arg_alias *aliases; /* more children; ends with a NULL name, or is NULL */
     /* A command has children, run or main. If it has both children and run, run is called when no

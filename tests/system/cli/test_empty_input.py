@@ -252,6 +252,29 @@ def test_routes(c, w):
     for name in (".", ".."):
         code, _, err = w.cli("schedule", "create", name, "--cron", "@manual", "--", "true")
         c.check(f"a new schedule cannot be named {name}", code == 2 and "URL" in err, err)
+        for args in (("set", name, "--max-running", "1"), ("pause", name)):
+            code, _, err = w.cli("queue", *args)
+            c.check(f"queue {args} is rejected for a new queue", code == 2 and "URL" in err, err)
+        job = w.must("job", "submit", "-q", name, "--", "true").strip()
+        w.must("queue", "pause", name)
+        w.must("job", "cancel", job)
+        c.equal(f"an existing queue {name} can be changed", w.cli("queue", "resume", name)[0], 0)
+
+
+def test_repeated_filters(c, w):
+    labels = "-l team=b -l team=a"
+    filters = (labels, "-q other -q limited", "--schedule a --schedule b", "--since 1h --since=2h",
+               "--until 1h --until 2h", "--contains a --contains true")
+    for line in (*(f"job cancel {f}" for f in (*filters, "--worker a --worker b")),
+                 *(f"job retry --failed {f}" for f in filters), f"schedule pause {labels}",
+                 f"schedule resume {labels}", f"schedule apply -f - --prune {labels}",
+                 "cluster drain --worker a --worker b", "cluster undrain --worker a --worker b"):
+        code, _, err = w.cli(*line.split(), stdin=b"schedules: []\n")
+        c.equal(f"{line} is a usage error", (code, "only one value" in err, w.changed()), (2, True, []))
+    for line in ("job list -q other -q limited -l team=b -l team=a",
+                 "job cancel --dry-run -q limited -q limited -l team=a -l team=a -o json -o table"):
+        c.check(f"{line} finds the job", "Pending" in w.must(*line.split()))
+    c.equal("a key may be a prefix of another", w.cli("job", "cancel", "-l", "ab=1", "-l", "a=2")[0], 0)
 
 
 def test_explicit_all(c, w):
@@ -305,4 +328,5 @@ def test_empty_files(c, w):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_empty_options, test_arguments, test_worker_directory,
-                            test_methods, test_routes, test_explicit_all, test_empty_files))
+                            test_methods, test_routes, test_repeated_filters, test_explicit_all,
+                            test_empty_files))

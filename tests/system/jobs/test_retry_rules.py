@@ -96,6 +96,22 @@ def test_full_queue(c, world):
     c.check("which now has a retry", client.get(ids[2]).retried_as)
 
 
+def test_held_key(c, world):
+    submit = ("job", "submit", "-q", "keyed", "--unique", "k")
+    first = must(world, *submit, "--queue-timeout", "1s", "--", "true")
+    c.require("a job fails", checks.wait_for(lambda: world.leader().client.get(first).state == rpc.FAILED, 20))
+    holder = must(world, *submit, "--", "true")
+    status, out, err = admin(world, "job", "retry", "--failed", "-q", "keyed", "--dry-run")
+    c.check("the dry run lists the job, and says that it does not check the key",
+            status == 0 and first in out and "does not check unique keys" in err, (status, out, err))
+    for output in ("table", "json"):
+        status, out, _ = admin(world, "job", "retry", first, "-o", output)
+        c.equal(f"{output}: the retry fails and names the holder", (status, holder in out), (1, True))
+    must(world, "job", "cancel", holder)
+    c.equal("with the key free, the retry and its repetition succeed",
+            [admin(world, "job", "retry", first)[0] for _ in range(2)], [0, 0])
+
+
 def test_hidden_upstream(c, world):
     """A team exports a schedule whose upstream it cannot see, and applies the file again."""
     must(world, "schedule", "create", "secret", "--cron", "@yearly", "--queue", "other", "--", "true")
@@ -116,5 +132,6 @@ def test_hidden_upstream(c, world):
 
 if __name__ == "__main__":
     cluster = Cluster(3, flags=("--security.tokens",), start=False, workers=False)
-    checks.run(*checks.bind(cluster, start, test_lagging_follower, test_full_queue, test_hidden_upstream),
+    checks.run(*checks.bind(cluster, start, test_lagging_follower, test_full_queue, test_held_key,
+                            test_hidden_upstream),
                on_failure=cluster.print_logs)
