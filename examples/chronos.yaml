@@ -80,6 +80,8 @@ worker:
 
 # Notifications.
 # notify:
+#   public_url: https://chronos.example.com  # the dashboard's URL, for links in notifications
+#   alarm_delay: 30s               # shorter alarms, such as a restart, are not reported
 #   heartbeat: https://example.com/KEY  # requested every minute while the cluster is working
 #   allow_addresses: 10.0.0.0/8    # non-public addresses that webhooks may use
 #   ca: /etc/chronos/receivers.pem # CA certificates for verifying receivers

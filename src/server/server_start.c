@@ -150,6 +150,9 @@ static void options_from_config(struct server *s, struct replica_options *o) {
     o->log_bytes_max = c->cluster.log_bytes_max;
     o->log_bytes_kept = c->cluster.log_bytes_kept;
     o->heartbeat_url = c->notify.heartbeat;
+    o->cluster_name = c->cluster.name;
+    o->public_url = c->notify.public_url;
+    o->alarm_delay_ns = c->notify.alarm_delay_ms * NS_PER_MS;
     o->disk_reserve_bytes = c->storage.reserve_bytes;
     o->scrub_interval_ns = c->storage.scrub_interval_ms * NS_PER_MS;
     o->wal.segment_bytes = (uint32_t) c->wal.segment_bytes;

@@ -121,6 +121,9 @@ struct sim_receiver {
     struct u64map by_id;
     struct sim_received *messages; /* owned; in the order of their first arrival */
     size_t count, cap;
+    uint64_t outage_end_ns; /* it fails or rejects everything until then */
+    enum env_sent_code outage_answer;
+    bool has_rejected;
 };
 
 struct sim_node {

@@ -455,7 +455,7 @@ static void print_rule(const void *m) {
     if (rule->n_to == 0)
         printf("%-*s all notifiers\n", COLUMNS, "notify");
     if (rule->n_when == 0)
-        printf("%-*s failed, recovered\n", COLUMNS, "events");
+        printf("%-*s failed, recovered, alarm\n", COLUMNS, "events");
     notify_options_print(COLUMNS, rule);
 }
 
@@ -508,9 +508,10 @@ static const struct arg_command cmd_notify_rule = {
         "  missed     a tick did not run\n"
         "  late       a run missed its start or finish deadline\n"
         "  long       a run exceeded --longer-than\n"
-        "  finished   a job or run finished, whatever its result",
+        "  finished   a job or run finished, whatever its result\n"
+        "  alarm      a cluster alarm was raised or cleared (only in this rule)",
     .examples =
-        "  chronos notify rule --to ops --when failed --when recovered --when missed\n"
+        "  chronos notify rule --when failed --when recovered --when alarm --when missed\n"
         "  chronos queue set billing --notify-to billing-team\n"
         "  chronos schedule update nightly --notify-after 3 --notify-remind 1d",
     ARG_OPTIONS(rule_options, struct rule_values),

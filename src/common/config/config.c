@@ -172,6 +172,12 @@ const struct arg_option config_options[] = {
      "user for jobs that specify none (default: the server's user)", NULL, NULL,
      AT(worker.default_user), 0, 0},
 
+    {"notify.public_url", 0, ARG_STRING, "URL",
+     "URL at which users reach the dashboard, for links in notifications", NULL, NULL,
+     AT(notify.public_url), 0, 0},
+    {"notify.alarm_delay", 0, ARG_DURATION, "TIME",
+     "report a cluster alarm, or its end, only after it has lasted this long", "30s", NULL,
+     AT(notify.alarm_delay_ms), SECOND, DAY},
     {"notify.heartbeat", 0, ARG_STRING, "URL",
      "URL that the leader calls every minute while the cluster is working", NULL, NULL,
      AT(notify.heartbeat), 0, 0},

@@ -116,6 +116,8 @@ struct config {
         const char *default_user; /* as whom the others run; NULL = as the server does */
     } worker;
     struct {
+        const char *public_url; /* NULL = notifications have no links */
+        uint64_t alarm_delay_ms;
         const char *heartbeat;       /* NULL = nobody is called */
         const char *allow_addresses; /* NULL = public ones only */
         const char *ca;              /* NULL = the system's authorities */

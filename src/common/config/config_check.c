@@ -541,6 +541,7 @@ static int check_notify(struct config *c, struct errtext *reterr) {
     struct errtext why = {""};
     int r;
 
+    drop_empty(&c->notify.public_url);
     drop_empty(&c->notify.heartbeat);
     drop_empty(&c->notify.allow_addresses);
     drop_empty(&c->notify.ca);
@@ -548,6 +549,13 @@ static int check_notify(struct config *c, struct errtext *reterr) {
     drop_empty(&c->notify.smtp_user);
     drop_empty(&c->notify.smtp_password_file);
     drop_empty(&c->notify.mail_from);
+    if (c->notify.public_url && url_check(c->notify.public_url, &why) != 0)
+        return refuse(c, "notify.public_url", reterr, why.s);
+    if (c->notify.public_url &&
+        (strpbrk(c->notify.public_url, "?#<>|\"") || strlen(c->notify.public_url) > 256))
+        return refuse(c, "notify.public_url", reterr,
+                      "must have at most 256 bytes and none of the characters ?#<>|\"; use a URL "
+                      "such as https://chronos.example.com");
     if (c->notify.heartbeat && url_check(c->notify.heartbeat, &why) != 0)
         return refuse(c, "notify.heartbeat", reterr, why.s);
     if (sender_guard_init(&guard, c->notify.allow_addresses, &why) != 0)

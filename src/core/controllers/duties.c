@@ -16,6 +16,8 @@ const struct replica_duty *const duties_all[] = {
     &retention_duty,
     &heartbeat_duty,
     &notices_duty,
+    &notices_lost_duty,
+    &alarms_duty,
     &figures_duty,
     &certificates_duty,
     /* Terminator. */

@@ -1,232 +1,140 @@
 #include "core/controllers/notice_text.h"
 
+#include "base/utf8.h"
+#include "core/controllers/notice_words.h"
 #include "lib/codec/json_quote.h"
-#include "core/fsm/fsm.h"
-#include "lib/domain/job_id.h"
 #include "lib/cron/civil.h"
+#include "lib/domain/job_id.h"
 
-#include "chronos/v1/job.pb-c.h"
 #include "chronos/v1/notify_service.pb-c.h"
-#include "chronos/v1/schedule.pb-c.h"
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
-#define TEXT_BYTES_MAX 2000
-#define OUTPUT_JSON_BYTES_MAX ((size_t) 12 * 1000)
+#define BUFFER_BYTES_MAX (8 * NOTICE_BODY_BYTES_MAX)
+#define SUBJECT_COMMAND_BYTES_MAX 80
+#define ZERO_WIDTH_SPACE "\xe2\x80\x8b"
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
 
-typedef Chronos__Internal__V1__NoticeRecord notice;
+/* One notification while it is being formatted. */
+struct draft {
+    const struct notice_origin *origin;
+    const notice *x;
+    struct notice_words words; /* the headline includes the size of a group */
+    const char *command;       /* as one line */
+    struct arena *arena;
+};
 
-static struct slice text_of(const char *s) {
-    return slice_of(s, strlen(s));
+/* ---- plain text ------------------------------------------------------------------------------ */
+
+static int write_line(struct buf *b, const char *label, const char *value) {
+    return value && value[0] ? buf_printf(b, "%s: %s\n", label, value) : 0;
 }
 
-/* Returns the name of an enum value without @prefix, or "" if the value is 0 or unknown. */
-static const char *word_of(const ProtobufCEnumDescriptor *d, int value, const char *prefix) {
-    const ProtobufCEnumValue *v = protobuf_c_enum_descriptor_get_value(d, value);
-
-    return v && value != 0 ? v->name + strlen(prefix) : "";
+static int write_headline(const struct notice_words *w, struct buf *b) {
+    return buf_printf(b, "%s%s%s", w->headline, w->why[0] ? ": " : "", w->why);
 }
 
-static const char *event_word(const notice *x) {
-    static const char *const words[] = {
-        [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
-        [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
-        [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
-        [FSM_NOTICE_TEST] = "test",     [FSM_NOTICE_STILL] = "broken",
-    };
+static int write_members(const struct draft *d, struct buf *b) {
+    int r = notice_members_count(d->x) > 0 ? buf_append_str(b, "\nThe other events:\n") : 0;
 
-    return x->event > 0 && (size_t) x->event < ARRAY_LEN(words) ? words[x->event] : "unknown";
-}
+    for (size_t i = 0; r == 0 && i < notice_members_count(d->x); i++) {
+        struct notice_words w;
 
-/* ---- human-readable text --------------------------------------------------------------------- */
-
-/* Returns the reason for the job's outcome or the missed ticks, "" if there is none, or NULL if out
- * of memory. */
-static char *why_of(const notice *x, struct arena *a) {
-    const char *message = x->message, *sep = message[0] ? ": " : "";
-
-    if (x->count > 0)
-        return arena_printf(a, "%" PRIu64 " %s not run", x->count,
-                            x->count == 1 ? "tick was" : "ticks were");
-    switch ((Chronos__V1__FailureReason) x->failure_reason) {
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE:
-        return arena_printf(a, "exit code %" PRId32 "%s%s", x->exit_code, sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL:
-        return arena_printf(a, "killed by signal %" PRId32 "%s%s", x->term_signal, sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT:
-        return arena_printf(a, "timed out%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START:
-        return arena_printf(a, "could not be started%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST:
-        return arena_printf(a, "the worker was lost%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY:
-        return arena_printf(a, "exceeded its memory limit%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT:
-        return arena_printf(a, "did not start within its queue timeout%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT:
-        return arena_printf(a, "exceeded its total timeout%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUTPUT_LIMIT:
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED:
-    case _CHRONOS__V1__FAILURE_REASON_IS_INT_SIZE:
-        break;
-    }
-    return arena_strdup(a, message);
-}
-
-static const char *what_happened(const notice *x) {
-    switch ((enum fsm_notice_event) x->event) {
-    case FSM_NOTICE_BROKEN:
-        return x->schedule[0] ? "is failing" : "has failed";
-    case FSM_NOTICE_FIXED:
-        return "has recovered";
-    case FSM_NOTICE_MISSED:
-        return "did not run";
-    case FSM_NOTICE_LATE:
-        return "is late";
-    case FSM_NOTICE_LONG:
-        return "is running longer than expected";
-    case FSM_NOTICE_FINISHED:
-        return x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ? "has completed"
-               : x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED  ? "has failed"
-                                                                                 : "was cancelled";
-    case FSM_NOTICE_STILL:
-        return "is still failing";
-    case FSM_NOTICE_TEST:
-        break;
-    }
-    return "";
-}
-
-/* Returns a headline such as "schedule nightly is failing" or "job j2x8 (backup) has failed". */
-static char *headline(const notice *x, struct arena *a) {
-    char id[JOB_ID_BYTES_MAX];
-
-    if (x->event == (int32_t) FSM_NOTICE_TEST)
-        return arena_strdup(a, "test notification");
-    if (x->schedule[0])
-        return arena_printf(a, "schedule %s %s", x->schedule, what_happened(x));
-    job_id_format(x->job_seq, id);
-    return x->job_name[0] ? arena_printf(a, "job %s (%s) %s", id, x->job_name, what_happened(x))
-                          : arena_printf(a, "job %s %s", id, what_happened(x));
-}
-
-/* Appends the headline and the main details to @b, one per line. */
-static int write_text(const notice *x, const char *head, const char *why, struct buf *b) {
-    char id[JOB_ID_BYTES_MAX], at[CIVIL_TEXT_BYTES];
-    int r = buf_printf(b, "%s%s%s\n", head, why[0] ? ": " : "", why);
-
-    if (r == 0 && x->failures > 1)
-        r = buf_printf(b, "%" PRIu64 " consecutive runs have failed\n", x->failures);
-    if (r == 0 && x->tick_s > 0)
-        r = buf_printf(b, "tick: %s\n", civil_print(x->tick_s, "Z", at));
-    if (r == 0 && x->job_seq > 0) {
-        job_id_format(x->job_seq, id);
-        r = buf_printf(b, "job: %s, attempt %" PRIu32 ", queue %s\ndetails: chronos job get %s\n",
-                       id, x->attempt, x->queue, id);
+        r = notice_words(d->origin, d->x->members->events[i], d->arena, &w);
+        if (r == 0)
+            r = write_headline(&w, b);
+        if (r == 0)
+            r = w.host[0] ? buf_printf(b, " (host %s)\n", w.host) : buf_append_str(b, "\n");
     }
     return r;
 }
 
-/* ---- JSON ------------------------------------------------------------------------------------ */
-
-/* Appends a comma and the member "name": "text", unless @text is empty. */
-static int put_text(struct buf *b, const char *name, const char *text) {
-    int r = text[0] ? buf_printf(b, ", \"%s\": ", name) : 0;
-
-    return r == 0 && text[0] ? json_quote(b, text_of(text), TEXT_BYTES_MAX, /* head= */ true) : r;
-}
-
-static int put_number(struct buf *b, const char *name, int64_t n) {
-    return n != 0 ? buf_printf(b, ", \"%s\": %" PRId64, name, n) : 0;
-}
-
-static int put_instant(struct buf *b, const char *name, int64_t seconds) {
-    char at[CIVIL_TEXT_BYTES];
-
-    return seconds > 0 ? put_text(b, name, civil_print(seconds, "Z", at)) : 0;
-}
-
-static int put_job(struct buf *b, const notice *x) {
-    char id[JOB_ID_BYTES_MAX] = "";
-    int r;
-
-    if (x->job_seq > 0)
-        job_id_format(x->job_seq, id);
-    r = put_text(b, "job_id", id);
-    if (r == 0)
-        r = put_text(b, "job_name", x->job_name);
-    if (r == 0)
-        r = put_text(b, "state",
-                     word_of(&chronos__v1__job_state__descriptor, x->state, "JOB_STATE_"));
-    if (r == 0)
-        r = put_number(b, "attempt", x->attempt);
-    if (r == 0)
-        r = put_text(b, "failure_reason",
-                     word_of(&chronos__v1__failure_reason__descriptor, x->failure_reason,
-                             "FAILURE_REASON_"));
-    /* Unlike other numbers, the exit code is included even if it is 0. */
-    if (r == 0 && x->job_seq > 0)
-        r = buf_printf(b, ", \"exit_code\": %" PRId32, x->exit_code);
-    if (r == 0)
-        r = put_number(b, "term_signal", x->term_signal);
-    return r == 0 ? put_text(b, "worker", x->worker) : r;
-}
-
-static int put_schedule(struct buf *b, const notice *x) {
-    int r = put_text(b, "schedule", x->schedule);
-
-    if (r == 0)
-        r = put_instant(b, "tick", x->tick_s);
-    if (r == 0 && x->last_tick_s != x->tick_s)
-        r = put_instant(b, "last_tick", x->last_tick_s);
-    if (r == 0)
-        r = put_number(b, "ticks_not_run", (int64_t) x->count);
-    if (r == 0)
-        r = put_text(b, "tick_reason",
-                     x->count > 0 ? word_of(&chronos__v1__tick_reason__descriptor, x->tick_reason,
-                                            "TICK_REASON_")
-                                  : "");
-    if (r == 0)
-        r = put_number(b, "consecutive_failures", (int64_t) x->failures);
-    return r == 0 ? put_instant(b, "broken_since", x->broken_since_ms / 1000) : r;
-}
-
-static int write_webhook(const notice *x, const char *head, const char *why, struct buf *b) {
-    const char *about = x->event == (int32_t) FSM_NOTICE_TEST ? ""
-                        : x->schedule[0]                      ? "schedule."
-                                                              : "job.";
-    char at[CIVIL_TEXT_BYTES];
-    int r =
-        buf_printf(b, "{\"type\": \"%s%s\", \"timestamp\": \"%s\", \"data\": {\"text\": ", about,
-                   event_word(x), civil_print(x->at_ms / 1000, "Z", at));
-
-    if (r == 0)
-        r = json_quote(b, text_of(head), TEXT_BYTES_MAX, /* head= */ true);
-    if (r == 0)
-        r = put_text(b, "why", why);
-    if (r == 0)
-        r = put_schedule(b, x);
-    if (r == 0)
-        r = put_job(b, x);
-    if (r == 0)
-        r = put_text(b, "queue", x->queue);
-    if (r == 0 && x->output.len > 0)
-        r = buf_append_str(b, ", \"output\": ");
-    if (r == 0 && x->output.len > 0)
-        r = json_quote(b, slice_of(x->output.data, x->output.len), OUTPUT_JSON_BYTES_MAX,
-                       /* head= */ false);
-    return r == 0 ? buf_append_str(b, "}}") : r;
-}
-
-/* Escapes "&", "<" and ">", which are markup in Slack. Otherwise a job's output could mention every
- * member of a channel. */
-static int escape_slack(struct slice text, struct buf *b) {
+/* Appends the details to @b, one per line. */
+static int write_details(const struct draft *d, struct buf *b) {
+    char id[JOB_ID_BYTES_MAX], at[CIVIL_TEXT_BYTES];
+    const notice *x = d->x;
     int r = 0;
 
+    if (x->failures > 1 && x->stall == 0)
+        r = buf_printf(b, "%" PRIu64 " consecutive runs have failed\n", x->failures);
+    if (r == 0)
+        r = write_line(b, "cluster", d->origin->cluster_name);
+    if (r == 0)
+        r = write_line(b, "host", d->words.host);
+    if (r == 0)
+        r = write_line(b, "command", d->command);
+    if (r == 0 && x->tick_s > 0)
+        r = write_line(b, "tick", civil_print(x->tick_s, "Z", at));
+    if (r == 0 && x->job_seq > 0) {
+        job_id_format(x->job_seq, id);
+        r = buf_printf(b, "job: %s, ", id);
+        if (r == 0 && x->attempt > 0)
+            r = buf_printf(b, "attempt %" PRIu32 ", ", x->attempt);
+        if (r == 0)
+            r = buf_printf(b, "queue %s\ndetails: chronos job get %s\n", x->queue, id);
+    } else if (r == 0 && x->schedule[0]) {
+        r = buf_printf(b, "details: chronos schedule get %s\n", x->schedule);
+    } else if (r == 0 && x->alarm[0]) {
+        r = write_line(b, "details", "chronos status");
+    }
+    return r;
+}
+
+/* ---- email ----------------------------------------------------------------------------------- */
+
+/* Returns a subject such as "Chronos: schedule nightly is failing [prod, web1]: ./backup". */
+static char *subject_of(const struct draft *d) {
+    const char *cluster = d->origin->cluster_name ? d->origin->cluster_name : "";
+    const char *host = d->words.host;
+    size_t shown = utf8_cut(slice_of_text(d->command), SUBJECT_COMMAND_BYTES_MAX);
+    bool place = cluster[0] || host[0];
+
+    return arena_printf(d->arena, "Chronos: %s%s%s%s%s%s%s%.*s%s", d->words.headline,
+                        place ? " [" : "", cluster, cluster[0] && host[0] ? ", " : "", host,
+                        place ? "]" : "", shown > 0 ? ": " : "", (int) shown, d->command,
+                        d->command[shown] ? "..." : "");
+}
+
+static int write_mail(const struct draft *d, struct buf *b) {
+    int r = write_headline(&d->words, b);
+
+    if (r == 0)
+        r = buf_append_str(b, "\n");
+    if (r == 0)
+        r = write_details(d, b);
+    if (r == 0)
+        r = write_line(b, "dashboard", d->words.url);
+    if (r == 0 && d->x->output.len > 0)
+        r = buf_append_str(b, "\nLast lines of output:\n\n");
+    if (r == 0 && d->x->output.len > 0)
+        r = buf_append(b, d->x->output.data, d->x->output.len);
+    return r == 0 ? write_members(d, b) : r;
+}
+
+/* ---- chat ------------------------------------------------------------------------------------ */
+
+/* Returns true if @text starts with a word that Mattermost or Discord treats as a mention of a
+ * whole channel. */
+static bool is_mention(struct slice text) {
+    static const char *const words[] = {"@all", "@channel", "@everyone", "@here"};
+
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        if (text.len >= strlen(words[i]) && memcmp(text.data, words[i], strlen(words[i])) == 0)
+            return true;
+    return false;
+}
+
+/* Appends @text between the markers @open and @close, unless it is empty. Escapes "&", "<" and ">",
+ * which are markup in Slack even within code. Otherwise a job's output could mention every member
+ * of a channel. */
+static int write_escaped(struct buf *b, const char *open, struct slice text, const char *close) {
+    int r;
+
+    if (text.len == 0)
+        return 0;
+    r = buf_append_str(b, open);
     for (size_t i = 0; r == 0 && i < text.len; i++) {
         char c = (char) text.data[i];
 
@@ -235,28 +143,58 @@ static int escape_slack(struct slice text, struct buf *b) {
             : c == '>' ? buf_append_str(b, "&gt;")
             : c == '`' ? buf_append_str(b, "'") /* a backtick could end the code block */
                        : buf_append(b, &c, 1);
+        if (r == 0 && c == '@' && is_mention(slice_of(text.data + i, text.len - i)))
+            r = buf_append_str(b, ZERO_WIDTH_SPACE);
     }
-    return r;
+    return r == 0 ? buf_append_str(b, close) : r;
 }
 
-static int write_slack(const notice *x, struct slice text, struct buf *b) {
-    struct buf plain;
+/* Returns true if a chat service could format a part of @line. An underscore within a word, as in
+ * disk_full, is not markup. */
+static bool has_markup(struct slice line) {
+    for (size_t i = 0; i < line.len; i++)
+        if (strchr("*~[|@", line.data[i]) ||
+            (line.data[i] == '_' && (i == 0 || line.data[i - 1] < '0' || line.data[i - 1] == '_')))
+            return true;
+    return false;
+}
+
+/* Writes the chat message to @text. Users' text appears as code, unless it is free of markup. */
+static int write_chat(const struct draft *d, struct buf *part, struct buf *text) {
+    int r = write_headline(&d->words, part);
+    bool code = r == 0 && has_markup(slice_of(part->data, part->len));
+
+    if (r == 0)
+        r = write_escaped(text, code ? "`" : "", slice_of(part->data, part->len),
+                          code ? "`\n" : "\n");
+    if (r == 0)
+        r = write_escaped(text, "", slice_of_text(d->words.url), "\n");
+    buf_clear(part);
+    if (r == 0)
+        r = write_details(d, part);
+    if (r == 0)
+        r = write_members(d, part);
+    if (r == 0)
+        r = write_escaped(text, "```\n", slice_of(part->data, part->len), "```\n");
+    return r != 0 ? r
+                  : write_escaped(text, "```\n", slice_of(d->x->output.data, d->x->output.len),
+                                  "\n```");
+}
+
+static int write_slack(const struct draft *d, struct buf *b) {
+    struct buf part, text;
     int r;
 
-    buf_init(&plain, 8 * NOTICE_BODY_BYTES_MAX);
-    r = escape_slack(text, &plain);
-    if (r == 0 && x->output.len > 0)
-        r = buf_append_str(&plain, "```\n");
-    if (r == 0 && x->output.len > 0)
-        r = escape_slack(slice_of(x->output.data, x->output.len), &plain);
-    if (r == 0 && x->output.len > 0)
-        r = buf_append_str(&plain, "\n```");
+    buf_init(&part, BUFFER_BYTES_MAX);
+    buf_init(&text, BUFFER_BYTES_MAX);
+    r = write_chat(d, &part, &text);
     if (r == 0)
         r = buf_append_str(b, "{\"text\": ");
     if (r == 0)
-        r = json_quote(b, slice_of(plain.data, plain.len), NOTICE_BODY_BYTES_MAX - 100,
+        r = json_quote(b, slice_of(text.data, text.len), NOTICE_BODY_BYTES_MAX - 100,
                        /* head= */ true);
-    buf_done(&plain);
+    buf_done(&part);
+    buf_done(&text);
     return r == 0 ? buf_append_str(b, "}") : r;
 }
 
@@ -270,49 +208,43 @@ static const char *secrets_of(const Chronos__Internal__V1__NotifierRecord *n, in
                : n->secret;
 }
 
-static int write_body(const Chronos__Internal__V1__NotifierRecord *n, const notice *x,
-                      const char *head, const char *why, struct arena *a, struct buf *b) {
-    struct buf text;
-    int r;
+static int begin_draft(struct draft *d) {
+    const notice *x = d->x;
+    int r = notice_words(d->origin, x, d->arena, &d->words);
 
-    if (n->format == (uint32_t) FORMAT(WEBHOOK))
-        return write_webhook(x, head, why, b);
-    buf_init(&text, 8 * NOTICE_BODY_BYTES_MAX);
-    r = write_text(x, head, why, &text);
-    if (r == 0 && n->format == (uint32_t) FORMAT(SLACK))
-        r = write_slack(x, slice_of(text.data, text.len), b);
-    else if (r == 0)
-        r = buf_append(b, text.data, text.len);
-    if (r == 0 && n->format == (uint32_t) FORMAT(EMAIL) && x->output.len > 0)
-        r = buf_append_str(b, "\nLast lines of output:\n\n");
-    if (r == 0 && n->format == (uint32_t) FORMAT(EMAIL) && x->output.len > 0)
-        r = buf_append(b, x->output.data, x->output.len);
-    buf_done(&text);
-    (void) a;
-    return r;
+    if (r == 0 && notice_members_count(x) > 0)
+        d->words.headline = arena_printf(d->arena, "%s (and %" PRIu64 " similar event%s)",
+                                         d->words.headline, x->more, x->more == 1 ? "" : "s");
+    else if (r == 0 && x->more > 0)
+        d->words.headline =
+            arena_printf(d->arena, "%s (%" PRIu64 " times)", d->words.headline, x->more + 1);
+    d->command = notice_one_line(x->command, d->arena);
+    return r == 0 && d->words.headline && d->command ? 0 : -ENOMEM;
 }
 
-int notice_write(const Chronos__Internal__V1__NotifierRecord *n,
+int notice_write(const struct notice_origin *origin, const Chronos__Internal__V1__NotifierRecord *n,
                  const Chronos__Internal__V1__NoticeRecord *x, int64_t now_ms, int64_t steps_ms,
                  struct arena *a, struct env_message *ret) {
-    const char *why = why_of(x, a), *head = headline(x, a);
+    struct draft d = {.origin = origin, .x = x, .arena = a};
     const char *secrets = secrets_of(n, now_ms - steps_ms, a);
-    char *id = arena_printf(a, "msg_%" PRIu64 "_%" PRIu32, x->index, x->ordinal);
-    char *subject = head ? arena_printf(a, "Chronos: %s", head) : NULL;
+    const char *subject = begin_draft(&d) == 0 ? subject_of(&d) : NULL;
     bool mail = n->format == (uint32_t) FORMAT(EMAIL);
+    bool webhook = n->format == (uint32_t) FORMAT(WEBHOOK);
     struct buf b;
     int r;
 
-    if (!why || !subject || !secrets || !id)
+    if (!subject || !secrets)
         return -ENOMEM;
-    buf_init(&b, 8 * NOTICE_BODY_BYTES_MAX);
-    r = write_body(n, x, head, why, a, &b);
+    buf_init(&b, BUFFER_BYTES_MAX);
+    r = webhook ? notice_webhook_write(origin, x, &d.words, a, &b)
+        : mail  ? write_mail(&d, &b)
+                : write_slack(&d, &b);
     *ret = (struct env_message){.url = mail ? NULL : n->address,
                                 .to = mail ? n->address : NULL,
                                 .subject = subject,
-                                .id = id,
+                                .id = d.words.id,
                                 .at_s = now_ms / 1000,
-                                .secrets = n->format == (uint32_t) FORMAT(WEBHOOK) ? secrets : "",
+                                .secrets = webhook ? secrets : "",
                                 .type = "application/json",
                                 .body = slice_of(NULL, 0)};
     if (r == 0)

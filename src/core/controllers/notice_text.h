@@ -8,8 +8,15 @@
 
 #define NOTICE_BODY_BYTES_MAX ((size_t) 20 * 1000)
 
+/* The cluster that sends a notification. */
+struct notice_origin {
+    const uint8_t *cluster_id; /* 16 bytes */
+    const char *cluster_name;  /* may be NULL */
+    const char *public_url;    /* of the dashboard; may be NULL */
+};
+
 /* Builds the message that sends notification @x to notifier @n at @now_ms, allocating it in @a.
  * Returns 0, -ENOMEM or ERR_LIMIT. */
-int notice_write(const Chronos__Internal__V1__NotifierRecord *n,
+int notice_write(const struct notice_origin *origin, const Chronos__Internal__V1__NotifierRecord *n,
                  const Chronos__Internal__V1__NoticeRecord *x, int64_t now_ms, int64_t steps_ms,
                  struct arena *a, struct env_message *ret) _must_check_;

@@ -1,5 +1,5 @@
-/* Delivers queued notifications. The leader sends the oldest notification of each notifier, and
- * proposes SettleNotices with the outcome.
+/* Delivers queued notifications. The leader sends the oldest notification of each notifier, or
+ * the one that may overtake it, and proposes SettleNotices with the outcome.
  *
  * Notifiers are served independently, so a slow one does not delay the others. If leadership
  * changes before the outcome is committed, the next leader sends the notification again with the
@@ -9,6 +9,7 @@
 #include "core/controllers/notice_text.h"
 
 #include "core/fsm/command.h"
+#include "core/node/alarm_names.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -90,8 +91,11 @@ static void sent(void *arg, const struct env_sent *res) {
 /* ---- sending --------------------------------------------------------------------------------- */
 
 static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier *n,
-                   int64_t now_ms) {
+                   uint64_t position, int64_t now_ms) {
     const struct env_sender *sender = &replica_env(r)->sender;
+    const struct replica_options *o = replica_settings(r);
+    const struct notice_origin origin = {
+        .cluster_id = o->cluster_id, .cluster_name = o->cluster_name, .public_url = o->public_url};
     struct fsm *f = replica_fsm(r);
     Chronos__Internal__V1__NotifierRecord *to;
     Chronos__Internal__V1__NoticeRecord *x;
@@ -102,12 +106,12 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     arena_init(&a, NOTICE_ARENA_BYTES_MAX);
     rc = fsm_read_notifier(f, n->number, &a, &to);
     if (rc == 0)
-        rc = fsm_read_notice(f, n->number, n->first, &a, &x);
+        rc = fsm_read_notice(f, n->number, position, &a, &x);
     if (rc == 0)
-        rc = notice_write(to, x, now_ms, fsm_clock_steps_ms(f), &a, &m);
+        rc = notice_write(&origin, to, x, now_ms, fsm_clock_steps_ms(f), &a, &m);
     if (rc == 0) {
         *l = (struct lane){
-            .replica = r, .state = LANE_SENDING, .notifier = n->number, .notice = n->first};
+            .replica = r, .state = LANE_SENDING, .notifier = n->number, .notice = position};
         rc = sender->send(sender->ctx, &m, sent, l);
         if (rc != 0)
             l->state = LANE_FREE;
@@ -130,7 +134,8 @@ static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
     return free;
 }
 
-/* Sends the oldest notification of @n if it is due, and otherwise schedules the next check. */
+/* Sends the oldest notification of @n if it is due, or else one that may overtake it. If there is
+ * none, schedules the next check. */
 static void serve(struct replica *r, const struct fsm_notifier *n, struct wall now,
                   struct mono at) {
     struct notices *t = notices_of(r);
@@ -139,9 +144,9 @@ static void serve(struct replica *r, const struct fsm_notifier *n, struct wall n
 
     if (n->first == n->next || n->off || (l && l->state != LANE_FREE))
         return;
-    if (wait_ms > 0)
+    if (wait_ms > 0 && n->ahead == 0)
         t->at = mono_min(t->at, mono_add_ms(at, (uint64_t) wait_ms));
-    else if (!l || deliver(r, l, n, now.ms) != 0)
+    else if (!l || deliver(r, l, n, wait_ms > 0 ? n->ahead : n->first, now.ms) != 0)
         t->at = mono_min(t->at, mono_add_ms(at, AGAIN_MS));
 }
 
@@ -163,7 +168,8 @@ static void look(struct replica *r) {
     arena_init(&a, NOTICE_ARENA_BYTES_MAX);
     if (fsm_read_notifier(f, n->number, &a, &rec) == 0)
         (void) snprintf(t->alarm, sizeof(t->alarm),
-                        "notify: cannot deliver notifications to %s: %.256s", n->name, rec->error);
+                        ALARM_NOTIFY ": cannot deliver notifications to %s: %.256s", n->name,
+                        rec->error);
     arena_done(&a);
 }
 

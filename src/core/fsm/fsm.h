@@ -273,6 +273,7 @@ struct fsm_options {
                                  Part of the state: it must be the same on all nodes */
     size_t audit_max;         /* records of the audit trail; default FSM_AUDIT_RECORDS_MAX. Part of
                                  the state as well */
+    size_t notices_max;       /* default and maximum FSM_NOTICES_MAX; also part of the state */
     uint32_t feature_level_max; /* default FSM_FEATURE_LEVEL_MAX; tests of an upgrade raise it */
 };
 

@@ -144,6 +144,8 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
     } else if (key.data[0] == 'x') {
         c->notices++;
         ASSERT(notices_match(f, key));
+    } else if (key.data[0] == NOTICE_SUBJECTS_KEY) {
+        ASSERT(notice_subjects_match(f, key, value));
     } else if (key.data[0] == 'a') {
         c->audits++;
         ASSERT(key.len == RECORD_AUDIT_KEY_BYTES);
@@ -151,7 +153,8 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
         ASSERT(get_be64(key.data + 1) <= f->audit.last);
     } else if (key.data[0] == 's' || key.data[0] == 'i' || key.data[0] == 't') {
         schedules_check_record(f, &c->schedules, key, value);
-    } else if (key.data[0] != 'p') { /* join tokens: nothing is derived from them */
+    } else if (key.data[0] != 'p' && key.data[0] != ALARMS_KEY) {
+        /* Nothing is derived from join tokens or raised alarms. */
         ASSERT(key.data[0] == 'k');
         c->keys++;
     }

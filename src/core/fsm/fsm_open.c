@@ -552,6 +552,8 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
         f->options.overlay_bytes_max = OVERLAY_BYTES_MAX_DEFAULT;
     if (!f->options.idempotency_max)
         f->options.idempotency_max = IDEMPOTENCY_MAX_DEFAULT;
+    if (!f->options.notices_max)
+        f->options.notices_max = FSM_NOTICES_MAX;
     if (!f->options.audit_max)
         f->options.audit_max = FSM_AUDIT_RECORDS_MAX;
     if (!f->options.feature_level_max)

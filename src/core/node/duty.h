@@ -106,6 +106,9 @@ struct slice replica_command_at(const struct replica *r, uint64_t index);
 /* Returns the best node to take over leadership, or 0 if there is none. The node is live, caught up
  * and not drained, and has a correct clock if any candidate does. */
 uint64_t replica_successor(struct replica *r);
+/* Fills in s->nodes as the cluster status shows them, using @a. Returns false if out of memory. */
+bool replica_status_nodes(struct replica *r, struct arena *a,
+                          Chronos__V1__GetClusterStatusResponse *s) _must_check_;
 /* Adds a field to the message that is sent to node @to at the end of the turn. Delivery is not
  * guaranteed. */
 void replica_tell_peer(struct replica *r, uint64_t to, uint32_t field, const ProtobufCMessage *m);

@@ -56,6 +56,9 @@ struct replica_options {
     uint64_t drain_timeout_ns;     /* 30 s: of a drain that names none */
     /* Called by the leader every minute; borrowed for life. NULL (the default): nobody is. */
     const char *heartbeat_url;
+    /* The cluster's name and the dashboard's URL, for notifications. Borrowed; both may be NULL. */
+    const char *cluster_name, *public_url;
+    uint64_t alarm_delay_ns; /* 30 s: how long an alarm must last, or be gone, to be reported */
     /* What this node does with the state, ending with NULL (core/controllers/duties.h); borrowed
      * for life. NULL (the default): nothing. */
     const struct replica_duty *const *duties;

@@ -224,8 +224,8 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
     }
 }
 
-static bool fill_nodes(struct replica *r, struct arena *a,
-                       Chronos__V1__GetClusterStatusResponse *s) {
+bool replica_status_nodes(struct replica *r, struct arena *a,
+                          Chronos__V1__GetClusterStatusResponse *s) {
     const struct raft_config *config = raft_config_latest(r->raft);
 
     s->nodes = arena_alloc(a, (config->count + 1) * sizeof(*s->nodes));
@@ -288,7 +288,7 @@ static struct bytes *status_pack(struct replica *r) {
     s.jobs_completed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
-    if (s.cluster_id && s.digest && fill_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
+    if (s.cluster_id && s.digest && replica_status_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
         fill_all_alarms(&a, &s))
         packed = bytes_new(chronos__v1__get_cluster_status_response__get_packed_size(&s));
     if (packed)

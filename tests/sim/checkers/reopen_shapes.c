@@ -407,8 +407,9 @@ SHAPE(tokens_shape, SAME(access), BYTESMAP(by_id, token_shape), CUSTOM(first, fi
 
 #define SHAPE_TYPE struct fsm_notifier
 SHAPE(notifier_shape,
-    SAME(number), TEXT(name), SAME(first), SAME(next), SAME(try_ms), SAME(off), SAME(failing),
-    SAME(only_named), LOCAL(following)); /* see all_notifiers() */
+    SAME(number), TEXT(name), SAME(first), SAME(next), SAME(waiting), SAME(ahead), SAME(lost),
+    SAME(lost_ms), SAME(try_ms), SAME(off), SAME(failing), SAME(only_named),
+    LOCAL(following)); /* see all_notifiers() */
 #undef SHAPE_TYPE
 
 COMPARER(all_notifiers, struct notify) {

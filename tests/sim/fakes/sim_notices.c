@@ -1,7 +1,8 @@
 /* Simulated receivers of notifications. They sometimes fail, lose their response, reject a
- * notification or ask for no more. At the end, each receiver must have received exactly the
- * notifications that the model expects, in order, except for as many as its notifier has counted as
- * lost. Single-threaded. */
+ * notification, have an outage or ask for no more. At the end, each receiver must have received
+ * exactly the events that the model expects, alone, in groups or as a count. Only as many may be
+ * missing as its notifier has counted as lost, and none of those may be a state change.
+ * Single-threaded. */
 #include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
@@ -14,12 +15,17 @@
 #define LOST_ANSWER_PERMILLE 300 /* failed sends that the receiver accepted anyway */
 #define REFUSED_PERMILLE 20
 #define GONE_PERMILLE 10
+#define OUTAGE_PERMILLE 30
+#define ALWAYS_REJECTED_ONE_IN 8 /* messages, in every second world */
+#define TEXT_BYTES 128
 
 STATIC_ASSERT(SIM_NOTIFIERS == JM_NOTIFIERS, "each notifier has one receiver");
 
 struct sim_received {
     uint64_t id;
     struct jm_message message;
+    bool member;       /* it is not the first event of its group */
+    uint64_t replaced; /* earlier events of the same kind that it counts */
 };
 
 void sim_notices_done(struct world *w) {
@@ -31,54 +37,109 @@ void sim_notices_done(struct world *w) {
 
 /* ---- the receivers --------------------------------------------------------------------------- */
 
-/* Copies the string value of the JSON member @name. Returns false if there is none. */
-static bool read_member(struct slice body, const char *name, char ret[32]) {
+/* Copies the string value of the JSON member @name, or "". Returns false if there is none. */
+static bool read_member(struct slice body, const char *name, char ret[TEXT_BYTES]) {
     char start[32];
     size_t len = (size_t) snprintf(start, sizeof(start), "\"%s\": \"", name), n = 0;
     const char *at = memmem(body.data, body.len, start, len);
 
-    for (; at && n < 31 && at[len + n] != '"'; n++)
+    for (; at && n < TEXT_BYTES - 1 && at[len + n] != '"'; n++)
         ret[n] = at[len + n];
     ret[n] = '\0';
     return at != NULL;
 }
 
-static struct jm_message read_message(struct slice body, uint64_t index) {
-    struct jm_message x = {.index = index};
-    char text[32];
+/* Returns the position of @text in @body, or NULL. */
+static const uint8_t *find(struct slice body, const char *text) {
+    return memmem(body.data, body.len, text, strlen(text));
+}
 
-    if (read_member(body, "type", text))
-        x.event = jm_event_of(strchr(text, '.') ? strchr(text, '.') + 1 : text);
-    if (read_member(body, "schedule", text))
-        x.subject = jm_text_hash(text);
-    else if (read_member(body, "job_id", text) && job_id_parse(text, &x.subject) != 0)
-        x.event = 0;
+/* Reads the event with the id @id from the JSON text @object. */
+static struct sim_received read_event(struct slice object, const char *id, int event) {
+    char *rest = NULL, text[TEXT_BYTES], subject[TEXT_BYTES];
+    uint64_t index = strtoull(id + strlen("msg_"), &rest, 10);
+    struct sim_received x = {.id = index << 16 | (strtoull(rest + 1, NULL, 10) + 1),
+                             .message = {.index = index, .event = event}};
+
+    if (read_member(object, "schedule", text)) {
+        x.message.subject = jm_text_hash(text);
+        x.message.state_change = event == FSM_NOTICE_BROKEN || event == FSM_NOTICE_FIXED;
+    } else if (read_member(object, "alarm", text)) {
+        (void) read_member(object, "subject", subject);
+        x.message.subject = jm_alarm_key(text, subject);
+        x.message.state_change = true;
+    } else if (read_member(object, "job_id", text) && job_id_parse(text, &x.message.subject) != 0) {
+        x.message.event = 0;
+    }
     return x;
 }
 
-static void receive(struct world *w, struct sim_receiver *r, const struct env_message *m) {
-    char *rest = NULL, name[32];
-    uint64_t index = strtoull(m->id + strlen("msg_"), &rest, 10);
-    uint64_t id = index << 16 | (strtoull(rest + 1, NULL, 10) + 1);
-    bool repeated = u64map_get(&r->by_id, id) != NULL;
-
-    sim_count(w, repeated ? SIM_STAT_NOTICES_REPEATED : SIM_STAT_NOTICES);
-    if (!checker_remember(w, &r->by_id, id, job_model_hash(m->body.data, m->body.len)))
-        sim_fail(w, "the id %s has two messages", m->id);
-    if (repeated)
-        return;
-    if (read_member(m->body, "schedule", name))
-        sim_count(w, SIM_STAT_NOTICES_OF_SCHEDULES);
+static void record(struct world *w, struct sim_receiver *r, struct sim_received x) {
     r->messages =
         jm_room(w->checker.model->jobs, r->messages, r->count, &r->cap, sizeof(*r->messages));
     if (r->count < r->cap)
-        r->messages[r->count++] =
-            (struct sim_received){.id = id, .message = read_message(m->body, index)};
+        r->messages[r->count++] = x;
 }
 
-static enum env_sent_code draw_answer(struct world *w) {
+/* Records the members of a group after the first. @list starts with the first. Returns their
+ * number. */
+static uint64_t receive_members(struct world *w, struct sim_receiver *r, struct slice list,
+                                int event) {
+    const uint8_t *end = find(list, "]"), *at = find(list, "}") + 1;
+    uint64_t count = 0;
+
+    for (; at < end; count++) {
+        const uint8_t *next = find(slice_of(at, (size_t) (end - at)), "}") + 1;
+        struct slice object = slice_of(at, (size_t) (next - at));
+        struct sim_received x;
+        char id[TEXT_BYTES];
+
+        (void) read_member(object, "id", id);
+        x = read_event(object, id, event);
+        x.member = true;
+        record(w, r, x);
+        sim_count(w, SIM_STAT_NOTICES_GROUPED);
+        at = next;
+    }
+    return count;
+}
+
+static void receive(struct world *w, struct sim_receiver *r, const struct env_message *m) {
+    const uint8_t *counted = find(m->body, "\"count\": "), *list = find(m->body, "\"members\": [");
+    uint64_t more = counted ? strtoull((const char *) counted + 9, NULL, 10) - 1 : 0;
+    struct slice own = slice_of(m->body.data, list ? (size_t) (list - m->body.data) : m->body.len);
+    char text[TEXT_BYTES];
+    struct sim_received x;
+    bool repeated;
+
+    (void) read_member(own, "type", text);
+    x = read_event(own, m->id, jm_event_of(strchr(text, '.') ? strchr(text, '.') + 1 : text));
+    repeated = u64map_get(&r->by_id, x.id) != NULL;
+    sim_count(w, repeated ? SIM_STAT_NOTICES_REPEATED : SIM_STAT_NOTICES);
+    if (!checker_remember(w, &r->by_id, x.id, job_model_hash(m->body.data, m->body.len)))
+        sim_fail(w, "the id %s has two messages", m->id);
+    if (repeated)
+        return;
+    if (read_member(own, "schedule", text))
+        sim_count(w, SIM_STAT_NOTICES_OF_SCHEDULES);
+    x.replaced = list ? 0 : more;
+    record(w, r, x);
+    if (list &&
+        receive_members(w, r, slice_of(list, m->body.len - own.len), x.message.event) != more)
+        sim_fail(w, "the count of the group %s differs from its members", m->id);
+}
+
+static enum env_sent_code draw_answer(struct world *w, struct sim_receiver *r, const char *id) {
     if (w->healing)
         return ENV_SENT_OK;
+    if (w->o.seed % 2 == 0 && jm_text_hash(id) % ALWAYS_REJECTED_ONE_IN == 0)
+        return ENV_SENT_REFUSED;
+    if (w->now_ns >= r->outage_end_ns && rng_chance(&w->rng, OUTAGE_PERMILLE)) {
+        r->outage_end_ns = w->now_ns + rng_range(&w->rng, 1000, 10000) * NS_PER_MS;
+        r->outage_answer = rng_chance(&w->rng, 500) ? ENV_SENT_REFUSED : ENV_SENT_FAILED;
+    }
+    if (w->now_ns < r->outage_end_ns && rng_chance(&w->rng, 800))
+        return r->outage_answer;
     if (rng_chance(&w->rng, FAILS_PERMILLE))
         return ENV_SENT_FAILED;
     if (rng_chance(&w->rng, REFUSED_PERMILLE))
@@ -89,8 +150,11 @@ static enum env_sent_code draw_answer(struct world *w) {
 static int send(void *ctx, const struct env_message *m, env_sent_fn done, void *arg) {
     struct sim_node *n = ctx;
     struct world *w = n->world;
-    const struct sim_letter letter = {
-        .done = done, .arg = arg, .address_hash = jm_text_hash(m->url), .answer = draw_answer(w)};
+    struct sim_receiver *r = &w->receivers[strstr(m->url, jm_notifier_names[0]) ? 0 : 1];
+    const struct sim_letter letter = {.done = done,
+                                      .arg = arg,
+                                      .address_hash = jm_text_hash(m->url),
+                                      .answer = draw_answer(w, r, m->id)};
     unsigned free_slot = SIM_LETTERS;
 
     for (unsigned i = 0; i < SIM_LETTERS; i++) {
@@ -101,7 +165,8 @@ static int send(void *ctx, const struct env_message *m, env_sent_fn done, void *
     }
     ASSERT(free_slot < SIM_LETTERS);
     if (letter.answer == ENV_SENT_OK || rng_chance(&w->rng, LOST_ANSWER_PERMILLE))
-        receive(w, &w->receivers[strstr(m->url, jm_notifier_names[0]) ? 0 : 1], m);
+        receive(w, r, m);
+    r->has_rejected |= letter.answer == ENV_SENT_REFUSED;
     n->letters[free_slot] = letter;
     sim_push(w, rng_range(&w->rng, NS_PER_MS, 100 * NS_PER_MS), SIM_SENT, n->slot, free_slot,
              n->life, NULL);
@@ -127,12 +192,45 @@ void sim_notices_sent(struct sim_node *n, unsigned letter) {
 
 /* ---- final checks ---------------------------------------------------------------------------- */
 
+static bool is_reported(const Chronos__Internal__V1__AlarmsRecord *rec, const char *name,
+                        const char *subject) {
+    for (size_t i = 0; rec && i < rec->n_alarms; i++)
+        if (strcmp(rec->alarms[i]->name, name) == 0 &&
+            strcmp(rec->alarms[i]->subject, subject) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if the reported alarms of nodes and workers agree with the facts. A drained node or
+ * worker may be down without an alarm. */
+static bool alarms_settled(const struct sim_node *n) {
+    Chronos__Internal__V1__AlarmsRecord *rec = NULL;
+    struct fsm *f = replica_fsm(n->replica);
+    char subject[TEXT_BYTES];
+    struct arena a;
+    bool agree;
+
+    if (!fsm_notifier_first(f) || fsm_feature_level(f) < FSM_ALARMS_LEVEL)
+        return true;
+    arena_init(&a, (size_t) 1 << 20);
+    (void) snprintf(subject, sizeof(subject), "node %u", n->slot + 1);
+    agree = fsm_read_alarms(f, &a, &rec) >= 0 && !is_reported(rec, "dead", subject);
+    for (const struct fsm_worker *x = fsm_worker_first(f); agree && x; x = x->next) {
+        (void) snprintf(subject, sizeof(subject), "worker %s", x->id);
+        agree = is_reported(rec, "worker_lost", subject)
+                    ? x->lost
+                    : !x->lost || x->draining || x->apart || !fsm_alarms_wanted(f);
+    }
+    arena_done(&a);
+    return agree;
+}
+
 bool sim_notices_settled(const struct sim_node *n) {
     const struct fsm_notifier *x = fsm_notifier_first(replica_fsm(n->replica));
 
     while (x && x->first == x->next)
         x = x->following;
-    return !x;
+    return !x && alarms_settled(n);
 }
 
 static void fail_message(struct world *w, unsigned to, const struct jm_message *x,
@@ -156,11 +254,54 @@ static bool match(const struct jm_notifier *expected, const struct jm_message *x
     return false;
 }
 
-/* Messages of a deleted notifier may be missing. A former leader may send a lost message late. */
+/* Marks the expected events that @x has replaced. Returns the number that it counts in excess. */
+static uint64_t match_replaced(const struct jm_notifier *expected, const struct sim_received *x,
+                               bool *matched) {
+    uint64_t left = x->replaced;
+
+    for (size_t i = expected->due_count; left > 0 && i-- > 0;) {
+        const struct jm_message *y = &expected->due[i];
+
+        if (y->index <= x->message.index && y->event == x->message.event &&
+            y->subject == x->message.subject && !matched[i]) {
+            matched[i] = true;
+            left--;
+        }
+    }
+    return left;
+}
+
+/* The state changes of one subject arrive in order. All messages do unless the receiver has
+ * rejected one, or some were lost or combined. A former leader may send a lost message late. */
+static void check_order(struct world *w, unsigned to, uint64_t since, uint64_t excused, bool all) {
+    const struct sim_receiver *r = &w->receivers[to];
+    uint64_t newest = 0;
+
+    for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++)
+        all = all && x->replaced == 0;
+    for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++) {
+        const struct jm_message *m = &x->message;
+
+        if (!x->member && x->id < newest && m->index > since) {
+            sim_count(w, SIM_STAT_NOTICES_OVERTAKING);
+            if (all && !r->has_rejected)
+                fail_message(w, to, m, "came after a later one");
+        }
+        newest = x->member ? newest : MAX(newest, x->id);
+        for (const struct sim_received *y = r->messages;
+             m->state_change && m->index > excused && y < x; y++)
+            if (y->message.state_change && y->message.subject == m->subject && y->id > x->id &&
+                y->message.event != m->event)
+                fail_message(w, to, m, "came after a later state change");
+    }
+}
+
+/* Messages of a deleted notifier may be missing. */
 static void check_receiver(struct world *w, unsigned to, const struct jm_notifier *expected,
                            uint64_t lost) {
     const struct sim_receiver *r = &w->receivers[to];
-    uint64_t since = expected->created_index ? expected->created_index : UINT64_MAX, newest = 0;
+    uint64_t since = expected->created_index ? expected->created_index : UINT64_MAX;
+    uint64_t excused = MAX(since, expected->excused_index);
     bool *matched = sim_alloc(w, expected->due_count);
 
     for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++) {
@@ -170,13 +311,24 @@ static void check_receiver(struct world *w, unsigned to, const struct jm_notifie
             !u64map_get(&expected->permitted, jm_message_key(m->index, m->event, m->subject)))
             fail_message(w, to, m, "was sent although no rule asks for it");
         checker_stall_message(w->checker.schedules, to, m);
-        if (x->id < newest && m->index > since && lost == 0)
-            fail_message(w, to, m, "came after a later one");
-        newest = MAX(newest, x->id);
     }
-    for (size_t i = 0, missing = 0; i < expected->due_count; i++)
-        if (!matched[i] && expected->due[i].index > since && ++missing > lost)
-            fail_message(w, to, &expected->due[i], "was never delivered");
+    for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++) {
+        if (x->replaced > 0)
+            sim_count(w, SIM_STAT_NOTICES_COMBINED);
+        /* The model only permits some messages about schedules, and cannot count them. */
+        if (match_replaced(expected, x, matched) > 0 && x->message.event >= FSM_NOTICE_ALARM)
+            fail_message(w, to, &x->message, "counts events that did not happen");
+    }
+    check_order(w, to, since, excused, /* all= */ lost == 0);
+    for (size_t i = 0, missing = 0; i < expected->due_count; i++) {
+        const struct jm_message *m = &expected->due[i];
+
+        if (matched[i] || m->index <= since)
+            continue;
+        sim_count(w, SIM_STAT_NOTICES_LOST);
+        if (++missing > lost || (m->state_change && m->index > excused))
+            fail_message(w, to, m, "was never delivered");
+    }
 }
 
 void sim_notices_final(struct world *w, struct sim_node *n) {

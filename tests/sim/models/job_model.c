@@ -271,6 +271,10 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
     case BODY(SETTLE_NOTICES):
         jm_settle_notices(m, c->settle_notices);
         break;
+    case BODY(SET_ALARMS):
+        for (size_t i = 0; i < c->set_alarms->n_items; i++)
+            answer(m, (struct jm_result){.code = jm_set_alarm(m, c->set_alarms->items[i])});
+        break;
     case BODY(PUT_JOIN_TOKEN):
         answer(m, (struct jm_result){.code = jm_put_join_token(m, c->put_join_token)});
         break;

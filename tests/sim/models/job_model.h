@@ -95,13 +95,16 @@ struct jm_rule {
 struct jm_message {
     uint64_t index; /* of the entry that caused it */
     int event;
-    uint64_t subject; /* the number of a job, or the hash of a schedule's name */
+    uint64_t subject;  /* the number of a job, or the hash of a schedule's name or of an alarm */
+    bool state_change; /* it must not be lost */
 };
 
 /* The state of one notifier name. Its messages outlive a deletion. */
 struct jm_notifier {
     uint64_t created_index; /* 0 if it does not exist */
     bool only_named, signs, off;
+    uint64_t excused_index; /* state changes up to this entry may have been dropped */
+    int64_t created_ms;
     uint64_t queued;        /* messages since its creation */
     struct jm_message *due; /* owned; the messages that it must be sent */
     size_t due_count, due_cap;
@@ -319,7 +322,8 @@ struct job_model {
     size_t joins_count;
     struct jm_rule notify; /* of the cluster */
     struct jm_notifier notifiers[JM_NOTIFIERS];
-    bool notify_unknown; /* the model cannot tell whether a notifier is switched off */
+    struct u64map alarms; /* by jm_alarm_key(); those that are raised */
+    bool notify_unknown;  /* the model cannot tell whether a notifier is switched off */
     /* Returns the size of a finished job, which depends on texts that the model does not know. */
     uint64_t (*weigh)(void *arg, uint64_t seq);
     void *weigh_arg;
@@ -540,4 +544,6 @@ void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event
 void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
 int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifier *x);
 void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleNotices *x);
+uint64_t jm_alarm_key(const char *name, const char *subject);
+int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem *x);
 void jm_free_notifiers(struct job_model *m);

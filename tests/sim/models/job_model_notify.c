@@ -21,16 +21,20 @@ static unsigned number_of(const char *name) {
 }
 
 int jm_event_of(const char *word) {
-    static const char *const words[] = {
-        [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
-        [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
-        [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
-        [FSM_NOTICE_TEST] = "test"};
+    static const char *const words[] = {[FSM_NOTICE_BROKEN] = "broken",
+                                        [FSM_NOTICE_FIXED] = "fixed",
+                                        [FSM_NOTICE_MISSED] = "missed",
+                                        [FSM_NOTICE_LATE] = "late",
+                                        [FSM_NOTICE_LONG] = "long",
+                                        [FSM_NOTICE_FINISHED] = "finished",
+                                        [FSM_NOTICE_TEST] = "test",
+                                        [FSM_NOTICE_ALARM] = "raised",
+                                        [FSM_NOTICE_ALARM_CLEARED] = "cleared"};
 
-    for (int i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_TEST; i++)
-        if (strcmp(words[i], word) == 0)
+    for (int i = FSM_NOTICE_BROKEN; i < (int) ARRAY_LEN(words); i++)
+        if (words[i] && strcmp(words[i], word) == 0)
             return i;
-    return 0;
+    return strcmp(word, "alarm") == 0 ? FSM_NOTICE_ALARM : 0;
 }
 
 /* ---- rules ----------------------------------------------------------------------------------- */
@@ -65,7 +69,8 @@ static struct jm_rule inherit(struct jm_rule own, struct jm_rule wider) {
 }
 
 struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash) {
-    const struct jm_rule standard = {.when = JM_EVENT(BROKEN) | JM_EVENT(FIXED), .after = 1};
+    const struct jm_rule standard = {.when = JM_EVENT(BROKEN) | JM_EVENT(FIXED) | JM_EVENT(ALARM),
+                                     .after = 1};
     const struct jm_queue *q = jm_find_queue(m, queue_hash);
 
     return inherit(inherit(q ? inherit(own, q->notify) : own, m->notify), standard);
@@ -94,24 +99,34 @@ uint64_t jm_message_key(uint64_t index, int event, uint64_t subject) {
     return job_model_hash(parts, sizeof(parts));
 }
 
-static void expect(struct job_model *m, struct jm_notifier *n, int event, uint64_t subject) {
+static void expect(struct job_model *m, struct jm_notifier *n, int event, uint64_t subject,
+                   bool state_change) {
     n->due = jm_room(m, n->due, n->due_count, &n->due_cap, sizeof(*n->due));
     if (m->no_memory)
         return;
-    n->due[n->due_count++] =
-        (struct jm_message){.index = m->index, .event = event, .subject = subject};
+    n->due[n->due_count++] = (struct jm_message){
+        .index = m->index, .event = event, .subject = subject, .state_change = state_change};
     n->queued++;
+    if (m->level < FSM_NOTICE_GROUPS_LEVEL)
+        n->excused_index = m->index;
 }
 
-void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject) {
+/* @state_changes is the mask of the events that must not be lost. */
+static void notify(struct job_model *m, const struct jm_rule *rule, unsigned events,
+                   uint64_t subject, unsigned state_changes) {
     unsigned wanted = events & rule->when, to = recipients(m, rule);
 
     for (unsigned i = 0; i < JM_NOTIFIERS && wanted != 0; i++) {
         if (!(to & 1U << i))
             continue;
-        expect(m, &m->notifiers[i], __builtin_ctz(wanted), subject);
+        expect(m, &m->notifiers[i], __builtin_ctz(wanted), subject,
+               state_changes >> __builtin_ctz(wanted) & 1);
         m->stats[SIM_STAT_NOTICES_BY_NAME] += rule->to >> i & 1;
     }
+}
+
+void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject) {
+    notify(m, rule, events, subject, JM_EVENT(BROKEN) | JM_EVENT(FIXED));
 }
 
 bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int event) {
@@ -138,7 +153,38 @@ void jm_notify_job_ended(struct job_model *m, const struct jm_job *j) {
         events |= JM_EVENT(BROKEN);
     if (j->state == JM_STATE(COMPLETED) && was_broken)
         events |= JM_EVENT(FIXED);
-    jm_notify(m, &rule, events, j->seq);
+    notify(m, &rule, events, j->seq, 0);
+}
+
+/* ---- alarms ---------------------------------------------------------------------------------- */
+
+uint64_t jm_alarm_key(const char *name, const char *subject) {
+    const uint64_t parts[] = {jm_text_hash(name), jm_text_hash(subject)};
+
+    return job_model_hash(parts, sizeof(parts));
+}
+
+static bool alarms_wanted(const struct job_model *m) {
+    return (m->notify.when == 0 || m->notify.when & JM_EVENT(ALARM)) &&
+           recipients(m, &m->notify) != 0;
+}
+
+int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem *x) {
+    uint64_t key = jm_alarm_key(x->name, x->subject);
+    unsigned to = alarms_wanted(m) ? recipients(m, &m->notify) : 0;
+
+    if ((x->raised != 0) == (u64map_get(&m->alarms, key) != NULL) || (x->raised && to == 0))
+        return FSM_OK;
+    if (!x->raised)
+        (void) u64map_del(&m->alarms, key);
+    else if (u64map_put(&m->alarms, key, m) < 0)
+        m->no_memory = true;
+    m->stats[x->raised ? SIM_STAT_NOTICES_ALARM_RAISED : SIM_STAT_NOTICES_ALARM_CLEARED]++;
+    for (unsigned i = 0; i < JM_NOTIFIERS; i++)
+        if (to & 1U << i)
+            expect(m, &m->notifiers[i], x->raised ? FSM_NOTICE_ALARM : FSM_NOTICE_ALARM_CLEARED,
+                   key, /* state_change= */ true);
+    return FSM_OK;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -154,6 +200,7 @@ static int create(struct job_model *m, struct jm_notifier *n, ProtobufCBinaryDat
         return FSM_OK;
     }
     n->created_index = m->index;
+    n->created_ms = m->now_ms - m->steps_ms;
     n->queued = 0;
     n->off = false;
     n->only_named = rec->only_named;
@@ -181,25 +228,32 @@ int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifie
         n->created_index = 0;
     } else {
         n->off = false;
-        expect(m, n, FSM_NOTICE_TEST, 0);
+        expect(m, n, FSM_NOTICE_TEST, 0, /* state_change= */ false);
     }
     return FSM_OK;
 }
 
-/* The answer about a message is ignored if a full queue has dropped that message. The model cannot
- * tell exactly when that happens, because it does not count the messages about promises. */
+/* The answer about a message is ignored if a full queue has dropped that message, which is possible
+ * below level 4. The model cannot tell exactly when that happens, because it does not count the
+ * messages about promises. */
 void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleNotices *x) {
     for (size_t i = 0; i < x->n_items; i++)
         for (struct jm_notifier *n = m->notifiers; n < m->notifiers + JM_NOTIFIERS; n++) {
-            if (n->created_index != x->items[i]->notifier ||
-                x->items[i]->outcome != FSM_NOTICE_GONE)
+            if (n->created_index != x->items[i]->notifier)
+                continue;
+            if (x->items[i]->outcome == FSM_NOTICE_GONE ||
+                m->now_ms - m->steps_ms - n->created_ms >= FSM_NOTICE_KEEP_MS)
+                n->excused_index = m->index;
+            if (x->items[i]->outcome != FSM_NOTICE_GONE)
                 continue;
             n->off = true;
-            m->notify_unknown |= n->queued >= x->items[i]->notice + FSM_NOTICES_MAX / 2;
+            m->notify_unknown |= m->level < FSM_NOTICE_GROUPS_LEVEL &&
+                                 n->queued >= x->items[i]->notice + FSM_NOTICES_MAX / 2;
         }
 }
 
 void jm_free_notifiers(struct job_model *m) {
+    u64map_done(&m->alarms);
     for (unsigned i = 0; i < JM_NOTIFIERS; i++) {
         free(m->notifiers[i].due);
         u64map_done(&m->notifiers[i].permitted);

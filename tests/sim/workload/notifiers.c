@@ -4,6 +4,8 @@
 
 #include "chronos/v1/notify_service.pb-c.h"
 
+#define FLAPS_MAX 24
+
 /* Returns a random subset of the @count @words, or sometimes only "none". */
 static size_t draw_words(struct world *w, const char *const *words, size_t count, char ***ret) {
     size_t n = 0;
@@ -21,6 +23,13 @@ static size_t draw_words(struct world *w, const char *const *words, size_t count
     return n;
 }
 
+/* Short queues make grouping and losses frequent. */
+void sim_notifiers_draw(struct world *w) {
+    if (rng_chance(&w->rng, 700))
+        w->node_options.fsm.notices_max = rng_range(&w->rng, 2, 24);
+    w->node_options.alarm_delay_ns = rng_range(&w->rng, 200, 3000) * NS_PER_MS;
+}
+
 Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w) {
     static const char *const events[] = {"broken", "fixed", "missed", "late", "long", "finished"};
     static const int64_t reminders_ms[] = {0, -1, 60000};
@@ -31,6 +40,16 @@ Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w) {
     rule->n_when = draw_words(w, events, ARRAY_LEN(events), &rule->when);
     rule->after = (uint32_t) rng_below(&w->rng, 4);
     rule->remind_ms = reminders_ms[rng_below(&w->rng, ARRAY_LEN(reminders_ms))];
+    return rule;
+}
+
+/* Only the cluster's rule can select alarms. */
+static Chronos__V1__NotifyRule *draw_cluster_rule(struct sim_node *n) {
+    Chronos__V1__NotifyRule *rule = sim_notify_rule_draw(n->world);
+
+    if (rule->n_when > 0 && fsm_feature_level(replica_fsm(n->replica)) >= FSM_ALARMS_LEVEL &&
+        rng_chance(&n->world->rng, 500))
+        rule->when[0] = sim_text("alarm");
     return rule;
 }
 
@@ -51,9 +70,30 @@ static void set(struct sim_node *n, const char *name, enum fsm_notifier_action a
     if (action == FSM_NOTIFIER_CREATE || action == FSM_NOTIFIER_SECRET)
         body.notifier = sim_pack(w, &rec.base);
     if (action == FSM_NOTIFIER_RULE)
-        body.rule = sim_pack(w, &sim_notify_rule_draw(w)->base);
+        body.rule = sim_pack(w, &draw_cluster_rule(n)->base);
     command.body_case = SIM_BODY(SET_NOTIFIER);
     command.set_notifier = &body;
+    sim_propose(n, &command, 0);
+}
+
+/* Raises and clears invented alarms, because real faults are too rare to cause a storm of state
+ * changes. The leader does not observe these alarms, so it clears those that remain. */
+void sim_alarms_flap(struct sim_node *n) {
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SetAlarms body = CHRONOS__INTERNAL__V1__SET_ALARMS__INIT;
+    Chronos__Internal__V1__SetAlarmsItem *items[FLAPS_MAX];
+    struct world *w = n->world;
+
+    body.n_items = rng_range(&w->rng, 1, FLAPS_MAX);
+    body.items = items;
+    for (size_t i = 0; i < body.n_items; i++) {
+        items[i] = sim_new(w, &chronos__internal__v1__set_alarms_item__descriptor);
+        items[i]->name = sim_text("invented");
+        items[i]->subject = sim_format(w, "thing %u", (unsigned) rng_below(&w->rng, 4));
+        items[i]->raised = rng_chance(&w->rng, 500);
+    }
+    command.body_case = SIM_BODY(SET_ALARMS);
+    command.set_alarms = &body;
     sim_propose(n, &command, 0);
 }
 

@@ -53,6 +53,7 @@ static const struct {
     {SIM_TOKENS, 3, 2500, sim_token_change, NULL},
     {SIM_TOKENS, 3, 1000, sim_join_token_change, NULL},
     {SIM_NOTIFICATIONS, 3, 1200, sim_notifier_change, sim_notifiers_wake},
+    {SIM_NOTIFICATIONS, 4, 2000, sim_alarms_flap, NULL},
     {SIM_WORKER_ADMIN, 2, 1000, sim_workers_manage, sim_workers_undrain},
 };
 
@@ -68,6 +69,8 @@ void sim_workload_draw(struct world *w) {
         if (w->all_features ||
             (!(features[i].limits & excluded) && rng_chance(&w->rng, features[i].permille)))
             w->features |= 1U << i;
+    if (sim_has(w, SIM_NOTIFICATIONS))
+        sim_notifiers_draw(w);
     if (sim_has(w, SIM_PIPELINES)) {
         w->schedules = 5;
         w->schedule_permille = 400;

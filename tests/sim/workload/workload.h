@@ -110,6 +110,7 @@ void sim_queue_set(struct sim_node *n, const Chronos__V1__QueueSettings *setting
 
 /* ---- notifiers.c -------------------- */
 
+void sim_notifiers_draw(struct world *w); /* the nodes' settings */
 Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w);
 
 /* ---- the actors, which workload.c calls periodically with a running node -------------------- */
@@ -124,6 +125,7 @@ void sim_retention_change(struct sim_node *n);  /* retention.c */
 void sim_token_change(struct sim_node *n);      /* tokens.c */
 void sim_join_token_change(struct sim_node *n); /* tokens.c */
 void sim_notifier_change(struct sim_node *n);   /* notifiers.c */
+void sim_alarms_flap(struct sim_node *n);       /* notifiers.c */
 void sim_notifiers_wake(struct sim_node *n);    /* notifiers.c */
 void sim_workers_manage(struct sim_node *n);    /* workers.c */
 void sim_workers_undrain(struct sim_node *n);   /* workers.c */

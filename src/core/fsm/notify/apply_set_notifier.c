@@ -37,10 +37,6 @@ static int create(struct fsm *f, const struct apply *a, const struct item_set_no
     return notifiers_create(f, &rec);
 }
 
-static bool same(struct slice a, struct slice b) {
-    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 /* Handles the creation of a notifier that already exists. An identical request succeeds without a
  * change, because the client may be repeating a call whose response was lost. */
 static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
@@ -54,8 +50,8 @@ static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifie
         r = notifiers_open(f, a, n, &rec, &e);
     if (r != 0)
         return r;
-    a->asked_before = rec.format == wanted.format && same(rec.address, wanted.address) &&
-                      same(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
+    a->asked_before = rec.format == wanted.format && notify_same(rec.address, wanted.address) &&
+                      notify_same(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
     res->code = a->asked_before ? FSM_OK : FSM_NAME_TAKEN;
     return 0;
 }
@@ -79,7 +75,7 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
                            "this notifier has no signing secret; only webhook notifiers have one"));
         return 0;
     }
-    a->asked_before = same(rec.secret, fresh.secret);
+    a->asked_before = notify_same(rec.secret, fresh.secret);
     if (a->asked_before)
         return 0;
     rec.old_secret = rec.secret;
@@ -89,7 +85,7 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
 }
 
 /* Queues a test notification. Also enables the notifier and clears its backoff, so that delivery
- * starts at once regardless of the receiver's earlier responses. */
+ * starts at once regardless of the receiver's earlier responses. Acknowledges earlier losses. */
 static int test(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct fsm_result *res) {
     struct record_notice x = {.event = FSM_NOTICE_TEST};
     struct record_notifier rec;
@@ -99,12 +95,19 @@ static int test(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct f
     if (r < 0)
         return r;
     rec.off = false;
-    rec.try_ms = rec.asked_ms = 0;
+    rec.try_ms = rec.asked_ms = rec.lost_ms = 0;
     r = notifiers_put(f, n, &rec, e);
     if (r == 0)
         r = notices_queue(f, a, n, &x);
     res->version = n->next - 1;
     return r;
+}
+
+static bool is_supported(const struct fsm *f, struct slice encoded) {
+    struct notify_rule rule;
+
+    return fsm_notify_rule_ok(encoded) && notify_rule_read(encoded, &rule) &&
+           (f->feature_level >= FSM_ALARMS_LEVEL || !(rule.when & 1U << FSM_NOTICE_ALARM));
 }
 
 int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct slice raw,
@@ -116,7 +119,7 @@ int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct 
     while (n && (strlen(n->name) != s->name.len || memcmp(n->name, s->name.data, s->name.len) != 0))
         n = n->following;
     if (s->action == FSM_NOTIFIER_RULE) {
-        if (fsm_notify_rule_ok(s->rule))
+        if (is_supported(f, s->rule))
             return notifiers_set_rule(f, s->rule);
         refuse(res, "rule: cannot be");
         return 0;

@@ -1,7 +1,4 @@
-/* Turns events into notifications, and decides which notifiers receive them.
- *
- * An event produces one notification for each selected notifier. They all share one id, which
- * consists of the log index and the event's position within that entry. Thread: the loop. */
+/* Decides which events cause notifications, according to the rules. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -10,76 +7,7 @@
 
 #include <errno.h>
 
-#define TRY_SOONER_MS (5LL * 60 * 1000)
 #define BIT(event) (1U << FSM_NOTICE_##event)
-
-int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct arena *arena,
-                    Chronos__Internal__V1__NoticeRecord **ret) {
-    uint8_t key[NOTICE_KEY_BYTES];
-
-    ASSERT(ret);
-    return store_read_record(f, notices_key(notifier, notice, key),
-                             &chronos__internal__v1__notice_record__descriptor, arena,
-                             (ProtobufCMessage **) (void *) ret);
-}
-
-/* ---- notification queues --------------------------------------------------------------------- */
-
-int notices_drop(struct fsm *f, struct record_notifier *rec) {
-    uint8_t key[NOTICE_KEY_BYTES];
-    struct overlay_entry *e;
-    int r = store_open(f, notices_key(rec->number, rec->first, key), &e);
-
-    ASSERT(rec->first < rec->next);
-    if (r < 0)
-        return r;
-    if (!e->exists)
-        return ERR_CORRUPT;
-    store_delete(f, e);
-    rec->first++;
-    rec->tries = 0;
-    return 0;
-}
-
-/* Appends the notification encoded in f->notify.notice to the queue of @n. */
-static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
-    const struct buf *notice = &f->notify.notice;
-    int64_t now_ms = a->now_ms - f->clock_steps_ms;
-    struct overlay_entry *e, *mine;
-    uint8_t key[NOTICE_KEY_BYTES];
-    struct record_notifier rec;
-    int r = notifiers_open(f, a, n, &rec, &e);
-
-    if (r == 0 && rec.next - rec.first == FSM_NOTICES_MAX) {
-        rec.lost++;
-        r = notices_drop(f, &rec);
-    }
-    if (r == 0)
-        r = store_create(f, notices_key(rec.number, rec.next, key), &mine);
-    if (r == 0)
-        r = store_put(f, mine, slice_of(notice->data, notice->len));
-    if (r < 0)
-        return r;
-    rec.next++;
-    /* Shorten a long backoff: the receiver may have recovered, and there is a new event to
-     * report. */
-    rec.try_ms = MIN(rec.try_ms, MAX(rec.tried_ms + TRY_SOONER_MS, now_ms));
-    return notifiers_put(f, n, &rec, e);
-}
-
-static int encode(struct fsm *f, struct apply *a, struct record_notice *x) {
-    x->at_ms = a->now_ms;
-    x->clock_steps_ms = f->clock_steps_ms;
-    x->index = a->index;
-    x->ordinal = a->notices++;
-    return record_encode(&record_shape_notice, x, &f->notify.notice);
-}
-
-int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct record_notice *x) {
-    int r = encode(f, a, x);
-
-    return r < 0 ? r : add_to(f, a, n);
-}
 
 /* ---- rules ----------------------------------------------------------------------------------- */
 
@@ -139,21 +67,10 @@ int32_t notices_pick(const struct notify_rule *rule, unsigned events) {
 
 int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                  struct record_notice *x) {
-    bool told = false;
-    int r;
-
     if (x->event == 0 || notify_rule_names(rule, "none"))
         return 0;
     x->output = notices_last_lines(x->output);
-    r = encode(f, a, x);
-    /* If the rule names no active notifier, fall back to all notifiers that are not only_named. */
-    for (int all = 0; r == 0 && !told && all < 2; all++)
-        for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
-            if (!n->off && (all ? !n->only_named : notify_rule_names(rule, n->name))) {
-                told = true;
-                r = add_to(f, a, n);
-            }
-    return r < 0 ? r : told;
+    return notices_queue_by_rule(f, a, rule, x);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */

@@ -2,7 +2,7 @@
  *
  * An event and its notifications are created by the same log entry, so neither can exist without
  * the other. Each notifier has its own queue. The oldest notification in it is retried until it is
- * delivered or dropped. Thread: the loop. */
+ * delivered or dropped (see notice_queue.c). Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
@@ -14,8 +14,14 @@
 #define FSM_NOTIFIER_NAME_BYTES_MAX 64
 #define FSM_NOTIFIER_ADDRESS_BYTES_MAX 2048
 #define FSM_NOTIFIER_SECRET_BYTES_MAX 128
-#define FSM_NOTICES_MAX 200 /* queued per notifier; at the limit, the oldest is dropped */
+#define FSM_NOTICES_MAX 200 /* queued per notifier; from level 4, state changes are exempt */
 #define FSM_NOTICES_LEVEL 3
+#define FSM_NOTICE_GROUPS_LEVEL 4 /* grouping, overtaking, commands and unique ids */
+#define FSM_ALARMS_LEVEL 4
+#define FSM_ALARM_NAME_BYTES_MAX 32
+#define FSM_ALARM_SUBJECT_BYTES_MAX 96
+#define FSM_NOTICE_MEMBERS_MAX 50 /* events in one group */
+#define FSM_NOTICE_COMMAND_BYTES_MAX 1000
 #define FSM_NOTICE_LINES 20 /* lines of job output in a notification */
 #define FSM_NOTICE_OUTPUT_BYTES_MAX 6000
 /* An undelivered notification is dropped after this time. */
@@ -36,6 +42,8 @@ enum fsm_notice_event {
     FSM_NOTICE_FINISHED,
     FSM_NOTICE_TEST,
     FSM_NOTICE_STILL, /* a reminder that a schedule is still failing */
+    FSM_NOTICE_ALARM,
+    FSM_NOTICE_ALARM_CLEARED,
 };
 
 /* SetNotifier.action */
@@ -60,6 +68,10 @@ struct fsm_notifier {
     uint64_t number;
     const char *name;
     uint64_t first, next;           /* its queued notifications are [first, next) */
+    uint64_t waiting;               /* their number; some positions can be empty */
+    uint64_t ahead;                 /* a notification that may overtake the first now, or 0 */
+    uint64_t lost;                  /* events that were dropped */
+    int64_t lost_ms;                /* the last unacknowledged loss, as try_ms; 0 if none */
     int64_t try_ms;                 /* when the first may be sent, minus the sum of clock steps */
     bool off;                       /* disabled at the receiver's request */
     bool failing;                   /* the last delivery attempt failed */
@@ -75,6 +87,10 @@ int fsm_read_notifier(struct fsm *f, uint64_t number, struct arena *arena,
                       Chronos__Internal__V1__NotifierRecord **ret) _must_check_;
 int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct arena *arena,
                     Chronos__Internal__V1__NoticeRecord **ret) _must_check_;
+int fsm_read_alarms(struct fsm *f, struct arena *arena,
+                    Chronos__Internal__V1__AlarmsRecord **ret) _must_check_;
+/* Returns true if the cluster's rule sends alarms to at least one notifier. */
+bool fsm_alarms_wanted(const struct fsm *f);
 /* Returns the cluster-wide rule as an encoded chronos.v1.NotifyRule, or an empty slice if there is
  * none. Borrowed until the next apply. */
 struct slice fsm_notify_rule(const struct fsm *f);

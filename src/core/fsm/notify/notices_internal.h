@@ -5,8 +5,13 @@
 
 #define NOTIFIERS_KEY 'o' /* first byte of a notifier record's key */
 #define NOTICES_KEY 'x'
+#define NOTICE_SUBJECTS_KEY 'y'
+#define ALARMS_KEY 'z'
 #define NOTIFIER_KEY_BYTES 9
 #define NOTICE_KEY_BYTES 17
+/* A queue holds at most four tracked notices per subject, so this limit is reached only if more
+ * schedules have changed their state than a cluster can hold at one time. */
+#define NOTICES_TRACKED_MAX (5 * FSM_SCHEDULES_MAX)
 #define NOTIFY_RULE_BYTES_MAX 1024
 #define NOTIFY_NEVER 1U /* the bit for "none" in an event mask */
 
@@ -18,11 +23,23 @@ static inline struct slice notices_key(uint64_t notifier, uint64_t notice,
     return slice_of(out, NOTICE_KEY_BYTES);
 }
 
+static inline bool notify_same(struct slice a, struct slice b) {
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+static inline uint64_t notices_waiting(const struct record_notifier *rec) {
+    return rec->next - rec->first - rec->holes;
+}
+
 /* Decodes @rule. Returns false if it is invalid. */
 bool notify_rule_read(struct slice rule, struct notify_rule *ret) _must_check_;
 void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from);
 void notify_rule_finish(struct notify_rule *r);
 bool notify_rule_names(const struct notify_rule *r, const char *notifier);
+/* Returns true if @r selects @n. If it names no active notifier, it selects all that are not
+ * only_named. */
+bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,
+                         const struct fsm_notifier *n);
 
 /* ---- notifiers.c -------------------- */
 
@@ -40,13 +57,50 @@ int notifiers_delete(struct fsm *f, struct apply *a, struct fsm_notifier *n) _mu
 int notifiers_set_rule(struct fsm *f, struct slice rule) _must_check_;
 struct fsm_notifier *notifiers_by_number(const struct fsm *f, uint64_t number);
 
-/* ---- notices.c -------------------- */
+/* ---- notice_queue.c -------------------- */
 
-/* Deletes the oldest notification of @rec. */
-int notices_drop(struct fsm *f, struct record_notifier *rec) _must_check_;
-/* Fills in the timestamp and id of @x and queues it for @n, regardless of any rule. */
+/* Fills in the timestamp, id and command of @x, and queues it for the notifiers that @rule
+ * selects. Returns 1 if there is any, 0 if not, or a negative error. */
+int notices_queue_by_rule(struct fsm *f, struct apply *a, const struct notify_rule *rule,
+                          struct record_notice *x) _must_check_;
+/* Like notices_queue_by_rule(), for the one notifier @n. Returns 0 or a negative error. */
 int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n,
                   struct record_notice *x) _must_check_;
+/* Reads the notice at position @at, which must exist. Its strings are borrowed until the next store
+ * call. */
+int notices_read(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                 struct record_notice *ret) _must_check_;
+/* Deletes the notice at position @at, which is rec->first or rec->ahead. */
+int notices_remove(struct fsm *f, struct record_notifier *rec, uint64_t at) _must_check_;
+/* Adds the events of @x to the losses of @rec. */
+void notices_count_lost(const struct fsm *f, const struct apply *a, struct record_notifier *rec,
+                        const struct record_notice *x);
+/* Sets rec->ahead to the first notice after position @after that may overtake the earlier ones, or
+ * to 0. */
+int notices_choose_ahead(struct fsm *f, struct record_notifier *rec, uint64_t after) _must_check_;
+
+/* ---- notice_group.c -------------------- */
+
+#define NOTICE_SUBJECT_BYTES_MAX (2 + FSM_ALARM_NAME_BYTES_MAX + FSM_ALARM_SUBJECT_BYTES_MAX)
+
+/* Returns true if @x reports the failure or the recovery of a schedule or an alarm. */
+bool notice_is_state_change(const struct record_notice *x);
+/* Returns a key for the schedule or the alarm that @x is about, or an empty slice. */
+struct slice notice_subject(const struct record_notice *x, uint8_t out[NOTICE_SUBJECT_BYTES_MAX]);
+/* Reads the next member of a group from @members. Returns false at the end. */
+bool notice_next_member(struct wire_reader *members, struct record_notice *ret);
+/* Finds a queued notice that @x may join. Sets *ret_at to its position, or to 0. */
+int notice_find_group(struct fsm *f, const struct record_notifier *rec,
+                      const struct record_notice *x, uint64_t *ret_at) _must_check_;
+/* Adds @x to @group, whose members are then in @members. */
+int notice_join_group(struct fsm *f, struct record_notice *group, const struct record_notice *x,
+                      struct buf *members) _must_check_;
+
+/* ---- notice_command.c -------------------- */
+
+/* Sets x->command and x->host from the job or the schedule that @x is about. They are stored in
+ * @text. */
+int notice_add_command(struct fsm *f, struct record_notice *x, struct buf *text) _must_check_;
 
 /* ---- for opening, checking and freeing the state -------------------- */
 
@@ -54,8 +108,10 @@ void notifiers_free_all(struct fsm *f);
 /* Loads a record whose key starts with 'o', for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int notifiers_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
 /* Consistency checks. notifiers_match() returns true if memory matches the record. notices_match()
- * returns true if the notification @key is in its notifier's queue. notices_count() returns the
- * number of queued notifications. */
+ * returns true if the notification @key is in its notifier's queue, and
+ * notice_subjects_match() if the one that @value refers to is. notices_count() returns the number
+ * of queued notifications. */
 bool notifiers_match(const struct fsm *f, struct slice key, struct slice value);
 bool notices_match(const struct fsm *f, struct slice key);
+bool notice_subjects_match(const struct fsm *f, struct slice key, struct slice value);
 uint64_t notices_count(const struct fsm *f);

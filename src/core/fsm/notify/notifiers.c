@@ -56,12 +56,19 @@ static bool record_ok(const struct record_notifier *rec) {
     return rec->number > 0 && rec->name.len > 0 && rec->name.len <= FSM_NOTIFIER_NAME_BYTES_MAX &&
            !memchr(rec->name.data, 0, rec->name.len) && rec->address.len > 0 &&
            rec->address.len <= FSM_NOTIFIER_ADDRESS_BYTES_MAX && rec->first > 0 &&
-           rec->first <= rec->next && rec->next - rec->first <= FSM_NOTICES_MAX;
+           rec->first <= rec->next && rec->holes <= rec->next - rec->first &&
+           rec->tracked <= notices_waiting(rec) &&
+           notices_waiting(rec) - rec->tracked <= FSM_NOTICES_MAX &&
+           (rec->ahead == 0 || (rec->ahead > rec->first && rec->ahead < rec->next));
 }
 
 static void view(struct fsm_notifier *n, const struct record_notifier *rec) {
     n->first = rec->first;
     n->next = rec->next;
+    n->waiting = notices_waiting(rec);
+    n->ahead = rec->ahead;
+    n->lost = rec->lost;
+    n->lost_ms = rec->lost_ms;
     n->try_ms = MAX(rec->try_ms, rec->asked_ms);
     n->off = rec->off;
     n->failing = rec->error.len > 0;
@@ -148,7 +155,7 @@ int notifiers_delete(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
     int r = notifiers_open(f, a, n, &rec, &e);
 
     while (r == 0 && rec.first < rec.next)
-        r = notices_drop(f, &rec);
+        r = notices_remove(f, &rec, rec.first);
     if (r < 0)
         return r;
     store_delete(f, e);
@@ -200,8 +207,10 @@ bool notifiers_match(const struct fsm *f, struct slice key, struct slice value) 
         return false;
     view(&want, &rec);
     return rec.name.len == strlen(n->name) && memcmp(rec.name.data, n->name, rec.name.len) == 0 &&
-           want.first == n->first && want.next == n->next && want.try_ms == n->try_ms &&
-           want.off == n->off && want.failing == n->failing && want.only_named == n->only_named;
+           want.first == n->first && want.next == n->next && want.waiting == n->waiting &&
+           want.ahead == n->ahead && want.lost == n->lost && want.lost_ms == n->lost_ms &&
+           want.try_ms == n->try_ms && want.off == n->off && want.failing == n->failing &&
+           want.only_named == n->only_named;
 }
 
 bool notices_match(const struct fsm *f, struct slice key) {
@@ -211,10 +220,20 @@ bool notices_match(const struct fsm *f, struct slice key) {
     return n && get_be64(key.data + 9) >= n->first && get_be64(key.data + 9) < n->next;
 }
 
+bool notice_subjects_match(const struct fsm *f, struct slice key, struct slice value) {
+    const struct fsm_notifier *n =
+        key.len >= NOTIFIER_KEY_BYTES ? notifiers_by_number(f, get_be64(key.data + 1)) : NULL;
+    struct record_notice_subject s;
+    size_t at = 0;
+
+    return n && record_decode(&record_shape_notice_subject, value, &s, &at) == 0 &&
+           s.previous < s.last && s.last >= n->first && s.last < n->next;
+}
+
 uint64_t notices_count(const struct fsm *f) {
     uint64_t count = 0;
 
     for (const struct fsm_notifier *n = f->notify.first; n; n = n->following)
-        count += n->next - n->first;
+        count += n->waiting;
     return count;
 }

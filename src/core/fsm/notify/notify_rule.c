@@ -2,18 +2,19 @@
 #include "core/fsm/notify/notices_internal.h"
 
 #define REMIND_MS_MIN (60LL * 1000)
-#define ALL_EVENTS 0x7eU /* BROKEN to FINISHED */
+#define DEFAULT_EVENTS (1U << FSM_NOTICE_BROKEN | 1U << FSM_NOTICE_FIXED | 1U << FSM_NOTICE_ALARM)
 
 static const char *const event_names[] = {
     [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
     [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
     [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
+    [FSM_NOTICE_ALARM] = "alarm",
 };
 
 /* Returns the bit for an event name in `when`, or 0 if the name is unknown. */
 static unsigned event_bit(struct slice word) {
-    for (unsigned i = FSM_NOTICE_BROKEN; i <= FSM_NOTICE_FINISHED; i++)
-        if (slice_is(word, event_names[i]))
+    for (unsigned i = FSM_NOTICE_BROKEN; i < ARRAY_LEN(event_names); i++)
+        if (event_names[i] && slice_is(word, event_names[i]))
             return 1U << i;
     return slice_is(word, "none") ? NOTIFY_NEVER : 0;
 }
@@ -73,7 +74,7 @@ void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from) 
 }
 
 void notify_rule_finish(struct notify_rule *r) {
-    r->when = r->when ? r->when & ALL_EVENTS : 1U << FSM_NOTICE_BROKEN | 1U << FSM_NOTICE_FIXED;
+    r->when = r->when ? r->when & ~NOTIFY_NEVER : DEFAULT_EVENTS;
     r->after = r->after ? r->after : 1;
     r->remind_ms = MAX(r->remind_ms, (int64_t) 0);
 }
@@ -83,4 +84,16 @@ bool notify_rule_names(const struct notify_rule *r, const char *notifier) {
         if (slice_is(r->to[i], notifier))
             return true;
     return false;
+}
+
+bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,
+                         const struct fsm_notifier *n) {
+    if (n->off)
+        return false;
+    if (notify_rule_names(r, n->name))
+        return true;
+    for (const struct fsm_notifier *other = f->notify.first; other; other = other->following)
+        if (!other->off && notify_rule_names(r, other->name))
+            return false;
+    return !n->only_named;
 }

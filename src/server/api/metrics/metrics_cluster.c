@@ -127,6 +127,17 @@ static void put_members(const struct api *a, struct metrics_text *t) {
     metrics_ms(t, NULL, backup->at_ms);
 }
 
+static void put_notifiers(const struct api *a, struct metrics_text *t) {
+    const struct fsm_notifier *first = fsm_notifier_first(replica_fsm(a->replica));
+
+    metrics_begin(t, "chronos_notifications_waiting");
+    for (const struct fsm_notifier *n = first; n; n = n->following)
+        metrics_value(t, METRICS_LABELS("notifier", n->name), n->waiting);
+    metrics_begin(t, "chronos_notifications_lost_total");
+    for (const struct fsm_notifier *n = first; n; n = n->following)
+        metrics_value(t, METRICS_LABELS("notifier", n->name), n->lost);
+}
+
 void metrics_cluster(struct api *a, struct metrics_text *t) {
     put_ticks(a, t);
     if (!replica_is_leader(a->replica))
@@ -135,4 +146,5 @@ void metrics_cluster(struct api *a, struct metrics_text *t) {
     put_troubles(a, t);
     put_workers(a, t);
     put_members(a, t);
+    put_notifiers(a, t);
 }

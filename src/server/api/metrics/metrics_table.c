@@ -103,6 +103,10 @@ const struct metric metrics_table[] = {
      "Slots that are in use (busy), and unused slots of live workers (free)."},
     {"chronos_nodes", "state", "gauge", METRIC_LEADER,
      "Members that the leader can reach (up) or cannot reach (down)."},
+    {"chronos_notifications_waiting", "notifier", "gauge", METRIC_LEADER,
+     "Notifications that have not been delivered yet. A group of events counts as one."},
+    {"chronos_notifications_lost_total", "notifier", "counter", METRIC_LEADER,
+     "Events that were never delivered, since the notifier was created."},
     {"chronos_backup_timestamp_seconds", "", "gauge", METRIC_LEADER,
      "Time of the newest automatic backup."},
 };

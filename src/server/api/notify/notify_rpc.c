@@ -241,16 +241,16 @@ static int view_of(struct api *a, const struct fsm_notifier *n, Chronos__V1__Not
                        : (char *) (uintptr_t) url_site(rec->address, site, SITE_BYTES);
     ret->created_at_ms = rec->created_at_ms;
     ret->created_by = rec->created_by;
-    ret->waiting = rec->next - rec->first;
+    ret->waiting = n->waiting;
     ret->tries = rec->tries;
-    if (ret->waiting > 0 && n->try_ms > 0)
+    if (ret->waiting > 0 && n->try_ms > 0 && n->ahead == 0)
         ret->next_try_at_ms = n->try_ms + fsm_clock_steps_ms(f);
     ret->error = rec->error;
     ret->switched_off = rec->off;
     ret->delivered = rec->delivered;
     ret->lost = rec->lost;
     ret->delivered_at_ms = rec->delivered_at_ms;
-    ret->settled = rec->first - 1;
+    ret->settled = MAX(rec->first - 1, rec->tested);
     ret->only_named = rec->only_named;
     return 0;
 }

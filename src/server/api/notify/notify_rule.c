@@ -1,17 +1,36 @@
 #include "server/api/notify/notify_rule.h"
 
 #include "server/api/api_impl.h"
+#include "server/api/validate/validate_job.h"
 
 #include <stdio.h>
 #include <string.h>
 
 static bool is_event(const char *word) {
     static const char *const words[] = {"broken", "fixed",    "missed", "late",
-                                        "long",   "finished", "none"};
+                                        "long",   "finished", "alarm",  "none"};
 
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (strcmp(words[i], word) == 0)
             return true;
+    return false;
+}
+
+/* Returns true if the rule in the request's @field may have the event "alarm" at index @i.
+ * Otherwise the call has failed or restarts. */
+static bool may_have_alarm(struct api_call *call, const char *field, size_t i) {
+    if (strcmp(field, "rule") != 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "%s.when[%zu]: alarms belong to no queue or schedule; select them with \"chronos "
+                 "notify rule\"",
+                 field, i);
+        return false;
+    }
+    if (fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)
+        return true;
+    if (!api_look_again(call))
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s.when[%zu]: alarm is " VALIDATE_TOO_NEW, field,
+                 i);
     return false;
 }
 
@@ -33,13 +52,17 @@ static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, con
                      field, i, rule->to[i]);
             return 1;
         }
-    for (size_t i = 0; i < rule->n_when; i++)
+    for (size_t i = 0; i < rule->n_when; i++) {
+        if (strcmp(rule->when[i], "alarm") == 0 && !may_have_alarm(call, field, i))
+            return 1;
         if (!is_event(rule->when[i])) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "%s.when[%zu]: must be broken, fixed, missed, late, long, finished or none",
-                     field, i);
+            api_fail(
+                call, RPC_INVALID_ARGUMENT,
+                "%s.when[%zu]: must be broken, fixed, missed, late, long, finished, alarm or none",
+                field, i);
             return 1;
         }
+    }
     return 0;
 }
 

@@ -24,6 +24,10 @@ static char *text(const char *s) {
     return (char *) (uintptr_t) s;
 }
 
+static const uint8_t cluster_id[16] = {0xab, [15] = 0xcd};
+static const struct notice_origin origin = {
+    .cluster_id = cluster_id, .cluster_name = "prod", .public_url = "https://example.com/cron/"};
+
 /* The body, parsed; *ret borrows from @a. */
 static json_t *write_as(Chronos__V1__NotifierFormat format,
                         const Chronos__Internal__V1__NoticeRecord *x, struct arena *a,
@@ -35,7 +39,7 @@ static json_t *write_as(Chronos__V1__NotifierFormat format,
     n.secret = text("whsec_1");
     n.old_secret = text("whsec_0");
     n.old_until_ms = 5000;
-    assert_int_equal(notice_write(&n, x, 4000, 0, a, ret), 0);
+    assert_int_equal(notice_write(&origin, &n, x, 4000, 0, a, ret), 0);
     assert_true(ret->body.len <= NOTICE_BODY_BYTES_MAX);
     return json_loadb((const char *) ret->body.data, ret->body.len, 0, NULL);
 }
@@ -54,11 +58,17 @@ static Chronos__Internal__V1__NoticeRecord failed(void) {
     x.exit_code = 7;
     x.attempt = 3;
     x.queue = text("default");
+    x.worker = text("worker-web1");
+    x.command = text("rm *.o *.a\r\nBcc: x");
     return x;
 }
 
 static const char *member(json_t *o, const char *name) {
     return json_string_value(json_object_get(o, name));
+}
+
+static bool has(struct slice body, const char *part) {
+    return memmem(body.data, body.len, part, strlen(part)) != NULL;
 }
 
 static void test_webhook(void **state) {
@@ -81,6 +91,11 @@ static void test_webhook(void **state) {
     assert_string_equal(member(o, "timestamp"), "2023-11-14T22:13:20Z");
     data = json_object_get(o, "data");
     assert_string_equal(member(data, "job_name"), "a \"b\"\n\\ <!channel> \xef\xbf\xbd");
+    assert_string_equal(member(data, "cluster"), "prod");
+    assert_string_equal(member(data, "host"), "web1");
+    assert_string_equal(member(data, "command"), x.command);
+    assert_non_null(strstr(member(data, "url"), "https://example.com/cron/#/jobs/j"));
+    assert_null(json_object_get(data, "count"));
     assert_string_equal(member(data, "why"), "exit code 7");
     assert_string_equal(member(data, "failure_reason"), "EXIT_CODE");
     assert_int_equal(json_integer_value(json_object_get(data, "exit_code")), 7);
@@ -121,7 +136,70 @@ static void test_mail(void **state) {
     assert_null(write_as(FORMAT(EMAIL), &x, &a, &m));
     assert_null(m.url);
     assert_string_equal(m.to, "https://example.com/x");
-    assert_non_null(strstr(m.subject, "has failed"));
+    assert_non_null(strstr(m.subject, "has failed [prod, web1]: rm *.o *.a  Bcc: x"));
+    assert_null(strpbrk(m.subject, "\r\n"));
+    x.schedule = text("nightly");
+    x.job_seq = 0;
+    x.stall = CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_WAITING;
+    assert_null(write_as(FORMAT(EMAIL), &x, &a, &m));
+    assert_true(has(m.body, "schedule nightly is not running: a run waited too long to start\n"));
+    assert_true(has(m.body, "\ndashboard: https://example.com/cron/#/schedules/nightly\n"));
+    arena_done(&a);
+}
+
+static void test_chat_markup(void **state) {
+    Chronos__Internal__V1__NoticeRecord x = failed();
+    struct env_message m;
+    struct arena a;
+    const char *said;
+    json_t *o;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    x.job_name = text("[a](b) @everyone");
+    o = write_as(FORMAT(SLACK), &x, &a, &m);
+    said = member(o, "text");
+    assert_true(said[0] == '`');
+    assert_null(strstr(said, "@everyone"));
+    assert_non_null(strstr(said, "```\ncluster: prod\nhost: web1\ncommand: rm *.o *.a  Bcc: x\n"));
+    json_decref(o);
+    arena_done(&a);
+}
+
+/* A full group with much output keeps its released type and fields, and fits the size limit. */
+static void test_group(void **state) {
+    Chronos__Internal__V1__NoticeRecord x = failed(), other = failed(), *events[49];
+    Chronos__Internal__V1__NoticeMembers members = CHRONOS__INTERNAL__V1__NOTICE_MEMBERS__INIT;
+    static uint8_t output[6000];
+    struct env_message m;
+    json_t *o, *data, *last;
+    struct arena a;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    memset(output, 0x1b, sizeof(output));
+    x.output = (ProtobufCBinaryData){.len = sizeof(output), .data = output};
+    x.unique_id = other.unique_id = true;
+    other.index = 78;
+    other.worker = text("a-worker-with-a-very-long-name.in-a-long-domain.example.com");
+    for (size_t i = 0; i < ARRAY_LEN(events); i++)
+        events[i] = &other;
+    members.events = events;
+    x.more = members.n_events = ARRAY_LEN(events);
+    x.members = &members;
+    o = write_as(FORMAT(WEBHOOK), &x, &a, &m);
+    data = json_object_get(o, "data");
+    assert_string_equal(m.id, "msg_77_2_1700000000000_ab0000000000000000000000000000cd");
+    assert_string_equal(member(o, "type"), "job.broken");
+    assert_non_null(member(data, "job_id"));
+    assert_int_equal(json_integer_value(json_object_get(data, "count")), 50);
+    last = json_array_get(json_object_get(data, "members"), 49);
+    assert_string_equal(member(last, "host"), other.worker);
+    assert_memory_equal(member(last, "id"), "msg_78_2_", 9);
+    json_decref(o);
+    assert_null(write_as(FORMAT(EMAIL), &x, &a, &m));
+    assert_non_null(strstr(m.subject, "(and 49 similar events)"));
+    assert_true(has(m.body, "exit code 7 (host a-worker-with"));
     arena_done(&a);
 }
 
@@ -160,9 +238,10 @@ static void test_json_quote(void **state) {
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_webhook), cmocka_unit_test(test_slack),
-                                       cmocka_unit_test(test_mail),
-                                       cmocka_unit_test(test_json_quote)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_webhook), cmocka_unit_test(test_slack),
+        cmocka_unit_test(test_mail),    cmocka_unit_test(test_chat_markup),
+        cmocka_unit_test(test_group),   cmocka_unit_test(test_json_quote)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,149 @@
+#include "core/controllers/notice_words.h"
+
+#include "base/hex.h"
+#include "core/fsm/fsm.h"
+#include "lib/domain/health.h"
+#include "lib/domain/job_id.h"
+
+#include "chronos/v1/job.pb-c.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#define WORKER_PREFIX "worker-" /* a worker's default id is this and its host name */
+
+char *notice_one_line(const char *text, struct arena *a) {
+    char *line = text ? arena_strdup(a, text) : NULL;
+
+    for (char *c = line; c && *c; c++)
+        if ((unsigned char) *c < ' ' || *c == 0x7f)
+            *c = ' ';
+    return line;
+}
+
+/* Returns the reason for the job's outcome or the missed ticks, "" if there is none, or NULL if out
+ * of memory. */
+static char *why_of(const notice *x, struct arena *a) {
+    const char *message = x->message, *sep = message[0] ? ": " : "";
+
+    if (x->stall != 0 &&
+        (x->event == (int32_t) FSM_NOTICE_BROKEN || x->event == (int32_t) FSM_NOTICE_STILL))
+        return arena_printf(a, "%s%s%s", health_text((Chronos__V1__HealthReason) x->stall), sep,
+                            message);
+    if (x->count > 0)
+        return arena_printf(a, "%" PRIu64 " %s not run", x->count,
+                            x->count == 1 ? "tick was" : "ticks were");
+    switch ((Chronos__V1__FailureReason) x->failure_reason) {
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE:
+        return arena_printf(a, "exit code %" PRId32 "%s%s", x->exit_code, sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL:
+        return arena_printf(a, "killed by signal %" PRId32 "%s%s", x->term_signal, sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT:
+        return arena_printf(a, "timed out%s%s", sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START:
+        return arena_printf(a, "could not be started%s%s", sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST:
+        return arena_printf(a, "the worker was lost%s%s", sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY:
+        return arena_printf(a, "exceeded its memory limit%s%s", sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT:
+        return arena_printf(a, "did not start within its queue timeout%s%s", sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT:
+        return arena_printf(a, "exceeded its total timeout%s%s", sep, message);
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUTPUT_LIMIT:
+    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED:
+    case _CHRONOS__V1__FAILURE_REASON_IS_INT_SIZE:
+        break;
+    }
+    return arena_strdup(a, message);
+}
+
+static const char *what_happened(const notice *x) {
+    switch ((enum fsm_notice_event) x->event) {
+    case FSM_NOTICE_BROKEN:
+        return x->stall != 0 ? "is not running" : x->schedule[0] ? "is failing" : "has failed";
+    case FSM_NOTICE_FIXED:
+        return "has recovered";
+    case FSM_NOTICE_MISSED:
+        return "did not run";
+    case FSM_NOTICE_LATE:
+        return "is late";
+    case FSM_NOTICE_LONG:
+        return "is running longer than expected";
+    case FSM_NOTICE_FINISHED:
+        return x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ? "has completed"
+               : x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED  ? "has failed"
+                                                                                 : "was cancelled";
+    case FSM_NOTICE_STILL:
+        return x->stall != 0 ? "is still not running" : "is still failing";
+    case FSM_NOTICE_ALARM:
+        return "was raised";
+    case FSM_NOTICE_ALARM_CLEARED:
+        return "has cleared";
+    case FSM_NOTICE_TEST:
+        break;
+    }
+    return "";
+}
+
+/* Returns a headline such as "schedule nightly is failing" or "job j2x8 (backup) has failed". */
+static char *headline(const notice *x, struct arena *a) {
+    char id[JOB_ID_BYTES_MAX];
+
+    if (x->event == (int32_t) FSM_NOTICE_TEST)
+        return arena_strdup(a, "test notification");
+    if (x->alarm[0])
+        return arena_printf(a, "alarm %s %s%s%s", x->alarm, what_happened(x),
+                            x->alarm_subject[0] ? " for " : "", x->alarm_subject);
+    if (x->schedule[0])
+        return arena_printf(a, "schedule %s %s", x->schedule, what_happened(x));
+    job_id_format(x->job_seq, id);
+    return x->job_name[0] ? arena_printf(a, "job %s (%s) %s", id, x->job_name, what_happened(x))
+                          : arena_printf(a, "job %s %s", id, what_happened(x));
+}
+
+/* The cluster id distinguishes clusters, including one that was restored from a backup. The time
+ * distinguishes clusters that were bootstrapped with the same name and members, which share an id.
+ */
+static char *id_of(const struct notice_origin *origin, const notice *x, struct arena *a) {
+    char cluster[33];
+
+    if (!x->unique_id)
+        return arena_printf(a, "msg_%" PRIu64 "_%" PRIu32, x->index, x->ordinal);
+    return arena_printf(a, "msg_%" PRIu64 "_%" PRIu32 "_%" PRId64 "_%s", x->index, x->ordinal,
+                        x->at_ms, hex_encode(origin->cluster_id, 16, cluster));
+}
+
+static const char *host_of(const notice *x) {
+    const char *worker = x->worker[0] ? x->worker : x->host;
+    size_t prefix = strlen(WORKER_PREFIX);
+
+    return strncmp(worker, WORKER_PREFIX, prefix) == 0 && worker[prefix] ? worker + prefix : worker;
+}
+
+/* The names of schedules and the ids of jobs need no escaping in a URL. */
+static const char *url_of(const char *base, const notice *x, struct arena *a) {
+    int len = base ? (int) strlen(base) : 0;
+    char id[JOB_ID_BYTES_MAX];
+
+    if (len == 0)
+        return "";
+    len -= base[len - 1] == '/';
+    if (x->schedule[0])
+        return arena_printf(a, "%.*s/#/schedules/%s", len, base, x->schedule);
+    if (x->job_seq == 0)
+        return arena_printf(a, "%.*s/#/cluster", len, base);
+    job_id_format(x->job_seq, id);
+    return arena_printf(a, "%.*s/#/jobs/%s", len, base, id);
+}
+
+int notice_words(const struct notice_origin *origin, const notice *x, struct arena *a,
+                 struct notice_words *ret) {
+    *ret = (struct notice_words){.id = id_of(origin, x, a),
+                                 .headline = notice_one_line(headline(x, a), a),
+                                 .why = notice_one_line(why_of(x, a), a),
+                                 .host = notice_one_line(host_of(x), a),
+                                 .url = url_of(origin->public_url, x, a)};
+    return ret->id && ret->headline && ret->why && ret->host && ret->url ? 0 : -ENOMEM;
+}

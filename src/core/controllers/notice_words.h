@@ -1,0 +1,32 @@
+/* The parts of a notification that all formats share. Pure. */
+#pragma once
+
+#include "base/buf.h"
+#include "core/controllers/notice_text.h"
+
+typedef Chronos__Internal__V1__NoticeRecord notice;
+
+/* The description of one event. Each string is a single line, and is "" if it does not apply. */
+struct notice_words {
+    const char *id;
+    const char *headline; /* such as "schedule nightly is failing" */
+    const char *why;      /* such as "exit code 7" */
+    const char *host;
+    const char *url; /* of the page in the dashboard */
+};
+
+/* Describes @x, allocating in @a. Returns 0 or -ENOMEM. */
+int notice_words(const struct notice_origin *origin, const notice *x, struct arena *a,
+                 struct notice_words *ret) _must_check_;
+/* Returns a copy of @text in which control characters are spaces, or NULL if out of memory. */
+char *notice_one_line(const char *text, struct arena *a);
+
+static inline size_t notice_members_count(const notice *x) {
+    return x->members ? x->members->n_events : 0;
+}
+
+/* ---- notice_webhook.c -------------------- */
+
+/* Appends the JSON body of a webhook to @b. Returns 0, -ENOMEM or ERR_LIMIT. */
+int notice_webhook_write(const struct notice_origin *origin, const notice *x,
+                         const struct notice_words *w, struct arena *a, struct buf *b) _must_check_;

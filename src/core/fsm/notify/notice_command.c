@@ -1,0 +1,100 @@
+/* Adds the command line and the host to a notice. Nothing else is taken from the job's
+ * specification, so the values of its environment variables never reach a receiver. Thread: the
+ * loop. */
+#include "core/fsm/notify/notices_internal.h"
+
+#include "core/fsm/store.h"
+
+#define ELLIPSIS "..."
+
+/* Reads and decodes a record. Returns 0, STORE_NOT_FOUND or a negative error. */
+static int read_record(struct fsm *f, struct slice key, const struct record_shape *shape,
+                       void *ret) {
+    struct slice value;
+    size_t offset = 0;
+    int r = store_read(f, key, &value);
+
+    if (r != 0)
+        return r;
+    return record_decode(shape, value, ret, &offset) < 0 ? ERR_CORRUPT : 0;
+}
+
+/* Finds the encoded JobSpec of the job of @x, or else of its schedule, and the job's worker. Both
+ * are borrowed until the next store call. Returns 0, STORE_NOT_FOUND or a negative error. */
+static int find_spec(struct fsm *f, const struct record_notice *x, struct slice *ret,
+                     struct slice *ret_worker) {
+    struct record_schedule schedule = {0};
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    struct record_name name = {0};
+    struct record_job job = {0};
+    int r = STORE_NOT_FOUND;
+
+    if (x->job_seq > 0)
+        r = read_record(f, record_job_key(x->job_seq, key), &record_shape_job, &job);
+    *ret = job.spec;
+    *ret_worker = job.worker_id;
+    if (r != STORE_NOT_FOUND || x->schedule.len == 0)
+        return r;
+    r = read_record(f, record_name_key('i', x->schedule, key), &record_shape_name, &name);
+    if (r == 0)
+        r = read_record(f, record_schedule_key(name.seq, key), &record_shape_schedule, &schedule);
+    *ret = schedule.job;
+    return r;
+}
+
+static bool needs_quotes(struct slice word) {
+    for (size_t i = 0; i < word.len; i++)
+        if (word.data[i] <= ' ' || strchr("\"'\\$`&|;<>()*?[]{}#~!", word.data[i]))
+            return true;
+    return word.len == 0;
+}
+
+/* Appends @word as a shell would need it. */
+static int put_word(struct buf *out, struct slice word) {
+    const char *quote = needs_quotes(word) ? "'" : "";
+    int r = buf_printf(out, "%s%s", out->len > 0 ? " " : "", quote);
+
+    for (size_t i = 0; r == 0 && i < word.len; i++)
+        r = word.data[i] == '\'' ? buf_append_str(out, "'\\''") : buf_append(out, word.data + i, 1);
+    return r == 0 ? buf_append_str(out, quote) : r;
+}
+
+/* Writes the command line of @spec to @out. Stops soon after the size limit. */
+static int put_command(const struct record_job_spec *spec, struct buf *out) {
+    const size_t enough = FSM_NOTICE_COMMAND_BYTES_MAX + 4; /* one character over the limit */
+    struct wire_reader argv = wire_reader_of(spec->command);
+    struct slice shell = text_cut(spec->shell, enough);
+    struct wire_field arg;
+    int r = buf_append(out, shell.data, shell.len);
+
+    while (r == 0 && out->len < enough && wire_next(&argv, &arg) == 0)
+        if (arg.number == FIELD_COMMAND_ARGV && arg.type == WIRE_LEN)
+            r = put_word(out, text_cut(arg.bytes, enough));
+    if (r != 0 || out->len <= FSM_NOTICE_COMMAND_BYTES_MAX)
+        return r;
+    out->len =
+        utf8_cut(slice_of(out->data, out->len), FSM_NOTICE_COMMAND_BYTES_MAX - strlen(ELLIPSIS));
+    return buf_append_str(out, ELLIPSIS);
+}
+
+int notice_add_command(struct fsm *f, struct record_notice *x, struct buf *text) {
+    struct record_job_spec spec;
+    struct slice encoded, host;
+    size_t offset = 0;
+    int r = find_spec(f, x, &encoded, &host);
+
+    if (r != 0)
+        return r == STORE_NOT_FOUND ? 0 : r;
+    /* The API validates specs, but the state machine must tolerate any bytes. */
+    if (record_decode(&record_shape_job_spec, encoded, &spec, &offset) < 0)
+        return 0;
+    host = text_cut(host.len > 0 ? host : spec.host, FSM_WORKER_NAME_BYTES_MAX);
+    r = put_command(&spec, text);
+    if (r == 0)
+        r = buf_append(text, host.data, host.len);
+    if (r != 0 || text->len == 0)
+        return r;
+    x->command = slice_of(text->data, text->len - host.len);
+    x->host = slice_of(text->data + x->command.len, host.len);
+    return 0;
+}

@@ -1,0 +1,421 @@
+/* Maintains the queue of notifications ("notices") of each notifier. Thread: the loop.
+ *
+ * A queue is a range of positions. Below level 4, each event takes one position, and a full queue
+ * drops its oldest notice. From level 4 on:
+ *
+ * - If a backlog forms, an event joins a similar notice (notice_group.c).
+ * - If the queue is full, a new event is lost, unless it is a state change or a test. Those are
+ *   "tracked" when the queue is crowded: they are exempt from the limit, and a record per subject
+ *   finds them again. A subject that keeps changing its state reuses its two newest notices, so
+ *   storage is proportional to the number of subjects.
+ * - If the receiver keeps rejecting the oldest notice, later ones overtake it and leave empty
+ *   positions. The state changes of one subject never overtake each other.
+ *
+ * A notice that may have been sent is never modified, because receivers deduplicate by id. That is
+ * the oldest one and any that is marked as offered. */
+#include "core/fsm/notify/notices_internal.h"
+
+#include "core/fsm/store.h"
+
+#define TRY_SOONER_MS (5LL * 60 * 1000)
+#define SUBJECT_KEY_BYTES_MAX (NOTIFIER_KEY_BYTES + NOTICE_SUBJECT_BYTES_MAX)
+#define OVERTAKEN_MAX 400 /* limits the work of finding a notice to overtake */
+
+STATIC_ASSERT(SUBJECT_KEY_BYTES_MAX <= RECORD_KEY_BYTES_MAX, "the store accepts the key");
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+int fsm_read_notice(struct fsm *f, uint64_t notifier, uint64_t notice, struct arena *arena,
+                    Chronos__Internal__V1__NoticeRecord **ret) {
+    uint8_t key[NOTICE_KEY_BYTES];
+
+    ASSERT(ret);
+    return store_read_record(f, notices_key(notifier, notice, key),
+                             &chronos__internal__v1__notice_record__descriptor, arena,
+                             (ProtobufCMessage **) (void *) ret);
+}
+
+int notices_read(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                 struct record_notice *ret) {
+    uint8_t key[NOTICE_KEY_BYTES];
+    struct slice value;
+    size_t offset = 0;
+    int r = store_read(f, notices_key(rec->number, at, key), &value);
+
+    *ret = (struct record_notice){0};
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    return record_decode(&record_shape_notice, value, ret, &offset) < 0 ? ERR_CORRUPT : 0;
+}
+
+/* Opens the record @key for a change, and decodes it into @ret. If the record does not exist, @ret
+ * is zero-filled. Its strings are valid until the record is written. */
+static int open_record(struct fsm *f, struct slice key, const struct record_shape *shape, void *ret,
+                       struct overlay_entry **ret_entry) {
+    size_t offset = 0;
+    int r = store_open(f, key, ret_entry);
+
+    memset(ret, 0, shape->struct_bytes);
+    if (r < 0 || !(*ret_entry)->exists)
+        return r;
+    return record_decode(shape, overlay_value(*ret_entry), ret, &offset) < 0 ? ERR_CORRUPT : 0;
+}
+
+static int put_record(struct fsm *f, const struct record_shape *shape, const void *in,
+                      struct overlay_entry *e) {
+    int r = record_encode(shape, in, &f->encode);
+
+    return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+/* A queued notice that is open for a change. */
+struct open_notice {
+    struct record_notice x;
+    struct overlay_entry *e;
+};
+
+static int open_notice(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                       struct open_notice *ret) {
+    uint8_t key[NOTICE_KEY_BYTES];
+
+    return open_record(f, notices_key(rec->number, at, key), &record_shape_notice, &ret->x,
+                       &ret->e);
+}
+
+static int put_notice(struct fsm *f, const struct open_notice *o) {
+    return put_record(f, &record_shape_notice, &o->x, o->e);
+}
+
+/* Opens the NoticeSubjectRecord for the subject of @x. */
+static int open_subject(struct fsm *f, const struct record_notifier *rec,
+                        const struct record_notice *x, struct record_notice_subject *ret,
+                        struct overlay_entry **ret_entry) {
+    uint8_t key[SUBJECT_KEY_BYTES_MAX] = {NOTICE_SUBJECTS_KEY};
+    size_t len = NOTIFIER_KEY_BYTES + notice_subject(x, key + NOTIFIER_KEY_BYTES).len;
+
+    put_be64(key + 1, rec->number);
+    return open_record(f, slice_of(key, len), &record_shape_notice_subject, ret, ret_entry);
+}
+
+/* ---- removing -------------------------------------------------------------------------------- */
+
+void notices_count_lost(const struct fsm *f, const struct apply *a, struct record_notifier *rec,
+                        const struct record_notice *x) {
+    rec->lost += 1 + x->more;
+    /* A lost test raises no alarm, because its sender sees the result. */
+    if (f->feature_level >= FSM_NOTICE_GROUPS_LEVEL && x->event != (int32_t) FSM_NOTICE_TEST)
+        rec->lost_ms = a->now_ms - f->clock_steps_ms;
+}
+
+static int untrack(struct fsm *f, struct record_notifier *rec, const struct record_notice *x,
+                   uint64_t at) {
+    struct record_notice_subject s;
+    struct overlay_entry *e;
+    int r = open_subject(f, rec, x, &s, &e);
+
+    rec->tracked--;
+    if (r == 0 && s.last == at)
+        store_delete(f, e);
+    return r;
+}
+
+/* Makes the notice before position @at skip @count more positions. */
+static int leave_hole(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                      uint64_t count) {
+    struct open_notice before;
+    uint64_t i = rec->first;
+    int r;
+
+    while ((r = notices_read(f, rec, i, &before.x)) == 0 && i + 1 + before.x.skip < at)
+        i += 1 + before.x.skip;
+    if (r == 0)
+        r = open_notice(f, rec, i, &before);
+    if (r != 0)
+        return r;
+    before.x.skip += count;
+    return put_notice(f, &before);
+}
+
+int notices_remove(struct fsm *f, struct record_notifier *rec, uint64_t at) {
+    struct open_notice o;
+    int r = open_notice(f, rec, at, &o);
+
+    ASSERT(at >= rec->first && at < rec->next);
+    if (r < 0)
+        return r;
+    if (!o.e->exists)
+        return ERR_CORRUPT;
+    if (o.x.tracked)
+        r = untrack(f, rec, &o.x, at);
+    if (r < 0)
+        return r;
+    store_delete(f, o.e);
+    rec->ahead = 0;
+    if (at != rec->first) {
+        rec->holes++;
+        if (o.x.event == (int32_t) FSM_NOTICE_TEST)
+            rec->tested = MAX(rec->tested, at);
+        return leave_hole(f, rec, at, 1 + o.x.skip);
+    }
+    rec->first += 1 + o.x.skip;
+    rec->holes -= o.x.skip;
+    rec->tries = 0;
+    rec->bypass = false;
+    return 0;
+}
+
+/* ---- overtaking ------------------------------------------------------------------------------ */
+
+/* Adds the subjects of the state changes in @x to @seen. Sets *ret_blocked if an earlier notice has
+ * added one of them. @mark must be different for each notice. */
+static int note_subjects(struct u64map *seen, const struct record_notice *x, void *mark,
+                         bool *ret_blocked) {
+    struct wire_reader members = wire_reader_of(x->members);
+    struct record_notice one = *x;
+    int r = 0;
+
+    *ret_blocked = false;
+    for (bool more = notice_is_state_change(x); r == 0 && more;
+         more = notice_next_member(&members, &one)) {
+        uint8_t subject[NOTICE_SUBJECT_BYTES_MAX];
+        uint64_t hash = (uint64_t) store_digest(notice_subject(&one, subject));
+        const void *by = u64map_get(seen, hash);
+
+        *ret_blocked = *ret_blocked || (by && by != mark);
+        if (!by)
+            r = u64map_put(seen, hash, mark);
+    }
+    return r;
+}
+
+int notices_choose_ahead(struct fsm *f, struct record_notifier *rec, uint64_t after) {
+    char marks[OVERTAKEN_MAX];
+    uint64_t at = rec->first;
+    struct open_notice o;
+    struct u64map seen;
+    int r = 0;
+
+    rec->ahead = 0;
+    u64map_init(&seen);
+    for (size_t i = 0; r == 0 && rec->ahead == 0 && at < rec->next && i < ARRAY_LEN(marks); i++) {
+        bool blocked = false;
+
+        r = notices_read(f, rec, at, &o.x);
+        if (r == 0)
+            r = note_subjects(&seen, &o.x, &marks[i], &blocked);
+        if (at > after && !blocked)
+            rec->ahead = at;
+        at += 1 + o.x.skip;
+    }
+    u64map_done(&seen);
+    if (r == 0 && rec->ahead != 0)
+        r = open_notice(f, rec, rec->ahead, &o);
+    if (r != 0 || rec->ahead == 0)
+        return r;
+    o.x.offered = true;
+    return put_notice(f, &o);
+}
+
+/* ---- adding ---------------------------------------------------------------------------------- */
+
+static int append(struct fsm *f, struct record_notifier *rec, const struct record_notice *x) {
+    uint8_t key[NOTICE_KEY_BYTES];
+    struct overlay_entry *e;
+    int r = store_create(f, notices_key(rec->number, rec->next, key), &e);
+
+    if (r == 0)
+        r = put_record(f, &record_shape_notice, x, e);
+    if (r != 0)
+        return r;
+    rec->next++;
+    return rec->bypass && rec->ahead == 0 ? notices_choose_ahead(f, rec, rec->next - 2) : 0;
+}
+
+static bool is_recovery(const struct record_notice *x) {
+    return x->event == (int32_t) FSM_NOTICE_FIXED || x->event == (int32_t) FSM_NOTICE_ALARM_CLEARED;
+}
+
+/* Opens the notice at @at if it is still queued and may be modified. Otherwise sets ret->e to
+ * NULL. */
+static int open_unsent(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                       struct open_notice *ret) {
+    int r = 0;
+
+    *ret = (struct open_notice){0};
+    if (at > rec->first)
+        r = open_notice(f, rec, at, ret);
+    if (r == 0 && ret->e && (!ret->e->exists || ret->x.offered))
+        ret->e = NULL;
+    return r;
+}
+
+/* Tries to store @x in the two newest notices of its subject. "Failed, recovered" followed by
+ * "failed" becomes "recovered, failed twice", so every change is counted and the last notice has
+ * the current state. Sets *ret_done on success. */
+static int combine(struct fsm *f, const struct record_notifier *rec,
+                   const struct record_notice_subject *s, const struct record_notice *x,
+                   bool *ret_done) {
+    struct open_notice previous = {0}, last;
+    uint64_t replaced, skip;
+    int r = open_unsent(f, rec, s->last, &last);
+
+    *ret_done = false;
+    if (r != 0 || !last.e)
+        return r;
+    replaced = 1 + last.x.more;
+    if (is_recovery(&last.x) != is_recovery(x)) {
+        r = open_unsent(f, rec, s->previous, &previous);
+        if (r != 0 || !previous.e || is_recovery(&previous.x) != is_recovery(x))
+            return r;
+        replaced = 1 + previous.x.more;
+        skip = previous.x.skip;
+        previous.x = last.x;
+        previous.x.skip = skip;
+        r = put_notice(f, &previous);
+    }
+    skip = last.x.skip;
+    last.x = *x;
+    last.x.skip = skip;
+    last.x.more = replaced;
+    *ret_done = true;
+    return r < 0 ? r : put_notice(f, &last);
+}
+
+static int add_tracked(struct fsm *f, const struct apply *a, struct record_notifier *rec,
+                       struct record_notice x, struct record_notice_subject s,
+                       struct overlay_entry *e) {
+    bool done = false;
+    int r;
+
+    x.tracked = true;
+    r = combine(f, rec, &s, &x, &done);
+    if (r < 0 || done)
+        return r;
+    if (rec->tracked >= NOTICES_TRACKED_MAX) {
+        notices_count_lost(f, a, rec, &x);
+        return 0;
+    }
+    s = (struct record_notice_subject){.previous = s.last, .last = rec->next};
+    rec->tracked++;
+    r = put_record(f, &record_shape_notice_subject, &s, e);
+    return r < 0 ? r : append(f, rec, &x);
+}
+
+static int join(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                const struct record_notice *x) {
+    struct open_notice group;
+    struct buf members;
+    int r = open_notice(f, rec, at, &group);
+
+    buf_init(&members, FSM_RECORD_BYTES_MAX);
+    if (r == 0)
+        r = notice_join_group(f, &group.x, x, &members);
+    if (r == 0)
+        r = put_notice(f, &group);
+    buf_done(&members);
+    return r;
+}
+
+/* Adds @x to the queue by the rules of level 4. */
+static int add_grouped(struct fsm *f, const struct apply *a, struct record_notifier *rec,
+                       const struct record_notice *x) {
+    uint64_t limited = notices_waiting(rec) - rec->tracked, group = 0;
+    bool full = limited >= f->options.notices_max, test = x->event == (int32_t) FSM_NOTICE_TEST;
+    int r;
+
+    if (notice_is_state_change(x) || (test && full)) {
+        struct record_notice_subject s;
+        struct overlay_entry *e;
+
+        r = open_subject(f, rec, x, &s, &e);
+        if (r < 0)
+            return r;
+        /* During a bypass, a group would make its members wait for each other's subjects. */
+        if (e->exists || rec->bypass || limited >= f->options.notices_max / 2)
+            return add_tracked(f, a, rec, *x, s, e);
+    }
+    r = test ? 0 : notice_find_group(f, rec, x, &group);
+    if (r < 0)
+        return r;
+    if (group != 0)
+        return join(f, rec, group, x);
+    if (!full)
+        return append(f, rec, x);
+    notices_count_lost(f, a, rec, x);
+    return 0;
+}
+
+/* Adds @x to the queue by the rules of level 3. */
+static int add_displacing(struct fsm *f, struct record_notifier *rec,
+                          const struct record_notice *x) {
+    int r = 0;
+
+    if (notices_waiting(rec) == FSM_NOTICES_MAX) {
+        rec->lost++;
+        r = notices_remove(f, rec, rec->first);
+    }
+    return r < 0 ? r : append(f, rec, x);
+}
+
+/* Adds the notice in f->notify.notice to the queue of @n. */
+static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
+    const struct buf *encoded = &f->notify.notice;
+    int64_t now_ms = a->now_ms - f->clock_steps_ms;
+    struct record_notifier rec;
+    struct record_notice x;
+    struct overlay_entry *e;
+    size_t offset = 0;
+    int r = notifiers_open(f, a, n, &rec, &e);
+
+    if (r == 0)
+        r = record_decode(&record_shape_notice, slice_of(encoded->data, encoded->len), &x, &offset);
+    if (r == 0)
+        r = f->feature_level >= FSM_NOTICE_GROUPS_LEVEL ? add_grouped(f, a, &rec, &x)
+                                                        : add_displacing(f, &rec, &x);
+    if (r != 0)
+        return r;
+    /* Shorten a long backoff: the receiver may have recovered, and there is a new event to
+     * report. */
+    rec.try_ms = MIN(rec.try_ms, MAX(rec.tried_ms + TRY_SOONER_MS, now_ms));
+    return notifiers_put(f, n, &rec, e);
+}
+
+/* Completes @x and encodes it into f->notify.notice. All notifiers share its id, which contains the
+ * log index and the event's position within that entry. */
+static int encode(struct fsm *f, struct apply *a, struct record_notice x) {
+    struct buf command;
+    int r = 0;
+
+    x.at_ms = a->now_ms;
+    x.clock_steps_ms = f->clock_steps_ms;
+    x.index = a->index;
+    x.ordinal = a->notices++;
+    buf_init(&command, FSM_RECORD_BYTES_MAX);
+    if (f->feature_level >= FSM_NOTICE_GROUPS_LEVEL) {
+        x.unique_id = true;
+        r = notice_add_command(f, &x, &command);
+    }
+    if (r == 0)
+        r = record_encode(&record_shape_notice, &x, &f->notify.notice);
+    buf_done(&command);
+    return r;
+}
+
+int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct record_notice *x) {
+    int r = encode(f, a, *x);
+
+    return r < 0 ? r : add_to(f, a, n);
+}
+
+int notices_queue_by_rule(struct fsm *f, struct apply *a, const struct notify_rule *rule,
+                          struct record_notice *x) {
+    int r = encode(f, a, *x);
+    bool any = false;
+
+    for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
+        if (notify_rule_selects(f, rule, n)) {
+            any = true;
+            r = add_to(f, a, n);
+        }
+    return r < 0 ? r : any;
+}

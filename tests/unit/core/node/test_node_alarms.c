@@ -1,0 +1,178 @@
+/* Cluster alarms as notifications.
+ *
+ * Goal: an alarm is reported once after the delay and once when it has cleared, also across a
+ * failover, and a rolling restart is not reported. Method: three replicas in simulated time. They
+ * have no sender, so the notifications stay in the queue, where the test reads them. */
+#include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/node/node_stream.h"
+#include "unit/core/node/node_world.h"
+
+#include "core/controllers/backups.h"
+#include "core/controllers/certificates.h"
+#include "core/node/figures.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define NODES 3
+#define DELAY_MS 30000 /* the default */
+
+static struct replica *leader(struct node_world *w) {
+    return w->nodes[node_world_lead(w)].replica;
+}
+
+static void propose(struct node_world *w, struct bytes *command) {
+    struct answer a;
+
+    assert_int_equal(node_world_propose(w, node_world_lead(w), command, 0, MONO_NEVER, &a), 0);
+    node_world_settle(w);
+    assert_int_equal(a.code, FSM_OK);
+}
+
+/* Returns the slot of the leader. */
+static unsigned begin(struct node_world *w) {
+    (void) node_world_begin(w, NODES);
+    node_world_run(w, 5000);
+    propose(w, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, 0));
+    return node_world_lead(w);
+}
+
+/* Checks the queued notifications, each written as "+NAME;" if raised or as "-NAME;" if cleared. */
+static void assert_queue(struct node_world *w, const char *expected) {
+    struct fsm *f = replica_fsm(leader(w));
+    const struct fsm_notifier *n = fsm_notifier_first(f);
+    char text[256] = "";
+    struct arena a;
+
+    arena_init(&a, 1 << 20);
+    for (uint64_t i = n->first; i < n->next; i++) {
+        Chronos__Internal__V1__NoticeRecord *x;
+
+        assert_int_equal(fsm_read_notice(f, n->number, i, &a, &x), 0);
+        (void) snprintf(text + strlen(text), sizeof(text) - strlen(text), "%c%s;",
+                        x->event == FSM_NOTICE_ALARM ? '+' : '-', x->alarm);
+    }
+    arena_done(&a);
+    assert_string_equal(text, expected);
+}
+
+static void start(struct node_world *w, unsigned slot) {
+    struct errtext why;
+
+    assert_int_equal(node_world_start(w, slot, &why), 0);
+}
+
+static void test_rolling_restart(void **state) {
+    struct node_world w;
+
+    (void) state;
+    (void) begin(&w);
+    for (unsigned i = 0; i < 2 * NODES; i++) {
+        node_world_stop(&w, i % NODES);
+        node_world_run(&w, DELAY_MS - 5000);
+        start(&w, i % NODES);
+        node_world_run(&w, 3000);
+    }
+    node_world_run(&w, DELAY_MS + 5000);
+    assert_queue(&w, "");
+    node_world_close(&w);
+}
+
+/* While a node is down, its other alarms are unknown and must not be reported as cleared. */
+static void test_failover(void **state) {
+    struct node_world w;
+    unsigned first;
+
+    (void) state;
+    first = begin(&w);
+    certificates_set_alarm(w.nodes[first].replica, "certificate: expires soon");
+    node_world_run(&w, DELAY_MS - 1000);
+    assert_queue(&w, "");
+    node_world_run(&w, 4000);
+    assert_queue(&w, "+certificate;");
+    node_world_stop(&w, first);
+    node_world_run(&w, 3 * (uint64_t) DELAY_MS);
+    assert_queue(&w, "+certificate;+dead;");
+    start(&w, first);
+    certificates_set_alarm(w.nodes[first].replica, "certificate: expires soon");
+    node_world_run(&w, DELAY_MS - 1000);
+    assert_queue(&w, "+certificate;+dead;");
+    node_world_run(&w, DELAY_MS);
+    assert_queue(&w, "+certificate;+dead;-dead;");
+    certificates_set_alarm(w.nodes[first].replica, "");
+    node_world_run(&w, DELAY_MS + 5000);
+    assert_queue(&w, "+certificate;+dead;-dead;-certificate;");
+    node_world_close(&w);
+}
+
+/* Every node raises this alarm, but it is reported once. */
+static void test_alarm_of_the_cluster(void **state) {
+    struct node_world w;
+    unsigned first;
+
+    (void) state;
+    first = begin(&w);
+    for (unsigned i = 0; i < NODES; i++)
+        backups_set_alarm(w.nodes[i].replica, "backup_overdue: too old");
+    node_world_run(&w, 4 * (uint64_t) DELAY_MS);
+    backups_set_alarm(w.nodes[first].replica, "backup_failed: no space");
+    node_world_run(&w, 2 * (uint64_t) DELAY_MS);
+    assert_queue(&w, "+backup_overdue;+backup_failed;");
+    node_world_close(&w);
+}
+
+static void test_lost_worker(void **state) {
+    struct node_world w;
+    struct stream worker;
+
+    (void) state;
+    (void) begin(&w);
+    stream_open(&worker, leader(&w));
+    stream_hello(&worker, "w", 1, 4);
+    node_world_settle(&w);
+    stream_close(&worker);
+    node_world_run(&w, 2 * (uint64_t) DELAY_MS);
+    assert_queue(&w, "+worker_lost;");
+    stream_open(&worker, leader(&w));
+    stream_hello(&worker, "w", 2, 4);
+    for (unsigned i = 1; i < 40; i++) {
+        node_world_run(&w, 1000);
+        stream_beat(&worker, i);
+    }
+    assert_queue(&w, "+worker_lost;-worker_lost;");
+    stream_close(&worker);
+    node_world_close(&w);
+}
+
+static void test_loss_raises_an_alarm(void **state) {
+    const char *alarms[REPLICA_ALARMS_MAX];
+    const struct fsm_notifier *n;
+    struct node_world w;
+
+    (void) state;
+    (void) begin(&w);
+    certificates_set_alarm(leader(&w), "certificate: expires soon");
+    node_world_run(&w, DELAY_MS + 5000);
+    certificates_set_alarm(leader(&w), "");
+    n = fsm_notifier_first(replica_fsm(leader(&w)));
+    propose(&w, cmd_settle(n->number, n->first, FSM_NOTICE_GONE, 0, 0));
+    assert_int_equal(replica_alarms(leader(&w), alarms), 2);
+    assert_non_null(strstr(alarms[1], "notify_lost: notifier ops"));
+    propose(&w, cmd_set_notifier(FSM_NOTIFIER_TEST, "ops", NULL, 0));
+    assert_int_equal(replica_alarms(leader(&w), alarms), 1); /* only notify */
+    node_world_close(&w);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_rolling_restart),      cmocka_unit_test(test_failover),
+        cmocka_unit_test(test_alarm_of_the_cluster), cmocka_unit_test(test_lost_worker),
+        cmocka_unit_test(test_loss_raises_an_alarm),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,45 @@
+"""Bugs in the grouping of notifications, in overtaking and in the reporting of cluster alarms."""
+
+QUEUE = "src/core/fsm/notify/notice_queue.c"
+GROUP = "src/core/fsm/notify/notice_group.c"
+SETTLE = "src/core/fsm/notify/apply_settle_notices.c"
+ALARMS = "src/core/controllers/alarms.c"
+
+
+def workload(says: str) -> dict[str, object]:
+    return {"says": says, "sim": ["--scenario", "workload"]}
+
+
+def unit(test: str) -> dict[str, object]:
+    return {"by": [test], "says": test + ": test_"}
+
+
+MUTANTS = [
+    ("notify-full-queue-drops-state-changes", QUEUE,
+     "if (notice_is_state_change(x) || (test && full))", "if (test && full)",
+     workload("was never delivered|after a later state change")),
+    ("notify-combined-changes-are-not-counted", QUEUE,
+     "    last.x.more = replaced;\n", "    last.x.more = replaced - 1;\n",
+     workload("was never delivered")),
+    ("notify-state-change-overtakes", QUEUE,
+     "if (at > after && !blocked)", "if (at > after)",
+     unit("test_fsm_notice_queue")),
+    ("notify-group-ignores-the-order", GROUP,
+     "!has_room(&y) : must_follow(x, &y)", "!has_room(&y) : must_follow(x, &y) && false",
+     workload("after a later state change")),
+    ("notify-event-joins-a-sent-message", GROUP,
+     "at > rec->first && rec->next - at", "at >= rec->first && rec->next - at",
+     workload("has two messages|was never delivered")),
+    ("notify-rejected-message-is-dropped", SETTLE,
+     "f->feature_level < FSM_NOTICE_GROUPS_LEVEL || x->event", "f->feature_level > 0 || x->event",
+     workload("was never delivered")),
+    ("notify-alarm-without-delay", ALARMS,
+     "mono_add_ns(x->since, delay_ns)", "mono_add_ns(x->since, delay_ns / 100)",
+     unit("test_node_alarms")),
+    ("notify-alarm-of-unreachable-node-clears", ALARMS,
+     "!x->text && !x->unknown", "!x->text",
+     unit("test_node_alarms")),
+    ("notify-alarm-is-never-cleared", ALARMS,
+     "return differs && (x->reported || wanted) &&", "return differs && !x->reported && wanted &&",
+     unit("test_node_alarms")),
+]
