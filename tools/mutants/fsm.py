@@ -136,7 +136,7 @@ MUTANTS = [
     ("require-not-in-wants-a-value", "src/lib/domain/require.c",
      "        return !value || !is_in(t->values, value);", "        return value && !is_in(t->values, value);",
      {"says": "waiting beside a free worker|which waits for longer"}),
-    ("each-for-workers-that-get-no-work", "src/core/fsm/jobs/each.c", "w->apart || w->draining ||", "w->apart ||",
+    ("each-for-workers-that-get-no-work", "src/core/fsm/jobs/each.c", "!w->apart && !w->draining &&", "!w->apart &&",
      {"says": "transitions after|must be job"}),
     ("each-key-remembers-one", "src/core/fsm/jobs/apply_submit_job.c",
      "                             .more_jobs = res->more_jobs,\n", "",

@@ -52,7 +52,7 @@ MUTANTS = [
      "    ref->attempt = j->attempt;\n    ref->fencing_token = j->fencing_token;\n    a->attempt", "    ref->attempt = j->attempt;\n    ref->fencing_token = j->fencing_token - (j->attempt > 1);\n    a->attempt",
      {"says": "was given attempt"}),
     ("sched-plan-keeps-its-jobs", "src/core/scheduler/sched.c",
-     "        for (size_t i = 0; i < p->items_count; i++)\n            fsm_lines_give_back(", "        for (size_t i = 0; i < p->items_count && i < 2; i++)\n            fsm_lines_give_back(",
+     "        for (size_t i = 0; i < p->items_count; i++) {\n            fsm_lines_give_back(", "        for (size_t i = 0; i < p->items_count && i < 2; i++) {\n            fsm_lines_give_back(",
      {"says": "waiting beside a free worker"}),
     # Who is first in line is a plan of the leader, which no entry of the log records.
     ("sched-freed-slot-wakes-no-parked-job", "src/core/scheduler/sched.c",

@@ -3,7 +3,7 @@
 import type { JSX } from 'preact';
 import { link } from './route';
 import type { RunOutcome, Schedule, TickOutcome } from './types';
-import { elapsedText, jobState, plain, reasonText, resultText, timeText } from './words';
+import { elapsedText, jobState, plain, reasonText, runResultText, timeText } from './words';
 
 export interface Bar {
   at: number;
@@ -21,7 +21,7 @@ export function barOfRun(r: RunOutcome): Bar {
   };
   const [state] = jobState(r.state);
   const took = r.duration_ms > 0 ? `, took ${elapsedText(r.duration_ms)}` : '';
-  const result = r.state === 'JOB_STATE_FAILED' ? `, ${resultText(r)}` : '';
+  const result = r.state === 'JOB_STATE_FAILED' ? `, ${runResultText(r)}` : '';
   return {
     at: r.tick_ms,
     kind: kinds[r.state] ?? 'run',

@@ -19,7 +19,7 @@ import {
   plain,
   reasonText,
   relativeText,
-  resultText,
+  runResultText,
   scheduleState,
   timeText,
   unwellText,
@@ -92,6 +92,7 @@ function Durations({ s, ticks }: { s: Schedule; ticks: TickOutcome[] }) {
 
 function TickRow({ t }: { t: TickOutcome }) {
   const late = (t.run?.started_at_ms ?? 0) - t.tick_ms;
+  const job = t.run?.job_id ?? t.job_id;
   const isByHand = t.reason === 'TICK_REASON_TRIGGER' || t.reason === 'TICK_REASON_BACKFILL';
   return (
     <tr>
@@ -113,9 +114,9 @@ function TickRow({ t }: { t: TickOutcome }) {
       </td>
       <td>
         {plain(reasonText(t))}
-        {t.run?.state === 'JOB_STATE_FAILED' && <span class="quiet">; {resultText(t.run)}</span>}
+        {t.run?.state === 'JOB_STATE_FAILED' && <span class="quiet">; {runResultText(t.run)}</span>}
       </td>
-      <td>{t.job_id && <a href={link('jobs', t.job_id)}>{t.job_id}</a>}</td>
+      <td>{job && <a href={link('jobs', job)}>{job}</a>}</td>
       <td class="number">{t.run && t.run.duration_ms > 0 && elapsedText(t.run.duration_ms)}</td>
       <td class="number quiet" data-label="delay">{t.fired && !t.waiting && !isByHand && late >= 0 && elapsedText(late)}</td>
     </tr>

@@ -7,7 +7,7 @@ import { useLoad } from './load';
 import { link } from './route';
 import type { Methods, Schedule } from './types';
 import { Act, Command, Empty, Heading, Shown, State, Time } from './ui';
-import { elapsedText, isStalled, isUnwell, jobState, now, plain, resultText, scheduleState, unwellText } from './words';
+import { elapsedText, isStalled, isUnwell, jobState, now, plain, runResultText, scheduleState, unwellText } from './words';
 
 const ROWS = 50;
 const UNWELL_ROWS = 20;
@@ -106,7 +106,7 @@ function Why({ s }: { s: Schedule }) {
   return (
     <p class="cause">
       {plain(unwellText(s))}
-      {run && s.consecutive_failures > 0 && !s.alarm && !isStalled(s) && `: ${resultText(run)}`}
+      {run && s.consecutive_failures > 0 && !s.alarm && !isStalled(s) && `: ${runResultText(run)}`}
       {run?.last_line && s.consecutive_failures > 0 && <code>{plain(run.last_line)}</code>}
     </p>
   );

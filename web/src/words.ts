@@ -125,6 +125,9 @@ export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' 
   return failures[j.failure_reason] ?? '';
 }
 
+/* Describes the result of a run. For a failed run on each worker, the text names the worker. */
+export const runResultText = (r: RunOutcome): string => resultText(r) + (r.worker_id ? ` on ${r.worker_id}` : '');
+
 export const attemptEnds: Record<string, string> = {
   ATTEMPT_END_LOST: 'worker lost',
   ATTEMPT_END_RELEASED: 'requeued',
@@ -198,7 +201,7 @@ const reasons: Record<string, string> = {
   TICK_REASON_NOT_FOLLOWED: 'upstream did not run, or did not have the required result',
 };
 
-export function reasonText(t: TickOutcome): string {
+function tickReasonText(t: TickOutcome): string {
   const reason = reasons[t.reason] ?? 'unknown';
   if (t.run?.waiting_reason) return t.run.waiting_reason;
   if (t.run && t.reason === 'TICK_REASON_ON_TIME') {
@@ -209,6 +212,13 @@ export function reasonText(t: TickOutcome): string {
   if (!t.after) return reason;
   if (t.reason !== 'TICK_REASON_NOT_FOLLOWED') return `${reason}, while waiting for ${t.after}`;
   return `upstream ${t.after} ${t.job_id ? 'did not have the required result' : 'did not run'}`;
+}
+
+export function reasonText(t: TickOutcome): string {
+  if (t.skipped_workers === 0) return tickReasonText(t);
+  const more = t.skipped_workers - t.skipped_worker_ids.length;
+  const workers = t.skipped_worker_ids.join(', ') + (more > 0 ? ` and ${String(more)} more` : '');
+  return `${tickReasonText(t)}, skipped on ${workers} (previous job unfinished)`;
 }
 
 export const outcomeText = (t: TickOutcome): string => (t.waiting ? 'waiting' : t.fired ? 'fired' : 'not run');

@@ -91,7 +91,7 @@ static enum status status_of(Chronos__V1__HealthReason reason) {
 }
 
 static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const char *about) {
-    char result[64], failures[SCHEDULE_FAILURES_BYTES], late[256];
+    char result[SCHEDULE_RUN_TEXT_BYTES], failures[SCHEDULE_FAILURES_BYTES], late[256];
 
     if (schedule_is_stalled(s)) {
         c->broken++;

@@ -122,7 +122,9 @@ const struct arg_command cmd_cluster_remove = {
     .positional = "ID",
     .details =
         "The node shuts down with exit code 78. Its id and its data directory cannot be used\n"
-        "in this cluster again.",
+        "in this cluster again.\n\n"
+        "If the node had an embedded worker, run \"chronos worker forget nodeID\" afterwards.\n"
+        "Until then, jobs that may run only on that worker keep waiting.",
     .examples = "  chronos cluster remove 3",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,

@@ -9,6 +9,12 @@
 
 #include <inttypes.h>
 
+static void print_pinned(uint64_t jobs) {
+    if (jobs > 0)
+        printf("%" PRIu64 " job%s that could run only on this worker failed.\n", jobs,
+               jobs == 1 ? "" : "s");
+}
+
 static int run_lost(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     Chronos__V1__DeclareWorkerLostRequest req = CHRONOS__V1__DECLARE_WORKER_LOST_REQUEST__INIT;
@@ -18,10 +24,12 @@ static int run_lost(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     req.worker_id = rest[0];
     r = cli_request(common, "worker declare-lost", &req.base, &res);
-    if (r == 0 && common->output == CLI_TABLE)
-        printf("Worker %s was declared lost, with %" PRIu64 " job%s.\n", req.worker_id, res->jobs,
-               res->jobs == 1 ? "" : "s");
-    return r;
+    if (r != 0 || common->output != CLI_TABLE)
+        return r;
+    printf("Worker %s was declared lost, with %" PRIu64 " job%s.\n", req.worker_id, res->jobs,
+           res->jobs == 1 ? "" : "s");
+    print_pinned(res->pinned_jobs);
+    return 0;
 }
 
 const struct arg_command cmd_worker_declare_lost = {
@@ -30,6 +38,7 @@ const struct arg_command cmd_worker_declare_lost = {
     .positional = "WORKER",
     .details =
         "The worker's jobs are requeued immediately; a job that has no attempts left fails.\n"
+        "Jobs that may run only on this worker (--host, --on each) fail too.\n"
         "Use this command only if you are sure that nothing runs on that host, because a job\n"
         "that is still running there would run twice.\n\n"
         "Without this command, a job on its last attempt waits for its worker until its time\n"
@@ -63,6 +72,8 @@ static int run_forget(void *values, char **rest, size_t rest_count) {
         r = cli_print_message(res ? res : &done.base);
     else
         printf("Worker %s was removed from the list.\n", req.worker_id);
+    if (res && common->output != CLI_JSON)
+        print_pinned(((const Chronos__V1__ForgetWorkerResponse *) (void *) res)->pinned_jobs);
     return r;
 }
 

@@ -76,7 +76,8 @@ bool schedule_run_is_only_long(const Chronos__V1__RunOutcome *r);
 #define SCHEDULE_FAILURES_BYTES 256
 const char *schedule_failures_text(const Chronos__V1__Schedule *s,
                                    char out[SCHEDULE_FAILURES_BYTES]);
-/* "ok", "exit code 3", "running". Returns @out. */
+#define SCHEDULE_RUN_TEXT_BYTES 160
+/* "ok", "exit code 3", "exit code 3 on web2", "running". Returns @out. */
 const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
 const char *schedule_run_colour(const Chronos__V1__RunOutcome *r);
 /* How long it took; "-" for NULL and what never began or goes on. */

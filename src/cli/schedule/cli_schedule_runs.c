@@ -40,16 +40,18 @@ bool schedule_is_stalled(const Chronos__V1__Schedule *s) {
 
 const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes) {
     const char *text = "waiting";
+    char failure[64];
 
     if (r->state == STATE(FAILED))
-        return cli_job_failure_text(r->failure_reason, r->exit_code, r->term_signal, out, bytes);
-    if (r->state == STATE(COMPLETED))
+        text = cli_job_failure_text(r->failure_reason, r->exit_code, r->term_signal, failure,
+                                    sizeof(failure));
+    else if (r->state == STATE(COMPLETED))
         text = "ok";
     else if (r->state == STATE(CANCELLED))
         text = "cancelled";
     else if (r->state == STATE(RUNNING))
         text = r->waiting_reason[0] != '\0' ? "unreachable" : "running";
-    (void) snprintf(out, bytes, "%s", text);
+    (void) snprintf(out, bytes, "%s%s%s", text, r->worker_id[0] ? " on " : "", r->worker_id);
     return out;
 }
 
@@ -122,7 +124,7 @@ static void print_recent(const Chronos__V1__Schedule *s, int columns) {
 }
 
 void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
-    char text[256], result[64], when[32], took[32];
+    char text[320], result[SCHEDULE_RUN_TEXT_BYTES], when[32], took[32];
     const Chronos__V1__RunOutcome *r = s->last_run;
 
     if (schedule_is_broken(s))

@@ -147,22 +147,39 @@ static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
     return out;
 }
 
+/* Returns a phrase such as ", skipped on web1, web2 (previous job unfinished)", or "". */
+static const char *skipped_text(const Chronos__V1__TickOutcome *o, char *out, size_t bytes) {
+    char more[32] = "";
+    size_t len = 0;
+
+    out[0] = '\0';
+    for (size_t i = 0; i < o->n_skipped_worker_ids && len < bytes; i++)
+        len += (size_t) snprintf(out + len, bytes - len, "%s%s", i == 0 ? ", skipped on " : ", ",
+                                 o->skipped_worker_ids[i]);
+    if (o->skipped_workers > o->n_skipped_worker_ids)
+        (void) snprintf(more, sizeof(more), " and %zu more",
+                        o->skipped_workers - o->n_skipped_worker_ids);
+    if (len > 0 && len < bytes)
+        (void) snprintf(out + len, bytes - len, "%s (previous job unfinished)", more);
+    return out;
+}
+
 /* Why, how many if it is more than one, and the last line of output. */
 static void add_details(struct table *t, const Chronos__V1__TickOutcome *o) {
     const char *line = o->run ? o->run->last_line : "";
-    char last[32], reason[256], broken[64];
+    char last[32], reason[256], broken[64], skipped[512];
 
     if (o->count > 1)
         table_add(t, NULL, "%s: %" PRIu64 " ticks, up to %s", reason_of(o, reason), o->count,
                   text_time(o->last_tick_ms, last));
     else
-        table_add(t, NULL, "%s%s%s%s", reason_of(o, reason),
-                  o->fired ? schedule_broken_text(o->promises, broken) : "", line[0] ? ": " : "",
-                  line);
+        table_add(
+            t, NULL, "%s%s%s%s%s", reason_of(o, reason), skipped_text(o, skipped, sizeof(skipped)),
+            o->fired ? schedule_broken_text(o->promises, broken) : "", line[0] ? ": " : "", line);
 }
 
 void schedule_tick_row(struct table *t, const Chronos__V1__TickOutcome *o) {
-    char first[32], late[32], took[32], result[64];
+    char first[32], late[32], took[32], result[SCHEDULE_RUN_TEXT_BYTES];
 
     table_add(t, NULL, "%s", text_time(o->tick_ms, first));
     if (o->run)
@@ -171,7 +188,7 @@ void schedule_tick_row(struct table *t, const Chronos__V1__TickOutcome *o) {
     else
         table_add(t, o->waiting ? "33" : (o->fired ? "32" : "35"), "%s", schedule_outcome_text(o));
     table_add(t, NULL, "%s", schedule_took_text(o->run, took));
-    table_add(t, NULL, "%s", o->job_id[0] ? o->job_id : "-");
+    table_add(t, NULL, "%s", o->run ? o->run->job_id : o->job_id[0] ? o->job_id : "-");
     table_add(t, NULL, "%s", lateness(o, late));
     add_details(t, o);
 }

@@ -44,7 +44,7 @@ static const struct table_column list_columns[] = {
 /* The last run: when it ended, how long it took, what came of it and what it said last. */
 static void add_run(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
     const Chronos__V1__RunOutcome *r = s->last_run;
-    char ago[32], took[32], result[64];
+    char ago[32], took[32], result[SCHEDULE_RUN_TEXT_BYTES], job[40] = "";
 
     if (r)
         table_add(t, NULL, "%s ago",
@@ -52,11 +52,14 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
     else
         table_add(t, NULL, "-");
     table_add(t, NULL, "%s", schedule_took_text(r, took));
+    if (r && r->worker_id[0]) /* the job of this worker is one of several */
+        (void) snprintf(job, sizeof(job), " (%.32s)", r->job_id);
     if (schedule_is_stalled(s))
         table_add(t, "31", "%s", s->waiting_reason[0] ? s->waiting_reason : s->health->message);
     else if (r)
-        table_add(t, schedule_run_colour(r), "%s%s%s", schedule_run_text(r, result, sizeof(result)),
-                  r->last_line[0] ? ": " : "", r->last_line);
+        table_add(t, schedule_run_colour(r), "%s%s%s%s",
+                  schedule_run_text(r, result, sizeof(result)), job, r->last_line[0] ? ": " : "",
+                  r->last_line);
     else
         table_add(t, NULL, "%s", s->last_tick ? schedule_outcome_text(s->last_tick) : "-");
 }

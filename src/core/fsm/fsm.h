@@ -26,6 +26,7 @@
 #include "core/fsm/schedules/schedules.h"
 #include "core/fsm/jobs/tally.h"
 #include "core/fsm/access/tokens.h"
+#include "core/fsm/workers/slot_limit.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
 
@@ -35,6 +36,7 @@
 #define FSM_REOPEN_LEVEL 4      /* apply decides the same whether or not the node was restarted */
 #define FSM_WORDING_LEVEL 4     /* stored messages use their current wording */
 #define FSM_STALL_LEVEL 4       /* schedules whose due runs do not happen are failing */
+#define FSM_ISOLATION_LEVEL 4   /* one worker or schedule cannot stop the others (ADR-0058) */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
@@ -57,6 +59,7 @@
 #define FSM_AFTER_MAX 100 /* jobs that one job follows */
 #define FSM_FOLLOWERS_MAX 1000 /* jobs that wait for one; and told by one command that it ended */
 #define FSM_EACH_MAX 1000      /* workers that one job can be for */
+#define FSM_PINNED_MAX 1000    /* jobs that one command fails because their worker is gone */
 #define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
 #define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
 
@@ -77,7 +80,7 @@
 #define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text, and 8 for each suitable worker */
 #define FSM_MEMORY_DUE_BYTES 32UL
 #define FSM_MEMORY_KEY_BYTES 176UL /* at the longest keys */
-#define FSM_MEMORY_WORKER_BYTES 352UL
+#define FSM_MEMORY_WORKER_BYTES 384UL
 #define FSM_MEMORY_NODE_BYTES 384UL
 #define FSM_MEMORY_SCHEDULE_BYTES 128UL
 #define FSM_MEMORY_REFUSED_BYTES 96UL /* or that wants something of its host */
@@ -117,9 +120,10 @@ struct fsm_worker {
     int64_t silent_since_ms;   /* while lost; 0: not known */
     struct fsm_job *first_job; /* its running jobs, by sequence number; next: worker_next */
     struct fsm_job *last_job;
-    char *abilities;         /* owned; NULL: none were told (wants.c) */
-    char *labels;            /* owned; as in require.h; NULL: none */
-    struct fsm_worker *next; /* all workers, sorted by id */
+    struct fsm_slot_use scheduled; /* those jobs, counted by schedule */
+    char *abilities;               /* owned; NULL: none were told (wants.c) */
+    char *labels;                  /* owned; as in require.h; NULL: none */
+    struct fsm_worker *next;       /* all workers, sorted by id */
 };
 
 /* What is agreed about a node: every id that ever was a member has one. */
@@ -158,6 +162,7 @@ struct fsm_job {
     uint32_t max_attempts;
     uint32_t due_pos; /* 1-based place in the heap of due.c; 0 = nothing happens by time alone */
     uint64_t fencing_token;
+    uint64_t schedule_seq;     /* the schedule whose run it is or retries; 0 if there is none */
     struct fsm_worker *worker; /* RUNNING only */
     bool cancel_requested;
     bool kill;                  /* with cancel_requested: at once, no grace (terminate_other) */
@@ -204,7 +209,8 @@ enum fsm_code {
     FSM_UNIQUE_TAKEN,     /* submit: job_seq has the unique key and has not ended */
     FSM_NAME_TAKEN,       /* create schedule: there is one of this name; schedule_seq, version */
     FSM_VERSION_MISMATCH, /* update, delete schedule: version tells the present one */
-    FSM_PARTIAL, /* ticks: FSM_CREATED_BYTES_MAX reached; what is left can be proposed anew */
+    FSM_PARTIAL, /* ticks: FSM_CREATED_BYTES_MAX reached; what is left can be proposed anew.
+                    LoseWorker, ForgetWorkers: FSM_PINNED_MAX reached; propose the command again */
 };
 
 /* Of schedules: FSM_EXISTING is given for the same key and request (and schedule_seq, ticks),
@@ -222,6 +228,7 @@ struct fsm_result {
     uint64_t first_ordinal; /* RunSchedule, also FSM_EXISTING: its lines in the history ... */
     uint64_t ordinals;      /* ... one for each tick */
     uint64_t node_id;       /* UseJoinToken by a node: its id */
+    uint64_t pinned_jobs;   /* LoseWorker, ForgetWorkers: jobs that jobs_fail_pinned() failed */
     bool changed;           /* PauseSchedule, SetScheduleAlarm, PauseWork: it was not so before;
                                LoseWorker: attempts were lost */
     bool unique_held; /* with FSM_EXISTING: job_seq is another job that holds the unique key */
@@ -260,7 +267,7 @@ struct fsm_output {
     size_t ticks_count;
     bool schedules_pause_changed; /* the global pause */
     bool work_pause_changed;
-    bool jobs_released;     /* jobs that were held are ready */
+    bool jobs_released;     /* jobs that were held are ready, or a slot limit has changed */
     bool retention_changed; /* SetRetention: another rule than before */
     bool access_changed;    /* SetAccess: somebody may do more, or less, than before */
 };

@@ -326,6 +326,9 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
             j->worker = NULL;
             return corrupt(l, "this job runs on an unknown or lost worker", seq);
         }
+        r = fsm_slot_use_add(&j->worker->scheduled, j->schedule_seq);
+        if (r < 0)
+            return r;
     }
     f->counts[j->state]++;
     queues_count(f, j, S_NONE, j->state);

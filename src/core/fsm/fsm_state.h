@@ -120,7 +120,8 @@ struct notify {
 
 /* The requirements of unfinished jobs (requirements.c). */
 struct requirements {
-    struct bytesmap by_key; /* key -> struct fsm_requirement, owned */
+    struct bytesmap by_key;  /* key -> struct fsm_requirement, owned */
+    struct bytesmap limited; /* likewise, for jobs at the slot limit of their schedule */
     struct order_tree busy, unmatched;
     uint64_t generation; /* increases when the workers change */
     int64_t sweep;       /* increases when a worker gains a free slot */

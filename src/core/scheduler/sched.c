@@ -21,9 +21,10 @@
 
 /* What we remember about a worker between plans. */
 struct seat {
-    char *id;           /* owned */
-    uint32_t in_flight; /* proposed, not yet applied */
-    uint64_t recent;    /* as of window recent_at */
+    char *id;                      /* owned */
+    uint32_t in_flight;            /* proposed, not yet applied */
+    struct fsm_slot_use scheduled; /* those jobs, counted by schedule */
+    uint64_t recent;               /* as of window recent_at */
     uint64_t recent_at;
     uint64_t gathered;   /* the last look at all workers in which it took work; 0 = none */
     uint64_t free_until; /* equals sched.gathers if the last plan left the worker a free slot */
@@ -31,8 +32,9 @@ struct seat {
 };
 
 struct plan_item {
-    uint64_t job_seq;  /* 0: an offer */
-    struct seat *seat; /* a seat with something in flight is never swept */
+    uint64_t job_seq;      /* 0: an offer */
+    uint64_t schedule_seq; /* 0 if the job has no schedule */
+    struct seat *seat;     /* a seat with something in flight is never swept */
 };
 
 struct plan {
@@ -86,6 +88,7 @@ static void return_plan(struct sched *s, struct plan *p) {
     for (size_t i = 0; i < p->items_count; i++) {
         ASSERT(p->items[i].seat->in_flight > 0);
         p->items[i].seat->in_flight--;
+        fsm_slot_use_remove(&p->items[i].seat->scheduled, p->items[i].schedule_seq);
         p->items[i].seat = NULL;
     }
     ASSERT(s->in_flight >= p->items_count);
@@ -311,8 +314,11 @@ static void give_back(struct sched *s, struct fsm *f) {
     while (s->returned) {
         struct plan *p = s->returned;
 
-        for (size_t i = 0; i < p->items_count; i++)
+        for (size_t i = 0; i < p->items_count; i++) {
             fsm_lines_give_back(f, p->items[i].job_seq);
+            if (p->items[i].schedule_seq > 0)
+                fsm_requirements_limit_eased(f);
+        }
         s->returned = p->next;
         free(p);
     }
@@ -346,17 +352,46 @@ static void place(struct sched *s, struct plan *p, uint64_t seq, size_t at, size
         heap_sift(s, s->heap, *heap_count, at, *c);
 }
 
-/* Sets *ret_at to the heap index of the best free worker for @j, or to NOT_FREE. A preferred worker
- * beats a less loaded one. Returns 0 or -ENOMEM. */
+/* The result of the search for a worker. */
+struct choice {
+    uint32_t at;    /* the heap index of the best free worker, or NOT_FREE */
+    bool preferred; /* the job prefers that worker */
+    bool limited;   /* a free worker was rejected because of the schedule's slot limit */
+};
+
+/* Updates @best with the free worker at @at. A preferred worker beats a less loaded one. */
+static void consider(const struct sched *s, const struct fsm *f, uint64_t schedule_seq, uint32_t at,
+                     bool preferred, struct choice *best) {
+    const struct candidate *c = &s->heap[at];
+
+    if (best->at != NOT_FREE &&
+        (preferred != best->preferred ? !preferred : !before(*c, s->heap[best->at])))
+        return;
+    if (schedule_seq > 0 &&
+        fsm_slot_limit_reached(f, c->worker, schedule_seq,
+                               fsm_slot_use_count(&c->seat->scheduled, schedule_seq))) {
+        best->limited = true;
+        return;
+    }
+    best->at = at;
+    best->preferred = preferred;
+}
+
+/* Finds the best free worker for @j that is below the slot limit of @schedule_seq, which may be 0.
+ * Returns 0 or -ENOMEM. */
 static int best_worker(struct sched *s, const struct fsm *f, const struct fsm_job *j,
-                       uint32_t *ret_at) {
+                       uint64_t schedule_seq, size_t heap_count, struct choice *ret) {
     const struct fsm_requirement *q = j->group->requirement;
-    bool preferred = false;
     int r;
 
-    *ret_at = q ? NOT_FREE : 0;
-    if (!q)
+    *ret = (struct choice){.at = NOT_FREE};
+    if (!q) { /* the top of the heap is the best worker, unless it is at the limit */
+        consider(s, f, schedule_seq, 0, false, ret);
+        for (uint32_t at = 1; ret->limited && at < heap_count; at++)
+            consider(s, f, schedule_seq, at, false, ret);
+        s->work += ret->limited ? 1 + heap_count / 16 : 0;
         return 0;
+    }
     r = fsm_requirement_match(f, j, &s->work);
     if (r < 0)
         return r;
@@ -364,32 +399,28 @@ static int best_worker(struct sched *s, const struct fsm *f, const struct fsm_jo
     for (const struct fsm_match *m = q->matches; m && m < q->matches + q->matches_count; m++) {
         uint32_t at = s->heap_index[m->worker];
 
-        if (at == NOT_FREE || m->preferred < preferred)
-            continue;
-        if (*ret_at == NOT_FREE || m->preferred > preferred ||
-            before(s->heap[at], s->heap[*ret_at])) {
-            *ret_at = at;
-            preferred = m->preferred;
-        }
+        if (at != NOT_FREE)
+            consider(s, f, schedule_seq, at, m->preferred, ret);
     }
     return 0;
 }
 
 /* Unparks the groups whose requirement now has a free worker. It may use half of a plan's work.
  * *ret_left_parked is true if such a requirement has more groups than were unparked. */
-static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
+static int unpark(struct sched *s, struct fsm *f, size_t heap_count, bool *ret_left_parked) {
     const struct fsm_job *j;
 
     *ret_left_parked = false;
     while ((j = fsm_requirements_next_to_examine(f)) && s->work < WORK_MAX / 2) {
         struct fsm_requirement *q = j->group->requirement;
-        uint32_t at;
-        int r = best_worker(s, f, j, &at);
+        struct choice best;
+        /* Only in a limited group do all jobs have the same schedule. */
+        int r = best_worker(s, f, j, j->group->home ? j->schedule_seq : 0, heap_count, &best);
 
         if (r < 0)
             return r;
         fsm_requirement_examined(f, q);
-        if (at == NOT_FREE)
+        if (best.at == NOT_FREE)
             continue;
         s->work += MOVE_WORK * MIN(q->groups.count, (size_t) UNPARK_GROUPS);
         fsm_requirement_unpark(f, q, UNPARK_GROUPS);
@@ -399,13 +430,23 @@ static int unpark(struct sched *s, struct fsm *f, bool *ret_left_parked) {
     return 0;
 }
 
+/* Moves @j, which no free worker can take, out of the way. If a slot limit is the cause, the other
+ * jobs of its group may still start. Returns 0 or -ENOMEM. */
+static int set_aside(struct sched *s, struct fsm *f, struct fsm_job *j, bool limited) {
+    s->work += MOVE_WORK;
+    if (limited && !j->group->home)
+        return fsm_requirement_limit(f, j);
+    fsm_requirement_park(f, j);
+    return 0;
+}
+
 /* Assigns jobs in order, and moves the ones that cannot start now out of the way. */
 static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *live, struct plan *p,
                 size_t *heap_count, Chronos__Internal__V1__AssignJobItem *items, size_t items_max) {
     struct fsm_job *j;
 
     while (p->items_count<items_max && * heap_count> 0 && (j = fsm_lines_next(f, live->now_ms))) {
-        uint32_t at;
+        struct choice best;
         int r;
 
         if (s->work >= WORK_MAX) {
@@ -417,15 +458,17 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
             fsm_lines_take(f, j, FSM_PLACE_EARLIER);
             continue;
         }
-        r = best_worker(s, f, j, &at);
+        r = best_worker(s, f, j, j->schedule_seq, *heap_count, &best);
+        if (r == 0)
+            r = best.at == NOT_FREE
+                    ? set_aside(s, f, j, best.limited)
+                    : fsm_slot_use_add(&s->heap[best.at].seat->scheduled, j->schedule_seq);
         if (r < 0)
             return r;
-        if (at == NOT_FREE) {
-            s->work += MOVE_WORK;
-            fsm_requirement_park(f, j);
+        if (best.at == NOT_FREE)
             continue;
-        }
-        place(s, p, j->seq, at, heap_count, items);
+        place(s, p, j->seq, best.at, heap_count, items);
+        p->items[p->items_count - 1].schedule_seq = j->schedule_seq;
         fsm_lines_take(f, j, FSM_PLACE_PROPOSED);
         if (j->group->requirement) /* its next parked group may be older than the next job */
             fsm_requirement_unpark(f, j->group->requirement, 1);
@@ -443,7 +486,7 @@ static int plan_fill(struct sched *s, struct fsm *f, const struct sched_liveness
     fsm_lines_begin(f, live->now_ms);
     s->more = live->jobs_above == 0 && !fsm_lines_return_earlier(f, WORK_MAX / MOVE_WORK);
     s->work = 0;
-    r = unpark(s, f, &left_parked);
+    r = unpark(s, f, heap_count, &left_parked);
     if (r == 0)
         r = fill(s, f, live, p, &heap_count, items, items_max);
     if (left_parked) { /* the unparked groups may all have been at a limit of their queue */

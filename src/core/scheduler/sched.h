@@ -1,14 +1,14 @@
 /* Placement: which pending job goes to which worker. Leader only; pure.
  *
  * Least-loaded live worker first (fewest running per slot, then fewest running, then fewest recent
- * assignments, then id), never above a worker's slots, nothing for a worker that an operator
- * drains, nothing at all while all work is paused. Which job is next the lines of
- * core/fsm/queues/queues.h say. A job that a worker could not start goes to one that has not tried
- * (core/fsm/jobs/attempts.c), one that names a user or limits to one whose host has them
- * (core/fsm/workers/wants.c). It proposes; the state machine decides again when the entry is
- * applied. What is proposed and not yet applied is in flight: out of its line, so that it is not
- * proposed twice, and its slots are taken. Losing leadership ends that (sched_reset). Thread: the
- * loop. */
+ * assignments, then id), never above a worker's slots or a schedule's slot limit
+ * (core/fsm/workers/slot_limit.h), nothing for a worker that an operator drains, nothing at all
+ * while all work is paused. Which job is next the lines of core/fsm/queues/queues.h say. A job that
+ * a worker could not start goes to one that has not tried (core/fsm/jobs/attempts.c), one that
+ * names a user or limits to one whose host has them (core/fsm/workers/wants.c). It proposes; the
+ * state machine decides again when the entry is applied. What is proposed and not yet applied is in
+ * flight: out of its line, so that it is not proposed twice, and its slots are taken. Losing
+ * leadership ends that (sched_reset). Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"

@@ -96,7 +96,8 @@ static bool any_worker_has_room(const struct sim_node *n) {
 static bool are_alike(const struct jm_job *a, const struct jm_job *b) {
     const struct jm_wants *x = &a->spec.wants, *y = &b->spec.wants;
 
-    return a->queue_hash == b->queue_hash && a->spec.place.key_hash == b->spec.place.key_hash &&
+    return a->schedule_seq == b->schedule_seq && a->repeated_run == b->repeated_run &&
+           a->queue_hash == b->queue_hash && a->spec.place.key_hash == b->spec.place.key_hash &&
            a->refusals + b->refusals == 0 && strcmp(x->host, y->host) == 0 &&
            strcmp(x->require, y->require) == 0 && strcmp(x->user, y->user) == 0 &&
            x->memory == y->memory && x->cpus == y->cpus && x->tasks == y->tasks;

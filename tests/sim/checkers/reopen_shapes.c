@@ -98,6 +98,7 @@ SHAPE(requirement_shape,
 #define SHAPE_TYPE struct requirements
 SHAPE(requirements_shape,
     BYTESMAP(by_key, requirement_shape),
+    LOCAL(limited), /* the planner's */
     LOCAL(busy), LOCAL(unmatched), LOCAL(generation), LOCAL(sweep), LOCAL(last_number));
 #undef SHAPE_TYPE
 
@@ -106,7 +107,7 @@ SAME_NAME(group_lane, struct fsm_group, lane, key)
 #define SHAPE_TYPE struct fsm_group
 SHAPE(group_shape,
     CUSTOM(lane, group_lane), POINTER(requirement, requirement_shape), SAME(jobs),
-    LOCAL(node), LOCAL(tree), LOCAL(ready)); /* the planner's */
+    LOCAL(node), LOCAL(tree), LOCAL(ready), LOCAL(home)); /* the planner's */
 #undef SHAPE_TYPE
 
 SAME_NAME(lane_queue, struct fsm_lane, queue, name)
@@ -294,10 +295,11 @@ COMPARER(job_lane, struct fsm_job) {
 
 /* If the planner considers its matches current, they must be those that it would find now. */
 COMPARER(job_group, struct fsm_job) {
-    const struct fsm_requirement *x = a->group->requirement, *y = b->group->requirement;
+    const struct fsm_group *home = a->group->home ? a->group->home : a->group;
+    const struct fsm_requirement *x = home->requirement, *y = b->group->requirement;
     size_t work = 0;
 
-    if (!shape_equal(c, &group_shape, a->group, b->group))
+    if (!shape_equal(c, &group_shape, home, b->group))
         return false;
     if (!x || x->generation != c->live->requirements.generation)
         return true;
@@ -322,6 +324,7 @@ COMPARER(job_links, struct fsm_job) {
 #define SHAPE_TYPE struct fsm_job
 SHAPE(job_shape,
     SAME(seq), SAME(state), SAME(attempt), SAME(max_attempts), SAME(fencing_token),
+    SAME(schedule_seq),
     SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds), SAME(lost_not_before_ms),
     CUSTOM(ready_ms, job_times), CUSTOM(lost_after_ms, job_times), CUSTOM(place, job_place),
     CUSTOM(worker, job_worker),
@@ -360,6 +363,16 @@ COMPARER(worker_labels, struct fsm_worker) {
     return same_bytes(a->labels, labels_bytes(a->labels), b->labels, labels_bytes(b->labels));
 }
 
+COMPARER(worker_scheduled, struct fsm_worker) {
+    const struct u64map_slot *x;
+    size_t pos = 0;
+
+    while ((x = u64map_next(&a->scheduled.by_schedule, &pos)))
+        if (u64map_get(&b->scheduled.by_schedule, x->key) != x->value)
+            return false;
+    return a->scheduled.by_schedule.count == b->scheduled.by_schedule.count;
+}
+
 SAME_NUMBER(worker_first_job, struct fsm_worker, first_job, seq)
 SAME_NUMBER(worker_last_job, struct fsm_worker, last_job, seq)
 SAME_NAME(worker_next, struct fsm_worker, next, id)
@@ -371,7 +384,7 @@ SHAPE(worker_shape,
     SAME(registered_index), SAME(hello), SAME(directory), SAME(start), SAME(tells_gone),
     SAME(apart), SAME(silent_since_ms), TEXT(abilities), CUSTOM(labels, worker_labels),
     CUSTOM(first_job, worker_first_job), CUSTOM(last_job, worker_last_job),
-    CUSTOM(next, worker_next));
+    CUSTOM(scheduled, worker_scheduled), CUSTOM(next, worker_next));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct fsm_node
@@ -435,6 +448,7 @@ SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
 #define SHAPE_TYPE struct fsm_schedule
 SHAPE(schedule_shape,
     SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
+    SAME(max_per_worker),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
     CUSTOM(next, schedule_next),
@@ -493,7 +507,7 @@ SHAPE(work_shape,
     /* Set by schedule_load(), or scratch. */
     LOCAL(entry), LOCAL(rec), LOCAL(open), LOCAL(open_count), LOCAL(open_cap), LOCAL(waits),
     LOCAL(waits_count), LOCAL(waits_cap), LOCAL(ran), LOCAL(ran_count), LOCAL(packed),
-    LOCAL(ran_packed));
+    LOCAL(ran_packed), LOCAL(hosts));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct schedules_pause

@@ -21,6 +21,7 @@
 
 #define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define JM_ADMISSION_LEVEL 4 /* retries obey all admission rules, and keys can be scoped */
+#define JM_ISOLATION_LEVEL 4 /* overlap per worker, slot limits, and pinned jobs that fail */
 
 struct schedule_model;
 
@@ -181,6 +182,7 @@ struct jm_job {
     uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */
     bool open_run;         /* it counts as an open run of that schedule */
     bool awaits_overlap;   /* it waits for the other open runs */
+    bool per_host;         /* in a template: the overlap policy applies to each worker */
     bool skip_dependents;
     struct jm_leaders *leaders; /* owned; NULL: it follows nobody */
     bool follows;               /* it waits for them, in no line */
@@ -204,7 +206,8 @@ struct jm_worker {
     char id[FSM_WORKER_NAME_BYTES_MAX + 1];
     uint64_t incarnation, node_id, registered_index, hello, directory, start;
     uint32_t slots, running;
-    bool lost, draining; /* draining: itself, not its node */
+    uint64_t limit_index; /* the last entry before which a slot limit may have applied here */
+    bool lost, draining;  /* draining: itself, not its node */
     int64_t drain_until_ms;
     bool tells_gone;  /* it knows what it has begun */
     bool old_process; /* of a host whose id another has now */
@@ -250,10 +253,12 @@ struct jm_output {
     int kind;       /* LogCommand body; 0 = none */
 };
 
-/* How long the runs of a schedule are kept. */
+/* How long the runs of a schedule are kept, and how many may run on one worker. */
 struct jm_definition {
     int64_t stay_ms; /* of its runs; 0: as the cluster has it, -1: for ever */
     uint64_t keep, keep_max, bytes_max;
+    uint32_t max_per_worker;
+    uint64_t changed_index;
     bool dropped;
 };
 
@@ -392,8 +397,11 @@ void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct
 
 /* Applies one item of SubmitJob: a submit or a manual retry. */
 struct jm_result jm_submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x);
+/* What a new run does on a worker, given the unfinished jobs of its schedule there. */
+enum jm_host_action { JM_HOST_STARTS, JM_HOST_WAITS, JM_HOST_SKIPPED };
 /* Creates one job like @template. If @each is not NULL, creates one for each suitable worker from
- * that encoded specification. */
+ * that encoded specification. If template->per_host is set, model_host_action() decides for each
+ * worker. */
 struct jm_result jm_create_all(struct job_model *m, const struct jm_job *template,
                                const ProtobufCBinaryData *each, const struct jm_leaders *leaders);
 /* Returns the last job in the chain of retries of @seq, or NULL if one of them was removed. */
@@ -458,6 +466,11 @@ bool jm_takes_work(const struct job_model *m, const struct jm_worker *w);
 bool jm_refused_by(const struct jm_job *j, const struct jm_worker *w);
 /* Returns true if @j is reserved for capable workers that have not tried it. */
 bool jm_has_candidate(const struct job_model *m, const struct jm_job *j);
+/* Returns true if the schedule of @j may not start another job on @w. */
+bool jm_at_slot_limit(const struct job_model *m, const struct jm_worker *w, const struct jm_job *j);
+/* Returns true if that may have been so in a plan that was made after the entry @known. */
+bool jm_maybe_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
+                            const struct jm_job *j, uint64_t known);
 /* Returns true if @j must not wait while @w has a free slot. */
 bool jm_suits(const struct job_model *m, const struct jm_worker *w, const struct jm_job *j);
 /* The first worker from @w on that gets work and has what @wants says; NULL: none. */

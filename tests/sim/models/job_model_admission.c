@@ -80,6 +80,13 @@ struct jm_result jm_create_all(struct job_model *m, const struct jm_job *templat
         return r;
     }
     for (const struct jm_worker *w = m->workers; (w = jm_next_able(m, w, wants)); w = w->next) {
+        enum jm_host_action action =
+            template->per_host ? model_host_action(m->schedules, template, w->id) : JM_HOST_STARTS;
+
+        if (action == JM_HOST_SKIPPED)
+            continue;
+        job.awaits_overlap = action == JM_HOST_WAITS;
+        m->stats[SIM_STAT_HOSTS_BUFFERED] += job.awaits_overlap;
         job.spec = jm_spec_for_host(m, *each, w->id);
         job.same_run = m->next_seq > r.seq;
         if (!jm_create(m, &job, leaders))

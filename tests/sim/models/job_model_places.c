@@ -132,9 +132,38 @@ bool jm_has_candidate(const struct job_model *m, const struct jm_job *j) {
     return false;
 }
 
+static uint64_t schedule_of(const struct job_model *m, const struct jm_job *j) {
+    return j->repeated_run ? job_model_find(m, j->repeated_run)->schedule_seq : j->schedule_seq;
+}
+
+bool jm_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
+                      const struct jm_job *j) {
+    uint64_t schedule = schedule_of(m, j);
+    const struct jm_definition *d;
+    uint32_t running = 0;
+
+    if (schedule == 0 || m->level < JM_ISOLATION_LEVEL)
+        return false;
+    for (const struct jm_job *o = m->live; o && w->running > 0; o = o->live_next)
+        running += o->state == JM_STATE(RUNNING) && o->worker == w && schedule_of(m, o) == schedule;
+    d = u64map_get(&m->definitions, schedule);
+    if (!d->dropped && d->max_per_worker > 0)
+        return running >= d->max_per_worker;
+    return running > 0 && running + MAX(w->slots / 4, 1U) >= w->slots;
+}
+
+bool jm_maybe_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
+                            const struct jm_job *j, uint64_t known) {
+    const struct jm_definition *d = u64map_get(&m->definitions, schedule_of(m, j));
+
+    return d && m->level >= JM_ISOLATION_LEVEL &&
+           (MAX(MAX(w->limit_index, w->registered_index), d->changed_index) > known ||
+            jm_at_slot_limit(m, w, j));
+}
+
 /* Without a candidate, the job goes to any worker with its labels, which may then fail it. */
 bool jm_suits(const struct job_model *m, const struct jm_worker *w, const struct jm_job *j) {
-    if (!jm_may_have(w, j))
+    if (!jm_may_have(w, j) || jm_at_slot_limit(m, w, j))
         return false;
     if (jm_has_candidate(m, j))
         return jm_is_capable(w, &j->spec.wants) && !jm_refused_by(j, w);

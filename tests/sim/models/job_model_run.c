@@ -123,6 +123,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
 
     if (from == JM_STATE(PENDING) && to != from && !jm_is_held(j))
         leave_line(m, j);
+    if (from == JM_STATE(RUNNING) && to != from && jm_at_slot_limit(m, j->worker, j))
+        j->worker->limit_index = m->index;
     if (from == JM_STATE(RUNNING) && to != from)
         j->worker->running--;
     if (to == JM_STATE(RUNNING) && from != to)
@@ -213,7 +215,8 @@ static void check_order(struct job_model *m, const struct jm_job *j, const struc
 
     for (const struct jm_job *p = m->waiting; p; p = p->next)
         if (p->updated_index <= known && p->last_try <= known && jm_goes_before(m, p, j, known) &&
-            !jm_refused_by(p, w) && jm_is_capable(w, &p->spec.wants))
+            !jm_refused_by(p, w) && jm_is_capable(w, &p->spec.wants) &&
+            !jm_maybe_at_slot_limit(m, w, p, known))
             jm_wrong(m, "job %llu starts before job %llu, which waits for longer",
                      (unsigned long long) j->seq, (unsigned long long) p->seq);
     if (m->workers_changed_index <= known && !jm_is_capable(w, &j->spec.wants) &&
@@ -258,8 +261,8 @@ static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_wo
     return ready == newest ? j->seq : 0;
 }
 
-struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__AssignJobItem *x) {
-    struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+static struct jm_result assign(struct job_model *m, struct jm_worker *w,
+                               const Chronos__Internal__V1__AssignJobItem *x) {
     uint64_t seq = x->newest > 0 ? offered(m, x->newest, w) : x->job_seq;
     struct jm_job *j = live(m, seq);
     uint64_t tried = j ? j->last_try : 0;
@@ -281,7 +284,8 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
         return result(FSM_WORKER_GONE, j->seq);
     if (job_model_drains(m, w, &until_ms))
         return result(FSM_WORKER_DRAINING, j->seq);
-    if (!jm_may_have(w, j) || (jm_refused_by(j, w) && jm_has_candidate(m, j)))
+    if (!jm_may_have(w, j) || (jm_refused_by(j, w) && jm_has_candidate(m, j)) ||
+        jm_at_slot_limit(m, w, j))
         return result(FSM_WORKER_GONE, j->seq);
     check_order(m, j, w, tried < j->offered_at ? j->offered_at : j->updated_index, tried);
     j->offered_at = x->newest > 0 ? j->updated_index : 0;
@@ -296,7 +300,17 @@ struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__Ass
     jm_bear(m, j, x);
     jm_queue_began(m, j);
     jm_move(m, j, JM_STATE(RUNNING), false);
+    m->stats[SIM_STAT_SLOT_LIMITS_REACHED] += w->running < w->slots && jm_at_slot_limit(m, w, j);
     return result(FSM_OK, j->seq);
+}
+
+struct jm_result jm_assign(struct job_model *m, const Chronos__Internal__V1__AssignJobItem *x) {
+    struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+    struct jm_result r = assign(m, w, x);
+
+    if (w && r.code != FSM_OK && x->newest == 0) /* the planner has counted it against the limit */
+        w->limit_index = m->index;
+    return r;
 }
 
 /* ---- reports --------------------------------------------------------------------------------- */

@@ -77,6 +77,22 @@ static struct jm_job *next_on(struct job_model *m, const struct jm_worker *w, ui
     return NULL;
 }
 
+/* J18: no job keeps waiting for a worker that was declared lost or forgotten. Jobs that these
+ * failures create, from buffered ticks, are not affected. */
+static void fail_pinned(struct job_model *m, const struct jm_worker *w) {
+    const uint64_t first = m->live ? m->live->seq : m->next_seq, end = m->next_seq;
+
+    for (uint64_t seq = first; seq < end && m->level >= JM_ISOLATION_LEVEL; seq++) {
+        struct jm_job *j = u64map_get(&m->jobs, seq);
+
+        if (!j || j->state != JM_STATE(PENDING) || strcmp(j->spec.wants.host, w->id) != 0)
+            continue;
+        j->failure_reason = (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+        jm_move(m, j, JM_STATE(FAILED), false);
+        m->stats[SIM_STAT_PINNED_FAILED]++;
+    }
+}
+
 struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseWorkerItem *x) {
     struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
 
@@ -89,6 +105,8 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq))
         if (x->declared || costs(m, j, x->silent_ms))
             lose(m, j);
+    if (x->declared)
+        fail_pinned(m, w);
     w->lost = true;
     m->workers_changed_index = m->index;
     return (struct jm_result){.code = FSM_OK};
@@ -289,6 +307,7 @@ struct jm_result jm_forget(struct job_model *m, const char *id) {
         return (struct jm_result){.code = FSM_NOT_FOUND};
     if (!w->lost || w->running > 0)
         return (struct jm_result){.code = FSM_REFUSED};
+    fail_pinned(m, w);
     *at = w->next;
     w->next = m->former;
     m->former = w;

@@ -88,7 +88,9 @@ static void define_retention(struct schedule_model *m, const struct model_schedu
     *d = (struct jm_definition){.stay_ms = spec->remove_after_ms,
                                 .keep = spec->keep_runs,
                                 .keep_max = spec->keep_runs_max,
-                                .bytes_max = spec->keep_bytes_max};
+                                .bytes_max = spec->keep_bytes_max,
+                                .max_per_worker = spec->max_per_worker,
+                                .changed_index = m->index};
 }
 
 static void define(struct schedule_model *m, struct model_schedule *s,
@@ -251,6 +253,7 @@ static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedul
 static int delete (struct schedule_model *m, const Chronos__Internal__V1__DeleteSchedule *d,
                    uint64_t *ret_seq) {
     struct model_schedule *s = model_by_name(m, d->name), **at = &m->first;
+    struct jm_definition *definition;
 
     if (!s)
         return FSM_NOT_FOUND;
@@ -263,7 +266,9 @@ static int delete (struct schedule_model *m, const Chronos__Internal__V1__Delete
     model_retries_cancel_waiting(m, s);
     if (d->cancel_open_runs)
         model_cancel_runs(m, s, false);
-    ((struct jm_definition *) u64map_get(&m->job_model->definitions, s->seq))->dropped = true;
+    definition = u64map_get(&m->job_model->definitions, s->seq);
+    definition->dropped = true;
+    definition->changed_index = m->index;
     while (*at != s)
         at = &(*at)->next;
     *at = s->next;

@@ -73,6 +73,7 @@ struct model_line { /* of the history */
     int64_t decided_at_ms;
     int64_t steps_ms; /* of the clock, in all, until then */
     uint64_t generation;
+    uint32_t skipped_workers;
     uint64_t after; /* the schedule that decided it, by which it was not followed */
     bool apart;     /* it shares no line with what came before */
     bool news;      /* not compared yet */
@@ -278,6 +279,17 @@ void model_add_open(struct schedule_model *m, struct model_schedule *s, uint64_t
 void model_drop_waits(struct schedule_model *m, struct model_schedule *s, int reason);
 void model_settle(struct schedule_model *m, struct model_schedule *s);
 void model_cancel_runs(struct schedule_model *m, struct model_schedule *s, bool kill);
+/* schedule_hosts.c: the overlap policy for each worker. */
+/* Returns true if the policy applies to each worker of the next run of @s. */
+bool model_is_per_host(struct schedule_model *m, const struct model_schedule *s);
+/* Returns what the run whose jobs are like @job does on the worker @id. */
+enum jm_host_action model_host_action(struct schedule_model *m, const struct jm_job *job,
+                                      const char *id);
+/* Returns the number of workers that get a job in the run @job. *ret_skipped is the number of busy
+ * workers that get none. */
+size_t model_count_hosts(struct schedule_model *m, const struct jm_job *job, uint32_t *ret_skipped);
+/* Returns the specification of the next run of @s. */
+ProtobufCBinaryData model_job_spec(const struct schedule_model *m, const struct model_schedule *s);
 /* schedule_retries.c: manual retries of runs. */
 /* Sets open_run and awaits_overlap in the template of a retry. */
 void model_retry_prepare(struct schedule_model *m, struct jm_job *retry, bool ignore_overlap);

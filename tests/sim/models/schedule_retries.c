@@ -55,13 +55,19 @@ void model_retry_opened(struct schedule_model *m, const struct jm_job *retry) {
 }
 
 void model_retries_release(struct schedule_model *m, struct model_schedule *s) {
-    for (size_t i = 0; i < s->open_count; i++) {
+    for (size_t i = 0; i < s->open_count;) {
         struct jm_job *j = open_job(m, s, i);
 
         if (j->awaits_overlap && !is_blocked(m, s, j, i)) {
+            if (j->schedule_seq != 0 && j->tick_reason != TICK_REASON(TRIGGER) &&
+                j->tick_reason != TICK_REASON(BACKFILL) && model_paused(m, s, m->now_ms)) {
+                jm_cancel_run(m->job_model, j->seq, false); /* the next job moves up to @i */
+                continue;
+            }
             j->awaits_overlap = false;
             jm_release(m->job_model, j);
         }
+        i++;
     }
 }
 

@@ -256,21 +256,27 @@ void model_add_open(struct schedule_model *m, struct model_schedule *s, uint64_t
         s->open[s->open_count++] = seq;
 }
 
-/* All jobs of the tick: one, or one for each worker that gets work and fits. Returns the first. */
-static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
-                           int reason, int cause) {
-    const ProtobufCBinaryData spec =
-        m->own_job ? *m->own_job : (ProtobufCBinaryData){.data = s->job->data, .len = s->job->len};
+/* Creates the jobs of the tick @l: one, or one for each worker that gets work and fits. Returns the
+ * first, or 0 if all workers are skipped. */
+static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, struct model_line *l,
+                           bool per_host) {
+    const ProtobufCBinaryData spec = model_job_spec(m, s);
     const struct jm_job template = {.spec = jm_spec_read(spec),
                                     .max_attempts = s->max_attempts,
                                     .queue_hash = s->queue_hash,
                                     .schedule_seq = s->seq,
                                     .generation = s->generation,
-                                    .tick_s = tick_s,
-                                    .tick_reason = reason};
-    struct jm_result r = jm_create_all(m->job_model, &template, s->on_each ? &spec : NULL, NULL);
+                                    .tick_s = l->tick_s,
+                                    .tick_reason = l->reason,
+                                    .per_host = per_host};
+    struct jm_result r;
 
-    note_run(m, s, tick_s, cause);
+    if (per_host && model_count_hosts(m, &template, &l->skipped_workers) == 0)
+        return 0;
+    if (l->skipped_workers > 0)
+        sim_count(m->world, SIM_STAT_HOSTS_SKIPPED);
+    r = jm_create_all(m->job_model, &template, s->on_each ? &spec : NULL, NULL);
+    note_run(m, s, l->tick_s, l->cause);
     for (uint64_t seq = r.seq; seq <= r.seq + r.more; seq++) {
         struct model_job *j = malloc(sizeof(*j));
 
@@ -282,8 +288,8 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, i
         *j = (struct model_job){.seq = seq,
                                 .schedule_seq = s->seq,
                                 .generation = s->generation,
-                                .tick_s = tick_s,
-                                .reason = reason,
+                                .tick_s = l->tick_s,
+                                .reason = l->reason,
                                 .first = r.seq,
                                 .left = r.more + 1,
                                 .many = r.more > 0,
@@ -295,13 +301,19 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, i
 
 /* J9: beside an open run only when the policy, or who asked, says so. */
 static void start(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
-                  bool beside) {
+                  bool beside, bool per_host) {
     struct model_line l = line_of(tick_s, cause, cause);
 
     if (s->open_count > 0 && !beside)
         sim_fail(m->world, "schedule %s: two runs are open at %llu", s->name,
                  (unsigned long long) m->index);
-    l.job_seq = create_run(m, s, tick_s, cause, cause);
+    l.job_seq = create_run(m, s, &l, per_host);
+    if (l.job_seq == 0) {
+        bool by_policy = s->overlap == OVERLAP_IS(SKIP) || s->overlap == OVERLAP_IS(BUFFER_ONE);
+
+        skip(m, s, tick_s, cause, by_policy ? TICK_REASON(OVERLAP) : TICK_REASON(CAP));
+        return;
+    }
     s->fired++;
     s->runs_counted += !by_hand(cause);
     if (!by_hand(cause) && cause != TICK_REASON(FOLLOWED))
@@ -367,7 +379,7 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
         drop_wait(m, s, &x, TICK_REASON(PAUSED));
         return;
     }
-    l.job_seq = create_run(m, s, x.tick_s, TICK_REASON(BUFFERED), x.cause);
+    l.job_seq = create_run(m, s, &l, model_is_per_host(m, s));
     s->fired++;
     s->runs_counted += !by_hand(x.cause);
     sim_count(m->world, SIM_STAT_TICKS_AFTER_WAIT);
@@ -378,11 +390,17 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     complete_line(m, s, x.ordinal, l);
 }
 
-void model_settle(struct schedule_model *m, struct model_schedule *s) {
+static void start_waits(struct schedule_model *m, struct model_schedule *s) {
     while (!m->world->failed && !m->world->no_memory && s->waits_count > 0 &&
-           (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW)))
+           (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW) || model_is_per_host(m, s)))
         start_wait(m, s);
+}
+
+void model_settle(struct schedule_model *m, struct model_schedule *s) {
+    start_waits(m, s);
     model_retries_release(m, s);
+    if (s->open_count == 0) /* a pause has cancelled the jobs that waited */
+        start_waits(m, s);
 }
 
 static void remove_open(struct schedule_model *m, struct model_schedule *s, uint64_t seq) {
@@ -445,6 +463,17 @@ bool model_finished(const struct model_schedule *s) {
     return s->max_runs > 0 && promised_runs(s) >= s->max_runs;
 }
 
+static void decide_per_host(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                            int cause) {
+    if (s->overlap == OVERLAP_IS(CANCEL_OTHER) || s->overlap == OVERLAP_IS(TERMINATE_OTHER)) {
+        model_drop_waits(m, s, TICK_REASON(OVERLAP));
+        model_cancel_runs(m, s, s->overlap == OVERLAP_IS(TERMINATE_OTHER));
+    } else if (s->waits_count > 0 && !m->own_job) {
+        model_settle(m, s);
+    }
+    start(m, s, tick_s, cause, true, true);
+}
+
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
                   bool ignore_overlap) {
     int64_t at_ms = cause == TICK_REASON(FOLLOWED) ? m->now_ms : tick_s * 1000;
@@ -457,8 +486,12 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
         skip(m, s, tick_s, cause, TICK_REASON(EXPIRED));
         return;
     }
+    if (s->open_count > 0 && !ignore_overlap && model_is_per_host(m, s)) {
+        decide_per_host(m, s, tick_s, cause);
+        return;
+    }
     if (s->open_count == 0 || ignore_overlap || s->overlap == OVERLAP_IS(ALLOW)) {
-        start(m, s, tick_s, cause, ignore_overlap || s->overlap == OVERLAP_IS(ALLOW));
+        start(m, s, tick_s, cause, ignore_overlap || s->overlap == OVERLAP_IS(ALLOW), false);
         return;
     }
     if (s->overlap == OVERLAP_IS(SKIP) ||
@@ -478,7 +511,7 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
     model_drop_waits(m, s, TICK_REASON(OVERLAP));
     if (s->overlap == OVERLAP_IS(TERMINATE_OTHER)) {
         model_cancel_runs(m, s, true);
-        start(m, s, tick_s, cause, true);
+        start(m, s, tick_s, cause, true, false);
         return;
     }
     hold(m, s, tick_s, cause);

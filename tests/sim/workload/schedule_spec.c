@@ -95,6 +95,9 @@ static void draw_policies(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
     spec->pause_on_failure = rng_chance(rng, stop_permille);
     spec->max_runs = rng_chance(rng, stop_permille) ? rng_range(rng, 1, 12) : 0;
     spec->job = sim_job_spec_draw(n, rng, SIM_JOB_OF_SCHEDULE, "tick", 0);
+    spec->max_per_worker = sim_level(n) >= JM_ISOLATION_LEVEL && rng_chance(rng, 250)
+                               ? (uint32_t) rng_range(rng, 1, 4)
+                               : 0;
 }
 
 static void draw_metadata(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {

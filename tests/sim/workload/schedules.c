@@ -102,6 +102,7 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     put->remove_after_ms = spec->remove_after_ms;
     put->keep_runs = spec->keep_runs;
     put->keep_runs_max = spec->keep_runs_max;
+    put->max_per_worker = spec->max_per_worker;
     put->keep_bytes_max = spec->keep_bytes_max;
     d->command.body_case = SIM_BODY(PUT_SCHEDULE);
     d->command.put_schedule = put;

@@ -68,7 +68,7 @@ static int create(struct fsm *f, struct apply *a, const struct admission *x, str
         uint64_t seq;
 
         if (e)
-            rec.spec = each_next(f, e);
+            each_next(f, e, &rec);
         if (x->run_of) {
             rec.beside = rec.beside || i > 0;
             retention_note_run(f, x->run_of, &rec);
@@ -97,7 +97,7 @@ int admission_create(struct fsm *f, struct apply *a, const struct admission *x,
     }
     if (!x->on_each || f->feature_level < 2)
         return create(f, a, x, NULL, res);
-    r = each_begin(f, x->job.spec, &e);
+    r = each_begin(f, x->job.spec, x->overlap, &e);
     if (r < 0)
         return r;
     check_count(f, a, x, e.count, res);

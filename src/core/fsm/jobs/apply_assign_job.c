@@ -102,7 +102,13 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct sl
         res->code = FSM_WORKER_GONE;
         return 0;
     }
+    if (fsm_slot_limit_reached(f, w, j->schedule_seq, 0)) {
+        res->code = FSM_WORKER_GONE;
+        return 0;
+    }
     r = queues_started(f, a, j->lane->queue);
+    if (r == 0)
+        r = fsm_slot_use_add(&w->scheduled, j->schedule_seq);
     if (r == 0)
         r = jobs_load(f, a, j, &rec, &e);
     if (r < 0)

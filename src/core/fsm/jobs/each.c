@@ -9,27 +9,65 @@
 #include "lib/codec/wire.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define ADDED_BYTES_MAX (FSM_WORKER_NAME_BYTES_MAX + 8)
 
+static bool matches(const struct fsm *f, const struct fsm_worker *w, const struct fsm_job *asks) {
+    return !w->lost && !w->apart && !w->draining && w->registered_index >= f->begun_index &&
+           fsm_can(w, asks);
+}
+
+static size_t open_on(const struct each_overlap *o, const struct fsm_worker *w) {
+    return (uintptr_t) bytesmap_get(o->open, slice_of_text(w->id));
+}
+
+static bool is_skipped(const struct each_overlap *o, const struct fsm_worker *w) {
+    return o && open_on(o, w) >= o->skip_from;
+}
+
+/* Returns the first worker from @w on that gets a job, or NULL. */
 static const struct fsm_worker *from(const struct fsm *f, const struct fsm_worker *w,
-                                     const struct fsm_job *asks) {
-    while (w && (w->lost || w->apart || w->draining || w->registered_index < f->begun_index ||
-                 !fsm_can(w, asks)))
+                                     const struct each *e) {
+    while (w && (!matches(f, w, &e->asks) || is_skipped(e->overlap, w)))
         w = w->next;
     return w;
 }
 
-int each_begin(struct fsm *f, struct slice spec, struct each *ret) {
+int each_survey(const struct fsm *f, struct slice spec, const struct each_overlap *overlap,
+                struct each_survey *ret) {
+    struct fsm_job asks = {0};
+    size_t len = 0;
+    int r = wants_load(&asks, spec);
+
+    if (r < 0)
+        return r;
+    *ret = (struct each_survey){0};
+    for (const struct fsm_worker *w = f->workers_first; w; w = w->next) {
+        bool is_match = matches(f, w, &asks);
+
+        ret->matching += is_match;
+        if (is_match && !is_skipped(overlap, w))
+            ret->jobs++;
+        else if (open_on(overlap, w) > 0 && ret->skipped++ < EACH_SKIPPED_IDS_MAX)
+            len += (size_t) snprintf(ret->skipped_ids + len, sizeof(ret->skipped_ids) - len, "%s ",
+                                     w->id);
+    }
+    free(asks.wants);
+    return 0;
+}
+
+int each_begin(struct fsm *f, struct slice spec, const struct each_overlap *overlap,
+               struct each *ret) {
     int r;
 
-    *ret = (struct each){.spec = spec};
+    *ret = (struct each){.spec = spec, .overlap = overlap};
     r = wants_load(&ret->asks, spec);
     if (r < 0)
         return r;
-    ret->next = from(f, f->workers_first, &ret->asks);
-    for (const struct fsm_worker *w = ret->next; w; w = from(f, w->next, &ret->asks))
+    ret->next = from(f, f->workers_first, ret);
+    for (const struct fsm_worker *w = ret->next; w; w = from(f, w->next, ret))
         ret->count++;
     ret->room = arena_alloc(&f->arena, spec.len + ADDED_BYTES_MAX);
     if (!ret->room) {
@@ -41,20 +79,21 @@ int each_begin(struct fsm *f, struct slice spec, struct each *ret) {
     return 0;
 }
 
-struct slice each_next(const struct fsm *f, struct each *e) {
+void each_next(const struct fsm *f, struct each *e, struct record_job *rec) {
     const struct fsm_worker *w = e->next;
     uint8_t *end;
 
     if (!w) /* no worker matches */
-        return e->spec;
+        return;
     end =
         wire_put_bytes(e->room + e->spec.len, FIELD_JOB_SPEC_HOST, slice_of(w->id, strlen(w->id)));
     end = wire_put_varint(end, FIELD_JOB_SPEC_RUN_ON << 3 |
                                    WIRE_VARINT); /* if a field is repeated, the last value wins */
     *end++ = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
     ASSERT(end <= e->room + e->spec.len + ADDED_BYTES_MAX);
-    e->next = from(f, w->next, &e->asks);
-    return slice_of(e->room, (size_t) (end - e->room));
+    e->next = from(f, w->next, e);
+    rec->spec = slice_of(e->room, (size_t) (end - e->room));
+    rec->awaits_overlap = e->overlap && open_on(e->overlap, w) >= e->overlap->wait_from;
 }
 
 void each_end(struct each *e) {

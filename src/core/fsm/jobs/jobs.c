@@ -123,6 +123,9 @@ static void worker_remove(struct fsm *f, struct fsm_job *j) {
     j->worker_prev = j->worker_next = NULL;
     j->worker = NULL;
     w->running--;
+    fsm_slot_use_remove(&w->scheduled, j->schedule_seq);
+    if (j->schedule_seq > 0)
+        fsm_requirements_limit_eased(f);
     f->apart_idle = f->apart_idle || (w->apart && w->running == 0);
 }
 
@@ -329,6 +332,7 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
     int r = wants_load(j, record_job_options(rec));
 
+    j->schedule_seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
     if (r == 0)
         r = queues_enter(f, j, rec);
     if (r == 0)
@@ -476,6 +480,8 @@ int jobs_move(struct fsm *f, struct apply *a, struct fsm_job *j, struct fsm_work
     ASSERT(j->state == S_RUNNING);
     ASSERT(j->worker != to);
     r = jobs_load(f, a, j, &rec, &e);
+    if (r == 0)
+        r = fsm_slot_use_add(&to->scheduled, j->schedule_seq);
     if (r < 0)
         return r;
     worker_remove(f, j);

@@ -130,12 +130,13 @@ bool attempts_match(const struct fsm_job *j, const struct record_job *rec);
 
 /* ---- each.c -------------------- */
 
-/* Starts iterating over the workers that match @spec. Returns 0 or -ENOMEM. After a success, the
- * caller must call each_end(). */
-int each_begin(struct fsm *f, struct slice spec, struct each *ret) _must_check_;
-/* Returns the spec for the next worker, which is valid until the next call. If no worker matches,
- * returns the spec as it was submitted. */
-struct slice each_next(const struct fsm *f, struct each *e);
+/* Starts iterating over the workers that match @spec and that @overlap, which may be NULL, does not
+ * skip. Returns 0 or -ENOMEM. After a success, the caller must call each_end(). */
+int each_begin(struct fsm *f, struct slice spec, const struct each_overlap *overlap,
+               struct each *ret) _must_check_;
+/* Sets the spec and awaits_overlap of @rec for the next worker. The spec is valid until the next
+ * call. If no worker matches, @rec is left unchanged. */
+void each_next(const struct fsm *f, struct each *e, struct record_job *rec);
 void each_end(struct each *e);
 
 /* ---- retention.c, retention_state.c -------------------- */

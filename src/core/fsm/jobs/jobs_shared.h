@@ -4,6 +4,7 @@
 #include "core/fsm/fsm_state.h"
 
 struct after_wants;
+struct each_overlap;
 
 /* ---- jobs.c -------------------- */
 
@@ -26,7 +27,7 @@ int jobs_cancel_because(struct fsm *f, struct apply *a, struct fsm_job *j,
 int jobs_release(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                  struct overlay_entry *e) _must_check_;
 /* Marks the running attempt of @j as lost with its worker. The job is requeued, fails or is
- * cancelled. @why is a static failure message, or NULL for the default. */
+ * cancelled. @why is the failure message, or NULL for the default. */
 int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) _must_check_;
 /* Moves the running attempt of @j to the worker entry @to without interrupting it. Emits no
  * event. */
@@ -40,12 +41,22 @@ int jobs_start_anew(struct fsm *f, struct apply *a, struct fsm_job *j) _must_che
 int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq,
                     struct record_job *ret) _must_check_;
 
+/* ---- pinned.c -------------------- */
+
+/* Fails the pending jobs that may run only on @w, from feature level 4 on. @fate completes the
+ * failure message, as in "which was forgotten". Adds their number to res->pinned_jobs, and sets
+ * res->code to FSM_PARTIAL if there are more than FSM_PINNED_MAX. Examines every unfinished job.
+ * Returns 0 or a negative error. */
+int jobs_fail_pinned(struct fsm *f, struct apply *a, const struct fsm_worker *w, const char *fate,
+                     struct fsm_result *res) _must_check_;
+
 /* ---- admission.c -------------------- */
 
 /* A request to create one job, or one for each worker. */
 struct admission {
     struct record_job job; /* the specification, queue and origin of the new jobs */
     bool on_each;
+    const struct each_overlap *overlap; /* with on_each; NULL if every worker gets a ready job */
     /* The schedule if this is one of its runs, and how many more jobs it may have; else NULL. */
     struct record_schedule *run_of;
     size_t jobs_max;
@@ -71,12 +82,36 @@ void tally_leave(struct fsm *f, struct fsm_tally *t);
 
 /* ---- each.c -------------------- */
 
+/* The overlap policy of a schedule, expressed as thresholds for the number of its unfinished jobs
+ * that a worker already has. */
+struct each_overlap {
+    const struct bytesmap *open; /* worker id -> that number */
+    size_t wait_from;            /* the new job waits for those jobs */
+    size_t skip_from;            /* the worker gets no new job */
+};
+
+#define EACH_SKIPPED_IDS_MAX 5
+
+/* The effect that an overlap policy would have on a new run. */
+struct each_survey {
+    size_t matching;  /* workers that accept work and meet the requirements */
+    size_t jobs;      /* those of them that get a job */
+    uint32_t skipped; /* workers, matching or not, that have an unfinished job and get no new one */
+    /* The first of the skipped workers, each followed by a space. */
+    char skipped_ids[EACH_SKIPPED_IDS_MAX * (FSM_WORKER_NAME_BYTES_MAX + 1) + 1];
+};
+
+/* Evaluates @overlap for a run with the job @spec. Returns 0 or -ENOMEM. */
+int each_survey(const struct fsm *f, struct slice spec, const struct each_overlap *overlap,
+                struct each_survey *ret) _must_check_;
+
 /* An iterator over the job specs that one submit expands to. See each_next(). */
 struct each {
-    struct slice spec;             /* as submitted */
-    struct fsm_job asks;           /* only its requirements are set */
-    const struct fsm_worker *next; /* NULL if no matching worker remains */
-    size_t count;                  /* number of matching workers */
+    struct slice spec;                  /* as submitted */
+    struct fsm_job asks;                /* only its requirements are set */
+    const struct each_overlap *overlap; /* may be NULL */
+    const struct fsm_worker *next;      /* NULL if no matching worker remains */
+    size_t count;                       /* number of matching workers */
     uint8_t *room;
 };
 

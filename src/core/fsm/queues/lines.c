@@ -150,6 +150,7 @@ void lines_remove(struct fsm *f, struct fsm_job *j) {
         order_remove(&f->earlier_jobs, &j->line);
         break;
     }
+    requirements_return_home(f, j);
 }
 
 void lines_running(struct fsm *f, struct fsm_job *j, int by) {

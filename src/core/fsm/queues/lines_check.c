@@ -14,7 +14,7 @@ static uint64_t check_group(const struct fsm *f, const struct fsm_group *g) {
 
         ASSERT(j->group == g && j->lane == g->lane && j->place == FSM_PLACE_LINE);
         ASSERT(j->state == S_PENDING && j->holds == 0);
-        ASSERT((j->wants || j->refusals) == (g->requirement != NULL));
+        ASSERT((j->wants || j->refusals || g->home) == (g->requirement != NULL));
         ASSERT(n->tie == j->seq);
         ASSERT(!prev || order_before(prev, n));
         ASSERT(seqmap_get(&f->jobs, j->seq) == j);
@@ -25,14 +25,14 @@ static uint64_t check_group(const struct fsm *f, const struct fsm_group *g) {
     return ready;
 }
 
-/* Returns the number of ready jobs that have a requirement. */
-static uint64_t check_requirements(const struct fsm *f) {
+/* Returns the number of ready jobs that have one of @requirements. */
+static uint64_t check_requirements(const struct fsm *f, const struct bytesmap *requirements) {
     struct bytesmap_slot *x;
     struct u64map_slot *g;
     uint64_t all = 0;
     size_t pos = 0;
 
-    while ((x = bytesmap_next(&f->requirements.by_key, &pos))) {
+    while ((x = bytesmap_next(requirements, &pos))) {
         const struct fsm_requirement *q = x->value;
         uint64_t ready = 0;
 
@@ -104,6 +104,7 @@ uint64_t lines_check(const struct fsm *f) {
     ASSERT(s.jobs == f->jobs.count);
     ASSERT(s.pending == f->counts[S_PENDING]);
     ASSERT(s.running == f->counts[S_RUNNING]);
-    return s.ready + s.proposed + check_requirements(f) +
+    return s.ready + s.proposed + check_requirements(f, &f->requirements.by_key) +
+           check_requirements(f, &f->requirements.limited) +
            count_in(&f->earlier_jobs, FSM_PLACE_EARLIER);
 }

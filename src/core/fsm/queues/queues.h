@@ -75,6 +75,7 @@ struct fsm_group {
     struct fsm_lane *lane;
     struct fsm_requirement *requirement; /* NULL if any worker can run the jobs */
     uint64_t jobs;                       /* counted only if there is a requirement */
+    struct fsm_group *home; /* of a limited group: the group that its jobs belong to; else NULL */
 };
 
 /* The unfinished jobs of a queue that have the same limit key. */

@@ -55,6 +55,8 @@ uint64_t lines_check(const struct fsm *f);
 int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) _must_check_;
 /* Takes one job out of @g, and frees the group and its requirement if they become unused. */
 void requirements_leave(struct fsm *f, struct fsm_group *g);
+/* Moves @j, which has left the line, back to its home group if it is in a limited group. */
+void requirements_return_home(struct fsm *f, struct fsm_job *j);
 /* Returns NULL if no job of @l has the requirement @q. */
 struct fsm_group *requirements_group(const struct fsm_requirement *q, const struct fsm_lane *l);
 /* Must be called when a group has left a parked tree of @q. */

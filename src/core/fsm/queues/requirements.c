@@ -9,11 +9,24 @@
 
 /* ---- membership ------------------------------------------------------------------------------ */
 
+/* Returns the requirement in @all that has the key of @q, or adds @q. Takes ownership of @q. */
+static struct fsm_requirement *intern(struct fsm *f, struct bytesmap *all,
+                                      struct fsm_requirement *q) {
+    struct fsm_requirement *known = bytesmap_get(all, slice_of(q->key, q->key_bytes));
+
+    if (known || bytesmap_put(all, slice_of(q->key, q->key_bytes), q) < 0) {
+        free(q);
+        return known;
+    }
+    q->node.tie = ++f->requirements.last_number;
+    return q;
+}
+
 /* The key is the job's wants, a NUL, and the workers that could not start the job. */
 static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_job *j) {
     size_t wants = j->wants ? strlen(j->wants) : 0;
     size_t refusals = j->refusals ? j->refusals->count * sizeof(j->refusals->who[0]) : 0;
-    struct fsm_requirement *known, *q = calloc(1, sizeof(*q) + wants + 1 + refusals);
+    struct fsm_requirement *q = calloc(1, sizeof(*q) + wants + 1 + refusals);
 
     if (!q)
         return NULL;
@@ -22,13 +35,19 @@ static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_jo
         memcpy(q->key, j->wants, wants);
     if (refusals > 0)
         memcpy(q->key + wants + 1, j->refusals->who, refusals);
-    known = bytesmap_get(&f->requirements.by_key, slice_of(q->key, q->key_bytes));
-    if (known || bytesmap_put(&f->requirements.by_key, slice_of(q->key, q->key_bytes), q) < 0) {
-        free(q);
-        return known;
-    }
-    q->node.tie = ++f->requirements.last_number;
-    return q;
+    return intern(f, &f->requirements.by_key, q);
+}
+
+/* The key is the address of the job's home group, and its schedule. */
+static struct fsm_requirement *limited_requirement_of(struct fsm *f, const struct fsm_job *j) {
+    const uint64_t key[] = {(uintptr_t) j->group, j->schedule_seq};
+    struct fsm_requirement *q = calloc(1, sizeof(*q) + sizeof(key));
+
+    if (!q)
+        return NULL;
+    q->key_bytes = sizeof(key);
+    memcpy(q->key, key, sizeof(key));
+    return intern(f, &f->requirements.limited, q);
 }
 
 static void requirement_free(struct fsm_requirement *q) {
@@ -37,11 +56,12 @@ static void requirement_free(struct fsm_requirement *q) {
     free(q);
 }
 
-static void drop_if_unused(struct fsm *f, struct fsm_requirement *q) {
+static void drop_if_unused(struct fsm *f, struct fsm_requirement *q, bool limited) {
     if (q->groups.count > 0)
         return;
     ASSERT(!q->tree);
-    (void) bytesmap_del(&f->requirements.by_key, slice_of(q->key, q->key_bytes));
+    (void) bytesmap_del(limited ? &f->requirements.limited : &f->requirements.by_key,
+                        slice_of(q->key, q->key_bytes));
     requirement_free(q);
 }
 
@@ -49,16 +69,12 @@ struct fsm_group *requirements_group(const struct fsm_requirement *q, const stru
     return u64map_get(&q->groups, (uintptr_t) l);
 }
 
-int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) {
-    struct fsm_requirement *q;
+/* Adds @j to the group of @q in @l. @q is NULL if its allocation has failed. @home is NULL unless
+ * the group is limited. Returns 0 or -ENOMEM. */
+static int join(struct fsm *f, struct fsm_job *j, struct fsm_requirement *q, struct fsm_lane *l,
+                struct fsm_group *home) {
     struct fsm_group *g;
 
-    ASSERT(j->place == FSM_PLACE_NONE);
-    if (!j->wants && !j->refusals) {
-        j->group = &l->any;
-        return 0;
-    }
-    q = requirement_of(f, j);
     if (!q)
         return -ENOMEM;
     g = requirements_group(q, l);
@@ -66,14 +82,41 @@ int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) {
         g = calloc(1, sizeof(*g));
         if (!g || u64map_put(&q->groups, (uintptr_t) l, g) < 0) {
             free(g);
-            drop_if_unused(f, q);
+            drop_if_unused(f, q, home != NULL);
             return -ENOMEM;
         }
-        *g = (struct fsm_group){.lane = l, .requirement = q};
+        *g = (struct fsm_group){.lane = l, .requirement = q, .home = home};
     }
     g->jobs++;
     j->group = g;
     return 0;
+}
+
+int requirements_enter(struct fsm *f, struct fsm_job *j, struct fsm_lane *l) {
+    ASSERT(j->place == FSM_PLACE_NONE);
+    if (j->wants || j->refusals)
+        return join(f, j, requirement_of(f, j), l, NULL);
+    j->group = &l->any;
+    return 0;
+}
+
+int fsm_requirement_limit(struct fsm *f, struct fsm_job *j) {
+    int r;
+
+    ASSERT(j->place == FSM_PLACE_LINE && !j->group->home);
+    lines_remove(f, j);
+    r = join(f, j, limited_requirement_of(f, j), j->lane, j->group);
+    lines_add(f, j);
+    return r;
+}
+
+void requirements_return_home(struct fsm *f, struct fsm_job *j) {
+    struct fsm_group *g = j->group;
+
+    if (!g->home)
+        return;
+    j->group = g->home;
+    requirements_leave(f, g);
 }
 
 void requirements_leave(struct fsm *f, struct fsm_group *g) {
@@ -83,8 +126,8 @@ void requirements_leave(struct fsm *f, struct fsm_group *g) {
         return;
     ASSERT(!g->tree);
     (void) u64map_del(&q->groups, (uintptr_t) g->lane);
+    drop_if_unused(f, q, g->home != NULL);
     free(g);
-    drop_if_unused(f, q);
 }
 
 int requirements_change(struct fsm *f, struct fsm_job *j) {
@@ -96,19 +139,24 @@ int requirements_change(struct fsm *f, struct fsm_job *j) {
     return r;
 }
 
-void requirements_free_all(struct fsm *f) {
+static void free_all(struct bytesmap *all) {
     struct bytesmap_slot *x;
     struct u64map_slot *g;
     size_t pos = 0;
 
-    while ((x = bytesmap_next(&f->requirements.by_key, &pos))) {
+    while ((x = bytesmap_next(all, &pos))) {
         struct fsm_requirement *q = x->value;
 
         for (size_t i = 0; (g = u64map_next(&q->groups, &i));)
             free(g->value);
         requirement_free(q);
     }
-    bytesmap_done(&f->requirements.by_key);
+    bytesmap_done(all);
+}
+
+void requirements_free_all(struct fsm *f) {
+    free_all(&f->requirements.by_key);
+    free_all(&f->requirements.limited);
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */
@@ -198,6 +246,11 @@ void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t mos
 
 void fsm_requirements_slot_freed(struct fsm *f) {
     f->requirements.sweep++;
+}
+
+void fsm_requirements_limit_eased(struct fsm *f) {
+    if (f->requirements.limited.count > 0)
+        fsm_requirements_slot_freed(f);
 }
 
 static const struct fsm_job *first_parked(const struct order_node *n) {

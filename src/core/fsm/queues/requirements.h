@@ -9,6 +9,12 @@
  * or unmatched (no connected worker is suitable). Unmatched requirements cost nothing until the
  * set of workers changes.
  *
+ * If only the slot limit of its schedule keeps a job from starting (slot_limit.h), the other jobs
+ * of its group may still start. The planner then moves the job to a limited group, which holds the
+ * jobs of one schedule from one group. A limited group has a requirement of its own, and is parked
+ * like any other. The job stays counted in its home group, and returns there when it leaves the
+ * line.
+ *
  * None of this is replicated. Thread: the loop. */
 #pragma once
 
@@ -42,6 +48,12 @@ int fsm_requirement_match(const struct fsm *f, const struct fsm_job *j, size_t *
 void fsm_requirement_park(struct fsm *f, const struct fsm_job *j);
 /* Returns up to @most groups of each parked tree to their lanes. */
 void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t most);
+
+/* Moves the ready job @j from its home group to the limited group of its schedule. Returns 0 or
+ * -ENOMEM. */
+int fsm_requirement_limit(struct fsm *f, struct fsm_job *j) _must_check_;
+/* Reports that a schedule may have dropped below its slot limit on some worker. */
+void fsm_requirements_limit_eased(struct fsm *f);
 
 /* Tells that a worker has gained a free slot, so every busy requirement must be examined again. */
 void fsm_requirements_slot_freed(struct fsm *f);

@@ -49,6 +49,7 @@ static void define(struct record_schedule *rec, const struct item_put_schedule *
     rec->pause_on_failure = s->pause_on_failure;
     rec->max_runs = s->max_runs;
     rec->on_each = s->on_each;
+    rec->max_per_worker = s->max_per_worker;
     rec->remove_after_ms = s->remove_after_ms;
     rec->keep_runs = s->keep_runs;
     rec->keep_runs_max = s->keep_runs_max;
@@ -180,6 +181,7 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     if (s->new_generation || follows_anew(rec, s, &after))
         r = begin_generation(f, a, s->handover.len > 0 ? &h : NULL);
     define(rec, s, &after, a, f->begun_index);
+    schedules_set_slot_limit(f, view, rec->max_per_worker);
     res->version = rec->version;
     if (r == 0)
         r = links_set(f, rec->seq, after.seqs, after.count);

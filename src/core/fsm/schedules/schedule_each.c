@@ -50,6 +50,14 @@ bool each_record_ok(const struct record_schedule *rec) {
     return rc == WIRE_END;
 }
 
+uint64_t fsm_schedule_open_run_jobs(const Chronos__Internal__V1__ScheduleRecord *rec,
+                                    uint64_t first) {
+    for (size_t i = 0; i + NUMBERS <= rec->n_each_open; i += NUMBERS)
+        if (rec->each_open[i] == first)
+            return rec->each_open[i + 1];
+    return 0;
+}
+
 int each_add(struct fsm *f, uint64_t first, uint64_t count) {
     struct slice old = f->work->rec.each_open;
     uint8_t *packed = arena_alloc(&f->arena, old.len + (size_t) NUMBERS * VARINT_BYTES_MAX);

@@ -44,6 +44,10 @@ size_t fsm_schedule_runs(const Chronos__Internal__V1__ScheduleRecord *rec,
  * finish. */
 size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struct fsm_run *ret,
                          size_t max);
+/* Returns the number of jobs in the run that starts with the job @first, if that run is open and
+ * has several jobs. Otherwise returns 0. */
+uint64_t fsm_schedule_open_run_jobs(const Chronos__Internal__V1__ScheduleRecord *rec,
+                                    uint64_t first);
 /* Returns the median duration of the completed runs, or 0 if too few have completed. */
 int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count);
 /* Returns the last non-blank line of @output, truncated to FSM_SCHEDULE_LINE_BYTES_MAX. The result

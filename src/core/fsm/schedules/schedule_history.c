@@ -82,6 +82,8 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .promises = promises_not_run(f, o),
         .rerun = f->work->rerun && o->fired,
         .on_each = f->feature_level >= FSM_ADMISSION_LEVEL && f->work->rec.on_each && o->fired,
+        .skipped_workers = o->skipped_workers,
+        .skipped_worker_ids = o->skipped_worker_ids,
     };
 }
 
@@ -225,6 +227,26 @@ int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned prom
     return put_line(f, &rec, e);
 }
 
+int history_note_end(struct fsm *f, struct apply *a, const struct run_end *end) {
+    const struct record_schedule *s = &f->work->rec;
+
+    if (f->feature_level < FSM_ISOLATION_LEVEL || end->count == 1 || end->bad == 0)
+        return 0;
+    for (uint64_t i = s->next_ordinal; i > s->first_ordinal; i--) {
+        struct overlay_entry *e;
+        struct record_tick rec;
+        int r = open_line(f, a, i - 1, &rec, &e);
+
+        if (r < 0)
+            return r;
+        if (rec.fired && !rec.waiting && rec.job_seq == end->first) {
+            rec.deciding_job_seq = end->failed > 0 ? end->failed : end->job_seq;
+            return put_line(f, &rec, e);
+        }
+    }
+    return 0;
+}
+
 int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) {
     struct overlay_entry *e;
     struct record_tick rec;
@@ -254,7 +276,7 @@ int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s
         if (tick_s < line.tick_s || tick_s > line.last_tick_s ||
             line.reason == (int32_t) REASON(WITHDRAWN) || (found == 0 && !line.fired))
             continue;
-        line.after = (struct slice){0};
+        line.after = line.skipped_worker_ids = (struct slice){0};
         *ret = line;
         *ret_ordinal = i - 1;
         found = 0;

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "core/fsm/fsm_state.h"
+#include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/schedules/schedule_follow_internal.h"
 #include "lib/domain/health.h"
@@ -31,6 +32,13 @@ struct schedule_ran {
 };
 #define SCHEDULE_RAN_MAX 8
 
+/* The open jobs of the schedule that is being modified, counted by worker (schedule_hosts.c). */
+struct schedule_hosts {
+    struct bytesmap open; /* worker id, borrowed from a job -> count */
+    size_t counted;       /* this many elements of schedule_work.open are included */
+    bool unpinned;        /* one of those jobs may run on more than one worker */
+};
+
 /* The schedule that is being modified. */
 struct schedule_work {
     struct fsm_schedule *view; /* NULL if no schedule is loaded */
@@ -41,6 +49,7 @@ struct schedule_work {
     struct slice once;          /* overrides rec.job for the run being started, unless empty */
     uint64_t *open;             /* owned and reused, as are waits and packed */
     size_t open_count, open_cap;
+    struct schedule_hosts hosts;
     struct schedule_wait *waits;
     size_t waits_count, waits_cap;
     struct schedule_ran ran[SCHEDULE_RAN_MAX]; /* ascending */
@@ -48,6 +57,11 @@ struct schedule_work {
     struct buf packed;
     uint8_t ran_packed[2 * SCHEDULE_RAN_MAX * 10];
 };
+
+/* Returns the job specification of the run that @w is about to start. */
+static inline struct slice schedule_job_spec(const struct schedule_work *w) {
+    return w->once.len > 0 ? w->once : w->rec.job;
+}
 
 /* The earliest pending run deadline ("promise") of one schedule (promises.c). */
 struct promise_due {
@@ -95,6 +109,8 @@ bool schedules_ever(const struct fsm *f);
  * NULL if out of memory. */
 struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) _must_check_;
 void schedules_remove(struct fsm *f, struct fsm_schedule *s);
+/* Sets the slot limit of @s. If it has changed, the planner examines the waiting jobs again. */
+void schedules_set_slot_limit(struct fsm *f, struct fsm_schedule *s, uint32_t max_per_worker);
 bool schedules_name_ok(struct slice name);
 /* Finds a schedule by name. Returns 0, STORE_NOT_FOUND or a negative error. */
 int schedules_find(struct fsm *f, struct slice name, struct fsm_schedule **ret,
@@ -148,8 +164,10 @@ struct outcome {
     bool fired;
     bool waiting;
     uint64_t job_seq;
-    struct slice after; /* name of the upstream schedule; see schedule_follow_internal.h */
-    bool apart;         /* do not merge it into the previous history line */
+    struct slice after;       /* name of the upstream schedule; see schedule_follow_internal.h */
+    bool apart;               /* do not merge it into the previous history line */
+    uint32_t skipped_workers; /* see struct each_survey */
+    struct slice skipped_worker_ids;
 };
 
 /* Adds @o to the history, as a new line or merged into the newest one. @ret_ordinal may be NULL. */
@@ -169,12 +187,15 @@ int history_unfollow(struct fsm *f, struct apply *a, struct slice name,
 /* Stores the deadline outcomes @promises in the line @ordinal, if that line is still stored. */
 int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned promises) _must_check_;
 /* Reads the line that decided @tick_s of the schedule @s: the newest one that ran it, or else the
- * newest one that covers it. `after` is not set in *ret. Returns 0, STORE_NOT_FOUND or a negative
- * error. */
+ * newest one that covers it. The strings are not set in *ret. Returns 0, STORE_NOT_FOUND or a
+ * negative error. */
 int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
                  struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
 /* Sets `rerun` in the line @ordinal of f->work. */
 int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
+/* Stores the job that determined the outcome of the run @end in its line, if that line is still
+ * stored. This is needed only for a run with several jobs that did not complete. */
+int history_note_end(struct fsm *f, struct apply *a, const struct run_end *end) _must_check_;
 int history_drop_all(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_each.c: ticks of f->work that create several jobs -------------------- */
@@ -193,6 +214,20 @@ bool each_ended_ok(const struct record_schedule *rec);
 /* Returns the earliest start time among the finished jobs of the open run @first, or 0 if none of
  * them had started. */
 int64_t each_began_ms(const struct fsm *f, uint64_t first);
+
+/* ---- schedule_hosts.c: the overlap policy of f->work for each worker -------------------- */
+
+struct host_plan {
+    bool applies; /* if false, the policy applies to the whole tick, and the rest is not set */
+    struct each_overlap overlap;
+    struct each_survey survey;
+};
+
+/* Evaluates the overlap policy for a new run. @was_buffered is true if its tick has been waiting as
+ * a whole. Returns 0 or -ENOMEM. */
+int hosts_plan(struct fsm *f, bool was_buffered, struct host_plan *ret) _must_check_;
+/* Discards w->hosts. Call this whenever w->open changes, except when a job is appended. */
+void hosts_reset(struct schedule_work *w);
 
 /* ---- schedule_health.c: the health of f->work -------------------- */
 
@@ -322,9 +357,9 @@ int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_
 
 /* ---- schedule_retry.c: manual retries of the runs of f->work -------------------- */
 
-/* Releases the retries that no longer overlap another open run. */
+/* Releases the retries, and the jobs of RUN_ON_EACH runs, that no longer overlap another job. */
 int retries_release(struct fsm *f, struct apply *a) _must_check_;
-/* Cancels the retries that still wait, because the schedule is being deleted. */
+/* Cancels the jobs that still wait for that, because the schedule is being deleted. */
 int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_rerun.c -------------------- */

@@ -7,6 +7,7 @@
  * usual. Unless the policy is ALLOW, the retry itself waits until no other open run is in its way.
  * It is never dropped and never cancels a newer run, so several retries run one after the other.
  * The jobs of a schedule that runs on each worker are in each other's way only on the same host.
+ * The jobs that such a schedule buffers for a busy host (schedule_hosts.c) wait like retries.
  * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
@@ -42,6 +43,10 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
 
     if (r < 0)
         return r;
+    /* Like a buffered tick, a job that a tick has buffered does not start during a pause. */
+    if (rec.schedule_seq > 0 && !schedules_by_hand(rec.tick_reason) &&
+        schedule_paused_at(f, &f->work->rec, a->now_ms))
+        return jobs_cancel_because(f, a, j, "its schedule was paused before it could start");
     rec.awaits_overlap = false;
     return jobs_release(f, a, j, &rec, e);
 }
@@ -63,15 +68,16 @@ int retries_release(struct fsm *f, struct apply *a) {
         if (!is_waiting(j))
             r = occupy(&o, host_of(w, j));
     }
-    for (size_t i = first; r == 0 && i < w->open_count; i++) {
+    for (size_t i = first; r == 0 && i < w->open_count;) {
         struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
+        size_t open_count = w->open_count;
 
-        if (!is_waiting(j))
-            continue;
-        if (allow || !is_occupied(&o, host_of(w, j)))
+        if (is_waiting(j) && (allow || !is_occupied(&o, host_of(w, j))))
             r = release(f, a, j);
-        if (r == 0)
-            r = occupy(&o, host_of(w, j));
+        if (r < 0 || w->open_count < open_count) /* it was cancelled */
+            continue;
+        r = occupy(&o, host_of(w, j));
+        i++;
     }
     bytesmap_done(&o.hosts);
     return r;

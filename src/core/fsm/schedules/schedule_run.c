@@ -56,33 +56,41 @@ static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, i
     return history_add(f, a, &o, NULL);
 }
 
-/* Creates the jobs of a tick. *ret_seq is the first of them, or 0 if they would be too many. */
-static int create_run(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, bool beside,
-                      uint64_t *ret_seq) {
+/* Creates the jobs of the tick @o, and sets o->job_seq to the first of them. It remains 0 if they
+ * would be too many. @plan is NULL unless the overlap policy applies to each worker. */
+static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool beside,
+                      const struct host_plan *plan) {
     struct schedule_work *w = f->work;
-    struct admission x = {.job = {.spec = w->once.len > 0 ? w->once : w->rec.job,
+    int32_t reason = o->reason;
+    struct admission x = {.job = {.spec = schedule_job_spec(w),
                                   .max_attempts = w->rec.max_attempts,
                                   .queue = w->rec.queue,
                                   .schedule = w->rec.name,
                                   .schedule_seq = w->rec.seq,
                                   .schedule_generation = w->rec.generation,
-                                  .tick_s = tick_s,
+                                  .tick_s = o->tick_s,
                                   .tick_reason = reason,
                                   .beside = beside},
                           .on_each = w->rec.on_each,
+                          .overlap = plan ? &plan->overlap : NULL,
                           .run_of = &w->rec,
                           .jobs_max = FSM_SCHEDULE_OPEN_MAX - w->open_count};
     struct fsm_result res = {.code = FSM_OK};
     int r;
 
-    ASSERT(w->open_count < FSM_SCHEDULE_OPEN_MAX);
     ASSERT(w->open_count == 0 || beside);
+    if (w->open_count >= FSM_SCHEDULE_OPEN_MAX || (plan && plan->survey.jobs == 0))
+        return 0;
     if (schedules_by_hand(reason) || reason == (int32_t) REASON(BUFFERED)) /* a key may name it */
         retention_note_key(f, a, &x.job);
     r = admission_create(f, a, &x, &res);
     if (r < 0 || res.code != FSM_OK)
         return r;
-    *ret_seq = res.job_seq;
+    o->job_seq = res.job_seq;
+    if (plan) {
+        o->skipped_workers = plan->survey.skipped;
+        o->skipped_worker_ids = slice_of_text(plan->survey.skipped_ids);
+    }
     for (uint64_t i = 0; r == 0 && i <= res.more_jobs; i++)
         r = schedule_add_open(w, res.job_seq + i);
     return r == 0 && res.more_jobs > 0 ? each_add(f, res.job_seq, res.more_jobs + 1) : r;
@@ -99,14 +107,13 @@ static void note_ran(struct fsm *f, int64_t tick_s, int32_t cause) {
         ran_add(f->work, f->work->rec.watermark_s, tick_s);
 }
 
-static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, bool may_beside) {
+static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, bool may_beside,
+                 const struct host_plan *plan) {
     struct outcome o = outcome_of(tick_s, cause, cause);
     uint64_t ordinal;
     int r;
 
-    if (f->work->open_count >= FSM_SCHEDULE_OPEN_MAX)
-        return skip(f, a, tick_s, cause, REASON(CAP));
-    r = create_run(f, a, tick_s, cause, may_beside && f->work->open_count > 0, &o.job_seq);
+    r = create_run(f, a, &o, may_beside && f->work->open_count > 0, plan);
     if (r < 0)
         return r;
     if (o.job_seq == 0)
@@ -166,7 +173,8 @@ int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) {
 }
 
 /* One that waited: its time has come, unless a pause or an edit came first. */
-static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
+static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
+                      const struct host_plan *plan) {
     struct schedule_wait wait = take_wait(f->work);
     struct outcome o = outcome_of(wait.tick_s, wait.cause, REASON(BUFFERED));
     uint64_t ordinal;
@@ -180,8 +188,7 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
         if (schedule_paused_at(f, rec, a->now_ms))
             return drop_wait(f, a, &wait, REASON(PAUSED));
     }
-    r = create_run(f, a, wait.tick_s, REASON(BUFFERED), may_beside && f->work->open_count > 0,
-                   &o.job_seq);
+    r = create_run(f, a, &o, may_beside && f->work->open_count > 0, plan);
     if (r < 0)
         return r;
     if (o.job_seq == 0)
@@ -193,16 +200,33 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside) {
     return r < 0 ? r : promises_open(f, a, &o, ordinal, wait.ordinal);
 }
 
-int schedule_settle(struct fsm *f, struct apply *a) {
+static int start_waits(struct fsm *f, struct apply *a) {
     struct schedule_work *w = f->work;
     bool allow = w->rec.overlap == (int32_t) OVERLAP(ALLOW);
     int r = 0;
 
     ASSERT(w->view);
-    while (r == 0 && w->waits_count > 0 &&
-           (w->open_count == 0 || (allow && w->open_count < FSM_SCHEDULE_OPEN_MAX)))
-        r = start_wait(f, a, allow);
-    return r < 0 ? r : retries_release(f, a);
+    while (r == 0 && w->waits_count > 0) {
+        struct host_plan plan;
+
+        r = hosts_plan(f, /* was_buffered= */ true, &plan);
+        if (r == 0 && plan.applies)
+            r = start_wait(f, a, true, &plan);
+        else if (r == 0 && (w->open_count == 0 || (allow && w->open_count < FSM_SCHEDULE_OPEN_MAX)))
+            r = start_wait(f, a, allow, NULL);
+        else
+            break;
+    }
+    return r;
+}
+
+int schedule_settle(struct fsm *f, struct apply *a) {
+    int r = start_waits(f, a);
+
+    if (r == 0)
+        r = retries_release(f, a);
+    /* During a pause, that may have cancelled the last open jobs. */
+    return r < 0 || f->work->open_count > 0 ? r : start_waits(f, a);
 }
 
 int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) {
@@ -242,7 +266,7 @@ static int terminate_other(struct fsm *f, struct apply *a, int64_t tick_s, int32
     if (r == 0)
         r = schedule_cancel_runs(f, a, true);
     f->work->replacing = false;
-    return r < 0 ? r : start(f, a, tick_s, cause, true);
+    return r < 0 ? r : start(f, a, tick_s, cause, true, NULL);
 }
 
 static int hold_up_to(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, size_t most,
@@ -251,11 +275,41 @@ static int hold_up_to(struct fsm *f, struct apply *a, int64_t tick_s, int32_t ca
                                        : skip(f, a, tick_s, cause, reason);
 }
 
+/* Decides a tick whose overlap policy applies to each worker separately. Ticks that were buffered
+ * as a whole are older, so they are started or dropped first. */
+static int decide_per_host(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
+    int32_t policy = f->work->rec.overlap;
+    bool kill = policy == (int32_t) OVERLAP(TERMINATE_OTHER);
+    struct host_plan plan;
+    int r = 0;
+
+    if (kill || policy == (int32_t) OVERLAP(CANCEL_OTHER)) {
+        r = schedule_drop_waits(f, a, REASON(OVERLAP));
+        f->work->replacing = true;
+        if (r == 0)
+            r = schedule_cancel_runs(f, a, kill);
+        f->work->replacing = false;
+    } else if (f->work->waits_count > 0 && f->work->once.len == 0) {
+        r = schedule_settle(f, a);
+    }
+    if (r == 0)
+        r = hosts_plan(f, /* was_buffered= */ false, &plan);
+    if (r < 0)
+        return r;
+    ASSERT(plan.applies);
+    if (plan.survey.jobs == 0 &&
+        (policy == (int32_t) OVERLAP(SKIP) || policy == (int32_t) OVERLAP(BUFFER_ONE)))
+        return skip(f, a, tick_s, cause, REASON(OVERLAP));
+    return start(f, a, tick_s, cause, true, &plan);
+}
+
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
                     bool ignore_overlap) {
     struct schedule_work *w = f->work;
     /* What follows others runs when they have ended, whenever that is. */
     int64_t at_ms = cause == (int32_t) REASON(FOLLOWED) ? a->now_ms : tick_s * 1000;
+    struct host_plan plan;
+    int r;
 
     ASSERT(w->view);
     ASSERT(cause < (int32_t) REASON_NOT_RUN_FIRST);
@@ -267,7 +321,12 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t caus
             return skip(f, a, tick_s, cause, REASON(EXPIRED));
     }
     if (w->open_count == 0 || ignore_overlap)
-        return start(f, a, tick_s, cause, ignore_overlap);
+        return start(f, a, tick_s, cause, ignore_overlap, NULL);
+    r = hosts_plan(f, /* was_buffered= */ false, &plan);
+    if (r < 0)
+        return r;
+    if (plan.applies)
+        return decide_per_host(f, a, tick_s, cause);
     switch ((Chronos__V1__OverlapPolicy) w->rec.overlap) {
     case OVERLAP(SKIP):
         return skip(f, a, tick_s, cause, REASON(OVERLAP));
@@ -280,7 +339,7 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t caus
     case OVERLAP(TERMINATE_OTHER):
         return terminate_other(f, a, tick_s, cause);
     case OVERLAP(ALLOW):
-        return start(f, a, tick_s, cause, true);
+        return start(f, a, tick_s, cause, true, NULL);
     case _CHRONOS__V1__OVERLAP_POLICY_IS_INT_SIZE:
         break;
     }
@@ -298,6 +357,7 @@ int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_
                     w->rec.seq, job_seq);
         return ERR_CORRUPT;
     }
+    hosts_reset(w);
     w->open_count--;
     memmove(w->open + i, w->open + i + 1, (w->open_count - i) * sizeof(*w->open));
     return 0;
@@ -333,6 +393,8 @@ static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec
     if (r < 0 || !end.whole)
         return r;
     r = promises_run_ended(f, a, &end);
+    if (r == 0)
+        r = history_note_end(f, a, &end);
     if (r == 0)
         r = health_run_ended(f, a, rec, &end);
     return r < 0 ? r : follow_run_ended(f, a, rec, &end);

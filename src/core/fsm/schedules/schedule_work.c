@@ -14,6 +14,7 @@
 
 void schedule_work_done(struct schedule_work *w) {
     ASSERT(w);
+    hosts_reset(w);
     free(w->open);
     free(w->waits);
     buf_done(&w->packed);
@@ -50,6 +51,7 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
 
     *ret_r = 0;
     w->open_count = w->waits_count = 0;
+    hosts_reset(w);
     while ((r = wire_next_varint(&numbers, &seq)) == 0 && *ret_r == 0) {
         if (seq == 0 || w->open_count == FSM_SCHEDULE_OPEN_MAX)
             return false;
@@ -140,6 +142,7 @@ int schedule_load_new(struct fsm *f, struct fsm_schedule *s) {
         return r;
     w->rec = (struct record_schedule){.seq = s->seq};
     w->open_count = w->waits_count = w->ran_count = 0;
+    hosts_reset(w);
     w->view = s;
     return 0;
 }

@@ -50,6 +50,14 @@ struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) {
     return s;
 }
 
+void schedules_set_slot_limit(struct fsm *f, struct fsm_schedule *s, uint32_t max_per_worker) {
+    if (s->max_per_worker == max_per_worker)
+        return;
+    s->max_per_worker = max_per_worker;
+    fsm_requirements_limit_eased(f);
+    f->output.jobs_released = true;
+}
+
 void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     void *was = u64map_del(&f->schedules, s->seq);
 
@@ -60,6 +68,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     (void) u64map_del(&f->schedule_set->unwell, s->seq);
     (void) u64map_del(&f->schedule_set->troubled, s->seq);
     promises_forget(f, s->seq);
+    schedules_set_slot_limit(f, s, 0);
     *s = (struct fsm_schedule){.next = f->schedule_set->unused};
     f->schedule_set->unused = s;
 }
@@ -156,6 +165,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->open_runs = (uint32_t) open_count;
     s->buffered = (uint32_t) waits_count;
     s->job_bytes = (uint32_t) rec->job.len;
+    s->max_per_worker = rec->max_per_worker;
     s->alarmed = rec->alarm.len > 0;
     s->promised = rec->promised.len > 0;
     health_view(s, rec);

@@ -1,6 +1,7 @@
 /* ForgetWorkers: deletes the records of lost workers that are not expected to return. If one does
  * return, it registers like a new worker. A worker that still has jobs is kept, because the outcome
- * of those jobs depends on it. */
+ * of those jobs depends on it. Pending jobs that may run only on the worker fail. */
+#include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
 
@@ -11,7 +12,6 @@ int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struc
     struct overlay_entry *e;
     int r;
 
-    (void) a;
     (void) raw;
     if (!w) {
         res->code = FSM_NOT_FOUND;
@@ -30,6 +30,9 @@ int apply_forget_workers(struct fsm *f, struct apply *a, const void *item, struc
                                 "\"chronos worker declare-lost\" first"));
         return 0;
     }
+    r = jobs_fail_pinned(f, a, w, "forgotten", res);
+    if (r < 0 || res->code == FSM_PARTIAL)
+        return r;
     r = workers_open_record(f, s->worker_id, &e);
     if (r < 0)
         return r;

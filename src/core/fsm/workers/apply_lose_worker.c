@@ -9,15 +9,23 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 
-static const char declared_message[] = "an operator declared its worker lost";
+#include <errno.h>
 
 static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const struct item_lose *s,
                     struct fsm_result *res) {
     const char *limit_message =
         STORED_TEXT(f, "its worker is out of reach, and its time limit has passed without a result",
                     "its worker is unreachable, and its timeout expired without a result");
+    const char *declared_message = NULL;
     struct fsm_job *next;
 
+    if (s->declared) {
+        declared_message =
+            STORED_TEXT(f, "an operator declared its worker lost",
+                        arena_printf(&f->arena, "its worker %s was declared lost", w->id));
+        if (!declared_message)
+            return -ENOMEM;
+    }
     for (struct fsm_job *j = w->first_job; j; j = next) {
         const char *why = j->lost_not_before_ms != 0 ? limit_message : NULL;
         int r;
@@ -57,6 +65,8 @@ int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct s
     res->code = FSM_OK;
     f->output.workers_changed = true;
     r = lose_due(f, a, w, s, res);
+    if (r == 0 && s->declared)
+        r = jobs_fail_pinned(f, a, w, "declared lost", res);
     if (r < 0 || w->lost)
         return r;
     w->lost = true;

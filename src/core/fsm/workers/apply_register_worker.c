@@ -151,7 +151,8 @@ static int settle_attempts(struct fsm *f, struct apply *a, struct fsm_worker *w,
 }
 
 /* At the limit the worker lost for longest makes room. False: all are live. */
-static bool forget_one(struct fsm *f, int *ret_error) {
+static bool forget_one(struct fsm *f, struct apply *a, int *ret_error) {
+    struct fsm_result pinned = {0};
     struct fsm_worker *oldest = NULL;
     struct overlay_entry *e;
 
@@ -161,7 +162,9 @@ static bool forget_one(struct fsm *f, int *ret_error) {
             oldest = w;
     if (!oldest)
         return false;
-    *ret_error = workers_open_record(f, slice_of(oldest->id, strlen(oldest->id)), &e);
+    *ret_error = jobs_fail_pinned(f, a, oldest, "forgotten", &pinned);
+    if (*ret_error == 0)
+        *ret_error = workers_open_record(f, slice_of(oldest->id, strlen(oldest->id)), &e);
     if (*ret_error < 0)
         return true;
     store_delete(f, e);
@@ -238,7 +241,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
         res->code = order == HELLO_TAKEN ? FSM_REFUSED : FSM_STALE;
         return 0;
     }
-    if ((!w || apart) && f->workers.count >= FSM_WORKERS_MAX && !forget_one(f, &r)) {
+    if ((!w || apart) && f->workers.count >= FSM_WORKERS_MAX && !forget_one(f, a, &r)) {
         res->code = FSM_REFUSED;
         return 0;
     }

@@ -22,7 +22,7 @@
 #define WORDS_BYTES_MAX (USER_BYTES_MAX + 64)
 
 /* The lines of the string fsm_job.wants. */
-enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER };
+enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER, LINE_HOST };
 
 /* Formats the requirements as words, each followed by a space, such as "user:backup memory ".
  * Returns the length. */
@@ -41,9 +41,28 @@ static size_t put_words(const struct record_job_spec *w, char *out, size_t room)
     return n;
 }
 
+/* Returns the id of the only worker that @w allows, or an empty slice. The result points into @w.
+ */
+static struct slice only_worker(const struct record_job_spec *w) {
+    char text[FSM_REQUIRE_BYTES_MAX];
+    struct require_reader r = {.s = text};
+    struct require_term t;
+
+    if (w->host.len > 0 || w->require.len == 0 || w->require.len >= sizeof(text))
+        return w->host;
+    memcpy(text, w->require.data, w->require.len);
+    text[w->require.len] = '\0';
+    while (require_next(&r, &t, NULL) == 0)
+        if (t.kind == REQUIRE_IN && slice_is(t.key, "worker") &&
+            !memchr(t.values.data, ',', t.values.len))
+            return slice_of(w->require.data + ((const char *) t.values.data - text), t.values.len);
+    return w->host;
+}
+
 int wants_load(struct fsm_job *j, struct slice spec) {
     struct record_job_spec w;
     size_t at, n, room;
+    struct slice host;
     char *out;
 
     ASSERT(!j->wants);
@@ -53,7 +72,8 @@ int wants_load(struct fsm_job *j, struct slice spec) {
     if (w.user.len + w.require.len + w.prefer.len + w.host.len == 0 && w.memory_bytes == 0 &&
         w.cpu_milli == 0 && w.tasks == 0)
         return 0; /* the common case */
-    room = WORDS_BYTES_MAX + w.require.len + w.prefer.len + w.host.len;
+    host = only_worker(&w);
+    room = WORDS_BYTES_MAX + w.require.len + w.prefer.len + w.host.len + host.len;
     out = malloc(room);
     if (!out)
         return -ENOMEM;
@@ -61,10 +81,11 @@ int wants_load(struct fsm_job *j, struct slice spec) {
     if (w.require.len + w.prefer.len + w.host.len > 0) {
         out[n] = '\0';
         n += (size_t) snprintf(
-            out + n, room - n, "\n%.*s%s%s%.*s\n%.*s", (int) w.require.len,
+            out + n, room - n, "\n%.*s%s%s%.*s\n%.*s\n%.*s", (int) w.require.len,
             (const char *) w.require.data, w.require.len > 0 && w.host.len > 0 ? ", " : "",
             w.host.len > 0 ? "worker=" : "", (int) w.host.len, (const char *) w.host.data,
-            (int) w.prefer.len, (const char *) w.prefer.data);
+            (int) w.prefer.len, (const char *) w.prefer.data, (int) host.len,
+            (const char *) host.data);
         ASSERT(n < room);
     } else if (n > 0) {
         out[--n] = '\0';
@@ -105,15 +126,7 @@ const char *fsm_requires(const struct fsm_job *j, char out[FSM_REQUIRE_BYTES_MAX
 }
 
 struct slice fsm_job_host(const struct fsm_job *j) {
-    static const char term[] = "worker=";
-    struct slice line = line_of(j, LINE_REQUIRE);
-    size_t at = line.len, n = sizeof(term) - 1;
-
-    while (at > 0 && line.data[at - 1] != ' ') /* wants_load() puts the host last */
-        at--;
-    if (line.len - at <= n || memcmp(line.data + at, term, n) != 0)
-        return (struct slice){0};
-    return slice_of(line.data + at + n, line.len - at - n);
+    return line_of(j, LINE_HOST);
 }
 
 static struct require_labels labels_of(const struct fsm_worker *w) {

@@ -133,6 +133,7 @@ void workers_free_all(struct fsm *f) {
         struct fsm_worker *w = f->workers_first;
 
         f->workers_first = w->next;
+        u64map_done(&w->scheduled.by_schedule);
         free(w->abilities);
         free(w->labels);
         free(w->id);

@@ -147,12 +147,20 @@ static void suggest_workers(struct explanation *x) {
 
 static bool state_no_match(const struct waiting *w) {
     char labels[FSM_REQUIRE_BYTES_MAX], near[256];
+    struct slice id = fsm_job_host(w->job);
+    const struct fsm_worker *host;
 
     if (!fsm_nobody_fits(w->fsm, w->job, near, sizeof(near)))
         return false;
     explain_state(w->x, "is waiting for a worker with %s", fsm_requires(w->job, labels));
     explain_detail(w->x, "Currently, %s", near);
-    suggest_workers(w->x);
+    host =
+        fsm_worker_find(w->fsm, explain_text(w->x, "%.*s", (int) id.len, (const char *) id.data));
+    if (host && host->lost && fsm_feature_level(w->fsm) >= FSM_ISOLATION_LEVEL)
+        explain_suggest(w->x, "If the worker's host is permanently down",
+                        "chronos worker declare-lost %s", host->id);
+    else
+        suggest_workers(w->x);
     return true;
 }
 
@@ -162,6 +170,8 @@ struct fleet {
     size_t unhealthy;             /* workers that cannot start jobs */
     const char *worker, *trouble; /* the first of these, and its problem */
     uint32_t slots, running;      /* of the workers that accept jobs */
+    size_t with_room;             /* those of them that have a free slot */
+    size_t limited; /* those with a free slot on which the job's schedule is at its slot limit */
 };
 
 /* Counts the eligible workers. A worker that failed to start the job is not eligible as long as
@@ -184,6 +194,9 @@ static struct fleet fleet_of(const struct waiting *w) {
         } else if (!leases_trouble(w->replica, k)) {
             fleet.slots += k->slots;
             fleet.running += k->running;
+            fleet.with_room += k->running < k->slots;
+            fleet.limited +=
+                k->running < k->slots && fsm_slot_limit_reached(w->fsm, k, j->schedule_seq, 0);
         } else if (fleet.unhealthy++ == 0) {
             fleet.worker = k->id;
             fleet.trouble = leases_trouble(w->replica, k);
@@ -226,6 +239,16 @@ static bool state_restore_hold(const struct waiting *w) {
     return true;
 }
 
+static bool state_slot_limit(const struct waiting *w, struct fleet fleet) {
+    if (fleet.limited == 0 || fleet.limited < fleet.with_room)
+        return false;
+    explain_state(w->x, "is waiting because its schedule is at its limit of slots per worker");
+    explain_detail(w->x, "The remaining slots are reserved for other jobs");
+    explain_suggest(w->x, "To raise the limit", "chronos schedule update %s --max-per-worker N",
+                    w->rec->schedule);
+    return true;
+}
+
 static void state_slots(const struct waiting *w, struct fleet fleet) {
     if (fleet.running < fleet.slots) {
         explain_state(w->x, "is about to be assigned to a worker");
@@ -249,6 +272,6 @@ void explain_wait(struct explanation *x, const struct fsm_job *j,
     if (state_holds(&w) || state_work_pause(&w) || state_queue_limit(&w) || state_no_match(&w))
         return;
     fleet = fleet_of(&w);
-    if (!state_no_worker(&w, fleet) && !state_restore_hold(&w))
+    if (!state_no_worker(&w, fleet) && !state_restore_hold(&w) && !state_slot_limit(&w, fleet))
         state_slots(&w, fleet);
 }

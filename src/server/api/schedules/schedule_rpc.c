@@ -212,6 +212,7 @@ static void fill_put(Chronos__Internal__V1__PutSchedule *put, const Chronos__V1_
     put->remove_after_ms = spec->remove_after_ms;
     put->keep_runs = spec->keep_runs;
     put->keep_runs_max = spec->keep_runs_max;
+    put->max_per_worker = spec->max_per_worker;
     put->keep_bytes_max = spec->keep_bytes_max;
 }
 

@@ -81,10 +81,15 @@ int schedule_rpc_promises(unsigned promises, struct arena *arena,
 /* What @out says of the schedule's health and of its runs, in @arena. 0 or -ENOMEM. */
 int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
                            struct arena *arena, Chronos__V1__Schedule *out) _must_check_;
-/* What became of the run whose first job is @job_seq; *ret stays NULL when nobody knows any more.
- * 0, -ENOMEM, kv errors. */
+/* Returns the job that represents the run of @tick. If the run has several jobs, that is a running
+ * job, or else a pending one, or else the job that determined the outcome. */
+uint64_t schedule_rpc_job_of_run(const struct fsm *f,
+                                 const Chronos__Internal__V1__ScheduleRecord *rec,
+                                 const Chronos__Internal__V1__TickRecord *tick);
+/* Describes the run that @tick started. *ret stays NULL if its outcome is no longer known. Returns
+ * 0, -ENOMEM or a store error. */
 int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
-                          uint64_t job_seq, struct arena *arena,
+                          const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
                           Chronos__V1__RunOutcome **ret) _must_check_;
 /* Sets the health of @out, and the fields about its running and waiting jobs. Returns 0 or a
  * negative error. */
@@ -99,6 +104,9 @@ int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **
 char *schedule_rpc_dependency_warning(struct api *a,
                                       const Chronos__Internal__V1__ScheduleRecord *rec,
                                       struct arena *arena);
+/* Copies the workers that the run of @tick skipped to @out. Returns 0 or -ENOMEM. */
+int schedule_rpc_skipped_workers(const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
+                                 Chronos__V1__TickOutcome *out) _must_check_;
 /* Adds what lists have only when they are asked for it: its time in words, and which of its newest
  * ticks were not run. 0, -ENOMEM, kv errors. */
 int schedule_rpc_view_recent(struct api_call *call,

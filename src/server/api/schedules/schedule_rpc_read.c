@@ -98,11 +98,11 @@ static int ticks_fill(struct api_call *call, const Chronos__V1__ListTicksRequest
         if (!resp->ticks[resp->n_ticks])
             return -ENOMEM;
         if (tick->fired && !tick->waiting)
-            r = schedule_rpc_view_run(a, rec, tick->job_seq, &a->scratch,
-                                      &resp->ticks[resp->n_ticks]->run);
+            r = schedule_rpc_view_run(a, rec, tick, &a->scratch, &resp->ticks[resp->n_ticks]->run);
         if (r == 0 && resp->ticks[resp->n_ticks]->run)
-            r = schedule_rpc_waiting_reason(call, tick->job_seq,
-                                            &resp->ticks[resp->n_ticks]->run->waiting_reason);
+            r = schedule_rpc_waiting_reason(
+                call, schedule_rpc_job_of_run(replica_fsm(a->replica), rec, tick),
+                &resp->ticks[resp->n_ticks]->run->waiting_reason);
         if (r < 0)
             return r;
         resp->n_ticks++;

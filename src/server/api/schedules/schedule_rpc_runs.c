@@ -1,6 +1,7 @@
 /* Converts the outcomes of a schedule's runs to API messages. Thread: the event loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "core/fsm/record.h"
 #include "server/api/message_check.h"
 #include "lib/domain/job_id.h"
 
@@ -60,6 +61,40 @@ static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice l
     return o;
 }
 
+/* Sets the worker of @o, a failed RUN_ON_EACH run whose deciding job is @job. A job that never
+ * started has only the host in its specification. Returns 0 or -ENOMEM. */
+static int set_worker(const Chronos__Internal__V1__JobRecord *job, struct arena *arena,
+                      Chronos__V1__RunOutcome *o) {
+    struct record_job_spec spec;
+    size_t at;
+    int r =
+        record_decode(&record_shape_job_spec, slice_of(job->spec.data, job->spec.len), &spec, &at);
+
+    if (r < 0 || spec.host.len == 0)
+        spec.host = slice_of_text(job->worker_id);
+    o->worker_id = message_text(spec.host, arena);
+    return o->worker_id ? 0 : -ENOMEM;
+}
+
+static bool needs_worker(const Chronos__V1__RunOutcome *o, bool on_each) {
+    return o->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED && (on_each || o->jobs > 1);
+}
+
+/* Sets the worker of @o from the record of the job @seq, unless that job has been removed. */
+static int read_worker(struct api *a, uint64_t seq, struct arena *arena,
+                       Chronos__V1__RunOutcome *o) {
+    Chronos__Internal__V1__JobRecord *job;
+    struct arena own;
+    int r;
+
+    arena_init(&own, JOB_ARENA_BYTES_MAX);
+    r = fsm_read_job(replica_fsm(a->replica), seq, &own, &job);
+    if (r == 0)
+        r = set_worker(job, arena, o);
+    arena_done(&own);
+    return MIN(r, 0);
+}
+
 /* Adds the late runs, which should have started or finished by now. Returns 0 or -ENOMEM. */
 static int view_late(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
                      struct arena *arena, Chronos__V1__Schedule *out) {
@@ -106,7 +141,9 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
             return -ENOMEM;
         out->recent_runs[out->n_recent_runs] = o;
     }
-    return 0;
+    return needs_worker(out->last_run, rec->on_each)
+               ? read_worker(a, runs[n - 1].job_seq, arena, out->last_run)
+               : 0;
 }
 
 /* Builds an outcome from the job record alone, for a run that is unfinished or is no longer among
@@ -134,18 +171,39 @@ static Chronos__V1__RunOutcome *of_job(uint64_t seq, const Chronos__Internal__V1
     return o;
 }
 
+uint64_t schedule_rpc_job_of_run(const struct fsm *f,
+                                 const Chronos__Internal__V1__ScheduleRecord *rec,
+                                 const Chronos__Internal__V1__TickRecord *tick) {
+    uint64_t end = tick->job_seq + fsm_schedule_open_run_jobs(rec, tick->job_seq), pending = 0;
+
+    for (uint64_t seq = tick->job_seq; seq < end; seq++) {
+        const struct fsm_job *j = fsm_job_find(f, seq);
+
+        if (j && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+            return seq;
+        if (j && pending == 0)
+            pending = seq;
+    }
+    if (pending > 0)
+        return pending;
+    return tick->deciding_job_seq > 0 ? tick->deciding_job_seq : tick->job_seq;
+}
+
 int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
-                          uint64_t job_seq, struct arena *arena, Chronos__V1__RunOutcome **ret) {
+                          const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
+                          Chronos__V1__RunOutcome **ret) {
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     size_t n = fsm_schedule_runs(rec, runs), i = 0;
     Chronos__Internal__V1__JobRecord *job;
     struct arena own;
+    uint64_t job_seq;
     int r;
 
-    while (i < n && runs[i].first_job != job_seq)
+    while (i < n && runs[i].first_job != tick->job_seq)
         i++;
+    job_seq = i < n ? runs[i].job_seq : schedule_rpc_job_of_run(replica_fsm(a->replica), rec, tick);
     arena_init(&own, JOB_ARENA_BYTES_MAX);
-    r = fsm_read_job(replica_fsm(a->replica), i < n ? runs[i].job_seq : job_seq, &own, &job);
+    r = fsm_read_job(replica_fsm(a->replica), job_seq, &own, &job);
     if (r >= 0 && i < n) {
         struct slice output = {0};
 
@@ -155,8 +213,29 @@ int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRe
     } else if (r == 0) {
         *ret = of_job(job_seq, job, arena);
     }
+    if (r == 0 && *ret && needs_worker(*ret, tick->on_each))
+        r = set_worker(job, arena, *ret);
     arena_done(&own);
     if (r < 0)
         return r;
     return r == FSM_READ_NOT_FOUND && i == n ? 0 : *ret ? 0 : -ENOMEM;
+}
+
+int schedule_rpc_skipped_workers(const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
+                                 Chronos__V1__TickOutcome *out) {
+    size_t count = 0;
+    char *rest;
+
+    out->skipped_workers = tick->skipped_workers;
+    for (const char *p = tick->skipped_worker_ids; *p; p++)
+        count += *p == ' ';
+    if (count == 0)
+        return 0;
+    rest = arena_strdup(arena, tick->skipped_worker_ids);
+    out->skipped_worker_ids = arena_alloc(arena, count * sizeof(*out->skipped_worker_ids));
+    if (!rest || !out->skipped_worker_ids)
+        return -ENOMEM;
+    while (out->n_skipped_worker_ids < count)
+        out->skipped_worker_ids[out->n_skipped_worker_ids++] = strsep(&rest, " ");
+    return 0;
 }

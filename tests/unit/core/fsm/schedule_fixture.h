@@ -23,6 +23,7 @@ struct put_args {
     int when;
     int64_t start_ms, end_ms;
     bool on_each;
+    uint32_t max_per_worker;
     int64_t start_within_ms, finish_within_ms, longer_than_ms, spread_ms;
 };
 

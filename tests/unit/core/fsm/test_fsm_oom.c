@@ -1,5 +1,6 @@
 /* Every allocation of the state machine and of placement fails once. */
 #include "unit/core/fsm/fsm_script.h"
+#include "unit/core/fsm/schedule_fixture.h"
 
 #include "core/scheduler/sched.h"
 
@@ -99,8 +100,69 @@ static void test_every_allocation(void **state) {
     fsm_script_done(&s);
 }
 
+/* Applies @commands. After each, moves the next ready job to a limited group and counts it, as the
+ * planner does. Returns 0 or the first error. */
+static int run_limited(struct kv *kv, struct bytes *const *commands, size_t count) {
+    _cleanup_(fsm_freep) struct fsm *f = NULL;
+    int r = fsm_open(kv, NULL, &f, NULL);
+
+    for (size_t i = 0; r == 0 && i < count; i++) {
+        const struct fsm_output *out;
+        struct fsm_slot_use use = {0};
+        struct fsm_job *j;
+
+        r = fsm_apply(f, i + 1, 1, slice_of(commands[i]->data, commands[i]->len), &out, NULL);
+        j = r == 0 ? fsm_lines_next(f, 0) : NULL;
+        if (!j || j->group->home)
+            continue;
+        r = fsm_requirement_limit(f, j);
+        if (r == 0)
+            r = fsm_slot_use_add(&use, j->schedule_seq);
+        if (r == 0)
+            fsm_slot_use_remove(&use, j->schedule_seq);
+    }
+    if (r == 0) /* the jobs for w2 */
+        assert_int_equal(fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED), 2);
+    return r;
+}
+
+/* Goal: the same holds for overlap per worker, slot limits and pinned jobs, which need level 4. */
+static void test_isolation(void **state) {
+    const struct put_args put = {
+        .name = "s", .on_each = true, .job = "\x12\x04true", .overlap = P_(BUFFER_ALL)};
+    struct bytes *commands[] = {
+        cmd_set_feature_level(FSM_ISOLATION_LEVEL, 1000),
+        cmd_register("w1", 1, 2, 1, NULL, 0, 1000),
+        cmd_register("w2", 1, 2, 1, NULL, 0, 1000),
+        cmd_put_schedule(&put, 1000),
+        cmd_run_schedule("s", R_(TRIGGER), NULL, 0, false, "", "", 1000),
+        cmd_assign(1, "w1", 1, 1000),
+        cmd_run_schedule("s", R_(TRIGGER), NULL, 0, false, "", "", 2000),
+        cmd_lose("w2", 1, 2000),
+        cmd_forget("w2", 2000),
+    };
+    bool done = false;
+
+    (void) state;
+    for (long n = 0; !done; n++) {
+        struct kv *kv = NULL;
+        int r;
+
+        assert_int_equal(kv_mem_new(0, &kv), 0);
+        nth_memory_begin(n);
+        r = run_limited(kv, commands, ARRAY_LEN(commands));
+        nth_memory_end();
+        done = n > 0 && !nth_memory_failed;
+        assert_int_equal(r, nth_memory_failed ? -ENOMEM : 0);
+        kv->ops->close(kv);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(commands); i++)
+        (void) bytes_unref(commands[i]);
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_every_allocation)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_every_allocation),
+                                       cmocka_unit_test(test_isolation)};
 
     return cmocka_run_group_tests_name("fsm_oom", tests, NULL, NULL);
 }

@@ -1,0 +1,66 @@
+/* The model of the overlap policy of a schedule that runs on each worker (docs/guide/schedules.md,
+ * "Overlap with --on each"). See schedule_model.h. */
+#include "sim/models/schedule_model.h"
+
+#include <string.h>
+
+#define CROWDED_JOBS 8000
+
+/* Counts the open jobs of @s that are pinned to the worker @id, or to none if @id is "". */
+static size_t open_on(const struct schedule_model *m, const struct model_schedule *s,
+                      const char *id) {
+    size_t count = 0;
+
+    for (size_t i = 0; i < s->open_count; i++)
+        count += strcmp(job_model_find(m->job_model, s->open[i])->spec.wants.host, id) == 0;
+    return count;
+}
+
+ProtobufCBinaryData model_job_spec(const struct schedule_model *m, const struct model_schedule *s) {
+    return m->own_job ? *m->own_job
+                      : (ProtobufCBinaryData){.data = s->job->data, .len = s->job->len};
+}
+
+bool model_is_per_host(struct schedule_model *m, const struct model_schedule *s) {
+    struct jm_spec spec;
+
+    if (m->level < JM_ISOLATION_LEVEL || !s->on_each || open_on(m, s, "") > 0)
+        return false;
+    spec = jm_spec_read(model_job_spec(m, s));
+    return jm_next_able(m->job_model, m->job_model->workers, &spec.wants) != NULL;
+}
+
+/* J9: only the jobs on the same worker decide. */
+enum jm_host_action model_host_action(struct schedule_model *m, const struct jm_job *job,
+                                      const char *id) {
+    const struct model_schedule *s = schedule_model_find(m, job->schedule_seq);
+    size_t open = open_on(m, s, id);
+
+    if (open == 0)
+        return JM_HOST_STARTS;
+    if (s->open_count >= CROWDED_JOBS)
+        return JM_HOST_SKIPPED;
+    if (s->overlap == OVERLAP_IS(ALLOW) || s->overlap == OVERLAP_IS(TERMINATE_OTHER))
+        return JM_HOST_STARTS;
+    if (s->overlap == OVERLAP_IS(CANCEL_OTHER) || job->tick_reason == TICK_REASON(BUFFERED) ||
+        (s->overlap == OVERLAP_IS(BUFFER_ONE) && open == 1) ||
+        (s->overlap == OVERLAP_IS(BUFFER_ALL) && open <= FSM_SCHEDULE_BUFFERED_MAX))
+        return JM_HOST_WAITS;
+    return JM_HOST_SKIPPED;
+}
+
+size_t model_count_hosts(struct schedule_model *m, const struct jm_job *job,
+                         uint32_t *ret_skipped) {
+    const struct model_schedule *s = schedule_model_find(m, job->schedule_seq);
+    size_t jobs = 0;
+
+    *ret_skipped = 0;
+    for (const struct jm_worker *w = m->job_model->workers; w; w = w->next) {
+        if (jm_next_able(m->job_model, w, &job->spec.wants) == w &&
+            model_host_action(m, job, w->id) != JM_HOST_SKIPPED)
+            jobs++;
+        else if (open_on(m, s, w->id) > 0)
+            ++*ret_skipped;
+    }
+    return jobs;
+}
