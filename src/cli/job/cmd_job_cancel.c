@@ -3,6 +3,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
+#include "cli/schedule/cli_schedule.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -179,6 +180,21 @@ static int cancel_matching(struct client *c, const struct cancel_values *v,
     return r;
 }
 
+/* Buffered ticks are not jobs yet, so each cancelled run makes room for the next one. The warning
+ * is only advice, and is omitted if the schedule cannot be read. */
+static void warn_about_buffered_ticks(struct client *c, const char *schedule) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+    struct client_error e;
+
+    if (schedule_try_get(c, schedule, &res, &e) != 0 || res->schedule->buffered == 0)
+        return;
+    fprintf(stderr,
+            "Warning: %" PRIu32
+            " buffered tick%s can still start. To prevent that, run: chronos "
+            "schedule pause %s --drop-buffered\n",
+            res->schedule->buffered, res->schedule->buffered == 1 ? "" : "s", schedule);
+}
+
 static int cancel_by_filter(const struct cancel_values *v) {
     Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -197,6 +213,8 @@ static int cancel_by_filter(const struct cancel_values *v) {
         r = cli_connect(&v->filter.common, &c);
     if (r == 0)
         r = cancel_matching(c, v, &list);
+    if (r == 0 && list.schedule[0])
+        warn_about_buffered_ticks(c, list.schedule);
     arena_done(&arena);
     return r;
 }

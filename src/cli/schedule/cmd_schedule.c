@@ -4,6 +4,8 @@
 #include "cli/commands.h"
 #include "cli/field_options.h"
 
+#include <inttypes.h>
+
 #define TRIGGER_ARGS_MAX 10000
 #define NAMES_MAX 10000
 
@@ -95,7 +97,7 @@ const struct arg_command cmd_schedule_delete = {
 struct pause_values {
     struct cli_common common;
     struct arg_list labels;
-    bool all;
+    bool all, drop_buffered;
     const char *until;
     const char *reason;
 };
@@ -121,10 +123,13 @@ static int send_pause(struct client *c, const char *name, const char *done,
     if (r != 0)
         return r;
     if (output == CLI_JSON)
-        r = cli_print_message(&res->base);
-    else
-        printf("%s %s%s\n", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
-    return r;
+        return cli_print_message(&res->base);
+    printf("%s %s%s", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
+    if (res->dropped_ticks > 0)
+        printf(", %" PRIu32 " buffered tick%s dropped", res->dropped_ticks,
+               res->dropped_ticks == 1 ? "" : "s");
+    putchar('\n');
+    return 0;
 }
 
 static void pause_named(struct pausing *p, const char *name) {
@@ -172,6 +177,9 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     struct pausing p = {.v = v, .done = "paused", .request = &req.base, .name = &req.name};
     int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
 
+    if (v->all && v->drop_buffered)
+        return cli_usage("--drop-buffered cannot be combined with --all");
+    req.drop_buffered = v->drop_buffered;
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
     return r == 0 ? pause_each(&p, rest, rest_count) : r;
 }
@@ -193,6 +201,9 @@ static const struct arg_option pause_options[] = {
      0},
     {"label", 'l', ARG_LIST, "KEY=VALUE", "select all schedules with this label", NULL, NULL,
      PAUSE_AT(labels), 0, 0},
+    {"drop-buffered", 0, ARG_FLAG, NULL,
+     "also drop the ticks that are waiting for an open run, which stops a backfill", NULL, NULL,
+     PAUSE_AT(drop_buffered), 0, 0},
     {"all", 0, ARG_FLAG, NULL, "pause all schedules of the cluster (the global pause)", NULL, NULL,
      PAUSE_AT(all), 0, 0},
     CLI_COMMON_OPTIONS,

@@ -226,7 +226,7 @@ struct fsm_result {
     uint64_t schedule_seq;
     uint64_t version;       /* Put, Delete: the present one; SetNotifier as a test: its notice */
     uint64_t first_ordinal; /* RunSchedule, also FSM_EXISTING: its lines in the history ... */
-    uint64_t ordinals;      /* ... one for each tick */
+    uint64_t ordinals;      /* ... one for each tick. PauseSchedule: the ticks that it dropped */
     uint64_t node_id;       /* UseJoinToken by a node: its id */
     uint64_t pinned_jobs;   /* LoseWorker, ForgetWorkers: jobs that jobs_fail_pinned() failed */
     bool changed;           /* PauseSchedule, SetScheduleAlarm, PauseWork: it was not so before;

@@ -305,6 +305,8 @@ static int pause(struct schedule_model *m, const Chronos__Internal__V1__PauseSch
         return FSM_NOT_FOUND;
     *ret_seq = s->seq;
     set_pause(m, &s->pause, p->on, p->until_ms);
+    if (p->drop_buffered && m->level >= JM_ADMISSION_LEVEL)
+        model_drop_waits(m, s, TICK_REASON(PAUSED));
     return FSM_OK;
 }
 

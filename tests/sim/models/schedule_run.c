@@ -486,6 +486,14 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
         skip(m, s, tick_s, cause, TICK_REASON(EXPIRED));
         return;
     }
+    if (m->revising && s->open_count > 0 && s->overlap != OVERLAP_IS(ALLOW)) {
+        if (s->waits_count < FSM_SCHEDULE_BUFFERED_MAX)
+            hold(m, s, tick_s, cause);
+        else
+            skip(m, s, tick_s, cause, TICK_REASON(CAP));
+        model_settle(m, s);
+        return;
+    }
     if (s->open_count > 0 && !ignore_overlap && model_is_per_host(m, s)) {
         decide_per_host(m, s, tick_s, cause);
         return;

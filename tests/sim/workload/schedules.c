@@ -194,6 +194,8 @@ static bool draft_pause(struct draft *d) {
     pause->reason = sim_text(pause->on ? "maintenance" : "");
     if (pause->on && rng_chance(&w->rng, 600))
         pause->until_ms = sim_now_ms(w) + (int64_t) rng_below(&w->rng, 8000) - 1000;
+    pause->drop_buffered = pause->on && pause->name[0] &&
+                           sim_level(d->node) >= FSM_ADMISSION_LEVEL && rng_chance(&w->rng, 300);
     d->command.body_case = SIM_BODY(PAUSE_SCHEDULE);
     d->command.pause_schedule = pause;
     return true;

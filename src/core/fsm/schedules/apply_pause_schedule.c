@@ -48,7 +48,13 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
     res->changed = s->on ? !rec->paused || rec->paused_until_ms != s->until_ms ||
                                !same(rec->pause_reason, reason)
                          : rec->paused;
-    if (!res->changed) {
+    if (s->drop_buffered && f->feature_level >= FSM_ADMISSION_LEVEL) {
+        res->ordinals = f->work->waits_count;
+        r = schedule_drop_waits(f, a, REASON(PAUSED));
+        if (r < 0)
+            return r;
+    }
+    if (!res->changed && res->ordinals == 0) {
         f->work->view = NULL;
         return 0;
     }

@@ -303,6 +303,14 @@ static int decide_per_host(struct fsm *f, struct apply *a, int64_t tick_s, int32
     return start(f, a, tick_s, cause, true, &plan);
 }
 
+/* Like the retry that caused it, a rerun waits for the open runs under every policy. Otherwise
+ * SKIP would drop all but the first of several reruns, and an old tick could cancel a newer one. */
+static int hold_rerun(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
+    int r = hold_up_to(f, a, tick_s, cause, FSM_SCHEDULE_BUFFERED_MAX, REASON(CAP));
+
+    return r < 0 ? r : schedule_settle(f, a);
+}
+
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
                     bool ignore_overlap) {
     struct schedule_work *w = f->work;
@@ -322,6 +330,8 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t caus
     }
     if (w->open_count == 0 || ignore_overlap)
         return start(f, a, tick_s, cause, ignore_overlap, NULL);
+    if (w->rerun && w->rec.overlap != (int32_t) OVERLAP(ALLOW))
+        return hold_rerun(f, a, tick_s, cause);
     r = hosts_plan(f, /* was_buffered= */ false, &plan);
     if (r < 0)
         return r;

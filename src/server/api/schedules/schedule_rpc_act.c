@@ -43,6 +43,7 @@ static void on_paused(struct api_call *call, const struct replica_proposed *res)
         return;
     resp.index = res->index;
     resp.changed = result->changed;
+    resp.dropped_ticks = (uint32_t) result->ordinals;
     api_answer(call, &resp.base);
 }
 
@@ -85,8 +86,13 @@ void handle_pause_schedule(struct api_call *call, void *request) {
                  "until_ms: must be in the future, or 0 to pause until resumed");
         return;
     }
+    if (req->drop_buffered && req->name[0] == '\0') {
+        api_fail(call, RPC_INVALID_ARGUMENT, "drop_buffered: requires the name of a schedule");
+        return;
+    }
     body.name = req->name;
     body.on = true;
+    body.drop_buffered = req->drop_buffered;
     body.until_ms = req->until_ms;
     body.reason = req->reason;
     propose_pause(call, &body);

@@ -2,6 +2,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "server/api/page_token.h"
+#include "server/api/schedules/tick_history.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -71,9 +72,12 @@ static int ticks_begin(struct api_call *call, const Chronos__V1__ListTicksReques
     return 0;
 }
 
-/* Lines below @end, newest first. 0 with *ret_next: 0, or the end of the next page; negative. */
+/* Adds the records below the ordinal @end to @resp, newest first. @missed and @t are NULL unless
+ * only missed ticks are listed. Sets *ret_next to the end of the next page, or to 0 after the last
+ * page. Returns 0 or a negative error. */
 static int ticks_fill(struct api_call *call, const Chronos__V1__ListTicksRequest *req,
                       const Chronos__Internal__V1__ScheduleRecord *rec, uint64_t end,
+                      const struct tick_history *missed, const struct timetable *t,
                       Chronos__V1__ListTicksResponse *resp, uint64_t *ret_next) {
     struct api *a = call->api;
     size_t most = req->page_size;
@@ -88,7 +92,8 @@ static int ticks_fill(struct api_call *call, const Chronos__V1__ListTicksRequest
 
         if (r < 0)
             return r;
-        if (r > 0 || (req->only_missed && tick->fired))
+        if (r > 0 || (missed && !tick_history_keep_missed(
+                                    missed, (size_t) (at - 1 - rec->first_ordinal), t, tick)))
             continue;
         if (resp->n_ticks == most) {
             *ret_next = at;
@@ -115,13 +120,21 @@ static void ticks(struct api_call *call, void *request) {
     Chronos__V1__ListTicksResponse resp = CHRONOS__V1__LIST_TICKS_RESPONSE__INIT;
     Chronos__Internal__V1__ScheduleRecord *rec;
     char token[PAGE_TOKEN_TEXT_BYTES];
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__V1__ScheduleSpec *spec;
     const struct fsm_schedule *s;
+    struct tick_history history;
+    struct errtext e = {0};
     uint64_t end, next;
     int r;
 
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0 || ticks_begin(call, req, rec, &end) != 0)
         return;
-    r = ticks_fill(call, req, rec, end, &resp, &next);
+    if (req->only_missed && (schedule_rpc_definition(call, rec, &spec, &t, &e) != 0 ||
+                             tick_history_read(call, rec, &history) != 0))
+        return;
+    r = ticks_fill(call, req, rec, end, req->only_missed ? &history : NULL,
+                   t && (!timetable_zone(t) || timetable_zone(t)->tz) ? t : NULL, &resp, &next);
     if (r < 0) {
         schedule_rpc_fail_read(call, "the schedule's history", r);
         return;

@@ -2,6 +2,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "server/api/access/access.h"
+#include "server/api/schedules/tick_history.h"
 #include "base/codec.h"
 
 #include <errno.h>
@@ -260,67 +261,11 @@ static int64_t second_from(int64_t ms) {
     return (ms + 999) / 1000;
 }
 
-/* The retained history records of a schedule, oldest first. */
-struct history {
-    Chronos__Internal__V1__TickRecord **lines;
-    size_t count;
-    int64_t begin_s; /* the outcomes of earlier ticks are unknown */
-};
-
-static bool is_by_hand(const Chronos__Internal__V1__TickRecord *l) {
-    return l->cause == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER ||
-           l->cause == CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
-}
-
-/* Reads the history into the scratch arena. Returns 0, or 1 if the call has failed. */
-static int read_history(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
-                        uint64_t schedule_seq, struct history *ret) {
-    struct api *a = call->api;
-    size_t most = (size_t) (rec->next_ordinal - rec->first_ordinal);
-
-    *ret = (struct history){.begin_s = rec->first_ordinal > 1 ? INT64_MAX : 0};
-    ret->lines = arena_alloc(&a->scratch, (most + 1) * sizeof(*ret->lines));
-    if (!ret->lines) {
-        api_fail_memory(call);
-        return 1;
-    }
-    for (size_t i = 0; i < most; i++) {
-        Chronos__Internal__V1__TickRecord *l;
-        int r = fsm_read_tick(replica_fsm(a->replica), schedule_seq, rec->first_ordinal + i,
-                              &a->scratch, &l);
-
-        if (r < 0) {
-            schedule_rpc_fail_read(call, "the schedule's history", r);
-            return 1;
-        }
-        if (r != 0)
-            continue;
-        ret->lines[ret->count++] = l;
-        if (!is_by_hand(l))
-            ret->begin_s = MIN(ret->begin_s, l->tick_s);
-    }
-    return 0;
-}
-
-/* Returns true if the tick did not run. The newest record of the tick decides, because a missed
- * tick may have been backfilled since. */
-static bool was_missed(const struct history *h, int64_t tick_s) {
-    for (size_t i = h->count; i > 0; i--) {
-        const Chronos__Internal__V1__TickRecord *l = h->lines[i - 1];
-
-        if (tick_s >= l->tick_s && tick_s <= l->last_tick_s &&
-            l->cause != CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER)
-            return !l->fired && !l->waiting &&
-                   l->reason != CHRONOS__V1__TICK_REASON__TICK_REASON_RAN_BEFORE;
-    }
-    return false;
-}
-
 /* Collects the ticks in [@from_s, @until_s). If @missed is not NULL, collects only the missed ones.
  * If there are too many, *ret_count is FSM_RUN_TICKS_MAX + 1. Returns 0, or 1 if the call has
  * failed. */
 static int backfill_ticks(struct api_call *call, const struct timetable *t,
-                          const struct history *missed, int64_t from_s, int64_t until_s,
+                          const struct tick_history *missed, int64_t from_s, int64_t until_s,
                           int64_t *ticks, size_t *ret_count) {
     int64_t at = from_s - 1;
     uint32_t steps = 0;
@@ -346,7 +291,7 @@ static int backfill_ticks(struct api_call *call, const struct timetable *t,
                      "history; choose a later start");
             return 1;
         }
-        if (missed && !was_missed(missed, at))
+        if (missed && !tick_history_was_missed(missed, at))
             continue;
         if (n < FSM_RUN_TICKS_MAX)
             ticks[n] = at;
@@ -470,7 +415,7 @@ static void backfill(struct api_call *call, void *request) {
     Chronos__Internal__V1__ScheduleRecord *rec;
     Chronos__V1__ScheduleSpec *spec;
     const struct fsm_schedule *s;
-    struct history history;
+    struct tick_history history;
     struct errtext e = {0};
     int64_t *ticks;
     size_t count;
@@ -490,7 +435,7 @@ static void backfill(struct api_call *call, void *request) {
                  t ? timetable_zone(t)->error.s : e.s);
         return;
     }
-    if (req->only_missed && read_history(call, rec, s->seq, &history) != 0)
+    if (req->only_missed && tick_history_read(call, rec, &history) != 0)
         return;
     ticks = arena_alloc(&call->api->scratch, FSM_RUN_TICKS_MAX * sizeof(*ticks));
     if (!ticks)

@@ -1,0 +1,105 @@
+#include "server/api/schedules/tick_history.h"
+
+#define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
+#define NARROW_STEPS_MAX 2000 /* for each record; see timetable_next() */
+
+/* A trigger's time is not a tick of the schedule, even if it coincides with one. */
+static bool is_trigger(const Chronos__Internal__V1__TickRecord *l) {
+    return l->cause == TICK_REASON(TRIGGER);
+}
+
+static bool has_run(const Chronos__Internal__V1__TickRecord *l) {
+    return l->fired || l->reason == TICK_REASON(RAN_BEFORE);
+}
+
+static bool covers(const Chronos__Internal__V1__TickRecord *l, int64_t tick_s) {
+    return !is_trigger(l) && tick_s >= l->tick_s && tick_s <= l->last_tick_s;
+}
+
+int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                      struct tick_history *ret) {
+    struct api *a = call->api;
+    struct tick_history h = {.count = (size_t) (rec->next_ordinal - rec->first_ordinal),
+                             .begin_s = rec->first_ordinal > 1 ? INT64_MAX : 0};
+
+    h.lines = arena_alloc(&a->scratch, (h.count + 1) * sizeof(*h.lines));
+    if (!h.lines) {
+        api_fail_memory(call);
+        return 1;
+    }
+    for (size_t i = 0; i < h.count; i++) {
+        int r = fsm_read_tick(replica_fsm(a->replica), rec->seq, rec->first_ordinal + i,
+                              &a->scratch, &h.lines[i]);
+
+        if (r != 0) {
+            schedule_rpc_fail_read(call, "the schedule's history", r < 0 ? r : ERR_CORRUPT);
+            return 1;
+        }
+        if (!is_trigger(h.lines[i]) && h.lines[i]->cause != TICK_REASON(BACKFILL))
+            h.begin_s = MIN(h.begin_s, h.lines[i]->tick_s);
+    }
+    *ret = h;
+    return 0;
+}
+
+/* Returns the index of the record that determines the outcome of a tick: the newest one that ran
+ * it, or else the newest one that covers it. Returns h->count if there is none. */
+static size_t deciding_record(const struct tick_history *h, int64_t tick_s) {
+    size_t found = h->count;
+
+    for (size_t i = 0; i < h->count; i++)
+        if (covers(h->lines[i], tick_s) &&
+            (found == h->count || has_run(h->lines[i]) || !has_run(h->lines[found])))
+            found = i;
+    return found;
+}
+
+bool tick_history_was_missed(const struct tick_history *h, int64_t tick_s) {
+    size_t i = deciding_record(h, tick_s);
+
+    return i < h->count && !has_run(h->lines[i]);
+}
+
+/* Narrows the range of @line to the first and last tick that the record @i decides. */
+static void narrow(const struct tick_history *h, size_t i, const struct timetable *t,
+                   Chronos__Internal__V1__TickRecord *line) {
+    struct timetable_instant at = {.at_s = line->tick_s - 1};
+    int64_t first_s = 0, last_s = 0;
+    uint64_t count = 0;
+    uint32_t steps = 0;
+
+    while (at.at_s < line->last_tick_s && steps < NARROW_STEPS_MAX) {
+        at = timetable_next(t, at.at_s, &steps);
+        if (!at.is_tick || deciding_record(h, at.at_s) != i)
+            continue;
+        first_s = count++ == 0 ? at.at_s : first_s;
+        last_s = at.at_s;
+    }
+    if (at.at_s == line->last_tick_s && count == line->count) {
+        line->tick_s = first_s;
+        line->last_tick_s = last_s;
+    }
+}
+
+bool tick_history_keep_missed(const struct tick_history *h, size_t i, const struct timetable *t,
+                              Chronos__Internal__V1__TickRecord *line) {
+    uint64_t decided_elsewhere = 0;
+
+    if (has_run(line) || is_trigger(line))
+        return !has_run(line);
+    if (line->count == 1)
+        return deciding_record(h, line->tick_s) == i;
+    /* A backfill or a rerun writes one record for each tick. */
+    for (size_t k = 0; k < h->count; k++) {
+        const Chronos__Internal__V1__TickRecord *other = h->lines[k];
+
+        decided_elsewhere += other->count == 1 && covers(line, other->tick_s) &&
+                             deciding_record(h, other->tick_s) == k;
+    }
+    if (decided_elsewhere >= line->count)
+        return false;
+    line->count -= decided_elsewhere;
+    if (decided_elsewhere > 0 && t)
+        narrow(h, i, t, line);
+    return true;
+}

@@ -1,0 +1,27 @@
+/* Determines which ticks of a schedule never ran, for ListTicks and BackfillSchedule.
+ *
+ * The history keeps the record of a skipped tick even if a backfill or a rerun runs the tick later,
+ * so the answer depends on all records. Thread: the event loop. */
+#pragma once
+
+#include "server/api/schedules/schedule_rpc.h"
+
+/* The retained records of a schedule, oldest first. */
+struct tick_history {
+    Chronos__Internal__V1__TickRecord **lines; /* lines[0] has the schedule's first_ordinal */
+    size_t count;
+    int64_t begin_s; /* the outcomes of earlier ticks are unknown */
+};
+
+/* Reads the history of @rec into the scratch arena. Returns 0, or 1 if the call has failed. */
+int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                      struct tick_history *ret) _must_check_;
+
+/* Returns true if the tick was skipped, and no record shows that it ran or is waiting to run. */
+bool tick_history_was_missed(const struct tick_history *h, int64_t tick_s);
+
+/* Reduces @line, a copy of the record @i, to the ticks that never ran and have no newer record.
+ * Returns false if there are none. If @t is NULL or does not reproduce the record's ticks, only the
+ * count is reduced, and not the time range. */
+bool tick_history_keep_missed(const struct tick_history *h, size_t i, const struct timetable *t,
+                              Chronos__Internal__V1__TickRecord *line);
