@@ -10,7 +10,8 @@
 
 /* The upper limits of the buckets, in ascending order. One more bucket counts larger values. */
 struct buckets_scale {
-    uint32_t per_second; /* units per second of the limits and values */
+    /* The unit of the limits and values, as a count per second: 1000 for milliseconds. */
+    uint32_t per_second;
     uint32_t count;
     uint64_t limits[BUCKETS_MAX];
 };
@@ -20,7 +21,7 @@ extern const struct buckets_scale buckets_late;  /* in ms, 5 ms to 1 h: start de
 extern const struct buckets_scale buckets_long;  /* in ms, 0.1 s to 1 day: job durations */
 
 struct buckets {
-    uint64_t counts[BUCKETS_MAX + 1]; /* not cumulative */
+    uint64_t counts[BUCKETS_MAX + 1]; /* one count per bucket; not cumulative */
     uint64_t sum;
 };
 

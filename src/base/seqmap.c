@@ -28,7 +28,8 @@ void *seqmap_del(struct seqmap *m, uint64_t key) {
     void *old = u64map_del(part, key);
 
     m->count -= old != NULL;
-    if (part->count == 0) /* free the table: new keys go to other parts */
+    /* Free the empty table. Keys are sequential, so this part is unlikely to be used again soon. */
+    if (part->count == 0)
         u64map_done(part);
     return old;
 }

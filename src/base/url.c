@@ -4,7 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
-#define MAIL_BYTES_MAX 254 /* RFC 5321, 4.5.3.1.3, without the brackets */
+#define MAIL_BYTES_MAX 254 /* RFC 5321, 4.5.3.1.3, not counting "<" and ">" */
 
 /* Returns the part of @url after "http://" or "https://", or NULL for any other scheme. */
 static const char *authority_of(const char *url) {

@@ -1,4 +1,4 @@
-/* The commands that this folder brings; main() hangs them into its tree. */
+/* The top-level CLI commands. main() adds them to its command tree. */
 #pragma once
 
 #include "lib/args/args.h"

@@ -163,7 +163,7 @@ static void name_workers(struct naming *n) {
 
 static enum known known_of(const struct arg_completion *c) {
     static const struct {
-        const char *option; /* NULL: a positional argument of a command in @group */
+        const char *option; /* NULL for a positional argument of a command in @group */
         const char *group, *what;
         enum known known;
     } rules[] = {
@@ -177,7 +177,7 @@ static enum known known_of(const struct arg_completion *c) {
     };
 
     if (strcmp(c->command->name, "create") == 0 && !c->is_value)
-        return KNOWN_NOTHING; /* the name does not exist yet */
+        return KNOWN_NOTHING; /* a new object's name cannot be completed */
     for (size_t i = 0; i < ARRAY_LEN(rules); i++) {
         if (rules[i].option ? c->is_value && strcmp(c->option.name, rules[i].option) == 0
                             : !c->is_value && strcmp(c->group->name, rules[i].group) == 0 &&

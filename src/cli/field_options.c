@@ -22,8 +22,9 @@ static enum arg_kind kind_of(const struct schedule_field *f) {
     return f->flag.value_name && strcmp(f->flag.value_name, "TEXT") == 0 ? ARG_TEXT : ARG_STRING;
 }
 
-/* Fills *ret with option @i of a field table. @offset locates the table's values in struct
- * field_options. Returns false if there is no such option. */
+/* Fills *ret with the command-line option number @i of the field table @fields. @offset is the
+ * offset of the table's array of values in struct field_options. Returns false if there is no such
+ * option. */
 static bool option_of(const struct schedule_field *fields, size_t count, size_t offset,
                       bool in_schedule, size_t i, struct arg_option *ret) {
     ASSERT(count <= FIELD_OPTIONS_MAX);

@@ -10,17 +10,19 @@
 
 #define FIELD_OPTIONS_MAX 64 /* maximum number of fields in either table */
 
-/* The value given for one field. TEXTS, NUMBERS and MAP fields use the list. */
+/* The value given on the command line for one field. Fields of kind SCHEDULE_TEXTS,
+ * SCHEDULE_NUMBERS and SCHEDULE_MAP use `list`, and all others use `text`. */
 union field_given {
     const char *text; /* NULL = not given */
     struct arg_list list;
 };
 
-/* Must be the first member of the values of a command that uses these option groups. */
+/* The parsed options. A command that uses the option groups below must have this struct as the
+ * first member of its own option struct. */
 struct field_options {
     struct cli_common common;
-    union field_given schedule[FIELD_OPTIONS_MAX],
-        job[FIELD_OPTIONS_MAX]; /* indexed like the tables */
+    /* Element i holds the value for row i of schedule_fields or schedule_job_fields. */
+    union field_given schedule[FIELD_OPTIONS_MAX], job[FIELD_OPTIONS_MAX];
     const char *shell;
     bool no_timeout;
 };
@@ -30,8 +32,8 @@ extern const struct arg_group field_options_schedule; /* for a schedule */
 extern const struct arg_group field_options_runs;     /* for the job of a schedule */
 
 /* Applies the given options to @job and, unless it is NULL, to @schedule. @argv is the command to
- * run, and must outlive both. A given list replaces the existing one. Returns 0, or the exit code
- * after printing the error. */
+ * run, and must outlive both messages. A list option replaces the whole existing list. Returns 0,
+ * or the exit code after printing the error. */
 int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec *schedule,
                         Chronos__V1__JobSpec *job, char **argv, size_t argc,
                         struct arena *arena) _must_check_;

@@ -13,7 +13,8 @@ bool notify_options_given(const struct notify_options *o) {
     return o->to.count > 0 || o->when.count > 0 || o->after || o->remind;
 }
 
-/* Replaces field keys[@i] with @values, unless there are none. Returns 0 or the exit code. */
+/* Replaces the field of @s that keys[@i] names with @values. Does nothing if @count is 0. Returns 0
+ * or the exit code. */
 static int take(const char *prefix, size_t i, char *const *values, size_t count,
                 Chronos__V1__ScheduleSpec *s, struct arena *arena) {
     const struct schedule_field *f = schedule_field_of(keys[i], /* job= */ false);
@@ -63,7 +64,8 @@ void notify_options_print(int columns, const Chronos__V1__NotifyRule *rule) {
     static const char *const labels[] = {"notify", "events", "after failures", "remind every"};
     Chronos__V1__ScheduleSpec s = CHRONOS__V1__SCHEDULE_SPEC__INIT;
 
-    s.notify = (Chronos__V1__NotifyRule *) (uintptr_t) rule; /* not modified */
+    /* The cast is safe because the rule is only read. */
+    s.notify = (Chronos__V1__NotifyRule *) (uintptr_t) rule;
     for (size_t i = 0; rule && i < ARRAY_LEN(keys); i++)
         field_options_print(columns, labels[i], schedule_field_of(keys[i], /* job= */ false),
                             &s.base);

@@ -13,8 +13,8 @@ struct notify_options {
     const char *after, *remind; /* NULL = not given */
 };
 
-/* Expands to option table rows whose names start with @prefix. @at is the offset of the struct
- * notify_options in the command's values. */
+/* Expands to the rows of an option table for the notification options. Their names start with
+ * @prefix. @at is the offset of the struct notify_options in the command's option struct. */
 /* clang-format off */
 #define NOTIFY_OPTIONS(prefix, at)                                                                 \
     {prefix "to", 0, ARG_LIST, "NOTIFIER", "notifier to send to, none, or inherit", NULL, NULL,    \
@@ -31,7 +31,8 @@ struct notify_options {
 
 bool notify_options_given(const struct notify_options *o);
 /* Replaces *@rule, which may be NULL, with a copy in @arena that has the given options applied.
- * @prefix is that of NOTIFY_OPTIONS. Returns 0, or the exit code after printing the error. */
+ * @prefix must be the one passed to NOTIFY_OPTIONS, and is used in error messages. Returns 0, or
+ * the exit code after printing the error. */
 int notify_options_take(const struct notify_options *o, const char *prefix, struct arena *arena,
                         Chronos__V1__NotifyRule **rule) _must_check_;
 /* Prints the fields of @rule, one per line, and omits inherited fields. */

@@ -39,11 +39,11 @@ void outage_end(void) {
 
 struct progress {
     uint64_t leader_ns; /* 0 until a leader is seen */
-    uint64_t on_time;   /* on-time ticks, summed over all nodes */
+    uint64_t on_time;   /* ticks that fired on time, summed over all nodes */
     uint64_t turn_max_us;
 };
 
-/* Updates @p from the status of each node. Returns BENCH_*. */
+/* Updates @p from the status of each node. Returns BENCH_OK or a BENCH_* error. */
 static int look(struct target *t, struct progress *p) {
     p->on_time = 0;
     for (size_t i = 0; i < t->count; i++) {

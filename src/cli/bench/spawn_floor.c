@@ -5,7 +5,8 @@
 #include <string.h>
 #include <sys/wait.h>
 
-/* Waits for this pid only, because the nodes are also children of this process. */
+/* Waits for the child *@pid and then sets it to 0. It must not wait for any other child, because
+ * the cluster's nodes are also children of this process. */
 static void reap(pid_t *pid) {
     while (*pid > 0 && waitpid(*pid, NULL, 0) < 0 && errno == EINTR)
         continue;

@@ -1,5 +1,5 @@
-/* Measures the kernel's limit on process starts, with a bare loop that spawns and reaps
- * /bin/true. */
+/* Measures how many processes the kernel can start per second, as a baseline for benchmarks. It
+ * uses a bare loop that spawns and reaps /bin/true. */
 #pragma once
 
 #include "cli/bench/bench.h"

@@ -20,7 +20,7 @@ struct refused {
 struct call {
     json_t *fields; /* owned */
     json_int_t at_ms;
-    size_t place; /* arrival order; keeps the sort stable for equal times */
+    size_t place; /* position in the order received; breaks ties in the sort */
 };
 
 static const struct table_column columns[] = {

@@ -25,7 +25,7 @@ static const int weights[STATUSES] = {0, 1, 3, 2};
 
 struct problem {
     enum status status;
-    char *about; /* such as "schedule backup"; owned, as is text */
+    char *about; /* such as "schedule backup"; both strings are owned */
     char *text;
 };
 
@@ -33,7 +33,8 @@ struct check {
     struct client *client;
     struct problem *problems; /* owned */
     size_t count, cap;
-    /* Performance data. The cluster-wide counters are valid only if whole is true. */
+    /* The performance data that follows "|" in the output. The node, worker and job counters are
+     * valid only if `whole` is true, which means that the cluster status was fetched. */
     bool whole;
     uint64_t schedules, broken, late, missed;
     uint64_t nodes, nodes_alive, workers, workers_alive, pending, running;
@@ -41,7 +42,8 @@ struct check {
 
 /* ---- problems ------------------------------------------------------------------------------- */
 
-/* Returns @text as one owned line without "|", which starts the performance data. */
+/* Returns an allocated copy of @text as a single line. Replaces "|", because monitoring systems
+ * treat it as the start of the performance data. */
 static char *plain(const char *text) {
     char *line = text_line(text);
 
@@ -85,7 +87,8 @@ static void add_failure(struct check *c, const char *about, const struct client_
 
 /* ---- schedules ------------------------------------------------------------------------------- */
 
-/* The values of HealthStatus are those of the exit codes. */
+/* Returns the check status for @reason. The cast is valid because HealthStatus and enum status have
+ * the same values. */
 static enum status status_of(Chronos__V1__HealthReason reason) {
     return (enum status) health_status(reason);
 }
@@ -215,7 +218,8 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
     look_at_workers(c, s);
 }
 
-/* Checks the cluster status. Returns false if further requests are pointless. */
+/* Fetches and checks the cluster status. Returns false if the call failed or there is no leader, in
+ * which case the schedules cannot be checked. */
 static bool ask_cluster(struct check *c) {
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;

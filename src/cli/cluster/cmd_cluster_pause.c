@@ -27,7 +27,8 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     (void) rest;
     ASSERT(rest_count == 0);
     req.on = true;
-    req.reason = (char *) (uintptr_t) v->reason; /* packing does not modify it */
+    /* The cast is safe because serializing the request does not modify the string. */
+    req.reason = (char *) (uintptr_t) v->reason;
     return set(&v->common, "cluster pause", &req,
                "All work is paused: no jobs start and no schedules fire. Running jobs continue.",
                "All work was already paused.");

@@ -118,7 +118,7 @@ static int run_login(void *values, char **rest, size_t rest_count) {
     if (strlen(v->common.address) >= sizeof(l.address) || strpbrk(v->common.address, "\r\n"))
         return cli_usage("login: the address list is too long or contains a line break");
     r = take_token(v, l.token);
-    /* The client takes its token from the environment, as in any other command. */
+    /* Pass the token through the environment, where the client library looks for it. */
     if (r == 0 && setenv("CHRONOS_TOKEN", l.token, 1) < 0)
         r = cli_fail_errno(-errno);
     if (r == 0)

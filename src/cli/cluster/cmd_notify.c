@@ -65,7 +65,8 @@ static int take_address(const struct create_values *v, Chronos__V1__CreateNotifi
     if (!value)
         return cli_usage(
             "a destination is required: specify --webhook URL, --slack URL or --email ADDRESS");
-    req->address = (char *) (uintptr_t) value; /* packing does not modify it */
+    /* The cast is safe because serializing the request does not modify the string. */
+    req->address = (char *) (uintptr_t) value;
     if (strcmp(value, "-") != 0)
         return 0;
     req->address = line;
@@ -274,7 +275,8 @@ static int delete_one(struct client *c, char *name, uint32_t output) {
     struct client_error e;
 
     req.name = name;
-    /* NOT_FOUND is a success if an earlier try, whose response was lost, may have deleted it. */
+    /* If the response to an earlier try was lost, that try may have deleted the notifier. NOT_FOUND
+     * then counts as success. */
     if (cli_try(c, &req.base, &res, &e) != 0 && !(e.code == RPC_NOT_FOUND && client_maybe_done(c)))
         return cli_fail(name, &e);
     if (output == CLI_JSON)
@@ -312,8 +314,9 @@ static const struct arg_command cmd_notify_delete = {
 
 /* ---- test ------------------------------------------------------------------------------------ */
 
-/* Checks the delivery of notification @number. *lost is the notifier's count of lost notifications
- * when the test was last seen waiting. Returns the exit code, or -1 if there is no result yet. */
+/* Checks whether the test notification @number has been delivered. *@lost holds the notifier's
+ * count of lost notifications from the last check at which the test was still queued, and is
+ * updated here. Returns the exit code, or -1 if there is no result yet. */
 static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, uint64_t number,
                 uint64_t *lost) {
     _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *res = NULL;
@@ -323,7 +326,9 @@ static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, ui
     if (!n)
         return r != 0 ? r : -1;
     if (n->settled >= number) {
-        /* A successful delivery clears the error. */
+        /* The test has left the queue. It was delivered if no notification was lost since the last
+         * check. It was also delivered if it was the last to leave and there is no error, because a
+         * successful delivery clears the error. */
         if (n->lost == *lost || (n->settled == number && !n->error[0]))
             return EXIT_CODE_OK;
         fprintf(stderr, "chronos notify test: %s\n",
@@ -331,7 +336,8 @@ static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, ui
         return EXIT_CODE_FAILED;
     }
     *lost = n->lost;
-    /* TestNotifier clears the retry time. Until it is set again, the error predates this test. */
+    /* TestNotifier clears the retry time, and the next failed delivery sets it again. Until then,
+     * any stored error is from before this test. */
     if (n->next_try_at_ms == 0 || n->tries == 0)
         return -1;
     fprintf(stderr,

@@ -79,7 +79,8 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     req.rights = extra;
-    req.queues = (char **) (uintptr_t) v->queues.items; /* packing does not modify these */
+    /* The casts are safe because serializing the request does not modify the strings. */
+    req.queues = (char **) (uintptr_t) v->queues.items;
     req.n_queues = v->queues.count;
     req.schedules = (char **) (uintptr_t) v->schedules.items;
     req.n_schedules = v->schedules.count;

@@ -14,10 +14,10 @@ struct drain_job {
     char id[32];
     char command[COMMAND_BYTES];
     char worker[128];
-    uint64_t token;  /* fencing token of the drained attempt */
-    int64_t ends_ms; /* when its time limit expires; INT64_MAX if it has none */
+    uint64_t token;  /* fencing token of the attempt on the drained worker */
+    int64_t ends_ms; /* when the job's time limit expires; INT64_MAX if none */
     bool once;       /* max_attempts is 1, so it cannot be requeued */
-    bool running;    /* as of the last drain_jobs_look */
+    bool running;    /* it was running at the last drain_jobs_look() */
     bool alone;      /* finished without being stopped; set by drain_jobs_settle */
     char outcome[256];
 };

@@ -20,11 +20,12 @@ void drain_jobs_done(struct drain_jobs *d);
 /* Records the jobs that are running on the workers selected by @req. Returns 0, or the exit code
  * after printing the error. */
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) _must_check_;
-/* Lists on standard error the running jobs whose time limit does not expire before the drain does.
- * @last selects the wording of the final warning. */
+/* Lists on standard error the running jobs that the drain may have to stop, because their own time
+ * limit does not expire before the drain timeout. If @last is true, the message is worded as a
+ * final warning. */
 void drain_jobs_warn(struct drain_jobs *d, bool last);
-/* Fetches the outcome of each job. Sets *ret_alone if the drain stopped none of them. Returns 0 or
- * the exit code. */
+/* Fetches the outcome of each job. Sets *ret_alone to true if all jobs finished without being
+ * stopped by the drain. Returns 0 or the exit code. */
 int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) _must_check_;
 /* Prints a line for each job that the drain stopped, and the number of the other jobs. */
 void drain_jobs_print(const struct drain_jobs *d);

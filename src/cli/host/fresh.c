@@ -12,7 +12,7 @@ int fresh_cluster(struct new_cluster *n) {
     int rc = random_os_init(&random);
 
     for (size_t i = 0; rc == 0 && i < sizeof(n->cluster_id); i += sizeof(uint64_t)) {
-        /* An id of all zeros means "none". */
+        /* Set the low bit, because an id of all zeros means "no id". */
         uint64_t a = random_os_next(&random) | 1, b = random_os_next(&random) | 1;
 
         memcpy(n->cluster_id + i, &a, sizeof(a));

@@ -12,7 +12,7 @@
 #define CALL_IDS_MAX 1000
 #define PAGE_SIZE 1000
 #define TEXTS_BYTES_MAX (1UL << 20)
-#define IDS_MAX 100000 /* on the command line */
+#define IDS_MAX 100000 /* maximum number of ids on the command line */
 
 struct retry_values {
     struct job_filter filter;
@@ -97,7 +97,7 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
 /* ---- retrying ------------------------------------------------------------------------------- */
 
 struct outcome {
-    json_t *jobs;  /* owned; JSON only */
+    json_t *jobs;  /* owned; NULL unless the output is JSON */
     size_t failed; /* jobs that could not be retried */
 };
 
@@ -118,8 +118,9 @@ static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJob
     }
 }
 
-/* Makes one call for the first of @ids. Jobs that did not fit into the call are moved to the end of
- * its part of @ids, and *ret_done counts the others. Returns 0 or the exit code. */
+/* Retries up to CALL_IDS_MAX jobs from the start of @ids in one call. Sets *ret_done to the number
+ * of jobs that got a final result. The ids that the node had no capacity for are moved to
+ * ids[*ret_done] and after, so that the next call sends them again. Returns 0 or the exit code. */
 static int retry_some(struct client *c, const struct retry_values *v, char **ids, size_t count,
                       struct outcome *o, size_t *ret_done) {
     Chronos__V1__RetryJobsRequest req = CHRONOS__V1__RETRY_JOBS_REQUEST__INIT;
@@ -140,7 +141,8 @@ static int retry_some(struct client *c, const struct retry_values *v, char **ids
                                   .message = "the response has the wrong number of results"};
         return cli_fail("retry", &e);
     }
-    /* If no job made progress, the cause is a full queue and not the size of the call. */
+    /* RESOURCE_EXHAUSTED means that the call was too large or that the job's queue is full. If
+     * every job got that code, a queue is full, and sending the jobs again would not help. */
     for (size_t i = 0; i < res->n_results; i++)
         progress = progress || res->results[i]->code != RPC_RESOURCE_EXHAUSTED;
     for (size_t i = 0; i < res->n_results; i++) {
@@ -167,7 +169,9 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
 
     for (size_t i = 0; i < count; i++)
         todo[i] = ids[i];
-    if (count > CALL_IDS_MAX) /* a node orders the jobs of one call; across calls, oldest first */
+    /* A node orders the jobs within one call. If several calls are needed, sort the ids here so
+     * that the oldest jobs are retried first. */
+    if (count > CALL_IDS_MAX)
         qsort(todo, count, sizeof(*todo), by_id);
     for (; r == 0 && !v->dry_run && done < count; done += some)
         r = retry_some(c, v, todo + done, count - done, &o, &some);

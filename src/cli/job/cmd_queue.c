@@ -218,10 +218,10 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     if (r != 0)
         return r;
+    /* The cast is safe because serializing the request does not modify the string. */
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
         if (all[i].given)
-            fields[req.n_fields++] =
-                (char *) (uintptr_t) all[i].name; /* packing does not modify it */
+            fields[req.n_fields++] = (char *) (uintptr_t) all[i].name;
     if (req.n_fields == 0)
         return cli_usage("specify at least one setting, such as --max-running 10");
     r = cli_connect(&v->common, &c);
@@ -316,7 +316,8 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
 
     if (worst == 0)
         worst = cli_connect(&v->common, &c);
-    req.reason = (char *) (uintptr_t) v->reason; /* packing does not modify it */
+    /* The cast is safe because serializing the request does not modify the string. */
+    req.reason = (char *) (uintptr_t) v->reason;
     for (size_t i = 0; c && i < rest_count; i++) {
         int r;
 

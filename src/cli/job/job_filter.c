@@ -5,7 +5,8 @@
 #include "cli/must.h"
 
 #define STATES_MAX 5
-#define OPTIONS_NOT_FOR_RETRY 2 /* the first entries of options[] */
+/* `job retry` does not accept the first two entries of options[], --state and --worker. */
+#define OPTIONS_NOT_FOR_RETRY 2
 
 #define AT(field) offsetof(struct job_filter, field)
 
@@ -59,7 +60,8 @@ static const struct schedule_field labels = {
 };
 
 static char *text(const char *s) {
-    return (char *) (uintptr_t) (s ? s : ""); /* packing does not modify it */
+    /* The cast is safe because serializing the request does not modify the string. */
+    return (char *) (uintptr_t) (s ? s : "");
 }
 
 static int fill_states(const struct arg_list *names, Chronos__V1__ListJobsRequest *req,
@@ -93,12 +95,13 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
         return 0;
     if (cli_time("until", f->until, /* ahead= */ false, &req->created_before_ms) != 0)
         return EXIT_CODE_USAGE;
-    if (req->created_before_ms == 0) /* in the request, 0 means no limit */
+    /* In the request, 0 means no limit, so use the next millisecond instead. */
+    if (req->created_before_ms == 0)
         req->created_before_ms = 1;
     return 0;
 }
 
-/* A node below feature level 2 would ignore the labels and return all jobs. */
+/* A node below feature level 2 would ignore the label filter and return all jobs. */
 int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) {
     struct client_error e;
     uint32_t level = 0;

@@ -6,9 +6,10 @@
 
 #include "chronos/v1/job_service.pb-c.h"
 
-/* Must be the first member of the values of a command that uses these options. */
+/* The parsed filter options. A command that uses them must have this struct as the first member of
+ * its own option struct. */
 struct job_filter {
-    struct cli_common common; /* the common options require offset 0 */
+    struct cli_common common; /* must be first: its options assume offset 0 */
     struct arg_list labels;
     const char *schedule;
     const char *queue;
@@ -20,7 +21,7 @@ struct job_filter {
 };
 extern const struct arg_group job_filter_all_options;
 extern const struct arg_group job_filter_options; /* without --state and --worker */
-extern const char *const job_filter_selectors[];  /* for arg_command.selectors */
+extern const char *const job_filter_selectors[];  /* options that must not be repeated */
 
 /* Returns true if at least one filter was given. */
 bool job_filter_is_given(const struct job_filter *f);

@@ -4,7 +4,8 @@
 
 #include <stdio.h>
 
-/* Returns true if @schedule or @job, either of which may be NULL, needs more than @level. */
+/* Returns true, with *reterr filled, if @schedule or @job uses a field that needs a feature level
+ * above @level. Either may be NULL. */
 static bool find_newer(const Chronos__V1__ScheduleSpec *schedule, const Chronos__V1__JobSpec *job,
                        uint32_t level, struct client_error *reterr) {
     const char *owner = "schedule";
@@ -28,7 +29,8 @@ static int check(struct client *c, const Chronos__V1__ScheduleSpec *schedule,
     uint32_t level = 1;
     int r = 0;
 
-    /* Most requests work at every level, and need no additional call. */
+    /* Ask the cluster for its feature level only if the request needs more than level 1. Most
+     * requests do not, which saves a call. */
     if (find_newer(schedule, job, level, &unused))
         r = client_feature_level(c, &level, reterr);
     return r == 0 && find_newer(schedule, job, level, reterr) ? RPC_FAILED_PRECONDITION : r;

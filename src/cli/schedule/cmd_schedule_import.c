@@ -35,14 +35,18 @@ struct import {
     const struct import_values *v;
     const char *host;
     struct crontab_files files;
-    struct crontab_files empty; /* the blank files and the directories without a crontab */
+    /* The inputs that are empty: blank files, and directories that contain no crontab. */
+    struct crontab_files empty;
     struct arena arena;
-    struct schedule_list list,
-        earlier;        /* the same entries; earlier has the names used before 0.3.0 */
+    /* Both lists hold the same entries in the same order. In `earlier`, they have the names that
+     * releases before 0.3.0 generated. */
+    struct schedule_list list, earlier;
     const char *worker; /* worker that runs the entries; NULL = any */
     struct client *client;
-    struct bytesmap likeness; /* likeness_of() each entry -> its "FILE:LINE" */
-    struct bytesmap taken;    /* pre-0.3.0 names that entries have adopted */
+    /* Maps the likeness_of() key of each entry to the entry's "FILE:LINE". */
+    struct bytesmap likeness;
+    /* The names from `earlier` that an entry has already adopted. */
+    struct bytesmap taken;
 };
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -131,15 +135,13 @@ static int read_all(struct import *m) {
 
 /* ---- ownership ------------------------------------------------------------------------------ */
 
-enum owner {
-    OWNER_NONE,
-    OWNER_US,
-    OWNER_NOBODY,
-    OWNER_OTHERS
-}; /* NONE: no such schedule; NOBODY: no import labels */
+/* Which import a stored schedule belongs to. OWNER_NONE: the schedule does not exist. OWNER_US: it
+ * came from this host and file. OWNER_NOBODY: it has no import labels. OWNER_OTHERS: it came from
+ * another host or file. */
+enum owner { OWNER_NONE, OWNER_US, OWNER_NOBODY, OWNER_OTHERS };
 
-/* Carries over the worker and the notification rule of the stored schedule. The rule is dropped if
- * it came from a MAILTO that has since been removed. */
+/* Takes over the worker and the notification rule from the schedule @stored, which @spec will
+ * replace. The rule is not kept if it came from a MAILTO that has since been removed. */
 static void inherit(struct import *m, Chronos__V1__ScheduleSpec *spec,
                     const Chronos__V1__ScheduleSpec *stored) {
     const char *mailto = schedule_spec_label(spec, CRONTAB_MAILTO_LABEL);
@@ -150,8 +152,8 @@ static void inherit(struct import *m, Chronos__V1__ScheduleSpec *spec,
         spec->notify = schedule_spec_copy(stored, &m->arena)->notify;
 }
 
-/* Determines which import owns schedule @name. If @spec may replace that schedule, it inherits from
- * it. Returns 0 or the exit code. */
+/* Determines which import owns the stored schedule @name. Unless another import owns it, @spec
+ * inherits its worker and notification rule. Returns 0 or the exit code. */
 static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleSpec *spec,
                       enum owner *ret) {
     const char *file = schedule_spec_label(spec, CRONTAB_FILE_LABEL);
@@ -178,8 +180,9 @@ static int find_owner(struct import *m, const char *name, Chronos__V1__ScheduleS
     return 0;
 }
 
-/* Gives entry @i the name of its existing schedule, if that has a pre-0.3.0 name. Fails if another
- * import owns the entry's explicit name. Returns 0 or the exit code. */
+/* Chooses the schedule name for entry @i. If a release before 0.3.0 imported the entry under a
+ * different name, the entry keeps that name. Fails if the entry is named explicitly and another
+ * import owns that name. Returns 0 or the exit code. */
 static int claim(struct import *m, size_t i) {
     Chronos__V1__ScheduleSpec *spec = m->list.items[i];
     char *earlier = m->earlier.items[i]->name;
@@ -208,7 +211,8 @@ static int claim(struct import *m, size_t i) {
 /* ---- worker selection ----------------------------------------------------------------------- */
 
 static bool is_of_host(const Chronos__V1__WorkerStatus *w, const char *host) {
-    static const char usual[] = "worker-"; /* the default worker id is this plus the host name */
+    /* The default worker id is this prefix followed by the host name. */
+    static const char usual[] = "worker-";
 
     for (size_t i = 0; i < w->n_labels; i++)
         if (strcmp(w->labels[i]->key, "host") == 0)
@@ -217,8 +221,8 @@ static bool is_of_host(const Chronos__V1__WorkerStatus *w, const char *host) {
            (strncmp(w->id, usual, strlen(usual)) == 0 && strcmp(w->id + strlen(usual), host) == 0);
 }
 
-/* Finds the worker of the crontab's host, because the entries use that host's files. Returns 0 or
- * the exit code. */
+/* Finds the worker that runs on the crontab's host. The entries should run there, because their
+ * commands use that host's files. Returns 0 or the exit code. */
 static int find_worker(struct import *m) {
     const Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
@@ -258,8 +262,8 @@ static bool has_mail(const struct schedule_list *l) {
     return false;
 }
 
-/* Validates the entries on the node, without their notifiers, which may not exist yet. Returns 0 or
- * the exit code. */
+/* Asks the node to validate the entries without applying them. Their notification rules are
+ * omitted, because the notifiers may not exist yet. Returns 0 or the exit code. */
 static int check_entries(struct import *m) {
     const struct schedule_plan_options o = {.common = &m->v->common, .check_only = true};
     struct schedule_list bare = {0};
@@ -311,8 +315,8 @@ static int complete(struct import *m, const struct arg_list *host_label) {
         r = find_worker(m);
     if (r == 0)
         set_worker(m);
-    if (r == 0 && !m->v->dry_run &&
-        has_mail(&m->list)) /* a rejected import must not create notifiers */
+    /* Validate first, so that an import that will be rejected creates no notifiers. */
+    if (r == 0 && !m->v->dry_run && has_mail(&m->list))
         r = check_entries(m);
     if (r == 0)
         crontab_mail_take(m->client, &m->list, m->v->dry_run, &m->arena,
@@ -321,8 +325,8 @@ static int complete(struct import *m, const struct arg_list *host_label) {
     return r;
 }
 
-/* Returns a key for detecting copies of an entry: its times and its command up to the first long
- * option. */
+/* Returns a key for detecting copies of a crontab entry. The key consists of the cron expression
+ * and the command up to its first long option. */
 static struct slice likeness_of(struct import *m, const Chronos__V1__ScheduleSpec *s) {
     char text[LIKENESS_BYTES];
     const char *command = s->job ? cli_job_command_text(s->job, text, sizeof(text)) : "";

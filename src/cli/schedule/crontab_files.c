@@ -85,7 +85,8 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
     return 0;
 }
 
-/* Returns the identity of standard input, which is assumed to be the caller's `crontab -l`. */
+/* Returns the file name under which a crontab from standard input is recorded. The input is assumed
+ * to be the output of the current user's `crontab -l`. */
 static const char *own_crontab(struct arena *arena) {
     const struct passwd *pw = getpwuid(geteuid());
 
@@ -199,7 +200,8 @@ int crontab_files_column(const struct crontab_file *f, const char *text, const c
         if (strcmp(word, "root") != 0 && !getpwnam(word)) {
             if (!could_be_user(word) || is_program(word))
                 continue;
-            /* The word may be a user on another machine. That is likely if a command follows it. */
+            /* The word is not a local user, but it may be a user on another machine. Treat it as
+             * ambiguous only if the next word looks like a command. */
             if (!strpbrk(next, "/$(") && !is_program(next)) {
                 if (!noted)
                     fprintf(stderr,

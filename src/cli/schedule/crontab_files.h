@@ -15,9 +15,11 @@ struct crontab_file {
 };
 
 struct crontab_files {
-    struct crontab_file *items; /* allocated in the arena, like all members */
+    struct crontab_file *items; /* allocated in the arena, as are all strings */
     size_t count;
-    const char **directories; /* directories given; files removed from them are pruned */
+    /* The directories that were named as arguments. If a file has been removed from one of them,
+     * the import deletes that file's schedules. */
+    const char **directories;
     size_t directories_count;
 };
 
@@ -35,7 +37,7 @@ int crontab_files_column(const struct crontab_file *f, const char *text, const c
 /* Returns true if @identity is one of @files, or a path directly in one of their directories. */
 bool crontab_files_have(const struct crontab_files *files, const char *identity);
 
-/* Returns the directories of @files that contain no crontab. The result has no files, but it has
- * the capacity for all files of @files. */
+/* Returns the directories of @files that contain no crontab. The file list of the result is empty,
+ * but is large enough for the caller to add every file of @files. */
 struct crontab_files crontab_files_empty_directories(const struct crontab_files *files,
                                                      struct arena *arena);

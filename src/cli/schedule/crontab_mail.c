@@ -63,7 +63,8 @@ static const char *create(const struct receivers *r, const char *address) {
 
     req.name = free_name(r, address);
     req.format = EMAIL;
-    req.address = (char *) (uintptr_t) address; /* packing does not modify it */
+    /* The cast is safe because serializing the request does not modify the string. */
+    req.address = (char *) (uintptr_t) address;
     req.only_named = true;
     if (!r->dry_run && cli_try(r->client, &req.base, &res, &e) != 0) {
         fprintf(stderr, "chronos: MAILTO %.256s: could not create a notifier: %s\n", address,
@@ -71,7 +72,8 @@ static const char *create(const struct receivers *r, const char *address) {
         return "";
     }
     fprintf(r->out, "+ notifier %s  emails %s when an entry fails\n", req.name, address);
-    return r->dry_run ? "" : req.name; /* a schedule can name only existing notifiers */
+    /* A dry run creates no notifier, and a schedule can name only notifiers that exist. */
+    return r->dry_run ? "" : req.name;
 }
 
 static const char *receiver(struct receivers *r, const char *address) {

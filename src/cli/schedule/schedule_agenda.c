@@ -9,7 +9,7 @@
 
 #define DAY_MS (24 * 3600 * 1000LL)
 #define RUNS_MAX 1000000
-#define FIRST_PAGE 25 /* covers a day of an hourly schedule */
+#define FIRST_PAGE 25 /* enough runs for one day of an hourly schedule */
 #define PAGE 1000
 #define COMMAND_BYTES 1024
 

@@ -4,9 +4,10 @@
 
 #include "cli/must.h"
 
-#define DEPTH_MAX 100 /* the cluster allows no longer dependency chain */
+#define DEPTH_MAX 100 /* the longest dependency chain that the cluster allows */
 
-/* Returns the index of the deepest upstream of schedule @i, or SIZE_MAX if @l contains none. */
+/* Returns the index in @l of the upstream of schedule @i that has the greatest depth. Returns
+ * SIZE_MAX if @l contains none of its upstreams. */
 static size_t latest_before(const struct schedule_list *l, const uint32_t *depths, size_t i) {
     size_t latest = SIZE_MAX;
 
@@ -27,7 +28,7 @@ static void tell_cycle(const struct schedule_list *l, const uint32_t *depths, si
     size_t first;
 
     for (size_t steps = 0; steps < DEPTH_MAX && i != SIZE_MAX; steps++)
-        i = latest_before(l, depths, i); /* enter the cycle */
+        i = latest_before(l, depths, i); /* if there is a cycle, this ends inside it */
     first = i;
     text = i != SIZE_MAX ? l->items[i]->name : "";
     for (size_t steps = 0; steps < DEPTH_MAX && i != SIZE_MAX; steps++) {

@@ -35,12 +35,13 @@ static bool leaves_range(const char *item, const char *slash, size_t field) {
     int used = 0;
 
     if (item[0] != '*' && sscanf(item, "%u-%u/", &lo, &hi) != 2)
-        return false; /* the range uses names */
+        return false; /* the range uses names, such as mon-fri */
     return sscanf(slash, "/%u%n", &step, &used) == 1 && !slash[used] && hi >= lo && step > hi - lo;
 }
 
-/* Appends one list item of a field. @alone means that removing a star from this field cannot change
- * how day of month and weekday combine. Returns NULL or an error message. */
+/* Appends one comma-separated item of a time field. @alone is true if a "*" in this field may be
+ * replaced with a number. That is not always so for the day of month and the weekday, because cron
+ * combines those two differently if one starts with "*". Returns NULL or an error message. */
 static const char *add_item(const char *item, size_t field, bool alone, struct buf *out) {
     const char *slash = strchr(item, '/');
     unsigned lo = lowest[field];
@@ -53,7 +54,8 @@ static const char *add_item(const char *item, size_t field, bool alone, struct b
         return NULL;
     }
     must_print(out, "%s", item);
-    if (item[0] == '?' && field <= HOUR) /* some crons pick one value for ?, and others all */
+    /* Cron implementations disagree on "?": some pick one value, and others match all values. */
+    if (item[0] == '?' && field <= HOUR)
         return "cron does not support ?; use * for all values";
     if (!slash || item[0] == '*' || memchr(item, '-', (size_t) (slash - item)))
         return NULL;

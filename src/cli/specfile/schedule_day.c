@@ -33,8 +33,9 @@ static int load_zone(const char *name, struct tz **ret, struct errtext *reterr) 
     return 1;
 }
 
-/* Returns the instant at which the zone's clocks show @local, which is in seconds as if it were
- * UTC. If a clock change skips that time, returns the instant of the change. */
+/* Returns the Unix time at which the clocks in zone @z show @local. @local is a local date and
+ * time, converted to seconds as if it were UTC. If a clock change skips that local time, returns
+ * the time of the change. */
 static int64_t begin_of(const struct tz *z, int64_t local) {
     int64_t first = local - z->changes[tz_find(z, local)].offset;
     int64_t second = local - z->changes[tz_find(z, first)].offset;

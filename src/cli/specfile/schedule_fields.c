@@ -1,5 +1,6 @@
-/* The tables that give each field of a schedule or job its option, its YAML key and its line in
- * `get`. They are generated from the @option annotations in proto/. See schedule_text.h. */
+/* The tables that map each field of a schedule or job to its command-line option, its YAML key and
+ * its line in the output of `get`. They are generated from the @option annotations in proto/. See
+ * schedule_text.h. */
 #include "cli/specfile/schedule_text.h"
 
 #include <string.h>
@@ -32,6 +33,6 @@ const struct schedule_field *schedule_field_of(const char *key, bool job) {
         job ? schedule_field_find(schedule_job_fields, schedule_job_fields_count, key)
             : schedule_field_find(schedule_fields, schedule_fields_count, key);
 
-    ASSERT(f); /* the tables are constant */
+    ASSERT(f); /* the tables are constant, so an unknown key is a bug */
     return f;
 }

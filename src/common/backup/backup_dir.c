@@ -219,7 +219,7 @@ int backup_dir_publish(const char *dir, const struct backup_name *n, struct errt
 
 struct rotation {
     const struct backup_name *newest;
-    uint64_t *numbers; /* of all backups except the newest */
+    uint64_t *numbers; /* the numbers of all backups except the newest */
     size_t count, cap;
     uint64_t oldest_kept;
     unsigned removed;
@@ -233,7 +233,7 @@ static void collect(void *arg, int fd, const char *file, const struct backup_nam
     if (n->number == t->newest->number)
         return;
     if (ARRAY_RESERVE(t->numbers, t->cap, t->count + 1) < 0)
-        return; /* an incomplete list only causes fewer removals */
+        return; /* out of memory; this is safe, because fewer backups are removed */
     t->numbers[t->count++] = n->number;
 }
 

@@ -42,10 +42,10 @@ void backup_dir_partial(const char *dir, const struct backup_name *n, char *out,
 int backup_dir_publish(const char *dir, const struct backup_name *n,
                        struct errtext *reterr) _must_check_;
 
-/* Rotates the backups of cluster @n->id after @n was published. Keeps the newest @keep backups,
- * including @n. Also removes unfinished files that are from the node of @n or more than a day older
- * than @n. Failed removals are retried at the next rotation. Returns the number of backups
- * removed. */
+/* Rotates the backups of cluster @n->id after the backup @n was published. Keeps the newest @keep
+ * backups, including @n. Also removes unfinished files that were written by the same node as @n or
+ * are more than a day older than @n. Failed removals are retried at the next rotation. Returns the
+ * number of backups removed. */
 unsigned backup_dir_rotate(const char *dir, const struct backup_name *n, uint64_t keep);
 /* Removes the unfinished files of a node. Call it when that node starts. */
 void backup_dir_clean(const char *dir, const char *id, uint64_t node_id);

@@ -40,6 +40,6 @@ int64_t backup_times_overdue(const struct backup_times *t, int64_t last_s) {
     int64_t first = next(t, last_s), second = first < CRON_NEVER ? next(t, first) : CRON_NEVER;
 
     if (second == CRON_NEVER)
-        return CRON_NEVER; /* the expression has run out of years */
+        return CRON_NEVER; /* the schedule does not fire twice more */
     return MAX(second, last_s + 2 * (second - first));
 }

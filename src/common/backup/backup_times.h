@@ -17,9 +17,10 @@ int backup_times_init(struct backup_times *t, const char *text,
                       struct errtext *reterr) _must_check_;
 void backup_times_done(struct backup_times *t); /* accepts a zeroed struct */
 
-/* Returns true if a backup is due. @last_s is the Unix time of the newest backup. If it is more
- * than a minute after @now_s, it came from a clock that was ahead, and a backup is due. */
+/* Returns true if a backup is due. @last_s is the Unix time of the newest backup. If @last_s is
+ * more than a minute after @now_s, it came from a clock that was ahead, and a backup is due. */
 bool backup_times_due(const struct backup_times *t, int64_t last_s, int64_t now_s);
-/* Returns the time at which a backup taken at @last_s becomes too old. That is twice the interval
- * after it, but not before two scheduled times have passed, because a schedule may have gaps. */
+/* Returns the time at which a backup taken at @last_s becomes too old. That is two schedule
+ * intervals after @last_s. Because a schedule may have long gaps, it is never before the second
+ * scheduled time after @last_s. */
 int64_t backup_times_overdue(const struct backup_times *t, int64_t last_s);

@@ -11,7 +11,7 @@ const struct call_rule *call_rule_of(const char *path) {
 
     while (i < ARRAY_LEN(rules) && strcmp(rules[i].path, path) != 0)
         i++;
-    ASSERT(i < ARRAY_LEN(rules)); /* the path is not a method of the schemas */
+    ASSERT(i < ARRAY_LEN(rules)); /* fails if @path is not a method defined in proto/ */
     return &rules[i];
 }
 
@@ -55,8 +55,9 @@ bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *
     return false;
 }
 
-/* A code without a reason comes from an older node or from the transport. After a broken
- * connection, it is unknown how far the request got. */
+/* If the response has a reason, the reason decides. A response without one comes from an older node
+ * or from the transport, so only the status code is available. After a broken connection, the
+ * request may or may not have been executed. */
 bool call_rule_nothing_done(const struct call_answer *a) {
     if (a->reason != RPC_REASON_NONE)
         return rpc_reason_row(a->reason)->nothing_done;
@@ -65,7 +66,8 @@ bool call_rule_nothing_done(const struct call_answer *a) {
     case RPC_NOT_FOUND:
     case RPC_ALREADY_EXISTS:
     case RPC_PERMISSION_DENIED:
-    case RPC_RESOURCE_EXHAUSTED: /* too large or, with a hint, an older node is full */
+    /* The request was too large or, if there is a retry delay, an older node is overloaded. */
+    case RPC_RESOURCE_EXHAUSTED:
     case RPC_FAILED_PRECONDITION:
     case RPC_ABORTED:
     case RPC_OUT_OF_RANGE:
@@ -119,10 +121,12 @@ bool call_rule_settles(const struct call_rule *rule, enum rpc_code code) {
     switch (code) {
     case RPC_INVALID_ARGUMENT:
     case RPC_ALREADY_EXISTS:
-        return true; /* the first try would have failed in the same way */
+        return true; /* the earlier try would have failed in the same way */
     case RPC_NOT_FOUND:
     case RPC_FAILED_PRECONDITION:
-        return rule->kind == CALL_SETS; /* the error reveals the current state */
+        /* For an idempotent call, the error reports the current state, whatever the earlier try
+         * did. */
+        return rule->kind == CALL_SETS;
     case RPC_OK:
     case RPC_CANCELLED:
     case RPC_UNKNOWN:

@@ -14,18 +14,19 @@
 /* The effect of sending a request twice. */
 enum call_kind {
     CALL_READS, /* read-only */
-    CALL_SETS,  /* idempotent: sets a state, or names the version that it changes */
+    CALL_SETS,  /* idempotent: it sets a value, or names the version to change */
     CALL_KEYED, /* idempotent only with an idempotency key */
     CALL_MOVES, /* idempotent only if the request names its target */
 };
 
 struct call_rule {
-    const char *path; /* "/chronos.v1.JobService/SubmitJob" */
+    const char *path; /* such as "/chronos.v1.JobService/SubmitJob" */
     enum call_kind kind;
-    const char *look; /* the command that shows the call's outcome; NULL for reads */
+    /* The CLI command with which a user can check whether the call took effect. NULL for reads. */
+    const char *look;
 };
 
-/* Returns the rule of a method. @path must name a method of the schemas. */
+/* Returns the retry rule of a method. @path must name a method that is defined in proto/. */
 const struct call_rule *call_rule_of(const char *path);
 /* Returns true if it is safe to execute @request twice. */
 bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *request);
@@ -39,14 +40,15 @@ struct call_answer {
 
 enum call_next {
     CALL_GIVE_UP,
-    CALL_SAME_NODE,   /* after a pause */
+    CALL_SAME_NODE,   /* retry on the same node, after a pause */
     CALL_NEXT_NODE,   /* cycle through the nodes, with pauses */
-    CALL_ONCE_AROUND, /* try each other node once; all may fail in the same way */
+    CALL_ONCE_AROUND, /* try each other node once, then give up */
 };
 
 /* Returns true if the try certainly had no effect. */
 bool call_rule_nothing_done(const struct call_answer *a);
 enum call_next call_rule_next(const struct call_answer *a, bool repeatable);
-/* Returns true if a rejection with @code settles the outcome of an earlier try whose outcome was
- * unknown. If not, the earlier try may have taken effect. */
+/* Called when a try had an unknown outcome and a later try was rejected with @code. Returns true if
+ * the rejection can be reported as the result of the whole call. If it returns false, the outcome
+ * remains unknown, because the earlier try may have taken effect. */
 bool call_rule_settles(const struct call_rule *rule, enum rpc_code code);

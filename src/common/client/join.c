@@ -26,7 +26,7 @@ struct joining {
     struct rpc_client *client;
     struct rpc_channel *channels[ADDRESSES_MAX];
     size_t channels_count;
-    size_t strangers;      /* addresses that presented another CA in this round */
+    size_t strangers;      /* addresses that presented a different CA in this round */
     struct bytes *request; /* owned */
     bool answered;
     enum rpc_code code;
@@ -67,7 +67,9 @@ static bool is_final(const struct joining *j) {
 
 static void on_pause_over(uv_timer_t *t) {
     *(bool *) t->data = true;
-    uv_stop(t->loop); /* libuv also runs timers before it polls, and would then block */
+    /* libuv also runs timers before it polls for I/O. Without uv_stop(), uv_run() would then block
+     * in the poll although the pause is over. */
+    uv_stop(t->loop);
 }
 
 static void pause_a_little(struct joining *j) {
@@ -80,12 +82,14 @@ static void pause_a_little(struct joining *j) {
     while (!over)
         (void) uv_run(&j->loop, UV_RUN_ONCE);
     uv_close((uv_handle_t *) &t, NULL);
-    (void) uv_run(&j->loop, UV_RUN_NOWAIT); /* finish the close: the timer is on the stack */
+    /* Complete the close before returning, because the timer is on the stack. */
+    (void) uv_run(&j->loop, UV_RUN_NOWAIT);
 }
 
-/* Returns ERR_FOREIGN if the failed try at address @at ends the join, or 0 to keep trying. One
- * address may have been reused by another cluster. If all of them present another CA, the token
- * belongs to a different cluster. */
+/* Decides whether to continue after a failed try at address number @at. Returns 0 to keep trying,
+ * or ERR_FOREIGN to give up. One address that presents a different CA is not a reason to give up,
+ * because another cluster may have reused it. If all addresses do, the token belongs to a different
+ * cluster. */
 static int check_refusal(struct joining *j, size_t at, struct errtext *reterr) {
     if (at == 0)
         j->strangers = 0;
@@ -153,7 +157,8 @@ static int make_request(struct joining *j, const struct join_token *t, struct er
                                : CHRONOS__V1__MACHINE_KIND__MACHINE_NODE;
     req.certificate_request = signing;
     req.node_id = self->node_id;
-    req.hosts = (char **) (uintptr_t) self->hosts; /* packing does not modify them */
+    /* The cast is safe because serializing the request does not modify the strings. */
+    req.hosts = (char **) (uintptr_t) self->hosts;
     req.n_hosts = self->hosts_count;
     req.worker_id = (char *) (uintptr_t) (self->worker_id ? self->worker_id : "");
     j->request = bytes_new(chronos__v1__join_request__get_packed_size(&req));
@@ -179,8 +184,8 @@ static int open_channels(struct joining *j, const char *addresses, struct errtex
     return 0;
 }
 
-/* Stores the response. The certificate is written last, because its presence means that the other
- * files exist. */
+/* Writes the certificates in the response to disk. This machine's own certificate is written last,
+ * because its presence is taken to mean that the other files exist. */
 static int keep(const struct joining *j, struct errtext *reterr) {
     const Chronos__V1__JoinResponse *res = j->response;
     int r = pki_dir_write(j->dir, PKI_CA_CERT, res->authority, reterr);

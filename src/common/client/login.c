@@ -128,12 +128,14 @@ static bool is_for(const struct login *l, const char *given) {
 
 static void set(const char *name, const char *value) {
     if (value[0] != '\0')
-        (void) setenv(name, value, 0); /* if this fails, the node reports a missing token */
+        /* A failure can be ignored: the node then rejects the call for lack of a token. */
+        (void) setenv(name, value, 0);
 }
 
-/* Returns true if it is safe to send the token to the node of @dir. If the node is stopped, another
- * process could listen on its port and learn the token. TLS prevents that, so a service with a CA
- * certificate counts even while it restarts. */
+/* Returns true if it is safe to send the token to the node whose data directory is @dir. If the
+ * node is stopped, another process could listen on its port and learn the token, so the node must
+ * be running. The exception is a system service that has a CA certificate: TLS authenticates that
+ * node, so it is accepted even while it restarts. */
 static bool is_node(const char *dir) {
     return sibling_pid(dir, "server.pid") != 0 ||
            (strcmp(dir, SERVICE_DATA_DIR) == 0 &&

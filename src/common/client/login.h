@@ -15,7 +15,7 @@
 
 struct login {
     char address[LOGIN_ADDRESS_BYTES]; /* "host:port[,...]" */
-    char ca[PATH_MAX];                 /* "" if TLS was off or CHRONOS_TLS_CA names the CA */
+    char ca[PATH_MAX];                 /* CHRONOS_TLS_CA at the time of login, or "" */
     char token[TOKEN_TEXT_BYTES];
 };
 

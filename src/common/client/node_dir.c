@@ -25,7 +25,8 @@ static bool path_of(const char *dir, const char *name, char out[PATH_MAX]) {
     return n > 0 && n < PATH_MAX && access(out, R_OK) == 0;
 }
 
-/* If setenv() runs out of memory, the node reports a missing certificate or token. */
+/* A failure of setenv() can be ignored: the node then rejects the call for lack of a certificate or
+ * token. */
 static void set(const char *name, const char *value) {
     (void) setenv(name, value, 0);
 }

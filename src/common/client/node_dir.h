@@ -6,8 +6,8 @@
 
 #include <stddef.h>
 
-/* Reads the advertised "host:port" of the node in @dir. Returns false if no node has served
- * there. */
+/* Reads the advertised "host:port" of the node whose data directory is @dir. Returns false if no
+ * node has recorded an address there. */
 bool node_dir_address(const char *dir, char *out, size_t bytes) _must_check_;
 /* Sets CHRONOS_TLS_* to the node's cluster-issued certificates, if there are any. Variables that
  * are already set are kept. */

@@ -27,13 +27,16 @@ bool retry_next(struct retry *r, struct mono now, const struct retry_answer *a, 
         for (uint32_t i = 1; i < round && step < RETRY_CAP_MS; i++)
             step *= 2;
         step = MIN(step, (uint64_t) RETRY_CAP_MS);
-        /* Half fixed, half random: clients that failed together do not return together. */
+        /* Randomize half of the delay, so that clients that failed together do not all retry at the
+         * same time. */
         delay = step / 2 + rng_below(&r->rng, step / 2 + 1);
     }
-    /* The hint is about the node that gave it; one that was not asked yet need not wait. */
+    /* The retry delay in a response applies only to the node that sent it. Ignore it if the next
+     * try goes to a node that has not been asked in this round. */
     if (a->next == CALL_SAME_NODE || r->attempts % nodes == 0)
         delay = MAX(delay, a->retry_after_ms);
-    /* A try without time for an answer would turn what a node has said into "outcome unknown". */
+    /* Do not start a try that has too little time left for a response. It would time out, and
+     * "outcome unknown" would replace the definite error that a node has already returned. */
     if (a->was_slow || delay > 0)
         least = RETRY_LEAST_MS;
     if (mono_reached(mono_add_ms(now, delay + least), r->deadline))

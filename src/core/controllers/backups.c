@@ -6,7 +6,7 @@
 #include <string.h>
 
 struct backups {
-    struct backup_known last; /* its number is 0 if no backup is known */
+    struct backup_known last; /* the newest known backup; last.number is 0 if there is none */
     char alarm[400];          /* "" if there is no alarm */
     Chronos__Internal__V1__BackupFacts facts;
 };
@@ -52,7 +52,8 @@ static void tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts) {
     f->at_ms = b->at_ms;
     f->node_id = b->node_id;
     f->bytes = b->bytes;
-    f->file = (char *) (uintptr_t) b->file; /* packing does not modify it */
+    /* The cast is safe because serializing the message does not modify the string. */
+    f->file = (char *) (uintptr_t) b->file;
     facts->last_backup = f;
 }
 
@@ -85,7 +86,8 @@ static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
     chronos__v1__backup_status__init(s->last_backup);
     s->last_backup->at_ms = b->at_ms;
     s->last_backup->node_id = b->node_id;
-    s->last_backup->file = (char *) (uintptr_t) b->file; /* packing does not modify it */
+    /* The cast is safe because serializing the message does not modify the string. */
+    s->last_backup->file = (char *) (uintptr_t) b->file;
     s->last_backup->bytes = b->bytes;
     s->last_backup->number = b->number;
     return true;

@@ -1,9 +1,10 @@
 /* Acknowledges worker heartbeats on the leader.
  *
  * An acknowledgment renews the worker's lease, during which the worker may start its assigned jobs.
- * Only the node that tracks that lease may therefore send it. A partitioned leader keeps running
- * briefly after a new leader has started timing the lease. If it acknowledged heartbeats, the
- * worker's lease would outlast the time that the new leader waits before reassigning the job.
+ * Only the current leader, which times the leases, may therefore send one. A partitioned leader
+ * keeps running briefly after a new leader has started timing the lease. If it acknowledged
+ * heartbeats, the worker's lease would outlast the time that the new leader waits before
+ * reassigning the job.
  *
  * The leader therefore first confirms its leadership with a quorum, once for all queued heartbeats.
  * This also ensures that all earlier entries about the worker are applied. Thread: the loop. */
@@ -19,7 +20,8 @@
 #include <string.h>
 
 #define FIELD_BEAT_ACK 6
-#define BEATS_MAX FSM_WORKERS_MAX /* a worker rarely has more than one queued */
+/* Maximum number of queued heartbeats. A worker rarely has more than one in the queue. */
+#define BEATS_MAX FSM_WORKERS_MAX
 
 struct beat {
     uint64_t node; /* the node that the worker is connected to */
@@ -33,7 +35,9 @@ struct beats {
     size_t cap;
     uint64_t term; /* term of the last leadership check */
     size_t count;
-    size_t asked; /* the first `asked` items wait for the check in flight */
+    /* The number of items, from the start of the queue, that wait for the leadership check in
+     * progress. */
+    size_t asked;
 };
 
 static struct beats *beats_of(const struct replica *r) {
@@ -45,16 +49,18 @@ static void answer(struct replica *r, const struct beat *x) {
 
     if (!leases_hold(r, x->worker_id, x->incarnation))
         return; /* the worker was lost in the meantime */
-    /* The acknowledgment tells a stopping worker that it will get no more jobs, so mark the lease
-     * first. The lease may be newer than the heartbeat, which can wait here during an election or
-     * until the worker's registration is applied. */
+    /* The acknowledgment tells a stopping worker that it will get no more jobs, so mark its lease
+     * as draining first. Marking it when the heartbeat arrived is not enough: the lease may have
+     * been created later, while the heartbeat was queued during an election or before the worker's
+     * registration was applied. */
     if (x->draining)
         leases_drain(r, x->worker_id);
     if (x->node == replica_settings(r)->id) {
         worker_session_beaten(r, x->worker_id, x->incarnation, x->sequence);
         return;
     }
-    ack.worker_id = (char *) (uintptr_t) x->worker_id; /* packing does not modify it */
+    /* The cast is safe because serializing the message does not modify the string. */
+    ack.worker_id = (char *) (uintptr_t) x->worker_id;
     ack.incarnation = x->incarnation;
     ack.sequence = x->sequence;
     replica_tell_peer(r, x->node, FIELD_BEAT_ACK, &ack.base);
@@ -67,7 +73,8 @@ static void on_confirmed(void *arg, enum replica_status status, uint64_t index) 
 
     (void) index;
     b->asked = 0;
-    /* If the term has changed, the read may have been confirmed by another leader. */
+    /* The leadership check is a linearizable read. If the term has changed, another leader may have
+     * confirmed that read, so it proves nothing about this node. */
     for (size_t i = 0; i < asked && status == REPLICA_OK && replica_is_leader(r) &&
                        raft_term(replica_raft(r)) == b->term;
          i++)
@@ -92,7 +99,8 @@ static void turn(struct replica *r) {
     if (replica_read(r, MONO_NEVER, on_confirmed, r) == 0)
         b->asked = b->count;
     else
-        /* Too many reads, or out of memory; the workers will send new heartbeats soon. */
+        /* Too many reads are pending, or memory ran out. Drop the heartbeats; the workers will send
+         * new ones soon. */
         b->count = 0;
 }
 

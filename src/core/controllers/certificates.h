@@ -1,5 +1,5 @@
-/* The alarm for a certificate that expires soon and has not been replaced. The host reads the
- * certificates (src/server/server_tls.c). Thread: the loop. */
+/* Holds the alarm for a certificate that expires soon and has not been replaced.
+ * src/server/server_tls.c checks the certificates and sets the alarm. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"

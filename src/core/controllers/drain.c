@@ -11,7 +11,9 @@
 #define DRAIN_RETRY_MS 500
 
 struct drain {
-    struct mono retry_at; /* MONO_NEVER unless this node is the leader and is drained */
+    /* When to try the leadership transfer again. MONO_NEVER unless this node is the leader and is
+     * drained. */
+    struct mono retry_at;
 };
 
 static struct drain *drain_of(const struct replica *r) {

@@ -45,8 +45,9 @@ static void turn(struct replica *r) {
     int rc;
 
     d->at = MONO_NEVER;
-    /* While a clock step is unapplied, the current time is uncertain, so no timer fires. Applying
-     * the step triggers another turn, and so does the completion of a proposal. */
+    /* While a log entry that steps the cluster time is not applied yet, the current time is
+     * uncertain, so no timer fires. No deadline is needed here: this function runs again when that
+     * entry is applied or a proposal completes. */
     if (due_ms == INT64_MAX || !replica_leads(r) || d->in_flight || replica_wall_steps(r))
         return;
     now = replica_wall_at(r, &d->at);

@@ -1,5 +1,5 @@
-/* Counts schedule ticks for metrics, and tells the job counters (core/fsm/jobs/tally.h) which term
- * to count.
+/* Counts schedule ticks for metrics. Also tells the job counters (core/fsm/jobs/tally.h) in which
+ * Raft term this node is the leader.
  *
  * An entry is counted by the leader of its term, when that node applies it. If the leader fails
  * before applying an entry, no node counts it. A few events can thus be missed, but none is counted
@@ -23,7 +23,8 @@ const struct tick_figures *figures_of_ticks(const struct replica *r) {
 static void count(struct tick_figures *f, const struct fsm_tick *t, int64_t now_ms) {
     size_t reason = (size_t) t->reason < FIGURES_REASONS ? (size_t) t->reason : 0;
 
-    if (t->waiting) /* it is reported again with its final outcome */
+    /* A waiting tick is reported again with its final outcome, and is counted then. */
+    if (t->waiting)
         return;
     *(t->fired ? &f->fired[reason] : &f->not_run[reason]) += t->count;
     if (t->fired && (t->reason == REASON(ON_TIME) || t->reason == REASON(FAILOVER) ||

@@ -1,8 +1,8 @@
 /* Sends heartbeats to an external monitor. The leader requests a URL every minute for as long as it
  * can commit entries, and the monitor raises an alarm if the requests stop.
  *
- * Before each request the leader commits one entry. It uses DueJobs, which changes nothing if no
- * timer has expired. Thread: the loop. */
+ * Before each request, the leader proves that it has a quorum by committing one log entry. The
+ * entry is a DueJobs command, which changes nothing if no timer has expired. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
@@ -14,7 +14,7 @@
 #define AGAIN_MS 5000 /* retry delay if the commit fails or the request cannot start */
 
 struct heartbeat {
-    bool busy;       /* a heartbeat is in progress; it may outlast the leadership */
+    bool busy;       /* a heartbeat is in progress, even if leadership was since lost */
     struct mono at;  /* time of the next heartbeat */
     char alarm[320]; /* "" if there is no alarm */
 };
@@ -63,7 +63,7 @@ static int propose(struct replica *r) {
 
 static bool is_on(const struct replica *r) {
     return replica_settings(r)->heartbeat_url && replica_env(r)->sender.send && replica_leads(r) &&
-           fsm_feature_level(replica_fsm(r)) >= 2; /* required by DueJobs */
+           fsm_feature_level(replica_fsm(r)) >= 2; /* DueJobs needs level 2 */
 }
 
 static void turn(struct replica *r) {

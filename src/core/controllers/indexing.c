@@ -1,8 +1,8 @@
 /* Adds older jobs to this node's job index (core/fsm/index/find.h).
  *
  * Jobs that were stored by an older release or received in a snapshot are not indexed at first.
- * They are added about 100 at a time, so that the event loop does not stall. Until then, list
- * queries scan them. Thread: the loop. */
+ * They are added about 100 at a time, so that the event loop does not stall. Until a job is
+ * indexed, list queries find it by scanning the job records. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/index/find.h"

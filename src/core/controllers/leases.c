@@ -1,10 +1,10 @@
 /* Tracks worker leases on the leader's monotonic clock.
  *
  * If a worker sends no heartbeat for a whole lease, the leader proposes LoseWorker. Only that entry
- * makes the worker lost; the passage of time alone does not. The worker keeps the attempts that
- * have a longer lost-worker timeout, and LoseWorker is proposed again when the next of those
- * expires. A new leader does not know the time of a worker's last heartbeat, so it restarts all
- * timeouts. Thread: the loop. */
+ * makes the worker lost; the passage of time alone does not. A lost worker keeps the attempts whose
+ * lost-worker timeout is longer than the lease, and LoseWorker is proposed again each time one of
+ * those timeouts expires. A new leader does not know the time of a worker's last heartbeat, so it
+ * restarts all timeouts. Thread: the loop. */
 #include "core/controllers/leases.h"
 
 #include "core/controllers/beats.h"
@@ -23,20 +23,22 @@
 #define LOOK_AGAIN_MS (24 * 3600 * 1000LL) /* maximum time between checks of a lost worker */
 
 struct lease {
-    char *worker_id; /* owned; key of the map */
+    char *worker_id; /* owned; also the key in leases.by_worker */
     uint64_t incarnation;
     uint64_t registered_index; /* log index of the registration that the lease belongs to */
     struct mono last_beat;
     bool beaten;   /* a heartbeat or registration arrived in this leader's term */
     bool losing;   /* a LoseWorker proposal is in flight */
     bool draining; /* this worker process is stopping and accepts no more jobs */
-    char *trouble; /* owned; the worker's reason why it cannot start jobs, or NULL */
+    char *trouble; /* owned; why the worker reports that it cannot start jobs, or NULL */
 };
 
 struct leases {
     struct bytesmap by_worker; /* worker id -> struct lease */
     struct mono check_at;
-    struct mono before_over; /* when jobs from before a restore are released, or MONO_NEVER */
+    /* When jobs that were restored from a backup may be assigned again, or MONO_NEVER if they are
+     * not being held. See before_over(). */
+    struct mono before_over;
 };
 
 static struct leases *leases_of(const struct replica *r) {
@@ -82,7 +84,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
             return NULL;
         }
     }
-    if (l->incarnation != w->incarnation) { /* a new process: forget the old one's status */
+    if (l->incarnation != w->incarnation) { /* the worker has restarted: reset its status */
         l->draining = false;
         free(l->trouble);
         l->trouble = NULL;
@@ -96,14 +98,14 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
     return l;
 }
 
-/* Returns the time until which jobs from before a restore must be held, or MONO_NEVER if they need
- * not be.
+/* Returns the time until which jobs that were restored from a backup must not be assigned, or
+ * MONO_NEVER if there is no need to wait.
  *
  * A backup does not record the assignments that were made after it was taken. Workers keep running
- * those jobs until they connect to the restored cluster, which stops them, or until their
- * lost-worker timeout expires. The old cluster had stopped when this one was created, so the
- * timeout is counted from that time, which is derived from this cluster's first log index. If the
- * clock is wrong, the wait is still at most one full timeout. */
+ * those jobs until they connect to the restored cluster, which stops the jobs, or until the
+ * lost-worker timeout expires. The old cluster had already stopped when this one was created, so
+ * the timeout is counted from this cluster's creation time, which is derived from its first log
+ * index. If the clock is wrong, the wait is still at most one full timeout. */
 static struct mono before_over(const struct replica *r) {
     const struct numbers_known began = {.greatest = fsm_begun_index(replica_fsm(r))};
     uint64_t borne_ns = MAX(lease_ns(r), replica_settings(r)->worker_lost_after_ns);
@@ -133,7 +135,8 @@ static int leases_init(struct replica *r) {
     return 0;
 }
 
-/* Rebuilds the leases after a leadership change or a snapshot. Only the leader has leases. */
+/* Rebuilds the leases after leadership changes or a snapshot is installed. Only the leader has
+ * leases. */
 static void leases_reset(struct replica *r) {
     struct leases *ls = leases_of(r);
 
@@ -156,9 +159,11 @@ static void leases_applied(struct replica *r, const struct fsm_output *out) {
         if (w->lost && w->running == 0)
             continue;
         if (w->lost)
-            leases_of(r)->check_at = replica_turn_at(r); /* another attempt may be due */
+            /* Check at once, because the timeout of another of the worker's attempts may have
+             * expired. */
+            leases_of(r)->check_at = replica_turn_at(r);
         if (l && l->registered_index == w->registered_index)
-            continue; /* it has not registered again, not even from the same process */
+            continue; /* no new registration, so the lease continues */
         l = lease_start(r, w);
         if (!l)
             replica_fail(r, -ENOMEM, "leases: out of memory");
@@ -312,9 +317,10 @@ static bool names_worker(struct slice command, const char *worker_id) {
     return found;
 }
 
-/* Returns true if the log has an unapplied registration of the worker, which counts as a heartbeat.
- * A LoseWorker entry after it would revoke the jobs assigned between the two entries, while the
- * worker runs them under its new lease. */
+/* Returns true if the log has a registration of the worker that is not applied yet. Such a
+ * registration counts as a heartbeat, and LoseWorker must not be appended after it. LoseWorker
+ * would revoke the jobs assigned between the two entries while the worker runs them under its new
+ * lease. */
 static bool said_hello(const struct replica *r, const char *worker_id) {
     for (uint64_t i = raft_last_index(replica_raft(r)); i >= replica_first_unapplied(r); i--) {
         struct slice command = replica_command_at(r, i);
@@ -360,7 +366,9 @@ static void leases_begin(struct replica *r) {
         scheduler_wake(r);
     }
     next = ls->before_over;
-    behind = !replica_offer_proposals(r); /* earlier proposals must precede LoseWorker */
+    /* Append the queued proposals to the log first, because they must precede LoseWorker. If some
+     * do not fit, LoseWorker is postponed. */
+    behind = !replica_offer_proposals(r);
     while ((s = bytesmap_next(&ls->by_worker, &pos))) {
         struct lease *l = s->value;
         const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), l->worker_id);
@@ -375,7 +383,8 @@ static void leases_begin(struct replica *r) {
             next = mono_min(next, mono_add_ms(replica_turn_at(r), 100));
     }
     ls->check_at = next;
-    (void) replica_offer_proposals(r); /* append LoseWorker ahead of any later proposal */
+    /* Append LoseWorker to the log now, ahead of any later proposal. */
+    (void) replica_offer_proposals(r);
 }
 
 static struct mono leases_deadline(const struct replica *r) {
@@ -436,7 +445,8 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->silent_since_ms = w->silent_since_ms;
         if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
             st->version = rec->version;
-            /* The two map entries have the same fields, but protobuf-c gives each its own type. */
+            /* Copy the labels one by one. The two map entry types have the same fields, but
+             * protobuf-c generates a separate C type for each. */
             st->n_labels = 0;
             st->labels = arena_alloc(a, (rec->n_labels + 1) * sizeof(*st->labels));
             for (size_t i = 0; st->labels && i < rec->n_labels; i++) {

@@ -18,13 +18,15 @@ bool leases_draining(struct replica *r, const struct fsm_worker *w);
  * or if this node is not the leader. */
 const char *leases_trouble(struct replica *r, const struct fsm_worker *w);
 /* Returns the worker's state as shown in the cluster status: "live", "draining", "held_off",
- * "awaited", "unreachable" or "lost". Only the leader knows that a worker is held off or is
- * draining on its own initiative. */
+ * "awaited", "unreachable" or "lost". "held_off" means that the worker reports that it cannot start
+ * jobs, and "awaited" that it has not registered since a restore. Only the leader knows that a
+ * worker is held off or has started draining without an operator's request. */
 const char *leases_state(struct replica *r, const struct fsm_worker *w);
 /* On the leader of a restored cluster, returns the highest job number that may still be running on
  * a worker of the old cluster, assigned after the backup was taken. Returns 0 if no such job can be
  * running. */
 uint64_t leases_jobs_before(const struct replica *r);
-/* Returns the maximum remaining time for which the job is held for that reason. Returns 0 if it is
- * not held, or if this node is not the leader. */
+/* Returns the maximum time for which the job must still wait because it may be running on a worker
+ * of the old cluster (see leases_jobs_before()). Returns 0 if the job need not wait, or if this
+ * node is not the leader. */
 int64_t leases_job_held_ms(const struct replica *r, uint64_t job_seq);

@@ -13,9 +13,11 @@ struct logs_chunk {
     uint64_t offset;
     struct slice data; /* valid only during the callback */
     bool end;          /* the last call; the stream is freed afterwards */
-    /* With `end`: NULL, or why the worker's copy is unavailable (use the stored tail). */
+    /* If `end` is set, this is NULL on success. Otherwise it explains why the worker cannot supply
+     * the output, and the caller should use the tail that is stored in the job's record. */
     const char *error;
-    /* With `error`: the worker reports that the attempt finished and left no output. */
+    /* Set together with `error` if the worker reports that the attempt finished and left no
+     * output. */
     bool nothing_kept;
 };
 typedef void (*logs_fn)(void *arg, const struct logs_chunk *chunk);

@@ -21,8 +21,8 @@
 struct draft {
     const struct notice_origin *origin;
     const notice *x;
-    struct notice_words words; /* the headline includes the size of a group */
-    const char *command;       /* as one line */
+    struct notice_words words; /* for grouped events, the headline includes their number */
+    const char *command;       /* the job's command, as one line */
     struct arena *arena;
 };
 
@@ -159,7 +159,8 @@ static bool has_markup(struct slice line) {
     return false;
 }
 
-/* Writes the chat message to @text. Users' text appears as code, unless it is free of markup. */
+/* Writes the chat message to @text, using @part as scratch space. User-supplied text that could
+ * contain markup is formatted as code, so that the chat service does not interpret it. */
 static int write_chat(const struct draft *d, struct buf *part, struct buf *text) {
     int r = write_headline(&d->words, part);
     bool code = r == 0 && has_markup(slice_of(part->data, part->len));
@@ -200,7 +201,8 @@ static int write_slack(const struct draft *d, struct buf *b) {
 
 /* ---- the complete message -------------------------------------------------------------------- */
 
-/* Returns the signing secret, followed by the previous one while a rotation is in progress. */
+/* Returns the signing secret. While a rotation is in progress, a space and the previous secret are
+ * appended. */
 static const char *secrets_of(const Chronos__Internal__V1__NotifierRecord *n, int64_t now_ms,
                               struct arena *a) {
     return n->old_secret[0] && now_ms < n->old_until_ms

@@ -12,11 +12,11 @@
 struct notice_origin {
     const uint8_t *cluster_id; /* 16 bytes */
     const char *cluster_name;  /* may be NULL */
-    const char *public_url;    /* of the dashboard; may be NULL */
+    const char *public_url;    /* URL of the dashboard; may be NULL */
 };
 
 /* Builds the message that sends notification @x to notifier @n at @now_ms, allocating it in @a.
- * Returns 0, -ENOMEM or ERR_LIMIT. */
+ * @steps_ms is fsm_clock_steps_ms(). Returns 0, -ENOMEM or ERR_LIMIT. */
 int notice_write(const struct notice_origin *origin, const Chronos__Internal__V1__NotifierRecord *n,
                  const Chronos__Internal__V1__NoticeRecord *x, int64_t now_ms, int64_t steps_ms,
                  struct arena *a, struct env_message *ret) _must_check_;

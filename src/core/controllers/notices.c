@@ -1,5 +1,6 @@
-/* Delivers queued notifications. The leader sends the oldest notification of each notifier, or
- * the one that may overtake it, and proposes SettleNotices with the outcome.
+/* Delivers queued notifications. The leader sends the oldest notification of each notifier, and
+ * proposes SettleNotices to record the outcome. If the receiver keeps rejecting the oldest
+ * notification, later ones may be sent ahead of it.
  *
  * Notifiers are served independently, so a slow one does not delay the others. If leadership
  * changes before the outcome is committed, the next leader sends the notification again with the
@@ -18,8 +19,11 @@
 #define NOTICE_ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
-/* FREE --send--> SENDING --answer--> TOLD --propose--> PROPOSED --applied--> FREE
- * TOLD, PROPOSED --no longer leader--> FREE */
+/* A lane is a slot for one delivery in progress. In state TOLD, the outcome of the delivery is
+ * known but has not been proposed yet.
+ *
+ *   FREE --send--> SENDING --response--> TOLD --propose--> PROPOSED --applied--> FREE
+ *   TOLD, PROPOSED --no longer leader--> FREE */
 enum lane_state { LANE_FREE, LANE_SENDING, LANE_TOLD, LANE_PROPOSED };
 
 struct lane {
@@ -120,8 +124,9 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     return rc;
 }
 
-/* Returns the delivery slot ("lane") that @n is using, or else a free one. Returns NULL if there is
- * none, because deliveries to deleted notifiers are still in progress. */
+/* Returns the delivery slot ("lane") that @n is using, or else a free one. Returns NULL if all
+ * slots are in use, which can happen while deliveries to deleted notifiers are still in
+ * progress. */
 static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
     struct lane *free = NULL;
 
@@ -134,8 +139,9 @@ static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
     return free;
 }
 
-/* Sends the oldest notification of @n if it is due, or else one that may overtake it. If there is
- * none, schedules the next check. */
+/* Sends the oldest notification of @n if it is due. If that one is waiting for a retry, sends
+ * n->ahead, a later notification that may go first. If nothing can be sent now, schedules the next
+ * check. */
 static void serve(struct replica *r, const struct fsm_notifier *n, struct wall now,
                   struct mono at) {
     struct notices *t = notices_of(r);

@@ -4,7 +4,8 @@
  * is made when that entry is applied. To avoid rereading millions of jobs, job numbers are divided
  * into ranges, each with the earliest time at which one of its jobs can be removed. A job is thus
  * read when it first becomes old enough, and again whenever its range is due. A new leader starts
- * with a single range, and never reads the jobs at its end that are too young. Thread: the loop. */
+ * with a single range and splits it while scanning. It does not read the newest jobs, which are too
+ * young to be removed. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
@@ -12,26 +13,29 @@
 #include <string.h>
 
 #define RANGES_MAX 4096
-#define RANGE_JOBS 1024 /* initial range size; doubles whenever the table is full */
+#define RANGE_JOBS 1024 /* jobs per range at first; doubles each time RANGES_MAX is reached */
 #define PAUSE_MS 20     /* pause between scans, which limits their CPU use */
 #define LOOK_AGAIN_MS (3600 * 1000LL)
-#define OVER_MS 1000 /* interval for batching removals while over a limit */
+/* The interval between batches of removals while a count or size limit is exceeded. */
+#define OVER_MS 1000
 
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
 struct range {
     uint64_t first_seq; /* the range ends where the next one starts */
-    int64_t due_ms;     /* in cluster time */
+    int64_t due_ms;     /* cluster time at which to scan the range again */
 };
 
 struct retention {
-    /* ascending; the first starts at 1 and the last is unbounded. */
+    /* Sorted by first_seq. The first range starts at job 1, and the last has no upper bound. */
     struct range ranges[RANGES_MAX];
     size_t count; /* 0 before initialization */
     size_t range_jobs;
-    struct mono next_at; /* MONO_NEVER if there is nothing to do until an entry is applied */
+    /* Time of the next scan, or MONO_NEVER if there is nothing to do until a log entry is
+     * applied. */
+    struct mono next_at;
 
-    /* The range being scanned. */
+    /* The scan in progress, if `looking` is true. `at` is the index of the range being scanned. */
     bool looking;
     size_t at;
     uint64_t from_seq;
@@ -44,7 +48,9 @@ struct retention {
     struct mono over_next_at;
 
     bool proposing;
-    uint64_t proposed_seq; /* one of the proposed jobs, which are all in one range */
+    /* One job of the pending RemoveJobs proposal. It identifies the range that contains all of the
+     * proposal's jobs. */
+    uint64_t proposed_seq;
 };
 
 static struct retention *retention_of(const struct replica *r) {
@@ -54,7 +60,8 @@ static struct retention *retention_of(const struct replica *r) {
 static int begin(struct replica *r) {
     struct retention *t = retention_of(r);
 
-    memset(t, 0, offsetof(struct retention, proposing)); /* a proposal may be outstanding */
+    /* Keep `proposing` and the fields after it, because a proposal may still be in flight. */
+    memset(t, 0, offsetof(struct retention, proposing));
     t->ranges[0] = (struct range){.first_seq = 1, .due_ms = INT64_MIN};
     t->count = 1;
     t->range_jobs = RANGE_JOBS;
@@ -139,8 +146,8 @@ static bool pick_due(struct retention *t, int64_t now_ms, int64_t *ret_ms) {
     return start(t, i);
 }
 
-/* Starts scanning the next range while over a limit. Returns false if all ranges have been
- * scanned. */
+/* Starts scanning the next range, whether or not it is due, because a count or size limit is
+ * exceeded. Returns false if all ranges have been scanned. */
 static bool pick_over(struct replica *r) {
     struct retention *t = retention_of(r);
 

@@ -1,7 +1,8 @@
-/* Rewinds the schedules whose watermark lies in the future because the clock was ahead. Otherwise
- * they would not fire until that time.
+/* Rewinds schedules after the clock was ahead. A schedule's watermark is the time up to which its
+ * ticks have been processed. If the watermark lies in the future, it is moved back, because
+ * otherwise the schedule would not fire until that time.
  *
- * The leader scans the schedules in slices and proposes RewindSchedules for a few at a time.
+ * The leader scans the schedules in batches and proposes RewindSchedules for a few at a time.
  * Applied rewinds are durable, so a new leader scans again and finds only the remainder. Thread:
  * the loop. */
 #include "core/controllers/duties.h"
@@ -13,14 +14,14 @@
 #include <stdlib.h>
 
 #define SLICE 4096   /* schedules examined per event-loop iteration */
-#define ITEMS_MAX 16 /* per command; each may rewrite a schedule's whole history */
+#define ITEMS_MAX 16 /* schedules per command; a rewind may rewrite a whole history */
 #define IN_FLIGHT_MAX 4
 
 struct rewinds {
     bool looking;     /* some schedules may need a rewind */
-    bool found;       /* this pass found some, so another pass follows */
+    bool found;       /* this pass found schedules to rewind, so another pass follows */
     size_t at;        /* position in the current pass; 0 at its start */
-    size_t in_flight; /* number of proposed commands */
+    size_t in_flight; /* RewindSchedules proposals that have not completed */
 };
 
 static struct rewinds *rewinds_of(const struct replica *r) {
@@ -44,7 +45,9 @@ static void applied(struct replica *r, const struct fsm_output *out) {
 
 struct rewind_arg {
     struct replica *replica;
-    uint64_t plan; /* keeps the ticker from deciding ticks of these schedules */
+    /* The handle from ticker_ahead(). Until it is passed to ticker_plan_done(), the ticker fires no
+     * ticks of the schedules that are being rewound. */
+    uint64_t plan;
 };
 
 static void done(void *arg, const struct replica_proposed *res) {

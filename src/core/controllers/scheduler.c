@@ -1,9 +1,13 @@
-/* The leader's scheduler loop, which plans job assignments and proposes them.
+/* The leader's scheduler loop, which assigns jobs to workers. A "plan" is a batch of assignments
+ * that is proposed as one log entry.
  *
- * The loop does not poll. A pass runs at the end of an event-loop iteration in which the plan may
- * have changed: a job became ready, a slot became free, a worker registered, this node became the
- * leader, or a plan was applied. If no job is waiting, speculative assignments ("offers") of free
- * slots are appended right after new submits, so that one commit covers both. Thread: the loop. */
+ * The loop does not poll. A pass runs at the end of an event-loop iteration in which a new
+ * assignment may have become possible: a job became ready, a slot became free, a worker registered,
+ * this node became the leader, or a plan was applied.
+ *
+ * If no job is waiting, the leader assigns free slots to new jobs speculatively, before their
+ * submit entries are applied. These assignments ("offers") are appended right after the submit
+ * entries, so that one commit covers both. Thread: the loop. */
 #include "core/controllers/scheduler.h"
 
 #include "core/controllers/duties.h"
@@ -41,9 +45,9 @@ static void scheduler_reset(struct replica *r) {
     replica_want_turn(r);
 }
 
-/* Wakes the scheduler if the entry may change the plan, for example because a job became ready, a
- * slot became free, or a worker joined or left. A clock step also counts, because it changes when a
- * paused or rate-limited queue reopens. */
+/* Wakes the scheduler if the applied entry may make a new assignment possible, for example because
+ * a job became ready, a slot became free, or a worker joined or left. A clock step also counts,
+ * because it changes when a paused or rate-limited queue reopens. */
 static void scheduler_applied(struct replica *r, const struct fsm_output *out) {
     bool woken = out->workers_changed || out->nodes_changed || out->work_pause_changed ||
                  out->jobs_released ||
@@ -70,7 +74,8 @@ static void plan_done(void *arg, const struct replica_proposed *res) {
 
     if (res->status == REPLICA_OK)
         sched_plan_applied(scheduler_of(r)->sched, a->plan, res->output);
-    /* The plan was either applied or definitely lost, so the state shows all assignments. */
+    /* The proposal was either applied or definitely lost. Any assignments that it made are now in
+     * the state machine, so the scheduler can stop tracking them. */
     sched_plan_done(scheduler_of(r)->sched, a->plan);
     scheduler_of(r)->plans_in_flight--;
     scheduler_wake(r);
@@ -83,8 +88,8 @@ static bool worker_takes_work(void *ctx, const struct fsm_worker *w) {
     return leases_alive(ctx, w) && !leases_draining(ctx, w) && !leases_trouble(ctx, w);
 }
 
-/* Sets the lost-worker timeouts of an assignment from this leader's settings. They are fixed from
- * then on (core/fsm/workers/patience.c). */
+/* Stores this leader's lease duration and lost-worker timeout in an assignment. The attempt keeps
+ * these values even if the settings change later (core/fsm/workers/patience.c). */
 static void say_patience(const struct replica *r, Chronos__Internal__V1__AssignJobItem *item) {
     if (fsm_feature_level(replica_fsm(r)) < 2)
         return;
@@ -184,8 +189,9 @@ static size_t count_submitted(const struct replica *r, uint64_t first, uint64_t 
     return jobs;
 }
 
-/* Proposes offers for the submits that were appended since the last call. A job without an offer
- * invalidates all later offers until it is planned, so no offers are made in the meantime. */
+/* Proposes speculative assignments ("offers") for the jobs whose submit entries were appended since
+ * the last call. An offer is valid only if no older job is waiting. If a job got no offer, later
+ * offers would therefore be void, so none are made until a normal pass has planned that job. */
 static void offer_to_new(struct replica *r, struct scheduler *s) {
     Chronos__Internal__V1__AssignJobItem items[FSM_OFFERS_MAX];
     uint64_t last = raft_last_index(replica_raft(r)), applied = replica_applied(r), plan = 0;

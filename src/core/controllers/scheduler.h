@@ -7,11 +7,12 @@
 
 struct scheduler {
     struct sched *sched;
-    bool dirty; /* an event may have changed the next plan */
+    bool dirty; /* an event may have made a new assignment possible */
     size_t plans_in_flight;
-    struct mono wake_at;      /* when a time-based limit may change it */
-    uint64_t seen_index;      /* the log has been searched for submits up to this index */
-    uint64_t unoffered_index; /* a submit at or before this index has no offer */
+    struct mono wake_at; /* when a time-based limit may allow one */
+    uint64_t seen_index; /* the log has been searched for new jobs up to this index */
+    /* A job that was submitted at or before this log index got no speculative assignment. */
+    uint64_t unoffered_index;
 };
 
 struct scheduler *scheduler_of(const struct replica *r);

@@ -1,7 +1,9 @@
-/* Records the data directory id of a connected worker that registered before the cluster's feature
- * level supported it. Until it is recorded, a second worker with the same id would replace this
- * one. The registration is proposed again; repeating the same hello changes nothing else. Thread:
- * the loop. */
+/* Records the id of a connected worker's data directory, if the worker registered before the
+ * cluster's feature level supported that field. Until it is recorded, a second worker with the same
+ * worker id would replace this one.
+ *
+ * To record it, the node proposes the worker's registration again. The proposal has the same hello
+ * number as the original, so it changes nothing else. Thread: the loop. */
 #include "core/controllers/session_internal.h"
 
 #include "core/fsm/command.h"
@@ -11,7 +13,7 @@ static void told(void *arg, const struct replica_proposed *res) {
 
     s->proposals_in_flight--;
     if (res->status != REPLICA_OK)
-        s->directory_told = false; /* retry in the next iteration */
+        s->directory_told = false; /* retry in the next event-loop iteration */
     worker_session_unref(s);
 }
 

@@ -1,5 +1,6 @@
-/* Handles a worker's hello. The node commits the registration to the log, and then sends the worker
- * a welcome, its assignments, and the list of attempts that it must kill. Thread: the loop. */
+/* Handles the hello message with which a worker opens a session. The node commits the worker's
+ * registration to the log, and then sends the worker a welcome message, its assignments, and the
+ * list of attempts that it must kill. Thread: the loop. */
 #include "core/controllers/session_internal.h"
 
 #include "core/controllers/leases.h"
@@ -20,7 +21,8 @@ static bool worker_id_ok(const char *id) {
 
 static void send_assignments_held(struct worker_session *s);
 
-/* Sends the welcome. It lists the attempts that the worker holds but no longer owns. */
+/* Sends the welcome message. It lists the attempts that the worker must kill, because they are no
+ * longer assigned to it. */
 static void send_welcome(struct worker_session *s) {
     struct replica *r = s->replica;
     Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
@@ -35,7 +37,8 @@ static void send_welcome(struct worker_session *s) {
         const char *a = replica_client_address(r, config->members[i].id);
 
         if (a && a[0])
-            addresses[w.n_node_addresses++] = (char *) (uintptr_t) a; /* only read by packing */
+            /* The cast is safe because serializing the message does not modify the string. */
+            addresses[w.n_node_addresses++] = (char *) (uintptr_t) a;
     }
     w.node_addresses = addresses;
     w.kill = s->hello_kill;
@@ -86,7 +89,9 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
         return;
     }
     worker_session_set_state(s, SESSION_ACTIVE);
-    if (s->draining) /* on a follower, the first heartbeat reports this to the leader */
+    /* Record that the worker is stopping. On a follower this call does nothing, and the leader
+     * learns it from the worker's first heartbeat. */
+    if (s->draining)
         (void) leases_beat(s->replica, s->worker_id, s->incarnation, true, "");
     log_info(replica_env(s->replica)->log, "worker connected", "worker=%s slots=%u held=%zu",
              s->worker_id, w->slots, s->hello_held_count);
@@ -111,9 +116,9 @@ static void send_assignments_held(struct worker_session *s) {
     }
 }
 
-/* Returns true if another process with the same worker id is connected. That process keeps the id,
- * because otherwise the two would evict each other indefinitely. If it was killed, its stream is
- * already closed, or is closed when its lease expires. */
+/* Returns true if another process with the same worker id is connected. The connected process keeps
+ * the id, because otherwise the two would evict each other indefinitely. A dead process does not
+ * block the id for long: its stream is already closed, or is closed when its lease expires. */
 static bool id_in_use(const struct worker_session *s) {
     const struct worker_session *o = sessions_find(s->replica, s->worker_id);
 
@@ -221,8 +226,9 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
         if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
             return -ENOMEM;
     }
-    /* The value 0 marks an entry from an older release, so use at least 1. That is equivalent for a
-     * node that has applied nothing: entry 1 is the first configuration, not a registration. */
+    /* An applied_index of 0 marks an entry from an older release, so use at least 1. For a node
+     * that has applied nothing, 1 is as good as 0, because log entry 1 is the initial Raft
+     * configuration and never a registration. */
     item.applied_index = MAX(fsm_applied_index(replica_fsm(s->replica)), 1);
     body.items = items;
     body.n_items = 1;
@@ -231,9 +237,10 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
     return command_encode(&cmd, ret);
 }
 
-/* Returns the id under which the worker registers. If another host has taken over its id and it
- * still has attempts, that is the id of its superseded entry. It can finish those attempts, but it
- * gets no new jobs. */
+/* Returns the id under which the worker registers, which is normally the id that it asks for. If
+ * another host has taken over that id while this worker still has attempts, returns the id of this
+ * worker's superseded record instead. The worker can then finish those attempts, but gets no new
+ * jobs. */
 static const char *name_of(const struct fsm *f, const Chronos__V1__WorkerHello *h) {
     const struct fsm_worker *w = fsm_worker_find(f, h->worker_id), *apart;
 
@@ -291,8 +298,8 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
         s->proposals_in_flight++;
         /* If the registration were applied twice, its list of held attempts would lack the jobs
          * assigned in between, and they would be reassigned while they run. The proposal is
-         * therefore retried automatically only if the worker numbers its hellos, which lets the
-         * state machine detect the duplicate. */
+         * therefore retried automatically only if the worker numbers its hello messages, which lets
+         * the state machine detect the duplicate. */
         rc = replica_propose(s->replica, command,
                              REPLICA_INTERNAL | (h->hello != 0 ? REPLICA_RETRY_SAFE : 0),
                              MONO_NEVER, hello_done, s);

@@ -7,5 +7,6 @@
 /* Returns this node's time zone cache, for zones_find() and timetable_new(). Data borrowed from it
  * is valid until the next event-loop iteration. */
 struct zones *ticks_zones(const struct replica *r);
-/* Returns the total work spent on finding due ticks, as a number of searches. */
+/* Returns the number of searches for due ticks so far. The simulator uses it as a measure of
+ * work. */
 uint64_t ticks_steps(const struct replica *r);

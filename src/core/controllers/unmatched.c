@@ -1,7 +1,8 @@
 /* Raises an alarm for jobs that require labels which no connected worker has.
  *
- * The leader walks through the unmatched requirements in rounds, a bounded number each second. If
- * every round for a minute has found one, the alarm names the oldest job. Thread: the loop. */
+ * The leader repeatedly scans the requirements of waiting jobs, a limited number each second. One
+ * complete scan is a "round". If every round for a minute has found a job that no worker matches,
+ * the alarm is raised and names the oldest such job. Thread: the loop. */
 #include "base/words.h"
 #include "core/controllers/duties.h"
 #include "core/node/alarm_names.h"
@@ -18,9 +19,11 @@
 struct unmatched {
     struct mono look_at;                  /* time of the next check */
     struct fsm_requirement_cursor cursor; /* position in this round */
-    uint64_t first, count;                /* oldest job and job count in this round */
-    struct mono since; /* since when every round has found a job, or MONO_NEVER */
-    char alarm[400];   /* "" if there is no alarm */
+    /* The oldest unmatched job, and the number of unmatched jobs, found in this round. */
+    uint64_t first, count;
+    /* The time since which every round has found an unmatched job, or MONO_NEVER. */
+    struct mono since;
+    char alarm[400]; /* "" if there is no alarm */
 };
 
 static struct unmatched *unmatched_of(const struct replica *r) {

@@ -192,8 +192,9 @@ static void workers_changed(struct replica *r) {
         if (s->state != SESSION_ACTIVE)
             continue;
         w = fsm_worker_find(replica_fsm(r), s->worker_id);
-        /* A superseded worker is removed when its last attempt finishes. Its session must first
-         * acknowledge that report, so sessions_turn() ends it. */
+        /* A worker whose id was taken over by another host is removed when its last attempt
+         * finishes. The session must still acknowledge the worker's report of that attempt, so it
+         * is ended later, in sessions_turn(). */
         if (!w) {
             s->forgotten = true;
             replica_want_turn(r);
@@ -301,13 +302,13 @@ void worker_session_message(struct worker_session *s, struct slice message) {
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY__NOT_SET:
     case _CHRONOS__V1__WORKER_MESSAGE__BODY__CASE_IS_INT_SIZE:
-        break; /* a message type from a newer worker */
+        break; /* ignore an unknown message type from a newer worker */
     }
     arena_done(&arena);
 }
 
-/* Resumes sending after the worker's stream has drained. This does not affect log data, whose flow
- * is controlled by its reader. */
+/* Resumes sending after the send buffer of the worker's stream has drained. This does not affect
+ * job output, whose flow is controlled by the client that reads it. */
 void worker_session_writable(struct worker_session *s) {
     s->blocked = false;
     replica_want_turn(s->replica);

@@ -1,5 +1,6 @@
-/* The parts of the command table that the annotations in command.proto cannot express:
- * summarize_NAME for "@summary custom", and check_NAME for "@check". Pure. */
+/* The hand-written functions of the command table, which is otherwise generated from command.proto.
+ * A command annotated with "@summary custom" has a function summarize_NAME here, and one annotated
+ * with "@check" has check_NAME. Pure. */
 #include "core/fsm/commands.h"
 
 #include "core/fsm/fsm.h"
@@ -48,7 +49,7 @@ static void summarize_set_schedule_alarm(const union record_item *o, char *out, 
                     o->schedule_alarm.text.len > 0 ? "on" : "off");
 }
 
-/* Omits the hash of a new token. */
+/* Describes a SetAccess item without revealing the hash of a new token. */
 static void summarize_set_access(const union record_item *o, char *out, size_t n) {
     const struct item_set_access *s = &o->set_access;
     const char *access = s->access == FSM_ACCESS_OPEN ? "open" : "tokens";
@@ -64,7 +65,7 @@ static void summarize_use_join_token(const union record_item *o, char *out, size
     (void) snprintf(out, n, "by a %s", o->use_join_token.kind == FSM_JOIN_NODE ? "node" : "worker");
 }
 
-/* Omits addresses and secrets. */
+/* Describes a SetNotifier item without revealing addresses or secrets. */
 static void summarize_set_notifier(const union record_item *o, char *out, size_t n) {
     static const char *const actions[] = {"", "create ", "delete ", "test ", "new secret ", "rule"};
     uint32_t action = o->set_notifier.action;
@@ -75,7 +76,7 @@ static void summarize_set_notifier(const union record_item *o, char *out, size_t
 
 /* ---- checks of nested fields ----------------------------------------------------------------- */
 
-/* Checks the attempts that a registration lists. */
+/* Checks that the attempts listed in a worker's registration can be decoded. */
 static int check_register_worker(const union record_item *o, struct slice item,
                                  struct command_check *c) {
     struct wire_reader r = wire_reader_of(item);
@@ -127,7 +128,8 @@ static int check_process_ticks(const union record_item *o, struct slice item,
     return res < 0 ? res : 0;
 }
 
-/* Checks the ticks of a manual run, which may be packed or not. */
+/* Checks the encoding of the tick times of a manual run. Protobuf allows a repeated number to be
+ * either packed or unpacked, so both forms are accepted. */
 static int check_run_schedule(const union record_item *o, struct slice item,
                               struct command_check *c) {
     struct wire_reader r = wire_reader_of(item);

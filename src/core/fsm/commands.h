@@ -30,8 +30,8 @@ struct command_kind {
     apply_item_fn *apply;
     /* Formats a one-line description of an item, without the command's name. */
     void (*describe)(const union record_item *o, char *out, size_t out_bytes);
-    /* Makes the checks that the shape cannot express. Returns 0, ERR_PROTO or ERR_VERSION. May be
-     * NULL. */
+    /* Makes the checks that decoding with `item` does not make, such as those of nested messages
+     * and limits. Returns 0, ERR_PROTO or ERR_VERSION. May be NULL. */
     int (*check)(const union record_item *o, struct slice item, struct command_check *c);
 };
 

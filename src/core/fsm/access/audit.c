@@ -106,7 +106,9 @@ static void of_set_access(const union record_item *i, struct object *ret) {
     struct record_token token;
     size_t at;
 
-    if (i->set_access.access != FSM_ACCESS_UNSAID) { /* it may also create the first token */
+    /* Enabling authentication may also create the first token. Only the change of mode is
+     * recorded. */
+    if (i->set_access.access != FSM_ACCESS_UNSAID) {
         ret->kind = "access";
         ret->detail = on_off(i->set_access.access == FSM_ACCESS_TOKENS);
     } else if (i->set_access.revoke.len > 0) {
@@ -137,7 +139,8 @@ static void of_notifier(const union record_item *i, struct object *ret) {
         ret->detail = slice_of(detail, strlen(detail));
 }
 
-/* Sets only the kind. audit_command() takes a node's id from the result. */
+/* Sets only the kind of machine. If a node joined, audit_command() takes its id from the command's
+ * result. */
 static void of_use_join_token(const union record_item *i, struct object *ret) {
     ret->kind = machine(i->use_join_token.kind);
 }
@@ -150,8 +153,8 @@ static void name_token(const struct fsm *f, const union record_item *i, struct o
         set_name(o, "token", slice_of(t->name, strlen(t->name)));
 }
 
-/* Every command that a client can request has a row here. Commands that only nodes propose do
- * not. */
+/* For each kind of command, the function that finds the object to name in the audit record. Every
+ * command that a client can request has an entry. Commands that only nodes propose have none. */
 static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
                                                    struct object *ret) = {
     [BODY(SUBMIT_JOB)] = of_submit,
@@ -384,8 +387,8 @@ int fsm_find_audit(struct fsm *f, int64_t since_ms, uint64_t after_index, struct
                    uint64_t *ret_number) {
     uint64_t first = f->audit.removed + 1, end = f->audit.last + 1;
 
-    /* Binary search: log indexes increase with the record number, and so do timestamps minus the
-     * sum of clock steps. */
+    /* A binary search works because both keys increase with the record number: the log index, and
+     * the timestamp after subtracting all adjustments of the cluster clock. */
     while (first < end) {
         uint64_t middle = first + (end - first) / 2;
         Chronos__Internal__V1__AuditRecord *rec;

@@ -10,7 +10,7 @@
 
 #include "chronos/internal/v1/audit.pb-c.h"
 
-#define FSM_AUDIT_LEVEL 3 /* the first feature level at which commands have callers */
+#define FSM_AUDIT_LEVEL 3 /* first feature level at which commands record their caller */
 #define FSM_AUDIT_RECORDS_MAX 100000UL
 #define FSM_AUDIT_KEEP_MS (365LL * 24 * 3600 * 1000)
 /* Limits on the fields of a caller. A command that exceeds one is rejected. */
@@ -28,9 +28,9 @@ bool fsm_audit_range(const struct fsm *f, uint64_t *ret_first, uint64_t *ret_las
  * error. */
 int fsm_read_audit(struct fsm *f, uint64_t number, struct arena *arena,
                    Chronos__Internal__V1__AuditRecord **ret) _must_check_;
-/* Finds the first record that was written at or after @since_ms (by the current setting of the
- * clock) and whose log index is greater than @after_index. If there is none, *ret_number is the
- * last number plus one. Clears @arena and uses it as scratch space. Returns 0 or a negative
- * error. */
+/* Finds the first record that was written at or after @since_ms and whose log index is greater than
+ * @after_index. Record times are corrected for later steps of the cluster clock before they are
+ * compared. If there is no such record, *ret_number is the last number plus one. Clears @arena and
+ * uses it as scratch space. Returns 0 or a negative error. */
 int fsm_find_audit(struct fsm *f, int64_t since_ms, uint64_t after_index, struct arena *arena,
                    uint64_t *ret_number) _must_check_;

@@ -2,14 +2,14 @@
  *
  * A token admits a limited number of nodes, or of workers, until it expires. Only the hash of its
  * secret is stored. All tokens share one record, because there are few and they are rarely read. A
- * machine is identified by its key, so it is not counted twice if it repeats a request whose
+ * machine is identified by its public key, so it is not counted twice if it repeats a request whose
  * response was lost. A used or expired token is kept until its slot is needed, so that a late
  * request gets the exact reason for its rejection. Thread: the loop. */
 #include "core/fsm/store.h"
 
 #include <errno.h>
 
-#define NODE_ID_MAX 65535 /* an entry identifies its proposer by a 16-bit node id */
+#define NODE_ID_MAX 65535 /* a log entry identifies its proposer by a 16-bit node id */
 
 typedef Chronos__Internal__V1__JoinTokensRecord tokens_record;
 typedef Chronos__Internal__V1__JoinTokenRecord token_record;

@@ -141,8 +141,8 @@ static int put(struct fsm *f, struct slice id, const struct record_shape *shape,
     return r;
 }
 
-/* Deletes the token that was revoked first. Returns 0, 1 if no token is revoked, or a negative
- * error. */
+/* Deletes the token that was revoked longest ago. Returns 0, 1 if no token is revoked, or a
+ * negative error. */
 static int make_room(struct fsm *f) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
     struct fsm_token *oldest = NULL;
@@ -169,7 +169,8 @@ int tokens_put(struct fsm *f, const struct record_token *rec) {
     if (f->tokens.by_id.count >= FSM_TOKENS_MAX && !fsm_token_find(f, rec->id))
         r = make_room(f);
     if (r == 0)
-        /* Must precede the write, because @rec may point into the old record. */
+        /* Update memory before the store, because @rec may point into the stored record that the
+         * write replaces. */
         r = remember(f, rec);
     return r == 0 ? put(f, rec->id, &record_shape_token, rec) : r;
 }

@@ -7,10 +7,12 @@
 
 #include "base/bytes.h"
 
-#define FSM_TOKENS_MAX 1000 /* at this limit, a new token replaces the one revoked first */
+/* At this limit, a new token replaces the token that was revoked longest ago. */
+#define FSM_TOKENS_MAX 1000
 #define FSM_TOKEN_ID_BYTES_MAX 16
 #define FSM_TOKEN_NAME_BYTES_MAX 64
-#define FSM_TOKEN_SCOPE_BYTES_MAX 4096 /* for the queue list and the schedule list, each */
+/* Applies separately to a token's list of queues and to its list of schedules. */
+#define FSM_TOKEN_SCOPE_BYTES_MAX 4096
 #define FSM_TOKEN_SECRET_BYTES 32
 #define FSM_TOKEN_TTL_MS_MAX (3650LL * 24 * 3600 * 1000)
 
@@ -39,14 +41,14 @@ struct fsm_token {
     uint8_t secret[FSM_TOKEN_SECRET_BYTES]; /* SHA-256 of the secret */
     const char *created_by;
     int64_t created_ms;
-    int64_t expires_ms;     /* minus the sum of clock steps; 0 = never */
+    int64_t expires_ms;     /* expiry time minus fsm_clock_steps_ms(); 0 = never */
     int64_t revoked_ms;     /* 0 if not revoked */
     struct fsm_token *next; /* list of all tokens, sorted by id */
 };
 
 enum fsm_access fsm_access(const struct fsm *f);
 const struct fsm_token *fsm_token_first(const struct fsm *f); /* iterate with ->next */
-/* NULL if not found. */
+/* Returns the token @id, or NULL if there is none. */
 const struct fsm_token *fsm_token_find(const struct fsm *f, struct slice id);
 /* Returns true if @t is neither revoked nor expired at @now_ms. */
 bool fsm_token_good(const struct fsm *f, const struct fsm_token *t, int64_t now_ms);

@@ -54,7 +54,7 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct sl
         lines_refresh_queue(f, q);
     retention_unsure(f, a->now_ms);
     f->work_pause.resumed_ms = MIN(f->work_pause.resumed_ms, a->now_ms);
-    if (p->resumed_ms > a->now_ms) { /* the time of the resume now lies in the future */
+    if (p->resumed_ms > a->now_ms) { /* the clock was set back to before the resume */
         p->resumed_ms = a->now_ms;
         f->output.schedules_pause_changed = true;
     }

@@ -21,8 +21,9 @@ int numbers_begin(const struct numbers_known *known, struct wall now, bool sure,
     first = number_at(now.ms);
     if (!sure && (first <= known->greatest || now.ms < known->stamp_ms - NUMBERS_SKEW_MS))
         return NUMBERS_CLOCK_BEHIND;
-    /* An earlier restore used a clock that was ahead. The sum still increases each time the same
-     * backup is restored. */
+    /* This is reached only if the operator has confirmed the clock, so an earlier restore must have
+     * used a clock that was ahead. Adding the two values gives a number above all known ones that
+     * still increases each time the same backup is restored. */
     if (first <= known->greatest)
         first += known->greatest;
     if (first >= NUMBERS_MAX)

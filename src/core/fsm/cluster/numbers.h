@@ -13,12 +13,13 @@
 
 #define NUMBERS_PER_MS 1024 /* 1,024,000 per second; the highest measured rate is 200,000 */
 #define NUMBERS_FIRST_MS 1577836800000LL /* 2020-01-01, before any cluster existed */
-/* The limit up to which JSON parsers represent integers exactly. It is reached in 2298. */
+/* The limit up to which JSON parsers represent integers exactly. Numbers derived from the time
+ * reach it in the year 2298. */
 #define NUMBERS_MAX (1ULL << 53)
 /* Timestamps come from other machines' clocks, and may be this far ahead of the local clock. */
 #define NUMBERS_SKEW_MS 60000
 
-/* The latest number and time that a state has seen. */
+/* The highest sequence number and the latest time in a stored state, such as a backup. */
 struct numbers_known {
     uint64_t greatest; /* the highest number of any kind that it has issued */
     int64_t stamp_ms;  /* its newest timestamp */
@@ -29,9 +30,9 @@ enum {
     NUMBERS_CLOCK_BEYOND,     /* @now is outside the supported range, 2020 to 2298 */
 };
 
-/* Computes the first new number, which applies to all kinds of numbers. @sure means that the
- * operator has confirmed @now even though the state has seen a later time. Returns 0,
- * NUMBERS_CLOCK_BEHIND or NUMBERS_CLOCK_BEYOND. */
+/* Computes the number at which the new cluster starts its log indexes, job numbers and schedule
+ * numbers. @sure means that the operator has confirmed @now even though the state contains a later
+ * time. Returns 0, NUMBERS_CLOCK_BEHIND or NUMBERS_CLOCK_BEYOND. */
 int numbers_begin(const struct numbers_known *known, struct wall now, bool sure,
                   uint64_t *ret) _must_check_;
 /* Returns the latest time that the state has seen. This is its newest timestamp or, if the state

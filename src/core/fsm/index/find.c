@@ -1,10 +1,11 @@
 /* Searches the job index.
  *
- * A query is a conjunction of clauses, and each clause is a disjunction of terms. Each term has a
- * cursor over the pieces of its job set. The cursors advance together, each skipping ahead to the
- * one that is furthest along, so the rarest clause determines how much is read. If every clause has
- * the same piece, the bitmaps are intersected and only the remaining jobs are read. Jobs that the
- * index does not cover yet are scanned. Thread: the loop. */
+ * A query is an AND of clauses, and each clause is an OR of terms, such as a state or a label. The
+ * set of jobs that have a term is stored in "pieces", each of which covers FIND_SET_JOBS
+ * consecutive job numbers. Each term has a cursor over its pieces. The cursors advance together,
+ * each skipping ahead to the one that is furthest along, so the rarest clause determines how much
+ * is read. If every clause has the same piece, the bitmaps are intersected and only the remaining
+ * jobs are read. Jobs that the index does not cover yet are scanned. Thread: the loop. */
 #include "core/fsm/store.h"
 
 #define CLAUSES_MAX (4 + FIND_LABELS_MAX)
@@ -14,7 +15,7 @@
 struct cursor {
     struct kv_iter *it; /* owned */
     uint64_t term;
-    uint64_t piece; /* current piece, or PIECE_NONE at the end */
+    uint64_t piece; /* number of the current piece, or PIECE_NONE at the end */
     bool begun;
 };
 
@@ -92,7 +93,8 @@ static void move(struct search *s, struct cursor *c, uint64_t piece) {
     if (c->begun && (c->piece == PIECE_NONE || !is_before(s, c->piece, piece)))
         return;
     s->moves++;
-    if (c->begun) { /* the adjacent piece is often the right one, which avoids a seek */
+    /* Try the adjacent key first. It is often the right one, which avoids a seek. */
+    if (c->begun) {
         if (s->ascending)
             c->it->ops->next(c->it);
         else
@@ -109,7 +111,8 @@ static void move(struct search *s, struct cursor *c, uint64_t piece) {
     look(c);
 }
 
-/* Returns the first piece at or after @piece that clause @n has, or PIECE_NONE. */
+/* Returns the first piece, starting at @piece in the search direction, that any term of clause @n
+ * has. Returns PIECE_NONE if there is none. */
 static uint64_t clause_piece(struct search *s, size_t n, uint64_t piece) {
     uint64_t first = PIECE_NONE;
 
@@ -123,8 +126,9 @@ static uint64_t clause_piece(struct search *s, size_t n, uint64_t piece) {
     return first;
 }
 
-/* Finds the first piece at or after @piece that all clauses have, or PIECE_NONE. Returns false if
- * the work limit for one call was reached; *ret is then the piece at which to resume. */
+/* Stores in *ret the first piece, starting at @piece in the search direction, that all clauses
+ * have, or PIECE_NONE. Returns false if the work limit for one call was reached; *ret is then the
+ * piece at which to resume. */
 static bool next_piece(struct search *s, uint64_t piece, uint64_t *ret) {
     size_t agree = 0;
 
@@ -185,8 +189,8 @@ static size_t next_member(const struct index_set *set, size_t place, bool ascend
     return FIND_SET_JOBS;
 }
 
-/* Visits the jobs in @set, starting at @seq if it lies within @piece and otherwise at the edge of
- * the piece. */
+/* Calls the visitor for each job in @set, which is the bitmap of @piece. Starts at job @seq if it
+ * lies within the piece, and otherwise at the piece's first job in the search direction. */
 static int visit_set(const struct search *s, const struct index_set *set, uint64_t piece,
                      uint64_t seq, const struct visit *v) {
     size_t place = s->ascending ? 0 : FIND_SET_JOBS - 1;
@@ -200,11 +204,13 @@ static int visit_set(const struct search *s, const struct index_set *set, uint64
         seq = piece * FIND_SET_JOBS + place;
         place = s->ascending ? place + 1 : place - 1;
         if (seq < s->f->index.from_seq)
-            continue; /* scan() visits this job */
+            continue; /* not fully indexed yet; scan() visits this job */
         arena_clear(v->arena);
         r = fsm_read_job_flat(s->f, seq, v->arena, &rec);
         if (r == FSM_READ_NOT_FOUND)
-            return ERR_CORRUPT; /* the index and the records are written atomically */
+            /* The index and the records are written atomically, so an indexed job must have a
+             * record. */
+            return ERR_CORRUPT;
         if (r == 0)
             r = v->each(v->arg, seq, &rec);
         if (r != 0)

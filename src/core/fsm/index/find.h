@@ -16,9 +16,9 @@
 #include "core/fsm/fsm.h"
 #include "core/fsm/record.h"
 
-#define FIND_SET_JOBS 4096  /* jobs in one piece of a set */
-#define FIND_LABELS_MAX 8   /* per query */
-#define FIND_MOVES_MAX 2000 /* cursor moves per call, which take a few milliseconds */
+#define FIND_SET_JOBS 4096  /* consecutive job numbers covered by one piece of a set */
+#define FIND_LABELS_MAX 8   /* maximum number of labels in a query */
+#define FIND_MOVES_MAX 2000 /* limit on cursor moves per call; takes a few milliseconds */
 
 struct fsm_label {
     const char *key;
@@ -43,8 +43,8 @@ enum fsm_find {
 
 /* Calls @each for the jobs that may match @q, in ascending or descending order of job number,
  * starting at *@io_seq (inclusive). Stops when @each returns nonzero. @arena is cleared before each
- * record. Does a write-back first. Returns an enum fsm_find, a negative result of @each, or a
- * negative error as for fsm_scan_jobs(). */
+ * record. First writes pending changes to the store with fsm_write_back(). Returns an enum
+ * fsm_find, a negative result of @each, or a negative error as for fsm_scan_jobs(). */
 int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bool ascending,
                   struct arena *arena, fsm_job_visitor *each, void *arg) _must_check_;
 

@@ -47,7 +47,8 @@ static void check_member(struct fsm *f, uint64_t term, uint64_t seq) {
     ASSERT(s.word[place / 64] >> (place % 64) & 1);
 }
 
-/* Asserts that the index contains every term of every covered record, and nothing else. */
+/* Asserts that the index contains every term of every job record that it covers, and nothing
+ * else. */
 void index_check(struct fsm *f) {
     uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
     struct kv_iter *it;

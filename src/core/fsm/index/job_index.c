@@ -1,5 +1,5 @@
-/* Maintains the job index: updates it in each write-back, and builds it in steps for jobs that were
- * stored earlier.
+/* Maintains the job index (see find.h). The index is updated whenever changed records are written
+ * to the store (a "write-back"), and is built in steps for jobs that were stored earlier.
  *
  * Invariant, verified by index_check(): for every stored record from `from_seq` on, the stored sets
  * contain exactly its terms. A write-back therefore needs only the record's previously stored
@@ -21,7 +21,7 @@
 #define STEP_BYTES (256UL * 1024)
 #define STEP_SETS 200
 #define STEP_DELETES 1024
-#define KEPT_MAX 65536UL /* tables that grow beyond this size are freed after the batch */
+#define KEPT_MAX 65536UL /* tables with more entries than this are freed after the batch */
 #define NO_CHANGE UINT32_MAX
 
 struct index_change {
@@ -30,7 +30,7 @@ struct index_change {
     bool add;
 };
 
-/* The changes to one piece of a set. */
+/* The pending changes to one piece (FIND_SET_JOBS job numbers) of one term's set of jobs. */
 struct index_group {
     uint64_t term, piece;
     uint32_t first;
@@ -38,7 +38,8 @@ struct index_group {
 
 void index_init(struct job_index *x) {
     *x = (struct job_index){.from_seq = 1, .known_seq = 1};
-    arena_init(&x->arena, SIZE_MAX / 2); /* bounded by the overlay */
+    /* The arena needs no limit of its own, because the size of a write-back bounds it. */
+    arena_init(&x->arena, SIZE_MAX / 2);
 }
 
 static void drop_tables(struct job_index *x) {
@@ -70,7 +71,8 @@ static int grow(void **items, size_t count, size_t *cap, size_t item_bytes) {
     return *cap * 2 < NO_CHANGE ? array_grow(items, cap, count + 1, item_bytes) : -ENOMEM;
 }
 
-/* Returns the hash table slot for @term and @piece. Terms are already hashes. */
+/* Returns the hash table slot for @term and @piece. @term is already a hash, so little further
+ * mixing is needed. */
 static size_t slot_of(const struct job_index *x, uint64_t term, uint64_t piece) {
     size_t mask = x->slots_count - 1;
     size_t at = (size_t) ((term ^ piece * 0x9e3779b97f4a7c15UL) >> 20) & mask;
@@ -127,7 +129,7 @@ static int change(struct job_index *x, uint64_t term, uint64_t seq, bool add) {
     return 0;
 }
 
-/* Records the changes that turn the terms @was of job @seq into @now. */
+/* Records the index changes for job @seq, whose terms change from @was to @now. */
 static int change_job(struct job_index *x, uint64_t seq, const struct index_terms *was,
                       const struct index_terms *now) {
     int r = 0;
@@ -181,7 +183,8 @@ size_t index_ops_max(const struct fsm *f) {
     return f->index.groups_count + 1;
 }
 
-/* Reads the stored piece for @g. */
+/* Reads into @s the stored set of jobs that the changes in @g apply to. The set is empty if none is
+ * stored. */
 static int read_set(struct fsm *f, const struct index_group *g, struct index_set *s) {
     struct job_index *x = &f->index;
     uint8_t key[INDEX_KEY_BYTES];
@@ -240,7 +243,7 @@ int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
     int r;
 
     buf_clear(&f->read);
-    /* Reserve once, so that memory use does not depend on the data. */
+    /* Reserve the maximum size in advance, so that memory use does not depend on the data. */
     r = buf_reserve(&f->read, INDEX_SET_BYTES_MAX);
     for (size_t i = 0; r == 0 && i < x->groups_count; i++)
         r = write_group(f, &x->groups[i], &f->ops[(*io_count)++]);
@@ -302,7 +305,8 @@ static int step_delete(struct fsm *f, struct kv_iter *it, size_t *io_count) {
     return 0;
 }
 
-/* Indexes some of the jobs just before the covered range. */
+/* Indexes a batch of the newest jobs that are not indexed yet, and lowers from_seq to include
+ * them. */
 static int step_add(struct fsm *f, struct kv_iter *it) {
     static const struct index_terms none = {0};
     struct job_index *x = &f->index;

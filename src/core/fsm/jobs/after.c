@@ -79,8 +79,8 @@ static int next_leader(struct wire_reader *ids, uint64_t *ret) {
 /* ---- reading dependencies from a spec -------------------------------------------------------- */
 
 /* Returns the number of the job that @text refers to, or 0 if it is invalid. @text is a job id
- * ("j1h") or the position of an earlier item in the same call ("#2"). *ret_more is the number of
- * additional jobs that this item created. */
+ * ("j1h") or the position of an earlier item in the same call ("#2"). If that item created several
+ * jobs, the first is returned, and *ret_more is the number of jobs after it. */
 static uint64_t leader_of(const struct fsm *f, struct slice text, const struct fsm_result *res,
                           uint64_t *ret_more) {
     char id[JOB_ID_BYTES_MAX];
@@ -112,8 +112,9 @@ static bool is_open(const struct fsm *f, uint64_t seq) {
     return seqmap_get(&f->jobs, seq) || (l && l->untold);
 }
 
-/* Reads whether the finished job @seq completed. A record may have 1 MiB and a batch may name it
- * 1,000 times, so each is read once per command. Returns 0, STORE_NOT_FOUND or a negative error. */
+/* Sets *ret to true if the finished job @seq completed successfully. The result is cached for the
+ * current command, because a record may be 1 MiB long and a batch may refer to it 1,000 times.
+ * Returns 0, STORE_NOT_FOUND or a negative error. */
 static int read_completed(struct fsm *f, struct apply *a, uint64_t seq, bool *ret) {
     static const bool values[] = {false, true};
     const bool *known = u64map_get(&f->after.finished, seq);
@@ -198,7 +199,7 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
     return 0;
 }
 
-/* Returns true if the rule of @w is already met, so that the job need not wait. */
+/* Returns true if the dependency rule of @w is already met, so that the job need not wait. */
 static bool is_met(const struct after_wants *w) {
     if (w->when == (int32_t) RULE(ANY_FAILED))
         return w->decided > 0;
@@ -227,10 +228,14 @@ int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
         if (r == STORE_NOT_FOUND && !old->after_met) {
             refuse(res, "a job that it depends on has been removed; submit it as a new job");
         } else if (r == STORE_NOT_FOUND && ret->when == (int32_t) RULE(ANY_FAILED)) {
-            ret->count = 0; /* the removed job may be the one whose failure met the rule */
+            /* The removed upstream job may be the one whose failure met the rule, so the retry runs
+             * without dependencies. */
+            ret->count = 0;
             return 0;
         } else if (r == 0 && asked && asked->code == FSM_EXISTING) {
-            r = add(f, a, ret, asked->job_seq, res); /* this job holds the retry's unique key */
+            /* The upstream job was not retried because another job holds its unique key. Depend on
+             * that job instead. */
+            r = add(f, a, ret, asked->job_seq, res);
         } else if (r == 0 && asked && (state == S_FAILED || state == S_CANCELLED)) {
             refuse(res, "a job that it depends on could not be retried");
         } else if (r == 0) {
@@ -285,7 +290,8 @@ static struct after_leader *leader_new(struct fsm *f, uint64_t seq) {
     return l;
 }
 
-/* Frees the graph node of the upstream job @seq, unless it has dependents or is still untold. */
+/* Frees the graph node of the upstream job @seq, unless it has dependents or its outcome has yet to
+ * be passed on to them. */
 static void drop_leader(struct fsm *f, uint64_t seq) {
     struct after_leader *l = u64map_get(&f->after.leaders, seq);
 
@@ -470,7 +476,7 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
     struct fsm_job *j = seqmap_get(&f->jobs, seq);
 
     if (!x)
-        return 0; /* another upstream job has already decided it in this command */
+        return 0; /* another upstream job already released or cancelled it */
     ASSERT(j && x->open > 0);
     x->open--;
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && !ok)

@@ -5,14 +5,14 @@
 #include "core/fsm/fsm_state.h"
 
 struct after_follower {
-    size_t open; /* upstream jobs whose outcome it has not received yet */
+    size_t open; /* upstream jobs whose outcome has not been processed yet */
     int32_t when;
     size_t count;
     uint64_t leaders[];
 };
 
 struct after_leader {
-    int32_t state; /* set when the job has finished */
+    int32_t state; /* the job's final state; set when it has finished */
     bool untold;   /* it has finished, but its dependents have not been processed */
     size_t count, cap;
     uint64_t *followers;
@@ -25,7 +25,8 @@ struct after_wants {
     size_t followers; /* number of new jobs that will have these dependencies */
     int32_t when;     /* Chronos__V1__DependencyRule */
     size_t open;      /* number of unfinished upstream jobs */
-    /* An upstream job that did not complete, if that matters to the rule; otherwise 0. */
+    /* An upstream job that failed or was cancelled, or 0 if there is none. Always 0 for the rule
+     * ALL_DONE, which ignores outcomes. */
     uint64_t decided;
 };
 
@@ -33,9 +34,9 @@ struct after_wants {
  * gets the reason. Returns 0 or a negative error. */
 int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
                struct after_wants *ret, struct fsm_result *res) _must_check_;
-/* Like after_read(), for the retry of @old, whose slices must outlive reads of the store. The retry
- * depends on the newest retry of each job that @old depended on. It is rejected if its rule cannot
- * be met. */
+/* Like after_read(), but for the retry of the job @old. The slices in @old must stay valid while
+ * this function reads the store. The retry depends on the newest retry of each job that @old
+ * depended on. It is rejected if its dependency rule cannot be met. */
 int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
                 struct after_wants *ret, struct fsm_result *res) _must_check_;
 /* Stores the dependencies @w in the new job's record. Returns 0 or -ENOMEM. */
@@ -51,19 +52,22 @@ int after_ends(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_
 /* For fsm_open: registers a finished job whose dependents have not been processed yet. */
 int after_load_untold(struct fsm *f, uint64_t seq, int32_t state) _must_check_;
 
-/* Cancels the new job @seq if its rule can never be met. */
+/* Cancels the new job @seq if its dependency rule can never be met. */
 int after_judge(struct fsm *f, struct apply *a, uint64_t seq,
                 const struct after_wants *w) _must_check_;
 
-/* after_command() resets the budget of dependents at the start of a command. after_settle()
- * processes the queued dependents at its end. */
+/* One command may process only a limited number of dependent jobs. after_command() resets that
+ * budget at the start of a command. after_settle() releases or cancels the queued dependents at the
+ * end of the command. */
 void after_command(struct fsm *f);
 int after_settle(struct fsm *f, struct apply *a) _must_check_;
-/* For DueJobs: queues the dependents that exceeded the budget of earlier commands. */
+/* Queues the dependent jobs that earlier commands had to defer because of the per-command limit.
+ * Called when DueJobs is applied. */
 int after_resume(struct fsm *f, struct apply *a) _must_check_;
 bool after_is_untold(const struct fsm *f, uint64_t seq);
-/* Returns the lowest number of an untold job, or UINT64_MAX. Call this only between commands. */
+/* Returns the lowest number of a finished job whose dependents have not been processed yet, or
+ * UINT64_MAX if there is none. Call this only between commands. */
 uint64_t after_first_untold(const struct fsm *f);
 void after_free(struct fsm *f);
-/* Returns true if the links of @seq in memory match its record. */
+/* Returns true if the dependencies of job @seq in the in-memory graph match its record. */
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec);

@@ -53,8 +53,9 @@ static void drop(struct kept *k, size_t at) {
     memmove(&k->items[at], &k->items[at + 1], (k->count - at) * sizeof(k->items[0]));
 }
 
-/* Makes space for @next. A repeated refusal replaces the same worker's earlier one. If the list is
- * full, the oldest entry that is not a refusal is dropped. */
+/* Makes space in the list for the attempt @next. If @next is a refusal (a worker could not start
+ * the job), it replaces any earlier refusal by the same worker. If the list is full, the oldest
+ * entry that is not a refusal is dropped. */
 static void make_room(struct kept *k, const struct record_attempt *next) {
     for (size_t i = 0; i < k->count && next->end == REFUSED; i++) {
         const struct record_attempt *x = &k->items[i].rec;
@@ -135,7 +136,8 @@ static bool has(const struct fsm_refusals *x, uint64_t id_hash) {
     return false;
 }
 
-/* The set is kept sorted, so that equal sets have equal bytes (requirements.c). */
+/* Adds the worker with @id_hash to the set of workers that could not start @j. The set is kept
+ * sorted, so that requirements.c can compare sets byte by byte. Returns 0 or -ENOMEM. */
 static int refuse_by(struct fsm_job *j, uint64_t id_hash) {
     size_t at;
 
@@ -188,7 +190,8 @@ int attempts_refused(struct fsm *f, struct fsm_job *j, bool *ret_go_on) {
     if (r < 0)
         return r;
     fsm_able(f, &able);
-    /* A worker that does not meet the job's requirements would only refuse it too. */
+    /* Try again only if an untried worker meets the job's requirements. Any other worker would fail
+     * to start the job too. */
     *ret_go_on = j->refusals->count < FSM_REFUSALS_MAX &&
                  (j->wants ? fsm_somebody_can(f, j) : fsm_untried(&able, j));
     return 0;

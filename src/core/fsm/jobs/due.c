@@ -4,10 +4,10 @@
  * the job's record determines the action. The leader sleeps until the first timer expires and then
  * proposes DueJobs (core/controllers/due.c).
  *
- * Relative timers are stored minus the sum of clock steps, so setting the clock does not change
- * their duration. A calendar time that a user specified is fixed, so setting the clock changes how
- * long the job waits for it. Ties are broken by job number, so that all nodes process timers in the
- * same order. Thread: the loop. */
+ * A clock step is a jump of the cluster time. Relative timers are stored with the sum of all clock
+ * steps subtracted, so setting the clock does not change their duration. A calendar time that a
+ * user specified is fixed, so setting the clock changes how long the job waits for it. Ties are
+ * broken by job number, so that all nodes process timers in the same order. Thread: the loop. */
 #include "core/fsm/schedules/schedules_shared.h"
 
 #include "core/fsm/jobs/after_internal.h"
@@ -57,7 +57,8 @@ static int set(struct fsm *f, struct fsm_job *j, int64_t at_ms) {
 
 /* ---- the timers in a record ------------------------------------------------------------------ */
 
-/* Returns the job's earliest timer, minus the sum of clock steps, or INT64_MAX if it has none. The
+/* Returns the expiry time of the job's earliest timer, minus f->clock_steps_ms, or INT64_MAX if the
+ * job has no timer. Sets *ret_calendar if that timer is a start time that the user specified. The
  * total timeout is ignored if the attempt was already asked to stop. */
 static int64_t next_of(const struct fsm *f, const struct record_job *rec, bool *ret_calendar) {
     int64_t at_ms = INT64_MAX;

@@ -87,8 +87,9 @@ void each_next(const struct fsm *f, struct each *e, struct record_job *rec) {
         return;
     end =
         wire_put_bytes(e->room + e->spec.len, FIELD_JOB_SPEC_HOST, slice_of(w->id, strlen(w->id)));
-    end = wire_put_varint(end, FIELD_JOB_SPEC_RUN_ON << 3 |
-                                   WIRE_VARINT); /* if a field is repeated, the last value wins */
+    /* This overrides the run_on value in the spec, because protobuf uses the last occurrence of a
+     * field. */
+    end = wire_put_varint(end, FIELD_JOB_SPEC_RUN_ON << 3 | WIRE_VARINT);
     *end++ = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
     ASSERT(end <= e->room + e->spec.len + ADDED_BYTES_MAX);
     e->next = from(f, w->next, e);

@@ -15,7 +15,8 @@
 
 #define NOW INT64_MIN
 #define NEVER INT64_MAX
-/* Bounds on the delay before rechecking a job whose removal depends on future jobs. */
+/* Bounds on the delay before rechecking a job that can be removed only after enough newer jobs
+ * exist. */
 #define LOOK_AGAIN_MS_MIN (60UL * 1000)
 #define LOOK_AGAIN_MS_MAX (24UL * 3600 * 1000)
 
@@ -34,7 +35,7 @@ int64_t retention_later(int64_t at_ms, int64_t by_ms) {
     return __builtin_add_overflow(at_ms, by_ms, &sum) ? NEVER : sum;
 }
 
-/* Returns @now_ms minus the sum of clock steps. */
+/* Returns @now_ms minus all adjustments of the cluster clock, for computing ages. */
 static int64_t steady_ms(const struct fsm *f, int64_t now_ms) {
     return now_ms - f->clock_steps_ms;
 }
@@ -90,7 +91,8 @@ bool retention_rules_ok(const struct record_retention *r) {
            r->max_jobs >= -1 && r->max_bytes >= -1;
 }
 
-/* Notes that some jobs may be removed @ms after they finish or, if @bounded, at any time. */
+/* Updates f->shortest_stay_ms for a retention rule of a schedule or queue. The rule removes jobs
+ * @ms after they finish or, if it has a count or size limit (@bounded), at any time. */
 static void learn(struct fsm *f, int64_t ms, bool bounded) {
     if (ms > 0)
         f->shortest_stay_ms = MIN(f->shortest_stay_ms, ms);
@@ -140,12 +142,13 @@ struct standing {
     uint64_t newer;       /* number of newer peers */
     uint64_t newer_bytes; /* size of the newer peers that have finished */
     int64_t age_ms;
-    uint64_t last;     /* this many of the newest are exempt from age and cluster limits */
-    uint64_t own_last; /* this many are also exempt from max and bytes_max */
+    uint64_t last;     /* the newest `last` peers are exempt from age and cluster limits */
+    uint64_t own_last; /* the newest `own_last` are also exempt from max and bytes_max */
     uint64_t max, bytes_max;
 };
 
-/* Estimates when there will be @wanted newer jobs, assuming the arrival rate since @ended_ms. */
+/* Estimates when a job that finished at @ended_ms and has @newer newer jobs will have @wanted of
+ * them, assuming that jobs keep arriving at the same rate. */
 static int64_t until_newer(int64_t now_ms, int64_t ended_ms, uint64_t newer, uint64_t wanted) {
     uint64_t each_ms = (uint64_t) MAX(now_ms - ended_ms, 1) / (newer + 1);
     uint64_t left = MIN(wanted - newer, LOOK_AGAIN_MS_MAX);
@@ -162,7 +165,7 @@ static int64_t by_own(const struct standing *s, uint64_t bytes, int64_t ended_ms
     if ((s->max > 0 && s->newer >= s->max) ||
         (s->bytes_max > 0 && s->newer_bytes > 0 && s->newer_bytes + bytes > s->bytes_max))
         due = NOW;
-    else if (s->bytes_max > 0) /* recheck when it is twice as old */
+    else if (s->bytes_max > 0) /* recheck when the job is twice as old */
         due = until_newer(now_ms, ended_ms, 0, 1);
     if (s->max > s->newer)
         due = MIN(due, until_newer(now_ms, ended_ms, s->newer, s->max));
@@ -180,8 +183,8 @@ static int64_t by_standing(const struct fsm *f, const struct standing *s, uint64
     return MIN(due, by_own(s, bytes, ended_ms, now_ms));
 }
 
-/* Returns the position of a run within schedule @s. If the run predates run numbers, only the
- * numbered runs count as newer. */
+/* Returns the position of the run @rec among the runs of schedule @s. A run from an older release
+ * has no run number; for such a run, only the numbered runs count as newer. */
 static struct standing among_runs(const struct fsm *f, const struct record_schedule *s,
                                   const struct record_job *rec) {
     const struct record_retention *all = &f->retention.rules;
@@ -200,8 +203,9 @@ static struct standing among_runs(const struct fsm *f, const struct record_sched
     return x;
 }
 
-/* Returns the position of a job within its queue. A job that finished before the queue started
- * counting is older than all counted jobs. */
+/* Returns the position of the job @rec among the finished jobs of its queue. A queue counts its
+ * finished jobs only from the time when a retention limit is set. A job that finished before then
+ * is treated as older than all counted jobs. */
 static struct standing among_ended(const struct fsm *f, const struct record_job *rec) {
     const struct record_retention *all = &f->retention.rules;
     const struct fsm_queue *q = bytesmap_get(&f->queues, rec->queue);
