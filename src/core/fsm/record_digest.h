@@ -1,6 +1,6 @@
 /* Computes the digest of a set of records, which is the sum of their individual digests and so does
- * not depend on their order (docs/internals/state-store.md). For code that reads or changes a state
- * without opening a state machine. Pure. */
+ * not depend on their order (docs/internals/state-store.md). These functions are for code that
+ * reads or changes the stored state without opening a state machine. Pure. */
 #pragma once
 
 #include "base/bytes.h"

@@ -24,6 +24,7 @@ struct clock_agreement clocks_agree(int64_t *clocks, size_t count, bool has_own,
 int64_t clocks_middle(int64_t *clocks, size_t count);
 
 /* Chooses a clock when no majority agrees and there is no previous cluster time. Returns the
- * earliest clock that is not before @last_ms, the time of the cluster's last entry. If all are
- * before it, returns the latest, which is the least wrong. @count must be positive. */
+ * earliest clock that is not before @last_ms, the timestamp of the cluster's last log entry. If all
+ * clocks are before @last_ms, returns the latest, which is the least wrong. @count must be
+ * positive. */
 int64_t clocks_choose(const int64_t *clocks, size_t count, int64_t last_ms);

@@ -11,8 +11,10 @@
 #include <stdlib.h>
 
 #define HEARD_MS 5000 /* older readings of a peer's clock are ignored */
-#define ODD_MS 500    /* a disagreement must last this long, because messages can be delayed */
-#define NUDGE_MS 250  /* smaller differences from the peers' clocks are not corrected */
+/* The local clock counts as wrong only after it has disagreed with the majority for this long,
+ * because delayed messages make the peers' clocks appear to be behind. */
+#define ODD_MS 500
+#define NUDGE_MS 250 /* smaller differences from the peers' clocks are not corrected */
 #define ALARM_MS 600000
 #define HAND_OVER_MS 10000
 #define ENTRY_LATE_MS 60000
@@ -113,7 +115,8 @@ static void move_to(struct cluster_clock *c, int64_t offset_ms) {
 }
 
 /* Adjusts the cluster time toward the offset @to_ms, on which a majority agrees. From feature level
- * 2 on, a large change is only noted in wanted_ms, because it must be logged first. */
+ * 2 on, a large change is only noted in wanted_ms, because the leader must first record it in the
+ * log as a StepClock entry. */
 static void follow(struct replica *r, int64_t to_ms) {
     struct cluster_clock *c = &r->clock;
     int64_t by_ms = to_ms - c->offset_ms;
@@ -126,7 +129,9 @@ static void follow(struct replica *r, int64_t to_ms) {
             c->offset_ms = to_ms;
         c->wanted_ms = 0;
     } else if (!c->agreement.own && mono_diff_ns(c->mono, c->odd_since) < ODD_MS * NS_PER_MS) {
-        c->wanted_ms = 0; /* this process may have been suspended and be reading old messages */
+        /* Wait until the disagreement has lasted. This process may have been suspended, and may now
+         * be reading old messages with outdated clock values. */
+        c->wanted_ms = 0;
     } else if (fsm_feature_level(r->fsm) < 2) {
         move_to(c, to_ms);
     } else {
@@ -158,9 +163,10 @@ static void look(struct replica *r) {
         move_to(c, c->own_ms);
     else
         move_to(c, clocks_choose(clocks, n, fsm_last_now_ms(r->fsm) - mono_ms(c->mono)));
-    /* The choice depends on the last timestamp, which only a leader is certain to have. With an
-     * older timestamp, a clock that is behind could be chosen, and this node would later set the
-     * cluster time to it. Only a leader's choice is therefore final. */
+    /* clocks_choose() depends on the timestamp of the last log entry, which only a leader is
+     * certain to have. With an older timestamp, it could choose a clock that is behind, and this
+     * node would later set the cluster time to that clock. Only a leader's choice is therefore
+     * final. */
     c->settled = voters > 0 && n > voters / 2 && replica_leads(r);
 }
 
@@ -177,7 +183,7 @@ struct wall replica_wall(struct replica *r) {
 }
 
 void replica_on_clock_changed(struct replica *r) {
-    r->wants_turn = true; /* the next turn reads the clock */
+    r->wants_turn = true; /* the next event-loop iteration reads the clock */
 }
 
 bool cluster_clock_steps(const struct replica *r) {
@@ -193,7 +199,9 @@ static void follow_step(struct replica *r, uint64_t index, int64_t now_ms) {
     stamp_ms = now_ms - mono_ms(c->mono);
     late_ms = c->agreement.agreed ? c->agreement.ms - stamp_ms : -1;
     if (late_ms >= 0 && (late_ms < ENTRY_LATE_MS || index <= c->old_index))
-        stamp_ms = c->agreement.ms; /* the gap is replication delay or this node's downtime */
+        /* The entry's timestamp is behind the agreed time only because of replication delay or this
+         * node's downtime, so use the agreed time. */
+        stamp_ms = c->agreement.ms;
     if (llabs(stamp_ms - c->offset_ms) > CLOCK_STEP_MS)
         move_to(c, stamp_ms);
 }
@@ -203,7 +211,8 @@ void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
     bool followed = raft_role(r->raft) == RAFT_LEADER && c->step_term == raft_term(r->raft);
 
     log_warn(r->env.log, "cluster time was stepped", "now_ms=%lld", (long long) now_ms);
-    if (!followed) /* a leader has already adjusted its time, on append or on election */
+    /* A leader has already adjusted its time, when it appended the entry or when it was elected. */
+    if (!followed)
         follow_step(r, index, now_ms);
     if (!followed || index == c->step_index)
         c->unapplied_ms = 0;
@@ -211,10 +220,10 @@ void cluster_clock_stepped(struct replica *r, uint64_t index, int64_t now_ms) {
 
 /* ---- on the leader --------------------------------------------------------------------------- */
 
-/* The leader's time must match the steps in its log. If its timestamps ran ahead, all ages would
- * grow by the difference, and idempotency keys would expire early. Two cases need a correction: a
- * step that this node appended in an earlier term may have been lost, and a step of the previous
- * leader may not be applied yet. */
+/* The leader's time must match the StepClock entries in its log. If its timestamps jumped ahead
+ * without such an entry, everything would appear older by the difference, and idempotency keys
+ * would expire early. Two cases need a correction: a step that this node appended in an earlier
+ * term may have been lost, and a step of the previous leader may not be applied yet. */
 void cluster_clock_led(struct replica *r) {
     struct cluster_clock *c = &r->clock;
 
@@ -240,8 +249,8 @@ void cluster_clock_led(struct replica *r) {
     }
 }
 
-/* Encodes a StepClock entry with the new time as its timestamp. It is not tracked as a proposal.
- * Returns NULL on failure. */
+/* Encodes a StepClock entry with the new time @now as its timestamp. No caller waits for its
+ * result, so it is not registered as a proposal. Returns NULL on failure. */
 static struct bytes *encode_step(int64_t by_ms, struct wall now) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__StepClock body = CHRONOS__INTERNAL__V1__STEP_CLOCK__INIT;
@@ -301,7 +310,7 @@ static void tell_step(struct replica *r) {
         c->unapplied_ms = offset_ms - c->offset_ms;
         move_to(c, offset_ms);
     }
-    bytes_unref(entry.data); /* if the append failed, the next turn retries it */
+    bytes_unref(entry.data); /* a failed append is retried in the next loop iteration */
 }
 
 /* Transfers leadership to a node with a correct clock if the local clock is wrong. Transfers are at
@@ -364,7 +373,7 @@ bool cluster_clock_is_off(const struct replica *r, uint64_t id, int64_t *ret_off
     if (!found || n < 2)
         return false;
     right = c->agreement.ms;
-    if (!c->agreement.agreed) /* use the median; of two clocks, each is off by half */
+    if (!c->agreement.agreed) /* use the median; with two clocks, that is their mean */
         right = clocks_middle(clocks, n);
     *ret_off_ms = own - right;
     return llabs(*ret_off_ms) > CLOCK_STEP_MS;

@@ -18,22 +18,29 @@ struct cluster_clock {
     struct mono mono; /* when the local clocks were last read */
     int64_t own_ms;   /* local wall clock minus monotonic clock, at that time */
     bool own_read;
-    int64_t offset_ms;                /* cluster time minus monotonic clock */
-    int64_t told_ms;                  /* latest time returned; only a step can go below it */
-    bool settled;                     /* a time was agreed or chosen; later jumps are steps */
+    int64_t offset_ms; /* cluster time minus monotonic clock */
+    /* The latest result of cluster_clock_now(). Later results are lower only after a clock step. */
+    int64_t told_ms;
+    /* True once an initial time has been agreed on or chosen. Any later jump is a clock step. */
+    bool settled;
     struct clock_agreement agreement; /* result of the last comparison */
-    int64_t wanted_ms;                /* a step that must be logged first; 0 if none */
-    uint64_t step_index, step_term;   /* the leader's last StepClock, possibly unapplied */
-    int64_t unapplied_ms;             /* the part of offset_ms that comes from unapplied steps */
-    uint64_t old_index;       /* last log index at startup; entries up to it have unknown age */
-    struct mono odd_since;    /* since when the local clock disagrees, or MONO_NEVER */
+    /* The size of a clock step that must be logged before it takes effect, or 0. */
+    int64_t wanted_ms;
+    /* The log position of this leader's last StepClock entry, which may not be applied yet. */
+    uint64_t step_index, step_term;
+    int64_t unapplied_ms; /* the part of offset_ms that comes from unapplied steps */
+    /* The last log index at startup. Entries up to this index may be arbitrarily old. */
+    uint64_t old_index;
+    /* When the local clock began to disagree with the majority, or MONO_NEVER. */
+    struct mono odd_since;
     struct mono hand_over_at; /* earliest time for another leadership transfer */
     char alarm[96];           /* set if the local clock was stepped recently, otherwise "" */
     struct mono alarm_till;
 };
 
 void cluster_clock_init(struct replica *r);
-/* Resets the clock state after a snapshot has skipped entries, whose clock steps are unknown. */
+/* Resets the clock state after a snapshot has been installed, because the entries that it replaced
+ * may have contained clock steps. */
 void cluster_clock_forget(struct replica *r);
 /* Records the wall clock in a message just received from @p. @wall_ms is 0 if the message had
  * none. */

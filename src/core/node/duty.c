@@ -5,8 +5,9 @@
 #include <errno.h>
 #include <stdlib.h>
 
-/* Returns the slot that holds the state of @duty, or the free slot for it. This is a hash table
- * because each controller looks up its state several times per iteration and per entry. */
+/* Returns the slot that holds the state of @duty, or the free slot for it. The slots form a hash
+ * table, because each controller looks up its state several times per event-loop iteration and per
+ * log entry. */
 static size_t slot_of(const struct replica *r, const struct replica_duty *duty) {
     size_t i = (uintptr_t) duty / sizeof(*duty) % DUTY_SLOTS;
 

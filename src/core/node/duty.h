@@ -18,9 +18,9 @@
 /* The hooks of one controller. Any of them may be NULL. */
 struct replica_duty {
     size_t state_bytes; /* size of replica_duty_state(), which is initially zero-filled */
-    /* The number of bytes at the start of the state that are independent of leadership. On a node
-     * that is not the leader, the rest must be as init left it once all proposals and reads have
-     * completed. Tests check this byte by byte. */
+    /* The number of bytes at the start of the state that are independent of leadership. The
+     * remaining bytes are for the leader only: on any other node, once all proposals and reads have
+     * completed, they must have the values that `init` gave them. Tests check this byte by byte. */
     size_t kept_bytes;
     /* Called before the state machine is opened. Returns 0, or a negative error, which prevents the
      * replica from opening. */
@@ -28,17 +28,20 @@ struct replica_duty {
     void (*free)(struct replica *r); /* also called if init failed */
 
     /* ---- time ---- */
-    /* Called once per turn, with the other timers, before any entry is applied. */
+    /* Called once per event-loop iteration, when timers are handled and before any log entry is
+     * applied. */
     void (*begin)(struct replica *r);
-    /* Called after entries are applied. It can be called again in the same turn if there is new
-     * work. */
+    /* Called after log entries are applied. It can be called again in the same event-loop iteration
+     * if there is new work. */
     void (*turn)(struct replica *r);
-    /* Returns the latest time by which the next turn must run. */
+    /* Returns the latest time by which the next event-loop iteration must run. */
     struct mono (*deadline)(const struct replica *r);
 
     /* ---- events ---- */
-    void (*applied)(struct replica *r, const struct fsm_output *out); /* called for each entry */
-    void (*led)(struct replica *r); /* leadership won or lost; replica_leads() is true only later */
+    void (*applied)(struct replica *r, const struct fsm_output *out); /* after each log entry */
+    /* Called when this node wins or loses leadership. After a win, replica_leads() is not true
+     * yet. */
+    void (*led)(struct replica *r);
     void (*jumped)(struct replica *r); /* a snapshot replaced the whole state */
 
     /* ---- other nodes ---- */
@@ -51,8 +54,8 @@ struct replica_duty {
     void (*link_down)(struct replica *r, uint64_t peer);
 
     /* ---- node status ---- */
-    /* Adds to the facts that are sent to the other nodes every second. Borrowed data must stay
-     * valid until the next call. */
+    /* Adds to the status (@facts) that this node sends to the other nodes every second. Borrowed
+     * data must stay valid until the next call. */
     void (*tell)(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
     void (*heard)(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
     /* Returns the controller's alarm message, or "" if there is none. */
@@ -73,15 +76,15 @@ bool replica_is_leader(const struct replica *r);
 /* Returns true if this node is the leader, has applied the first entry of its term and is not
  * quarantined. Only then may it propose with REPLICA_OWN_TERM. */
 bool replica_leads(const struct replica *r);
-/* Returns the time of the current turn. */
+/* Returns the monotonic time of the current event-loop iteration. */
 struct mono replica_turn_at(const struct replica *r);
-/* Updates the current time and requests a turn. Call this from callbacks that run outside a
- * turn. */
+/* Updates the replica's current time and requests an event-loop iteration. Call this from callbacks
+ * that run outside the replica's own hooks. */
 void replica_wake(struct replica *r);
-/* Requests another turn, because work remains. */
+/* Requests another event-loop iteration, because work remains. */
 void replica_want_turn(struct replica *r);
-/* Stops the replica permanently. The host sees the failure after the turn. Only the first reason is
- * kept. */
+/* Stops the replica permanently. The code that runs the replica sees the failure after the current
+ * event-loop iteration. Only the first reason is kept. */
 void replica_fail(struct replica *r, int err, const char *fmt, ...) _printf_(3, 4);
 /* Returns replica_wall(), and stores the corresponding monotonic time in *ret_at. */
 struct wall replica_wall_at(struct replica *r, struct mono *ret_at);
@@ -98,7 +101,8 @@ size_t replica_proposals_count(const struct replica *r);
 bool replica_offer_proposals(struct replica *r);
 /* Returns the index at which to start iterating over unapplied entries. This is not always the
  * applied index plus one: while a snapshot is being installed, the log starts after that snapshot.
- * After a restore the two are 10^14 apart, so iterating over the gap would never finish. */
+ * After a restore from a backup, the applied index and the start of the log can be 10^14 apart, so
+ * iterating over the gap would never finish. */
 uint64_t replica_first_unapplied(const struct replica *r);
 /* Returns the command in entry @index, which must be in memory, or an empty slice if the entry is
  * not a command. Borrowed until the entry is applied. */
@@ -109,6 +113,6 @@ uint64_t replica_successor(struct replica *r);
 /* Fills in s->nodes as the cluster status shows them, using @a. Returns false if out of memory. */
 bool replica_status_nodes(struct replica *r, struct arena *a,
                           Chronos__V1__GetClusterStatusResponse *s) _must_check_;
-/* Adds a field to the message that is sent to node @to at the end of the turn. Delivery is not
- * guaranteed. */
+/* Adds a field to the message that is sent to node @to at the end of this event-loop iteration.
+ * Delivery is not guaranteed. */
 void replica_tell_peer(struct replica *r, uint64_t to, uint32_t field, const ProtobufCMessage *m);

@@ -28,8 +28,8 @@ void figures_committed(struct replica *r, uint64_t index) {
 }
 
 void figures_role(struct replica *r) {
-    /* A node that is alone or has fast peers can become leader without being seen as a
-     * candidate. */
+    /* Count leaders too: a node that is alone or has fast peers can win an election before this
+     * function sees it as a candidate. */
     bool stands = raft_role(r->raft) == RAFT_CANDIDATE || raft_role(r->raft) == RAFT_LEADER;
 
     if (stands && raft_term(r->raft) != r->figures.stood_in)

@@ -89,8 +89,8 @@ static bool judge_taken(struct replica *r, const change_call *c, uint64_t id,
 }
 
 /* Checks a request whose id already belongs to the member @m. It is accepted if it repeats the
- * original request, with the same address and disk. The learner flag is not compared, because
- * promote and demote change it. A request that proves the same disk may give a new address, so that
+ * original request, with the same address and disk id. The learner flag is not compared, because
+ * promote and demote change it. A request with the member's disk id may give a new address, so that
  * a join with a wrong address can continue once the address is corrected. */
 void newcomer_judge_again(struct replica *r, const change_call *c, const struct raft_member *m,
                           struct change_verdict *v) {
@@ -146,8 +146,9 @@ bool newcomer_may_come(struct replica *r, const change_call *c, uint64_t id,
     const struct fsm_node *n = fsm_node_find(r->fsm, id);
     const struct raft_config *config = &v->config;
 
-    /* If the removal of a node is not applied yet, its id looks unused and could be reused. A
-     * stalled disk can keep the state that far behind the log. */
+    /* Wait until the previous membership change is applied. Until a removal is applied, the removed
+     * node's id looks unused and could be reused. A stalled disk can delay applying for long enough
+     * that this matters. */
     if (raft_config_latest_index(r->raft) > fsm_applied_index(r->fsm)) {
         v->settling = true;
         membership_refuse(v, CODE_UNAVAILABLE,

@@ -1,10 +1,12 @@
-/* Finds the schedules whose watermark lies in the future, so that they can be rewound. */
+/* Finds the schedules whose watermark, the time up to which their ticks are decided, lies in the
+ * future. This happens after the clock was ahead, and such schedules must be rewound. */
 #include "core/scheduler/ticker_internal.h"
 
 #include <errno.h>
 
-/* Moves @e into the rewind plan @p. It may still be in another plan, but that one precedes @p in
- * the log and so finishes first. */
+/* Adds the schedule @e to @p, the batch of schedules that one log entry will rewind, and stops
+ * firing its ticks until that entry is applied. @e may still be in an earlier batch, but that batch
+ * precedes @p in the log and so finishes first. */
 static void hold(struct ticker *t, struct entry *e, struct plan *p) {
     heap_remove(&t->heap, e);
     e->plan = (uint32_t) p->id;

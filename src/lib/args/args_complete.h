@@ -1,8 +1,8 @@
-/* Shell completion from the command tables.
+/* Computes shell completions from the command tables.
  *
- * It finds the command and determines which kind of word is expected. The caller supplies dynamic
- * candidates, such as job ids and schedule names, through args_complete_word(). Thread: any; no
- * state. */
+ * args_complete() finds the command and determines which kind of word is expected. The caller
+ * supplies dynamic candidates, such as job ids and schedule names, through args_complete_word().
+ * Thread: any; no state. */
 #pragma once
 
 #include "lib/args/args.h"

@@ -1,12 +1,13 @@
-/* Reading and writing flat protobuf messages in place: no allocation, no copy.
+/* Reads and writes flat protobuf messages in place, without allocating or copying.
  *
- * What it is: the protobuf wire format for the few messages that are touched at every transition
- * (command items, job records, messages of Raft). A table indexed by field number says where each
- * field goes in a plain struct; bytes and strings become slices that point into the input. What it
- * is not: a general protobuf library. Rare and nested messages go through protobuf-c. The bytes are
- * the same: a test packs with one and reads with the other, both ways. Why: unpacking with
- * protobuf-c copies the job's specification and costs several times the rest of a transition; every
- * node pays it for every item. Pure. */
+ * This is the protobuf wire format for the few messages that every job transition touches: command
+ * items, job records and Raft messages. A table indexed by field number maps each field to a member
+ * of a plain struct. Bytes and strings become slices that point into the input.
+ *
+ * It is not a general protobuf library: rare and nested messages use protobuf-c. Both produce the
+ * same bytes, which a test checks in both directions. This code exists because unpacking with
+ * protobuf-c copies the job's specification, which costs several times as much as the rest of a
+ * transition, on every node and for every item. Pure. */
 #pragma once
 
 #include "base/bytes.h"
@@ -28,27 +29,29 @@ struct wire_reader {
 struct wire_field {
     uint32_t number;
     enum wire_type type;
-    uint64_t value;     /* VARINT, FIXED64, FIXED32 */
-    struct slice bytes; /* LEN: borrowed from the input */
+    uint64_t value;     /* for WIRE_VARINT, WIRE_FIXED64 and WIRE_FIXED32 */
+    struct slice bytes; /* for WIRE_LEN; points into the input */
 };
 
 enum { WIRE_END = 1 };
 
 static inline struct wire_reader wire_reader_of(struct slice s) {
-    const uint8_t *end = s.len > 0 ? s.data + s.len : s.data; /* an absent field has no address */
+    const uint8_t *end = s.len > 0 ? s.data + s.len : s.data; /* s.data may be NULL */
 
     return (struct wire_reader){.begin = s.data, .p = s.data, .end = end};
 }
 
-/* One bare number, as in a packed field. 0, WIRE_END, or ERR_PROTO. */
+/* Reads a varint that has no tag, as in a packed field. Returns 0, WIRE_END or ERR_PROTO. */
 int wire_next_varint(struct wire_reader *r, uint64_t *ret) _must_check_;
-/* 0 with the next field, WIRE_END, or ERR_PROTO (the reader then stands at the bad field). */
+/* Reads the next field. Returns 0, WIRE_END or ERR_PROTO. After ERR_PROTO, the reader stays at the
+ * start of the malformed field. */
 int wire_next(struct wire_reader *r, struct wire_field *ret) _must_check_;
 static inline size_t wire_offset(const struct wire_reader *r) {
     return (size_t) (r->p - r->begin);
 }
 
-/* How many bytes at the start of @msg are well-formed fields with numbers below @number. */
+/* Returns the length of the longest prefix of @msg that consists of well-formed fields with numbers
+ * below @number. */
 size_t wire_bytes_below(struct slice msg, uint32_t number);
 
 enum wire_kind {
@@ -60,7 +63,7 @@ enum wire_kind {
     WIRE_KIND_BOOL,     /* varint -> bool */
     WIRE_KIND_FIXED64,  /* fixed64 -> uint64_t */
     WIRE_KIND_BYTES,    /* len -> struct slice */
-    WIRE_KIND_NESTED,   /* len: checked for its type, left to the caller */
+    WIRE_KIND_NESTED,   /* len; only the wire type is checked, and the caller decodes it */
 };
 
 struct wire_desc {
@@ -71,18 +74,20 @@ struct wire_desc {
 #define WIRE_FIELD(struct_name, member, kind_)                                                     \
     { .kind = (kind_), .offset = (uint16_t) offsetof(struct struct_name, member) }
 
-/* Read @msg into the zeroed struct @out by @table, which is indexed by field number. The last of
- * several occurrences wins; unknown numbers are skipped. 0 or ERR_PROTO with the offset of the bad
- * field in *ret_offset. */
+/* Decodes @msg into the zeroed struct @out, using @table, which is indexed by field number. If a
+ * field occurs several times, the last occurrence wins. Unknown fields are skipped. Returns 0, or
+ * ERR_PROTO with the offset of the malformed field in *ret_offset. */
 int wire_decode(struct slice msg, const struct wire_desc *table, size_t table_len, void *out,
                 size_t *ret_offset) _must_check_;
 
-/* An upper bound for the encoding of @in, and the encoding itself in ascending field order, zero
- * values omitted as proto3 demands. @p must have that much room; returns the end. */
+/* wire_encode_bytes_max() returns an upper bound for the encoded size of the struct @in.
+ * wire_encode() encodes @in at @p, which must have that much space, and returns the end of the
+ * output. Fields are written in ascending order, and zero values are omitted, as in proto3. */
 size_t wire_encode_bytes_max(const struct wire_desc *table, size_t table_len, const void *in);
 uint8_t *wire_encode(const struct wire_desc *table, size_t table_len, const void *in, uint8_t *p);
 
-/* Tag, length and content of one LEN field; the room needed is at most 15 + len bytes. */
+/* Writes the tag, length and content of a length-delimited field, and returns the end of the
+ * output. @p must have space for 15 + s.len bytes. */
 uint8_t *wire_put_bytes(uint8_t *p, uint32_t number, struct slice s);
 
 static inline uint8_t *wire_put_varint(uint8_t *p, uint64_t v) {

@@ -11,11 +11,13 @@
 #include <string.h>
 
 #define HOUR_S 3600
-#define DAYS_KNOWN 4 /* cached kinds of days: workdays, weekends and a few exceptions */
+/* The number of distinct days whose tick counts are cached. This is enough for workdays, weekends
+ * and a few exceptions. */
+#define DAYS_KNOWN 4
 
 struct day {
     uint32_t active;
-    struct timetable_run run; /* in seconds of the day */
+    struct timetable_run run; /* times are seconds since midnight */
 };
 
 struct counting {
@@ -104,7 +106,8 @@ static struct timetable_run run_of(const uint64_t minutes[60], uint32_t from, ui
     return run;
 }
 
-/* Returns the subset of @active that can match in @hour. Non-calendar expressions always can. */
+/* Given the bit mask @active of expressions and exclusions, returns those that can match in @hour.
+ * Those that are not of kind CRON_CALENDAR always can. */
 static uint32_t active_in(const struct counting *c, uint32_t active, unsigned hour) {
     uint32_t on = 0;
 
@@ -161,7 +164,8 @@ static uint32_t active_on(const struct counting *c, uint8_t day) {
     return active;
 }
 
-/* Returns the ticks of a whole day with the mask @active. All expressions must be calendars. */
+/* Returns the ticks of a whole day on which the expressions and exclusions in the bit mask @active
+ * apply. All of them must be of kind CRON_CALENDAR. */
 static const struct timetable_run *count_day(struct counting *c, uint32_t active) {
     struct timetable_run hour = {0};
     struct day *day;
@@ -262,7 +266,9 @@ static int64_t plain_part(const struct tz *tz, int64_t at_s, int64_t *ret_begin,
     *ret_begin = now && i > 0 ? now->at + MAX(now[-1].offset - now->offset, 0) + 1 : INT64_MIN;
     *ret_end = MIN(end, last);
     if (now && now->offset % 60 != 0)
-        *ret_begin = end; /* UTC and local minutes differ, which affects exclusions */
+        /* If the offset is not a whole number of minutes, UTC and local minutes start at different
+         * times. That affects exclusions, so count_plain() cannot handle any of the period. */
+        *ret_begin = end;
     return end;
 }
 

@@ -7,18 +7,19 @@ struct timetable {
     uint32_t refs;
     struct zones *zones;
     /* timetable_bytes() returns everything from here on, so all padding must be zero. */
-    struct zone *zone; /* held; NULL = UTC */
-    int64_t start_s;   /* the first second that may tick */
-    int64_t end_s;     /* exclusive */
+    /* The time zone, or NULL for UTC. The timetable holds a reference to it. */
+    struct zone *zone;
+    int64_t start_s; /* the first second that may tick */
+    int64_t end_s;   /* exclusive */
     int64_t spread_ms, jitter_ms;
     uint32_t dst;           /* enum cron_dst */
-    uint16_t whole_minutes; /* bit i: exclusion i covers whole minutes */
+    uint16_t whole_minutes; /* bit i is set if exclusion i covers whole minutes */
     uint8_t times_count, excludes_count;
     struct cron_times times[]; /* expressions, then exclusions */
 };
 
 /* timetable.c */
-/* Like timetable_next(), but never skips ahead by counting. */
+/* Like timetable_next(), but never calls timetable_skip() to pass over periods without a tick. */
 struct timetable_instant timetable_search(const struct timetable *t, int64_t after_s,
                                           uint32_t *io_steps);
 

@@ -2,7 +2,7 @@
 
 #include "base/rand.h"
 
-/* FNV-1a with a final mix, like H in cron expressions. */
+/* Computes FNV-1a with a final mixing step, like the hash behind "H" in cron expressions. */
 uint64_t delay_name_hash(struct slice name) {
     uint64_t h = 14695981039346656037ULL;
 

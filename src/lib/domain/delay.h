@@ -1,5 +1,6 @@
-/* Computes how long after its tick a run starts. The delay is a share of the schedule's spread,
- * fixed by its name, plus a share of its jitter, which varies with the tick.
+/* Computes how long after its tick a run starts. The delay is the sum of two parts: a fraction of
+ * the schedule's spread, derived from the schedule's name, and a fraction of its jitter, derived
+ * from the name and the tick.
  *
  * The result must be the same on every node and in every version: the leader waits for it, and the
  * state machine uses it to evaluate deadlines. Pure. */

@@ -57,7 +57,7 @@ static int read_list(struct require_reader *r, struct require_term *ret, struct 
 }
 
 static int read_value(struct require_reader *r, struct require_term *ret, struct errtext *reterr) {
-    /* Spaces need a list: in (Debian 12). */
+    /* A space ends the value. A value with spaces must be in a list, as in "os in (Debian 12)". */
     size_t from = r->at, n = strcspn(r->s + from, ",() \t");
 
     ret->values = text_to(r, from, from + n);

@@ -17,7 +17,7 @@ enum require_kind { REQUIRE_HAS, REQUIRE_HAS_NOT, REQUIRE_IN, REQUIRE_NOT_IN };
 struct require_term {
     enum require_kind kind;
     struct slice key;
-    struct slice values; /* IN, NOT_IN: separated by commas */
+    struct slice values; /* for REQUIRE_IN and REQUIRE_NOT_IN; separated by commas */
     struct slice text;   /* the whole term, for messages */
 };
 

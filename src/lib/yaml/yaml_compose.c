@@ -8,16 +8,17 @@
 #include <string.h>
 
 #define DEPTH_MAX 32
-/* The size of the document with every alias written out. A node counts its text and NODE_BYTES. */
+/* The limit on the size of the document with every alias expanded. Each node counts as the length
+ * of its text plus NODE_BYTES. */
 #define EXPANDED_BYTES_MAX ((size_t) 256 * 1024 * 1024)
 #define NODE_BYTES 16
 
 struct anchor {
-    int node; /* 0 while the node is still open */
+    int node; /* 0 until the anchored node has been parsed completely */
     size_t bytes;
 };
 
-/* A node that is still open. */
+/* A node whose start has been parsed, but not yet its end. */
 struct level {
     int node;
     int key; /* mappings only: the key whose value comes next, or 0 */
@@ -135,7 +136,8 @@ static int attach(struct composer *c, int id) {
     return !key || yaml_document_append_mapping_pair(d, l->node, key, id) ? 0 : -ENOMEM;
 }
 
-/* Opens the new node @id. An @id of 0 means that libyaml could not allocate it. */
+/* Pushes the new node @id onto the stack of unfinished nodes. An @id of 0 means that libyaml could
+ * not allocate the node. */
 static int begin_node(struct composer *c, int id, const yaml_char_t *anchor,
                       const yaml_char_t *tag) {
     struct level *l;

@@ -12,13 +12,13 @@
 #include <uv.h>
 
 struct sender_options {
-    const char *allow;         /* see sender_guard_init(); NULL = public addresses only */
-    const char *ca_file;       /* PEM; NULL = the system's certificates */
-    const char *proxy;         /* for HTTP and HTTPS; see sender_proxy_is_valid(); NULL = none */
+    const char *allow;         /* allowed non-public ranges (sender_guard_init()), or NULL */
+    const char *ca_file;       /* a PEM file, or NULL for the system's certificates */
+    const char *proxy;         /* HTTP(S) proxy URL (sender_proxy_is_valid()), or NULL */
     const char *no_proxy;      /* addresses that bypass the proxy, in the syntax of @allow */
     bool proxy_resolves;       /* the proxy gets host names instead of checked addresses */
     const char *smtp;          /* "smtp://HOST:PORT" or smtps; NULL disables email */
-    const char *smtp_user;     /* NULL = none */
+    const char *smtp_user;     /* NULL if the mail server needs no authentication */
     const char *smtp_password; /* used with smtp_user */
     const char *mail_from;
     const char *version; /* the Chronos version, for the User-Agent header */

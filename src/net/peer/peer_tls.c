@@ -2,8 +2,8 @@
  *
  * A node's certificate contains its id in a URI name such as "chronos:node:3". Therefore a client
  * certificate from the same CA is not accepted as a node's, and no node can impersonate another.
- * peer_net.c validates the HELLO frame. This file only checks that the certificate matches the id
- * in it. Thread: the event loop. */
+ * peer_net.c validates the HELLO frame, in which a peer states its id. This file only checks that
+ * the certificate matches that id. Thread: the event loop. */
 #include "net/peer/peer_net_impl.h"
 
 #include "base/hex.h"
@@ -24,7 +24,7 @@ static int send_sealed(struct peer_conn *c) {
     int r = 0;
 
     if (b.len == 0 || (c->link && c->link->writing))
-        return 0; /* if a write is in progress, the next one sends them */
+        return 0; /* during a write, the bytes wait for the next write */
     r = uv_try_write((uv_stream_t *) &c->tcp, &b, 1);
     buf_clear(&c->sealed);
     if (r < 0)

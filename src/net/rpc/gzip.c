@@ -10,7 +10,8 @@
 #define STEP_IN_BYTES_MAX ((size_t) 8 * 1024)
 #define STEP_OUT_BYTES_MIN ((size_t) 4 * 1024)
 #define STEP_OUT_BYTES_MAX ((size_t) 256 * 1024)
-/* Input can be expensive without producing output: each block may bring new Huffman tables. */
+/* The work charged per byte of input, where a byte of output costs 1. Input can be expensive
+ * without producing output, because each block may bring new Huffman tables. */
 #define WORK_PER_INPUT_BYTE 32
 
 struct gzip_reader {
@@ -38,7 +39,9 @@ int gzip_read(struct gzip_reader *r, struct slice in, struct buf *out, size_t *i
     z_stream *z = &r->z;
     size_t step = MIN(MAX(out->len, STEP_OUT_BYTES_MIN), STEP_OUT_BYTES_MAX);
     size_t room = MIN(out->max - out->len, step), read = z->total_in, written = z->total_out;
-    uint8_t beyond = 0; /* one byte past the maximum shows whether there is more */
+    /* If @out is full, inflate into this spare byte to detect whether the message exceeds the
+     * limit. */
+    uint8_t beyond = 0;
     int rc = buf_reserve(out, room);
 
     if (rc < 0)

@@ -2,8 +2,8 @@
  *
  * This file takes the place of nghttp2, so requests have the same life cycle in both protocols.
  * Pipelined requests are buffered, unparsed, until the previous response has been sent. Invariants:
- * a connection has at most one stream, and events reach the owner only through the hub. Thread: the
- * event loop. */
+ * a connection has at most one stream, and the server receives events only through
+ * h2_hub_deliver(). Thread: the event loop. */
 #include "net/rpc/h2.h"
 #include "net/rpc/http.h"
 
@@ -50,7 +50,7 @@ static void on_body_begins(void *arg, bool waits) {
     s->headers = true;
     h2_stream_post(s, c->hub);
     if (waits && buf_append(&c->said, go_on, sizeof(go_on) - 1) < 0)
-        return; /* the client sends the body anyway after a timeout */
+        return; /* without "100 Continue", the client sends the body after a timeout */
 }
 
 static void on_body(void *arg, struct slice piece) {
@@ -71,7 +71,7 @@ static void refuse(struct h2_conn *c) {
     const struct h1_refusal *why = h1_why(c->h1);
     struct h2_stream *s = asked(c);
 
-    if (s) { /* the error is in the body, so a stream exists */
+    if (s) { /* a stream exists only if the error is in the body */
         h2_stream_unhook(s);
         s->closed = true;
         h2_stream_post(s, c->hub);
@@ -96,7 +96,9 @@ static size_t parse(struct h2_conn *c, struct slice in) {
     case H1_REQUEST:
         s = asked(c);
         c->busy = true;
-        if (s) { /* NULL if the response was sent early; the connection is then closing */
+        /* The stream is gone if the response was sent before the request was complete. The
+         * connection is then closing. */
+        if (s) {
             s->in_end = true;
             h2_stream_post(s, c->hub);
         }
@@ -128,7 +130,8 @@ static int begin(struct h2_conn *c) {
     return c->h1 ? 0 : -1;
 }
 
-/* Buffers pipelined input. Returns false if the connection's or the hub's limit is exceeded. */
+/* Buffers pipelined input. Returns false if that exceeds the buffer limit of this connection or the
+ * total limit for all connections. */
 static bool keep_early(struct h2_conn *c, struct slice in) {
     struct h2_hub *h = c->hub;
     size_t cap = c->early.cap;

@@ -1,13 +1,14 @@
 /* HTTP/2 connections on a libuv loop, for gRPC servers and clients.
  *
- * A hub serves all connections of one server or client, its owner. It feeds input to nghttp2,
- * notifies the owner once per stream and read, and writes once per connection and loop iteration.
- * It handles gRPC message framing. The owner interprets headers, methods and statuses, and decides
- * on retries.
+ * A hub (struct h2_hub) serves all connections of one server or client, which is called its owner.
+ * The hub feeds input to nghttp2, and notifies the owner once per stream for each read from
+ * a socket. It writes to each connection once per loop iteration, and handles gRPC message framing.
+ * The owner interprets headers, methods and statuses, and decides on retries.
  *
  * Invariants: nghttp2 is not reentrant, so its callbacks only record events, and the owner is
- * called after it returns. The owner owns each stream. The stream's `conn` becomes NULL as soon as
- * nghttp2 or the connection releases the stream. Private to net/rpc. Thread: the event loop. */
+ * called after nghttp2 returns. The owner allocates and frees each stream. The stream's `conn`
+ * becomes NULL as soon as nghttp2 or the connection releases the stream. Private to net/rpc.
+ * Thread: the event loop. */
 #pragma once
 
 #include "base/buf.h"
@@ -41,11 +42,12 @@ struct h2_role {
     size_t header_bytes_max;
     uint32_t streams_max;  /* concurrent streams that the peer may open */
     size_t held_bytes_max; /* limit on buffered input, over all streams */
-    /* Limit on unsent output; above it, the connection with the most is closed. */
+    /* The limit on unsent output over all connections. If it is exceeded, the connection with the
+     * most unsent output is closed. */
     size_t unsent_bytes_max;
 
-    /* These three run inside nghttp2. They may only record state and submit frames. */
-    struct h2_stream *(*on_begin)(struct h2_conn *c); /* NULL rejects the request */
+    /* The next three callbacks run inside nghttp2. They may only record state and submit frames. */
+    struct h2_stream *(*on_begin)(struct h2_conn *c); /* returns NULL to reject the request */
     void (*on_header)(struct h2_stream *s, struct slice name, struct slice value);
     void (*on_all_sent)(struct h2_stream *s); /* server: submit the trailers now */
 
@@ -65,7 +67,7 @@ struct h2_hub {
     /* Active while output or events are pending, so that the loop does not block on work that was
      * added after `prepare` ran. */
     uv_idle_t idle;
-    uv_timer_t sweep; /* once a second while there are connections */
+    uv_timer_t sweep; /* checks timeouts once a second while there are connections */
     uv_timer_t timer; /* fires at the earliest deadline */
     struct mono timer_at;
     struct timer_heap deadlines;
@@ -92,31 +94,39 @@ struct h2_conn {
     uv_poll_t poll;
     int fd; /* owned */
     struct h2_hub *hub;
-    void *owner; /* client: the channel, or NULL if it has moved to a new connection */
+    /* On a client, the rpc_channel, or NULL if that channel has moved to a new connection. */
+    void *owner;
     struct list of_hub, of_dirty;
     struct list streams;
-    size_t unsent_bytes;      /* bytes queued by this connection's streams */
-    uint64_t origin;          /* server: the key in rpc_accept.origins; 0 if not counted */
+    size_t unsent_bytes; /* bytes queued by this connection's streams */
+    /* On a server, the client's address as a key in rpc_accept.origins, or 0 if the connection is
+     * not counted there. */
+    uint64_t origin;
     nghttp2_session *session; /* owned; a server creates it with the first input */
     struct h1 *h1;            /* owned; replaces `session` for HTTP/1.1 */
-    struct buf said, early; /* HTTP/1.1: output that precedes the next response; pipelined input */
-    struct tls *tls;        /* owned; NULL for plaintext */
-    struct buf sealed;      /* with TLS: encrypted output */
-    uint8_t *rest;          /* owned; output that the kernel has not yet accepted, or NULL */
+    /* For HTTP/1.1, `said` is output that precedes the next response, such as "100 Continue", and
+     * `early` is pipelined input that is not parsed yet. */
+    struct buf said, early;
+    struct tls *tls;   /* owned; NULL for plaintext */
+    struct buf sealed; /* with TLS: encrypted output */
+    uint8_t *rest;     /* owned; output that the kernel has not yet accepted, or NULL */
     size_t rest_len, rest_at;
-    uint64_t since_ms; /* when the connection was opened or started to linger */
+    /* When the connection was opened or, if `lingering`, when it began to wait for the peer to
+     * close. */
+    uint64_t since_ms;
     uint64_t heard_ms;
     uint64_t pinged_ms;  /* when the unanswered ping was sent, or 0 */
     uint64_t headers_ms; /* when the incomplete header block started, or 0 */
     uint64_t odd_ms;     /* when `odd` was last reduced */
-    unsigned odd;        /* count of possible flood frames; see h2_frames.c */
-    bool spoke;          /* headers or data were sent since the peer's last ping */
-    bool greeted;        /* the peer's SETTINGS frame has arrived */
-    bool told;           /* on_greeted has been called */
-    bool busy;           /* HTTP/1.1: a complete request awaits its response */
-    bool leaving;        /* HTTP/1.1: close after the current response */
-    bool last;           /* HTTP/1.1: ignore further input */
-    bool refused;        /* TLS failed */
+    /* The number of recent frames that count against the flood limit; see h2_frames.c. */
+    unsigned odd;
+    bool spoke;   /* headers or data were sent since the peer's last ping */
+    bool greeted; /* the peer's SETTINGS frame has arrived */
+    bool told;    /* on_greeted has been called */
+    bool busy;    /* HTTP/1.1: a complete request awaits its response */
+    bool leaving; /* HTTP/1.1: close after the current response */
+    bool last;    /* HTTP/1.1: ignore further input */
+    bool refused; /* TLS failed */
     bool connecting, lingering, closing;
     char peer[64]; /* "ipv4:127.0.0.1:5012"; filled in by h2_conn_peer() */
 };
@@ -127,7 +137,7 @@ struct h2_stream {
     int32_t id;
     struct timer_entry deadline;
     bool raw;  /* send queued buffers without adding a gRPC prefix */
-    bool bare; /* server: no trailers follow */
+    bool bare; /* on a server: the response ends without trailers */
     struct rpc_writeq out;
     size_t out_offset; /* bytes of the first message already sent, including its prefix */
     bool out_end;      /* no more messages will be queued */
@@ -142,8 +152,8 @@ struct h2_stream {
     bool sent;      /* the request headers have been sent */
     bool expired;   /* the deadline has passed; the owner clears it */
     bool room;      /* the output queue has space again; the owner clears it */
-    bool closed;    /* this is the last event */
-    uint32_t error; /* valid if closed */
+    bool closed;    /* the stream has closed; no further event follows */
+    uint32_t error; /* an HTTP/2 error code or H2_LOST; valid if `closed` is set */
 };
 
 /* --- the hub (h2_hub.c) --- */
@@ -160,7 +170,8 @@ int h2_hub_set_tls(struct h2_hub *h, struct tls_context *tls) _must_check_;
 void h2_hub_deliver(struct h2_hub *h);
 /* Schedules an immediate loop iteration, which calls on_settled. */
 void h2_hub_kick(struct h2_hub *h);
-/* Starts the timeout sweep for a new connection, unless it is already running. */
+/* Starts the periodic check for connection timeouts, unless it is already running. Call this for
+ * each new connection. */
 void h2_hub_watch(struct h2_hub *h);
 void h2_hub_unref(struct h2_hub *h);
 
@@ -192,7 +203,7 @@ void h2_frames_set_callbacks(nghttp2_session_callbacks *cb);
 
 void h1_conn_take(struct h2_conn *c, struct slice in);
 void h1_conn_done(struct h2_conn *c); /* safe if @c never used HTTP/1.1 */
-/* Copies pending output to hub.out. */
+/* Copies the pending output of @c to c->hub->out. */
 void h1_conn_collect(struct h2_conn *c);
 /* Returns true if the connection will close after the current response. */
 bool h1_conn_ends(const struct h2_conn *c);
@@ -214,8 +225,8 @@ void h2_stream_reset(struct h2_stream *s, struct h2_hub *h);
 void h2_stream_done(struct h2_stream *s, struct h2_hub *h);
 /* Schedules on_event for @s. */
 void h2_stream_post(struct h2_stream *s, struct h2_hub *h);
-/* From inside on_event, schedules it again for the next loop iteration. It runs earlier if the
- * stream closes. */
+/* Schedules on_event for @s again in the next loop iteration, or earlier if the stream closes. Call
+ * this from inside on_event. */
 void h2_stream_put_off(struct h2_stream *s, struct h2_hub *h);
 /* Replaces the deadline of @s. MONO_NEVER removes it. Returns 0 or -ENOMEM. */
 int h2_stream_set_deadline(struct h2_stream *s, struct h2_hub *h, struct mono at) _must_check_;
@@ -236,8 +247,8 @@ size_t h2_stream_take_out(struct h2_stream *s, uint8_t *out, size_t room);
 nghttp2_data_provider h2_stream_source(void);
 void h2_stream_set_callbacks(nghttp2_session_callbacks *cb);
 
-/* Collecting output stops at H2_OUT_BYTES_FULL. hub.out has space for one more frame of each
- * kind. */
+/* A flush stops collecting frames into h2_hub.out at H2_OUT_BYTES_FULL. The buffer is larger than
+ * that, so that one more frame of each kind still fits. */
 #define H2_OUT_BYTES_FULL ((size_t) 128 * 1024)
 #define H2_OUT_BYTES_MAX (H2_OUT_BYTES_FULL + (size_t) 48 * 1024)
 #define H2_IN_BYTES_MAX ((size_t) 64 * 1024)

@@ -298,7 +298,7 @@ static void conn_take(struct h2_conn *c, const uint8_t *data, size_t len) {
         if (c->hub->role->on_greeted)
             c->hub->role->on_greeted(c);
     }
-    h2_conn_wake(c); /* to send acknowledgements, window updates or GOAWAY */
+    h2_conn_wake(c); /* the input may require acknowledgements, window updates or GOAWAY */
 }
 
 static void conn_take_sealed(struct h2_conn *c, size_t len) {

@@ -36,7 +36,8 @@ static void conn_on_ping(struct h2_conn *c, const nghttp2_frame *f) {
             conn_count_odd(c);
         c->spoke = false;
     } else if (memcmp(f->ping.opaque_data, h2_drain_ping, sizeof(h2_drain_ping)) == 0) {
-        /* All requests that the client sent before it saw the shutdown notice have arrived. */
+        /* The client has acknowledged the ping from h2_conn_drain(), so all requests that it sent
+         * before it saw the shutdown notice have arrived. Send the final GOAWAY. */
         (void) nghttp2_submit_goaway(c->session, NGHTTP2_FLAG_NONE,
                                      nghttp2_session_get_last_proc_stream_id(c->session),
                                      NGHTTP2_NO_ERROR, NULL, 0);

@@ -124,9 +124,9 @@ static void on_timer(uv_timer_t *t) {
     h2_hub_deliver(h);
 }
 
-/* Arms the timer if the earliest deadline has moved forward. When a deadline is removed, the timer
- * stays armed and later finds nothing to do, so a call that finishes in time costs no timer
- * update. */
+/* Arms the timer if the earliest deadline is now earlier than the timer. When a deadline is
+ * removed, the timer stays armed and later finds nothing to do, so a call that finishes in time
+ * costs no timer update. */
 static void hub_arm(struct h2_hub *h) {
     struct mono at = timer_heap_deadline(&h->deadlines);
     uint64_t ms = 0;
@@ -182,7 +182,8 @@ static int hub_init(struct h2_hub *h) {
     h2_frames_set_callbacks(h->callbacks);
     h2_stream_set_callbacks(h->callbacks);
     nghttp2_option_set_max_continuations(h->option, CONTINUATIONS_MAX);
-    /* Released versions send status messages with leading or trailing spaces. */
+    /* Some released Chronos versions send status messages with leading or trailing spaces, which
+     * RFC 9113 forbids. Accept them. */
     nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(h->option, 1);
     return 0;
 }

@@ -1,6 +1,6 @@
 /* The allocator for nghttp2: malloc with free lists for small blocks.
  *
- * nghttp2 allocates about eight blocks per call, and hundreds of calls start and finish together.
+ * nghttp2 allocates about eight blocks per RPC, and hundreds of RPCs start and finish together.
  * glibc caches only seven freed blocks of each size, and spends time merging and splitting the
  * others. Thread: the event loop. */
 #pragma once

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #define FRAME_HEADER_BYTES 9
-/* An input buffer up to this size is kept for the next call. */
+/* An input buffer up to this size is kept for reuse instead of being freed. */
 #define IN_KEPT_BYTES 1024
 
 /* --- life cycle --- */
@@ -87,7 +87,7 @@ void h2_stream_done(struct h2_stream *s, struct h2_hub *h) {
 void h2_stream_post(struct h2_stream *s, struct h2_hub *h) {
     if (!list_is_empty(&s->event) && !s->closed)
         return;
-    list_remove(&s->event); /* it may be in the deferred list */
+    list_remove(&s->event); /* the event may be in h->late */
     list_append(&h->events, &s->event);
     if (!h->delivering)
         h2_hub_kick(h);

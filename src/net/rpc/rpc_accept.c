@@ -76,8 +76,9 @@ static bool is_too_much(const struct rpc_accept *a, uint64_t origin) {
     return a->per_address_max > 0 && origin != 0 && count_from(a, origin) >= a->per_address_max;
 }
 
-/* Uses the spare descriptor to accept and close one connection when no other is left. Otherwise the
- * client would wait forever and the loop would spin. Returns true if a connection was closed. */
+/* Accepts and closes one connection when the process has run out of file descriptors, by briefly
+ * releasing the spare descriptor. Otherwise the client would wait forever and the loop would spin.
+ * Returns true if a connection was closed. */
 static bool turn_away_with_spare(struct rpc_accept *a, int listener) {
     int fd = -1;
 

@@ -1,9 +1,9 @@
 /* The server's listening sockets and its connection limits.
  *
  * A connection over a limit is closed without a response, and the reason is logged. Any valid
- * HTTP/2 response would look like success to a gRPC client, which would then reconnect thousands of
- * times per second. Without one, it fails with UNAVAILABLE and backs off. Private to net/rpc.
- * Thread: the event loop. */
+ * HTTP/2 response would look like a successful connection to a gRPC client, which would then
+ * reconnect thousands of times per second. Without a response, the client fails with UNAVAILABLE
+ * and backs off. Private to net/rpc. Thread: the event loop. */
 #pragma once
 
 #include "base/map.h"
@@ -34,11 +34,11 @@ struct rpc_accept {
 };
 
 /* Listens on o->address and passes connections to @h. Returns 0, or a negative error with a
- * message, in which case rpc_accept_stop() is not needed. */
+ * message. Call rpc_accept_stop() even after an error, because some sockets may be open. */
 int rpc_accept_start(struct rpc_accept *a, struct h2_hub *h, const struct rpc_server_options *o,
                      struct errtext *reterr) _must_check_;
 /* Removes a closed connection from the per-address count. */
 void rpc_accept_left(struct rpc_accept *a, const struct h2_conn *c);
 /* Closes the listening sockets, which frees the port immediately. @a may be freed after @on_closed
- * has been called for each door, with @data in the handle. */
+ * has been called for each socket, with @data in the handle. */
 void rpc_accept_stop(struct rpc_accept *a, uv_close_cb on_closed, void *data);

@@ -17,13 +17,18 @@ struct rpc_client {
     char token[TOKEN_TEXT_BYTES]; /* "" if there is none */
 };
 
-/*          +------------------ connection lost, GOAWAY ------------------+
- *          v                                                            |
- *   new -> IDLE --call--> RESOLVING --> CONNECTING --settings came--> READY
- *          ^                  |             |   ^ next address
- *          |                  +---failed----+---+
- *          +--timer, nobody waits-- BACKOFF <--+ no address left; calls that do not wait fail
- */
+/* The states of a channel, and their transitions:
+ *
+ *   IDLE       -> RESOLVING   a call needs a connection
+ *   RESOLVING  -> CONNECTING  the address is resolved
+ *   RESOLVING  -> BACKOFF     name resolution failed, or connect(2) failed immediately
+ *   CONNECTING -> CONNECTING  the attempt failed, and there is another address to try
+ *   CONNECTING -> BACKOFF     the attempt failed, and no address is left
+ *   CONNECTING -> READY       the server's SETTINGS frame arrived
+ *   READY      -> IDLE        the connection was lost, or accepts no new calls (GOAWAY)
+ *   BACKOFF    -> IDLE        the backoff timer expired
+ *
+ * A new channel is IDLE. In BACKOFF, calls fail unless they have wait_ready set. */
 enum rpc_channel_state {
     RPC_CHANNEL_IDLE,
     RPC_CHANNEL_RESOLVING,
@@ -51,10 +56,11 @@ struct rpc_channel {
     struct rng rng;
     unsigned refs; /* held by the timer and by a running resolver; freed at 0 */
     bool closed;
-    char why[160]; /* why the last connection or attempt failed */
+    char why[160]; /* why the last connection or connection attempt failed */
 };
 
-/* One call. A unary call is a stream whose response is delivered with its status. */
+/* One call. A unary call is treated as a stream whose single response is delivered together with
+ * its status. */
 struct rpc_stream {
     struct h2_stream stream;
     struct list of_channel;

@@ -52,7 +52,7 @@ int rpc_pack_read(struct rpc_call *c, struct slice *ret, size_t *ret_claimed) {
         return r;
     r = unpack(c, *ret);
     if (r == GZIP_MORE) {
-        c->stream.in_at = at; /* the stream keeps the message until it is complete */
+        c->stream.in_at = at; /* leave the message unread until it is fully decompressed */
         return RPC_WIRE_LATER;
     }
     *ret = slice_of(out->data, out->len);
@@ -84,7 +84,8 @@ static bool takes_gzip(const char *accepted) {
 }
 
 void rpc_pack_choose(struct rpc_call *c) {
-    /* rpc_pack_write() then adds the prefixes, which mark each message as compressed or not. */
+    /* If the stream is raw, rpc_pack_write() adds the gRPC message prefixes itself, so that it can
+     * mark each message as compressed or not. */
     c->stream.raw = c->packed && takes_gzip(rpc_wire_find_pair(&c->head, "grpc-accept-encoding"));
 }
 

@@ -4,9 +4,9 @@
  * responses if it also accepts gzip.
  *
  * Invariants: a decompressed message never exceeds the size limit. One loop iteration does about
- * RPC_PACK_TURN_WORK of decompression, so a large message takes several. Only one message is
- * decompressed at a time, which bounds the memory; other compressed messages wait. Private to
- * net/rpc. Thread: the event loop. */
+ * RPC_PACK_TURN_WORK of decompression, so a large message takes several iterations. Only one
+ * message is decompressed at a time, which bounds the memory; other compressed messages wait.
+ * Private to net/rpc. Thread: the event loop. */
 #pragma once
 
 #include "net/rpc/rpc_call.h"

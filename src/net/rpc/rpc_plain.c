@@ -96,8 +96,8 @@ void rpc_call_answer(struct rpc_call *c, struct http_answer *a) {
     ASSERT(c->state == RPC_CALL_OPEN);
     ASSERT(!c->started);
     rpc_call_leave_open(c, RPC_CALL_FINISHING);
-    if (c->stream.conn &&
-        submit(c, a, /* whole= */ true)) /* otherwise the stream is already closing */
+    /* If the connection is gone or submit() fails, the stream is already closing. */
+    if (c->stream.conn && submit(c, a, /* whole= */ true))
         h2_stream_end(&c->stream);
 }
 

@@ -12,7 +12,7 @@
 #define RPC_REASON_KEY "chronos-reason"
 
 enum rpc_reason {
-    RPC_REASON_NONE,        /* the status is sufficient, or the node is older */
+    RPC_REASON_NONE,        /* no detail is needed, or the node is too old to send one */
     RPC_REASON_BUSY,        /* too many requests are pending */
     RPC_REASON_DISK_FULL,   /* not enough disk space */
     RPC_REASON_NO_MEMORY,   /* no memory for the request or the response */
@@ -21,7 +21,7 @@ enum rpc_reason {
     RPC_REASON_UNCONFIRMED, /* a leader accepted it, but the outcome is unknown */
     RPC_REASON_STOPPING,    /* the node is shutting down */
     RPC_REASON_FAILED,      /* the node has failed or is quarantined */
-    RPC_REASON_DAMAGED,     /* the record is corrupt on this node, which stops */
+    RPC_REASON_DAMAGED,     /* a record is corrupt on this node, so the node stops */
     RPC_REASON_UNREACHABLE, /* the node or worker with the data is unreachable */
     RPC_REASON_QUEUE_FULL,  /* the job's queue is full */
     RPC_REASON_GUESSING,    /* too many failed authentications from this address */
@@ -31,9 +31,9 @@ enum rpc_reason {
 
 /* The retry rules for one reason. */
 struct rpc_reason_row {
-    const char *word;  /* as sent; "" for RPC_REASON_NONE */
+    const char *word;  /* the value in the trailer; "" for RPC_REASON_NONE */
     bool nothing_done; /* the call certainly had no effect, so any call may be retried */
-    bool elsewhere;    /* retry at another node; otherwise at the same node, later */
+    bool elsewhere;    /* if true, retry at another node; if false, at the same node later */
 };
 
 const struct rpc_reason_row *rpc_reason_row(enum rpc_reason r);

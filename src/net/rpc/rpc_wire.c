@@ -120,8 +120,9 @@ void rpc_wire_decode_message(struct slice text, char *out) {
         int high = i + 2 < text.len && text.data[i] == '%' ? hex_digit(text.data[i + 1]) : -1;
         int low = high >= 0 ? hex_digit(text.data[i + 2]) : -1;
 
-        if (low < 0 ||
-            (high == 0 && low == 0)) { /* %00 stays encoded, because NUL would end the string */
+        /* Copy anything that is not a valid escape. %00 also stays encoded, because a NUL would end
+         * the string. */
+        if (low < 0 || (high == 0 && low == 0)) {
             out[n++] = (char) text.data[i];
             continue;
         }

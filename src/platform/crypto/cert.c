@@ -114,7 +114,7 @@ static bool fill(X509 *x, struct cert_time now, int days, EVP_PKEY *key) {
 
     if (RAND_bytes(serial, sizeof(serial)) != 1)
         return false;
-    serial[0] = (serial[0] & 0x3f) | 0x40; /* positive and of constant length */
+    serial[0] = (serial[0] & 0x3f) | 0x40; /* makes the serial positive and of constant length */
     n = BN_bin2bn(serial, sizeof(serial), NULL);
     done = n && BN_to_ASN1_INTEGER(n, X509_get_serialNumber(x));
     BN_free(n);

@@ -1,8 +1,8 @@
 /* Retention of finished jobs. Part of core/fsm/fsm.h; include that instead.
  *
- * The rules are replicated (SetRetention, and the settings of each schedule and queue). RemoveJobs
- * enforces them using its own timestamp. The proposer of RemoveJobs uses these functions to find
- * the jobs to remove. Thread: the loop. */
+ * The rules are replicated state: they come from the SetRetention command and from the settings of
+ * each schedule and queue. The RemoveJobs command enforces them as of its own timestamp. The node
+ * that proposes RemoveJobs uses these functions to find the jobs to remove. Thread: the loop. */
 #pragma once
 
 #include "base/bytes.h"
@@ -41,8 +41,8 @@ bool fsm_retention_is_on(const struct fsm *f);
 /* Returns true if the finished jobs exceed the count or size limit. The oldest are then removed
  * regardless of age. */
 bool fsm_retention_is_over(const struct fsm *f);
-/* Returns true if the job @seq, which has no record, once existed. After a restore, it can also
- * return true for a number that was skipped. */
+/* Given a job number @seq that has no record, returns true if the job once existed and was removed.
+ * A restore skips some numbers, so the result can also be true for a number that was never used. */
 bool fsm_was_removed(const struct fsm *f, uint64_t seq);
 
 #define FSM_OLD_JOBS_MAX 128
@@ -52,10 +52,11 @@ struct fsm_old_jobs {
     uint64_t seqs[FSM_OLD_JOBS_MAX]; /* jobs that may be removed now */
     size_t count;
     size_t looked_at;
-    /* The earliest time, by the current clock, at which another examined job may be removed.
-     * INT64_MAX if no current rule removes any of them. */
+    /* The earliest time, by the current clock, at which an examined job that is not in `seqs`
+     * becomes removable. It is INT64_MAX if no current rule removes any of those jobs. */
     int64_t due_ms;
-    /* Where to continue; 0 if all later jobs are too young and due_ms covers them. */
+    /* The job number at which to continue the scan. It is 0 if the scan is complete, because all
+     * later jobs are too young to remove; due_ms then accounts for those jobs too. */
     uint64_t next_seq;
 };
 

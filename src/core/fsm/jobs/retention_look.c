@@ -51,8 +51,8 @@ static int look_at(struct fsm *f, uint64_t seq, struct slice value, int64_t now_
     return 0;
 }
 
-/* Iterates over jobs by number: first those in the kv store, then those created since the last
- * write-back. */
+/* Iterates over jobs by number: first the jobs in the key-value store, then the newer jobs whose
+ * records are still only in memory (f->overlay). */
 struct cursor {
     struct kv_iter *it;
     uint64_t new_seq;
@@ -70,7 +70,7 @@ static bool at_stored(const struct fsm *f, struct cursor *c, uint64_t *ret_seq,
         if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j')
             return false;
         if (e && !e->exists)
-            continue; /* removed, but not yet written back */
+            continue; /* removed in memory, but still in the key-value store */
         *ret_seq = get_be64(key.data + 1);
         *ret_value = e ? overlay_value(e) : it->ops->value(it);
         return true;

@@ -1,9 +1,10 @@
-/* Encodes and decodes the retention state for StateMeta and for the digest. Thread: the loop. */
+/* Encodes and decodes the retention state, for the StateMeta record and for the state digest.
+ * Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #define FIELDS 11
 
-/* Gets all fields, in the order of RetentionState. */
+/* Stores all fields of @t in @ret, in the order of the protobuf message RetentionState. */
 static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
     const uint64_t all[FIELDS] = {
         (uint64_t) t->rules.ended_ms,

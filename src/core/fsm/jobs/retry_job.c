@@ -1,13 +1,16 @@
 /* SubmitJob with retry_of: runs a failed or cancelled job again, as a new job.
  *
- * The old job keeps its record, and the two point to each other. A repeated request therefore finds
- * the job that the first one created. Both records are kept as long as an idempotency key would be.
+ * The old job keeps its record, and the old and new records point to each other. A repeated request
+ * therefore finds the job that the first request created. Both records are kept at least as long as
+ * an idempotency key would be.
  *
- * The specification is copied here instead of being sent through the log again. One command copies
- * a bounded number of bytes; the remaining items get FSM_PARTIAL and can be requested again.
+ * The job specification is copied from the old record instead of being sent through the log again.
+ * One command copies a bounded number of bytes; its remaining items get the result FSM_PARTIAL and
+ * can be requested again.
  *
- * The items of a command must be in dependency order. The API sorts them by retry_origin, which
- * gives that order because a job can only depend on older jobs. Thread: the loop. */
+ * The items of a command must be in dependency order. The API sorts them by retry_origin, the first
+ * job of each chain of retries. That gives dependency order because a job can depend only on older
+ * jobs. Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/schedules/schedules_shared.h"
@@ -15,8 +18,10 @@
 
 #include <errno.h>
 
-#define CHAIN_MAX 1000        /* retries of one job that are followed to find the newest */
-#define CHAIN_STEP_BYTES 1024 /* cost of each step, counted against FSM_CREATED_BYTES_MAX */
+/* The maximum number of retries that are followed to find the newest retry of a job. */
+#define CHAIN_MAX 1000
+/* The cost of following one retry, counted against the command's FSM_CREATED_BYTES_MAX. */
+#define CHAIN_STEP_BYTES 1024
 
 int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
                       Chronos__V1__JobState *ret_state) {
@@ -69,7 +74,8 @@ static struct record_job retry_of(const struct fsm *f, const struct apply *a,
     };
 
     retention_note_key(f, a, &rec);
-    if (f->feature_level >= 3) { /* its success completes the run (schedule_retry.c) */
+    /* If the retry succeeds, it completes the schedule's original run (schedule_retry.c). */
+    if (f->feature_level >= 3) {
         rec.again_schedule = old->schedule_seq > 0 ? old->schedule_seq : old->again_schedule;
         rec.again_job = old->schedule_seq > 0 ? s->retry_of : old->again_job;
     }
@@ -134,7 +140,8 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
         res->job_seq = ret->retried_as;
     } else if (a->created_bytes > 0 && a->created_bytes + ret->spec.len > FSM_CREATED_BYTES_MAX) {
         res->code = FSM_PARTIAL;
-        if (f->feature_level >= FSM_ADMISSION_LEVEL) /* no later item may overtake this one */
+        /* Exhaust the command's budget, so that no later item is retried before this one. */
+        if (f->feature_level >= FSM_ADMISSION_LEVEL)
             a->created_bytes = FSM_CREATED_BYTES_MAX + 1;
     }
     return res->code == FSM_OK ? detach(f, ret) : 0;

@@ -1,8 +1,8 @@
 /* See tally.h. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
-/* How long a queue must be idle before its row is reused. This limits the churn of label values in
- * the monitoring system. */
+/* How long a queue must be idle before its row of counters is reused for another queue. This limits
+ * the churn of label values in the monitoring system. */
 #define IDLE_MS (3600LL * 1000)
 #define SORT_RUNS 64
 

@@ -18,7 +18,7 @@
 #include "chronos/v1/job.pb-c.h"
 
 #define FSM_TALLY_QUEUES_MAX 100
-#define FSM_TALLY_REASONS 16 /* array size for FailureReason */
+#define FSM_TALLY_REASONS 16 /* size of an array indexed by FailureReason */
 
 struct fsm;
 struct fsm_job;
@@ -30,18 +30,21 @@ struct fsm_tally {
     bool is_rest; /* this is the shared row for queues without their own */
     /* Gauges. */
     uint64_t pending, running; /* jobs */
-    uint64_t ready;            /* pending jobs that have no hold */
+    /* The number of pending jobs that are not held back (fsm_job.holds is 0). */
+    uint64_t ready;
     /* The ready jobs, in the order in which they became ready, linked by worker_next. */
     struct fsm_job *first, *last;
     /* Event counters. */
     uint64_t submitted, completed, cancelled;
     uint64_t failed[FSM_TALLY_REASONS]; /* by FailureReason */
-    uint64_t again[FSM_AGAIN_COUNT];    /* attempts that ended without finishing their job */
-    struct buckets wait;                /* time from ready to start; uses buckets_long */
-    struct buckets run; /* duration of attempts that a worker reported; uses buckets_long */
+    /* Attempts after which the job became pending again, indexed by enum fsm_tally_again. */
+    uint64_t again[FSM_AGAIN_COUNT];
+    struct buckets wait; /* time from ready to start; uses buckets_long */
+    struct buckets run;  /* duration of attempts that a worker reported; uses buckets_long */
     /* Private to tally.c. */
-    bool in_use;     /* the queue is in memory */
-    int64_t idle_ms; /* when the queue left memory, minus the sum of clock steps */
+    bool in_use; /* the queue is in memory */
+    /* When the queue was freed from memory, as cluster time minus the sum of all clock steps. */
+    int64_t idle_ms;
 };
 
 /* Counts the events in entries of @term from now on. If @term is 0, no events are counted. */

@@ -1,8 +1,9 @@
 /* Unique keys: while a job with a key is unfinished, no other job with that key is admitted.
  *
- * Every unfinished job with a key is a holder of it, so the index follows from the records alone.
- * A key can have several holders: scoped tokens may use it in different queues, and retries below
- * feature level 4 ignored it. A conflict names the oldest holder. Thread: the loop. */
+ * Every unfinished job that has a key counts as a holder of that key, so the index of keys can be
+ * rebuilt from the job records alone. A key can have several holders, because clients with scoped
+ * tokens may use the same key in different queues, and because retries did not check the key below
+ * feature level 4. A conflict reports the oldest holder. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #include <errno.h>
@@ -28,7 +29,9 @@ bool fsm_spec_is_unique(struct slice spec) {
     return unique_of(spec, &u);
 }
 
-/* The address only keeps the claims of a queue together. No decision depends on its value. */
+/* Returns a sort key that keeps the holders from one queue adjacent in unique_key.by_queue. It is
+ * the queue's memory address, which differs between nodes, so no decision may depend on its
+ * value. */
 static int64_t queue_rank(const struct fsm_queue *q) {
     return (int64_t) (uintptr_t) q;
 }

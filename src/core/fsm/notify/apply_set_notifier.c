@@ -1,8 +1,8 @@
 /* SetNotifier: creates, tests or deletes a notifier, rotates its secret, or sets the cluster-wide
  * notification rule.
  *
- * The proposer validates addresses and secrets. This file makes the checks that depend on the other
- * notifiers. */
+ * The node that proposes the command validates addresses and secrets. This file makes the checks
+ * that depend on the existing notifiers. */
 #include "core/fsm/notify/notices_internal.h"
 
 static int create(struct fsm *f, const struct apply *a, const struct item_set_notifier *s,
@@ -85,7 +85,8 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
 }
 
 /* Queues a test notification. Also enables the notifier and clears its backoff, so that delivery
- * starts at once regardless of the receiver's earlier responses. Acknowledges earlier losses. */
+ * starts at once regardless of the receiver's earlier responses. A test also acknowledges any
+ * notifications that were dropped earlier, by clearing lost_ms. */
 static int test(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct fsm_result *res) {
     struct record_notice x = {.event = FSM_NOTICE_TEST};
     struct record_notifier rec;

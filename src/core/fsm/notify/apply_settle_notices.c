@@ -1,18 +1,19 @@
 /* SettleNotices: records the outcome of the leader's attempts to deliver notifications.
  *
  * The rules follow standardwebhooks.com: a 2xx status means delivered, 410 disables the notifier,
- * and anything else is retried with increasing delays. Only the oldest notification of a notifier
- * and the one that may overtake it are ever sent, so an outcome for any other one comes from a
- * previous leader and is ignored. */
+ * and anything else is retried with increasing delays. The leader sends only two notifications of a
+ * notifier: the oldest, and at most one later one that may overtake it (`ahead`). An outcome for
+ * any other notification must come from a previous leader, and is ignored. */
 #include "core/fsm/notify/notices_internal.h"
 
 #define SECOND 1000LL
 #define MINUTE (60 * SECOND)
 #define HOUR (60 * MINUTE)
-#define REFUSED_TRIES_MAX                                                                          \
-    3                  /* for a rejected test and, below level 4, any rejected notification        \
-                        */
-#define BYPASS_TRIES 2 /* tries after which a rejected notification may be overtaken */
+/* A test notification is abandoned if it is rejected after this many delivery attempts. Below
+ * feature level 4, that applies to every notification. */
+#define REFUSED_TRIES_MAX 3
+/* After this many delivery attempts, later notifications may overtake a rejected one. */
+#define BYPASS_TRIES 2
 #define WHY_BYTES_MAX 256
 
 static const int64_t pauses_ms[] = {5 * SECOND, 5 * MINUTE, 30 * MINUTE, 2 * HOUR,  5 * HOUR,
@@ -55,7 +56,8 @@ static int oldest_failed(struct fsm *f, const struct apply *a, const struct item
         rec->try_ms = now_ms + pauses_ms[0];
         return notices_remove(f, rec, rec->first);
     }
-    /* Each rejection of the oldest notification gives every later one a try. */
+    /* If the receiver keeps rejecting the oldest notification, then after each rejection every
+     * later notification gets one delivery attempt. */
     rec->bypass =
         f->feature_level >= FSM_NOTICE_GROUPS_LEVEL && is_rejected(s) && rec->tries >= BYPASS_TRIES;
     if (!rec->bypass)
@@ -68,7 +70,8 @@ static int ahead_failed(struct fsm *f, const struct apply *a, const struct item_
     int r = 0;
 
     note_failure(s, a->now_ms - f->clock_steps_ms, rec);
-    if (!is_rejected(s)) { /* the receiver is unavailable, so only the oldest one is retried */
+    /* If the receiver is unavailable, stop overtaking and retry only the oldest notification. */
+    if (!is_rejected(s)) {
         rec->bypass = false;
         rec->ahead = 0;
         return 0;

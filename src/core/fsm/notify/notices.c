@@ -75,7 +75,8 @@ int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-/* Sets *ret to true if @rec is the manual retry of a failed job, whose failure is already known. */
+/* Sets *ret to true if @rec is the manual retry of a job that failed. A failure of the retry is
+ * then not a new failure, and its success is a recovery. */
 static int had_failed(struct fsm *f, struct apply *a, const struct record_job *rec, bool *ret) {
     struct record_job old;
     int r;

@@ -14,25 +14,29 @@
 #define FSM_NOTIFIER_NAME_BYTES_MAX 64
 #define FSM_NOTIFIER_ADDRESS_BYTES_MAX 2048
 #define FSM_NOTIFIER_SECRET_BYTES_MAX 128
-#define FSM_NOTICES_MAX 200 /* queued per notifier; from level 4, state changes are exempt */
+/* The maximum number of queued notifications per notifier. From feature level 4 on, notifications
+ * of a failure or a recovery are exempt from this limit. */
+#define FSM_NOTICES_MAX 200
 #define FSM_NOTICES_LEVEL 3
-#define FSM_NOTICE_GROUPS_LEVEL 4 /* grouping, overtaking, commands and unique ids */
+/* The feature level from which notifications can be grouped, can overtake a rejected one, include
+ * the job's command and have unique ids. */
+#define FSM_NOTICE_GROUPS_LEVEL 4
 #define FSM_ALARMS_LEVEL 4
 #define FSM_ALARM_NAME_BYTES_MAX 32
 #define FSM_ALARM_SUBJECT_BYTES_MAX 96
-#define FSM_NOTICE_MEMBERS_MAX 50 /* events in one group */
+#define FSM_NOTICE_MEMBERS_MAX 50 /* events in one grouped notification */
 #define FSM_NOTICE_COMMAND_BYTES_MAX 1000
 #define FSM_NOTICE_LINES 20 /* lines of job output in a notification */
 #define FSM_NOTICE_OUTPUT_BYTES_MAX 6000
 /* An undelivered notification is dropped after this time. */
 #define FSM_NOTICE_KEEP_MS (3LL * 24 * 3600 * 1000)
-/* How long a replaced secret is still used. */
+/* How long notifications are still signed with the old secret after a rotation. */
 #define FSM_NOTICE_SECRET_KEEP_MS (24LL * 3600 * 1000)
 #define FSM_NOTIFY_TO_MAX 8
 
 struct fsm;
 
-/* NoticeRecord.event. The names are those of NotifyRule.when. */
+/* The values of NoticeRecord.event. They are named after the events in NotifyRule.when. */
 enum fsm_notice_event {
     FSM_NOTICE_BROKEN = 1,
     FSM_NOTICE_FIXED,
@@ -46,7 +50,7 @@ enum fsm_notice_event {
     FSM_NOTICE_ALARM_CLEARED,
 };
 
-/* SetNotifier.action */
+/* The values of SetNotifier.action. */
 enum fsm_notifier_action {
     FSM_NOTIFIER_CREATE = 1,
     FSM_NOTIFIER_DELETE,
@@ -55,7 +59,7 @@ enum fsm_notifier_action {
     FSM_NOTIFIER_RULE,
 };
 
-/* SettleNoticesItem.outcome */
+/* The values of SettleNoticesItem.outcome. */
 enum fsm_notice_outcome {
     FSM_NOTICE_DELIVERED = 1,
     FSM_NOTICE_FAILED,
@@ -67,12 +71,18 @@ enum fsm_notice_outcome {
 struct fsm_notifier {
     uint64_t number;
     const char *name;
-    uint64_t first, next;           /* its queued notifications are [first, next) */
-    uint64_t waiting;               /* their number; some positions can be empty */
-    uint64_t ahead;                 /* a notification that may overtake the first now, or 0 */
-    uint64_t lost;                  /* events that were dropped */
-    int64_t lost_ms;                /* the last unacknowledged loss, as try_ms; 0 if none */
-    int64_t try_ms;                 /* when the first may be sent, minus the sum of clock steps */
+    uint64_t first, next; /* the queue occupies positions [first, next) */
+    /* The number of queued notifications. It can be less than next - first, because a notification
+     * that overtakes the oldest leaves its position empty. */
+    uint64_t waiting;
+    /* The position of the notification that may now be sent before the oldest one, or 0. */
+    uint64_t ahead;
+    uint64_t lost; /* events that were dropped */
+    /* When an event was last dropped, minus the sum of all clock steps. It is 0 if none was dropped
+     * since the last test notification. */
+    int64_t lost_ms;
+    /* When the oldest notification may be sent, minus the sum of all clock steps. */
+    int64_t try_ms;
     bool off;                       /* disabled at the receiver's request */
     bool failing;                   /* the last delivery attempt failed */
     bool only_named;                /* used only by rules that name it */

@@ -1,4 +1,5 @@
-/* Internal declarations for notification rules, notifiers and their queues. Thread: the loop. */
+/* Internal declarations for notification rules, notifiers and their queues. A "notice" is one
+ * queued notification. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/notify/notify_shared.h"
@@ -9,8 +10,9 @@
 #define ALARMS_KEY 'z'
 #define NOTIFIER_KEY_BYTES 9
 #define NOTICE_KEY_BYTES 17
-/* A queue holds at most four tracked notices per subject, so this limit is reached only if more
- * schedules have changed their state than a cluster can hold at one time. */
+/* The limit on tracked notices, which are exempt from FSM_NOTICES_MAX (see notice_queue.c). A queue
+ * holds at most four of them per schedule or alarm, so this limit is reached only if the queue
+ * covers more schedules than a cluster can hold at one time. */
 #define NOTICES_TRACKED_MAX (5 * FSM_SCHEDULES_MAX)
 #define NOTIFY_RULE_BYTES_MAX 1024
 #define NOTIFY_NEVER 1U /* the bit for "none" in an event mask */
@@ -36,15 +38,15 @@ bool notify_rule_read(struct slice rule, struct notify_rule *ret) _must_check_;
 void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from);
 void notify_rule_finish(struct notify_rule *r);
 bool notify_rule_names(const struct notify_rule *r, const char *notifier);
-/* Returns true if @r selects @n. If it names no active notifier, it selects all that are not
- * only_named. */
+/* Returns true if the rule @r sends to the notifier @n. If the rule names no enabled notifier, it
+ * sends to every enabled notifier that does not have only_named set. */
 bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,
                          const struct fsm_notifier *n);
 
 /* ---- notifiers.c -------------------- */
 
-/* Reads the record of @n. Its strings point into the overlay entry and are valid until the next
- * put. Returns 0 or a negative error. */
+/* Reads the record of @n. Its strings point into *ret_entry and are valid until the record is next
+ * written. Returns 0 or a negative error. */
 int notifiers_open(struct fsm *f, struct apply *a, const struct fsm_notifier *n,
                    struct record_notifier *ret, struct overlay_entry **ret_entry) _must_check_;
 /* Writes @rec and updates @n from it. */
@@ -59,8 +61,8 @@ struct fsm_notifier *notifiers_by_number(const struct fsm *f, uint64_t number);
 
 /* ---- notice_queue.c -------------------- */
 
-/* Fills in the timestamp, id and command of @x, and queues it for the notifiers that @rule
- * selects. Returns 1 if there is any, 0 if not, or a negative error. */
+/* Fills in the timestamp, id and command of @x, and queues it for the notifiers that @rule selects.
+ * Returns 1 if the rule selects any notifier, 0 if it selects none, or a negative error. */
 int notices_queue_by_rule(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                           struct record_notice *x) _must_check_;
 /* Like notices_queue_by_rule(), for the one notifier @n. Returns 0 or a negative error. */
@@ -72,7 +74,7 @@ int notices_read(struct fsm *f, const struct record_notifier *rec, uint64_t at,
                  struct record_notice *ret) _must_check_;
 /* Deletes the notice at position @at, which is rec->first or rec->ahead. */
 int notices_remove(struct fsm *f, struct record_notifier *rec, uint64_t at) _must_check_;
-/* Adds the events of @x to the losses of @rec. */
+/* Counts the events in the notice @x as lost, in the notifier record @rec. */
 void notices_count_lost(const struct fsm *f, const struct apply *a, struct record_notifier *rec,
                         const struct record_notice *x);
 /* Sets rec->ahead to the first notice after position @after that may overtake the earlier ones, or
@@ -89,17 +91,19 @@ bool notice_is_state_change(const struct record_notice *x);
 struct slice notice_subject(const struct record_notice *x, uint8_t out[NOTICE_SUBJECT_BYTES_MAX]);
 /* Reads the next member of a group from @members. Returns false at the end. */
 bool notice_next_member(struct wire_reader *members, struct record_notice *ret);
-/* Finds a queued notice that @x may join. Sets *ret_at to its position, or to 0. */
+/* Finds a queued notice with which @x may be grouped. Sets *ret_at to its position, or to 0 if
+ * there is none. */
 int notice_find_group(struct fsm *f, const struct record_notifier *rec,
                       const struct record_notice *x, uint64_t *ret_at) _must_check_;
-/* Adds @x to @group, whose members are then in @members. */
+/* Adds @x to the grouped notice @group. The new list of members is encoded in @members, which
+ * group->members then points to. */
 int notice_join_group(struct fsm *f, struct record_notice *group, const struct record_notice *x,
                       struct buf *members) _must_check_;
 
 /* ---- notice_command.c -------------------- */
 
-/* Sets x->command and x->host from the job or the schedule that @x is about. They are stored in
- * @text. */
+/* Sets x->command and x->host from the job or the schedule that @x is about. Both strings are
+ * stored in @text. */
 int notice_add_command(struct fsm *f, struct record_notice *x, struct buf *text) _must_check_;
 
 /* ---- for opening, checking and freeing the state -------------------- */
@@ -107,10 +111,10 @@ int notice_add_command(struct fsm *f, struct record_notice *x, struct buf *text)
 void notifiers_free_all(struct fsm *f);
 /* Loads a record whose key starts with 'o', for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int notifiers_load(struct fsm *f, struct slice key, struct slice value) _must_check_;
-/* Consistency checks. notifiers_match() returns true if memory matches the record. notices_match()
- * returns true if the notification @key is in its notifier's queue, and
- * notice_subjects_match() if the one that @value refers to is. notices_count() returns the number
- * of queued notifications. */
+/* Consistency checks. notifiers_match() returns true if the notifier in memory matches its record.
+ * notices_match() returns true if the notice with @key lies within its notifier's queue.
+ * notice_subjects_match() checks the same for the notice that the subject record @value refers to.
+ * notices_count() returns the number of queued notices. */
 bool notifiers_match(const struct fsm *f, struct slice key, struct slice value);
 bool notices_match(const struct fsm *f, struct slice key);
 bool notice_subjects_match(const struct fsm *f, struct slice key, struct slice value);

@@ -11,7 +11,7 @@ static const char *const event_names[] = {
     [FSM_NOTICE_ALARM] = "alarm",
 };
 
-/* Returns the bit for an event name in `when`, or 0 if the name is unknown. */
+/* Returns the bit for @word, an event name from NotifyRule.when, or 0 if the name is unknown. */
 static unsigned event_bit(struct slice word) {
     for (unsigned i = FSM_NOTICE_BROKEN; i < ARRAY_LEN(event_names); i++)
         if (event_names[i] && slice_is(word, event_names[i]))

@@ -1,8 +1,9 @@
-/* The tree of ready jobs. See queues.h.
+/* Maintains the tree of ready jobs. See queues.h for the terms lane, group, open and parked.
  *
- * Invariants: a group with ready jobs is either in its lane or parked. A lane is open (in its
- * queue's tree) if it has such a group and may start another job. A queue is open if it has an
- * open lane and no limit closes it. Thread: the loop. */
+ * Invariants: a group that has ready jobs is either in its lane's tree or parked. A lane is open,
+ * which means that it is in its queue's tree, if it has a group that is not parked and its per-key
+ * limit allows another job. A queue is open if it has an open lane and no limit closes it. Thread:
+ * the loop. */
 #include "core/fsm/queues/queues_internal.h"
 
 #define JOB_OF(n) CONTAINER_OF(n, struct fsm_job, line)
@@ -10,7 +11,7 @@
 #define GROUP_OF(n) CONTAINER_OF(n, struct fsm_group, node)
 #define QUEUE_OF(n) CONTAINER_OF(n, struct fsm_queue, node)
 
-/* Returns the line node of the lane's next job, or NULL. */
+/* Returns the tree node (fsm_job.line) of the next job to start in the lane @l, or NULL. */
 static struct order_node *lane_next(const struct fsm_lane *l) {
     return l->groups.first ? GROUP_OF(l->groups.first)->ready.first : NULL;
 }
@@ -63,7 +64,7 @@ static void lane_refresh(struct fsm *f, struct fsm_lane *l) {
     queue_refresh(f, l->queue);
 }
 
-/* @to is NULL if the group has no ready job. */
+/* Moves the group @g into the tree @to, which is NULL if the group has no ready job. */
 void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to) {
     struct order_tree *from = g->tree, *in_lane = &g->lane->groups;
 
@@ -84,7 +85,8 @@ void lines_move_group(struct fsm *f, struct fsm_group *g, struct order_tree *to)
         lane_refresh(f, g->lane);
 }
 
-/* Sorts @g again after its first job has changed. A parked group stays parked. */
+/* Updates the position of the group @g after its first job has changed. If the group is parked
+ * because no worker can take its jobs, it stays parked. */
 static void group_refresh(struct fsm *f, struct fsm_group *g) {
     struct order_tree *to = g->tree ? g->tree : &g->lane->groups;
 
@@ -164,7 +166,7 @@ void lines_running(struct fsm *f, struct fsm_job *j, int by) {
     lane_refresh(f, l);
 }
 
-/* ---- the planner ----------------------------------------------------------------------------- */
+/* ---- for the planner, which assigns jobs to workers on the leader ---------------------------- */
 
 void fsm_lines_begin(struct fsm *f, int64_t now_ms) {
     for (struct fsm_queue *q = f->queues_kept; q; q = q->next) {
@@ -280,7 +282,7 @@ size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max
     struct bytesmap_slot *x;
     size_t pos = 0, n;
 
-    /* In a fair queue, the other keys run in round-robin order and are not counted. */
+    /* A fair queue serves its limit keys round-robin, so jobs with other keys are not counted. */
     n = own->limits.fair ? before_in(j->lane, j, max) : before_in_queue(own, j, max);
     while (n < max && (x = bytesmap_next(&f->queues, &pos))) {
         const struct fsm_queue *q = x->value;

@@ -2,8 +2,8 @@
  *
  * The period is divided into 31 slots, and the last 32 slots are kept. The window therefore always
  * covers a whole period, and the limit is never exceeded in any period. The cost is that a start is
- * counted for up to about 3% longer than the period. Times are entry timestamps minus the sum of
- * clock steps. Pure. */
+ * counted for up to about 3% longer than the period. Times are log entry timestamps minus the sum
+ * of all clock steps, so setting the clock does not affect them. Pure. */
 #include "core/fsm/queues/queues_internal.h"
 
 static int64_t width_ms(const struct fsm_queue_limits *l) {

@@ -176,7 +176,8 @@ enum fsm_queue_wait queues_open_at(const struct fsm *f, const struct fsm_queue *
     if (l->max_running > 0 && q->running + more >= l->max_running)
         return FSM_QUEUE_MAX_RUNNING;
     if (l->rate_starts > 0 && queue_rate_left(q, now_ms - f->clock_steps_ms, &again_ms) <= more) {
-        /* A proposed assignment may be rejected, which frees capacity at once, so recheck soon. */
+        /* If again_ms is 0, only assignments that are proposed but not yet applied use up the rate.
+         * They may be rejected, which frees capacity at once, so recheck soon. */
         *ret_until_ms = again_ms > 0 ? again_ms + f->clock_steps_ms : now_ms + 1;
         return FSM_QUEUE_RATE;
     }

@@ -1,21 +1,23 @@
 /* Queues: their limits, and the order in which their jobs start.
  *
  * Ready jobs form a tree of four levels: queue, lane, group, job. A lane holds the jobs of a queue
- * that have the same limit key. A group holds the jobs of a lane that need the same of a worker
- * (see requirements.h). Jobs are ordered by submit time minus head start, then by number.
+ * that have the same limit key. A group holds the jobs of a lane that have the same requirements of
+ * a worker (see requirements.h). Jobs are ordered by submit time minus head start, then by number.
  *
- * A queue or lane that has reached a limit is closed, and a group that no free worker can take is
- * parked. Each of them then leaves the tree as a whole, so it delays no other job. The next job is
- * the first of the first group of the first lane of the first queue. Finding, adding and removing
- * a job take O(log n) time.
+ * A queue or lane that has reached a limit is "closed"; otherwise it is "open" while it has jobs to
+ * start. A group whose jobs no free worker can take is "parked". A closed queue, closed lane or
+ * parked group leaves the tree as a whole, so it delays no other job. The next job to start is the
+ * first job of the first group of the first lane of the first queue. Finding, adding and removing a
+ * job take O(log n) time.
  *
  * The queue with the oldest next job comes first. Within a queue, the lane with the oldest job
- * comes first. In a fair queue it is the lane with the fewest running jobs, and among those the
- * one that was served longest ago.
+ * comes first. In a fair queue, the lane with the fewest running jobs comes first, and among those
+ * the lane that started a job longest ago.
  *
  * Limits are enforced from the records when an assignment is applied. The tree exists only in
- * memory, and the leader's planner rearranges it. It can therefore differ between nodes, and no
- * replicated decision may depend on it. Thread: the loop. */
+ * memory, and the planner, which chooses workers for jobs on the leader, rearranges it. The tree
+ * can therefore differ between nodes, and no replicated decision may depend on it. Thread: the
+ * loop. */
 #pragma once
 
 #include "base/bytes.h"
@@ -28,7 +30,9 @@
 #define FSM_UNIQUE_KEY_BYTES_MAX 128
 #define FSM_HEAD_START_MS_MAX (3650LL * 24 * 3600 * 1000)
 #define FSM_OFFERS_LEVEL 3
-/* Per entry; each offer is compared with the jobs that are newer than its own. */
+/* The maximum number of offers in one log entry. An offer is a speculative assignment for a job
+ * whose submission is not applied yet. Applying one compares its job with every newer job, so the
+ * limit bounds that cost. */
 #define FSM_OFFERS_MAX 32
 #define FSM_QUEUE_RATE_SLOTS 32
 #define FSM_QUEUE_RATE_PERIOD_MS_MAX (24LL * 3600 * 1000)
@@ -69,13 +73,17 @@ struct fsm_queue_rate {
 
 /* The unfinished jobs of a lane that have the same requirement. */
 struct fsm_group {
-    struct order_node node;  /* in `tree` */
-    struct order_tree *tree; /* its lane's groups, or a parked tree; NULL if no job is ready */
-    struct order_tree ready; /* fsm_job.line */
+    struct order_node node; /* in `tree` */
+    /* The tree that contains this group: its lane's `groups`, or a tree of parked groups. It is
+     * NULL if the group has no ready job. */
+    struct order_tree *tree;
+    struct order_tree ready; /* the ready jobs, linked by fsm_job.line */
     struct fsm_lane *lane;
     struct fsm_requirement *requirement; /* NULL if any worker can run the jobs */
-    uint64_t jobs;                       /* counted only if there is a requirement */
-    struct fsm_group *home; /* of a limited group: the group that its jobs belong to; else NULL */
+    uint64_t jobs;                       /* number of jobs; 0 if `requirement` is NULL */
+    /* If this group holds jobs that wait for their schedule's slot limit, the group that they were
+     * moved from (see requirements.h). Otherwise NULL. */
+    struct fsm_group *home;
 };
 
 /* The unfinished jobs of a queue that have the same limit key. */
@@ -88,7 +96,9 @@ struct fsm_lane {
     uint64_t jobs;    /* unfinished jobs */
     uint32_t running; /* running attempts */
     uint32_t proposed; /* assignments proposed but not yet applied */
-    uint64_t turn;     /* value of fsm.turns when the lane last started a job */
+    /* The value of the counter fsm.turns when the lane last started a job. A fair queue uses it to
+     * serve its lanes round-robin. */
+    uint64_t turn;
     bool open;
 };
 
@@ -105,15 +115,16 @@ struct fsm_queue {
     struct fsm_queue_limits limits;
     struct fsm_queue_rate rate;
     struct fsm_queue_ended ended;
-    /* When a timed pause or the rate limit lets it reopen; 0 if neither has closed it. */
+    /* If a timed pause or the rate limit has closed the queue, the time at which it reopens.
+     * Otherwise 0. */
     int64_t closed_until_ms;
     bool open;
-    bool kept; /* it has a record */
+    bool kept; /* the queue has settings, and so a stored record */
 };
 
 /* The location of an unfinished job. */
 enum fsm_place {
-    FSM_PLACE_NONE,     /* running, or pending with a hold */
+    FSM_PLACE_NONE,     /* running, or pending but held back (fsm_job.holds) */
     FSM_PLACE_LINE,     /* ready, in its group */
     FSM_PLACE_PROPOSED, /* the planner has proposed an assignment that is not applied yet */
     FSM_PLACE_EARLIER,  /* a worker from before a restore may still be running it */
@@ -128,9 +139,10 @@ void fsm_lines_begin(struct fsm *f, int64_t now_ms);
 struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms);
 /* Moves the ready job @j out of its group to the place @to. */
 void fsm_lines_take(struct fsm *f, struct fsm_job *j, enum fsm_place to);
-/* Returns the job @seq to its group, if it is still in FSM_PLACE_PROPOSED. */
+/* Moves the job @seq back to its group, if it is still in FSM_PLACE_PROPOSED. */
 void fsm_lines_give_back(struct fsm *f, uint64_t seq);
-/* Returns up to @most EARLIER jobs to their groups, oldest first. Returns false if any remain. */
+/* Moves up to @most jobs from FSM_PLACE_EARLIER back to their groups, oldest first. Returns false
+ * if any remain. */
 bool fsm_lines_return_earlier(struct fsm *f, size_t most);
 /* Returns the earliest time at which a closed queue reopens, or INT64_MAX. Call this after
  * fsm_lines_next(). */
@@ -144,7 +156,7 @@ const struct fsm_queue *fsm_queue_find(const struct fsm *f, const char *name);
  * count. Examines every queue. */
 size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_queue **ret,
                        size_t max);
-/* Returns the number of pending jobs that have no hold, in any place. */
+/* Returns the number of pending jobs that are not held back, whatever their enum fsm_place. */
 uint64_t fsm_ready_count(const struct fsm *f);
 /* fsm_ready_first() returns the next ready job, without checking time-based limits.
  * fsm_ready_after() returns the job after @j in its group. Both return NULL if there is none. */

@@ -1,8 +1,10 @@
-/* RewindSchedules: moves back the watermark of each listed schedule if it lies in the future.
+/* RewindSchedules: moves back the watermark of each listed schedule if it lies in the future. The
+ * watermark is the time up to which every tick has an outcome.
  *
- * While the clock was ahead, ticks were decided that are now in the future again. Ticks that
- * created a job, or will create one, keep their outcome. The others are decided again when they are
- * due, so each tick has exactly one effective outcome. */
+ * If the clock was ahead and has been corrected, some ticks already have an outcome although they
+ * are now in the future. Ticks that created a job, or will create one, keep their outcome. The
+ * other ticks are decided again when they are due, so each tick has exactly one effective
+ * outcome. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 int apply_rewind_schedules(struct fsm *f, struct apply *a, const void *item, struct slice raw,

@@ -1,8 +1,8 @@
 /* Creates notifications for changes in the health of a schedule.
  *
- * From feature level 4 on, the record tracks whether the current failure has been reported. It is
- * reported once, as soon as a rule asks for it and has a recipient, and its end is reported once.
- * Thread: the loop. */
+ * From feature level 4 on, the schedule's record tracks whether its current failure has been
+ * reported. The failure is reported once, as soon as a notification rule asks for it and has a
+ * recipient. The recovery is also reported once. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
@@ -13,7 +13,9 @@
 #include <stdlib.h>
 
 #define BIT(event) (1U << FSM_NOTICE_##event)
-#define REPORTS_PER_COMMAND 1000 /* further schedules report at their next failure or tick */
+/* The maximum number of failing schedules that one change of the rules reports. Any others are
+ * reported at their next failure or tick. */
+#define REPORTS_PER_COMMAND 1000
 
 static int copy(struct fsm *f, struct slice *s) {
     const void *mine = s->len > 0 ? arena_memdup(&f->arena, s->data, s->len) : NULL;
@@ -59,8 +61,8 @@ static bool has_finished_run(const struct health_change *c) {
     return c->kind == HEALTH_FAILED || c->kind == HEALTH_FIXED || c->kind == HEALTH_ENDED;
 }
 
-/* Returns true if a failure or a stalled tick is the first in a new reminder period. The periods
- * are counted from the start of the failure, so they need no stored state. */
+/* Returns true if @c is the first failed run or overdue tick in a new reminder period. The periods
+ * are counted from @since_ms, when the schedule began to fail, so they need no stored state. */
 static bool is_reminder(const struct notify_rule *rule, const struct health_change *c,
                         int64_t since_ms) {
     return rule->remind_ms > 0 && (rule->when & BIT(BROKEN)) && c->before_ms > 0 &&
@@ -70,7 +72,8 @@ static bool is_reminder(const struct notify_rule *rule, const struct health_chan
 
 /* Returns the events, besides failure and recovery, that @c can be reported as. */
 static unsigned other_events(const struct fsm *f, const struct health_change *c) {
-    if (c->kind == HEALTH_MISSED) /* from level 4 on, only the first since the last success */
+    /* From feature level 4 on, only the first missed tick since the last success is reported. */
+    if (c->kind == HEALTH_MISSED)
         return f->feature_level < FSM_STALL_LEVEL || f->work->rec.missed == 0 ? BIT(MISSED) : 0;
     if (c->kind == HEALTH_LATE || c->kind == HEALTH_LONG)
         return c->kind == HEALTH_LATE ? BIT(LATE) : BIT(LONG);
@@ -114,7 +117,7 @@ static int32_t event_of(const struct fsm *f, const struct notify_rule *rule,
     if (!reported && (c->kind == HEALTH_FAILED || c->kind == HEALTH_STALL) &&
         count_failures(rec, c->failures, c->stall != HEALTH_REASON(NONE)) >= rule->after)
         events |= BIT(BROKEN);
-    /* A rule may ask for recoveries only. */
+    /* A rule may ask only for recoveries, so report one even if the failure was not reported. */
     if (!is_failing(c) && (reported || count_failures(rec, rec->consecutive_failures,
                                                       rec->stall != 0) >= rule->after))
         events |= BIT(FIXED);
@@ -178,7 +181,7 @@ int notices_health(struct fsm *f, struct apply *a, const struct health_change *c
     return MIN(r, 0);
 }
 
-/* ---- failures that no rule had asked for ----------------------------------------------------- */
+/* ---- failures that have not been reported yet ------------------------------------------------ */
 
 int notices_unreported(struct fsm *f, struct apply *a) {
     struct health_change c = health_unchanged(f, HEALTH_STALL);

@@ -1,17 +1,18 @@
 /* Evaluates the deadlines ("promises") of a schedule's runs: start_within, finish_within and
  * longer_than.
  *
- * Each tick that should run gets one outcome per deadline, kept or broken, in its history line. The
- * tick is stored in the schedule's record from its decision until its run finishes, so a run that
- * never starts is also detected. The leader proposes DueJobs when the earliest deadline expires. A
- * run that finishes earlier is evaluated when it finishes.
+ * Each tick that should run gets one outcome per deadline, met ("kept") or missed ("broken"), in
+ * its entry in the schedule's history. The tick is stored in the schedule's record from the time it
+ * is decided until its run finishes, so a run that never starts is also detected. The leader
+ * proposes the DueJobs command when the earliest deadline expires. A run that finishes earlier is
+ * evaluated when it finishes.
  *
  * Deadlines are counted from the tick's nominal time plus its spread and jitter. They are stored
- * minus the sum of clock steps, so setting the clock does not break them.
+ * minus the sum of all clock steps, so setting the clock does not make them expire.
  *
  * A cancelled run has no outcome for deadlines that had not expired yet. Ticks that were not meant
  * to run have no outcome at all. Manual runs are evaluated only for their duration. Editing a
- * schedule does not affect open ticks. Thread: the loop. */
+ * schedule does not change the deadlines of ticks that are already stored. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
@@ -24,17 +25,20 @@
 #define NUMBERS 9 /* varints per tick in the record */
 #define VARINT_BYTES_MAX 10
 #define LEVEL 3
-#define MULTIPLE_MS_MIN 10000 /* short runs easily take several times their usual duration */
+/* The lower bound for a duration limit that is given as a multiple of the usual duration. Short
+ * runs easily take several times their usual duration. */
+#define MULTIPLE_MS_MIN 10000
 #define TICKS_MAX (FSM_SCHEDULE_OPEN_MAX + FSM_SCHEDULE_BUFFERED_MAX)
 
 struct promised {
     int64_t tick_s;
-    uint64_t ordinal; /* number of its history line */
-    uint64_t first;   /* its first job; 0 while it waits for an open run to finish */
+    uint64_t ordinal; /* number of its entry in the schedule's history */
+    uint64_t first;   /* its first job; 0 while it waits for an earlier run */
     uint64_t jobs;
-    int64_t start_by_ms, finish_by_ms; /* exclusive; 0 if unset or already evaluated */
-    int64_t long_ms;                   /* maximum duration; 0 if unset or already evaluated */
-    int64_t long_by_ms;                /* when long_ms will be exceeded; 0 if it has not started */
+    /* The run must start and finish before these times. Each is 0 if unset or already evaluated. */
+    int64_t start_by_ms, finish_by_ms;
+    int64_t long_ms;    /* maximum duration; 0 if unset or already evaluated */
+    int64_t long_by_ms; /* when long_ms will be exceeded; 0 if it has not started */
     unsigned outcomes;
 };
 
@@ -138,7 +142,8 @@ void promises_forget(struct fsm *f, uint64_t seq) {
     free(d);
 }
 
-/* Returns the time of the schedule's next deadline or stall check, or INT64_MAX. */
+/* Returns the time of the schedule's next deadline or of its next check for overdue runs
+ * (schedule_stall.c), whichever is earlier. Returns INT64_MAX if there is neither. */
 static int64_t timer_of(const struct record_schedule *rec) {
     int64_t at_ms;
 
@@ -197,7 +202,7 @@ void promises_free(struct fsm *f) {
 
 /* ---- evaluating deadlines -------------------------------------------------------------------- */
 
-/* The progress of a run. Times exclude the sum of clock steps. */
+/* The progress of a run. Times are cluster time minus the sum of all clock steps. */
 struct standing {
     int64_t now_ms;
     int64_t began_ms; /* 0 if it has not started */
@@ -287,7 +292,7 @@ static int judge(struct fsm *f, struct apply *a, struct promised *x, const struc
     return r < 0 ? r : tell(f, a, x, s, HEALTH_LONG, broken & length);
 }
 
-/* ---- the ticks of f->work -------------------------------------------------------------------- */
+/* ---- the ticks of the loaded schedule (f->work) ---------------------------------------------- */
 
 /* The context for updating the ticks stored in the record. */
 struct change {
@@ -368,8 +373,8 @@ static int start_waiting(struct change *c, struct promised *x) {
     return 1;
 }
 
-/* Returns the number of jobs of the tick whose first job is @first. They are the newest open
- * jobs. */
+/* Returns the number of jobs of the tick whose first job is @first. That tick must be the newest,
+ * so its jobs are at the end of w->open. */
 static uint64_t count_jobs(const struct schedule_work *w, uint64_t first) {
     size_t n = 0;
 
@@ -394,7 +399,8 @@ int promises_open(struct fsm *f, struct apply *a, const struct outcome *o, uint6
         c.with.jobs = count_jobs(f->work, o->job_seq);
         c.with.long_ms = long_of(f, &w);
     }
-    if (waited_in > 0) { /* a buffered tick keeps its original deadlines */
+    /* A tick that had to wait for an earlier run keeps its original deadlines. */
+    if (waited_in > 0) {
         r = change_all(&c, start_waiting, NULL);
         if (r == 0 && ordinal != waited_in)
             r = history_note(f, a, ordinal, c.outcomes);
@@ -475,7 +481,7 @@ int promises_run_ended(struct fsm *f, struct apply *a, struct run_end *end) {
 
 /* ---- when a deadline expires ----------------------------------------------------------------- */
 
-/* Gets the time at which the first job of @x started, or 0 if none has. */
+/* Stores in *ret_ms the earliest start time among the jobs of @x, or 0 if none has started. */
 static int read_began(struct fsm *f, const struct promised *x, int64_t *ret_ms) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     struct record_job rec;

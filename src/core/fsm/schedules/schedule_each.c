@@ -103,8 +103,8 @@ int64_t each_began_ms(const struct fsm *f, uint64_t first) {
     return 0;
 }
 
-/* Returns the summary for @t. If none is stored, because no job has finished yet or the jobs
- * finished at feature level 2, it is derived from @t. */
+/* Returns the summary of the finished jobs of the tick @t. If no summary is stored, because no job
+ * has finished yet or the jobs finished at feature level 2, it is derived from @t. */
 static struct each_ended find_ended(const struct fsm *f, const struct each_tick *t) {
     struct wire_reader r = wire_reader_of(f->work->rec.each_ended);
     struct each_ended e;
@@ -145,8 +145,8 @@ static int64_t earlier(int64_t a_ms, int64_t b_ms) {
     return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
 }
 
-/* Returns when the job started, or 0. A job that started at feature level 2 has no began_ms, but if
- * it completed, it must have started. */
+/* Returns when the job started, or 0 if it did not. A job that started at feature level 2 has no
+ * began_ms. If such a job completed, it must have started, so started_at_ms is used instead. */
 static int64_t began_of(const struct fsm *f, const struct record_job *rec) {
     return rec->began_ms == 0 && rec->state == (int32_t) S_COMPLETED
                ? rec->started_at_ms - f->clock_steps_ms
@@ -198,7 +198,7 @@ static int take_end(struct fsm *f, struct each_tick *t, const struct record_job 
     t->left--;
     t->bad = t->bad == 0 && !ret->completed ? ret->last : t->bad;
     ret->whole = t->left == 0;
-    /* Only e.bad is corrected when a retry completes. */
+    /* Prefer e.bad to t->bad: if a manual retry of a job completes, only e.bad is corrected. */
     ret->completed = f->feature_level >= FSM_ADMISSION_LEVEL ? e.bad == 0 : t->bad == 0;
     ret->job_seq = ret->completed ? ret->last : t->bad;
     ret->first = t->first;

@@ -6,13 +6,14 @@
  * last upstream run, so a failover can neither lose nor duplicate it. Skipped ticks propagate in
  * the same way.
  *
- * With one upstream schedule, no state is needed, because the end of its run decides the tick. With
- * several (a fan-in), a tick stays open until all of them have had it and the rule is decided.
- * Clock-driven ticks arrive in ascending order, so if an upstream schedule passes a tick without
- * having it, the tick is not shared by all and is dropped. Backfilled ticks arrive in any order and
- * are held until all upstream schedules have them. If one upstream schedule skips a range of ticks,
- * the range is recorded as skipped and closed for the others. The number of open ticks is limited;
- * on overflow, the oldest is recorded as not run.
+ * With one upstream schedule, no state is needed, because the outcome of its run decides the tick.
+ * With several (a fan-in), a tick stays open until every upstream schedule has reported that tick
+ * and their outcomes decide the dependency rule. Clock-driven ticks arrive in ascending order, so
+ * if an upstream schedule reports a later tick without having reported an earlier one, the earlier
+ * tick is not shared by all and is dropped. Backfilled ticks arrive in any order and are held until
+ * all upstream schedules have reported them. If one upstream schedule skips a range of ticks, the
+ * range is recorded as skipped, and the other upstream schedules can no longer open ticks in it.
+ * The number of open ticks is limited; on overflow, the oldest is recorded as not run.
  *
  * A tick that no upstream schedule ran is never run, regardless of the rule.
  *
@@ -35,12 +36,13 @@ STATIC_ASSERT(FSM_SCHEDULE_AFTER_MAX <= 16, "four bits say which of them decides
 
 struct open_tick {
     int64_t tick_s;
-    bool held; /* kept until all upstream schedules have it */
+    bool held; /* kept until all upstream schedules have reported it */
     bool ran;  /* at least one upstream run has finished */
     size_t by; /* index of the upstream schedule whose outcome decides it */
     uint64_t job_seq;
-    /* Bit masks of the upstream schedules that have the tick, have finished it, and did not
-     * complete it. */
+    /* Bit masks of upstream schedules: those that have reported the tick (had), those whose run for
+     * it has finished or was skipped (over), and those among the latter that did not succeed
+     * (bad). */
     uint32_t had, over, bad;
 };
 
@@ -146,8 +148,9 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
                                          .count = o->count});
 }
 
-/* Reads the history line of the run of f->work that the job @job_seq belongs to. A backfill can run
- * a tick more than once. Returns 0, STORE_NOT_FOUND or a negative error. */
+/* Finds the history entry of the run that contains the job @job_seq, in the loaded schedule
+ * (f->work). @tick_s alone does not identify the run, because a backfill can run a tick more than
+ * once. Returns 0, STORE_NOT_FOUND or a negative error. */
 static int find_run(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t job_seq,
                     struct record_tick *ret, uint64_t *ret_ordinal) {
     struct record_schedule older = f->work->rec;
@@ -231,7 +234,7 @@ int follow_announce(struct fsm *f, int64_t tick_s) {
     return is_followed(f, e.seq) ? note(f, e) : 0;
 }
 
-/* ---- one tick of f->work --------------------------------------------------------------------- */
+/* ---- one tick of the loaded schedule (f->work) ----------------------------------------------- */
 
 static enum verdict judge(const struct open_tick *x, size_t before_count, int32_t when) {
     uint32_t all = (1U << before_count) - 1;
@@ -247,8 +250,8 @@ static enum verdict judge(const struct open_tick *x, size_t before_count, int32_
     return x->ran && when != (int32_t) RULE(ANY_FAILED) ? RUN : NEVER;
 }
 
-/* Records the outcome of upstream schedule @which. The deciding one is the first that did not
- * complete or, if all completed, the last to finish. */
+/* Records the outcome of upstream schedule @which for the tick @x. x->by becomes the first upstream
+ * schedule whose run did not complete or, if all completed, the last to finish. */
 static void take_end(struct open_tick *x, size_t which, const struct follow_event *e) {
     uint32_t bit = 1U << which;
 
@@ -291,8 +294,9 @@ static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enu
     return not_run(f, a, o, l->before[x->by]);
 }
 
-/* An upstream run has ended for a tick that f->work no longer waits for. Runs the tick if it was
- * skipped, a rerun has changed an upstream outcome, and the rule now holds. */
+/* Handles the end of an upstream run for a tick that the loaded schedule (f->work) no longer waits
+ * for. Runs the tick if it was skipped, a rerun has changed an upstream outcome, and the dependency
+ * rule now holds. */
 static int reconsider(struct fsm *f, struct apply *a, const struct schedule_links *l,
                       const struct follow_event *e, int32_t when) {
     struct open_tick x = {.tick_s = e->tick_s};
@@ -377,9 +381,10 @@ static bool by_clock(int32_t cause) {
            cause != (int32_t) REASON(NOT_FOLLOWED);
 }
 
-/* Upstream schedule @bit has reached @tick_s. Drops the earlier open ticks that it never had,
- * unless they are held, because they can no longer be shared by all upstream schedules. Returns the
- * upstream schedules that had the dropped ticks, as a bit mask. */
+/* Called when the upstream schedule @bit reports @tick_s. Drops the earlier open ticks that this
+ * schedule never reported, unless they are held, because they can no longer be shared by all
+ * upstream schedules. Returns a bit mask of the upstream schedules that had reported the dropped
+ * ticks. */
 static uint32_t pass(struct open_ticks *o, uint32_t bit, int64_t tick_s) {
     uint32_t unshared = 0;
 
@@ -404,8 +409,9 @@ static int skip_one(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reas
                    by);
 }
 
-/* Closes a range of ticks that an upstream schedule skipped. If several upstream schedules skip
- * overlapping ranges, only the first gets a history line for its range. */
+/* Records that an upstream schedule skipped a range of ticks, and drops the open ticks in that
+ * range that were waiting for it. If several upstream schedules skip overlapping ranges, only the
+ * first range gets a history entry. */
 static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint32_t bit,
                       const struct follow_event *e) {
     struct record_schedule *rec = &f->work->rec;
@@ -436,8 +442,8 @@ static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint
     return r;
 }
 
-/* Drops the oldest open tick on overflow. Its history line names an upstream schedule that it was
- * still waiting for. */
+/* Drops the oldest open tick when there are too many. Its history entry names an upstream schedule
+ * that the tick was still waiting for. */
 static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_links *l,
                        struct open_ticks *o) {
     const struct open_tick x = o->items[0];
@@ -450,7 +456,7 @@ static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_lin
     return skip_one(f, a, x.tick_s, REASON(CAP), l->before[which]);
 }
 
-/* Opens the tick of @e, unless it is already open. */
+/* Adds the tick of the event @e to the open ticks @o, unless it is already there. */
 static int begin(struct fsm *f, struct apply *a, const struct schedule_links *l,
                  struct open_ticks *o, const struct follow_event *e) {
     const struct record_schedule *rec = &f->work->rec;
@@ -504,7 +510,8 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
             take_out(&o, i);
             r = decide(f, a, &x, judge(&x, l->before_count, when), l, e);
         } else if (x.had != (1U << l->before_count) - 1) {
-            /* A backfill of some upstream schedules may have reopened a skipped tick. */
+            /* The tick may have been skipped earlier and then reopened by a backfill of only some
+             * upstream schedules. The others will not report it again, so check their history. */
             r = reconsider(f, a, l, e, when);
         }
     }
@@ -540,7 +547,7 @@ static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
     }
     if (e->last_tick_s * 1000 < rule.start_ms ||
         (rule.end_ms > 0 && e->tick_s * 1000 >= rule.end_ms))
-        return 0; /* outside this schedule's start and end */
+        return 0; /* the tick is before this schedule's start or after its end */
     if (e->announces)
         return stall_tick_announced(f, a, e->tick_s);
     return l->before_count == 1 ? after_one(f, a, l, e, rule.when)
@@ -552,14 +559,17 @@ static int tell(struct fsm *f, struct apply *a, uint64_t seq, const struct follo
     int r;
 
     if (l->before_count == 1 ? !e->ends && !e->withdrawn && !e->announces : e->withdrawn)
-        return 0; /* only a fan-in needs the start of a tick, and it ignores withdrawals */
+        /* A schedule with one upstream ignores an event that only starts a tick. A schedule with
+         * several ignores the withdrawal of skipped ticks. */
+        return 0;
     r = schedule_load(f, a, u64map_get(&f->schedules, seq));
     if (r == 0)
         r = hear(f, a, l, e);
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
 }
 
-/* Delivering an event can add further events. The loop terminates because there are no cycles. */
+/* Delivering an event can queue further events. The loop terminates because the dependency graph
+ * has no cycles. */
 int follow_settle(struct fsm *f, struct apply *a) {
     int r = 0;
 

@@ -21,11 +21,11 @@ struct schedule_links {
 /* An event for one tick, or a range of ticks, of a schedule that has dependents. */
 struct follow_event {
     uint64_t seq;
-    bool announces; /* the tick is due; no other flag is set (schedule_stall.c) */
-    bool begins;    /* the schedule has the tick */
+    bool announces; /* the tick is due; only for stall checks (schedule_stall.c) */
+    bool begins;    /* the schedule reports this tick for the first time */
     bool ends;      /* the tick has finished or was skipped */
     bool withdrawn; /* the skipped ticks after tick_s will be decided again */
-    bool joined;    /* shares a history line with the previous tick */
+    bool joined;    /* shares a history entry with the previous tick */
     bool completed;
     bool rerun; /* the tick runs, or has ended, a second time (schedule_rerun.c) */
     int32_t cause;
@@ -83,24 +83,27 @@ struct run_end {
 
 /* ---- schedule_follow.c -------------------- */
 
-/* Queues an event for the dependents of f->work when a tick's outcome is added to its history.
- * @again is true if the tick had been buffered. */
+/* Queues an event for the dependents of the loaded schedule (f->work) when the outcome @o is added
+ * to its history. @again is true if the tick was already reported once, when it began to wait for
+ * an earlier run. */
 int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again) _must_check_;
 /* Queues an event for the dependents when the job @rec finishes a schedule's run. */
 int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) _must_check_;
-/* Queues an event for the dependents when the retry @job_seq, whose record is @rec, has completed a
- * run of f->work. */
+/* Queues an event for the dependents when the manual retry @job_seq, whose record is @rec, has
+ * completed a run of the loaded schedule (f->work). */
 int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *rec,
                        uint64_t job_seq) _must_check_;
-/* Queues an event saying that the ticks that f->work skipped after @after_s will be decided
- * again. */
+/* Queues an event that tells the dependents of the loaded schedule (f->work) that its skipped ticks
+ * after @after_s will be decided again. */
 int follow_withdraw(struct fsm *f, int64_t after_s) _must_check_;
-/* Queues an event saying that @tick_s is due in f->work. */
+/* Queues an event that tells the dependents of the loaded schedule (f->work) that @tick_s is
+ * due. */
 int follow_announce(struct fsm *f, int64_t tick_s) _must_check_;
 /* Delivers all queued events to the dependent schedules. Call this at the end of each command. */
 int follow_settle(struct fsm *f, struct apply *a) _must_check_;
-/* Drops all open ticks of f->work, because it is being edited. */
+/* Drops all ticks for which the loaded schedule (f->work) is still waiting on its upstream
+ * schedules. Called when the schedule is edited. */
 int follow_drop_open(struct fsm *f, struct apply *a) _must_check_;
 /* Returns true if two specs have the same `when` rule, start and end. The upstream schedules are
  * not compared. */

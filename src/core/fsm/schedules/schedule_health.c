@@ -1,9 +1,10 @@
 /* Tracks the outcomes of a schedule's runs and derives its health.
  *
- * A schedule is failing ("broken") from the time a run fails with all of its tries, or it stalls
- * (schedule_stall.c), until a run completes. Cancelled runs do not affect health. Manual runs count
- * like any other. A manual retry is not a separate run: if it completes, the original run counts as
- * completed, as if it had never failed. Deleting a schedule deletes its health.
+ * A schedule starts failing ("broken") when a run fails after all of its attempts, or when a due
+ * run is overdue ("stalled"; see schedule_stall.c). It stops failing when a run completes.
+ * Cancelled runs do not affect health. Manual runs count like any other. A manual retry is not a
+ * separate run: if it completes, the original run counts as completed, as if it had never failed.
+ * Deleting a schedule deletes its health.
  *
  * Health is tracked from feature level 3 on; runs that finished earlier are unknown. Thread: the
  * loop. */
@@ -286,8 +287,9 @@ static void take_facts(struct fsm_run *run, const struct record_job *rec) {
     run->term_signal = rec->term_signal;
 }
 
-/* Takes the failure details of a run with several jobs from its deciding job, unless that job has
- * been removed. */
+/* Copies the failure details and the last line of output from the job run->job_seq, which
+ * determined the outcome of a run with several jobs. If that job has been removed, they stay
+ * empty. */
 static int read_failed(struct fsm *f, struct apply *a, struct fsm_run *run) {
     struct record_job rec;
     int r = jobs_read_ended(f, a, run->job_seq, &rec);
@@ -424,7 +426,9 @@ int health_retry_completed(struct fsm *f, struct apply *a, const struct record_j
     if (each_is_open(s, rec->again_job))
         return each_mended(f, rec->again_job);
     at = find_run(&runs, rec->again_job);
-    if (at == SIZE_MAX) { /* too old to affect the health; its other jobs, if any, are unknown */
+    /* If the run is no longer stored, it is too old to affect the health. It counts as completed
+     * only if the schedule has one job per run, because the outcomes of other jobs are unknown. */
+    if (at == SIZE_MAX) {
         *ret_run_completed = !s->on_each;
         return 0;
     }
@@ -457,8 +461,8 @@ static int set_missed(struct fsm *f, struct apply *a, enum health_kind kind,
     return schedule_health_set(f, a, &c);
 }
 
-/* An overlap skip is normally intended. It counts as missed only if the schedule has a start or
- * finish deadline. */
+/* Skipping a tick because the previous run is still unfinished is normally intended. Such a tick
+ * counts as missed only if the schedule has a start or finish deadline. */
 int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
     if (f->feature_level < LEVEL || (!health_is_missed(o->reason) && promises_not_run(f, o) == 0))
         return 0;

@@ -1,8 +1,8 @@
 /* The health of schedules: the outcomes of their runs, and their missed ticks. Part of
  * core/fsm/fsm.h; include that instead.
  *
- * A run consists of the jobs that one tick created: one job with all its tries, or one job on each
- * worker. It is counted once, when its last job finishes. Thread: the loop. */
+ * A run consists of the jobs that one tick created: one job with all its attempts, or one job on
+ * each worker. A run is counted once, when its last job finishes. Thread: the loop. */
 #pragma once
 
 #include "core/fsm/schedules/schedules.h"
@@ -24,8 +24,10 @@ static inline enum promise_outcome fsm_promise(unsigned promises, enum promise w
 struct fsm_run {
     uint64_t first_job; /* the tick's first job; any others are numbered consecutively */
     uint32_t jobs;
-    uint32_t bad;     /* jobs that did not complete, even by a manual retry */
-    uint64_t job_seq; /* the deciding job: the first that failed, or the retry that completed it */
+    uint32_t bad; /* jobs that did not complete, even by a manual retry */
+    /* The job that determined the outcome: the first that failed, or the retry that completed the
+     * run. */
+    uint64_t job_seq;
     int64_t tick_s;
     Chronos__V1__JobState state;
     Chronos__V1__FailureReason reason;
@@ -60,7 +62,8 @@ struct slice fsm_last_line(struct slice output);
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos);
 uint64_t fsm_schedules_unwell(const struct fsm *f); /* returns their count */
 
-/* Returns when a schedule began to fail, or 0. A stall never precedes the current failures. */
+/* Returns when a schedule began to fail, or 0 if it is not failing. If it has failed runs and is
+ * also stalled, the failed runs came first. */
 static inline int64_t fsm_failing_since_ms(int64_t broken_since_ms, int64_t stalled_since_ms) {
     return broken_since_ms != 0 ? broken_since_ms : stalled_since_ms;
 }

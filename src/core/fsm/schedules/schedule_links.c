@@ -1,8 +1,9 @@
 /* Maintains and validates the dependency graph of schedules.
  *
  * The links are kept in memory in both directions, and rebuilt from the records of the dependent
- * schedules. The graph has no cycles. One tick can affect every schedule that is connected to its
- * own, so the size of a connected group is limited to bound that cost. Thread: the loop. */
+ * schedules. The graph has no cycles. A tick of one schedule can affect every schedule that is
+ * connected to it, so the size of a connected group is limited to bound that cost. Thread: the
+ * loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
@@ -47,8 +48,9 @@ static int add_after(struct schedule_links *l, uint64_t seq) {
     return 0;
 }
 
-/* Moves the dependent that was just appended into its place by number. The order must not depend on
- * when the node was started, because it affects the result of a command. */
+/* Moves the last element of l->after into place, so that the dependents are sorted by number. Their
+ * order affects the result of a command, so it must be the same whether the links were built
+ * incrementally or loaded at startup. */
 static void sort_after(struct schedule_links *l) {
     for (size_t i = l->after_count - 1; i > 0 && l->after[i - 1] > l->after[i]; i--) {
         uint64_t x = l->after[i];
@@ -240,8 +242,8 @@ static void check_group(const struct fsm *f, uint64_t seq, const struct follow_w
                            "spec.after: at most 100 schedules can be connected by dependencies"));
 }
 
-/* Rejects an unknown upstream schedule. The reason is only its name, so that the API can suggest a
- * similar one. */
+/* Rejects the command because the upstream schedule @name does not exist. res->reason holds only
+ * the name, so that the API can suggest a similar one. */
 static int refuse_missing(struct fsm *f, struct slice name, struct fsm_result *res) {
     res->reason = arena_printf(&f->arena, "%.*s", (int) MIN(name.len, 128UL), name.data);
     res->code = FSM_NOT_FOUND;

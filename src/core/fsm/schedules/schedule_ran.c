@@ -60,9 +60,9 @@ static void insert(struct schedule_work *w, size_t at, struct schedule_ran x) {
     if (w->ran_count == SCHEDULE_RAN_MAX) {
         size_t m = 0;
 
-        /* Merge the two oldest ranges that have neither @x nor the current time between them.
-         * Merging across the current time would suppress the schedule for as long as the clock was
-         * ahead. */
+        /* Merge the oldest two adjacent ranges that have neither @x nor the current time between
+         * them. After the clock is set back, some ranges lie in the future. Merging across the
+         * current time would mark all ticks up to those ranges as run, and so suppress them. */
         while (m + 1 == at || now_follows(w, m))
             m++;
         ASSERT(m + 1 < w->ran_count);
@@ -80,8 +80,8 @@ void ran_add(struct schedule_work *w, int64_t before_s, int64_t tick_s) {
     size_t n = begun(w, tick_s);
 
     ASSERT(tick_s >= 0);
-    /* A merge may have covered this tick while it was being decided, because each tick that was
-     * dropped in its favor splits a range. */
+    /* The tick may already be covered. Dropping a waiting tick in favor of this one splits a range,
+     * and that can force a merge of two other ranges across this tick. */
     if (ran_has(w, tick_s))
         return;
     if (n > 0 && w->ran[n - 1].last_s == before_s)

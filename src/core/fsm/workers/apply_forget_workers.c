@@ -1,6 +1,6 @@
 /* ForgetWorkers: deletes the records of lost workers that are not expected to return. If one does
  * return, it registers like a new worker. A worker that still has jobs is kept, because the outcome
- * of those jobs depends on it. Pending jobs that may run only on the worker fail. */
+ * of those jobs depends on it. If a pending job may run only on a deleted worker, the job fails. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"

@@ -1,16 +1,16 @@
 /* Computes how long a worker may be unreachable before each of its attempts is declared lost.
  *
- * An attempt that can be followed by another is lost when its worker has missed heartbeats for
+ * If a job has attempts left, its current attempt is lost when the worker has missed heartbeats for
  * lost_after. The worker knows this timeout and kills the attempt before it expires, so two
  * attempts never run at once.
  *
- * A job's last attempt has no successor, so declaring it lost would only discard its result. It is
- * left to its worker, and a late result is accepted. It is declared lost only when its time limit
- * must also have expired, because by then none of its processes can remain and any result could
- * have been delivered. If it has no time limit, it is never declared lost automatically.
+ * A job's last attempt has no successor, so declaring it lost would only discard its result. The
+ * worker keeps running it, and a late result is accepted. It is declared lost only when its time
+ * limit must also have expired, because by then none of its processes can remain and any result
+ * could have been delivered. If it has no time limit, it is never declared lost automatically.
  *
- * The timeouts of an attempt are fixed in the log when the job is assigned. Stored times exclude
- * the sum of clock steps, so setting the clock does not expire a timeout. Pure. */
+ * The timeouts of an attempt are recorded when the job is assigned. Times are stored minus the sum
+ * of all clock steps, so setting the clock does not expire a timeout. Pure. */
 #include "core/fsm/workers/workers_shared.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -55,7 +55,8 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
 
     ASSERT((Chronos__V1__JobState) rec->state == S_PENDING);
     rec->lost_after_ms = rec->lost_not_before_ms = 0;
-    /* Feature level 1, or a worker that kills its jobs when it is disconnected. */
+    /* The attempt gets no timeout of its own if the assignment specifies none (feature level 1), or
+     * if the worker kills its jobs when it is disconnected. */
     if (s->lost_after_ms <= 0 || !w->tells_gone)
         return;
     l = limits_of(rec->spec);
@@ -64,7 +65,8 @@ void patience_fix(const struct fsm *f, const struct apply *a, const struct item_
         rec->lost_not_before_ms = not_before(f, a, &l);
     else if (l.lost_after_ms < 0 && longest_life_ms(&l) == 0)
         rec->lost_not_before_ms = -1;
-    /* The worker kills it at 90% of this timeout, which is after its time limit. */
+    /* Use 125% of the longest possible run time. An unreachable worker kills the attempt at 90% of
+     * lost_after_ms, which is then still later than the attempt's own time limit. */
     else if (l.lost_after_ms < 0)
         rec->lost_after_ms = longest_life_ms(&l) / 4 * 5;
     rec->lost_after_ms = MAX(rec->lost_after_ms, s->lease_ms);

@@ -1,5 +1,5 @@
-/* Explains briefly why no worker has the labels that a job requires. The message names the selector
- * term that is most often the only one that a worker fails. */
+/* Explains briefly why no worker has the labels that a job requires. The message considers the
+ * workers that fail exactly one term of the selector, and names the term that most of them fail. */
 #include "core/fsm/fsm_state.h"
 #include "lib/domain/require.h"
 
@@ -17,7 +17,7 @@ static bool is_here(const struct fsm *f, const struct fsm_worker *w) {
     return !w->lost && !w->apart && w->registered_index >= f->begun_index;
 }
 
-/* Counts @w and the terms that it fails. Returns false if it satisfies all of them. */
+/* Adds the worker @w to the counts in @n. Returns false if it satisfies all terms. */
 static bool add(struct near *n, const struct fsm_worker *w) {
     struct require_labels labels = {.worker = w->id, .labels = w->labels};
     size_t missing = 0, last = 0;

@@ -21,7 +21,8 @@
 #define USER_BYTES_MAX 64 /* the same limit as in the API */
 #define WORDS_BYTES_MAX (USER_BYTES_MAX + 64)
 
-/* The lines of the string fsm_job.wants. */
+/* fsm_job.wants is one string of up to four lines: the host requirements, the required labels, the
+ * preferred labels, and the id of the only allowed worker. */
 enum { LINE_WORDS, LINE_REQUIRE, LINE_PREFER, LINE_HOST };
 
 /* Formats the requirements as words, each followed by a space, such as "user:backup memory ".
@@ -41,8 +42,8 @@ static size_t put_words(const struct record_job_spec *w, char *out, size_t room)
     return n;
 }
 
-/* Returns the id of the only worker that @w allows, or an empty slice. The result points into @w.
- */
+/* If the job spec @w allows only one worker, returns that worker's id, which points into the spec.
+ * Otherwise returns an empty slice. */
 static struct slice only_worker(const struct record_job_spec *w) {
     char text[FSM_REQUIRE_BYTES_MAX];
     struct require_reader r = {.s = text};
