@@ -19,7 +19,8 @@
 
 #define LOOK_MS 200
 #define LOOKS_MISSED_MAX 15
-#define PAUSE_LOOKS_MAX 300 /* the longest pause between failed attempts: one minute */
+/* The longest pause between failed attempts, in units of LOOK_MS (one minute). */
+#define PAUSE_LOOKS_MAX 300
 #define ACCESS_LEVEL 3
 
 static const char *path_of(struct server *s, const char *name, const char *end) {
@@ -89,7 +90,8 @@ static void propose(struct server_token *t, Chronos__Internal__V1__SetAccess *bo
             replica_propose(t->server->replica, command, 0, MONO_NEVER, on_proposed, t) == 0;
 }
 
-/* Returns an unrevoked token with the name of @t, whose file must have been lost, or NULL. */
+/* Returns an unrevoked token in the replicated state that has the same name as @t, or NULL. Such a
+ * token remains if this node has lost the file that held its secret. */
 static const struct fsm_token *find_lost(const struct server_token *t) {
     const struct fsm *f = replica_fsm(t->server->replica);
 

@@ -24,7 +24,8 @@
 
 #define LOOK_MS 500
 #define PIECE_BYTES (1024UL * 1024)
-/* A new leader waits this long to learn of the last backup. Nodes report it once a second. */
+/* A new leader waits this long before it starts a backup, so that it first learns of the latest
+ * one. Nodes report their latest backup once a second. */
 #define SETTLE_MS 3000
 /* The minimum interval between backups, regardless of clocks and schedules. Each failure doubles
  * it. */
@@ -56,7 +57,8 @@ struct server_backup {
     uint64_t keep;
     enum backup_phase phase;
     bool stopping;
-    struct mono since;    /* start time; the overdue alarm counts from here if no backup exists */
+    /* When this node started. If no backup exists, the overdue alarm counts from this time. */
+    struct mono since;
     struct mono leads;    /* when this node became leader; MONO_NEVER if it is not */
     struct mono again_at; /* no backup starts before this time */
     uint64_t pause_ms;
@@ -358,7 +360,8 @@ void server_backup_stop(struct server_backup *b) {
         return;
     b->stopping = true;
     (void) uv_timer_stop(&b->server->backup_timer);
-    if (b->phase == PHASE_READING) /* no disk job is running that would end the backup */
+    /* In the other active phases, the completion of the running disk job ends the backup. */
+    if (b->phase == PHASE_READING)
         drop(b);
 }
 

@@ -127,7 +127,7 @@ int server_pki_join(struct server *s) {
             r = take_place(s, &why);
     }
     if (r == PKI_DIR_NONE)
-        return 0; /* a bootstrap, possibly interrupted, has yet to create it */
+        return 0; /* no certificate yet; bootstrapping will create it */
     if (r == 0)
         r = use_files(s);
     if (r == -ECANCELED)
@@ -200,9 +200,9 @@ static int sign_own(struct server *s, const struct cert_subject *who, struct cer
     return r == 0 ? cert_sign(&s->authority, request, who, now, ret_cert, why) : r;
 }
 
-/* Returns the current time as the range between this host's clock and cluster time. They differ if
- * one of them was set or if the machine was suspended for months. The node then needs a valid
- * certificate to ask the other nodes for the time. */
+/* Returns the current time as the range between this host's clock and cluster time. The two differ
+ * if a clock was changed or the machine was suspended for months. The certificate must be valid at
+ * both times, because the node needs it to ask the other nodes for the correct time. */
 static struct cert_time time_now(struct server *s) {
     struct wall own = clock_wall(), agreed = s->replica ? replica_wall(s->replica) : own;
 
@@ -271,7 +271,8 @@ static void try_later(struct server *s) {
               s->renewal.why.s);
 }
 
-/* Runs on the bulk thread. On a busy disk, two syncs on the loop could cause an election. */
+/* Writes the renewed certificate on the bulk disk thread. The write needs two fsyncs, which on a
+ * busy disk could block the event loop long enough to cause an election. */
 static void write_run(struct disk_job *job) {
     struct server *s = CONTAINER_OF(job, struct server, renewal.job);
 

@@ -16,7 +16,9 @@
 int server_tls_tell(struct server *s) {
     const struct config *c = &s->config;
     const char *ca = c->tls.ca ? c->tls.ca : c->tls.cert;
-    int anyway = c->tls.own; /* only the built-in CA's certificates are accepted */
+    /* With the built-in PKI, overwrite existing values, because the cluster accepts only
+     * certificates from its own CA. */
+    int anyway = c->tls.own;
 
     if (setenv("CHRONOS_TLS_CA", ca, anyway) < 0 ||
         setenv("CHRONOS_TLS_CERT", c->tls.cert, anyway) < 0 ||
@@ -63,7 +65,8 @@ int server_tls_start(struct server *s) {
 
 /* ---- certificate expiry ---------------------------------------------------------------------- */
 
-/* The alarm threshold. Certificates from the built-in CA are renewed a month before they expire. */
+/* An alarm is raised this many days before a certificate expires. Certificates from the built-in CA
+ * are renewed earlier, a month before they expire. */
 #define ENDS_SOON_DAYS 7
 #define DAY_MS (24LL * 3600 * 1000)
 #define LOOK_MS (3600ULL * 1000)
@@ -83,7 +86,8 @@ static int check_file(const char *path, struct errtext *why) {
     return cert_read(text, &facts, why);
 }
 
-/* Sets the alarm from the loaded certificates. The file may have been replaced since. */
+/* Raises the certificate alarm if a loaded certificate expires soon, or if the certificate file,
+ * which may have been replaced since it was loaded, cannot be read. Otherwise clears the alarm. */
 static void look(struct server *s) {
     const char *path = s->config.tls.cert, *which;
     struct tls_ends ends, peers = {0};

@@ -5,8 +5,9 @@
 #include <inttypes.h>
 
 #define LOOK_MS 1000
-#define FIRST_LOOKS 2  /* stay silent during an ordinary election */
-#define REPORT_LOOKS 5 /* between two reports */
+/* The number of checks before the first report, so that an ordinary election is not logged. */
+#define FIRST_LOOKS 2
+#define REPORT_LOOKS 5 /* the number of checks between two reports */
 
 /* Describes the event that the node is waiting for, or returns NULL if it is not waiting. */
 static const char *waits_for(const struct server *s) {
@@ -41,7 +42,7 @@ static void report(const struct server *s, const char *what) {
     size_t answer = 0;
 
     if (members->count == 0)
-        members = &s->members; /* use the configured members instead */
+        members = &s->members; /* no Raft membership yet; use the configured members */
     for (size_t i = 0; i < members->count; i++)
         report_peer(s, &members->members[i], &answer);
     log_warn(&s->log, "waiting to take part in the cluster",

@@ -18,7 +18,8 @@
 #define RENEW_PATH "/chronos.v1.JoinService/RenewCertificate"
 #define LOOK_MS 1000
 #define ASK_MS 10000
-#define AGAIN_MS (60 * 1000) /* no hurry: the certificate is valid for another month */
+/* The delay before a failed renewal is retried. Renewal starts a month before expiry. */
+#define AGAIN_MS (60 * 1000)
 
 struct certificate {
     uv_loop_t *loop;
@@ -120,7 +121,8 @@ static int keep(struct certificate *c, struct slice reply, struct errtext *why) 
 
     if (!res)
         return -ENOMEM;
-    r = cert_read(res->certificate, &facts, why); /* never overwrite a valid one with garbage */
+    /* Parse the new certificate first, so that an invalid response never replaces a valid file. */
+    r = cert_read(res->certificate, &facts, why);
     if (r == 0)
         r = pki_dir_write(c->dir, PKI_CERT, res->certificate, why);
     chronos__v1__renew_certificate_response__free_unpacked(res, NULL);

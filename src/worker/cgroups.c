@@ -80,8 +80,8 @@ static void find_own(struct cgroups *c) {
         return;
     }
     len = strlen(own);
-    if (len >= leaf &&
-        strcmp(own + len - leaf, OWN_LEAF) == 0) /* inherited from the parent process */
+    /* If this process inherited the leaf cgroup from its parent, the base is one level up. */
+    if (len >= leaf && strcmp(own + len - leaf, OWN_LEAF) == 0)
         own[len - leaf] = '\0';
     (void) snprintf(c->base, sizeof(c->base), "%s%s", mount, own);
     c->own = true;
@@ -212,7 +212,8 @@ int cgroups_place(struct cgroups *c, struct cgroup_limits *limits, bool optional
         limits->cpu_milli = 0;
     if (!c->has[2])
         limits->tasks = 0;
-    if (c->base[0]) /* useful even without limits, to track leftover processes */
+    /* A cgroup is useful even without limits, because it tracks the job's leftover processes. */
+    if (c->base[0])
         name_group(c, key, path);
     return 0;
 }

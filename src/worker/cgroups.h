@@ -39,8 +39,8 @@ enum { CGROUPS_E_REFUSED = 1 };
  * failure message in *reterr. */
 int cgroups_place(struct cgroups *c, struct cgroup_limits *limits, bool optional, const char *key,
                   char path[PATH_MAX], struct errtext *reterr) _must_check_;
-/* Kills the processes that the dead keeper of @key left behind. Returns true if none remain and the
- * cgroup has been removed. */
+/* Kills the processes left in the cgroup of the attempt @key, whose keeper (supervisor process) has
+ * died. Returns true if none remain and the cgroup has been removed. */
 bool cgroups_clear(const struct cgroups *c, const char *key);
 /* Calls cgroups_clear() once for each attempt that is not alive. Does not wait. */
 void cgroups_tidy(const struct cgroups *c, bool (*is_alive)(void *arg, const char *key), void *arg);

@@ -41,7 +41,7 @@ void hold_off_begin(struct hold_off *h, const char *why) {
     ASSERT(why[0]);
     (void) snprintf(h->why, sizeof(h->why), "%s", why);
     if (held && uv_is_active((uv_handle_t *) &h->timer))
-        return; /* concurrent starts that fail together count once */
+        return; /* failures during a pause do not extend it */
     h->times++;
     (void) uv_timer_start(&h->timer, on_timer, hold_off_ms(h->times), 0);
     if (!held)

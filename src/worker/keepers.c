@@ -21,7 +21,8 @@
 #endif
 #define PROGRAM "keeper"
 #define PROGRAM_NEW "keeper.new"
-/* Higher than the descriptors that a keeper inherits, so that dup2() overwrites no source. */
+/* Descriptors to be passed to a keeper are first moved to this number or higher. Otherwise one
+ * dup2() in the child could overwrite the source of another. */
 #define HIGH_FD 16
 
 static int move_up(int *fd) {
@@ -176,8 +177,8 @@ int keepers_start(const struct keepers *k, struct spares *spares, const struct k
     struct spare keeper = {.channel = -1};
     int plan_fd = -1, r;
 
-    /* Fail if the data directory is gone. A spare would still start the job, and lose its
-     * output. */
+    /* Fail if the keeper executable is gone, which means that the data directory was removed. An
+     * idle keeper would otherwise still start the job, and its output would be lost. */
     if (access(k->program, F_OK) < 0)
         return -errno;
     r = plan_write(plan, &plan_fd);

@@ -13,8 +13,8 @@
 #include <sys/types.h>
 
 struct keepers {
-    int data_fd;            /* owned; a high descriptor that keepers inherit */
-    int image_fd;           /* owned; -1 if the executable is in the data directory */
+    int data_fd;            /* owned; the data directory, which keepers inherit */
+    int image_fd;           /* owned; the memory file that holds the executable, or -1 */
     char program[PATH_MAX]; /* the path of the executable */
     const char *instance;   /* borrowed; identifies the data directory */
 };
@@ -25,8 +25,9 @@ int keepers_open(struct keepers *k, int data_fd, const char *path,
                  const char *instance) _must_check_;
 void keepers_close(struct keepers *k); /* the keepers keep running */
 
-/* Gives @plan to one of @spares, or to a new keeper. *ret_channel is non-blocking, and the caller
- * closes it. Returns 0 or -errno. */
+/* Starts the attempt that @plan describes, in an idle keeper from @spares or else in a new keeper
+ * process. *ret_channel is the non-blocking socket to the keeper, and the caller closes it. Returns
+ * 0 or -errno. */
 int keepers_start(const struct keepers *k, struct spares *spares, const struct keeper_plan *plan,
                   pid_t *ret_pid, int *ret_channel) _must_check_;
 /* Connects to a keeper that has lost its worker. Returns 0, or -errno if it is not listening

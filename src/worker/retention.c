@@ -100,7 +100,7 @@ static int by_mtime(const void *a, const void *b) {
     return strcmp(x->name, y->name);
 }
 
-/* Put the list into the order of modification. */
+/* Sorts the list by modification time, oldest first. Returns 0 or -ENOMEM. */
 static int sort(struct retention *t) {
     size_t n = t->by_name.count, i = 0;
     _cleanup_(freep) struct retained **all = calloc(n + 1, sizeof(*all));

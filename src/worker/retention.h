@@ -1,9 +1,11 @@
-/* Old output files: how many and how much stays on the worker's disk.
+/* Limits the number and total size of the job output files on the worker's disk.
  *
- * What it is: a list of finished outputs, oldest first, with their sizes; what exceeds the bounds
- * is unlinked. At start the directory is read, ordered by modification time. What it is not: an
- * owner of outputs that are still being written; those join when they are done. Invariants: bytes =
- * sum of the list; names are unique. Thread: the loop. */
+ * The files of finished attempts are kept in a list, oldest first. If a limit is exceeded, the
+ * oldest files are deleted. At startup the list is built from the directory, in order of
+ * modification time. A file that is still being written is not tracked until it is complete.
+ *
+ * Invariants: `bytes` is the sum of the sizes in the list, and names are unique. Thread: the
+ * loop. */
 #pragma once
 
 #include "base/map.h"
@@ -25,13 +27,14 @@ struct retention {
 };
 
 void retention_init(struct retention *t, int dir_fd, uint64_t bytes_max, size_t count_max);
-void retention_done(struct retention *t); /* files stay */
-/* Read the directory, but for the files that @is_written says are still being written. 0, -errno or
- * -ENOMEM. */
+void retention_done(struct retention *t); /* does not delete the files */
+/* Adds the files in the directory to the list, except those that @is_written reports as still being
+ * written, and then enforces the limits. Returns 0 or -errno. */
 int retention_load(struct retention *t, bool (*is_written)(void *arg, const char *name),
                    void *arg) _must_check_;
-/* A finished output joins as the newest; then the oldest go until the bounds hold. -ENOMEM: the
- * file stays on disk until the next start. */
+/* Adds a complete output file as the newest entry, then deletes the oldest files until the limits
+ * are met. Returns 0 or -ENOMEM. On failure the file is not tracked, so it stays on disk at least
+ * until the next start. */
 int retention_add(struct retention *t, const char *name, uint64_t bytes) _must_check_;
-/* The name is about to be written anew: no longer ours. */
+/* Stops tracking the file @name without deleting it. Call this before the file is written again. */
 void retention_take(struct retention *t, const char *name);

@@ -15,7 +15,7 @@
 #define RUN_AS_NAME_BYTES_MAX 64
 
 struct run_as_rules {
-    const char *users;        /* "backup,deploy"; "" = none */
+    const char *users;        /* comma-separated, such as "backup,deploy"; may be empty */
     const char *default_user; /* "" = the worker's own user */
 };
 

@@ -53,8 +53,9 @@ bool spares_add(struct spares *s, struct spare keeper) {
     return true;
 }
 
-/* Only a spare that has replied gets a plan. Until then it shows the key of its previous attempt,
- * so a restarted worker would consider the new attempt lost just as it starts. */
+/* An idle keeper is used only after it has replied with KEEPER_SPARE. Until then, /proc still shows
+ * the key of its previous attempt. If the worker restarted at that moment, it would find no keeper
+ * for the new attempt and report it as lost, although it is about to run. */
 bool spares_hand(struct spares *s, int plan_fd, struct spare *ret) {
     for (size_t i = s->count; i-- > 0;) {
         uint32_t news = 0;

@@ -19,7 +19,7 @@ struct spare {
 struct spares {
     struct spare all[SPARES_MAX]; /* oldest first */
     size_t count;
-    size_t unused; /* how many of the oldest have been idle since the last timer */
+    size_t unused; /* the first `unused` entries were already idle when the timer last fired */
     uv_timer_t timer;
 };
 
@@ -27,8 +27,9 @@ void spares_init(struct spares *s, uv_loop_t *loop);
 /* Closes the pool. @s must stay valid until @closed is called with a handle whose data is @arg. */
 void spares_close(struct spares *s, uv_close_cb closed, void *arg);
 
-/* Asks @keeper, whose result is recorded, to become a spare. Returns false if it cannot; the caller
- * then still owns the channel. */
+/* Asks @keeper to wait for another attempt, and adds it to the pool. The result of its last attempt
+ * must already be recorded. Returns false on failure; the caller then still owns the channel. */
 bool spares_add(struct spares *s, struct spare keeper);
-/* Gives the plan in @plan_fd to a spare. Returns false if none is ready. */
+/* Sends the attempt's plan (keeper/plan.h) in @plan_fd to an idle keeper, and moves that keeper
+ * from the pool to *ret. Returns false if no keeper is ready. */
 bool spares_hand(struct spares *s, int plan_fd, struct spare *ret);

@@ -1,4 +1,5 @@
-/* What the worker says to nodes and does with what they say. The connection itself is session.c. */
+/* Builds the worker's messages to the nodes and handles the messages from them. session.c manages
+ * the connection itself. */
 #include "worker/worker_impl.h"
 #include "lib/domain/field_rules.h"
 
@@ -8,11 +9,12 @@
 #include <string.h>
 
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
-#define ABILITIES_BYTES_MAX 8192 /* what nodes take */
+#define ABILITIES_BYTES_MAX 8192 /* the limit that nodes accept in a hello message */
 
-/* --- the hello --- */
+/* --- the hello message --- */
 
-/* Attempts that still belong to this worker: not what was discarded. */
+/* Stores the attempts that are still assigned to this worker in @out, omitting discarded ones.
+ * Returns their number, or SIZE_MAX if out of memory. */
 static size_t collect_running(struct worker *w, struct arena *a, Chronos__V1__AttemptRef **out) {
     size_t n = 0;
 
@@ -73,7 +75,9 @@ static bool add_labels(struct worker *w, struct arena *a, Chronos__V1__WorkerHel
     return hello->labels != NULL;
 }
 
-/* What jobs can ask of this host, in words. "" also without memory: jobs that ask go elsewhere. */
+/* Returns the worker's capabilities, separated by spaces: the allowed users and the supported
+ * resource limits. Returns "" if out of memory, so that jobs that need a capability go to other
+ * workers. */
 static char *abilities(struct worker *w, struct arena *a) {
     struct buf words;
     char *text = NULL;
@@ -131,7 +135,9 @@ static struct bytes *cb_hello(void *arg) {
 
 /* --- contact --- */
 
-/* Keepers end their attempts by their own clocks when the cluster has been silent for long. */
+/* Sends the time of the last lease renewal to every keeper (the process that supervises an
+ * attempt). If the renewals stop for too long, each keeper terminates its attempt by its own
+ * clock. */
 static void tell_contact(struct worker *w) {
     struct mono at = session_lease(w->session)->renewed;
 
@@ -145,7 +151,9 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     struct worker *w = (struct worker *) arg;
 
     w->launch_base.lease_ms = session_lease(w->session)->lease_ms;
-    w->knows_all = true; /* the nodes have been told of what came before */
+    /* If the journal was incomplete, the hello message has reported all unlisted attempts as lost.
+     * Later hello messages need not repeat that. */
+    w->knows_all = true;
     worker_forget_gone(w);
     tell_contact(w);
     for (size_t i = 0; i < m->n_kill; i++) {
@@ -154,7 +162,9 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
         if (ref_from_pb(m->kill[i], &ref) == 0)
             worker_kill(w, &ref, false, true);
     }
-    worker_drain(w, false, 0); /* a drain that still holds is said again, right behind */
+    /* Cancel any drain. If one is still in effect, the node sends it again right after this
+     * message. */
+    worker_drain(w, false, 0);
     reports_rewind(&w->reports);
     w->blocked = false;
     logread_writable(&w->logread);
@@ -178,7 +188,8 @@ static void cb_message(void *arg, const Chronos__V1__NodeMessage *m) {
     case CHRONOS__V1__NODE_MESSAGE__BODY_ASSIGN:
         for (size_t i = 0; i < m->assign->n_assignments; i++)
             worker_assign(w, m->assign->assignments[i]);
-        /* A new leader does not know yet. */
+        /* The worker received jobs although it is stopping or backing off, which a new leader may
+         * not know yet. Report its state with an immediate heartbeat. */
         if (w->phase != WORKER_RUNNING || hold_off_holds(&w->hold_off))
             session_tell(w->session);
         break;
@@ -194,13 +205,14 @@ static void cb_message(void *arg, const Chronos__V1__NodeMessage *m) {
         break;
     case CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK:
         tell_contact(w);
-        worker_advance(w); /* it may wait for the leader to know that it is stopping */
+        /* A shutdown may be waiting for the leader to acknowledge that the worker is stopping. */
+        worker_advance(w);
         break;
     case CHRONOS__V1__NODE_MESSAGE__BODY_DRAIN:
         worker_drain(w, m->drain->on, m->drain->timeout_ms);
         break;
     case CHRONOS__V1__NODE_MESSAGE__BODY_WELCOME:
-    case CHRONOS__V1__NODE_MESSAGE__BODY__NOT_SET: /* of a newer node: ignored */
+    case CHRONOS__V1__NODE_MESSAGE__BODY__NOT_SET: /* an unknown message from a newer node */
     case _CHRONOS__V1__NODE_MESSAGE__BODY__CASE_IS_INT_SIZE:
         break;
     }
@@ -223,7 +235,8 @@ void worker_flush(struct worker *w) {
             session_abandon(w->session, "out of memory");
             return;
         }
-        /* 1: the stream is full, or over. Either way on_writable or the next welcome goes on. */
+        /* A nonzero result means that the stream is full or closed. Sending resumes when the stream
+         * becomes writable or the next session starts. */
         w->blocked = session_send(w->session, b) != 0;
         if (w->blocked)
             return;
@@ -286,7 +299,7 @@ static int cb_send_log(void *arg, const Chronos__V1__WorkerLogData *data) {
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
 
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_LOG_DATA;
-    m.log_data = (Chronos__V1__WorkerLogData *) (uintptr_t) data; /* only read */
+    m.log_data = (Chronos__V1__WorkerLogData *) (uintptr_t) data; /* encoding only reads it */
     return session_send_pb(w->session, &m);
 }
 

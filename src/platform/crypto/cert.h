@@ -14,14 +14,15 @@
 #define CERT_HASH_BYTES 32
 #define CERT_HOSTS_MAX 8
 #define CERT_HOST_BYTES_MAX 256
-#define CERT_TEXT_BYTES_MAX ((size_t) 64 * 1024) /* for PEM input */
+#define CERT_TEXT_BYTES_MAX ((size_t) 64 * 1024) /* the maximum size of a PEM input */
 
 #define CERT_CLUSTER_PREFIX "chronos:cluster:"
 #define CERT_NODE_PREFIX "chronos:node:"
 #define CERT_WORKER_PREFIX "chronos:worker:"
 
 #define CERT_LEAF_DAYS 90
-#define CERT_RENEW_DAYS 60 /* age at renewal; leaves a month to fix a failure */
+/* A certificate is renewed at this age, which leaves a month to fix a failed renewal. */
+#define CERT_RENEW_DAYS 60
 
 struct cert_authority {
     const char *cert;
@@ -49,7 +50,8 @@ int cert_new_authority(const char *key, const char *name, struct wall now,
                        char **ret_cert) _must_check_;
 /* Creates a certificate signing request for @key. */
 int cert_new_request(const char *key, char **ret_request) _must_check_;
-/* The signing time. It is a range if the clocks disagree. */
+/* The current time, for signing. If the host's clock and the cluster's clock disagree, the range
+ * covers both. */
 struct cert_time {
     struct wall earliest, latest;
 };

@@ -9,7 +9,8 @@
 
 #define CODED_CHARS 43 /* 32 bytes in unpadded base64 */
 
-/* Accepts only the canonical encoding, so that each value has exactly one text. */
+/* Decodes 32 bytes from base64url. Returns false unless @in is the canonical encoding, so that no
+ * two strings decode to the same value. */
 static bool decode(const char in[CODED_CHARS], uint8_t ret[32]) {
     char again[CODED_CHARS + 1];
 

@@ -8,7 +8,8 @@
 #define SENDER_SECRET_BYTES_MIN 24
 #define SENDER_SECRET_BYTES_MAX 64
 #define SENDER_SECRET_TEXT_BYTES 96 /* "whsec_", the longest secret in base64, and a NUL */
-#define SENDER_SECRETS_MAX 4        /* per notifier, to allow rotation */
+/* A notifier can have several secrets at once, so that they can be rotated. */
+#define SENDER_SECRETS_MAX 4
 #define SENDER_SIGNATURES_BYTES (SENDER_SECRETS_MAX * 48 + 1)
 
 /* Checks a space-separated list of secrets. Returns 0, or 1 with the expected format in *reterr. */

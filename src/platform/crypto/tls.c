@@ -13,18 +13,18 @@
 struct tls_context {
     unsigned refs; /* one for the owner and one for each connection */
     bool is_server, ca_optional, pinned, met_stranger;
-    uint8_t authority[32];     /* if pinned: the SHA-256 of the CA */
+    uint8_t authority[32];     /* the SHA-256 of the pinned CA, if `pinned` is set */
     struct timespec cert_time; /* mtime of the loaded certificate file */
-    char *cert, *key, *ca;     /* owned; NULL = none */
-    SSL_CTX *ssl;              /* owned; connections keep the one they started with */
+    char *cert, *key, *ca;     /* owned file paths; NULL if not configured */
+    SSL_CTX *ssl;              /* owned; a reload does not affect open connections */
     BIO_METHOD *bio;           /* owned */
 };
 
 struct tls {
     struct tls_context *context; /* a counted reference */
     SSL *ssl;                    /* owned */
-    struct slice in;             /* during a call: the unconsumed input */
-    struct buf *out;             /* during a call */
+    struct slice in;             /* received bytes that OpenSSL has not read yet */
+    struct buf *out;             /* the caller's output buffer while an OpenSSL call runs */
 };
 
 /* --- a BIO on memory buffers --- */
@@ -97,7 +97,8 @@ static int load_ca(SSL_CTX *ssl, const struct tls_context *c, struct errtext *e)
         return refuse(e, "tls.ca", c->ca);
     if (!c->is_server)
         return 0;
-    /* A client with several certificates uses this list to choose one. */
+    /* Send the names of the trusted CAs to clients, so that a client with several certificates can
+     * choose one. */
     names = SSL_load_client_CA_file(c->ca);
     if (!names)
         return refuse(e, "tls.ca", c->ca);
@@ -212,7 +213,8 @@ static void follow_file(struct tls_context *c) {
     if (c->is_server || !c->cert ||
         (now.tv_sec == c->cert_time.tv_sec && now.tv_nsec == c->cert_time.tv_nsec))
         return;
-    /* The key and certificate may be replaced separately, so the next connection tries again. */
+    /* The reload can fail if only one of the key and certificate files has been replaced so far. In
+     * that case the old pair stays in use, and the next connection retries the reload. */
     if (tls_context_reload(c, &ignored) < 0)
         return;
 }
@@ -270,8 +272,8 @@ static int64_t ends_ms(const X509 *x) {
     return ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) == 1 ? timegm(&tm) * 1000 : 0;
 }
 
-/* Records the expiry of @x if it issued @own. If several certificates did, the CA is being renewed,
- * and the latest expiry counts. */
+/* If @x is an issuer of @own, records its expiry time in @e. There can be several issuers while the
+ * CA certificate is being renewed, and then the latest expiry is kept. */
 static void note_issuer(X509 *own, X509 *x, struct tls_ends *e) {
     if (x && X509_check_issued(x, own) == X509_V_OK)
         e->authority.ms = MAX(e->authority.ms, ends_ms(x));

@@ -19,7 +19,8 @@ struct tls_options {
     /* PEM file of trusted CAs. A server without one requests no client certificate. */
     const char *ca;
     bool ca_optional; /* server: also accept clients without a certificate */
-    /* Client, instead of @ca: the 32-byte SHA-256 of a CA in the server's chain. */
+    /* A client can set this instead of @ca to pin a CA. It is the 32-byte SHA-256 of a CA
+     * certificate that the server's chain must contain. */
     const uint8_t *authority;
 };
 

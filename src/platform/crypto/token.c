@@ -12,7 +12,7 @@
 #include <string.h>
 
 static const char prefix[] = "chr_";
-/* Omits characters that are easily confused. */
+/* The alphabet of token ids. It omits characters that are easily confused. */
 static const char id_letters[] = "abcdefghjkmnpqrstuvwxyz23456789";
 
 #define PREFIX_BYTES (sizeof(prefix) - 1)

@@ -3,6 +3,7 @@
 
 #include "base/defs.h"
 
-/* Returns true if systemd reports a shutdown, or if process 1 is this program, because a container
- * stops with that process. Returns false if a shutdown cannot be detected. */
+/* Returns true if systemd reports a shutdown. Also returns true if process 1 runs this program,
+ * because that indicates a container, which stops when process 1 exits. Returns false if no
+ * shutdown can be detected. */
 bool host_is_stopping(void);

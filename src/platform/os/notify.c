@@ -27,8 +27,8 @@ static bool connect_to(int fd, const char *path) {
                    (socklen_t) (offsetof(struct sockaddr_un, sun_path) + len)) == 0;
 }
 
-/* Returns the watchdog timeout in ms, or 0. If WATCHDOG_PID names another process, this one only
- * inherited the variables. */
+/* Returns the watchdog timeout in ms, or 0 if there is none. If WATCHDOG_PID names another process,
+ * the watchdog does not apply, because this process merely inherited the variables. */
 static uint64_t read_watchdog(void) {
     const char *usec = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");
     uint64_t us = 0, whom = (uint64_t) getpid();

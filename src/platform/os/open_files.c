@@ -3,8 +3,9 @@
 #include <errno.h>
 #include <sys/resource.h>
 
-/* The descriptors that a node needs for itself: 128 state store tables and the store's output
- * files, about 60 connections on the peer port, log files, and library handles. */
+/* The number of file descriptors that a node needs apart from client connections: 128 for the state
+ * store's table files, about 60 for connections on the peer port, and the rest for files that the
+ * store is writing, log files and libraries. */
 #define FILES_OWN 224U
 #define CONNECTIONS_MIN 32U
 

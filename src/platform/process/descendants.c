@@ -62,14 +62,15 @@ static int list_by_children(struct list *l) {
         DIR *tasks;
 
         (void) snprintf(path, sizeof(path), "/proc/%d/task", (int) pid);
-        tasks = opendir(path); /* NULL if it exited; its children were reparented */
+        /* This fails if the process has exited, and then its children have been reparented. */
+        tasks = opendir(path);
         while (r == 0 && tasks && (e = readdir(tasks)) != NULL)
             if (e->d_name[0] != '.')
                 r = add_children_of(l, pid, e->d_name);
         if (tasks)
             (void) closedir(tasks);
         if (r == 1 && pid != getpid())
-            r = 0; /* that thread has exited */
+            r = 0; /* the file is missing because the thread has exited */
         if (r != 0 || next == l->count)
             return r;
         pid = l->p[next++].pid;

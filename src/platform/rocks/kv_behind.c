@@ -16,8 +16,12 @@ struct kv_behind {
     struct buf memory; /* holds `ops`, `earlier`, and then the keys and values */
     struct kv_op *ops;
     size_t count;
-    uint32_t buckets[BUCKETS]; /* 1 + the index of the last operation with that hash; 0: none */
-    uint32_t *earlier;         /* for each operation, the previous one in its bucket */
+    /* A hash table of the keys. Each entry is 1 + the index of the last operation in that bucket,
+     * or 0 if the bucket is empty. */
+    uint32_t buckets[BUCKETS];
+    /* The hash chains: earlier[i] is 1 + the index of the previous operation in the bucket of
+     * ops[i], or 0. */
+    uint32_t *earlier;
     pthread_t writer;
     bool writing; /* the writer thread has not been joined */
     int result;   /* owned by the writer thread until it is joined */
@@ -108,8 +112,8 @@ static void *writer_main(void *arg) {
     return NULL;
 }
 
-/* Starts a thread for this batch. That costs about 1% of writing the batch and avoids locking.
- * Returns false on failure. */
+/* Starts a writer thread for this batch, and returns false on failure. Creating a thread per batch
+ * costs about 1% of the time to write the batch, and needs no locks. */
 static bool start_writer(struct kv_behind *b) {
     sigset_t all, old;
 

@@ -10,7 +10,7 @@
 
 #include "base/kv.h"
 
-/* The limit of the copy. A larger batch is written synchronously. */
+/* The maximum size of a copied batch. A larger batch is written synchronously. */
 #define KV_BEHIND_BYTES_MAX ((size_t) 2 * 1024 * 1024)
 
 struct kv_behind;
@@ -20,9 +20,9 @@ typedef int kv_behind_write_fn(void *ctx, const struct kv_op *ops, size_t n);
 struct kv_behind *kv_behind_new(kv_behind_write_fn *write, void *ctx) _must_check_;
 struct kv_behind *kv_behind_free(struct kv_behind *b); /* waits for the writer; NULL allowed */
 
-/* Settles the previous batch, then starts writing a copy of @ops. If memory or a thread is
- * unavailable, writes synchronously. Returns 0, or an error from `write`, in which case none of
- * @ops was accepted. */
+/* Completes the previous batch with kv_behind_settle(), then starts writing a copy of @ops. If
+ * memory or a thread is unavailable, writes synchronously. Returns 0, or an error from `write`, in
+ * which case none of @ops was accepted. */
 int kv_behind_write(struct kv_behind *b, const struct kv_op *ops, size_t n) _must_check_;
 /* Waits for the batch, and retries it if it failed. Returns 0 once the store has it, or an error
  * from `write`. */

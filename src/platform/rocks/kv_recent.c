@@ -10,9 +10,12 @@
 #define HEAD_BYTES 4 /* the lengths of key and value */
 
 struct kv_recent {
-    uint64_t end;          /* total bytes ever added to the ring */
-    uint64_t slots[SLOTS]; /* the value of `end` before each record; 0 is always stale */
-    uint8_t ring[KV_RECENT_BYTES + KV_RECENT_RECORD_BYTES_MAX]; /* records never wrap */
+    uint64_t end; /* total bytes ever added to the ring */
+    /* The hash table. Each slot holds the value that `end` had when a record was added. A slot is
+     * invalid once it is KV_RECENT_BYTES or more behind `end`, which is always true of 0. */
+    uint64_t slots[SLOTS];
+    /* The extra space at the end keeps a record contiguous instead of wrapping around. */
+    uint8_t ring[KV_RECENT_BYTES + KV_RECENT_RECORD_BYTES_MAX];
 };
 
 struct kv_recent *kv_recent_new(void) {

@@ -132,8 +132,8 @@ void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason
     end(call, code, text, &md, 1);
 }
 
-/* Sets "retry-after-ms" in @md, and the equivalent key for gRPC libraries that retry automatically.
- * Both point to @number, which must outlive @md. */
+/* Sets two metadata entries in @md to @wait_ms: "retry-after-ms", and the equivalent key for gRPC
+ * libraries that retry automatically. Both values point to @number, which must outlive @md. */
 static void put_retry(uint64_t wait_ms, char number[24], struct rpc_metadata md[2]) {
     (void) snprintf(number, 24, "%" PRIu64, wait_ms);
     md[0] = (struct rpc_metadata){.key = "retry-after-ms", .value = number};

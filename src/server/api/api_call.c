@@ -118,16 +118,17 @@ static void ask(struct api_call *call) {
 }
 
 bool api_look_again(struct api_call *call) {
-    /* If the call has already waited for a read or a command, the state includes every earlier
-     * write. */
+    /* If the call has already waited for a read barrier or a proposal, the local state includes
+     * every write that preceded the call. A streaming call is never restarted. */
     if (call->resumed || call->served->method->kind != RPC_UNARY)
         return false;
     ask(call);
     return true;
 }
 
-/* Returns the message of an authenticated call. Returns NULL if the call has failed, or if the
- * background thread is decoding the request; start() then runs again. */
+/* Decodes and returns the request of an authenticated call. Returns NULL if the call has failed.
+ * Also returns NULL if the request was passed to the background thread, which makes start() run
+ * again when it is decoded. */
 static void *read_request(struct api_call *call) {
     const struct api_method *m = call->served->method;
 
@@ -154,8 +155,8 @@ bool api_supports_fields(struct api_call *call, const struct message_rules *rule
     return false;
 }
 
-/* Checks the limits and feature levels that the schemas declare. Returns false if the call has
- * failed or restarts. */
+/* Checks the request against the limits and feature levels that the schemas declare. Returns false
+ * if the call has failed or will be restarted by api_look_again(). */
 static bool validate(struct api_call *call, ProtobufCMessage *request) {
     const struct api_method *m = call->served->method;
     struct errtext e;
@@ -178,7 +179,8 @@ static void start(struct api_call *call, void *message) {
     const struct api_method *m = call->served->method;
     enum access_verdict verdict;
 
-    /* Nothing has been proposed yet, so the error for a read is also correct for a write. */
+    /* Nothing has been proposed yet, so a write certainly has no effect and can fail with the same
+     * error as a read. */
     if (call->api->stopping && !m->while_stopping) {
         api_fail_status(call, STATUS_READ, REPLICA_STOPPING);
         return;
@@ -374,7 +376,8 @@ void api_fail_error(struct api_call *call, int r) {
 bool api_reject_if_quarantined(struct api_call *call) {
     const struct api_method *m = call->served->method;
 
-    /* The methods that a stopping node still serves are those that diagnose the node. */
+    /* Methods marked `while_stopping` are used to diagnose a node, so a quarantined node also
+     * serves them. */
     if (m->while_stopping || !replica_is_quarantined(call->api->replica))
         return false;
     api_fail_status(call, m->access, REPLICA_DIVERGED);
@@ -391,11 +394,13 @@ void api_fail_unsent(struct api_call *call, enum status_kind kind, int r) {
 }
 
 static void read_state(struct api_call *call, void *request) {
-    /* The request was decoded again, so it lacks its defaults. It has passed this check before. */
+    /* The request was decoded again after the wait, so run the field rules again to fill in its
+     * defaults. This cannot fail, because the request has already passed the check. */
     int r = request ? field_rules_check(call->served->method->rules, request, "", NULL) : 0;
 
     ASSERT(r == 0);
-    if (api_reject_if_quarantined(call)) /* while the background thread decoded the request */
+    /* The node may have been quarantined while the background thread decoded the request. */
+    if (api_reject_if_quarantined(call))
         return;
     call->index = MAX(call->index, replica_applied(call->api->replica));
     call->then.read(call, request);

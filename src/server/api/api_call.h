@@ -39,10 +39,10 @@ struct api_call {
     struct mono started;
     struct mono deadline;         /* slightly before the client's deadline, or MONO_NEVER */
     struct slice request;         /* encoded; borrowed until the handler returns, unless kept */
-    struct bytes *kept;           /* counted; the copy that `request` points to, or NULL */
+    struct bytes *kept;           /* a reference to the copy of `request`, or NULL */
     struct background_task *task; /* queued or running for this call, or NULL */
     struct api_yielded *yielded;  /* owned; set while api_yield() waits */
-    struct mono slice_started;    /* when the call last started to run without a pause */
+    struct mono slice_started;    /* the start of the call's current time slice */
     size_t scope_checked;         /* items of the request that have passed the scope check */
     union {
         api_handler *read;
@@ -80,15 +80,17 @@ void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void 
  * again, without its call->data, when the state is fresh. Returns false if the rejection is
  * correct. */
 bool api_look_again(struct api_call *call) _must_check_;
-/* Returns true if the cluster's feature level covers every field that @m sets. Otherwise the call
- * has failed with an error that names @prefix and the field, or restarts (api_look_again). */
+/* Returns true if the cluster's feature level supports every field that @m sets. Otherwise the call
+ * has failed with an error that names @prefix and the field, or will be restarted by
+ * api_look_again(). */
 bool api_supports_fields(struct api_call *call, const struct message_rules *rules,
                          const ProtobufCMessage *m, const char *prefix) _must_check_;
 /* Proposes @cmd and runs @then when it has been applied. Fails the call if the command is not
  * applied or its outcome is unknown. @flags are those of replica_propose(). */
 void api_propose(struct api_call *call, const Chronos__Internal__V1__LogCommand *cmd,
                  unsigned flags, api_proposed_fn *then);
-/* Does the same for an encoded command, and takes the reference. */
+/* Like api_propose(), but for a command that is already encoded. Takes over the caller's reference
+ * to @command. */
 void api_propose_encoded(struct api_call *call, struct bytes *command, unsigned flags,
                          api_proposed_fn *then);
 /* Returns the result of a command with one item, or NULL if the call has failed. */
@@ -119,8 +121,8 @@ void api_yield(struct api_call *call, void *request, api_handler *then);
 
 /* Sends the response of a unary call. @m must have the method's output type. */
 void api_answer(struct api_call *call, const ProtobufCMessage *m);
-/* Sends an encoded response and takes the reference. If @reply is NULL, fails the call as out of
- * memory. */
+/* Sends an encoded response, and takes over the caller's reference to @reply. If @reply is NULL,
+ * fails the call with an out-of-memory error. */
 void api_reply(struct api_call *call, struct bytes *reply);
 /* Queues one message on a stream. The message is borrowed. Returns 0, 1 if the queue is now full,
  * or -ENOMEM. */
@@ -128,19 +130,21 @@ int api_write(struct api_call *call, const ProtobufCMessage *m) _must_check_;
 int api_write_encoded(struct api_call *call, struct bytes *message) _must_check_;
 /* Finishes a stream successfully. */
 void api_finish(struct api_call *call);
-/* Fails the call with a status code that needs no reason. */
+/* Fails the call with @code and a message. For a code that requires an enum rpc_reason, use
+ * api_fail_because() instead. */
 void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) _printf_(3, 4);
 /* Fails the call with a temporary error and a hint about when to retry. */
 void api_fail_for_now(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
                       const char *text);
 void api_fail_for(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
                   uint64_t wait_ms, const char *text);
-/* Fails the call with a reason. RESOURCE_EXHAUSTED, DEADLINE_EXCEEDED and UNAVAILABLE require one,
- * because clients must distinguish their causes. */
+/* Fails the call with @code and a machine-readable @reason. RESOURCE_EXHAUSTED, DEADLINE_EXCEEDED
+ * and UNAVAILABLE require a reason, because clients must distinguish their causes. */
 void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
                       const char *fmt, ...) _printf_(4, 5);
 void api_fail_memory(struct api_call *call);
-/* Fails @call and returns true if it needs the replicated state and the node is quarantined. */
+/* If @call needs the replicated state and this node is quarantined because its state has diverged
+ * from the majority's, fails the call and returns true. */
 bool api_reject_if_quarantined(struct api_call *call);
 /* Fails the call with the negative error @r from reading the state. @what names the object, such as
  * "j3". If this node's store is corrupt, the code is UNAVAILABLE, because the node stops and other

@@ -16,15 +16,16 @@ struct api_call;
 
 /* Responds to @call, now or later, with the functions of api_call.h. @request is the method's
  * message in the scratch arena, and the handler may change it. Its limits have been checked and its
- * defaults filled in, except in messages that are @checked_separately. It is NULL for a client
- * stream, whose messages arrive through api_call.on_message. */
+ * defaults filled in, except in messages that the schema marks @checked_separately, which the
+ * handler must validate. @request is NULL for a client stream, whose messages arrive through
+ * api_call.on_message. */
 typedef void api_handler(struct api_call *call, void *request);
 
 enum access_verdict {
     ACCESS_YES,
     ACCESS_NO,    /* the call has been failed with an error message */
     ACCESS_ASK,   /* the local state may be too stale to decide */
-    ACCESS_LATER, /* only from an api_scope: its time slice is over; call it again */
+    ACCESS_LATER, /* the scope check used up its time slice; call it again later */
 };
 
 /* Checks that the caller's token covers the jobs, queues and schedules that @request refers to. */

@@ -82,7 +82,8 @@ void channel_tell(struct keeper *k, enum keeper_news news, int error) {
     if (k->channel < 0)
         return;
     k->tell_at = MONO_NEVER;
-    if (news == KEEPER_ENDED && k->reason.s[0]) { /* a rejected job has no output */
+    /* If the job could not be started, send the error message in place of its output. */
+    if (news == KEEPER_ENDED && k->reason.s[0]) {
         n = strlen(k->reason.s);
         tail = malloc(n);
         if (tail)
@@ -93,7 +94,8 @@ void channel_tell(struct keeper *k, enum keeper_news news, int error) {
         n = tail ? output_tail(&k->output, tail, k->output.tail_len) : 0;
     }
     r = send_state(k, &s, tail, n);
-    while (r == -EMSGSIZE && n > 0) { /* small socket buffers: keep the last bytes */
+    /* If the message exceeds the socket buffer, retry with the last half of the tail. */
+    while (r == -EMSGSIZE && n > 0) {
         size_t half = n / 2;
 
         memmove(tail, tail + (n - half), half);
@@ -180,8 +182,9 @@ void channel_accept(struct keeper *k) {
     channel_tell(k, k->phase == KEEPER_PHASE_ENDED ? KEEPER_ENDED : KEEPER_RUNS, k->error);
 }
 
-/* Returns true if the result is no longer useful: another worker may have the job, the data
- * directory was removed, or FORGET_MS has passed. */
+/* Returns true if the attempt has finished and its result is no longer useful: the lease has
+ * expired, so the job may have been reassigned; the data directory was removed; or no worker has
+ * connected for FORGET_MS. */
 static bool pointless(const struct keeper *k, struct mono now, struct mono boot) {
     struct stat st;
 

@@ -6,7 +6,7 @@
 
 struct reader {
     const char *p, *end;
-    char *out; /* the output never exceeds the input plus one NUL */
+    char *out; /* the write position; the output is at most one byte longer than the input */
     unsigned line;
     struct errtext *reterr;
 };

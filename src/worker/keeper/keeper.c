@@ -20,10 +20,11 @@
 #define DRAIN_READS_MAX 256
 #define LOOK_MS_MIN 2
 #define LOOK_MS_MAX 500
-/* The delay before reporting that the job runs. A job that finishes sooner saves one message. */
+/* The delay before the keeper reports that the job is running. If the job finishes sooner, only its
+ * result is sent, which saves one message. */
 #define TELL_MS 20
 
-/* The one place where the phase changes. */
+/* Applies @event to the phase. No other function changes the phase. */
 static void move(struct keeper *k, enum keeper_event event) {
     int to = keeper_phase_next(k->phase, event);
 
@@ -60,15 +61,20 @@ static bool read_output(struct keeper *k) {
 /* --- the processes --- */
 
 static void signal_all(struct keeper *k, int sig) {
-    pid_t group = k->exited ? 0 : k->pid; /* after the exit, the id may be reused */
+    /* Once the main process has been reaped, its process group id may be reused. */
+    pid_t group = k->exited ? 0 : k->pid;
 
     if (sig == SIGKILL && k->plan.cgroup[0])
         cgroup_kill(k->plan.cgroup);
     if (group != 0)
         (void) kill(-group, sig);
     if (group != 0 && sig == SIGKILL && k->look_ms == LOOK_MS_MIN)
-        return; /* usually no process has left the group; the next check finds any */
-    (void) !descendants_signal(sig, group); /* skip the group: a second SIGTERM may force an exit */
+        /* The first SIGKILL skips the scan for descendants, because usually all of them are in the
+         * process group. The next check finds any that are not. */
+        return;
+    /* Signal the descendants outside the process group. Its members are skipped, because many
+     * programs treat a second SIGTERM as a request to exit immediately. */
+    (void) !descendants_signal(sig, group);
     if (sig == SIGTERM && group != 0)
         (void) kill(-group, SIGCONT); /* a stopped process handles SIGTERM only when resumed */
 }
@@ -143,8 +149,8 @@ static void on_children(struct keeper *k) {
 
     if (k->pid == 0 || k->phase == KEEPER_PHASE_ENDED)
         return;
-    /* If the main process has exited, kill the rest of its process group before reaping it, while
-     * the id cannot be reused. */
+    /* If the main process has exited, kill the rest of its process group now. Until the main
+     * process is reaped, the group id cannot be reused. */
     if (!k->exited && k->phase != KEEPER_PHASE_TERMINATING &&
         waitid(P_PID, (id_t) k->pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid != 0)
         (void) kill(-k->pid, SIGKILL);
@@ -158,7 +164,8 @@ void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
     struct mono grace_end = mono_add_ms(
         clock_mono(), MIN(MIN(k->plan.kill_grace_ms, grace_ms), UINT64_MAX / 4 / NS_PER_MS));
 
-    /* If the main process has already exited, its result stands unless the attempt is discarded. */
+    /* If the main process has already exited, keep its result, unless the job is no longer assigned
+     * to this worker. */
     if (before == KEEPER_PHASE_ENDED || (k->exited && cause != KEEPER_CAUSE_DISCARDED))
         return;
     k->cause = MAX(k->cause, cause);
@@ -175,7 +182,8 @@ void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
 void keeper_kill(struct keeper *k, uint32_t cause) {
     if (k->phase == KEEPER_PHASE_ENDED)
         return;
-    /* As in keeper_stop(), the result stands, but leftover processes are killed. */
+    /* If the main process has already exited, keep its result as keeper_stop() does, but still kill
+     * the leftover processes. */
     if (!k->exited || cause == KEEPER_CAUSE_DISCARDED)
         k->cause = MAX(k->cause, cause);
     move(k, KEEPER_EVENT_KILL);
@@ -245,7 +253,8 @@ static int wait_ms(const struct keeper *k) {
 
 /* --- main loop --- */
 
-/* Any signal other than SIGCHLD means that the host or service is stopping, so release the job. */
+/* Handles pending signals. Any signal other than SIGCHLD means that the host or service is
+ * stopping, so the attempt is stopped and the job is released to other workers. */
 static void on_signal(struct keeper *k) {
     struct signalfd_siginfo info;
 
@@ -268,7 +277,9 @@ static void start(struct keeper *k) {
     struct spawn_result res = {.output_fd = -1};
     int r;
 
-    (void) unlinkat(k->output_dir_fd, k->plan.output, 0); /* may be left from before a restore */
+    /* An output file with this name may remain from before the cluster was restored from a
+     * backup. */
+    (void) unlinkat(k->output_dir_fd, k->plan.output, 0);
     k->started = clock_wall();
     r = prepare(k);
     req.env = k->env;

@@ -22,7 +22,7 @@ struct keeper {
     enum spawn_step step; /* the step at which starting the process failed */
     int error;
     struct errtext reason;  /* why the job's request cannot be met, or "" */
-    const char *const *env; /* the plan's, or an owned copy merged with `env_file` */
+    const char *const *env; /* `plan.env`, or an owned copy merged with `env_file` */
     struct env_file env_file;
     char *cgroup_procs; /* owned; the path of the job's cgroup.procs file */
     bool out_of_memory;
@@ -46,14 +46,17 @@ struct keeper {
     struct mono retry_at, forget_at;
     bool end_untold; /* the channel was full, so KEEPER_ENDED must be sent again */
     bool dismissed;
-    bool stays; /* the worker may send another plan */
-    bool spent; /* it was signaled or dropped its groups, so it cannot be reused */
+    bool stays; /* the worker asked this process to wait for another attempt */
+    /* This process cannot be reused for another attempt, because it received a termination signal
+     * or dropped its supplementary groups. */
+    bool spent;
 };
 
 /* prepare.c. Sets up the attempt before its program starts. Returns 0, or -errno and possibly a
  * message in k->reason. */
 int prepare(struct keeper *k) _must_check_;
-void prepare_done(struct keeper *k); /* call it after the spawn, even a failed one */
+/* Frees the memory that prepare() allocated. Call it after the spawn, even if that failed. */
+void prepare_done(struct keeper *k);
 
 /* keeper.c. Supervises the attempt of @plan until its result is recorded. Returns true if this
  * process can take another attempt on the same channel. */

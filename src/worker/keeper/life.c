@@ -1,9 +1,9 @@
-/* The main loop of a keeper process: receive a plan, supervise the attempt, and wait for the next
- * plan.
+/* The main loop of a keeper process: receive the description of an attempt (its plan, see plan.h),
+ * supervise the attempt, and wait for the next plan.
  *
- * Starting a keeper costs as much as starting a small job, so a finished keeper stays briefly as a
- * spare. It has no children left when it takes the next plan. A plan that was sent is always run,
- * even if the worker has died since. */
+ * Starting a keeper costs as much as starting a small job, so a finished keeper stays briefly as an
+ * idle spare. It has no children left when it takes the next plan. A plan that was sent is always
+ * run, even if the worker has died since. */
 #include "worker/keeper/keeper_impl.h"
 
 #include <errno.h>
@@ -18,12 +18,14 @@
 #include <unistd.h>
 
 struct life {
-    char *argument, *mark; /* KEEPER_KEY_ROOM bytes each, visible in /proc */
+    /* The buffers in argv[1] and in the KEEPER_ENV variable that show the attempt's key in /proc.
+     * Each has KEEPER_KEY_ROOM bytes. */
+    char *argument, *mark;
     int signal_fd;
 };
 
-/* Writes @key to @place, which the next worker may be reading. The first byte is written last, so a
- * reader never sees a partial key. */
+/* Writes the attempt's @key to @place, which a restarted worker may be reading through /proc. The
+ * first byte is written last, so a reader never sees a partial key. */
 static void write_key(char *place, const char *key) {
     size_t len = strlen(key);
 
@@ -48,8 +50,9 @@ static bool hold_next(const struct life *l) {
     return keeper_hold(&plan, l->signal_fd);
 }
 
-/* Waits until the worker sends a plan or closes the channel. There is no timeout, because exiting
- * could lose a plan in transit. Returns false if the worker is already gone. */
+/* Waits until the worker sends the plan of another attempt or closes the channel. There is no
+ * timeout, because the keeper might then exit just as the worker sends a plan, which would be lost.
+ * Returns false if the worker is already gone. */
 static bool wait_as_spare(const struct life *l) {
     struct pollfd p = {.fd = KEEPER_CHANNEL_FD, .events = POLLIN};
     const uint32_t spare = KEEPER_SPARE;
@@ -61,7 +64,7 @@ static bool wait_as_spare(const struct life *l) {
     while (poll(&p, 1, -1) < 0 && errno == EINTR)
         continue;
     while (read(l->signal_fd, &info, sizeof(info)) > 0)
-        continue; /* a signal sent to the spare must not stop the next job */
+        continue; /* discard signals received while idle; they must not stop the next job */
     return true;
 }
 

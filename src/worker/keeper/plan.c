@@ -125,7 +125,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
         .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
     if (h.groups > (size_t) (end - at) / sizeof(gid_t))
         return ERR_PROTO;
-    ret->user.groups = (const gid_t *) (const void *) at; /* aligned, because the header is */
+    ret->user.groups = (const gid_t *) (const void *) at; /* the header's size keeps it aligned */
     at += h.groups * sizeof(gid_t);
     ret->key = next(&at, end);
     ret->output = next(&at, end);
@@ -140,7 +140,8 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     for (uint32_t i = 0; i < h.envc; i++)
         *list++ = next(&at, end);
     *list = NULL;
-    /* If any string is missing, the last one is missing too. */
+    /* It is enough to check the last string, because next() keeps failing after its first
+     * failure. */
     if (h.argc == 0 || !ret->argv[h.argc - 1] || (h.envc > 0 && !list[-1]))
         return ERR_PROTO;
     return at == end ? 0 : ERR_PROTO;

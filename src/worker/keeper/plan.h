@@ -1,4 +1,5 @@
-/* The plan of an attempt, which the worker passes to a keeper in a memory file.
+/* A plan describes how to run one attempt: its command, environment, user and limits. The worker
+ * passes it to a keeper in a memory file.
  *
  * It is not passed as arguments, because `ps` and `pgrep -f` would then show the job's command line
  * twice. The format needs no versioning, because the worker embeds the keeper program. Thread: any;
@@ -14,20 +15,20 @@ struct keeper_plan {
     const char *output;   /* the file name in output/ */
     const char *cwd;      /* absolute */
     bool own_cwd;         /* the keeper creates `cwd` and removes it afterwards */
-    const char *env_file; /* absolute; "" = none */
+    const char *env_file; /* an absolute path, or "" if there is none */
     const char *cgroup;   /* absolute, or ""; the keeper creates and removes it */
     struct cgroup_limits limits;
     bool no_new_privileges;
-    bool shares_files; /* umask 022 */
+    bool shares_files; /* run the job with umask 022 */
     bool other_user;   /* run as `user` instead of the keeper's user */
     struct spawn_user user;
     const char *const *argv; /* NULL-terminated */
     const char *const *env;  /* NULL-terminated */
-    uint64_t run_timeout_ms; /* KEEPER_NEVER: none */
+    uint64_t run_timeout_ms; /* KEEPER_NEVER if there is no timeout */
     uint64_t kill_grace_ms;
     uint64_t output_limit_bytes;
-    uint64_t lost_after_ms; /* KEEPER_NEVER: the lease never expires */
-    uint64_t contact_ns;    /* CLOCK_BOOTTIME, as in struct keeper_order */
+    uint64_t lost_after_ms; /* the lease duration; KEEPER_NEVER if it never expires */
+    uint64_t contact_ns;    /* the last contact with the cluster, on CLOCK_BOOTTIME */
 };
 
 /* Writes the plan to a memory file. The caller closes *ret_fd. Returns 0 or -errno. */

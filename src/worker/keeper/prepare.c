@@ -47,7 +47,9 @@ static int open_as(const struct keeper_plan *p) {
      * groups. */
     r = seteuid(0) < 0 || setegid(gid) < 0 || setgroups(0, NULL) < 0 ? -errno : 0;
     ASSERT(r == 0);
-    (void) prctl(PR_SET_DUMPABLE, 1UL); /* lets the next worker identify this keeper in /proc */
+    /* Changing the effective user made this process non-dumpable. Undo that, so that a restarted
+     * worker can identify this keeper through /proc. */
+    (void) prctl(PR_SET_DUMPABLE, 1UL);
     return fd;
 }
 

@@ -11,8 +11,8 @@
 /* The only variable in a keeper's environment. Its value, "<instance>/<key>", identifies the data
  * directory and the attempt, so that the next worker can find the keeper. */
 #define KEEPER_ENV "CHRONOS_KEEPER"
-/* A keeper starts with this many spaces in that variable and in its argument, and overwrites them
- * with the key. */
+/* The space reserved for the attempt's key. A keeper starts with this many blanks in KEEPER_ENV and
+ * in argv[1], and overwrites them with the key. */
 #define KEEPER_KEY_ROOM 72
 /* The subdirectory of the worker's data directory where keepers without a worker listen. */
 #define KEEPER_SOCKETS "keepers"
@@ -41,14 +41,16 @@ enum keeper_order_type {
     KEEPER_KILL = 2,    /* SIGKILL */
     KEEPER_CONTACT = 3, /* renews the lease as of contact_ns */
     KEEPER_DONE = 4,    /* the result is recorded, so the keeper may exit */
-    KEEPER_STAY = 5     /* like DONE, but a plan may follow; not sent to adopted keepers */
+    /* Like KEEPER_DONE, but asks the keeper to wait for another attempt. It is not sent to keepers
+     * that a previous worker started. */
+    KEEPER_STAY = 5
 };
 
 struct keeper_order {
     uint32_t type;
-    uint32_t cause;      /* STOP, KILL */
-    uint64_t grace_ms;   /* STOP: an upper limit on the job's own grace period */
-    uint64_t contact_ns; /* CLOCK_BOOTTIME */
+    uint32_t cause;      /* for STOP and KILL: an enum keeper_cause */
+    uint64_t grace_ms;   /* for STOP: an upper limit on the job's own grace period */
+    uint64_t contact_ns; /* for CONTACT: the last contact with the cluster, on CLOCK_BOOTTIME */
 };
 
 /* ---- from the keeper ---- */
@@ -57,12 +59,12 @@ enum keeper_news {
     KEEPER_RUNS = 1,    /* the program started; omitted if it exits at once */
     KEEPER_TROUBLE = 2, /* output cannot be stored; see `error` */
     KEEPER_ENDED = 3,   /* no process remains; the tail of the output follows the header */
-    KEEPER_SPARE = 4    /* the reply to STAY; consists only of the type */
+    KEEPER_SPARE = 4    /* the idle keeper's reply to STAY; consists only of the type */
 };
 
 #define KEEPER_FLAG_TRUNCATED 1U      /* the output file is incomplete */
 #define KEEPER_FLAG_OWN_DIRECTORY 2U  /* the job had a private directory */
-#define KEEPER_FLAG_DIRECTORY_LEFT 4U /* it is not empty, so the worker must remove it */
+#define KEEPER_FLAG_DIRECTORY_LEFT 4U /* the worker must remove the non-empty private directory */
 /* The job was not started, because it requests something unavailable. A message follows the
  * header. */
 #define KEEPER_FLAG_REASON 8U
@@ -73,7 +75,7 @@ struct keeper_state {
     uint32_t head_bytes; /* sizeof(struct keeper_state) of the sender */
     uint32_t cause;
     int32_t pid;   /* the main process, or 0 if none was started */
-    uint32_t step; /* ENDED without a process: the enum spawn_step that failed */
+    uint32_t step; /* if no process started, the enum spawn_step that failed */
     int32_t error; /* the error of that step */
     int32_t exit_code;
     int32_t term_signal;

@@ -13,10 +13,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The maximum age of the state that a token is checked against. It ensures that every node rejects
- * a revoked token within a second. */
+/* A token is checked against the local state only if that state was confirmed to be current within
+ * this time. This ensures that every node rejects a revoked token within a second. */
 #define FRESH_NS (500 * NS_PER_MS)
-/* The same limit for open streams. It is just long enough for a stream to survive an election. */
+/* An open stream is closed if the local state has not been confirmed to be current for this long.
+ * The time is just long enough for a stream to survive an election. */
 #define STREAM_FRESH_NS (5 * NS_PER_S)
 #define ASK_MS 3000
 #define HEADER "authorization"
@@ -28,7 +29,7 @@ struct access {
     struct mono confirmed; /* when the local state was last known to be current */
     struct mono asked;     /* when the pending read barrier for streams was requested */
     bool asking;
-    size_t removed_nodes; /* their number when the streams were last checked */
+    size_t removed_nodes; /* the count when the streams were last checked */
 };
 
 struct access *access_new(void) {
@@ -210,8 +211,8 @@ static bool was_removed(const struct api_call *call, const char *node) {
 }
 
 /* Returns true if the caller's certificate grants @right. A node's certificate grants every right,
- * because a node can write to the log anyway. A node that is missing from the state is accepted,
- * because it may be joining. */
+ * because a node can write to the Raft log anyway. A removed node is rejected, but an unknown node
+ * is accepted, because it may be joining. */
 static bool is_machine(const struct api_call *call, enum api_right right) {
     char name[FSM_WORKER_ID_BYTES_MAX + 1];
 
@@ -394,14 +395,15 @@ void access_tick(struct api *a, struct mono now) {
 
         if (c->ended || !c->begun || right == API_ANYBODY)
             continue;
-        /* The certificate was not checked if authentication was off when the stream began, and
-         * it is no longer valid if its node has been removed. */
+        /* Check the certificate again in two cases: it was never checked because authentication was
+         * off when the stream started, or a node has been removed, which invalidates that node's
+         * certificate. */
         if (!c->is_machine || node_removed)
             c->is_machine = c->token_id[0] == '\0' && is_machine(c, right);
         if (c->is_machine)
             continue;
-        /* Worker streams need no fresh state: a worker can change nothing through a node that is
-         * cut off, and it keeps its jobs. */
+        /* A worker's stream stays open even if the local state is stale. The worker cannot change
+         * anything through a node that is cut off from the cluster, and it keeps its jobs. */
         wanted = wanted || right != API_WORKER;
         if (!t || !is_good(a, t) ||
             (right != API_WORKER && mono_diff_ns(now, since) > STREAM_FRESH_NS))

@@ -44,8 +44,9 @@ struct access *access_free(struct access *x); /* NULL allowed; returns NULL */
 
 /* Authenticates @call and checks that its role permits the method. */
 enum access_verdict access_check(struct api_call *call);
-/* Does the same for a page. On ACCESS_YES, @p->token is set. On ACCESS_NO, @a contains the error.
- * ACCESS_ASK is returned only with PAGE_STATE_LOCAL. */
+/* Authenticates and authorizes a request for an HTTP page (pages.h). On ACCESS_YES, @p->token is
+ * set. On ACCESS_NO, @a contains the error response. ACCESS_ASK is returned only if @p->state is
+ * PAGE_STATE_LOCAL. */
 enum access_verdict access_check_page(struct page_call *p, const struct page *page,
                                       struct http_answer *a);
 /* Records that @call presented an invalid secret of any kind. Returns true if its address is
@@ -58,8 +59,8 @@ void access_tick(struct api *a, struct mono now);
 
 /* ---- scope checks for handlers that return many objects (access_scope.c) --------------------- */
 
-/* Returns the caller's token, which is valid until the next apply, or NULL if the caller is
- * unrestricted. */
+/* Returns the caller's token, or NULL if the caller is unrestricted. The pointer is valid until the
+ * next log entry is applied. */
 const struct fsm_token *access_token(const struct api_call *call);
 /* Returns true if @t is limited to some queues or schedules. */
 bool access_is_scoped(const struct fsm_token *t);
@@ -69,7 +70,8 @@ bool access_sees_schedule(const struct fsm_token *t, const char *name, const cha
 /* Returns true if @t may see the job with sequence number @seq. For a scoped token, it returns
  * false if the job cannot be read. */
 bool access_sees_number(struct api *a, const struct fsm_token *t, uint64_t seq);
-/* Does the same for the schedule with the given name. */
+/* Returns true if @t may see the schedule named @schedule. For a scoped token, it returns false if
+ * the schedule cannot be read. */
 bool access_sees_name(struct api *a, const struct fsm_token *t, const char *schedule);
 /* Masks the values of the environment variables in the encoded @spec, unless @t may see them. The
  * masked copy is allocated in @arena. Returns 0, ERR_CORRUPT or -ENOMEM. */
@@ -77,8 +79,8 @@ int access_hide_values(const struct fsm_token *t, struct slice *spec,
                        struct arena *arena) _must_check_;
 void access_hide_spec(const struct fsm_token *t, Chronos__V1__JobSpec *spec);
 bool access_has_right(const struct fsm_token *t, Chronos__V1__ExtraRight right);
-/* A caller may retry a job that it could have submitted or triggered itself. Returns 1 if so, 0
- * with the reason, or -ENOMEM. */
+/* Checks that the caller may retry the job @rec, which requires that it could have submitted or
+ * triggered the job itself. Returns 1 if so, 0 with the reason in *ret_why, or -ENOMEM. */
 struct record_job;
 int access_may_retry(struct api_call *call, const struct record_job *rec, struct arena *arena,
                      struct errtext *ret_why) _must_check_;

@@ -342,7 +342,7 @@ static void close_cluster(struct api_call *call, void *request) {
     t = make_token(call);
     if (!t)
         return;
-    /* Packing only reads it. */
+    /* Casting away const is safe, because encoding only reads the name. */
     rec.name = (char *) (uintptr_t) (name_is_free ? "admin" : t->token.id);
     rec.role = FSM_ROLE_ADMIN;
     body.token = &rec;

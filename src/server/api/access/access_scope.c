@@ -117,7 +117,7 @@ int access_hide_values(const struct fsm_token *t, struct slice *spec, struct are
  * or a negative error. */
 static int look_job(struct api *a, const struct fsm_token *t, uint64_t seq) {
     struct record_job rec;
-    struct arena arena; /* the scratch arena holds the request */
+    struct arena arena; /* separate, because the scratch arena holds the request */
     int r;
 
     arena_init(&arena, LOOK_BYTES_MAX);
@@ -218,8 +218,9 @@ static enum access_verdict check_rights(struct api_call *call, const Chronos__V1
     return ACCESS_NO;
 }
 
-/* Returns true if @t could trigger the schedule of @rec and get the same job. The job for one
- * worker has its host appended to the schedule's specification. */
+/* Returns true if @t could create the job @rec by triggering its schedule. If the schedule runs on
+ * each worker, the job's specification is the schedule's with a host appended, so only the prefix
+ * is compared. */
 static bool could_trigger(struct fsm *f, const struct fsm_token *t, const struct record_job *rec,
                           struct arena *arena) {
     uint64_t seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
@@ -295,7 +296,7 @@ static enum access_verdict check_schedule(struct api_call *call,
         return ACCESS_NO;
     }
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++)
-        if (strcmp(spec->after[i], MASKED_VALUE) != 0) /* the handler rejects that */
+        if (strcmp(spec->after[i], MASKED_VALUE) != 0) /* the handler rejects a masked name */
             v = schedule_verdict(call, spec->after[i], "spec.after");
     return v;
 }
@@ -330,8 +331,9 @@ enum access_verdict scope_submit(struct api_call *call, const ProtobufCMessage *
     return check_job(call, req->spec);
 }
 
-/* Records that an item of the request has the verdict @v. Returns the verdict so far, or
- * ACCESS_LATER if the remaining items must wait for the next loop iteration. */
+/* Counts one item of a batch request as checked, with the verdict @v. Returns @v, or ACCESS_LATER
+ * if the item passed but the call's time slice is used up. The remaining items are then checked in
+ * a later event-loop iteration. */
 static enum access_verdict note_item(struct api_call *call, enum access_verdict v) {
     call->scope_checked++;
     return v == ACCESS_YES && api_slice_is_over(call) ? ACCESS_LATER : v;
@@ -402,8 +404,8 @@ enum access_verdict scope_schedule(struct api_call *call, const ProtobufCMessage
     return check_name(call, text_of(request, "name"));
 }
 
-/* Extra arguments or variables make it a different job, so a caller that passes them needs the
- * rights to define that job. */
+/* Checks a TriggerSchedule request. Extra arguments or environment variables change the schedule's
+ * job, so a caller that passes them needs the same rights as for submitting that job. */
 enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage *request) {
     const Chronos__V1__TriggerScheduleRequest *req = (const void *) request;
     struct fsm *f = replica_fsm(call->api->replica);
@@ -424,7 +426,9 @@ enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage 
         r = fsm_read_schedule(f, s->seq, &arena, &rec);
     if (r == 0)
         spec = chronos__v1__job_spec__unpack(arena_pb(&arena), rec->job.len, rec->job.data);
-    if (!spec) /* the handler's own read might succeed and bypass the check */
+    /* If the job cannot be read, fail the call here. Otherwise the handler's own read might
+     * succeed, and the rights would never be checked. */
+    if (!spec)
         api_fail_read(call, "a schedule", r < 0 ? r : -ENOMEM);
     v = spec ? check_rights(call, spec, "the schedule's job") : ACCESS_NO;
     arena_done(&arena);

@@ -133,7 +133,7 @@ static int fill(struct api *a, const Chronos__V1__ListAuditRequest *req, uint64_
 
 /* Finds the first record that can match @req. Returns 0 or a negative error. */
 static int find(struct fsm *f, const Chronos__V1__ListAuditRequest *req, uint64_t *ret) {
-    struct arena arena; /* the scratch arena holds the request */
+    struct arena arena; /* separate, because the scratch arena holds the request */
     int r;
 
     arena_init(&arena, FIND_BYTES_MAX);

@@ -10,14 +10,16 @@
 #include "base/defs.h"
 #include "base/time.h"
 
-#define GUESSES_FREE 10 /* failures, each within a minute of the previous one */
+/* Throttling starts at this many failures. The count resets after a minute without a failure or a
+ * wait. */
+#define GUESSES_FREE 10
 #define GUESSES_ROWS 256
 #define GUESSES_PLACES 4
 
 struct guess {
     uint64_t origin; /* 0 if the entry is unused */
     uint32_t count;
-    struct mono until; /* the end of the wait, or the time of the last failure */
+    struct mono until; /* when throttling ends; if not throttled, the last failure */
 };
 
 struct guesses {

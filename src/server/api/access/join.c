@@ -31,8 +31,9 @@ static bool signs(struct api_call *call) {
 
 /* ---- CreateJoinToken ------------------------------------------------------------------------- */
 
-/* Stores the client addresses of the members in @ret and returns their number. The state alone is
- * not enough, because it lacks this node's address for a moment after a restore. */
+/* Stores the client addresses of the members in @ret and returns their number. The addresses come
+ * from the replica, because the replicated state briefly lacks this node's address after a
+ * restore. */
 static size_t find_addresses(const struct api_call *call, char **ret, size_t max) {
     struct replica *r = call->api->replica;
     size_t n = 0;
@@ -270,8 +271,7 @@ void handle_join(struct api_call *call, void *request) {
     api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, on_look);
 }
 
-/* ---- RenewCertificate
- * ------------------------------------------------------------------------ */
+/* ---- RenewCertificate ------------------------------------------------------------------------ */
 
 void handle_renew_certificate(struct api_call *call, void *request) {
     const Chronos__V1__RenewCertificateRequest *req = request;

@@ -13,7 +13,7 @@
 #define FILE_NAME "refused.log"
 #define OLD_FILE_NAME "refused.log.1"
 #define FILE_BYTES_MAX (1024UL * 1024) /* at this size the file is rotated */
-#define KEPT_BYTES_MAX (256UL * 1024)  /* in memory */
+#define KEPT_BYTES_MAX (256UL * 1024)  /* the limit of the in-memory copy */
 #define WAITING_BYTES_MAX (64UL * 1024)
 #define LINE_BYTES_MAX 1024
 /* The rate limit in lines: the burst size and the sustained rate. */

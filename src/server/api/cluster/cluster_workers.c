@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The state of a call. One command fails a bounded number of pinned jobs, so a call may need
- * several. */
+/* The state of a DeclareWorkerLost or ForgetWorker call. Jobs that are pinned to the worker must be
+ * failed. One command fails only a limited number of them, so a call may need several commands. */
 struct removal {
     char worker_id[FSM_WORKER_NAME_BYTES_MAX + 1];
     uint64_t assigned_jobs, pinned_jobs;
@@ -43,7 +43,8 @@ static bool is_done(struct api_call *call, const struct replica_proposed *res,
     if (!result)
         return false;
     x->pinned_jobs += result->pinned_jobs;
-    for (size_t i = 0; i < res->output->events_count; i++) /* may include dependent jobs */
+    /* Count only the jobs that stopped running. Other events may concern dependent jobs. */
+    for (size_t i = 0; i < res->output->events_count; i++)
         x->assigned_jobs +=
             res->output->events[i].from == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING &&
             res->output->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING;

@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
-/* The document is generated from the schemas at build time. */
+/* Serves the OpenAPI document, which is generated from the schemas at build time. */
 static void openapi_on_get(const struct page_call *p, struct http_answer *ret) {
     struct api *a = p->api;
 

@@ -8,7 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Well below the default scrape timeout of Prometheus, which is 10 s. */
+/* How long a page request waits for a read barrier. This is well below the default scrape timeout
+ * of Prometheus, which is 10 s. */
 #define PAGE_ASK_MS 2000
 
 /* ---- allocation ------------------------------------------------------------------------------ */

@@ -17,27 +17,28 @@
 
 struct page;
 
-/* The step that follows when the current call has finished. See web_wait.c. */
+/* The next step of a "?wait=" request, to run when the current API call has finished: nothing,
+ * GetJob or WatchJobs. See web_wait.c. */
 enum web_next { WEB_NOTHING, WEB_LOOK, WEB_WATCH };
 
 struct web_call {
     struct api *api;
-    struct rpc_call *rpc;      /* NULL if the client disconnected while its page waited */
+    struct rpc_call *rpc;      /* NULL if the client disconnected while `page` was waiting */
     struct api_call *call;     /* the running API call, or NULL */
     const struct route *route; /* NULL for a page */
     struct route_match match;  /* points into the path, which `rpc` owns */
     const struct page *page;   /* the page that waits for a read barrier, or NULL */
     struct buf request;        /* the encoded request message */
     char *token;               /* owned; the token from a cookie or a login body, or NULL */
-    bool parsed;          /* `request` is set; until then the call's request is the JSON body */
-    bool has_version;     /* the request has an If-Match version */
-    bool in_events;       /* a stream's messages become server-sent events */
-    bool began;           /* the response headers have been sent */
-    struct mono said;     /* the time of the last write */
-    struct mono wait_end; /* the deadline of "?wait=", or MONO_NEVER without it */
+    bool parsed;               /* the JSON body has been converted into `request` */
+    bool has_version;          /* the request has an If-Match version */
+    bool in_events;            /* a stream's messages become server-sent events */
+    bool began;                /* the response headers have been sent */
+    struct mono said;          /* the time of the last write */
+    struct mono wait_end;      /* the deadline of "?wait=", or MONO_NEVER without it */
     enum web_next next;
-    bool watches;   /* the running call is the internal watch of "?wait=" */
-    uint64_t index; /* the log index after which that watch starts */
+    bool watches;   /* the running call is the WatchJobs step of "?wait=" */
+    uint64_t index; /* WatchJobs reports the events after this log index */
     char job_id[JOB_ID_BYTES_MAX];
     struct web_call *prev, *next_call; /* in api.web_calls */
 };
@@ -56,15 +57,16 @@ void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, cons
  * false if the call has failed, or if the body is too large to parse on the loop. In that case
  * @later runs when the background thread has parsed it. Defined in web_parse.c. */
 bool web_parse(struct web_call *w, api_handler *later) _must_check_;
-/* Sets request, has_version, in_events and wait_end of @w, and for a login its token. Returns 0, or
- * an HTTP error status with the message in @why. Thread: any. */
+/* Parses the HTTP request into the fields `request`, `has_version`, `in_events` and `wait_end` of
+ * @w. For a login, also sets `token`. Returns 0, or an HTTP error status with the message in @why.
+ * Thread: any. */
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body,
                           struct errtext *why) _must_check_;
 
 /* ---- the response (web_answer.c), called by api_answer.c ------------------------------------- */
 
-/* Rendering a response of this size as JSON takes less than 3 ms. */
+/* A response up to this size is rendered as JSON on the event loop, which takes less than 3 ms. */
 #define WEB_INLINE_REPLY_BYTES_MAX ((size_t) 8 * 1024)
 
 void web_reply(struct web_call *w, struct bytes *reply);
@@ -76,20 +78,21 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
 void web_answer_tick(struct web_call *w, struct mono now);
 /* Fills @a with an RFC 9457 problem, for a request that was rejected before it became a call. */
 void web_problem(struct http_answer *a, unsigned status, const char *detail);
-/* Sends such a problem as the whole response. */
+/* Responds to @rpc with an RFC 9457 problem, as built by web_problem(). */
 void web_reject(struct rpc_call *rpc, unsigned status, const char *detail);
 /* Serializes @j, without taking its reference. Returns NULL if out of memory. */
 struct bytes *web_json(json_t *j) _must_check_;
 
 /* ---- waiting for a job (web_wait.c) ---------------------------------------------------------- */
 
-/* These functions return true if the wait has consumed the reply, message or status, which must
- * then not be sent to the client. Call the first one only if wait_end is set. */
+/* The next three functions return true if the "?wait=" logic has consumed the reply, stream message
+ * or final status, which must then not be sent to the client. Call web_wait_takes_reply() only if
+ * wait_end is set. */
 bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m);
 bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m);
 bool web_wait_takes_end(struct web_call *w, enum rpc_code code);
 void web_wait_tick(struct web_call *w, struct mono now);
-/* Starts the next step. The previous call must have finished. */
+/* Starts the API call that @w->next specifies. The previous call must have finished. */
 void web_wait_go_on(struct web_call *w);
 
 /* ---- browsers (web_guard.c) ------------------------------------------------------------------ */

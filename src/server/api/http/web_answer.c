@@ -157,7 +157,7 @@ static void end_with_problem(struct web_call *w, json_t *o) {
 
     json_decref(o);
     if (!text) {
-        rpc_call_cut(w->rpc); /* the client sees a truncated response */
+        rpc_call_cut(w->rpc); /* abort, so that the client sees an incomplete response */
         return;
     }
     buf_init(&event, 2 * strlen(text) + 64);
@@ -268,7 +268,7 @@ static void send_rendered(struct web_call *w, const struct rendered *r) {
 struct render_task {
     struct background_task task;
     const ProtobufCMessageDescriptor *type;
-    struct bytes *reply; /* counted */
+    struct bytes *reply; /* a counted reference */
     struct rendered result;
 };
 
@@ -317,8 +317,9 @@ void web_reply(struct web_call *w, struct bytes *reply) {
 
     if (is_for_waiting(w, reply))
         return;
-    /* api_reply() rejects a read if the background thread is full. A write has taken effect, so
-     * its response is rendered here in that case. */
+    /* If the background thread's queue is full, api_reply() has already rejected a large response
+     * to a read. A write cannot be rejected, because it has taken effect, so its response is then
+     * rendered on the event loop. */
     if (reply->len > WEB_INLINE_REPLY_BYTES_MAX && !background_is_full(w->api->background) &&
         render_in_background(w, reply))
         return;
@@ -406,7 +407,8 @@ int web_write(struct web_call *w, struct bytes *message) {
     }
     if (b)
         return rpc_call_put(w->rpc, b);
-    rpc_call_cut(w->rpc); /* the client would not notice a missing message */
+    /* Abort the stream, because the client would not notice if a message were just skipped. */
+    rpc_call_cut(w->rpc);
     return 0;
 }
 

@@ -15,8 +15,9 @@
 #define WAIT_MS_MAX (60ULL * 60 * 1000)
 #define NAME_BYTES_MAX 128
 #define TEXT_BYTES_MAX ((size_t) 8 * 1024) /* for one component of a URL */
-/* These bound the memory of a parse. A batch of 1,000 jobs has at most 11,002 objects and arrays,
- * and a request with more values than this would not fit into the scratch arena. */
+/* These limits bound the memory needed to parse a JSON body. A batch of 1,000 jobs has at most
+ * 11,002 objects and arrays. A request with more than BODY_VALUES_MAX values would not fit into the
+ * scratch arena. */
 #define BODY_CONTAINERS_MAX 50000
 #define BODY_VALUES_MAX 1048576
 

@@ -40,7 +40,8 @@ void explain_detail(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
 void explain_suggest(struct explanation *x, const char *purpose, const char *fmt, ...)
     _printf_(3, 4);
 
-/* The following functions format an argument for those above. They never return NULL. */
+/* The following functions return strings for use as arguments of explain_state(), explain_detail()
+ * and explain_suggest(). They never return NULL. */
 const char *explain_text(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
 const char *explain_time(struct explanation *x, int64_t ms);
 const char *explain_duration(struct explanation *x, int64_t ms);
@@ -53,8 +54,8 @@ const char *explain_redact(struct explanation *x, const char *text);
 const char *explain_failure(struct explanation *x, Chronos__V1__FailureReason reason, int exit_code,
                             int term_signal);
 
-/* These two fill in @x and return true. If the object cannot be read, they send an error response
- * and return false. */
+/* explain_job() and explain_schedule() fill in @x and return true. If the object cannot be read,
+ * they send an error response and return false. */
 bool explain_job(struct explanation *x, uint64_t seq) _must_check_;
 bool explain_schedule(struct explanation *x, const char *name) _must_check_;
 /* States why the pending job @j has not started. */

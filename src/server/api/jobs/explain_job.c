@@ -35,8 +35,8 @@ const char *explain_failure(struct explanation *x, Chronos__V1__FailureReason re
     return "the reason is unknown";
 }
 
-/* Returns a phrase such as "attempt 1 of 3". Released attempts and retries do not count against
- * max_attempts, so the limit is omitted if there were any. */
+/* Returns a phrase such as "attempt 1 of 3". Attempts that a worker released and retries after a
+ * failure do not count against max_attempts, so the limit is omitted if there were any. */
 static const char *attempt_of(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec) {
     if (rec->released_attempts > 0 || rec->failures > 0)
         return explain_text(x, "attempt %u", rec->attempt);
@@ -153,8 +153,8 @@ static void explain_finished(struct explanation *x, const Chronos__Internal__V1_
         explain_state(x, "completed successfully");
     else
         explain_state(x, "was cancelled");
-    /* The message of a cancelled dependent names the upstream job, which may be in another scope.
-     */
+    /* If the job was cancelled because of a dependency, its message names the upstream job, which
+     * the caller's token may not be allowed to see. */
     if (rec->state != STATE(COMPLETED) && rec->failure_message[0] != '\0')
         explain_detail(x, "Reason: %s",
                        rec->after ? explain_redact(x, rec->failure_message) : rec->failure_message);

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-/* Field numbers of v1/job.proto JobSpec and Command, and of an entry of a map. */
+/* The protobuf field numbers of JobSpec and Command (v1/job.proto), and of a map entry. */
 enum {
     SPEC_COMMAND = 1,
     SPEC_SHELL = 2,
@@ -26,7 +26,8 @@ static int take_text(const char *value, char **ret) {
     return *ret || value[0] == '\0' ? 0 : -ENOMEM;
 }
 
-/* Copies, in one piece. */
+/* Copies the labels of @req and their strings into a single allocation. Returns 0, JOB_FILTER_BAD
+ * or -ENOMEM. */
 static int take_labels(struct job_filter *f, const Chronos__V1__ListJobsRequest *req,
                        struct errtext *reterr) {
     size_t bytes = req->n_labels * sizeof(*f->labels);
@@ -131,7 +132,8 @@ static bool argv_contains(struct slice command, const char *text) {
     return false;
 }
 
-/* Look into the encoded specification in place; most records are told apart without decoding. */
+/* Returns true if the name, shell command or arguments in the encoded @spec contain @text. A search
+ * of the raw bytes rules out most jobs before any field is parsed. */
 static bool spec_contains(struct slice spec, const char *text) {
     struct wire_reader r = wire_reader_of(spec);
     struct wire_field f;

@@ -1,5 +1,4 @@
-/* The filters of ListJobs, owned and ready to be applied to records.
- * Pure. Thread: any. */
+/* Copies the filters of a ListJobs request and applies them to job records. Pure. Thread: any. */
 #pragma once
 
 #include "base/defs.h"
@@ -12,12 +11,13 @@ struct fsm_label;
 struct fsm_query;
 
 struct job_filter {
-    unsigned states; /* bit per state; 0 = all */
-    char *worker_id; /* owned; NULL = any, here and below */
+    unsigned states; /* one bit for each accepted state; 0 accepts all */
+    /* The four strings are owned. NULL matches any job. */
+    char *worker_id;
     char *queue;
     char *schedule;
     char *command_contains;
-    struct fsm_label *labels; /* owned, with their texts */
+    struct fsm_label *labels; /* owned; the strings are in the same allocation */
     size_t labels_count;
     int64_t created_after_ms;  /* inclusive */
     int64_t created_before_ms; /* exclusive; INT64_MAX = no bound */
@@ -26,23 +26,24 @@ struct job_filter {
 
 enum { JOB_FILTER_BAD = 1 };
 
-/* 0; JOB_FILTER_BAD with "field: limit" (INVALID_ARGUMENT); -ENOMEM. job_filter_done in any case.
- */
+/* Initializes @f from @req. Returns 0, -ENOMEM, or JOB_FILTER_BAD with an INVALID_ARGUMENT message
+ * in *reterr. The caller must call job_filter_done() even after a failure. */
 int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *req,
                     struct errtext *reterr) _must_check_;
 void job_filter_done(struct job_filter *f);
 
-/* What of it the index of jobs can answer; borrowed from @f. */
+/* Fills @ret with the filters that the job index can evaluate. Its pointers are borrowed from
+ * @f. */
 void job_filter_query(const struct job_filter *f, struct fsm_query *ret);
 
-/* Tells listings apart in page tokens. */
+/* Returns a hash of the filters, so that a page token cannot be used with different filters. */
 uint64_t job_filter_hash(const struct job_filter *f);
 
 enum job_filter_verdict {
     JOB_FILTER_SKIP,
     JOB_FILTER_TAKE,
-    /* This one does not match, nor will any that follow in this direction: creation times do not
-     * run backwards along sequence numbers. */
+    /* Neither this job nor any later job in the scan matches. The scan can stop, because creation
+     * times never decrease as sequence numbers increase. */
     JOB_FILTER_STOP,
 };
 

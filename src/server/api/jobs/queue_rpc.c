@@ -85,9 +85,9 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-/* HTTP clients remove "." and ".." from a path. Earlier releases accepted these names, so a queue
- * that has settings or unfinished jobs can still be changed. Returns true if the call has failed or
- * restarts. */
+/* Rejects the queue names "." and "..", because HTTP clients remove them from a URL path. Earlier
+ * releases accepted these names, so they are allowed for a queue that already has settings or
+ * unfinished jobs. Returns true if the call has failed or will be restarted. */
 static bool reject_dot_name(struct api_call *call, const char *name) {
     if ((strcmp(name, ".") != 0 && strcmp(name, "..") != 0) ||
         fsm_queue_find(replica_fsm(call->api->replica), name))
@@ -160,7 +160,7 @@ void handle_set_queue(struct api_call *call, void *request) {
                  "rate, remove_after_ms, keep_jobs_max, keep_bytes_max, notify");
         return;
     }
-    /* Older nodes do not know this field, so omit it if there is no rule to set. */
+    /* Older nodes do not know the notify field, so omit it if there is no rule to set. */
     if (!s->notify && fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL)
         body.fields &= ~NOTIFY_BIT;
     if ((body.fields & NOTIFY_BIT) &&

@@ -13,14 +13,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define RECORD_BYTES_MAX (32UL * 1024 * 1024) /* a job and its schedule, unpacked */
+#define RECORD_BYTES_MAX (32UL * 1024 * 1024) /* enough to decode a job and its schedule */
 #define TEXTS_BYTES_MAX (1024UL * 1024)
 #define TOO_MUCH "the jobs are too large for one call; retry this job with another call"
 
 struct wanted {
     uint64_t seq;
-    uint64_t origin;    /* see record_job_origin() */
-    size_t position;    /* in the request */
+    uint64_t origin;    /* the first job in its chain of manual retries */
+    size_t position;    /* its index in the request */
     enum rpc_code code; /* not OK if this node rejected it */
     const char *message;
 };
@@ -29,7 +29,7 @@ struct wanted {
 struct retries {
     struct arena texts;
     size_t count;
-    struct wanted items[]; /* the accepted ones are in the order of the command */
+    struct wanted items[]; /* accepted items are in the same order as in the command */
 };
 
 static void retries_free(void *data) {
@@ -72,7 +72,8 @@ static enum rpc_code code_of(const struct fsm *f, const struct fsm_result *res,
     return res->code == FSM_REFUSED ? RPC_FAILED_PRECONDITION : RPC_INTERNAL;
 }
 
-/* @res is NULL if this node rejected the job. Returns NULL if memory is exhausted. */
+/* Builds the API result for the job @w. @res is the state machine's result, or NULL if this node
+ * rejected the job before proposing. Returns NULL if out of memory. */
 static Chronos__V1__SubmitJobResult *result_of(struct api *a, const struct wanted *w,
                                                const struct fsm_result *res) {
     Chronos__V1__SubmitJobResult *out = arena_alloc(&a->scratch, sizeof(*out));
@@ -153,7 +154,8 @@ static int check(struct api_call *call, struct retries *x, struct wanted *w, str
     r = access_may_retry(call, &rec, arena, &why);
     if (r <= 0)
         return r < 0 ? r : reject(x, w, RPC_PERMISSION_DENIED, why.s);
-    /* Older nodes would admit a duplicate, and could then disagree about who holds the key. */
+    /* Older nodes do not check the unique key of a retry. They would accept a duplicate, and the
+     * nodes could then disagree about which job holds the key. */
     if (fsm_feature_level(f) < FSM_ADMISSION_LEVEL && rec.retried_as == 0 &&
         fsm_spec_is_unique(rec.spec))
         return reject(x, w, RPC_FAILED_PRECONDITION,
@@ -162,10 +164,11 @@ static int check(struct api_call *call, struct retries *x, struct wanted *w, str
     return 0;
 }
 
-/* Checks the oldest jobs, as many as one command can copy, and sorts all into dependency order.
- * *ret_may_be_stale is true if a rejection could be due to this node lagging behind. */
+/* Checks the requested jobs, oldest first, and sorts them into dependency order. Once their total
+ * size exceeds the limit of one command, the remaining jobs are rejected. Sets *ret_may_be_stale if
+ * a rejection could be due to this node lagging behind. */
 static int check_all(struct api_call *call, struct retries *x, bool *ret_may_be_stale) {
-    struct arena arena; /* the scratch arena holds the request */
+    struct arena arena; /* separate, because the scratch arena holds the request */
     size_t bytes = 0;
     int r = 0;
 
@@ -212,7 +215,7 @@ static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *
         respond(call, NULL, replica_applied(call->api->replica));
 }
 
-/* Returns false if the call has failed. */
+/* Parses the job ids of @req into call->data. Returns false if the call has failed. */
 static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
     struct retries *x = calloc(1, sizeof(*x) + req->n_job_ids * sizeof(x->items[0]));
 

@@ -13,7 +13,8 @@
 #include <string.h>
 
 #define ALARM_NAME_BYTES 64
-#define PAGE_BYTES_MAX (32UL * 1024 * 1024) /* a few KiB for each queue with its own series */
+/* The size limit of the page. Each queue that has its own series adds a few KiB. */
+#define PAGE_BYTES_MAX (32UL * 1024 * 1024)
 
 const char *metrics_word(const ProtobufCEnumDescriptor *d, int value,
                          char ret[METRICS_WORD_BYTES]) {
@@ -27,8 +28,7 @@ const char *metrics_word(const ProtobufCEnumDescriptor *d, int value,
     return ret;
 }
 
-/* ---- consensus and disk -----------------------------------------------------------------------
- */
+/* ---- consensus and disk ---------------------------------------------------------------------- */
 
 static void put_consensus(const struct api *a, struct metrics_text *t,
                           const struct replica_figures *f) {
@@ -120,8 +120,7 @@ static void put_certificates(const struct api *a, struct metrics_text *t) {
         metrics_ms(t, METRICS_LABELS("name", "authority"), ends.authority.ms);
 }
 
-/* ---- calls and the process --------------------------------------------------------------------
- */
+/* ---- calls and the process ------------------------------------------------------------------- */
 
 static void put_calls(const struct api *a, struct metrics_text *t) {
     const struct api_counts *c;

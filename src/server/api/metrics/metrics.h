@@ -42,7 +42,8 @@ struct metric {
 extern const struct metric metrics_table[];
 extern const size_t metrics_table_count;
 
-/* Starts the family @name, which must be in the table. Its values follow. */
+/* Starts the metric family @name, which must be in metrics_table. The caller then writes its
+ * samples. */
 void metrics_begin(struct metrics_text *t, const char *name);
 
 /* Appends the page to @out. Returns 0, -ENOMEM or ERR_LIMIT. */
@@ -60,14 +61,15 @@ const char *metrics_word(const ProtobufCEnumDescriptor *d, int value, char ret[M
 struct metrics_schedule {
     char name[FSM_SCHEDULE_NAME_BYTES_MAX + 1];
     int64_t success_ms;  /* when the last successful run finished, or 0 */
-    int64_t duration_ms; /* of that run */
+    int64_t duration_ms; /* the duration of the last successful run */
 };
 
 /* The data that one scrape reads from the records of schedules. */
 struct metrics_schedules {
     struct metrics_schedule items[METRICS_SCHEDULES_MAX];
     size_t count;
-    /* The queues that will get jobs but have no counters yet: the default and those of @items. */
+    /* The queues that are expected to get jobs but have no counters yet. The candidates are the
+     * default queue and the queues of the schedules in @items. */
     char queues[FSM_TALLY_QUEUES_MAX][FSM_QUEUE_BYTES_MAX + 1];
     size_t queue_count;
 };
@@ -76,7 +78,8 @@ struct metrics_schedules {
 void metrics_schedules_read(struct api *a, struct metrics_schedules *all);
 void metrics_schedules_write(struct api *a, const struct metrics_schedules *all,
                              struct metrics_text *t);
-/* Returns true if no further queue can get its own series. */
+/* Returns true if the limit on queues with their own series is reached. Further queues are combined
+ * under the label "(other)". */
 bool metrics_queues_full(const struct fsm *f, const struct metrics_schedules *all);
 
 void metrics_jobs(struct api *a, const struct metrics_schedules *all, struct metrics_text *t);

@@ -17,8 +17,9 @@
 
 /* ---- event counters, on all nodes ------------------------------------------------------------ */
 
-/* Writes a series for every reason, even if it is 0. A new leader starts by deciding the ticks that
- * were missed during the election, and Prometheus must see them as an increase. */
+/* Writes a series for every tick reason, even if its count is 0. A new leader immediately counts
+ * the ticks that were missed during the election, and Prometheus sees them as an increase only if
+ * it has scraped the 0 before. */
 static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text *t) {
     const ProtobufCEnumDescriptor *d = &chronos__v1__tick_reason__descriptor;
     char word[METRICS_WORD_BYTES];
@@ -26,7 +27,7 @@ static void put_outcomes(const uint64_t *counts, bool fired, struct metrics_text
     for (unsigned i = 0; i < d->n_values; i++) {
         int reason = d->values[i].value;
 
-        /* The reasons from WINDOW onward are those of skipped ticks. */
+        /* TICK_REASON_WINDOW and all higher values are reasons for skipping a tick. */
         if (reason > 0 && (reason < CHRONOS__V1__TICK_REASON__TICK_REASON_WINDOW) == fired)
             metrics_value(t,
                           METRICS_LABELS("outcome", fired ? "fired" : "skipped", "reason",
@@ -89,7 +90,8 @@ static void put_troubles(const struct api *a, struct metrics_text *t) {
     free(found);
 }
 
-/* Scans all workers. There are at most FSM_WORKERS_MAX, and usually only a few. */
+/* Writes the numbers of workers and slots by state. Scanning all workers is acceptable, because
+ * there are at most FSM_WORKERS_MAX, and usually only a few. */
 static void put_workers(const struct api *a, struct metrics_text *t) {
     static const char *const states[] = {"live",    "draining",    "held_off",
                                          "awaited", "unreachable", "lost"};

@@ -9,8 +9,8 @@
 typedef void put_row(const struct api *a, const struct fsm_tally *row, const char *queue,
                      struct metrics_text *t);
 
-/* Calls @put for each row. The last row combines the queues that have no row of their own. Its
- * label, "(other)", is not a valid queue name. */
+/* Calls @put for each row of per-queue counters. The last row combines the queues that have no row
+ * of their own. Its label, "(other)", cannot collide with a valid queue name. */
 static void each(const struct api *a, struct metrics_text *t, put_row *put) {
     const struct fsm *f = replica_fsm(a->replica);
     const struct fsm_tally *row;
@@ -71,7 +71,8 @@ static void put_run(const struct api *a, const struct fsm_tally *row, const char
     metrics_buckets(t, METRICS_LABELS("queue", queue), &row->run, &buckets_long);
 }
 
-/* Calls @put for each row, and with zeros for each queue that is expected to get jobs. */
+/* Calls @put for each row of per-queue counters. Also calls it with zeros for each queue that is
+ * expected to get jobs, so that Prometheus sees the first job as an increase. */
 static void each_counted(const struct api *a, const struct metrics_schedules *all,
                          struct metrics_text *t, put_row *put) {
     static const struct fsm_tally zeros = {0};

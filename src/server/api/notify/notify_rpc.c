@@ -1,8 +1,8 @@
 /* NotifyService: manages notifiers and the cluster's notification rule.
  *
  * URLs and secrets are stored in the replicated state, because any leader must be able to use them.
- * They never appear in log messages or audit records. Responses contain only the site of a URL, and
- * a secret only when it is set.
+ * They never appear in log messages or audit records. Responses contain only the origin of a URL,
+ * and a secret only when it is set.
  *
  * Thread: the event loop. */
 #include "server/api/api_impl.h"

@@ -17,7 +17,7 @@ static bool is_event(const char *word) {
 }
 
 /* Returns true if the rule in the request's @field may have the event "alarm" at index @i.
- * Otherwise the call has failed or restarts. */
+ * Otherwise the call has failed or will be restarted by api_look_again(). */
 static bool may_have_alarm(struct api_call *call, const char *field, size_t i) {
     if (strcmp(field, "rule") != 0) {
         api_fail(call, RPC_INVALID_ARGUMENT,
@@ -34,7 +34,7 @@ static bool may_have_alarm(struct api_call *call, const char *field, size_t i) {
     return false;
 }
 
-/* Validates @rule. Returns 0, or 1 if the call has failed or restarts. */
+/* Validates @rule. Returns 0, or 1 if the call has failed or will be restarted. */
 static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field) {
     const struct fsm *f = replica_fsm(call->api->replica);
     char prefix[32];

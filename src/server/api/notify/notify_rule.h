@@ -6,6 +6,6 @@
 #include "chronos/v1/notify.pb-c.h"
 
 /* Validates @rule, which may be NULL, and encodes it into the scratch arena. @field is its path in
- * the request. Returns 0, or 1 if the call has failed or restarts (api_look_again). */
+ * the request. Returns 0, or 1 if the call has failed or will be restarted by api_look_again(). */
 int notify_rule_take(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field,
                      ProtobufCBinaryData *ret) _must_check_;

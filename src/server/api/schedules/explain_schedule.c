@@ -11,12 +11,14 @@
 
 #define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 
-/* A watermark this far in the future is within the normal clock difference between nodes. */
+/* A schedule's watermark is the time up to which its ticks have been decided. It may be this far in
+ * the future because of normal clock differences between nodes. */
 #define WATERMARK_AHEAD_MS 2000
 
 /* ---- the schedule's state -------------------------------------------------------------------- */
 
-/* If several pauses apply, suggests ending the one whose reason schedule_rpc_pause_of() reports. */
+/* States that the schedule is paused and suggests how to resume it. If several pauses apply, the
+ * suggestion is for the pause whose reason is shown. */
 static void state_pause(struct explanation *x, const struct fsm_schedule *s,
                         const struct schedule_rpc_pause *pause) {
     struct replica *r = x->call->api->replica;
@@ -93,7 +95,8 @@ static void state_no_next_run(struct explanation *x,
         explain_state(x, "runs only when it is triggered");
 }
 
-/* From feature level 2 on, ticks that were decided in the future are withdrawn within moments. */
+/* Adds a detail if future ticks were already decided because the cluster's clock was ahead. From
+ * feature level 2 on, the cluster withdraws those decisions within moments. */
 static void add_clock_ahead(struct explanation *x, const struct fsm_schedule *s) {
     struct replica *r = x->call->api->replica;
 

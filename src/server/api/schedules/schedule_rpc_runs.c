@@ -61,8 +61,9 @@ static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice l
     return o;
 }
 
-/* Sets the worker of @o, a failed RUN_ON_EACH run whose deciding job is @job. A job that never
- * started has only the host in its specification. Returns 0 or -ENOMEM. */
+/* Sets the worker of the failed RUN_ON_EACH run @o from @job, the job that determined the run's
+ * outcome. The host in the job's specification is preferred, because a job that never started has
+ * no worker id. Returns 0 or -ENOMEM. */
 static int set_worker(const Chronos__Internal__V1__JobRecord *job, struct arena *arena,
                       Chronos__V1__RunOutcome *o) {
     struct record_job_spec spec;
