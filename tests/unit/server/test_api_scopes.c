@@ -451,27 +451,6 @@ static void test_explanation_parts(void **state) {
     scene_done(&s);
 }
 
-/* An explanation hides the other scope in each of its parts, and suggests no command for it. */
-static void test_explanation_parts(void **state) {
-    const json_t *r;
-    struct scene s;
-
-    (void) state;
-    scene_init(&s, "ROLE_OPERATOR", ", 'queues': ['own']");
-    r = rpc_do(&s.admin, "Explain", "{'job_id': '%s'}", s.own_waiting);
-    assert_contains(text_at(r, "command"), "chronos why j");
-    r = rpc_do(&s.team, "Explain", "{'job_id': '%s'}", s.own_waiting);
-    assert_contains(text_at(r, "headline"), "upstream job (hidden) and 1 more");
-    assert_contains(text_at(r, "text"), text_at(r, "headline"));
-    assert_string_equal(text_at(r, "command"), "");
-    r = rpc_do(&s.team, "Explain", "{'job_id': '%s'}", s.own_cancelled);
-    assert_contains(text_at(r, "details.0"), "(hidden)");
-    r = rpc_do(&s.team, "Explain", "{'schedule': 'own-down'}");
-    assert_string_equal(text_at(r, "headline"), "own-down runs after (hidden)");
-    assert_contains(text_at(r, "details.0"), "an upstream schedule that this token cannot see");
-    scene_done(&s);
-}
-
 /* A definition that was read with a hidden upstream cannot be written back without it by accident.
  */
 static void test_hidden_upstream_is_kept(void **state) {
