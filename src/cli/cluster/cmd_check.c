@@ -77,7 +77,8 @@ static void done(struct check *c) {
     c->client = client_free(c->client);
 }
 
-/* Records a failed call: unknown if our request was at fault, otherwise critical. */
+/* Records a failed call. The status is UNKNOWN if the node rejected the request, and CRITICAL
+ * otherwise. */
 static void add_failure(struct check *c, const char *about, const struct client_error *e) {
     bool refused = e->code == RPC_UNAUTHENTICATED || e->code == RPC_PERMISSION_DENIED ||
                    e->code == RPC_INVALID_ARGUMENT || e->code == RPC_UNIMPLEMENTED;

@@ -18,9 +18,9 @@
 /* The hooks of one controller. Any of them may be NULL. */
 struct replica_duty {
     size_t state_bytes; /* size of replica_duty_state(), which is initially zero-filled */
-    /* The number of bytes at the start of the state that are independent of leadership. The
-     * remaining bytes are for the leader only: on any other node, once all proposals and reads have
-     * completed, they must have the values that `init` gave them. Tests check this byte by byte. */
+    /* The number of bytes at the start of the state that are independent of leadership. Only the
+     * leader uses the remaining bytes. A node that loses leadership must reset them to their values
+     * after `init`. Tests check this once the node has no proposal or read in progress. */
     size_t kept_bytes;
     /* Called before the state machine is opened. Returns 0, or a negative error, which prevents the
      * replica from opening. */

@@ -80,9 +80,9 @@ void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void 
  * again, without its call->data, when the state is fresh. Returns false if the rejection is
  * correct. */
 bool api_look_again(struct api_call *call) _must_check_;
-/* Returns true if the cluster's feature level supports every field that @m sets. Otherwise the call
- * has failed with an error that names @prefix and the field, or will be restarted by
- * api_look_again(). */
+/* Returns true if the cluster's feature level supports every field that @m sets. Otherwise, returns
+ * false after it has either arranged for api_look_again() to restart the call, or failed the call
+ * with an error that names @prefix and the field. */
 bool api_supports_fields(struct api_call *call, const struct message_rules *rules,
                          const ProtobufCMessage *m, const char *prefix) _must_check_;
 /* Proposes @cmd and runs @then when it has been applied. Fails the call if the command is not

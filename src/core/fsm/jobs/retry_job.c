@@ -8,9 +8,9 @@
  * One command copies a bounded number of bytes; its remaining items get the result FSM_PARTIAL and
  * can be requested again.
  *
- * The items of a command must be in dependency order. The API sorts them by retry_origin, the first
- * job of each chain of retries. That gives dependency order because a job can depend only on older
- * jobs. Thread: the loop. */
+ * A command has one item for each job to retry, and upstream jobs must come before their
+ * dependents. A job can depend only on older jobs, so the API sorts the items by the age of the job
+ * that was originally submitted (retry_origin). Thread: the loop. */
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/schedules/schedules_shared.h"

@@ -162,8 +162,8 @@ uint64_t fsm_ready_count(const struct fsm *f);
  * fsm_ready_after() returns the job after @j in its group. Both return NULL if there is none. */
 const struct fsm_job *fsm_ready_first(const struct fsm *f);
 const struct fsm_job *fsm_ready_after(const struct fsm_job *j);
-/* Counts the ready jobs that start before @j, up to @max. Jobs with another requirement are not
- * counted, because they may be waiting for other workers. */
+/* Counts the ready jobs that start before @j, up to @max. Jobs that need a different host or
+ * different labels are not counted, because they may be waiting for other workers. */
 size_t fsm_lines_before(const struct fsm *f, const struct fsm_job *j, size_t max);
 
 bool fsm_queue_paused(const struct fsm_queue *q, int64_t now_ms);
