@@ -33,7 +33,7 @@ LANES = CORES + 1  # The number of timed tasks that run concurrently.
 TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 600, Load.EXCLUSIVE: 900}
 EXIT_TIMEOUT = 124  # The exit status of timeout(1).
 # Other CHRONOS_ variables would direct the tests at the user's own cluster or configuration.
-INHERITED = ("CHRONOS_KEEP", "CHRONOS_COVERAGE_SEEDS")
+INHERITED = ("CHRONOS_KEEP", "CHRONOS_COVERAGE_SEEDS", "CHRONOS_SEED")
 PASSED, FAILED, SKIPPED = "ok", "FAILED", "skipped"
 
 

@@ -106,7 +106,7 @@ keep_log() { # name command...
 
 schedules() {
     while time_is_left; do
-        keep_log failover env CHRONOS_SCHEDULES=1000 CHRONOS_EVERY_S=10 CHRONOS_KILL_S=7 \
+        keep_log failover env CHRONOS_SCHEDULES=1000 CHRONOS_EVERY_S=10 CHRONOS_KILL_S=7 "CHRONOS_SEED=$(date +%s)" \
             "CHRONOS_FAILOVER_S=${CHRONOS_FAILOVER_S:-600}" \
             /usr/bin/python3 tests/system/schedules/test_schedule_failover.py "$chronos"
         time_is_left || break

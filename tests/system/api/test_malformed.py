@@ -26,7 +26,7 @@ from cluster import Cluster, free_base_port, temporary_directory  # noqa: E402
 
 STREAMS = 600  # per port and kind of node
 GROWTH_KIB = 16 * 1024
-SEED = random.SystemRandom().randrange(1 << 32)
+SEED = checks.SEED
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS = b"\0\0\0\4\0\0\0\0\0"

@@ -12,6 +12,7 @@ import traceback
 
 PATIENCE_MAX = 10
 EXIT_SKIPPED = 77
+SEED = int(os.environ.get("CHRONOS_SEED", "1"))  # The default is a constant, so that runs are repeatable.
 # The user who started the test. In a user namespace, os.geteuid() returns 0 for any user.
 HOST_UID = int(os.environ.setdefault("CHRONOS_TEST_UID", str(os.geteuid())))
 

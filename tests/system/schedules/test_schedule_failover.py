@@ -28,7 +28,7 @@ COUNT = int(os.environ.get("CHRONOS_SCHEDULES", "200"))
 EVERY_S = int(os.environ.get("CHRONOS_EVERY_S", "4"))
 KILL_S = float(os.environ.get("CHRONOS_KILL_S", "5"))
 SECONDS = float(os.environ.get("CHRONOS_FAILOVER_S", "30"))
-SEED = int(os.environ.get("CHRONOS_SEED", "0")) or random.SystemRandom().randrange(1, 1 << 32)
+SEED = checks.SEED
 AWAY_S = 2  # from the kill to the next start
 SLACK_MS = 1000  # of a tick behind its time, or behind the election
 

@@ -23,7 +23,7 @@ import checks  # noqa: E402
 import rpc  # noqa: E402
 from cluster import Cluster, cli  # noqa: E402
 
-SEED = random.SystemRandom().randrange(1 << 32)
+SEED = checks.SEED
 
 
 def inspect(path):

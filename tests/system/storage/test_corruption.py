@@ -23,7 +23,7 @@ from cluster import Cluster  # noqa: E402
 
 REFUSED = 78  # EX_CONFIG of sysexits.h: starting again will not help
 META_SLOT = 4096
-SEED = random.SystemRandom().randrange(1 << 32)
+SEED = checks.SEED
 
 
 class World:

@@ -39,7 +39,7 @@ COMMON = ["--wal.segment_bytes", "1MiB", "--storage.reserve_bytes", f"{RESERVE_M
 APPENDING = ["--cluster.raft.snapshot_interval", "1h", "--cluster.raft.log_bytes_max", "24MiB"]
 SNAPSHOTS = ["--cluster.raft.snapshot_interval", "1s", "--cluster.raft.snapshot_threshold", "50",
              "--cluster.raft.log_bytes_max", "4MiB"]
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
+SEED = checks.SEED
 
 
 class World:

@@ -32,7 +32,7 @@ CUTS = 8
 FLAGS = ["--wal.segment_bytes", "1MiB", "--cluster.raft.snapshot_interval", "1s",
          "--cluster.raft.snapshot_threshold", "50", "--storage.reserve_bytes", "1MiB",
          "--cluster.raft.log_bytes_kept", "1MiB", "--cluster.raft.log_bytes_max", "4MiB"]
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
+SEED = checks.SEED
 
 
 class Disks:

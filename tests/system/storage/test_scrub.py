@@ -8,7 +8,6 @@ right by giving those segments back; a damaged state store ends the node with wo
 was acknowledged. Method: bytes are flipped, in places drawn from a printed seed, in the files of
 the leader and of a follower, under load, with rounds of seconds instead of a day.
 """
-import os
 import pathlib
 import random
 import shutil
@@ -28,7 +27,7 @@ FLAGS = ["--wal.segment_bytes", "1MiB", "--cluster.raft.snapshot_interval", "1s"
          "--cluster.raft.snapshot_threshold", "16"]
 SCRUB_S = 4
 FOUND_S = 3 * SCRUB_S + 5
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
+SEED = checks.SEED
 SEGMENT_HEADER = 4096
 
 

@@ -6,7 +6,6 @@ follower that was away for longer than the log reaches is put right by a snapsho
 when it or the leader is killed in the middle; a whole cluster killed at once comes back.
 Method: snapshots every second, 1 MiB kept behind them, jobs of 20 kB; digests are compared.
 """
-import os
 import pathlib
 import random
 import signal
@@ -25,7 +24,7 @@ from cluster import Cluster  # noqa: E402
 FLAGS = ["--cluster.raft.snapshot_interval", "1s", "--cluster.raft.snapshot_threshold", "100",
          "--cluster.raft.log_bytes_kept", "1MiB", "--cluster.raft.log_bytes_max", "32MiB"]
 LOG_BYTES_MAX = 64 << 20
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
+SEED = checks.SEED
 
 
 def submit_many(cluster, count, tag, size=20000, threads=4):

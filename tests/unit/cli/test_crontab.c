@@ -2,6 +2,7 @@
 #include "cli/specfile/crontab.h"
 
 #include "base/rand.h"
+#include "unit/seed.h"
 
 #include <stdarg.h>
 #include <setjmp.h>
@@ -398,14 +399,12 @@ static void random_tab(struct rng *rng, bool user_column, struct buf *out) {
     }
 }
 
-/* Goal: import, export, import is the identity. Method: random crontabs; CHRONOS_TEST_SEED. */
+/* Goal: import, export, import is the identity. Method: random crontabs; CHRONOS_SEED. */
 static void test_round_trip(void **state) {
-    const char *given = getenv("CHRONOS_TEST_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, 10) : (uint64_t) time(NULL);
+    uint64_t seed = test_seed();
     struct rng rng = rng_seed(seed);
 
     (void) state;
-    print_message("seed %llu\n", (unsigned long long) seed);
     for (int i = 0; i < 1500; i++) {
         bool user_column = rng_below(&rng, 2);
         struct result a, b;

@@ -3,6 +3,7 @@
 
 #include "base/rand.h"
 #include "base/exit_code.h"
+#include "unit/seed.h"
 
 #include <stdarg.h>
 #include <setjmp.h>
@@ -324,14 +325,12 @@ static void round_trip(struct rng *rng) {
 }
 
 /* Goal: what export writes, apply reads back to the same bytes, whatever stands in it. Method:
- * random definitions of awkward pieces; CHRONOS_TEST_SEED repeats one. */
+ * random definitions of awkward pieces; CHRONOS_SEED repeats one. */
 static void test_round_trip(void **state) {
-    const char *given = getenv("CHRONOS_TEST_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, 10) : (uint64_t) time(NULL);
+    uint64_t seed = test_seed();
     struct rng rng = rng_seed(seed);
 
     (void) state;
-    print_message("seed %llu\n", (unsigned long long) seed);
     for (int i = 0; i < 1500; i++)
         round_trip(&rng);
 }

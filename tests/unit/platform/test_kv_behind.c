@@ -7,6 +7,7 @@
 #include "platform/rocks/kv_behind.h"
 #include "platform/rocks/kv_recent.h"
 #include "platform/rocks/kv_rocks.h"
+#include "unit/seed.h"
 
 #include <errno.h>
 #include <semaphore.h>
@@ -153,12 +154,10 @@ static void compare_scan(const struct model *m) {
  * was replaced. */
 static void test_against_model(void **state) {
     _cleanup_(freep) struct model *m = calloc(1, sizeof(*m));
-    const char *given = getenv("CHRONOS_SEED");
-    uint64_t seed = given ? (uint64_t) strtoull(given, NULL, 10) : (uint64_t) getpid();
+    uint64_t seed = test_seed();
     char dir[64];
 
     (void) state;
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     m->rng = rng_seed(seed);
     for (size_t i = 0; i < sizeof(m->noise); i++)
         m->noise[i] = (uint8_t) rng_next(&m->rng);

@@ -5,6 +5,7 @@
 #include "base/rand.h"
 #include "platform/rocks/kv_dir.h"
 #include "platform/rocks/kv_rocks.h"
+#include "unit/seed.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -211,12 +212,10 @@ static void check_in_child(const char *dir, uint64_t commits) {
  * last commit or the one under way, and deletes the rest. Method: 40 children killed between steps
  * and inside them, by a seeded choice. */
 static void test_killed(void **state) {
-    const char *text = getenv("CHRONOS_TEST_SEED");
-    const uint64_t seed = text ? strtoull(text, NULL, 10) : 20261;
+    const uint64_t seed = test_seed();
     struct rng rng = rng_seed(seed);
 
     (void) state;
-    print_message("seed %llu\n", (unsigned long long) seed);
     for (unsigned i = 0; i < 40; i++) {
         uint64_t steps = 1 + rng_below(&rng, 9), spin = rng_below(&rng, 3000000);
         char dir[64];

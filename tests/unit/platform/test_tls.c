@@ -10,6 +10,7 @@
 #include "platform/crypto/pki_dir.h"
 #include "platform/crypto/tls.h"
 #include "unit/platform/tls_fixture.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -206,8 +207,7 @@ static void test_rules(void **state) {
  * end is told. Method: random sizes from a printed seed. */
 static void test_bytes(void **state) {
     static const struct tls_spec good = {.names = NAMES}, ca_spec = {.is_ca = true};
-    const char *env = getenv("CHRONOS_SEED");
-    uint64_t seed = env ? strtoull(env, NULL, 10) : (uint64_t) (unsigned) getpid();
+    uint64_t seed = test_seed();
     struct rng rng = rng_seed(seed);
     struct tls_cert ca = tls_make(&ca_spec, "authority", NULL), c = tls_make(&good, "x", &ca);
     struct tls_files f = tls_write(&c, &ca);
@@ -219,7 +219,6 @@ static void test_bytes(void **state) {
     struct end client, server;
 
     (void) state;
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     assert_non_null(data);
     assert_int_equal(tls_context_new(&so, &sc, &why), 0);
     assert_int_equal(tls_context_new(&co, &cc, &why), 0);

@@ -2,12 +2,13 @@
  * Goal: the two, written apart, agree on every answer, transition and record, also where the
  * simulated worlds do not come: keys that are forgotten after 24 hours or for want of room,
  * requests nobody sends, drains and times at their limits. Method: random commands with hours
- * between some of them, the same bytes for both; printed seed, CHRONOS_TEST_SEED repeats it. */
+ * between some of them, the same bytes for both; printed seed, CHRONOS_SEED repeats it. */
 #include "unit/core/fsm/fsm_fixture.h"
 
 #include "base/rand.h"
 #include "lib/domain/job_id.h"
 #include "sim/models/job_model.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -383,14 +384,12 @@ static void pair_done(struct pair *p) {
 }
 
 static void test_agrees(void **state) {
-    const char *given = getenv("CHRONOS_TEST_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, 10) : 41;
+    uint64_t seed = test_seed();
     unsigned codes[FSM_PARTIAL + 1] = {0}, refused = 0, again = 0, over = 0;
     uint64_t released = 0, cancelled = 0, placed = 0;
     struct pair p;
 
     (void) state;
-    print_message("CHRONOS_TEST_SEED=%llu\n", (unsigned long long) seed);
     for (uint64_t run = 0; run < RUNS; run++) {
         pair_init(&p, seed + run);
         if (run % 4 != 0)

@@ -4,6 +4,7 @@
 #include "sim/checkers/linear.h"
 
 #include "base/rand.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -214,12 +215,10 @@ static void test_brute_force(void **state) {
                  {'j', &linear_job, 1},
                  {'j', &linear_job, 64 + 2 + 8},
                  {'s', &linear_schedule, 0}};
-    const char *given = getenv("CHRONOS_TEST_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, 10) : 20260101, good = 0;
+    uint64_t seed = test_seed(), good = 0;
     struct rng rng = rng_seed(seed);
 
     (void) state;
-    print_message("CHRONOS_TEST_SEED=%llu\n", (unsigned long long) seed);
     for (int i = 0; i < HISTORIES; i++) {
         size_t k = (size_t) i % ARRAY_LEN(kinds), n;
         struct linear_state from = {.w = {kinds[k].before}};

@@ -6,6 +6,7 @@
 
 #include "base/rand.h"
 #include "lib/domain/job_id.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -259,13 +260,10 @@ static void settle(struct plain *jobs, uint64_t count) {
 }
 
 static void test_random(void **state) {
-    uint64_t seed = (uint64_t) time(NULL);
+    uint64_t seed = test_seed();
     struct rng rng;
 
     (void) state;
-    if (getenv("CHRONOS_SEED"))
-        seed = strtoull(getenv("CHRONOS_SEED"), NULL, 10);
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     rng = rng_seed(seed);
     for (int round = 0; round < 40; round++) {
         struct plain jobs[JOBS + 1] = {0};

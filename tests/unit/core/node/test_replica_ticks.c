@@ -18,6 +18,7 @@
 #include <cmocka.h>
 
 #include "unit/core/fsm/log_commands.h"
+#include "unit/seed.h"
 
 #define WALL0 1700000000000LL /* of node_world at 0 ns */
 
@@ -214,8 +215,7 @@ static void check_once(const struct line *lines, size_t n, size_t least) {
  * its time (J4-J7); the job counter says the same.
  * Method: random times from a seed; the record is checked tick by tick on every node. */
 static void test_leader_changes(void **state) {
-    const char *one = getenv("SEED");
-    uint64_t seed = one ? strtoull(one, NULL, 10) : (uint64_t) time(NULL);
+    uint64_t seed = test_seed();
     struct rng rng = rng_seed(seed);
     struct line lines[100];
     uint64_t fired = 0, failovers = 0;
@@ -223,7 +223,6 @@ static void test_leader_changes(void **state) {
     char name[16];
 
     (void) state;
-    print_message("seed %llu (SEED=n replays it)\n", (unsigned long long) seed);
     open_world(3);
     for (int i = 0; i < 20; i++) {
         (void) snprintf(name, sizeof(name), "s%d", i);

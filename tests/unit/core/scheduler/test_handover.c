@@ -4,6 +4,7 @@
 
 #include "base/rand.h"
 #include "core/scheduler/ticker.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -125,12 +126,10 @@ static void test_random(void **state) {
     static const char *const crons[] = {"* * * * *",      "*/2 * * * *", "*/7 * * * *",
                                         "*/10 * * * * *", "@every 45s",  "5,20,21 * * * *",
                                         "30 14 * * *",    "0 0 1 1 *"};
-    const char *given = getenv("CHRONOS_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, 0) : (uint64_t) time(NULL);
+    uint64_t seed = test_seed();
     struct rng rng;
 
     (void) state;
-    print_message("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     rng = rng_seed(seed);
     for (int i = 0; i < 300; i++) {
         const char *a = crons[rng_below(&rng, ARRAY_LEN(crons))];

@@ -1,5 +1,6 @@
 /* The ticker against an oracle that finds the ticks one by one. */
 #include "unit/core/scheduler/ticker_world.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -102,12 +103,10 @@ static void random_walk(uint64_t seed) {
 }
 
 static void test_random_walks(void **state) {
-    const char *one = getenv("SEED");
-    uint64_t seed = one ? strtoull(one, NULL, 10) : (uint64_t) time(NULL) * 1000;
+    uint64_t seed = test_seed();
 
     (void) state;
-    print_message("seeds from %llu (SEED=n replays one)\n", (unsigned long long) seed);
-    for (uint64_t i = 0; i < (one ? 1 : 60); i++)
+    for (uint64_t i = 0; i < 60; i++)
         random_walk(seed + i);
 }
 

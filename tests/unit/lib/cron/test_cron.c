@@ -2,6 +2,7 @@
 
 #include "base/rand.h"
 #include "lib/cron/civil.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -325,14 +326,11 @@ static const char *const busy_zones[] = {
  * Method: random expressions, zones, policies; a day and a half around a change (or anywhere)
  * looked at second by second with the oracle above. */
 static void test_against_oracle(void **state) {
-    uint64_t seed = (uint64_t) time(NULL) * 1000003 ^ (uint64_t) getpid();
+    uint64_t seed = test_seed();
     struct rng rng;
     unsigned fired = 0;
 
     (void) state;
-    if (getenv("CHRONOS_SEED"))
-        seed = strtoull(getenv("CHRONOS_SEED"), NULL, 10);
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     rng = rng_seed(seed);
     /* Some seeds draw mostly rare expressions: they go on until enough was compared. */
     for (int round = 0; round < 400 || (fired <= 1000 && round < 20000); round++) {

@@ -1,6 +1,7 @@
 #include "lib/cron/tz.h"
 
 #include "base/rand.h"
+#include "unit/seed.h"
 
 #include <ftw.h>
 #include <setjmp.h>
@@ -96,10 +97,9 @@ static int one_zone(const char *path, const struct stat *st, int type, struct FT
 /* Goal: the same answer as libc for every zone of tzdata, 1900-2100.
  * Method: every change of each zone, a second around it, and 1,000 random instants. */
 static void test_every_zone_against_libc(void **state) {
-    uint64_t seed = (uint64_t) time(NULL) ^ (uint64_t) getpid();
+    uint64_t seed = test_seed();
 
     (void) state;
-    printf("seed %llu\n", (unsigned long long) seed);
     rng = rng_seed(seed);
     assert_int_equal(nftw(ZONES, one_zone, 16, FTW_PHYS), 0);
     printf("%u zones, %u instants\n", zones, instants);

@@ -4,6 +4,7 @@
 #include "unit/net/rpc/rpc_fixture.h"
 
 #include "base/rand.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -165,8 +166,7 @@ static void chaos_step(struct chaos *c) {
 static void test_chaos(void **state) {
     struct fixture *f = *state;
     struct chaos *c = calloc(1, sizeof(*c));
-    const char *env = getenv("CHRONOS_SEED");
-    uint64_t seed = env ? strtoull(env, NULL, 10) : uv_hrtime();
+    uint64_t seed = test_seed();
     struct rpc_server_options o = {.address = "127.0.0.1:0",
                                    .methods = chaos_methods,
                                    .methods_count = ARRAY_LEN(chaos_methods),
@@ -175,7 +175,6 @@ static void test_chaos(void **state) {
     struct rpc_server *s = NULL;
 
     assert_non_null(c);
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     c->f = f;
     c->rand = rng_seed(seed);
     assert_int_equal(rpc_server_new(&f->loop, &o, &s, NULL), 0);

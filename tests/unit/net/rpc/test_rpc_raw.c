@@ -5,6 +5,7 @@
 #include "base/rand.h"
 #include "net/rpc/gzip.h"
 #include "net/rpc/rpc_server.h"
+#include "unit/seed.h"
 
 #include <arpa/inet.h>
 #include <setjmp.h>
@@ -183,9 +184,8 @@ static void send_all(struct world *w) {
 /* --- the world --- */
 
 static int setup(void **state) {
-    const char *env = getenv("CHRONOS_SEED");
     struct world *w = calloc(1, sizeof(*w));
-    uint64_t seed = env ? strtoull(env, NULL, 10) : (uint64_t) (uintptr_t) w ^ 0x9e3779b9U;
+    uint64_t seed = test_seed();
     const struct rpc_server_options o = {.address = "127.0.0.1:0",
                                          .methods = methods,
                                          .methods_count = ARRAY_LEN(methods),
@@ -193,7 +193,6 @@ static int setup(void **state) {
                                          .ctx = w};
     struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
 
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     (void) alarm(HANGS_S);
     assert_non_null(w);
     w->rng = rng_seed(seed);

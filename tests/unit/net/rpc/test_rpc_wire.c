@@ -2,6 +2,7 @@
 #include "base/rand.h"
 #include "base/time.h"
 #include "net/rpc/rpc_wire.h"
+#include "unit/seed.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,10 +15,8 @@
 #define ROUNDS 20000
 
 static struct rng seeded(void) {
-    const char *env = getenv("CHRONOS_SEED");
-    uint64_t seed = env ? strtoull(env, NULL, 10) : (uint64_t) (uintptr_t) &env ^ 0x9e3779b9U;
+    uint64_t seed = test_seed();
 
-    printf("CHRONOS_SEED=%llu\n", (unsigned long long) seed);
     return rng_seed(seed);
 }
 
