@@ -189,7 +189,7 @@ static void print_status(const void *m) {
            ", %" PRIu64 " entries in memory\n",
            s->log_first_index, s->log_last_index, s->commit_index, s->applied_index,
            s->log_entries_in_memory);
-    printf("State   %s, on disk up to %" PRIu64 ", %" PRIu64 " MiB, feature level %u\n",
+    printf("State   %s, flushed to index %" PRIu64 ", %" PRIu64 " MiB, feature level %u\n",
            or_dash(s->digest), s->snapshot_index, s->state_bytes >> 20, s->feature_level);
     printf("Jobs    %" PRIu64 " pending, %" PRIu64 " running, %" PRIu64 " completed, %" PRIu64
            " failed, %" PRIu64 " cancelled\n",

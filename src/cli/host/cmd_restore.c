@@ -184,7 +184,7 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
     printf("          digest %s in %s\n", record_digest_text(is->data, b), v->data_dir);
     printf("Cluster   %s (new id; nodes of the old cluster cannot connect to it)\n",
            hex_encode(n->cluster_id, 16, id));
-    printf("Numbers   new job ids and fencing tokens start above %" PRIu64 ", so none is reused\n",
+    printf("Ids       new job ids and fencing tokens start above %" PRIu64 ", so none is reused\n",
            n->index);
     if (n->paused || backup->state->work_paused)
         printf("Work      paused until you run \"chronos cluster resume\"\n");
@@ -259,8 +259,8 @@ const struct arg_command cmd_restore = {
     .details =
         "The whole backup is verified before anything is written. The new cluster has one\n"
         "node and a new cluster id. Jobs, workers and idempotency keys are preserved.\n\n"
-        "Attempts that were running at the time of the backup are treated as lost once their\n"
-        "workers' leases expire, and their jobs are retried according to their settings. Use\n"
+        "An attempt that was running at the time of the backup continues if its worker still\n"
+        "has it. Otherwise it is lost, and its job is retried according to its settings. Use\n"
         "--paused to rehearse a restore, or to inspect the cluster before anything runs.",
     .examples =
         "  chronos restore chronos.backup --data-dir /var/lib/chronos --node-id 1 \\\n"

@@ -64,9 +64,9 @@ static void print_queue(const Chronos__V1__Queue *q) {
     text_field(COLUMNS, "state", state_text(q, a));
     text_field(COLUMNS, "reason", q->pause_reason);
     printf("%-*s %" PRIu64 " of %s\n", COLUMNS, "running", q->running,
-           s->max_running ? limit_text(s->max_running, b) : "any number");
+           s->max_running ? limit_text(s->max_running, b) : "unlimited");
     printf("%-*s %" PRIu64 " of %s\n", COLUMNS, "waiting", q->pending,
-           s->max_pending ? limit_text(s->max_pending, b) : "any number");
+           s->max_pending ? limit_text(s->max_pending, b) : "unlimited");
     printf("%-*s %s\n", COLUMNS, "running per key", limit_text(s->max_running_per_key, b));
     printf("%-*s %s\n", COLUMNS, "rate", rate_text(s->rate, a));
     printf("%-*s %s\n", COLUMNS, "order", s->fair ? "round-robin by key" : "oldest job first");

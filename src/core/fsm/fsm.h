@@ -82,7 +82,7 @@
 #define FSM_MEMORY_KEY_BYTES 176UL /* at the longest keys */
 #define FSM_MEMORY_WORKER_BYTES 384UL
 #define FSM_MEMORY_NODE_BYTES 384UL
-#define FSM_MEMORY_SCHEDULE_BYTES 128UL
+#define FSM_MEMORY_SCHEDULE_BYTES 144UL
 #define FSM_MEMORY_REFUSED_BYTES 96UL /* or that wants something of its host */
 
 /* Join tokens: docs/internals/adr/0037-automatic-certificates.md */

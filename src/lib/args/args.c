@@ -482,6 +482,23 @@ static int run_leaf(const struct arg_command *cmd, const char *path, int argc, c
     return r;
 }
 
+/* Prints the help of the command that @words name below @cmd, as in `chronos help job submit`.
+ * @path is the name of @cmd, and is extended. Returns the exit code. */
+static int help_of_descendant(const struct arg_command *cmd, char *path, size_t path_bytes,
+                              char **words, size_t count) {
+    for (size_t i = 0; i < count && cmd->children && words[i][0] != '-'; i++) {
+        const struct arg_command *child = args_child(cmd, words[i]);
+        size_t used = strlen(path);
+
+        if (!child)
+            break;
+        (void) snprintf(path + used, path_bytes - used, " %s", words[i]);
+        cmd = child;
+    }
+    args_help(cmd, path, stdout);
+    return EXIT_CODE_OK;
+}
+
 int args_dispatch(const struct arg_command *root, int argc, char **argv) {
     const struct arg_command *cmd = root;
     char path[PATH_BYTES_MAX];
@@ -499,10 +516,8 @@ int args_dispatch(const struct arg_command *root, int argc, char **argv) {
             args_help(cmd, path, stderr);
             return EXIT_CODE_USAGE;
         }
-        if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0) {
-            args_help(cmd, path, stdout);
-            return EXIT_CODE_OK;
-        }
+        if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0)
+            return help_of_descendant(cmd, path, sizeof(path), argv + 2, (size_t) argc - 2);
         child = args_child(cmd, word);
         if (!child)
             return refuse_child(cmd, path, word);

@@ -491,7 +491,7 @@ static int token_from_environment(struct rpc_client *c, struct errtext *reterr) 
 
     if (!text || rpc_client_set_token(c, text) == 0)
         return 0;
-    errtext_set(reterr, "CHRONOS_TOKEN: is not a valid token; the format is chr_ID_SECRET");
+    errtext_set(reterr, "CHRONOS_TOKEN is not a valid token; the format is chr_ID_SECRET");
     return ERR_CONFIG;
 }
 

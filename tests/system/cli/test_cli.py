@@ -238,6 +238,7 @@ def test_errors(c, dev):
         code, out, err = cli(*args, "--help")
         c.check(f"chronos {' '.join(args)} --help: usage and examples on standard output",
                 code == 0 and "sage" in out and "xample" in out and err == "", (code, err))
+    c.equal("help accepts the name of a command", cli("help", "job", "submit"), cli("job", "submit", "--help"))
 
 
 def without(descriptors, *args, address=None, out=subprocess.PIPE):

@@ -446,8 +446,8 @@ static void test_explanation_parts(void **state) {
     r = rpc_do(&s.team, "Explain", "{'job_id': '%s'}", s.own_cancelled);
     assert_contains(text_at(r, "details.0"), "(hidden)");
     r = rpc_do(&s.team, "Explain", "{'schedule': 'own-down'}");
-    assert_string_equal(text_at(r, "headline"), "own-down runs after (hidden)");
-    assert_contains(text_at(r, "details.0"), "an upstream schedule that this token cannot see");
+    assert_contains(text_at(r, "headline"), "is failing: an upstream schedule is failing");
+    assert_contains(text_at(r, "text"), "an upstream schedule that this token cannot see");
     scene_done(&s);
 }
 

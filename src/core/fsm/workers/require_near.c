@@ -50,6 +50,8 @@ bool fsm_nobody_fits(const struct fsm *f, const struct fsm_job *j, char *out, si
         most = n.only[i] > n.only[most] ? i : most;
     if (n.workers == 0)
         (void) snprintf(out, out_bytes, "no worker is connected");
+    else if (n.workers == 1 && (n.only[most] == 0 || n.terms_count == 1))
+        (void) snprintf(out, out_bytes, "the only connected worker does not match");
     else if (n.only[most] == 0 || n.terms_count == 1)
         (void) snprintf(out, out_bytes, "none of the %zu connected workers matches", n.workers);
     else

@@ -169,7 +169,7 @@ static void on_drained(struct api_call *call, const struct replica_proposed *res
     if (!result)
         return;
     if (result->code == FSM_NOT_FOUND) {
-        api_fail(call, RPC_NOT_FOUND, "node_id, worker_id: there is no such node or worker");
+        api_fail(call, RPC_NOT_FOUND, "there is no such node or worker");
     } else if (result->code != FSM_OK) {
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "cannot drain the node because it is no longer a member of this cluster");

@@ -126,6 +126,27 @@ static int read_broken(struct fsm *f) {
     return rc < 0 ? rc : fsm_schedule_next_trouble(f, &pos, &trouble);
 }
 
+static void raise_alarm(struct fixture *x) {
+    Chronos__Internal__V1__SetAlarmsItem item = CHRONOS__INTERNAL__V1__SET_ALARMS_ITEM__INIT;
+
+    item.name = pb_text("dead");
+    item.raised = true;
+    assert_int_equal(fixture_do(x, cmd_set_feature_level(4, 6000)), FSM_OK);
+    assert_int_equal(fixture_do(x, COMMAND_OF(SET_ALARMS, SetAlarms, item, 6000)), FSM_OK);
+}
+
+static int read_alarms(struct fsm *f) {
+    Chronos__Internal__V1__AlarmsRecord *rec = NULL;
+    struct arena arena;
+    int rc;
+
+    arena_init(&arena, 1UL << 20);
+    rc = fsm_read_alarms(f, &arena, &rec);
+    assert_true(rc < 0 || (rc == 0 && rec->n_alarms == 1));
+    arena_done(&arena);
+    return rc;
+}
+
 static const uint8_t join_hash[FSM_JOIN_HASH_BYTES] = {7};
 
 static struct bytes *put_join_token(void) {
@@ -177,6 +198,8 @@ static int reads_scenario(void *arg) {
     if (rc == 0)
         rc = read_broken(r->x.f);
     if (rc == 0)
+        rc = read_alarms(r->x.f);
+    if (rc == 0)
         rc = fsm_check_join(r->x.f, &(struct fsm_join){.hash = join_hash}, 0, &arena, &why);
     arena_done(&arena);
     fsm_digest(r->x.f, digest);
@@ -207,6 +230,7 @@ static void test_reads(void **state) {
     assert_int_equal(fixture_assign(&r.x, JOBS + 1, "w1", 1), FSM_OK);
     (void) fixture_update(&r.x, JOBS + 1, fsm_applied_index(r.x.f),
                           CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED);
+    raise_alarm(&r.x);
     assert_int_equal(fsm_write_back(r.x.f), 0);
     fsm_digest(r.x.f, r.digest);
     assert_true(nth_memory_loop(reads_scenario, &r) >= 5);
