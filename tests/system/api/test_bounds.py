@@ -19,6 +19,8 @@ BIN = os.environ.get("CHRONOS_BIN") or (sys.argv[1] if len(sys.argv) > 1 else ""
 BIN = os.path.abspath(BIN or ROOT / "build/release/chronos")
 # Started, but every job is refused: nobody has so much free.
 NO_ROOM = {("storage.reserve_bytes", "1TiB")}
+# The node starts, but its first election is at least ten minutes away.
+NO_LEADER = {("cluster.raft.election_timeout", "10m")}
 ROW = re.compile(r"^\| `([\w.-]+)` \| [^|]*\| (\S+) to (\S+) \|", re.M)
 
 
@@ -55,6 +57,9 @@ def outcome(name, value):
         if (name, value) in NO_ROOM:
             if submit.returncode != 4 or b"disk" not in said:
                 return f"taken although no disk has so much room: {submit.returncode} {said!r}"
+        elif (name, value) in NO_LEADER:
+            if submit.returncode != 4 or b"no leader" not in said:
+                return f"expected no leader: {submit.returncode} {said!r}"
         elif submit.returncode != 0:
             return f"no job was taken: {said!r}"
         node.terminate()
