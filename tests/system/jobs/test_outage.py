@@ -113,7 +113,7 @@ def test_declared(c, w):
     job = client.get(jobs[0])
     c.check("declared: the job failed with its worker", job.state == rpc.FAILED and
             job.failure_reason == rpc.job_pb.FAILURE_REASON_WORKER_LOST and
-            "operator" in job.failure_message, job)
+            "web1 was declared lost" in job.failure_message, job)
     code, out, _ = w.cli("cluster", "declare-lost", "web1", "-o", "json")
     c.check("declared: again it costs nothing", code == 0 and not int(json.loads(out)["jobs"]),
             (code, out))
