@@ -26,6 +26,11 @@ static void apply_output(struct replica *r, uint64_t index, const struct fsm_out
         cluster_clock_stepped(r, index, out->now_ms);
     if (out->nodes_changed)
         r->membership.facts_changed = true;
+    /* After a crash, a node without a quorum checks access against the state on its disk. */
+    if (out->access_changed) {
+        replica_snapshot_now(r);
+        r->events.added = true; /* listeners must check their streams */
+    }
     weigh(r, out);
     duties_applied(r, out);
 }

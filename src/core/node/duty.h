@@ -73,9 +73,6 @@ const struct env *replica_env(const struct replica *r);
 const struct replica_options *replica_settings(const struct replica *r);
 /* Returns true if this node was the leader when the `led` hooks were last called. */
 bool replica_is_leader(const struct replica *r);
-/* Returns true if this node is the leader, has applied the first entry of its term and is not
- * quarantined. Only then may it propose with REPLICA_OWN_TERM. */
-bool replica_leads(const struct replica *r);
 /* Returns the monotonic time of the current event-loop iteration. */
 struct mono replica_turn_at(const struct replica *r);
 /* Updates the replica's current time and requests an event-loop iteration. Call this from callbacks

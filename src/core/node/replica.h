@@ -165,6 +165,9 @@ int replica_read(struct replica *r, struct mono deadline, replica_read_fn done,
 struct fsm *replica_fsm(const struct replica *r);
 uint64_t replica_applied(const struct replica *r);
 uint64_t replica_leader(const struct replica *r); /* node id; 0 unknown */
+/* Returns true if this node is the leader, has applied the first entry of its term and is not
+ * quarantined. Only then may it propose with REPLICA_OWN_TERM. */
+bool replica_leads(const struct replica *r);
 /* Returns true if the local state differs from the majority's and awaits repair. Nothing that is
  * read from it may then be sent to a client or a worker. Listeners are called when this starts. */
 bool replica_is_quarantined(const struct replica *r);

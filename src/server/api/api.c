@@ -32,6 +32,7 @@ static void on_events(void *arg) {
         stop_streams(a, REPLICA_DIVERGED);
         return;
     }
+    access_on_events(a);
     watch_on_events(a);
     logs_on_events(a);
 }

@@ -92,6 +92,13 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     (void) index;
     if (!api_resume(call))
         return;
+    /* Without authentication, the barrier must not change the error of a write. */
+    if ((status == REPLICA_NO_LEADER || status == REPLICA_UNKNOWN) &&
+        call->served->method->access == STATUS_WRITE &&
+        fsm_access(replica_fsm(call->api->replica)) != FSM_ACCESS_TOKENS) {
+        api_fail_status(call, STATUS_WRITE, REPLICA_NO_LEADER);
+        return;
+    }
     if (status != REPLICA_OK) {
         api_fail_status(call, STATUS_READ, status);
         return;
@@ -414,6 +421,12 @@ static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
         return;
     if (status != REPLICA_OK) {
         api_fail_status(call, STATUS_READ, status);
+        return;
+    }
+    if (access_is_outdated(call)) {
+        api_fail_because(
+            call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
+            "this node has just learned that the cluster requires a token; safe to retry");
         return;
     }
     call->index = index;

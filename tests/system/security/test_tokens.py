@@ -8,6 +8,7 @@ no backup and no command line; an open cluster is as it was, and closing it cost
 Method: real servers, called with tokens that the command line made.
 """
 import base64
+import concurrent.futures
 import contextlib
 import http.client
 import os
@@ -251,11 +252,42 @@ def test_closed_later(c):
     world.nodes[0].kill(signal.SIGTERM)
 
 
+def test_enabled_before_a_crash(c):
+    """Node 2 applied `auth enable` before it crashed, and node 3 was down and missed it."""
+    world = Cluster(3, workers=False)
+    first, crashed, absent = world.nodes
+    absent.kill()
+    world.leader()
+    status, _, err = cli("auth", "enable", address=first.address)
+    c.check("authentication is enabled", status == 0, err)
+    c.require("the change is flushed", checks.wait_for(lambda: "snapshot index=" in crashed.log(), 10))
+    first.kill()
+    crashed.kill()
+
+    crashed.start()
+    c.check("a crashed node requires a token without a quorum", checks.wait_for(
+        lambda: code(lambda: rpc.Client(crashed.address).status(local=True)) == DENIED, 10))
+    crashed.kill()
+
+    absent.start()
+    client = rpc.Client(absent.address)
+    c.require("the absent node serves", checks.wait_for(
+        lambda: code(lambda: rpc.Client(absent.address).status(local=True)) == grpc.StatusCode.OK, 10))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        write = pool.submit(code, lambda: client.submit(rpc.shell("true")))
+        read = pool.submit(code, client.list_page)
+        first.start()
+        crashed.start()
+        c.check("it rejects a write that waited for a leader", write.result() != grpc.StatusCode.OK)
+        c.check("it rejects a read that waited for a leader", read.result() != grpc.StatusCode.OK)
+    c.check("it then requires a token", checks.wait_for(lambda: code(client.list_page) == DENIED, 10))
+
+
 def main():
     world = Cluster(3, flags=("--security.tokens", "--log.level", "debug"), start=False)
     checks.run(*checks.bind(world, test_formed_closed, test_worker, test_revoked, test_behind,
                              test_cut_off, test_secrets),
-               test_closed_later, on_failure=world.print_logs)
+               test_closed_later, test_enabled_before_a_crash, on_failure=world.print_logs)
 
 
 if __name__ == "__main__":

@@ -30,6 +30,7 @@ struct access {
     struct mono asked;     /* when the pending read barrier for streams was requested */
     bool asking;
     size_t removed_nodes; /* the count when the streams were last checked */
+    bool required_tokens; /* as of the last access_on_events() */
 };
 
 struct access *access_new(void) {
@@ -229,6 +230,16 @@ static const char *shown(const struct api_call *call) {
     return rpc_call_metadata(call->rpc, HEADER);
 }
 
+/* Returns true if a write must wait until the local state is current, because authentication may
+ * have been enabled while this node was down or cut off. Reads are checked after their barrier. */
+static bool may_have_missed_enabling(const struct api_call *call) {
+    const struct api *a = call->api;
+
+    return call->served->method->access == STATUS_WRITE && !call->is_fresh &&
+           !replica_leads(a->replica) &&
+           mono_diff_ns((struct mono){uv_hrtime()}, a->access->confirmed) > FRESH_NS;
+}
+
 enum access_verdict access_check(struct api_call *call) {
     const struct api_method *m = call->served->method;
     struct api *a = call->api;
@@ -241,7 +252,7 @@ enum access_verdict access_check(struct api_call *call) {
         return ACCESS_YES;
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
         if (!a->closing)
-            return ACCESS_YES;
+            return may_have_missed_enabling(call) ? ACCESS_ASK : ACCESS_YES;
         api_fail_because(
             call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
             "this cluster is still initializing and will require a token; retry shortly");
@@ -411,4 +422,17 @@ void access_tick(struct api *a, struct mono now) {
     }
     if (wanted && mono_diff_ns(now, confirmed) > FRESH_NS)
         ask(a, now);
+}
+
+void access_on_events(struct api *a) {
+    bool required = a->access->required_tokens;
+
+    a->access->required_tokens = fsm_access(replica_fsm(a->replica)) == FSM_ACCESS_TOKENS;
+    if (a->access->required_tokens && !required)
+        access_tick(a, replica_now(a->replica));
+}
+
+bool access_is_outdated(const struct api_call *call) {
+    return call->served->method->right != API_ANYBODY && call->token_id[0] == '\0' &&
+           !call->is_machine && fsm_access(replica_fsm(call->api->replica)) == FSM_ACCESS_TOKENS;
 }

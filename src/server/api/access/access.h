@@ -56,6 +56,10 @@ bool access_is_guessing(struct api_call *call);
 void access_confirm(struct api *a, struct mono since);
 /* Closes the streams whose callers are no longer authorized. */
 void access_tick(struct api *a, struct mono now);
+/* Does the same without delay if authentication has just been enabled. */
+void access_on_events(struct api *a);
+/* Returns true if @call was admitted without authentication, and the cluster now requires it. */
+bool access_is_outdated(const struct api_call *call);
 
 /* ---- scope checks for handlers that return many objects (access_scope.c) --------------------- */
 
