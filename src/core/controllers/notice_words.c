@@ -48,7 +48,7 @@ static char *why_of(const notice *x, struct arena *a) {
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY:
         return arena_printf(a, "exceeded its memory limit%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT:
-        return arena_printf(a, "did not start within its queue timeout%s%s", sep, message);
+        return arena_printf(a, "did not start within its queue timeout");
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT:
         return arena_printf(a, "exceeded its total timeout%s%s", sep, message);
     case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUTPUT_LIMIT:

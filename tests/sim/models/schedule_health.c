@@ -40,17 +40,18 @@ static bool is_reminder(const struct model_schedule *s, int64_t remind_ms) {
     return false;
 }
 
-/* Returns true if the rule asks for a notification about the current failure. */
+/* Returns true if the rule asks for a notification about the current failure. The rule's
+ * threshold does not apply if no further run follows (@is_last). */
 static bool is_to_report(const struct schedule_model *m, const struct model_schedule *s,
-                         const struct jm_rule *rule) {
-    return !s->reported && s->failures >= rule->after &&
+                         const struct jm_rule *rule, bool is_last) {
+    return !s->reported && (s->failures >= rule->after || is_last) &&
            jm_notify_wanted(m->job_model, rule, FSM_NOTICE_BROKEN);
 }
 
 void model_health_report(struct schedule_model *m, struct model_schedule *s) {
     const struct jm_rule rule = rule_of(m, s);
 
-    if (m->level < MODEL_STALL_LEVEL || s->stall.possible || !is_to_report(m, s, &rule))
+    if (m->level < MODEL_STALL_LEVEL || s->stall.possible || !is_to_report(m, s, &rule, false))
         return;
     jm_notify(m->job_model, &rule, JM_EVENT(BROKEN), jm_text_hash(s->name));
     sim_count(m->world, SIM_STAT_REPORTS_DEFERRED);
@@ -62,7 +63,8 @@ void model_health_report(struct schedule_model *m, struct model_schedule *s) {
 static void notify_run(struct schedule_model *m, struct model_schedule *s, uint64_t failures) {
     const struct jm_rule rule = rule_of(m, s);
     const bool tracks = m->level >= MODEL_STALL_LEVEL, failed = s->failures == failures + 1;
-    const bool first = tracks ? is_to_report(m, s, &rule) : s->failures == rule.after;
+    const bool is_last = s->pause_on_failure || (s->max_runs > 0 && s->runs_counted >= s->max_runs);
+    const bool first = tracks ? is_to_report(m, s, &rule, is_last) : s->failures == rule.after;
     const bool reported = tracks ? s->reported : s->failures > rule.after;
     unsigned events = JM_EVENT(FINISHED);
 
@@ -96,6 +98,8 @@ void model_health_permit(struct schedule_model *m) {
 /* ---- runs and ticks -------------------------------------------------------------------------- */
 
 static void add_run(struct schedule_model *m, struct model_schedule *s, struct model_run run) {
+    const struct model_line *line = model_line_of_run(s, run.first);
+    const bool is_partial = s->on_each && s->failures > 0 && line && line->skipped_workers > 0;
     uint64_t failures = s->failures;
 
     memmove(s->runs + 1, s->runs, sizeof(s->runs) - sizeof(s->runs[0]));
@@ -105,7 +109,7 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
     if (run.state == S_FAILED) {
         sim_count(m->world, SIM_STAT_RUNS_FAILED);
         s->broken_since_ms = s->failures++ == 0 ? run.ended_ms : s->broken_since_ms;
-    } else if (run.state == S_COMPLETED) {
+    } else if (run.state == S_COMPLETED && !is_partial) {
         s->missed = 0;
         recount(s);
     }
@@ -114,8 +118,10 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
         model_stall_excuse(s);
     if (run.state == S_COMPLETED)
         model_stall_may_end(m, s);
-    /* With --on each, a success does not count while an older run is open. */
-    if (run.state == S_COMPLETED && (!s->on_each || s->open_count == 1))
+    /* A success does not count while ticks are buffered or, with --on each, an older run is open.
+     */
+    if (run.state == S_COMPLETED && !is_partial && s->waits_count < 2 &&
+        (!s->on_each || s->open_count == 1))
         model_stall_ended(m, s);
 }
 

@@ -129,7 +129,8 @@ void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
     for (struct model_schedule *s = m->first; s; s = s->next) {
         const struct jm_queue *q = jm_find_queue(m->job_model, s->queue_hash);
 
-        if (clock_was_set || model_paused(m, s, m->now_ms) || (q && q->paused)) {
+        if (clock_was_set || model_paused(m, s, m->now_ms) ||
+            (q && (q->paused || q->rate_starts > 0 || q->max_running > 0 || q->per_key > 0))) {
             model_stall_excuse(s);
             for (struct model_schedule *d = m->first; d; d = d->next)
                 if (d->before_count == 1 && d->before[0] == s->seq)

@@ -103,6 +103,15 @@ static bool was_reported(const struct record_schedule *rec, const struct notify_
            (rec->report == REPORT_NONE && rec->consecutive_failures >= rule->after);
 }
 
+/* Returns true if no further run will follow this failure, so that a threshold of several failures
+ * could never be reached. */
+static bool is_last_failure(const struct record_schedule *rec, const struct health_change *c) {
+    bool used_up = rec->max_runs > 0 && rec->runs_counted >= rec->max_runs;
+
+    return c->kind == HEALTH_FAILED ? used_up || rec->pause_on_failure
+                                    : used_up && c->stall != HEALTH_REASON(NONE);
+}
+
 static int32_t event_of(const struct fsm *f, const struct notify_rule *rule,
                         const struct health_change *c) {
     const struct record_schedule *rec = &f->work->rec;
@@ -115,7 +124,8 @@ static int32_t event_of(const struct fsm *f, const struct notify_rule *rule,
         is_reminder(rule, c, fsm_failing_since_ms(c->broken_since_ms, rec->stalled_since_ms)))
         return FSM_NOTICE_STILL;
     if (!reported && (c->kind == HEALTH_FAILED || c->kind == HEALTH_STALL) &&
-        count_failures(rec, c->failures, c->stall != HEALTH_REASON(NONE)) >= rule->after)
+        (count_failures(rec, c->failures, c->stall != HEALTH_REASON(NONE)) >= rule->after ||
+         is_last_failure(rec, c)))
         events |= BIT(BROKEN);
     /* A rule may ask only for recoveries, so report one even if the failure was not reported. */
     if (!is_failing(c) && (reported || count_failures(rec, rec->consecutive_failures,

@@ -227,6 +227,12 @@ int follow_withdraw(struct fsm *f, int64_t after_s) {
         f, (struct follow_event){.seq = f->work->rec.seq, .withdrawn = true, .tick_s = after_s});
 }
 
+int follow_block(struct fsm *f) {
+    const struct follow_event e = {.seq = f->work->rec.seq, .blocks = true};
+
+    return is_followed(f, e.seq) ? note(f, e) : 0;
+}
+
 int follow_announce(struct fsm *f, int64_t tick_s) {
     const struct follow_event e = {
         .seq = f->work->rec.seq, .announces = true, .tick_s = tick_s, .last_tick_s = tick_s};
@@ -545,6 +551,10 @@ static int hear(struct fsm *f, struct apply *a, const struct schedule_links *l,
         r = follow_name(f, a, e->seq, &name);
         return r < 0 ? r : history_unfollow(f, a, name, e->tick_s);
     }
+    if (e->blocks)
+        return a->now_ms >= rule.start_ms && (rule.end_ms == 0 || a->now_ms < rule.end_ms)
+                   ? stall_upstream_blocked(f, a)
+                   : 0;
     if (e->last_tick_s * 1000 < rule.start_ms ||
         (rule.end_ms > 0 && e->tick_s * 1000 >= rule.end_ms))
         return 0; /* the tick is before this schedule's start or after its end */
@@ -558,7 +568,8 @@ static int tell(struct fsm *f, struct apply *a, uint64_t seq, const struct follo
     const struct schedule_links *l = links_of(f, seq);
     int r;
 
-    if (l->before_count == 1 ? !e->ends && !e->withdrawn && !e->announces : e->withdrawn)
+    if (l->before_count == 1 ? !e->ends && !e->withdrawn && !e->announces && !e->blocks
+                             : e->withdrawn)
         /* A schedule with one upstream ignores an event that only starts a tick. A schedule with
          * several ignores the withdrawal of skipped ticks. */
         return 0;

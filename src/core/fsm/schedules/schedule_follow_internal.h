@@ -22,6 +22,7 @@ struct schedule_links {
 struct follow_event {
     uint64_t seq;
     bool announces; /* the tick is due; only for stall checks (schedule_stall.c) */
+    bool blocks;    /* the schedule is failing and has no ticks; also only for stall checks */
     bool begins;    /* the schedule reports this tick for the first time */
     bool ends;      /* the tick has finished or was skipped */
     bool withdrawn; /* the skipped ticks after tick_s will be decided again */
@@ -100,6 +101,9 @@ int follow_withdraw(struct fsm *f, int64_t after_s) _must_check_;
 /* Queues an event that tells the dependents of the loaded schedule (f->work) that @tick_s is
  * due. */
 int follow_announce(struct fsm *f, int64_t tick_s) _must_check_;
+/* Queues an event that tells the dependents of the loaded schedule (f->work) that it is failing and
+ * has no ticks. */
+int follow_block(struct fsm *f) _must_check_;
 /* Delivers all queued events to the dependent schedules. Call this at the end of each command. */
 int follow_settle(struct fsm *f, struct apply *a) _must_check_;
 /* Drops all ticks for which the loaded schedule (f->work) is still waiting on its upstream

@@ -311,15 +311,17 @@ static int add_run(struct fsm *f, const struct fsm_run *run) {
     return pack_runs(f, &runs);
 }
 
-/* Returns the schedule's health after its newest run, @run, has finished. */
-static struct health_change change_by(const struct fsm *f, const struct fsm_run *run) {
+/* Returns the schedule's health after its newest run, @run, has finished. A run that skipped a busy
+ * worker (@is_partial) does not end a failure, because that worker may be the failing one. */
+static struct health_change change_by(const struct fsm *f, const struct fsm_run *run,
+                                      bool is_partial) {
     struct health_change c = health_unchanged(f, HEALTH_ENDED);
 
     c.run = run;
     if (run->state == S_FAILED) {
         c.kind = HEALTH_FAILED;
         c.broken_since_ms = c.failures++ == 0 ? MAX(run->ended_ms, (int64_t) 1) : c.broken_since_ms;
-    } else if (run->state == S_COMPLETED) {
+    } else if (run->state == S_COMPLETED && !is_partial) {
         c.kind = c.failures > 0 ? HEALTH_FIXED : HEALTH_ENDED;
         c.failures = c.missed = 0;
         c.broken_since_ms = 0;
@@ -344,6 +346,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     };
     struct fsm_run failed;
     struct health_change c;
+    bool is_partial = false;
     int r;
 
     if (f->feature_level < LEVEL)
@@ -356,7 +359,9 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     }
     if (r == 0)
         r = add_run(f, &run);
-    c = change_by(f, &run);
+    if (r == 0 && f->work->rec.on_each && f->work->rec.consecutive_failures > 0)
+        r = history_skipped_workers(f, a, end->first, &is_partial);
+    c = change_by(f, &run, is_partial);
     c.at_ms = a->now_ms;
     c.before_ms = health_last_failed(f, /* skip= */ 1, &failed) ? failed.ended_ms : 0;
     c.stall = stall_run_ended(f, a, &run, /* is_retry= */ false);

@@ -227,24 +227,42 @@ int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned prom
     return put_line(f, &rec, e);
 }
 
-int history_note_end(struct fsm *f, struct apply *a, const struct run_end *end) {
+/* Opens the line of the run whose first job is @first. Returns 0, STORE_NOT_FOUND or a negative
+ * error. */
+static int open_run_line(struct fsm *f, struct apply *a, uint64_t first, struct record_tick *rec,
+                         struct overlay_entry **ret_entry) {
     const struct record_schedule *s = &f->work->rec;
+
+    for (uint64_t i = s->next_ordinal; i > s->first_ordinal; i--) {
+        int r = open_line(f, a, i - 1, rec, ret_entry);
+
+        if (r < 0 || (rec->fired && !rec->waiting && rec->job_seq == first))
+            return r;
+    }
+    return STORE_NOT_FOUND;
+}
+
+int history_note_end(struct fsm *f, struct apply *a, const struct run_end *end) {
+    struct overlay_entry *e;
+    struct record_tick rec;
+    int r;
 
     if (f->feature_level < FSM_ISOLATION_LEVEL || end->count == 1 || end->bad == 0)
         return 0;
-    for (uint64_t i = s->next_ordinal; i > s->first_ordinal; i--) {
-        struct overlay_entry *e;
-        struct record_tick rec;
-        int r = open_line(f, a, i - 1, &rec, &e);
+    r = open_run_line(f, a, end->first, &rec, &e);
+    if (r != 0)
+        return MIN(r, 0);
+    rec.deciding_job_seq = end->failed > 0 ? end->failed : end->job_seq;
+    return put_line(f, &rec, e);
+}
 
-        if (r < 0)
-            return r;
-        if (rec.fired && !rec.waiting && rec.job_seq == end->first) {
-            rec.deciding_job_seq = end->failed > 0 ? end->failed : end->job_seq;
-            return put_line(f, &rec, e);
-        }
-    }
-    return 0;
+int history_skipped_workers(struct fsm *f, struct apply *a, uint64_t first, bool *ret) {
+    struct overlay_entry *e;
+    struct record_tick rec;
+    int r = open_run_line(f, a, first, &rec, &e);
+
+    *ret = r == 0 && rec.skipped_workers > 0;
+    return MIN(r, 0);
 }
 
 int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) {

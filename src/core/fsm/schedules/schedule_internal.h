@@ -196,6 +196,9 @@ int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) _must_c
 /* Stores the job that determined the outcome of the run @end in its line, if that line is still
  * stored. This is needed only for a run with several jobs that did not complete. */
 int history_note_end(struct fsm *f, struct apply *a, const struct run_end *end) _must_check_;
+/* Sets *ret to true if the run whose first job is @first skipped a busy worker. Sets it to false if
+ * the run's line is no longer stored. */
+int history_skipped_workers(struct fsm *f, struct apply *a, uint64_t first, bool *ret) _must_check_;
 int history_drop_all(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_each.c: ticks of f->work that create several jobs -------------------- */
@@ -330,6 +333,8 @@ int stall_alarm_changed(struct fsm *f, struct apply *a) _must_check_;
 int stall_ticks_withdrawn(struct fsm *f, struct apply *a) _must_check_;
 /* Notes that @tick_s is due in an upstream schedule. */
 int stall_tick_announced(struct fsm *f, struct apply *a, int64_t tick_s) _must_check_;
+/* Notes that an upstream schedule is failing and has no ticks to pass on. */
+int stall_upstream_blocked(struct fsm *f, struct apply *a) _must_check_;
 /* Notes that the tick @o is skipped because of the upstream schedule @by. */
 int stall_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *o,
                        uint64_t by) _must_check_;

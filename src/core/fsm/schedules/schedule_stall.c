@@ -16,6 +16,8 @@
 #define TICKS_WITHOUT_PROGRESS 4 /* the expected tick and three later ones */
 #define FAILED_ATTEMPTS 3
 #define UNSHARED_ROUNDS 3
+#define BACKLOG_TICKS 4 /* buffered ticks from which a schedule is not keeping up */
+#define BACKLOG_TICKS_RECOVERED 1
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 
 static bool is_enabled(const struct fsm *f) {
@@ -57,6 +59,23 @@ static int set_stall(struct fsm *f, struct apply *a, Chronos__V1__HealthReason r
 
     c.stall = reason;
     return (int32_t) reason == f->work->rec.stall ? 0 : schedule_health_set(f, a, &c);
+}
+
+/* Stalls the schedule for a cause that leaves it without due ticks. Its dependents then get no
+ * ticks either, so they must be told. */
+static int set_blocked(struct fsm *f, struct apply *a, Chronos__V1__HealthReason reason) {
+    int r = set_stall(f, a, reason);
+
+    return r < 0 ? r : follow_block(f);
+}
+
+/* Returns the number of buffered ticks, except manual ones and those that catch up on an outage. */
+static size_t count_backlog(const struct schedule_work *w) {
+    size_t count = 0;
+
+    for (size_t i = 0; i < w->waits_count; i++)
+        count += w->waits[i].cause == (int32_t) REASON(ON_TIME);
+    return count;
 }
 
 /* Counts a due tick. A stalled schedule can send a reminder, as a failing one does after a run. */
@@ -116,6 +135,10 @@ Chronos__V1__HealthReason stall_run_ended(struct fsm *f, const struct apply *a,
     /* These successes say nothing about the runs that are still open. */
     if (run->state == S_COMPLETED &&
         (is_retry ? w->open_count > 0 : w->rec.on_each && has_older_run(w, run->first_job)))
+        return stall;
+    if (run->state == S_COMPLETED &&
+        (stall != HEALTH_REASON(NONE) ? count_backlog(w) > BACKLOG_TICKS_RECOVERED
+                                      : count_backlog(w) >= BACKLOG_TICKS))
         return stall;
     restart(f, a);
     return HEALTH_REASON(NONE);
@@ -208,7 +231,17 @@ int stall_ticks_unshared(struct fsm *f, struct apply *a, uint32_t upstreams) {
     if (++rec->unshared_rounds < UNSHARED_ROUNDS)
         return 0;
     rec->expected_ticks++;
-    return set_stall(f, a, HEALTH_REASON(NO_SHARED_TICK));
+    return set_blocked(f, a, HEALTH_REASON(NO_SHARED_TICK));
+}
+
+int stall_upstream_blocked(struct fsm *f, struct apply *a) {
+    struct record_schedule *rec = &f->work->rec;
+
+    if (schedule_spec_of(rec->spec).when == (int32_t) RULE(ANY_FAILED) ||
+        f->work->view->runs_left == 0 || schedule_paused_at(f, rec, a->now_ms))
+        return 0;
+    rec->expected_ticks++;
+    return set_blocked(f, a, HEALTH_REASON(UPSTREAM));
 }
 
 /* ---- the check ------------------------------------------------------------------------------- */
@@ -217,6 +250,17 @@ struct check {
     int64_t now_ms, grace_ms;
     struct record_schedule_spec spec;
 };
+
+/* Returns true if the oldest open job waits for its queue's rate limit, which always lets it start
+ * eventually. */
+static bool is_rate_limited(const struct fsm *f, const struct apply *a) {
+    const struct fsm_job *j =
+        f->work->open_count > 0 ? seqmap_get(&f->jobs, f->work->open[0]) : NULL;
+    int64_t until_ms;
+
+    return j && j->state == S_PENDING && j->holds == 0 &&
+           fsm_queue_waits(f, j, a->now_ms, &until_ms) == FSM_QUEUE_RATE;
+}
 
 static bool is_paused(const struct fsm *f, const struct apply *a, int64_t since_ms) {
     const struct record_schedule *rec = &f->work->rec;
@@ -255,9 +299,13 @@ static int check_job(struct fsm *f, const struct check *c, const struct fsm_job 
 }
 
 /* Returns how long ticks may pass without a completed run. Runs that usually outlast the interval
- * are normal. */
-static int64_t allowed_ms(const struct record_schedule *rec, const struct check *c) {
-    return MAX(MAX(c->grace_ms, 2 * health_longest_ms(rec)),
+ * are normal. So is a wait for a concurrency limit, unless a hanging job makes it endless. */
+static int64_t allowed_ms(const struct fsm *f, const struct check *c) {
+    const struct record_schedule *rec = &f->work->rec;
+    const struct fsm_queue *q = bytesmap_get(&f->queues, rec->queue);
+    bool limited = q && (q->limits.max_running > 0 || q->limits.max_running_per_key > 0);
+
+    return MAX(MAX(MAX(c->grace_ms, limited ? GRACE_MS_MAX : 0), 2 * health_longest_ms(rec)),
                MAX(c->spec.finish_within_ms, c->spec.longer_than_ms));
 }
 
@@ -278,8 +326,9 @@ static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__Hea
         r = j ? check_job(f, c, j, ret) : 0;
     }
     if (*ret == HEALTH_REASON(NONE) && w->rec.expected_ticks >= TICKS_WITHOUT_PROGRESS &&
-        c->now_ms - w->rec.expected_ms >= allowed_ms(&w->rec, c))
-        *ret = HEALTH_REASON(NO_PROGRESS);
+        c->now_ms - w->rec.expected_ms >= allowed_ms(f, c))
+        *ret =
+            count_backlog(w) >= BACKLOG_TICKS ? HEALTH_REASON(WAITING) : HEALTH_REASON(NO_PROGRESS);
     return r;
 }
 
@@ -326,13 +375,15 @@ int stall_review(struct fsm *f, struct apply *a) {
         return 0;
     c.spec = schedule_spec_of(rec->spec);
     c.grace_ms = MAX(rec->expected_ticks > 1 ? GRACE_MS_MIN : GRACE_MS_MAX, c.spec.start_within_ms);
-    if (is_paused(f, a, rec->expected_ms))
+    if (is_paused(f, a, rec->expected_ms) || is_rate_limited(f, a))
         restart(f, a);
     else if (rec->awaits_upstream)
         reason = check_upstream(f, &c);
     else if (c.now_ms - rec->expected_ms >= c.grace_ms)
         r = check_own_runs(f, &c, &reason);
-    if (r == 0 && reason != HEALTH_REASON(NONE))
+    if (r == 0 && reason == HEALTH_REASON(CANNOT_FIRE))
+        r = set_blocked(f, a, reason);
+    else if (r == 0 && reason != HEALTH_REASON(NONE))
         r = set_stall(f, a, reason);
     arm(rec, &c);
     return r;

@@ -117,6 +117,21 @@ static void test_skip(void **state) {
     run(4, "w2");
 }
 
+/* Goal: a run that skipped the failing worker is not a recovery. */
+static void test_partial_run_does_not_recover(void **state) {
+    uint64_t s = hang_on_w2(P_(SKIP));
+
+    (void) state;
+    assert_int_equal(tick(s), 1);
+    finish(2, O(FAILED));
+    run(3, "w1");
+    assert_true(fsm_schedule_by_seq(x.f, s)->broken);
+    assert_int_equal(tick(s), 2);
+    run(4, "w1");
+    run(5, "w2");
+    assert_false(fsm_schedule_by_seq(x.f, s)->broken);
+}
+
 static void test_buffer_one(void **state) {
     uint64_t s = hang_on_w2(P_(BUFFER_ONE));
 
@@ -363,6 +378,7 @@ static void test_level_3_is_unchanged(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(test_skip),
+        TEST(test_partial_run_does_not_recover),
         TEST(test_buffer_one),
         TEST(test_buffer_all),
         TEST(test_cancel_other),

@@ -166,7 +166,10 @@ static void test_hanging_runs(void **state) {
             if ((j = fsm_job_find(x.f, newest_job())) && j->state == S(PENDING))
                 (void) start(j->seq);
         }
-        assert_health(s, NO_PROGRESS);
+        if (policy == P_(BUFFER_ALL))
+            assert_health(s, WAITING);
+        else
+            assert_health(s, NO_PROGRESS);
         assert_string_equal(sent(name), "F");
     }
 }
@@ -237,6 +240,78 @@ static void test_cannot_fire(void **state) {
     pass(HOUR);
     assert_health(s, NONE);
     assert_string_equal(sent("s"), "FR");
+}
+
+/* Goal: runs that succeed but fall further and further behind are reported once. */
+static void test_growing_backlog(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(BUFFER_ALL)});
+    uint64_t job = start(tick_in(s, MINUTE));
+
+    (void) state;
+    for (int i = 0; i < 10; i++) {
+        (void) tick_in(s, MINUTE);
+        (void) tick_in(s, MINUTE);
+        steps_end_job(&x, job, SUCCESS);
+        job = start(newest_job());
+    }
+    assert_health(s, WAITING);
+    assert_string_equal(sent("s"), "F");
+    while (fsm_schedule_by_seq(x.f, s)->buffered > 0) {
+        steps_end_job(&x, job, SUCCESS);
+        job = start(newest_job());
+    }
+    assert_string_equal(sent("s"), "FR");
+}
+
+static void limit_queue(uint32_t max_running, int64_t rate_period_ms) {
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+    body.name = pb_text("default");
+    body.fields = 1U << 3 | 1U << 7;
+    body.max_running = max_running;
+    body.rate_starts = rate_period_ms > 0;
+    body.rate_period_ms = rate_period_ms;
+    apply(COMMAND(SET_QUEUE, body, x.now_ms));
+}
+
+/* Goal: a rate limit is never a failure, and a concurrency limit only after 15 minutes. */
+static void test_queue_limits(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    uint64_t hog = steps_put(&x, &(struct put_args){.name = "hog"});
+
+    (void) state;
+    limit_queue(0, HOUR * 1000);
+    run(tick_in(s, MINUTE), SUCCESS);
+    for (int i = 0; i < 59; i++)
+        (void) tick_in(s, MINUTE);
+    limit_queue(1, 0);
+    run(newest_job(), SUCCESS);
+
+    (void) start(tick_in(hog, 1));
+    for (int i = 0; i < 15; i++)
+        (void) tick_in(s, MINUTE);
+    assert_string_equal(sent("s"), "");
+    (void) tick_in(s, MINUTE);
+    assert_health(s, NO_PROGRESS);
+}
+
+/* Goal: a threshold does not hide a failure after which the schedule stops. */
+static void test_last_failure_is_reported(void **state) {
+    uint64_t pauses = steps_put(&x, &(struct put_args){.name = "p", .pause_on_failure = true});
+    uint64_t twice = steps_put(&x, &(struct put_args){.name = "twice", .max_runs = 2});
+    uint64_t waits = steps_put(&x, &(struct put_args){.name = "waits", .max_runs = 1});
+
+    (void) state;
+    set_rule(3, 0, NULL);
+    run(tick_in(pauses, MINUTE), FAILURE);
+    assert_string_equal(sent("p"), "F");
+    run(tick_in(twice, MINUTE), FAILURE);
+    assert_string_equal(sent("twice"), "");
+    run(tick_in(twice, MINUTE), FAILURE);
+    assert_string_equal(sent("twice"), "F");
+    (void) tick_in(waits, MINUTE);
+    pass(15 * MINUTE);
+    assert_string_equal(sent("waits"), "F");
 }
 
 /* Goal: pauses, a cancellation and a later start deadline are deliberate. */
@@ -343,6 +418,7 @@ static void test_fan_in(void **state) {
     uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
     uint64_t b = steps_put(&x, &(struct put_args){.name = "b"});
     uint64_t d = steps_put(&x, &(struct put_args){.name = "d", .after = {"a", "b"}});
+    uint64_t e, last;
 
     (void) state;
     for (int hour = 1; hour <= 96; hour++) { /* hourly and daily */
@@ -353,11 +429,16 @@ static void test_fan_in(void **state) {
         run(newest_job(), SUCCESS);
     }
     assert_string_equal(sent("d"), "");
+    e = steps_put(&x, &(struct put_args){.name = "e", .after = {"d"}});
+    last = steps_put(&x, &(struct put_args){.name = "last", .after = {"e"}});
     for (int day = 0; day < 5; day++) {
         run(tick_in(a, 23 * HOUR), SUCCESS);
         run(tick_in(b, HOUR), SUCCESS);
     }
     assert_health(d, NO_SHARED_TICK);
+    assert_health(e, UPSTREAM);
+    assert_health(last, UPSTREAM);
+    assert_string_equal(sent("last"), "F");
     assert_string_equal(sent("d"), "F");
 }
 
@@ -449,6 +530,9 @@ int main(void) {
         TEST(test_missed_tick),
         TEST(test_cannot_fire),
         TEST(test_deliberate_causes),
+        TEST(test_growing_backlog),
+        TEST(test_queue_limits),
+        TEST(test_last_failure_is_reported),
         cmocka_unit_test_teardown(test_not_below_level_4, tear_down),
         TEST(test_failed_upstream),
         TEST(test_slow_stalled_and_paused_upstream),
