@@ -43,7 +43,8 @@ static const char *stale_part(struct replica *r) {
         return "the flow control of its proposals";
     if (r->forwards.inbox_count > 0)
         return "forwarded proposals";
-    if (r->figures.count > 0)
+    /* A quarantined node remains the Raft leader until it has transferred leadership. */
+    if (r->figures.count > 0 && raft_role(r->raft) != RAFT_LEADER)
         return "the timing of uncommitted entries";
     if (r->fsm->tally.term != 0)
         return "the term whose jobs it counts";
