@@ -287,6 +287,45 @@ static void drain_to_leader(struct replica *r, struct proposal_list *queue, uint
     }
 }
 
+#define CONFIRMED_NS (500 * NS_PER_MS) /* how long a read barrier vouches for the local state */
+
+static void on_confirmed(void *arg, enum replica_status status, uint64_t index) {
+    struct replica *r = arg;
+
+    (void) index;
+    r->proposals.confirming = false;
+    if (status == REPLICA_OK)
+        r->proposals.confirmed_at = r->now;
+    r->wants_turn = true;
+}
+
+/* Rejects the anonymous proposals in the channel if authentication is on. Returns false if the
+ * channel must wait, because this node may have missed the entry that enabled it. */
+static bool screen_anonymous(struct replica *r) {
+    const struct replica_proposed never = {.status = REPLICA_NO_LEADER};
+    const bool requires_tokens = fsm_access(r->fsm) == FSM_ACCESS_TOKENS;
+    struct proposals *ps = &r->proposals;
+    uint64_t age_ns =
+        ps->confirmed_at.ns == 0 ? UINT64_MAX : mono_diff_ns(r->now, ps->confirmed_at);
+    bool found = false;
+
+    if (!requires_tokens && (replica_leads(r) || age_ns < CONFIRMED_NS / 2))
+        return true;
+    for (struct proposal *p = ps->client.head, *next; p; p = next) {
+        next = p->next;
+        if (!(p->flags & REPLICA_ANONYMOUS) || p->maybe_taken)
+            continue;
+        if (requires_tokens)
+            proposal_answer(r, p, &never);
+        else
+            found = true;
+    }
+    /* The confirmation is renewed before it expires, so that a busy follower never waits. */
+    if (found && !ps->confirming)
+        ps->confirming = replica_read(r, MONO_NEVER, on_confirmed, r) == 0;
+    return !found || age_ns < CONFIRMED_NS;
+}
+
 void proposals_drain(struct replica *r) {
     struct proposals *ps = &r->proposals;
     uint64_t leader = raft_leader(r->raft);
@@ -299,10 +338,12 @@ void proposals_drain(struct replica *r) {
         drain_as_leader(r, &ps->internal);
         if (disk_space_is_short(r))
             drop_without_room(r);
-        drain_as_leader(r, &ps->client);
+        if (screen_anonymous(r))
+            drain_as_leader(r, &ps->client);
     } else if (leader != 0) {
         drain_to_leader(r, &ps->internal, leader);
-        drain_to_leader(r, &ps->client, leader);
+        if (screen_anonymous(r))
+            drain_to_leader(r, &ps->client, leader);
     }
 }
 

@@ -140,6 +140,10 @@ enum replica_propose_flags {
      * answered with REPLICA_NO_LEADER, without a deadline. Only with REPLICA_INTERNAL and
      * MONO_NEVER, while this node leads. */
     REPLICA_OWN_TERM = 1 << 2,
+    /* The client was admitted because authentication is off in the local state, which may be stale.
+     * The command waits in the channel until that state is known to be current. If authentication
+     * is then on, the result is REPLICA_NO_LEADER. */
+    REPLICA_ANONYMOUS = 1 << 3,
 };
 
 /* Propose an encoded LogCommand (core/fsm/command.h command_encode), on any node. Consumes the

@@ -73,6 +73,9 @@ struct proposals {
     uint64_t next_origin;
     size_t forwarded; /* in state FORWARDED */
     bool raft_full;   /* do not try again before something commits */
+    /* For REPLICA_ANONYMOUS: */
+    bool confirming;          /* a read barrier is pending */
+    struct mono confirmed_at; /* when the last one succeeded, or 0 */
 };
 
 /* ---- proposals of other nodes (forwards.c) --------------------------------------------------- */

@@ -92,13 +92,6 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     (void) index;
     if (!api_resume(call))
         return;
-    /* Without authentication, the barrier must not change the error of a write. */
-    if ((status == REPLICA_NO_LEADER || status == REPLICA_UNKNOWN) &&
-        call->served->method->access == STATUS_WRITE &&
-        fsm_access(replica_fsm(call->api->replica)) != FSM_ACCESS_TOKENS) {
-        api_fail_status(call, STATUS_WRITE, REPLICA_NO_LEADER);
-        return;
-    }
     if (status != REPLICA_OK) {
         api_fail_status(call, STATUS_READ, status);
         return;
@@ -423,12 +416,8 @@ static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
         api_fail_status(call, STATUS_READ, status);
         return;
     }
-    if (access_is_outdated(call)) {
-        api_fail_because(
-            call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
-            "this node has just learned that the cluster requires a token; safe to retry");
+    if (access_reject_if_outdated(call))
         return;
-    }
     call->index = index;
     if (call->kept) {
         request = api_decode(call, read_state);
@@ -462,6 +451,8 @@ static void on_proposed(void *arg, const struct replica_proposed *res) {
 
     if (!api_resume(call))
         return;
+    if (res->status == REPLICA_NO_LEADER && access_reject_if_outdated(call))
+        return;
     if (res->status != REPLICA_OK)
         api_fail_status(call, STATUS_WRITE, res->status);
     else
@@ -474,6 +465,7 @@ void api_propose_encoded(struct api_call *call, struct bytes *command, unsigned 
 
     ASSERT(call->served->method->access == STATUS_WRITE);
     call->then.proposed = then;
+    flags |= access_is_anonymous(call) ? REPLICA_ANONYMOUS : 0;
     r = replica_propose(call->api->replica, command, flags, call->deadline, on_proposed,
                         api_wait(call));
     if (r != 0)

@@ -258,7 +258,8 @@ def test_rolling_restart(c):
 
 
 def test_transfer_pause(c):
-    w = Cluster(3, workers=False)
+    # A transfer is abandoned after one election timeout, which a busy machine could otherwise exceed.
+    w = Cluster(3, workers=False, flags=("--cluster.raft.election_timeout", "2s"))
     callers = [Caller(w, i) for i in range(4)]
     pauses = []
     try:

@@ -278,8 +278,8 @@ def test_enabled_before_a_crash(c):
         read = pool.submit(code, client.list_page)
         first.start()
         crashed.start()
-        c.check("it rejects a write that waited for a leader", write.result() != grpc.StatusCode.OK)
-        c.check("it rejects a read that waited for a leader", read.result() != grpc.StatusCode.OK)
+        c.equal("it rejects a write that waited for a leader", write.result(), DENIED)
+        c.equal("it rejects a read that waited for a leader", read.result(), DENIED)
     c.check("it then requires a token", checks.wait_for(lambda: code(client.list_page) == DENIED, 10))
 
 

@@ -22,6 +22,7 @@
 #define ASK_MS 3000
 #define HEADER "authorization"
 #define SCHEME "Bearer "
+#define TOKEN_REQUIRED "this cluster requires a token; run \"chronos login\" or set CHRONOS_TOKEN"
 
 struct access {
     struct token_hasher *hasher; /* owned */
@@ -230,16 +231,6 @@ static const char *shown(const struct api_call *call) {
     return rpc_call_metadata(call->rpc, HEADER);
 }
 
-/* Returns true if a write must wait until the local state is current, because authentication may
- * have been enabled while this node was down or cut off. Reads are checked after their barrier. */
-static bool may_have_missed_enabling(const struct api_call *call) {
-    const struct api *a = call->api;
-
-    return call->served->method->access == STATUS_WRITE && !call->is_fresh &&
-           !replica_leads(a->replica) &&
-           mono_diff_ns((struct mono){uv_hrtime()}, a->access->confirmed) > FRESH_NS;
-}
-
 enum access_verdict access_check(struct api_call *call) {
     const struct api_method *m = call->served->method;
     struct api *a = call->api;
@@ -252,7 +243,7 @@ enum access_verdict access_check(struct api_call *call) {
         return ACCESS_YES;
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
         if (!a->closing)
-            return may_have_missed_enabling(call) ? ACCESS_ASK : ACCESS_YES;
+            return ACCESS_YES;
         api_fail_because(
             call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
             "this cluster is still initializing and will require a token; retry shortly");
@@ -263,8 +254,7 @@ enum access_verdict access_check(struct api_call *call) {
     if (call->is_machine)
         return ACCESS_YES;
     if (!text) {
-        api_fail(call, RPC_UNAUTHENTICATED,
-                 "this cluster requires a token; run \"chronos login\" or set CHRONOS_TOKEN");
+        api_fail(call, RPC_UNAUTHENTICATED, TOKEN_REQUIRED);
         return ACCESS_NO;
     }
     now = (struct mono){uv_hrtime()};
@@ -432,7 +422,15 @@ void access_on_events(struct api *a) {
         access_tick(a, replica_now(a->replica));
 }
 
-bool access_is_outdated(const struct api_call *call) {
+bool access_is_anonymous(const struct api_call *call) {
     return call->served->method->right != API_ANYBODY && call->token_id[0] == '\0' &&
-           !call->is_machine && fsm_access(replica_fsm(call->api->replica)) == FSM_ACCESS_TOKENS;
+           !call->is_machine;
+}
+
+bool access_reject_if_outdated(struct api_call *call) {
+    if (!access_is_anonymous(call) ||
+        fsm_access(replica_fsm(call->api->replica)) != FSM_ACCESS_TOKENS)
+        return false;
+    api_fail(call, RPC_UNAUTHENTICATED, TOKEN_REQUIRED);
+    return true;
 }

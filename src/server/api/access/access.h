@@ -58,8 +58,11 @@ void access_confirm(struct api *a, struct mono since);
 void access_tick(struct api *a, struct mono now);
 /* Does the same without delay if authentication has just been enabled. */
 void access_on_events(struct api *a);
-/* Returns true if @call was admitted without authentication, and the cluster now requires it. */
-bool access_is_outdated(const struct api_call *call);
+/* Returns true if @call was admitted only because authentication was off. */
+bool access_is_anonymous(const struct api_call *call);
+/* Fails an anonymous call and returns true if the node has since learned that authentication is on.
+ */
+bool access_reject_if_outdated(struct api_call *call);
 
 /* ---- scope checks for handlers that return many objects (access_scope.c) --------------------- */
 

@@ -4,6 +4,7 @@
  * from it with its code and words. Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "server/api/access/access.h"
 #include "server/api/access/audit.h"
 #include "core/controllers/drain.h"
 #include "base/hex.h"
@@ -69,6 +70,9 @@ static void change(struct api_call *call, const struct replica_change *asked) {
     char id[24];
     int r;
 
+    /* Authentication may have been enabled while this node was down or cut off. */
+    if (access_is_anonymous(call) && !replica_leads(call->api->replica) && api_look_again(call))
+        return;
     if (audit_caller(call, &caller)) {
         (void) snprintf(id, sizeof(id), "%" PRIu64, c.id);
         caller.pb.object = id;
