@@ -43,8 +43,7 @@ static int move_up(int *fd) {
 static int write_program(int data_fd) {
     int fd =
         openat(data_fd, PROGRAM_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0700);
-    int r = fd < 0 ? -errno
-                   : files_write_all(fd, keeper_image, (size_t) (keeper_image_end - keeper_image));
+    int r = fd < 0 ? -errno : files_write_all(fd, keeper_image, keeper_image_bytes());
 
     if (fd >= 0)
         (void) close(fd);
@@ -64,7 +63,7 @@ static int write_memory(struct keepers *k) {
         fd = memfd_create(KEEPER_NAME, MFD_CLOEXEC);
     if (fd < 0)
         return -errno;
-    r = files_write_all(fd, keeper_image, (size_t) (keeper_image_end - keeper_image));
+    r = files_write_all(fd, keeper_image, keeper_image_bytes());
     /* A file that is open for writing cannot be executed. */
     (void) snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
     k->image_fd = open(path, O_RDONLY | O_CLOEXEC);

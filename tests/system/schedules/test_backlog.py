@@ -95,7 +95,8 @@ def test_partly_backfilled_range(c, w):
     c.require("ticks are skipped", checks.wait_for(lambda: any(t["count"] >= 4 for t in missed(w, "fast")), 20, 0.5))
     first = missed(w, "fast")[-1]["tick_ms"]
     for offset in (0, 2000):
-        bounds = (datetime.datetime.fromtimestamp((first + offset + ms) / 1000, datetime.timezone.utc) for ms in (0, 1000))
+        bounds = (datetime.datetime.fromtimestamp((first + offset + ms) / 1000, datetime.timezone.utc)
+                  for ms in (0, 1000))
         must(w, "schedule backfill fast --ignore-overlap --from {:%FT%TZ} --until {:%FT%TZ}".format(*bounds))
     line = missed(w, "fast")[-1]
     c.equal("the line starts at the first tick that never ran, and does not count the third tick",

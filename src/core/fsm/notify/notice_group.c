@@ -144,7 +144,7 @@ int notice_join_group(struct fsm *f, struct record_notice *group, const struct r
                                          .term_signal = x->term_signal,
                                          .message = text_cut(x->message, MEMBER_TEXT_BYTES_MAX),
                                          .worker = x->worker,
-                                         .host = x->worker.len > 0 ? (struct slice){0} : x->host,
+                                         .host = x->worker.len > 0 ? slice_of(NULL, 0) : x->host,
                                          .alarm = x->alarm,
                                          .alarm_subject = x->alarm_subject};
     int r = record_encode(&record_shape_notice, &member, &f->encode);
