@@ -53,11 +53,11 @@ static void check_count(const struct fsm *f, const struct apply *a, const struct
 static int create(struct fsm *f, struct apply *a, const struct admission *x, struct each *e,
                   struct fsm_result *res) {
     size_t count = e ? MAX(e->count, 1UL) : 1;
-    struct after_wants from_spec, *after;
+    /* cppcheck-suppress uninitvar; with a count of 0, no other field is read */
+    struct after_wants from_spec, *after = x->after ? x->after : &from_spec;
     int r = 0;
 
     from_spec.count = 0;
-    after = x->after ? x->after : &from_spec;
     if (!x->after && !x->run_of)
         r = after_read(f, a, x->job.spec, count, after, res);
     if (r < 0 || res->code != FSM_OK)
