@@ -198,13 +198,18 @@ static uint64_t left(const struct model_schedule *s) {
     return s->max_runs == 0 ? UINT64_MAX : used < s->max_runs ? s->max_runs - used : 0;
 }
 
-/* A clock ahead has passed the end of its pause. Nodes show the pause again when the schedule next
- * changes. Promises change it at times that the model does not follow; its ticks are compared all
- * the same. */
+/* Returns true if deadlines or stall checks can rewrite a schedule's record at times that the model
+ * does not predict. */
+static bool has_unmodelled_writes(const struct schedule_model *m) {
+    return sim_has(m->world, SIM_PROMISES) || m->level >= MODEL_STALL_LEVEL;
+}
+
+/* Returns true if a clock that was ahead has ended the pause @p too early. Nodes restore the pause
+ * when they next write the schedule's record. The schedule's ticks are still compared. */
 static bool pause_is_unsure(const struct schedule_model *m, const struct model_pause *p) {
     int64_t end_ms = p->on ? p->until_ms : p->ran_out ? p->resumed_ms : 0;
 
-    return sim_has(m->world, SIM_PROMISES) && m->now_ms < end_ms && end_ms <= m->latest_ms;
+    return has_unmodelled_writes(m) && m->now_ms < end_ms && end_ms <= m->latest_ms;
 }
 
 /* Somebody lifted its pause while the clock was ahead. The next change of the schedule moves that
@@ -215,7 +220,7 @@ static void follow_resume(struct schedule_model *m, struct sim_node *n, struct m
     struct model_pause *p = &s->pause;
     struct world *w = m->world;
 
-    if (!sim_has(w, SIM_PROMISES) || p->resumed_ms <= m->now_ms || (p->ran_out && !p->on))
+    if (!has_unmodelled_writes(m) || p->resumed_ms <= m->now_ms || (p->ran_out && !p->on))
         return;
     arena_clear(&w->arena);
     if (fsm_read_schedule(replica_fsm(n->replica), s->seq, &w->arena, &rec) != 0 ||
