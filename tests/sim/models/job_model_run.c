@@ -123,7 +123,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
 
     if (from == JM_STATE(PENDING) && to != from && !jm_is_held(j))
         leave_line(m, j);
-    if (from == JM_STATE(RUNNING) && to != from && jm_at_slot_limit(m, j->worker, j))
+    /* Together with assignments that were only planned, this job may have reached the limit. */
+    if (from == JM_STATE(RUNNING) && to != from && (j->schedule_seq > 0 || j->retry_of > 0))
         j->worker->limit_index = m->index;
     if (from == JM_STATE(RUNNING) && to != from)
         j->worker->running--;
