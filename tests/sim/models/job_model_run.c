@@ -202,6 +202,14 @@ struct jm_job *jm_create(struct job_model *m, const struct jm_job *template,
 
 /* ---- assignments ----------------------------------------------------------------------------- */
 
+/* Returns true if @w could already run such a job at the entry @known. A later registration may
+ * have added users or resource limits. */
+static bool was_capable(const struct jm_worker *w, const struct jm_wants *wants, uint64_t known) {
+    return jm_is_capable(w, wants) &&
+           (w->registered_index <= known ||
+            !(wants->user[0] || wants->memory || wants->cpus || wants->tasks));
+}
+
 /* J20: who waits and comes first in its queue starts first. The leader has chosen @j when it knew
  * all up to where its term began, @j came to wait and @tried it in vain. Who waited by then had to
  * be chosen before, unless it was on its way in an earlier plan of this leader: that one is
@@ -216,7 +224,7 @@ static void check_order(struct job_model *m, const struct jm_job *j, const struc
 
     for (const struct jm_job *p = m->waiting; p; p = p->next)
         if (p->updated_index <= known && p->last_try <= known && jm_goes_before(m, p, j, known) &&
-            !jm_refused_by(p, w) && jm_is_capable(w, &p->spec.wants) &&
+            !jm_refused_by(p, w) && was_capable(w, &p->spec.wants, known) &&
             !jm_maybe_at_slot_limit(m, w, p, known))
             jm_wrong(m, "job %llu starts before job %llu, which waits for longer",
                      (unsigned long long) j->seq, (unsigned long long) p->seq);
