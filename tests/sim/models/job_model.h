@@ -206,8 +206,9 @@ struct jm_worker {
     char id[FSM_WORKER_NAME_BYTES_MAX + 1];
     uint64_t incarnation, node_id, registered_index, hello, directory, start;
     uint32_t slots, running;
-    uint64_t limit_index; /* the last entry before which a slot limit may have applied here */
-    bool lost, draining;  /* draining: itself, not its node */
+    uint64_t described_index; /* the last entry that set its capabilities */
+    uint64_t limit_index;     /* the last entry before which a slot limit may have applied here */
+    bool lost, draining;      /* draining: itself, not its node */
     int64_t drain_until_ms;
     bool tells_gone;  /* it knows what it has begun */
     bool old_process; /* of a host whose id another has now */

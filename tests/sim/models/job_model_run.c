@@ -206,7 +206,7 @@ struct jm_job *jm_create(struct job_model *m, const struct jm_job *template,
  * have added users or resource limits. */
 static bool was_capable(const struct jm_worker *w, const struct jm_wants *wants, uint64_t known) {
     return jm_is_capable(w, wants) &&
-           (w->registered_index <= known ||
+           (w->described_index <= known ||
             !(wants->user[0] || wants->memory || wants->cpus || wants->tasks));
 }
 

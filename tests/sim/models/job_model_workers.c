@@ -236,6 +236,7 @@ static void describe(struct job_model *m, struct jm_worker *w,
     w->tells_gone = x->tells_gone;
     ASSERT(strlen(x->abilities) < sizeof(w->abilities));
     (void) snprintf(w->abilities, sizeof(w->abilities), "%s", x->abilities);
+    w->described_index = m->index;
     m->workers_changed_index = m->index;
 }
 
