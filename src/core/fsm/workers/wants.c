@@ -53,10 +53,18 @@ static struct slice only_worker(const struct record_job_spec *w) {
         return w->host;
     memcpy(text, w->require.data, w->require.len);
     text[w->require.len] = '\0';
-    while (require_next(&r, &t, NULL) == 0)
-        if (t.kind == REQUIRE_IN && slice_is(t.key, "worker") &&
+    /* Parsing all terms of a batch of long selectors would stall the event loop. */
+    for (const char *p = text; (p = strstr(p, "worker")); p++) {
+        const char *before = p;
+
+        while (before > text && (before[-1] == ' ' || before[-1] == '\t'))
+            before--;
+        r.at = (size_t) (p - text);
+        if ((before == text || before[-1] == ',') && require_next(&r, &t, NULL) == 0 &&
+            t.kind == REQUIRE_IN && slice_is(t.key, "worker") &&
             !memchr(t.values.data, ',', t.values.len))
             return slice_of(w->require.data + ((const char *) t.values.data - text), t.values.len);
+    }
     return w->host;
 }
 
