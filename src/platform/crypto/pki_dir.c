@@ -35,21 +35,28 @@ static int read_all(int fd, char **ret) {
     return 0;
 }
 
+int pki_check_key_mode(const char *path, struct errtext *reterr) {
+    struct stat st;
+
+    if (stat(path, &st) < 0 || (st.st_mode & (S_IWGRP | S_IXGRP | S_IRWXO)) == 0)
+        return 0;
+    errtext_set(reterr,
+                "%.300s: other users can access this private key (mode %04o); run chmod 600 on "
+                "it, or chmod 640 if its group must read it",
+                path, (unsigned) (st.st_mode & 07777));
+    return ERR_CONFIG;
+}
+
 int pki_dir_read(const char *dir, const char *name, char **ret, struct errtext *reterr) {
     char path[PATH_MAX];
-    struct stat st;
     int fd, r;
 
     (void) snprintf(path, sizeof(path), "%s/%s", dir, name);
+    if (is_key(name) && pki_check_key_mode(path, reterr) < 0)
+        return ERR_CONFIG;
     fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return errno == ENOENT ? PKI_DIR_NONE : fail(reterr, errno, "cannot read", path);
-    if (is_key(name) && fstat(fd, &st) == 0 && (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
-        (void) close(fd);
-        errtext_set(reterr, "%.300s: other users can access this private key; run chmod 600 on it",
-                    path);
-        return ERR_CONFIG;
-    }
     r = read_all(fd, ret);
     (void) close(fd);
     return r < 0 ? fail(reterr, -r, "cannot read", path) : 0;

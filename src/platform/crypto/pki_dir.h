@@ -5,8 +5,8 @@
  *   machine.crt  this machine's certificate, followed by the CA's
  *   machine.key  this machine's private key
  *
- * All files have mode 0600, and a key that other users can access is rejected. Files are replaced
- * atomically. All functions block. Thread: any. */
+ * All files are written with mode 0600 and replaced atomically. All functions block.
+ * Thread: any. */
 #pragma once
 
 #include "base/err.h"
@@ -16,6 +16,11 @@
 #define PKI_CA_KEY "ca.key"
 #define PKI_CERT "machine.crt"
 #define PKI_KEY "machine.key"
+
+/* Checks the permissions of the private key file @path. The group may read the file, as it can for
+ * systemd credentials and Kubernetes secrets. Returns 0, also if the file does not exist, or
+ * ERR_CONFIG with *reterr. */
+int pki_check_key_mode(const char *path, struct errtext *reterr) _must_check_;
 
 enum { PKI_DIR_NONE = 1 };
 /* Reads DIR/NAME into *ret; release it with cert_free(). Returns 0, PKI_DIR_NONE if the file does

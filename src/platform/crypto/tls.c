@@ -1,5 +1,7 @@
 #include "platform/crypto/tls.h"
 
+#include "platform/crypto/pki_dir.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
 #include <limits.h>
@@ -76,14 +78,8 @@ static int refuse(struct errtext *e, const char *what, const char *file) {
 }
 
 static int load_key(SSL_CTX *ssl, const char *file, struct errtext *e) {
-    struct stat st;
-
-    if (stat(file, &st) == 0 && (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
-        errtext_set(e,
-                    "tls.key %.200s: other users can access this private key; run chmod 600 on it",
-                    file);
+    if (pki_check_key_mode(file, e) < 0)
         return ERR_CONFIG;
-    }
     if (SSL_CTX_use_PrivateKey_file(ssl, file, SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(ssl) != 1)
         return refuse(e, "tls.key", file);

@@ -15,7 +15,7 @@ struct tls;
 struct tls_options {
     bool is_server;
     const char *cert; /* PEM file with the chain; optional for a client */
-    const char *key;  /* PEM file; rejected if other users can access it */
+    const char *key;  /* PEM file; its mode must pass pki_check_key_mode() */
     /* PEM file of trusted CAs. A server without one requests no client certificate. */
     const char *ca;
     bool ca_optional; /* server: also accept clients without a certificate */

@@ -193,7 +193,7 @@ static void test_bad_requests(void **state) {
     authority_done(&a);
 }
 
-/* Goal: keys have mode 0600 and count only with it; a second look finds the same key. */
+/* Goal: a key is created once, with mode 0600, and is rejected if every user can read it. */
 static void test_files(void **state) {
     char dir[] = "/tmp/chronos-pki-XXXXXX", path[96], pki[64];
     _cleanup_(cert_freep) char *key = NULL, *again = NULL, *text = NULL;
@@ -211,6 +211,9 @@ static void test_files(void **state) {
     assert_int_equal(stat(path, &st), 0);
     assert_int_equal(st.st_mode & 0777, 0600);
     assert_int_equal(chmod(path, 0640), 0);
+    again = cert_free(again);
+    assert_int_equal(pki_dir_read(pki, PKI_KEY, &again, &why), 0);
+    assert_int_equal(chmod(path, 0644), 0);
     assert_int_equal(pki_dir_read(pki, PKI_KEY, &text, &why), ERR_CONFIG);
     assert_non_null(strstr(why.s, "chmod 600"));
     assert_int_equal(pki_dir_write(pki, PKI_KEY, "other", &why), 0); /* replaced, with its mode */

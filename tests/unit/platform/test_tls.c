@@ -189,8 +189,14 @@ static void test_rules(void **state) {
     server.key = g.key;
     assert_false(meets(&nobody, &server, "127.0.0.1", &why));
     assert_non_null(strstr(why.s, "key values mismatch"));
-    assert_int_equal(chmod(f.key, 0640), 0);
     server.key = f.key;
+    assert_int_equal(chmod(f.key, 0440), 0);
+    assert_true(meets(&nobody, &server, "127.0.0.1", &why));
+    assert_int_equal(chmod(f.key, 0640), 0);
+    assert_true(meets(&nobody, &server, "127.0.0.1", &why));
+    assert_int_equal(chmod(f.key, 0660), 0);
+    assert_false(meets(&nobody, &server, "127.0.0.1", &why));
+    assert_int_equal(chmod(f.key, 0604), 0);
     assert_false(meets(&nobody, &server, "127.0.0.1", &why));
     assert_non_null(strstr(why.s, "other users can access"));
     server.cert = f.key;
