@@ -1,6 +1,7 @@
 #include "worker/session.h"
 
 #include "base/arena.h"
+#include "common/client/node_dir.h"
 #include "platform/os/clock.h"
 #include "platform/crypto/token.h"
 
@@ -16,6 +17,12 @@
 #define ARENA_BYTES_MAX (64U << 20)
 #define HEARTBEAT_MS_MIN 20
 #define HEARTBEAT_MS_MAX 60000
+/* Failed connections are logged once the worker has been disconnected this long, so that a failover
+ * causes no warnings. Each address is then logged once per interval. */
+#define WARN_AFTER_MS 2000
+#define WARN_INTERVAL_MS 60000
+
+STATIC_ASSERT(SESSION_ADDRESSES_MAX <= 64, "session.warned has one bit per address");
 
 struct session {
     uv_loop_t *loop;
@@ -30,6 +37,9 @@ struct session {
     struct rpc_client *client;   /* owned */
     struct rpc_channel *channel; /* owned; replaced at each connect */
     const char *token_file;      /* borrowed; NULL: none */
+    const char *node_dir;        /* borrowed; NULL: none */
+    uint64_t warned;             /* the addresses whose failure was logged in this interval */
+    struct mono warn_from;       /* the start of this interval */
     struct rpc_stream *stream;   /* borrowed from the client until on_end */
     struct rng rng;
     struct lease lease;
@@ -106,6 +116,25 @@ uint64_t session_delay_ms(struct rng *rng, uint64_t backoff_ms, unsigned taken) 
     return rng_range(rng, backoff_ms / 2, backoff_ms);
 }
 
+static void begin_warnings(struct session *s, uint64_t delay_ms) {
+    s->warned = 0;
+    s->warn_from = mono_add_ms(clock_boot(), delay_ms);
+}
+
+static void log_failure(struct session *s, const char *why) {
+    const char *node = s->addresses[s->address_index];
+    uint64_t bit = UINT64_C(1) << s->address_index;
+
+    if (mono_reached(clock_boot(), mono_add_ms(s->warn_from, WARN_INTERVAL_MS)))
+        begin_warnings(s, 0);
+    if (s->warned & bit || !mono_reached(clock_boot(), s->warn_from)) {
+        log_debug(s->log, "cannot establish a session", "node=%s why=\"%s\"", node, why);
+        return;
+    }
+    s->warned |= bit;
+    log_warn(s->log, "cannot connect to the node; retrying", "node=%s why=\"%s\"", node, why);
+}
+
 /* End the present stream if there is one, and wait before the next. The channel goes at the next
  * connect: this may run inside one of its callbacks. */
 static void leave(struct session *s, const char *why) {
@@ -114,12 +143,13 @@ static void leave(struct session *s, const char *why) {
     uint64_t delay = session_delay_ms(&s->rng, s->backoff_ms, s->taken);
 
     ASSERT(s->state != SESSION_STOPPING);
-    if (active)
+    if (active) {
         log_info(s->log, "lost the connection to the node", "node=%s why=\"%s\"",
                  s->addresses[s->address_index], why);
-    else
-        log_debug(s->log, "cannot establish a session", "node=%s why=\"%s\"",
-                  s->addresses[s->address_index], why);
+        begin_warnings(s, WARN_AFTER_MS);
+    } else {
+        log_failure(s, why);
+    }
     set_state(s, SESSION_BACKOFF);
     lease_drop_pending(&s->lease);
     if (s->taken == 0)
@@ -342,6 +372,22 @@ static int read_token(struct session *s) {
     return r;
 }
 
+static void follow_local_node(struct session *s) {
+    char address[SESSION_ADDRESS_BYTES_MAX], *copy;
+
+    if (!s->node_dir || s->address_index != 0 ||
+        !node_dir_address(s->node_dir, address, sizeof(address)) ||
+        strcmp(address, s->addresses[0]) == 0)
+        return;
+    copy = strdup(address);
+    if (!copy)
+        return; /* the next connection tries again */
+    log_info(s->log, "the local node has a new address", "node=%s was=%s", copy, s->addresses[0]);
+    free(s->addresses[0]);
+    s->addresses[0] = copy;
+    s->warned &= ~UINT64_C(1);
+}
+
 static int open_stream(struct session *s) {
     static const struct rpc_stream_callbacks callbacks = {
         .on_message = on_message, .on_end = on_end, .on_writable = on_stream_writable};
@@ -349,6 +395,7 @@ static int open_stream(struct session *s) {
     int r;
 
     s->channel = rpc_channel_free(s->channel);
+    follow_local_node(s);
     r = read_token(s);
     if (r < 0)
         return r;
@@ -409,8 +456,13 @@ void session_set_token_file(struct session *s, const char *path) {
     s->token_file = path;
 }
 
+void session_set_node_dir(struct session *s, const char *dir) {
+    s->node_dir = dir;
+}
+
 void session_start(struct session *s) {
     ASSERT(s->state == SESSION_DISCONNECTED);
+    begin_warnings(s, WARN_AFTER_MS);
     connect_now(s);
 }
 

@@ -74,6 +74,9 @@ struct session *session_free(struct session *s);
 /* Its first line is the token that each new stream shows; there need not be such a file yet.
  * Borrowed for life. Without it CHRONOS_TOKEN counts. */
 void session_set_token_file(struct session *s, const char *path);
+/* Makes the first address follow the local node whose data directory is @dir: it is read again
+ * before each connection to it. @dir is borrowed for the life of the session, and may be NULL. */
+void session_set_node_dir(struct session *s, const char *dir);
 void session_start(struct session *s);
 /* Half-close and cancel the stream; nothing is called back afterwards. */
 void session_stop(struct session *s);

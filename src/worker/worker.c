@@ -544,6 +544,7 @@ int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **
              reports_count(&w->reports));
     warn_unknown_users(w);
     session_set_token_file(w->session, o->token_file);
+    session_set_node_dir(w->session, o->node_dir);
     session_start(w->session);
     *ret = w;
     return 0;

@@ -5,6 +5,7 @@
 #include "base/units.h"
 #include "platform/os/log_sink.h"
 #include "common/client/node_dir.h"
+#include "common/config/config.h"
 #include "platform/os/notify.h"
 #include "worker/certificate.h"
 #include "worker/session.h"
@@ -27,7 +28,7 @@
 struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
-    const char *token_file;
+    const char *token_file, *config;
     uint64_t slots, drain_ms, output_keep;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
     bool keep_jobs, no_new_privileges, die_with_parent;
@@ -86,7 +87,7 @@ static int take_token(struct main_options *o, const struct worker_values *v, str
     return add_nodes(o, o->token_nodes, e);
 }
 
-/* As the worker that a server starts itself. */
+/* Uses the address and the credentials of the local node. Its address must be the first one. */
 static int take_beside(struct main_options *o, const struct worker_values *v, struct errtext *e) {
     if (!node_dir_address(v->beside, o->beside, sizeof(o->beside))) {
         errtext_set(
@@ -96,6 +97,7 @@ static int take_beside(struct main_options *o, const struct worker_values *v, st
         return EXIT_CODE_FAILED;
     }
     node_dir_use_certificates(v->beside);
+    o->w.node_dir = v->beside;
     (void) snprintf(o->beside_token, sizeof(o->beside_token), "%s/worker-token", v->beside);
     if (!v->token_file)
         o->w.token_file = o->beside_token;
@@ -145,6 +147,59 @@ static void set_own(struct main_options *o, const struct worker_values *v) {
     o->w.slots = (uint32_t) MIN(slots, (uint64_t) WORKER_SLOTS_MAX);
 }
 
+/* Applies the settings of the file v->config to @v, which then borrows strings from @c. The file
+ * takes precedence, because the options of the packaged service are only its defaults. The lists of
+ * users are combined, so that a user who is named in either place is allowed. */
+static int read_config(struct worker_values *v, struct config *c, struct errtext *e) {
+    if (config_read_file(c, v->config, e) != 0)
+        return EXIT_CODE_USAGE;
+    if (c->worker.users && c->worker.users[0])
+        v->users =
+            arena_printf(&c->arena, "%s%s%s", v->users, v->users[0] ? "," : "", c->worker.users);
+    if (!v->users) {
+        errtext_set(e, "out of memory");
+        return EXIT_CODE_FAILED;
+    }
+    if (c->worker.default_user && c->worker.default_user[0])
+        v->default_user = c->worker.default_user;
+    if (c->worker.cgroup && c->worker.cgroup[0])
+        v->cgroup = c->worker.cgroup;
+    if (c->worker.data_dir && c->worker.data_dir[0])
+        v->data_dir = c->worker.data_dir;
+    if (c->worker.slots > 0)
+        v->slots = c->worker.slots;
+    if (config_file_sets(c, "worker.drain_timeout"))
+        v->drain_ms = c->worker.drain_timeout_ms;
+    if (config_file_sets(c, "worker.keep_jobs"))
+        v->keep_jobs = c->worker.keep_jobs;
+    if (config_file_sets(c, "worker.no_new_privileges"))
+        v->no_new_privileges = c->worker.no_new_privileges;
+    if (config_file_sets(c, "log.level"))
+        v->log_level = c->log.level;
+    if (config_file_sets(c, "log.format"))
+        v->log_format = c->log.format;
+    return 0;
+}
+
+/* Adds the labels of the configuration file. Each replaces a --label with the same key. */
+static int add_file_labels(struct main_options *o, const struct config *c, struct errtext *e) {
+    for (size_t i = 0; i < c->worker.labels_count; i++) {
+        const struct config_label *l = &c->worker.labels[i];
+        size_t at = 0;
+
+        while (at < o->w.labels_count && strcmp(o->labels[at].key, l->key) != 0)
+            at++;
+        if (at == WORKER_LABELS_MAX || strlen(l->value) > LABEL_VALUE_BYTES_MAX) {
+            errtext_set(e, "worker.labels.%s: at most %d labels, with values of at most %d bytes",
+                        l->key, WORKER_LABELS_MAX, LABEL_VALUE_BYTES_MAX);
+            return EXIT_CODE_USAGE;
+        }
+        o->labels[at] = (struct worker_label){.key = l->key, .value = l->value};
+        o->w.labels_count = MAX(o->w.labels_count, at + 1);
+    }
+    return 0;
+}
+
 static int fill(struct main_options *o, const struct worker_values *v, struct errtext *e) {
     int r = 0;
 
@@ -161,10 +216,10 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .cgroup = v->cgroup,
                                     .users = {.users = v->users, .default_user = v->default_user}}};
     set_own(o, v);
+    if (v->beside)
+        r = take_beside(o, v, e);
     for (size_t i = 0; r == 0 && i < v->nodes.count; i++)
         r = add_nodes(o, (char *) (uintptr_t) v->nodes.items[i], e);
-    if (r == 0 && v->beside)
-        r = take_beside(o, v, e);
     if (r == 0 && v->join)
         r = take_token(o, v, e);
     for (size_t i = 0; r == 0 && i < v->labels.count; i++)
@@ -230,14 +285,24 @@ static int run(struct main_loop *m, struct worker_options *o, struct errtext *e)
 }
 
 static int run_worker(void *values, char **rest, size_t rest_count) {
-    const struct worker_values *v = values;
+    struct worker_values *v = values;
+    _cleanup_(config_done) struct config file;
     struct main_options o;
     struct errtext e = {.s = ""};
     struct logger log;
     struct log_sink sink;
     struct main_loop m = {.worker = NULL};
-    int r = fill(&o, v, &e);
+    /* A worker host that was set up by release 0.3.0 has no configuration file. */
+    bool file_is_missing = v->config && access(v->config, F_OK) < 0 && errno == ENOENT;
+    int r = 0;
 
+    config_init(&file);
+    if (v->config && !file_is_missing)
+        r = read_config(v, &file, &e);
+    if (r == 0)
+        r = fill(&o, v, &e);
+    if (r == 0)
+        r = add_file_labels(&o, &file, &e);
     notify_open(&m.notify);
     (void) rest;
     ASSERT(rest_count == 0);
@@ -245,6 +310,9 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
         log_sink_init(&sink, STDERR_FILENO, (enum log_format) v->log_format,
                       (enum log_level) v->log_level, &log);
         o.w.log = &log;
+        if (file_is_missing)
+            log_warn(&log, "the configuration file does not exist; using only the options",
+                     "file=%s", v->config);
         (void) signal(SIGPIPE, SIG_IGN);
         (void) setrlimit(RLIMIT_CORE, &(struct rlimit){0}); /* reports hold jobs' output */
         r = certificate_take(v->data_dir, o.w.id, v->join ? &o.token : NULL, &e);
@@ -278,6 +346,9 @@ static const struct arg_option options[] = {
     {"beside", 0, ARG_STRING, "DIR",
      "use the address and certificates of the local node with this data directory", NULL, NULL,
      AT(beside), 0, 0},
+    {"config", 0, ARG_STRING, "FILE",
+     "read worker.* and log.* from this file, if it exists; they override the options", NULL, NULL,
+     AT(config), 0, 0},
     {"id", 0, ARG_STRING, "NAME",
      "stable worker id, of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME)", NULL,
      NULL, AT(id), 0, 0},

@@ -1,8 +1,8 @@
 /* `chronos setup`: writes the configuration files of a machine's services.
  *
- *   DIR/chronos.yaml  settings of the node
+ *   DIR/chronos.yaml  settings of the node and the worker
  *   DIR/server.env    options for the node's first start, including the join token
- *   DIR/worker.env    options of the worker
+ *   DIR/worker.env    how the worker finds the cluster
  *
  * Existing files are overwritten only with --replace, which keeps each as FILE.old. */
 #include "base/address.h"
@@ -133,7 +133,7 @@ static int check(const struct setup_values *v, const char *token) {
     struct join_token t;
     struct errtext why = {""};
 
-    if (v->users[0] && !is_plain(v->users, "._-,*"))
+    if (v->users[0] && (!is_plain(v->users, "._-,*") || strlen(v->users) > TEXT_BYTES / 2))
         return cli_usage(
             "setup: --users %.64s: must be a comma-separated list of names, such as backup,deploy, "
             "or '*' for all users except root",
@@ -144,14 +144,20 @@ static int check(const struct setup_values *v, const char *token) {
     return 0;
 }
 
-static void fill_yaml(struct setup_file *f, const char *listen) {
+static void fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen) {
     *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644};
-    (void) snprintf(f->text, sizeof(f->text),
-                    "# Settings of this node, written by \"chronos setup\". For all settings, see\n"
-                    "# \"chronos server --help\". After a change, run: systemctl restart chronos\n"
-                    "node:\n"
-                    "  data_dir: " NODE_DATA_DIR "\n%s%s%s",
-                    listen[0] ? "  listen: \"" : "", listen, listen[0] ? "\"\n" : "");
+    (void) snprintf(
+        f->text, sizeof(f->text),
+        "# Settings of this machine, written by \"chronos setup\". For all settings, see\n"
+        "# \"chronos server --help\". After a change, restart chronos and chronos-worker.\n"
+        "node:\n"
+        "  data_dir: " NODE_DATA_DIR
+        "\n%s%s%s"
+        "worker:\n"
+        "  # The users that jobs may run as, besides chronos-jobs, such as \"root,backup\".\n"
+        "  # \"*\" stands for all users except root.\n"
+        "  users: \"%s\"\n",
+        listen[0] ? "  listen: \"" : "", listen, listen[0] ? "\"\n" : "", v->users);
 }
 
 static void fill_server(struct setup_file *f, const char *how, const char *token) {
@@ -162,14 +168,12 @@ static void fill_server(struct setup_file *f, const char *how, const char *token
                     how, token);
 }
 
-static void fill_worker(struct setup_file *f, const struct setup_values *v, const char *where) {
+static void fill_worker(struct setup_file *f, const char *where) {
     *f = (struct setup_file){.name = "worker.env", .mode = 0600};
-    (void) snprintf(
-        f->text, sizeof(f->text),
-        "# Options of \"chronos worker\". After a change, run: systemctl restart chronos-worker\n"
-        "# --users lists the users that jobs may run as. The default user is chronos-jobs.\n"
-        "CHRONOS_WORKER_OPTIONS=\"%s%s%s\"\n",
-        where, v->users[0] ? " --users " : "", v->users);
+    (void) snprintf(f->text, sizeof(f->text),
+                    "# How the worker finds its cluster. Its settings are in chronos.yaml.\n"
+                    "CHRONOS_WORKER_OPTIONS=\"%s\"\n",
+                    where);
 }
 
 /* ---- the next command ------------------------------------------------------------------------ */
@@ -218,9 +222,9 @@ static int run_first(void *values, char **rest, size_t rest_count) {
             host);
     (void) snprintf(listen, sizeof(listen), strchr(host, ':') ? "[%s]:%d" : "%s:%d", host,
                     CLIENT_PORT);
-    fill_yaml(&files[0], listen);
+    fill_yaml(&files[0], v, listen);
     fill_server(&files[1], "--bootstrap", "");
-    fill_worker(&files[2], v, "--beside " NODE_DATA_DIR);
+    fill_worker(&files[2], "--beside " NODE_DATA_DIR);
     r = write_files(v, files, ARRAY_LEN(files));
     if (r != 0)
         return r;
@@ -242,9 +246,9 @@ static int run_node(void *values, char **rest, size_t rest_count) {
     ASSERT(rest_count == 1);
     if (r != 0)
         return r;
-    fill_yaml(&files[0], "");
+    fill_yaml(&files[0], v, "");
     fill_server(&files[1], "--join ", rest[0]);
-    fill_worker(&files[2], v, "--beside " NODE_DATA_DIR);
+    fill_worker(&files[2], "--beside " NODE_DATA_DIR);
     r = write_files(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
     if (r != 0)
@@ -257,7 +261,7 @@ static int run_node(void *values, char **rest, size_t rest_count) {
 
 static int run_worker(void *values, char **rest, size_t rest_count) {
     const struct setup_values *v = values;
-    struct setup_file file;
+    struct setup_file files[2];
     char where[JOIN_TOKEN_TEXT_BYTES + 16];
     int r = check(v, rest[0]);
 
@@ -265,15 +269,17 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     (void) snprintf(where, sizeof(where), "--join %s", rest[0]);
-    fill_worker(&file, v, where);
-    r = write_files(v, &file, 1);
-    explicit_bzero(&file, sizeof(file));
+    fill_yaml(&files[0], v, "");
+    fill_worker(&files[1], where);
+    r = write_files(v, files, ARRAY_LEN(files));
+    explicit_bzero(files, sizeof(files));
     explicit_bzero(where, sizeof(where));
     if (r != 0)
         return r;
     fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
     say_next(v, "chronos-worker",
-             "chronos worker --join TOKEN --data-dir " NODE_DATA_DIR "-worker");
+             "chronos worker --join TOKEN --config " CONFIG_DIR
+             "/chronos.yaml --data-dir " NODE_DATA_DIR "-worker");
     return 0;
 }
 

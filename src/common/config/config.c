@@ -417,19 +417,31 @@ static int read_file(const char *path, char **ret, size_t *ret_len, struct errte
     return 0;
 }
 
+int config_read_file(struct config *c, const char *path, struct errtext *reterr) {
+    _cleanup_(freep) char *text = NULL;
+    size_t len = 0;
+    int r = read_file(path, &text, &len, reterr);
+
+    return r == 0 ? config_read(c, path, text, len, reterr) : r;
+}
+
+bool config_file_sets(const struct config *c, const char *name) {
+    size_t i = config_find(name);
+
+    ASSERT(i < config_settings_count);
+    return c->origins[i].line > 0;
+}
+
 static int load(struct config *c, int argc, char **argv, struct errtext *why) {
     _cleanup_(freep) char **rest = NULL;
     _cleanup_(freep) char **rest_again = NULL;
-    _cleanup_(freep) char *text = NULL;
-    size_t rest_count = 0, len = 0;
+    size_t rest_count = 0;
     int r = args_parse(&config_server_command, argc, argv, c, &rest, &rest_count, why);
 
     if (r != 0)
         return r;
     if (c->file) {
-        r = read_file(c->file, &text, &len, why);
-        if (r == 0)
-            r = config_read(c, c->file, text, len, why);
+        r = config_read_file(c, c->file, why);
         if (r != 0)
             return r > 0 ? 2 : r;
         args_values_done(&config_server_command, c);

@@ -176,6 +176,11 @@ void config_done(struct config *c);
 int config_read(struct config *c, const char *name, const char *text, size_t len,
                 struct errtext *reterr) _must_check_;
 
+/* Like config_read(), but reads the file at @path. */
+int config_read_file(struct config *c, const char *path, struct errtext *reterr) _must_check_;
+/* Returns true if the file that was read contains the setting @name, which must exist. */
+bool config_file_sets(const struct config *c, const char *name);
+
 /* Fill what follows from other settings and check the whole. Call once, after all sources.
  * Results as config_read. */
 int config_finish(struct config *c, struct errtext *reterr) _must_check_;

@@ -67,6 +67,39 @@ def test_users(c, w):
     c.check("and nobody's as root", code != 0, (code, out, err))
 
 
+def test_worker_settings(c, w):
+    """The worker service uses the worker.* settings of chronos.yaml, and the --users of an older worker.env."""
+    settings, options = w.etc(2) / "chronos.yaml", w.etc(2) / "worker.env"
+    settings.write_text(settings.read_text().replace('users: ""', 'users: root\n  slots: 3\n  labels: {zone: b}'))
+    options.write_text(options.read_text().replace("--beside", "--users daemon --label zone=a --beside"))
+    w.type(2, "systemctl restart chronos-worker")
+
+    def worker():
+        return next(x for x in json.loads(w.run(2, "chronos status -o json")[1])["workers"]
+                    if x["id"] == "worker-server2")
+
+    c.require("slots and labels", checks.wait_for(
+        lambda: (worker()["slots"], worker()["labels"].get("zone")) == (3, "b"), 10), worker())
+    for user in ("root", "daemon"):
+        code, out, err = w.run(2, f"chronos job submit --follow --user {user} -- id -un")
+        c.check(f"a job runs as {user}", (code, out.strip()) == (0, user), (code, out, err))
+    code, _, err = w.run(2, "echo 'worker: {user: x}' >bad.yaml; chronos worker --config bad.yaml --node 10.0.0.2:7400")
+    c.check("an invalid file is rejected", code == 2 and "bad.yaml:1" in err, (code, err))
+
+
+def test_new_address(c, w):
+    """A worker that started before its node logs the failed connections, and follows the node's new address."""
+    w.type(3, "systemctl stop chronos-worker chronos")
+    w.run(3, "ip addr del 10.0.0.3/24 dev eth0; ip addr add 10.0.0.13/24 dev eth0")
+    w.start(3, "chronos-worker")
+    c.check("it logs the failure", checks.wait_for(
+        lambda: re.search(r"cannot connect to the node.*10\.0\.0\.3:7400", w.log(3)), 10), w.log(3)[-800:])
+    w.run(3, r"sed -i 's/^node:$/&\n  listen: 10.0.0.13:7400/' /etc/chronos/chronos.yaml")
+    w.start(3, "chronos")
+    c.check("it connects", checks.wait_for(
+        lambda: re.search(r"joined a node.*10\.0\.0\.13:7400", w.log(3)), 20), w.log(3)[-800:])
+
+
 def test_again(c, w):
     """A machine that is configured stays as it is, until somebody says otherwise."""
     etc = w.etc(1)
@@ -76,7 +109,7 @@ def test_again(c, w):
     c.equal("nothing has changed", {p.name: p.read_bytes() for p in etc.iterdir()}, before)
     code, _, err = w.run(1, "chronos setup first --replace --users backup,deploy")
     c.equal("--replace does it", code, 0)
-    c.check("with the users", b"--users backup,deploy" in (etc / "worker.env").read_bytes())
+    c.check("with the users", b'users: "backup,deploy"' in (etc / "chronos.yaml").read_bytes())
     c.equal("and keeps the old files", {p.name[:-4]: p.read_bytes() for p in etc.glob("*.old")}, before)
     c.equal("secrets are root's", {p.name: oct(p.stat().st_mode & 0o777) for p in
                                    w.etc(2).iterdir()},
@@ -85,4 +118,5 @@ def test_again(c, w):
 
 if __name__ == "__main__":
     WORLD = Servers(3)
-    checks.run(*checks.bind(WORLD, test_unknown, test_written, test_users, test_again))
+    checks.run(*checks.bind(WORLD, test_unknown, test_written, test_users, test_worker_settings,
+                            test_new_address, test_again))
