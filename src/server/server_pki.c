@@ -190,7 +190,7 @@ static bool speaks_for(const struct cert_facts *f, const struct cert_subject *wh
     return true;
 }
 
-static int sign_own(struct server *s, const struct cert_subject *who, struct cert_time now,
+static int sign_own(struct server *s, const struct cert_subject *who, struct wall now,
                     char **ret_cert, struct errtext *why) {
     _cleanup_(cert_freep) char *key = NULL, *request = NULL;
     int r = pki_dir_key(s->pki_dir, &key, why);
@@ -200,23 +200,23 @@ static int sign_own(struct server *s, const struct cert_subject *who, struct cer
     return r == 0 ? cert_sign(&s->authority, request, who, now, ret_cert, why) : r;
 }
 
-/* Returns the current time as the range between this host's clock and cluster time. The two differ
- * if a clock was changed or the machine was suspended for months. The certificate must be valid at
- * both times, because the node needs it to ask the other nodes for the correct time. */
-static struct cert_time time_now(struct server *s) {
+/* Returns the later of this host's clock and cluster time. The two differ if a clock was changed or
+ * the machine was suspended for months. The certificate must be valid at both times, because the
+ * node needs it to ask the other nodes for the correct time. */
+static struct wall time_now(struct server *s) {
     struct wall own = clock_wall(), agreed = s->replica ? replica_wall(s->replica) : own;
 
-    return own.ms < agreed.ms ? (struct cert_time){own, agreed} : (struct cert_time){agreed, own};
+    return own.ms < agreed.ms ? agreed : own;
 }
 
-static bool is_good(const struct cert_facts *f, struct cert_time now) {
-    return now.earliest.ms >= f->begins.ms && now.latest.ms < cert_renew_at(f).ms;
+static bool is_good(const struct cert_facts *f, struct wall now) {
+    return clock_wall().ms >= f->begins.ms && now.ms < cert_renew_at(f).ms;
 }
 
 /* Checks that the certificate is current and covers this node. If not, *ret_new receives a new one,
  * which the caller must write. Returns 0 or a negative error. */
 static int refresh(struct server *s, char **ret_new, struct errtext *why) {
-    struct cert_time now = time_now(s);
+    struct wall now = time_now(s);
     _cleanup_(cert_freep) char *cert = NULL;
     struct cert_facts facts = {0};
     struct cert_subject who;
@@ -266,7 +266,7 @@ int server_pki_start(struct server *s) {
 /* ---- renewal --------------------------------------------------------------------------------- */
 
 static void try_later(struct server *s) {
-    s->renew_at.ms = time_now(s).latest.ms + 3600 * 1000; /* renewal starts a month before expiry */
+    s->renew_at.ms = time_now(s).ms + 3600 * 1000; /* renewal starts a month before expiry */
     log_error(&s->log, "cannot renew the certificate; retrying in an hour", "reason=\"%s\"",
               s->renewal.why.s);
 }
@@ -297,7 +297,7 @@ static void on_look(uv_timer_t *t) {
     struct server *s = t->data;
     struct env_disk_queue bulk;
 
-    if (s->state != SERVER_SERVING || s->renewal.cert || time_now(s).latest.ms < s->renew_at.ms)
+    if (s->state != SERVER_SERVING || s->renewal.cert || time_now(s).ms < s->renew_at.ms)
         return;
     s->renewal = (struct server_renewal){.job = {.run = write_run, .done = write_done}};
     if (refresh(s, &s->renewal.cert, &s->renewal.why) < 0)

@@ -14,6 +14,8 @@
 #include <string.h>
 
 #define AUTHORITY_DAYS (30 * 365)
+/* 2026-01-01. An earlier clock is wrong, and must not shorten the life of a CA. */
+#define AUTHORITY_FROM_MS 1767225600000LL
 #define SERIAL_BYTES 16
 #define MS_PER_DAY (24LL * 3600 * 1000)
 
@@ -105,10 +107,12 @@ static bool set_name(X509_NAME *n, const char *text) {
                                       0) == 1;
 }
 
-/* Sets the serial number, version, key and validity of @x. Returns false on failure. */
-static bool fill(X509 *x, struct cert_time now, int days, EVP_PKEY *key) {
+/* Sets the serial number, version, key and validity of @x. The validity starts in 1970, so that a
+ * certificate that was signed while the clock was ahead stays valid when the clock is corrected.
+ * Returns false on failure. */
+static bool fill(X509 *x, struct wall now, int days, EVP_PKEY *key) {
     uint8_t serial[SERIAL_BYTES];
-    time_t begin = (time_t) (now.earliest.ms / 1000), end = (time_t) (now.latest.ms / 1000);
+    time_t end = (time_t) (now.ms / 1000);
     BIGNUM *n;
     bool done;
 
@@ -119,7 +123,7 @@ static bool fill(X509 *x, struct cert_time now, int days, EVP_PKEY *key) {
     done = n && BN_to_ASN1_INTEGER(n, X509_get_serialNumber(x));
     BN_free(n);
     return done && X509_set_version(x, X509_VERSION_3) == 1 && X509_set_pubkey(x, key) == 1 &&
-           X509_time_adj_ex(X509_getm_notBefore(x), -1, 0, &begin) &&
+           ASN1_TIME_set(X509_getm_notBefore(x), 0) &&
            X509_time_adj_ex(X509_getm_notAfter(x), days, 0, &end);
 }
 
@@ -129,8 +133,9 @@ int cert_new_authority(const char *key, const char *name, struct wall now, char 
     _cleanup_(BIO_freep) BIO *b = BIO_new(BIO_s_mem());
     char whole[65]; /* RFC 5280, appendix A: at most 64 characters */
 
+    now.ms = MAX(now.ms, (int64_t) AUTHORITY_FROM_MS);
     (void) snprintf(whole, sizeof(whole), "Authority of the cluster %s", name);
-    if (!k || !x || !b || !fill(x, (struct cert_time){now, now}, AUTHORITY_DAYS, k) ||
+    if (!k || !x || !b || !fill(x, now, AUTHORITY_DAYS, k) ||
         !set_name(X509_get_subject_name(x), whole) ||
         X509_set_issuer_name(x, X509_get_subject_name(x)) != 1 ||
         !add_extension(x, x, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") ||
@@ -214,7 +219,7 @@ static bool add_names(X509 *x, const struct cert_subject *who) {
 }
 
 int cert_sign(const struct cert_authority *by, const char *request, const struct cert_subject *who,
-              struct cert_time now, char **ret_cert, struct errtext *reterr) {
+              struct wall now, char **ret_cert, struct errtext *reterr) {
     _cleanup_(free_request) X509_REQ *q = NULL;
     _cleanup_(free_key) EVP_PKEY *k = read_key(by->key);
     _cleanup_(free_cert) X509 *ca = read_cert(by->cert);

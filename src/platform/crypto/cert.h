@@ -50,17 +50,11 @@ int cert_new_authority(const char *key, const char *name, struct wall now,
                        char **ret_cert) _must_check_;
 /* Creates a certificate signing request for @key. */
 int cert_new_request(const char *key, char **ret_request) _must_check_;
-/* The current time, for signing. If the host's clock and the cluster's clock disagree, the range
- * covers both. */
-struct cert_time {
-    struct wall earliest, latest;
-};
 
 /* Issues a certificate for @who and the key of @request. The CA certificate is appended, so that a
- * server presents both. To allow for clock skew, it is valid from one day before @now.earliest
- * until CERT_LEAF_DAYS after @now.latest. */
+ * server presents both. It is valid from 1970 until CERT_LEAF_DAYS after @now. */
 int cert_sign(const struct cert_authority *by, const char *request, const struct cert_subject *who,
-              struct cert_time now, char **ret_cert, struct errtext *reterr) _must_check_;
+              struct wall now, char **ret_cert, struct errtext *reterr) _must_check_;
 
 /* Computes the SHA-256 fingerprint of a certificate. */
 int cert_hash(const char *cert, uint8_t ret[CERT_HASH_BYTES], struct errtext *reterr) _must_check_;

@@ -272,6 +272,20 @@ def test_long_away(c, w):
     c.check("and does it", checks.wait_for(w.is_whole, 20), w.log(WORKER)[-600:])
 
 
+def test_formed_ahead(c, w):
+    """A cluster that was formed with its clock ahead works once the clock is corrected."""
+    for host in list(w.running):
+        w.stop(host)
+    server = ("chronos", "server", "--bootstrap", "--node.listen", "10.0.0.5:7400", "--node.data_dir", "chronos-data")
+    for days in (3, 0):
+        w.clock.set(days * DAY)
+        w.start(STRANGER, *server)
+        c.check(f"{days} days ahead, a job runs", checks.wait_for(
+            lambda: w.run(STRANGER, "chronos", "job", "submit", "--wait", "--call-timeout", "1s", "--", "true")[0] == 0,
+            15), w.log(STRANGER)[-800:])
+        w.stop(STRANGER)
+
+
 def test_removed(c, w):
     """The certificate of a node that was taken out is no good from then on."""
     pki = "chronos-data/pki/"
@@ -301,4 +315,4 @@ if __name__ == "__main__":
     WORLD = World()
     checks.run(*checks.bind(WORLD, test_written, test_strangers, test_bad_tokens, test_guessing,
                             test_interrupted, test_login, test_keys_stay, test_restored,
-                            test_renewal, test_long_away, test_removed))
+                            test_renewal, test_long_away, test_removed, test_formed_ahead))

@@ -46,8 +46,7 @@ static char *sign_new(const struct authority *a, const struct cert_subject *who)
 
     assert_int_equal(cert_new_key(&key), 0);
     assert_int_equal(cert_new_request(key, &request), 0);
-    assert_int_equal(cert_sign(&a->a, request, who, (struct cert_time){today, today}, &cert, &why),
-                     0);
+    assert_int_equal(cert_sign(&a->a, request, who, today, &cert, &why), 0);
     return cert;
 }
 
@@ -131,7 +130,7 @@ static void test_facts(void **state) {
     assert_int_equal(f.hosts_count, node.hosts_count);
     for (size_t i = 0; i < f.hosts_count; i++)
         assert_string_equal(f.hosts[i], node.hosts[i]);
-    assert_int_equal(f.begins.ms, today.ms - DAY_MS);
+    assert_int_equal(f.begins.ms, 0);
     assert_int_equal(f.ends.ms, today.ms + CERT_LEAF_DAYS * DAY_MS);
     assert_int_equal(cert_renew_at(&f).ms, today.ms + CERT_RENEW_DAYS * DAY_MS);
     assert_non_null(strstr(text, a.cert)); /* a newcomer finds the authority behind it */
@@ -144,23 +143,21 @@ static void test_facts(void **state) {
     authority_done(&a);
 }
 
-/* Goal: where two clocks disagree by months, the certificate is good by both. */
-static void test_two_clocks(void **state) {
-    _cleanup_(cert_freep) char *key = NULL, *request = NULL, *cert = NULL;
-    const struct cert_time now = {.earliest = {today.ms - 100 * DAY_MS}, .latest = today};
+/* Goal: a CA that was created while the clock was wrong is valid at the correct time. */
+static void test_wrong_clock(void **state) {
+    const struct wall clocks[] = {{today.ms + 400 * DAY_MS}, {0}};
     struct errtext why = {""};
     struct cert_facts f;
-    struct authority a;
 
     (void) state;
-    authority_new(&a, "one");
-    assert_int_equal(cert_new_key(&key), 0);
-    assert_int_equal(cert_new_request(key, &request), 0);
-    assert_int_equal(cert_sign(&a.a, request, &node, now, &cert, &why), 0);
-    assert_int_equal(cert_read(cert, &f, &why), 0);
-    assert_int_equal(f.begins.ms, today.ms - 101 * DAY_MS);
-    assert_int_equal(f.ends.ms, today.ms + CERT_LEAF_DAYS * DAY_MS);
-    authority_done(&a);
+    for (size_t i = 0; i < ARRAY_LEN(clocks); i++) {
+        _cleanup_(cert_freep) char *key = NULL, *cert = NULL;
+
+        assert_int_equal(cert_new_key(&key), 0);
+        assert_int_equal(cert_new_authority(key, "one", clocks[i], &cert), 0);
+        assert_int_equal(cert_read(cert, &f, &why), 0);
+        assert_true(f.begins.ms < today.ms && f.ends.ms > today.ms + 20 * 365 * DAY_MS);
+    }
 }
 
 /* Goal: who has no key, or sends something else, gets nothing. */
@@ -184,8 +181,7 @@ static void test_bad_requests(void **state) {
 
     middle = request + strlen(request) / 2;
     *middle = *middle == 'A' ? 'B' : 'A';
-    assert_int_equal(cert_sign(&a.a, request, &node, (struct cert_time){today, today}, &cert, &why),
-                     ERR_PROTO);
+    assert_int_equal(cert_sign(&a.a, request, &node, today, &cert, &why), ERR_PROTO);
     assert_int_equal(cert_request_key(a.cert, hash, &why), ERR_PROTO);
     assert_int_equal(cert_request_key("", hash, &why), ERR_PROTO);
     assert_int_equal(cert_hash(key, hash, &why), ERR_PROTO);
@@ -267,7 +263,7 @@ int main(void) {
         cmocka_unit_test(test_bad_requests),
         cmocka_unit_test(test_files),
         cmocka_unit_test(test_token),
-        cmocka_unit_test(test_two_clocks),
+        cmocka_unit_test(test_wrong_clock),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -273,9 +273,9 @@ static void make_pki(const char *dir, uint8_t ret_hash[CERT_HASH_BYTES]) {
     assert_int_equal(cert_new_authority(ca_key, "x", clock_wall(), &ca), 0);
     assert_int_equal(pki_dir_key(dir, &key, &why), 0);
     assert_int_equal(cert_new_request(key, &request), 0);
-    assert_int_equal(cert_sign(&(struct cert_authority){ca, ca_key}, request, &who,
-                               (struct cert_time){clock_wall(), clock_wall()}, &cert, &why),
-                     0);
+    assert_int_equal(
+        cert_sign(&(struct cert_authority){ca, ca_key}, request, &who, clock_wall(), &cert, &why),
+        0);
     assert_int_equal(pki_dir_write(dir, PKI_CERT, cert, &why), 0);
     assert_int_equal(pki_dir_write(dir, PKI_CA_CERT, ca, &why), 0);
     assert_int_equal(cert_hash(ca, ret_hash, &why), 0);

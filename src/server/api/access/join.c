@@ -118,8 +118,7 @@ static int sign(struct api_call *call, const char *request, const struct cert_su
                 char **ret) {
     struct wall now = replica_wall(call->api->replica);
     struct errtext why;
-    int r =
-        cert_sign(call->api->o.authority, request, who, (struct cert_time){now, now}, ret, &why);
+    int r = cert_sign(call->api->o.authority, request, who, now, ret, &why);
 
     if (r == ERR_PROTO)
         api_fail(call, RPC_INVALID_ARGUMENT, "certificate_request: %s", why.s);
