@@ -126,7 +126,8 @@ struct h2_conn {
     bool busy;    /* HTTP/1.1: a complete request awaits its response */
     bool leaving; /* HTTP/1.1: close after the current response */
     bool last;    /* HTTP/1.1: ignore further input */
-    bool refused; /* TLS failed */
+    bool heard;   /* some input has arrived */
+    bool refused; /* TLS failed, or the server requires it */
     bool connecting, lingering, closing;
     char peer[64]; /* "ipv4:127.0.0.1:5012"; filled in by h2_conn_peer() */
 };

@@ -5,6 +5,7 @@
 #include "net/rpc/rpc_wire.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -293,12 +294,38 @@ static void conn_take(struct h2_conn *c, const uint8_t *data, size_t len) {
         h2_conn_close(c, nghttp2_strerror((int) n));
         return;
     }
+    if (c->refused) {
+        h2_conn_close(c, "the node requires TLS; run \"chronos login\" or set CHRONOS_TLS_CA");
+        return;
+    }
     if (c->greeted && !c->told) {
         c->told = true;
         if (c->hub->role->on_greeted)
             c->hub->role->on_greeted(c);
     }
     h2_conn_wake(c); /* the input may require acknowledgements, window updates or GOAWAY */
+}
+
+/* Tells a client that sends plain text to a TLS port to use TLS, in the client's own protocol. */
+static void conn_reject_plain(struct h2_conn *c, size_t len) {
+    /* An empty SETTINGS frame, and a GOAWAY frame with INADEQUATE_SECURITY and debug data. */
+    static const char h2[] =
+        "\0\0\0\4\0\0\0\0\0"
+        "\0\0\36\7\0\0\0\0\0"
+        "\0\0\0\0\0\0\0\14"
+        "this port requires TLS";
+    static const char h1[] =
+        "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n"
+        "content-length: 50\r\nconnection: close\r\n\r\n"
+        "This port requires TLS. Use https:// in the URL.\r\n";
+
+    if (is_http2(c->hub->in, len))
+        (void) conn_send(c, (const uint8_t *) h2, sizeof(h2) - 1);
+    else
+        (void) conn_send(c, (const uint8_t *) h1, sizeof(h1) - 1);
+    c->refused = true;
+    (void) h2_conn_peer(c);
+    h2_conn_close(c, "the client does not use TLS");
 }
 
 static void conn_take_sealed(struct h2_conn *c, size_t len) {
@@ -335,10 +362,13 @@ static bool conn_read(struct h2_conn *c) {
     c->pinged_ms = 0;
     if (n <= 0)
         h2_conn_close(c, n < 0 ? strerror(errno) : "connection closed by peer");
+    else if (c->tls && !c->heard && c->hub->role->is_server && isupper(c->hub->in[0]))
+        conn_reject_plain(c, (size_t) n); /* a method or the HTTP/2 preface; TLS starts with 0x16 */
     else if (c->tls && !c->lingering)
         conn_take_sealed(c, (size_t) n);
     else if (!c->lingering)
         conn_take(c, c->hub->in, (size_t) n);
+    c->heard = true;
     return true;
 }
 

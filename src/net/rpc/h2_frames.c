@@ -94,6 +94,8 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *f, void 
     } else if (f->hd.type == NGHTTP2_SETTINGS && !(f->hd.flags & NGHTTP2_FLAG_ACK)) {
         c->greeted = true;
         conn_count_odd(c);
+    } else if (f->hd.type == NGHTTP2_GOAWAY && !c->tls && !c->hub->role->is_server) {
+        c->refused = f->goaway.error_code == NGHTTP2_INADEQUATE_SECURITY;
     }
     if (f->hd.type != NGHTTP2_DATA && f->hd.type != NGHTTP2_HEADERS)
         return 0;
