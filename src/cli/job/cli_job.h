@@ -50,3 +50,6 @@ int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool 
 /* Copy the output of an attempt to standard output. @attempt 0 = the latest; @follow = until its
  * end. Returns the exit code. */
 int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) _must_check_;
+/* Prints the output of each attempt until the job has finished. Returns 0 if the job completed, or
+ * else the exit code. */
+int cli_job_follow(struct client *c, const char *id) _must_check_;

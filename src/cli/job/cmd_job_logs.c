@@ -4,11 +4,16 @@
 #include "cli/schedule/cli_schedule.h"
 #include "cli/must.h"
 
+#include "base/units.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <unistd.h>
+
+#define ALL_LINES UINT64_MAX
+#define TAIL_LINES_MAX 1000000
 
 struct copier {
     const char *id;
@@ -93,29 +98,81 @@ static int on_chunk(void *arg, const ProtobufCMessage *message) {
     return c->ended ? 1 : 0;
 }
 
-static int copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow,
-                     bool json) {
-    struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO), .json = json};
-    const struct client_stream_handler h = {.on_message = on_chunk, .arg = &c};
+/* Passes the output from c->offset on to @take, and resumes a broken stream. Returns 0 or the exit
+ * code. */
+static int read_logs(struct client *client, struct copier *c, bool follow,
+                     int (*take)(void *copier, const ProtobufCMessage *message)) {
+    const struct client_stream_handler h = {.on_message = take, .arg = c};
     struct client_error e = {.code = RPC_OK};
 
     client_stream_start(client);
     while (true) {
         Chronos__V1__GetJobLogsRequest req = CHRONOS__V1__GET_JOB_LOGS_REQUEST__INIT;
-        int r;
 
-        req.job_id = (char *) (uintptr_t) id;
-        req.attempt = c.attempt;
-        req.offset = c.offset;
+        req.job_id = (char *) (uintptr_t) c->id;
+        req.attempt = c->attempt;
+        req.offset = c->offset;
         req.follow = follow;
-        c.moved = false;
-        r = client_stream(client, "/chronos.v1.JobService/GetJobLogs", &req.base,
-                          &chronos__v1__get_job_logs_response__descriptor, &h, &e);
-        if (r == 0)
-            break;
-        if (!client_stream_retry(client, &e, c.moved, &h))
-            return cli_job_fail(id, &e);
+        c->moved = false;
+        if (client_stream(client, "/chronos.v1.JobService/GetJobLogs", &req.base,
+                          &chronos__v1__get_job_logs_response__descriptor, &h, &e) == 0)
+            return 0;
+        if (!client_stream_retry(client, &e, c->moved, &h))
+            return cli_job_fail(c->id, &e);
     }
+}
+
+/* The line starts that find_tail() has seen. */
+struct tail {
+    struct copier at;
+    uint64_t *starts; /* a ring of the offsets of the last @wanted lines */
+    uint64_t wanted, lines;
+    bool in_line;
+};
+
+static int on_tail_chunk(void *arg, const ProtobufCMessage *message) {
+    const Chronos__V1__GetJobLogsResponse *m = (const void *) message;
+    struct tail *t = CONTAINER_OF(arg, struct tail, at);
+
+    t->at.moved = true;
+    if (m->attempt > 0)
+        t->at.attempt = m->attempt;
+    for (uint64_t i = MAX(t->at.offset, m->offset) - m->offset; i < m->data.len; i++) {
+        if (!t->in_line && t->wanted > 0)
+            t->starts[t->lines++ % t->wanted] = m->offset + i;
+        t->in_line = m->data.data[i] != '\n';
+    }
+    t->at.offset = MAX(t->at.offset, m->offset + m->data.len);
+    return m->end ? 1 : 0;
+}
+
+/* Reads the output that exists now, and moves @c to the start of its last @lines lines. Returns 0
+ * or the exit code. */
+static int find_tail(struct client *client, struct copier *c, uint64_t lines) {
+    _cleanup_(freep) uint64_t *starts = calloc(lines + 1, sizeof(*starts));
+    struct tail t = {.at = *c, .starts = starts, .wanted = lines};
+    int r = starts ? read_logs(client, &t.at, /* follow= */ false, on_tail_chunk)
+                   : cli_fail_errno(-ENOMEM);
+
+    if (r != 0)
+        return r;
+    c->attempt = t.at.attempt;
+    if (lines == 0)
+        c->offset = t.at.offset;
+    else if (t.lines > lines)
+        c->offset = starts[t.lines % lines];
+    return 0;
+}
+
+static int copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow,
+                     bool json, uint64_t lines) {
+    struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO), .json = json};
+    int r = lines == ALL_LINES ? 0 : find_tail(client, &c, lines);
+
+    if (r == 0)
+        r = read_logs(client, &c, follow, on_chunk);
+    if (r != 0)
+        return r;
     if (c.escape_state.pending_len > 0) {
         struct buf b;
 
@@ -128,13 +185,14 @@ static int copy_logs(struct client *client, const char *id, uint32_t attempt, bo
 }
 
 int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) {
-    return copy_logs(c, id, attempt, follow, /* json= */ false);
+    return copy_logs(c, id, attempt, follow, /* json= */ false, ALL_LINES);
 }
 
 struct logs_values {
     struct cli_common common;
     bool follow;
     uint64_t attempt;
+    const char *tail;
 };
 
 /* Whoever followed an attempt that was given back or lost has not seen the job's end. */
@@ -183,17 +241,21 @@ static int run(void *values, char **rest, size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
     const char *job = rest[0];
     char id[JOB_ID_BYTES_MAX];
-    uint64_t seq;
+    uint64_t seq, lines = ALL_LINES;
     int r;
 
     ASSERT(rest_count == 1);
+    if (v->tail && (units_parse_uint(v->tail, &lines, NULL) != 0 || lines > TAIL_LINES_MAX))
+        return cli_usage("--tail %.64s: must be a number of lines from 0 to %d", v->tail,
+                         TAIL_LINES_MAX);
     r = cli_connect(&v->common, &c);
     if (r == 0 && job_id_parse(job, &seq) != 0) {
         r = find_run(c, job, id);
         job = id;
     }
     if (r == 0)
-        r = copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON);
+        r = copy_logs(c, job, (uint32_t) v->attempt, v->follow, v->common.output == CLI_JSON,
+                      lines);
     return r == 0 && v->follow && v->attempt == 0 ? tell_rest(c, job) : r;
 }
 
@@ -201,6 +263,8 @@ static const struct arg_option options[] = {
     CLI_COMMON_OPTIONS,
     {"follow", 'f', ARG_FLAG, NULL, "keep printing output until the attempt finishes", NULL, NULL,
      offsetof(struct logs_values, follow), 0, 0},
+    {"tail", 'n', ARG_STRING, "N", "start with the last N lines (default: all)", NULL, NULL,
+     offsetof(struct logs_values, tail), 0, 0},
     {"attempt", 0, ARG_UINT, "N", "attempt whose output is printed (default: the latest)", NULL,
      NULL, offsetof(struct logs_values, attempt), 0, UINT32_MAX},
 };
@@ -212,7 +276,7 @@ const struct arg_command cmd_job_logs = {
     .details = "Control characters are escaped on a terminal. Files and pipes get the raw bytes.",
     .examples =
         "  chronos job logs j21a\n"
-        "  chronos job logs -f j21a\n"
+        "  chronos job logs -f --tail 20 j21a\n"
         "  chronos job logs backup\n"
         "  chronos job logs --attempt 1 j21a > first-attempt.txt",
     ARG_OPTIONS(options, struct logs_values),

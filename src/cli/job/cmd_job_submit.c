@@ -29,8 +29,7 @@ static void tell_end(const Chronos__V1__Job *j) {
             failed ? cli_job_result_text(j, text, sizeof(text)) : "", why[0] ? ": " : "", why);
 }
 
-/* Stream each attempt's output as it is written, until the job has ended. */
-static int follow(struct client *c, const char *id) {
+int cli_job_follow(struct client *c, const char *id) {
     uint32_t seen = 0;
 
     while (true) {
@@ -84,7 +83,7 @@ static int after_submit(struct client *c, const struct submit_values *v,
                         const Chronos__V1__SubmitJobResponse *res) {
     if (v->follow) {
         fprintf(stderr, "job %s\n", res->job_id);
-        return follow(c, res->job_id);
+        return cli_job_follow(c, res->job_id);
     }
     if (v->wait && res->n_job_ids == 0)
         return wait_end(c, res->job_id, v->fields.common.output);

@@ -1,8 +1,9 @@
-/* `chronos schedule`: the group, and the small commands get, delete, pause, resume, trigger. */
+/* `chronos schedule`: the group, and the small commands get, pause, resume, trigger. */
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/commands.h"
 #include "cli/field_options.h"
+#include "cli/job/cli_job.h"
 
 #include <inttypes.h>
 
@@ -38,57 +39,6 @@ const struct arg_command cmd_schedule_get = {
     .rest_min = 1,
     .rest_max = 1,
     .run = run_get,
-};
-
-/* ---- delete -----------------------------------------------------------------------------------
- */
-
-struct delete_values {
-    struct cli_common common;
-    uint64_t version;
-    bool cancel;
-};
-
-static int run_delete(void *values, char **rest, size_t rest_count) {
-    const struct delete_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
-    int worst = cli_connect(&v->common, &c);
-
-    if (worst == 0 && v->version > 0 && rest_count > 1)
-        return cli_usage("--version can be used with only one schedule");
-    for (size_t i = 0; c && i < rest_count; i++) {
-        struct client_error e;
-        int r = schedule_try_delete(c, rest[i], v->version, v->cancel, &e);
-
-        if (r != 0)
-            r = cli_fail(rest[i], &e);
-        else if (v->common.output == CLI_TABLE)
-            printf("%s deleted\n", rest[i]);
-        else
-            cli_print_json(json_pack("{s:s}", "deleted", rest[i]));
-        worst = worst == EXIT_CODE_OK ? r : worst;
-    }
-    return worst;
-}
-
-static const struct arg_option delete_options[] = {
-    {"version", 0, ARG_UINT, "N", "delete the schedule only if it has this version", NULL, NULL,
-     offsetof(struct delete_values, version), 1, 0},
-    {"cancel-open-runs", 0, ARG_FLAG, NULL, "also cancel its unfinished runs", NULL, NULL,
-     offsetof(struct delete_values, cancel), 0, 0},
-    CLI_COMMON_OPTIONS,
-};
-
-const struct arg_command cmd_schedule_delete = {
-    .name = "delete",
-    .summary = "delete schedules",
-    .positional = "NAME...",
-    .details = "Unfinished runs continue unless you specify --cancel-open-runs.",
-    .examples = "  chronos schedule delete report --cancel-open-runs",
-    ARG_OPTIONS(delete_options, struct delete_values),
-    .rest_min = 1,
-    .rest_max = NAMES_MAX,
-    .run = run_delete,
 };
 
 /* ---- pause and resume -------------------------------------------------------------------------
@@ -250,7 +200,7 @@ const struct arg_command cmd_schedule_resume = {
 struct trigger_values {
     struct cli_common common;
     struct arg_list env;
-    bool ignore_overlap;
+    bool ignore_overlap, follow;
     const char *key;
 };
 
@@ -282,20 +232,47 @@ static const struct schedule_field trigger_env = {
     .entry = &chronos__v1__trigger_schedule_request__env_entry__descriptor,
 };
 
-static int send_trigger(const struct cli_common *common,
+/* Checks that a run of the schedule is a single job. Returns 0 or the exit code. */
+static int check_followable(struct client *c, const char *name) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+    const Chronos__V1__JobSpec *job;
+    struct client_error e;
+
+    if (schedule_try_get(c, name, &res, &e) != 0)
+        return cli_fail(name, &e);
+    job = res->schedule->spec->job;
+    if (job && job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        return cli_usage(
+            "--follow: %s runs on each worker; trigger it without --follow, and use "
+            "\"chronos job logs -f\" for one of its jobs",
+            name);
+    return 0;
+}
+
+static int send_trigger(const struct trigger_values *v,
                         const Chronos__V1__TriggerScheduleRequest *req) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__TriggerScheduleResponse *reply = NULL;
     struct client_error e;
-    int r = cli_connect(common, &c);
+    int r = cli_connect(&v->common, &c);
 
+    if (r == 0 && v->follow)
+        r = check_followable(c, req->name);
     if (r == 0 && (req->n_env > 0 || req->n_args > 0))
         r = schedule_needs_level_2(c, req->name, "variables and arguments for a single run");
     if (r != 0)
         return r;
     if (cli_try(c, &req->base, &reply, &e) != 0)
         return cli_fail_keyed(req->name, &e, req->idempotency_key);
-    return report_trigger(req->name, reply, common->output);
+    if (v->follow && reply->outcome && reply->outcome->waiting)
+        return cli_error(
+            "%s will run when job %s has finished, so there is no job to follow yet; "
+            "use \"chronos job logs -f %s\" then",
+            req->name, reply->outcome->job_id, req->name);
+    if (!v->follow || !reply->outcome || !reply->outcome->fired)
+        return report_trigger(req->name, reply, v->common.output);
+    fprintf(stderr, "job %s\n", reply->outcome->job_id);
+    return cli_job_follow(c, reply->outcome->job_id);
 }
 
 static int run_trigger(void *values, char **rest, size_t rest_count) {
@@ -306,6 +283,8 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
     int r = 0;
 
     ASSERT(rest_count >= 1);
+    if (v->follow && v->common.output == CLI_JSON)
+        return cli_usage("--follow cannot be combined with --output json");
     req.name = rest[0];
     req.args = rest + 1;
     req.n_args = rest_count - 1;
@@ -315,7 +294,7 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
     for (size_t i = 0; r == 0 && i < v->env.count; i++)
         r = field_options_pair("env", &trigger_env, &req.base, v->env.items[i], &arena);
     if (r == 0)
-        r = send_trigger(&v->common, &req);
+        r = send_trigger(v, &req);
     arena_done(&arena);
     return r;
 }
@@ -323,6 +302,9 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
 static const struct arg_option trigger_options[] = {
     {"env", 'e', ARG_LIST, "NAME=VALUE", "set an environment variable for this run only", NULL,
      NULL, offsetof(struct trigger_values, env), 0, 0},
+    {"follow", 'f', ARG_FLAG, NULL,
+     "print the run's output until it finishes; exit with 0 only if it completed", NULL, NULL,
+     offsetof(struct trigger_values, follow), 0, 0},
     {"ignore-overlap", 0, ARG_FLAG, NULL,
      "ignore the overlap policy and run even if another run is unfinished", NULL, NULL,
      offsetof(struct trigger_values, ignore_overlap), 0, 0},
@@ -340,7 +322,7 @@ const struct arg_command cmd_schedule_trigger = {
         "Prints the job id. The exit code is 1 if the overlap policy prevented the run.\n"
         "Arguments are appended to the schedule's command for this run only.",
     .examples =
-        "  chronos schedule trigger report\n"
+        "  chronos schedule trigger report --follow\n"
         "  chronos schedule trigger report -e MONTH=2026-11 -- --verbose",
     ARG_OPTIONS(trigger_options, struct trigger_values),
     .rest_min = 1,
