@@ -207,6 +207,7 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
     _cleanup_(cli_reply_freep) Chronos__V1__BackfillScheduleResponse *reply = NULL;
     struct client_error e;
     bool with_key = false;
+    uint32_t level;
     int r = parse_bound("from", v->from, &req.from_ms);
 
     ASSERT(rest_count == 1);
@@ -222,6 +223,8 @@ static int run_backfill(void *values, char **rest, size_t rest_count) {
     req.only_missed = v->only_missed;
     if (v->only_missed) /* an older node would run all */
         r = schedule_needs_level_2(c, rest[0], "--only-missed");
+    if (r == 0 && v->key && client_feature_level(c, &level, &e) != 0) /* waits for a new cluster */
+        r = cli_fail(rest[0], &e);
     if (r == 0 && !v->dry_run)
         r = keys_are_known(c, rest[0], &with_key);
     if (r != 0)

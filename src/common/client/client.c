@@ -341,19 +341,32 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
 
 int client_feature_level(struct client *c, uint32_t *ret, struct client_error *reterr) {
     Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    ProtobufCMessage *reply = NULL;
-    int r = 0;
+    struct mono deadline = mono_add_ms(now_mono(), c->timeout_ms);
 
     ask.local_only = true;
-    if (c->feature_level == 0)
-        r = client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
-                        &chronos__v1__get_cluster_status_response__descriptor, &reply, reterr);
-    if (r != 0)
-        return r;
-    if (reply)
-        c->feature_level =
-            MAX(((Chronos__V1__GetClusterStatusResponse *) reply)->feature_level, 1U);
-    protobuf_c_message_free_unpacked(reply, NULL);
+    while (c->feature_level == 0) {
+        const Chronos__V1__GetClusterStatusResponse *res;
+        ProtobufCMessage *reply = NULL;
+        int r = client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
+                            &chronos__v1__get_cluster_status_response__descriptor, &reply, reterr);
+
+        if (r != 0)
+            return r;
+        res = (const void *) reply;
+        /* A new cluster is at level 1 until all its nodes have reported their versions. */
+        if (res->feature_level > 1 || !res->feature_level_pending)
+            c->feature_level = MAX(res->feature_level, 1U);
+        protobuf_c_message_free_unpacked(reply, NULL);
+        if (c->feature_level == 0 && mono_reached(now_mono(), deadline)) {
+            *reterr = (struct client_error){
+                .code = RPC_UNAVAILABLE,
+                .reason = RPC_REASON_NO_LEADER,
+                .message =
+                    "this cluster is still initializing; retry when all its nodes have started"};
+            return RPC_UNAVAILABLE;
+        }
+        wait_ms(c, c->feature_level == 0 ? CLIENT_TICK_MS : 0);
+    }
     *ret = c->feature_level;
     return 0;
 }

@@ -45,8 +45,8 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
                 const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret_reply,
                 struct client_error *reterr) _must_check_;
 
-/* The cluster's feature level: all its nodes know what came with it. Asked once. Results as of
- * client_call. */
+/* The cluster's feature level: all its nodes know what came with it. Asked once, but waits
+ * for a new cluster to agree on its level. Results as of client_call. */
 int client_feature_level(struct client *c, uint32_t *ret, struct client_error *reterr) _must_check_;
 
 /* Tries of the last call. */

@@ -16,6 +16,15 @@ uint32_t features_max(const struct replica *r) {
     return r->o.fsm.feature_level_max ? r->o.fsm.feature_level_max : FSM_FEATURE_LEVEL_MAX;
 }
 
+bool replica_level_is_pending(const struct replica *r) {
+    uint32_t level = features_max(r);
+
+    for (const struct fsm_node *n = fsm_node_first(r->fsm); n; n = n->next)
+        if (!n->removed && n->feature_max > 0)
+            level = MIN(level, n->feature_max);
+    return level > fsm_feature_level(r->fsm);
+}
+
 int features_check(struct replica *r, struct slice command) {
     struct command_view view;
     uint32_t level = fsm_feature_level(r->fsm);

@@ -167,6 +167,9 @@ int replica_read(struct replica *r, struct mono deadline, replica_read_fn done,
 
 /* The local state. Reading functions only; without a barrier it is as stale as this node is. */
 struct fsm *replica_fsm(const struct replica *r);
+/* Returns true if the feature level is below this node's, and no member is known to hold it back.
+ * The level then rises as soon as all members have reported their versions. */
+bool replica_level_is_pending(const struct replica *r);
 uint64_t replica_applied(const struct replica *r);
 uint64_t replica_leader(const struct replica *r); /* node id; 0 unknown */
 /* Returns true if this node is the leader, has applied the first entry of its term and is not

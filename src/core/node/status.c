@@ -99,8 +99,10 @@ static void fill_dead(struct replica *r, struct arena *a, const struct peer *p,
     n->alarms[n->n_alarms] = arena_printf(
         a,
         "dead: unreachable since %s (%s); if the node is permanently lost, replace it: \"chronos "
-        "cluster replace %llu NEW_ID PEER_ADDRESS\"",
-        since, units_print_duration(age_ms / 1000 * 1000, took), (unsigned long long) n->id);
+        "cluster join-token --replace %llu\" or \"chronos cluster replace %llu NEW_ID "
+        "PEER_ADDRESS\"",
+        since, units_print_duration(age_ms / 1000 * 1000, took), (unsigned long long) n->id,
+        (unsigned long long) n->id);
     if (n->alarms[n->n_alarms])
         n->n_alarms++;
 }
@@ -273,6 +275,7 @@ static struct bytes *status_pack(struct replica *r) {
     s.snapshot_index = r->snapshots.durable_index;
     s.state_bytes = r->kv->ops->disk_bytes(r->kv);
     s.feature_level = fsm_feature_level(r->fsm);
+    s.feature_level_pending = replica_level_is_pending(r);
     membership_open_change(r, open_change, sizeof(open_change));
     s.open_change = open_change;
     s.log_last_index = raft_last_index(r->raft);

@@ -126,6 +126,16 @@ bool api_look_again(struct api_call *call) {
     return true;
 }
 
+bool api_await_level(struct api_call *call) {
+    if (api_look_again(call))
+        return true;
+    if (!replica_level_is_pending(call->api->replica))
+        return false;
+    api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
+                     "this cluster is still initializing; retry when all its nodes have started");
+    return true;
+}
+
 /* Decodes and returns the request of an authenticated call. Returns NULL if the call has failed.
  * Also returns NULL if the request was passed to the background thread, which makes start() run
  * again when it is decoded. */
@@ -150,7 +160,7 @@ bool api_supports_fields(struct api_call *call, const struct message_rules *rule
     if (!field_rules_find_newer(rules, m, fsm_feature_level(replica_fsm(call->api->replica)),
                                 &path))
         return true;
-    if (!api_look_again(call))
+    if (!api_await_level(call))
         api_fail(call, RPC_FAILED_PRECONDITION, "%s%s: is " VALIDATE_TOO_NEW, prefix, path.s);
     return false;
 }
@@ -360,7 +370,7 @@ bool api_resume(struct api_call *call) {
 
 void api_fail_error(struct api_call *call, int r) {
     ASSERT(r < 0);
-    if (r == ERR_VERSION && api_look_again(call))
+    if (r == ERR_VERSION && api_await_level(call))
         return;
     if (r == ERR_LIMIT)
         api_fail(call, RPC_INVALID_ARGUMENT, "the request is too large for one log entry");

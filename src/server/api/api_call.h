@@ -80,6 +80,10 @@ void api_read(struct api_call *call, Chronos__V1__Consistency consistency, void 
  * again, without its call->data, when the state is fresh. Returns false if the rejection is
  * correct. */
 bool api_look_again(struct api_call *call) _must_check_;
+/* Handles a request that needs a higher feature level. Returns true if the call will be restarted
+ * by api_look_again(), or has failed with a retryable error because the level is about to rise.
+ * Returns false if some node is too old; the caller then rejects the request. */
+bool api_await_level(struct api_call *call) _must_check_;
 /* Returns true if the cluster's feature level supports every field that @m sets. Otherwise, returns
  * false after it has either arranged for api_look_again() to restart the call, or failed the call
  * with an error that names @prefix and the field. */

@@ -160,7 +160,7 @@ static void propose(struct api_call *call, const struct submit_item *items, size
         api_fail_error(call, r);
 }
 
-/* The call begins anew: api_look_again(). */
+/* api_await_level() has restarted or failed the call. */
 enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
 
 /* 0; VALIDATE_BAD with its text; LOOKS_AGAIN; -ENOMEM. */
@@ -173,7 +173,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     if (r != 0)
         return r;
     if (validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr) != 0)
-        return api_look_again(call) ? LOOKS_AGAIN : VALIDATE_BAD;
+        return api_await_level(call) ? LOOKS_AGAIN : VALIDATE_BAD;
     ret->spec = req->spec;
     ret->packed = NULL;
     ret->key = req->idempotency_key;

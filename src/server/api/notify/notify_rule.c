@@ -28,7 +28,7 @@ static bool may_have_alarm(struct api_call *call, const char *field, size_t i) {
     }
     if (fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)
         return true;
-    if (!api_look_again(call))
+    if (!api_await_level(call))
         api_fail(call, RPC_FAILED_PRECONDITION, "%s.when[%zu]: alarm is " VALIDATE_TOO_NEW, field,
                  i);
     return false;

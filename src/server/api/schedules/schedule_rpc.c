@@ -155,7 +155,7 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
         return 1;
     if (r == 0) {
         r = validate_schedule_level(spec, fsm_feature_level(replica_fsm(a->replica)), &e);
-        if (r != 0 && api_look_again(call))
+        if (r != 0 && api_await_level(call))
             return 1;
     }
     if (r == 0)
