@@ -1,7 +1,8 @@
 /* `chronos login, logout`: saves and deletes the address and token for later commands. */
 #include "cli/commands.h"
 #include "cli/common.h"
-#include "common/client/login.h"
+#include "common/client/login_string.h"
+#include "platform/os/files.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -16,69 +17,103 @@ struct login_values {
     const char *token_file;
 };
 
+/* The CA of a login string is stored next to the login file, under the second name until the login
+ * has succeeded. */
+#define CA_SUFFIX "-ca.crt"
+#define NEW_SUFFIX ".new"
+
 /* ---- the token ------------------------------------------------------------------------------- */
 
-/* Reads a token from standard input, without echo on a terminal. Returns 0 or the exit code. */
-static int ask(char out[TOKEN_TEXT_BYTES]) {
-    char line[TOKEN_TEXT_BYTES + 16] = "";
+/* Reads a line from standard input, without echo on a terminal. */
+static void ask(char out[LOGIN_STRING_BYTES]) {
     struct termios old, quiet;
     bool is_terminal = tcgetattr(STDIN_FILENO, &old) == 0;
-    struct token t;
-    int r = 0;
 
     if (is_terminal) {
         quiet = old;
         quiet.c_lflag &= ~(tcflag_t) ECHO;
-        fputs("Token: ", stderr);
+        fputs("Token or login string: ", stderr);
         (void) tcsetattr(STDIN_FILENO, TCSAFLUSH, &quiet);
     }
-    if (!fgets(line, sizeof(line), stdin))
-        line[0] = '\0';
+    if (!fgets(out, LOGIN_STRING_BYTES, stdin))
+        out[0] = '\0';
     if (is_terminal) {
         (void) tcsetattr(STDIN_FILENO, TCSAFLUSH, &old);
         fputc('\n', stderr);
     }
-    line[strcspn(line, "\r\n")] = '\0';
-    if (token_parse(line, &t) == 0)
-        token_print(&t, out);
-    else
-        r = cli_usage("login: invalid token; a token has the form chr_ID_SECRET");
-    explicit_bzero(line, sizeof(line));
-    explicit_bzero(&t, sizeof(t));
-    return r;
 }
 
-static int take_token(const struct login_values *v, char out[TOKEN_TEXT_BYTES]) {
+/* Reads the token or login string from the file, the environment or standard input. Returns 0 or
+ * the exit code. */
+static int read_secret(const struct login_values *v, char out[LOGIN_STRING_BYTES]) {
     const char *given = getenv("CHRONOS_TOKEN");
+    ssize_t n = 0;
+
+    if (v->token_file)
+        n = files_read_text(v->token_file, out, LOGIN_STRING_BYTES);
+    else if (given && given[0])
+        (void) snprintf(out, LOGIN_STRING_BYTES, "%s", given);
+    else
+        ask(out);
+    out[strcspn(out, "\r\n")] = '\0';
+    return n < 0 ? cli_error("--token-file %s: %s", v->token_file, strerror((int) -n)) : 0;
+}
+
+/* Fills @l from a plain token, @address and the environment. Returns 0 or the exit code. */
+static int take_token(const struct login_values *v, const char *text, const char *address,
+                      struct login *l) {
+    const char *ca;
+    struct login here = {0};
+    struct token t;
+
+    if (token_parse(text, &t) != 0)
+        return v->token_file
+                   ? cli_usage("--token-file %s: the first line is not a valid token",
+                               v->token_file)
+                   : cli_usage("login: invalid token; a token has the form chr_ID_SECRET");
+    token_print(&t, l->token);
+    explicit_bzero(&t, sizeof(t));
+    if (strlen(address) >= sizeof(l->address) || strpbrk(address, "\r\n"))
+        return cli_usage("login: the address list is too long or contains a line break");
+    (void) snprintf(l->address, sizeof(l->address), "%s", address);
+    (void) login_apply(address, &here); /* keeps the CA of an earlier login at these addresses */
+    explicit_bzero(&here, sizeof(here));
+    ca = getenv("CHRONOS_TLS_CA");
+    if (ca && ca[0] != '\0' && !realpath(ca, l->ca))
+        return cli_error("CHRONOS_TLS_CA=%s: %s", ca, strerror(errno));
+    return 0;
+}
+
+/* Fills @l from a login string. An address on the command line overrides the string's. Returns 0 or
+ * the exit code. */
+static int take_string(const struct login_values *v, const char *text, struct login *l) {
+    char ca[LOGIN_STRING_CA_BYTES];
     int r;
 
-    if (!v->token_file && given && strlen(given) < TOKEN_TEXT_BYTES) {
-        (void) snprintf(out, TOKEN_TEXT_BYTES, "%s", given);
-        return 0;
-    }
-    if (!v->token_file)
-        return ask(out);
-    r = token_file_read(v->token_file, out);
-    if (r == ERR_PROTO)
-        return cli_usage("--token-file %s: the first line is not a valid token", v->token_file);
-    if (r < 0)
-        return cli_error("--token-file %s: %s", v->token_file, strerror(-r));
-    return 0;
+    if (login_string_parse(text, l, ca) != 0)
+        return cli_usage(
+            "login: the login string is incomplete or invalid; copy the whole line that "
+            "\"chronos token create --login\" printed");
+    if (v->common.address)
+        (void) snprintf(l->address, sizeof(l->address), "%s", v->common.address);
+    r = ca[0] ? login_write_next_to(CA_SUFFIX NEW_SUFFIX, ca, l->ca) : 0;
+    return r < 0 ? cli_error("could not save the CA certificate: %s", strerror(-r)) : 0;
 }
 
 /* ---- login ----------------------------------------------------------------------------------- */
 
-static int keep(const struct cli_common *common, struct login *l) {
-    const char *ca = getenv("CHRONOS_TLS_CA");
-    int r;
+static int keep(struct login *l, bool has_new_ca) {
+    char written[PATH_MAX];
+    int r = 0;
 
-    (void) snprintf(l->address, sizeof(l->address), "%s", common->address);
-    if (ca && ca[0] != '\0' && !realpath(ca, l->ca))
-        return cli_error("CHRONOS_TLS_CA=%s: %s", ca, strerror(errno));
-    r = login_write(l);
+    if (has_new_ca) {
+        (void) snprintf(written, sizeof(written), "%s", l->ca);
+        l->ca[strlen(l->ca) - strlen(NEW_SUFFIX)] = '\0';
+        r = rename(written, l->ca) < 0 ? -errno : 0;
+    }
     if (r == 0)
-        return 0;
-    return cli_error("could not save the token: %s", strerror(-r));
+        r = login_write(l);
+    return r < 0 ? cli_error("could not save the token: %s", strerror(-r)) : 0;
 }
 
 static int greet(const struct cli_common *common) {
@@ -104,34 +139,47 @@ static int greet(const struct cli_common *common) {
 
 static int run_login(void *values, char **rest, size_t rest_count) {
     struct login_values *v = values;
-    struct login l = {0}, here = {0};
-    int r;
+    char text[LOGIN_STRING_BYTES];
+    const char *secret = text, *address;
+    struct login l = {0}, local = {0};
+    bool has_new_ca;
+    int r = 0;
 
-    if (rest_count > 0)
+    if (rest_count > 0 && login_string_is(rest[0]))
+        secret = rest[0];
+    else if (rest_count > 0)
         v->common.address = rest[0];
-    if (!v->common.address)
-        v->common.address = getenv("CHRONOS_ADDRESS");
-    if (!v->common.address || !v->common.address[0])
-        v->common.address = login_local(&here);
-    if (!v->common.address || !v->common.address[0])
-        v->common.address = CLI_ADDRESS_DEFAULT;
-    if (strlen(v->common.address) >= sizeof(l.address) || strpbrk(v->common.address, "\r\n"))
-        return cli_usage("login: the address list is too long or contains a line break");
-    r = take_token(v, l.token);
-    /* Pass the token through the environment, where the client library looks for it. */
-    if (r == 0 && setenv("CHRONOS_TOKEN", l.token, 1) < 0)
+    address = v->common.address ? v->common.address : getenv("CHRONOS_ADDRESS");
+    if (secret == text && (!address || !address[0]))
+        address = login_local(&local); /* also finds the node's CA and admin token */
+    if (!address || !address[0])
+        address = CLI_ADDRESS_DEFAULT;
+    if (secret == text)
+        r = read_secret(v, text);
+    if (r == 0)
+        r = login_string_is(secret) ? take_string(v, secret, &l)
+                                    : take_token(v, secret, address, &l);
+    has_new_ca = r == 0 && login_string_is(secret) && l.ca[0];
+    /* Pass the credentials through the environment, where the client library looks for them. */
+    if (r == 0 &&
+        (setenv("CHRONOS_TOKEN", l.token, 1) < 0 || setenv("CHRONOS_TLS_CA", l.ca, 1) < 0))
         r = cli_fail_errno(-errno);
+    v->common.address = l.address;
     if (r == 0)
         r = greet(&v->common);
     if (r == 0)
-        r = keep(&v->common, &l);
+        r = keep(&l, has_new_ca);
+    else if (has_new_ca)
+        (void) unlink(l.ca);
+    v->common.address = NULL;
     explicit_bzero(&l, sizeof(l));
+    explicit_bzero(text, sizeof(text));
     return r;
 }
 
 static const struct arg_option login_options[] = {
     {"token-file", 0, ARG_STRING, "FILE",
-     "read the token from the first line of this file (default: prompt for it)", NULL, NULL,
+     "read the token or login string from this file (default: prompt for it)", NULL, NULL,
      offsetof(struct login_values, token_file), 0, 0},
     CLI_COMMON_OPTIONS,
 };
@@ -139,14 +187,17 @@ static const struct arg_option login_options[] = {
 const struct arg_command cmd_login = {
     .name = "login",
     .summary = "save a cluster address and token for later commands",
-    .positional = "[HOST:PORT[,...]]",
+    .positional = "[LOGIN_STRING | HOST:PORT[,...]]",
     .details =
+        "\"chronos token create --login\" prints a login string, which contains the addresses,\n"
+        "the CA and a token. Paste it at the prompt to keep it out of the shell's history.\n\n"
         "The command verifies the token and saves it, with the address and CHRONOS_TLS_CA, in\n"
         "a file that only you can read. The saved token is never sent to another address.\n"
         "CHRONOS_TOKEN takes precedence over it.\n\n"
         "If the current directory contains a node's chronos-data directory, no options are\n"
         "needed.",
     .examples =
+        "  chronos login\n"
         "  chronos login 10.0.0.1:7400\n"
         "  chronos login --token-file /var/lib/chronos/admin-token",
     ARG_OPTIONS(login_options, struct login_values),
@@ -158,7 +209,7 @@ const struct arg_command cmd_login = {
 
 static int run_logout(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
-    char path[PATH_MAX];
+    char path[PATH_MAX], ca[PATH_MAX];
     int r = login_path(path);
 
     (void) rest;
@@ -167,6 +218,8 @@ static int run_logout(void *values, char **rest, size_t rest_count) {
         r = -errno;
     if (r < 0 && r != -ENOENT)
         return cli_error("%s: %s", path, strerror(-r));
+    if (r == 0 && snprintf(ca, sizeof(ca), "%s" CA_SUFFIX, path) < PATH_MAX)
+        (void) unlink(ca);
     if (common->output == CLI_JSON)
         return cli_print_json(json_pack("{s:b}", "logged_out", r == 0));
     puts(r == 0 ? "Logged out. The token remains valid until you run \"chronos token revoke\"."

@@ -1,11 +1,14 @@
 /* `chronos token`: creates, lists and revokes access tokens. */
 #include "cli/commands.h"
 #include "cli/common.h"
+#include "common/client/login_string.h"
+#include "platform/os/files.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "chronos/v1/access_service.pb-c.h"
+#include "chronos/v1/cluster_service.pb-c.h"
 
 #define LIST_BYTES 256
 
@@ -27,6 +30,7 @@ struct create_values {
     struct arg_list queues, schedules, allow;
     const char *role;
     uint64_t ttl_ms;
+    bool login;
 };
 
 /* Returns the 1-based position of @word in @names, or 0 if it is not there. */
@@ -59,6 +63,67 @@ static int take_rights(const struct arg_list *allow, Chronos__V1__ExtraRight *ou
     return 0;
 }
 
+/* Stores the client addresses of the members in @out, as many as fit. Returns 0 or the exit code.
+ */
+static int find_addresses(struct client *c, char out[LOGIN_ADDRESS_BYTES]) {
+    Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
+    size_t len = 0;
+    int r = cli_call(c, "token create", &req.base, &res);
+
+    for (size_t i = 0; r == 0 && i < res->n_nodes; i++) {
+        const char *a = res->nodes[i]->client_address;
+
+        if (a[0] && len + strlen(a) + 1 < LOGIN_ADDRESS_BYTES)
+            len +=
+                (size_t) snprintf(out + len, LOGIN_ADDRESS_BYTES - len, "%s%s", len ? "," : "", a);
+    }
+    if (r == 0 && len == 0)
+        return cli_error("--login: no node has reported its address yet; try again");
+    return r;
+}
+
+/* Creates the token and prints a login string with the CA that this client trusts. */
+static int create_login(const struct create_values *v, const Chronos__V1__CreateTokenRequest *req) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
+    char addresses[LOGIN_ADDRESS_BYTES], ca[4 * LOGIN_STRING_BYTES] = "", text[LOGIN_STRING_BYTES];
+    char trial[TOKEN_TEXT_BYTES];
+    const char *file;
+    ssize_t n = 0;
+    int r = cli_connect(&v->common, &c);
+
+    if (r == 0)
+        r = find_addresses(c, addresses);
+    if (r != 0)
+        return r;
+    file = getenv("CHRONOS_TLS_CA");
+    if (file && file[0])
+        n = files_read_text(file, ca, sizeof(ca));
+    if (n < 0)
+        return cli_error("--login: %s: %s", file, strerror((int) -n));
+    /* Check the length first, so that no token is created in vain. */
+    memset(trial, 'x', sizeof(trial) - 1);
+    trial[sizeof(trial) - 1] = '\0';
+    if ((size_t) n == sizeof(ca) - 1 || login_string_print(trial, ca, addresses, text) != 0)
+        return cli_error(
+            "--login: %s is too large for a login string; set CHRONOS_TLS_CA to a file "
+            "with only the cluster's CA",
+            file);
+    r = cli_call(c, "token create", &req->base, &res);
+    if (r != 0)
+        return r;
+    if (login_string_print(res->token, ca, addresses, text) != 0)
+        r = cli_error("token create: the response contains an invalid token");
+    else if (v->common.output == CLI_JSON)
+        r = cli_print_json(json_pack("{s:s, s:s}", "token", res->token, "login", text));
+    else
+        puts(text);
+    explicit_bzero(text, sizeof(text));
+    explicit_bzero(res->token, strlen(res->token));
+    return r;
+}
+
 static int run_create(void *values, char **rest, size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateTokenRequest req = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
@@ -85,6 +150,8 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     req.schedules = (char **) (uintptr_t) v->schedules.items;
     req.n_schedules = v->schedules.count;
     req.ttl_ms = (int64_t) v->ttl_ms;
+    if (v->login)
+        return create_login(v, &req);
     r = cli_request(&v->common, "token create", &req.base, &res);
     if (r != 0)
         return r;
@@ -98,6 +165,9 @@ static int run_create(void *values, char **rest, size_t rest_count) {
 
 static const struct arg_option create_options[] = {
     {"role", 'r', ARG_STRING, "ROLE", "role of the token (required)", NULL, roles, AT(role), 0, 0},
+    {"login", 0, ARG_FLAG, NULL,
+     "print a string for \"chronos login\" that also contains the addresses and the CA", NULL, NULL,
+     AT(login), 0, 0},
     {"queue", 'q', ARG_LIST, "NAME", "restrict the token to jobs in this queue", NULL, NULL,
      AT(queues), 0, 0},
     {"schedules", 0, ARG_LIST, "PATTERN",

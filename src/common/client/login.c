@@ -101,6 +101,17 @@ int login_write(const struct login *l) {
     return r;
 }
 
+int login_write_next_to(const char *suffix, const char *text, char ret_path[PATH_MAX]) {
+    char path[PATH_MAX];
+    int r = login_path(path);
+
+    if (r == 0 && snprintf(ret_path, PATH_MAX, "%s%s", path, suffix) >= PATH_MAX)
+        r = -ENAMETOOLONG;
+    if (r == 0)
+        r = make_directories(path);
+    return r == 0 ? files_replace(ret_path, text) : r;
+}
+
 /* ---- for a client ---------------------------------------------------------------------------- */
 
 static bool has_address(const char *list, const char *address, size_t len) {

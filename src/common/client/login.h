@@ -28,6 +28,11 @@ int login_read(struct login *ret) _must_check_;
 /* Writes the login file and creates its directories. Returns 0 or -errno. */
 int login_write(const struct login *l) _must_check_;
 
+/* Writes @text to the file next to the login file whose name ends in @suffix, and stores its path
+ * in
+ * @ret_path. Returns 0 or -errno. */
+int login_write_next_to(const char *suffix, const char *text, char ret_path[PATH_MAX]) _must_check_;
+
 /* Sets CHRONOS_TOKEN and CHRONOS_TLS_* in this process for the addresses @given, which may be NULL.
  * Variables that are already set are kept. Returns the addresses to use: @given, or else the saved
  * or local ones (stored in @l), or NULL if there are none. */
