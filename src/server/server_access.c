@@ -9,6 +9,7 @@
 #include "server/server_internal.h"
 
 #include "core/fsm/command.h"
+#include "platform/crypto/join_token.h"
 #include "platform/crypto/token.h"
 
 #include <errno.h>
@@ -207,6 +208,51 @@ static void look_at_worker(struct server *s) {
     agree_worker(t);
 }
 
+/* ---- the tokens of a replaced node ----------------------------------------------------------- */
+
+/* Returns an unrevoked token that the node @id created for itself, or NULL. */
+static const struct fsm_token *find_of_node(const struct fsm *f, uint64_t id) {
+    for (const struct fsm_token *x = fsm_token_first(f); x; x = x->next) {
+        char plain[32], longer[32 + TOKEN_ID_BYTES + 1];
+
+        (void) snprintf(plain, sizeof(plain), "%s-node%" PRIu64,
+                        x->role == FSM_ROLE_ADMIN ? "admin" : "worker", id);
+        (void) snprintf(longer, sizeof(longer), "%s-%s", plain, x->id);
+        if (x->revoked_ms == 0 && (strcmp(x->name, plain) == 0 || strcmp(x->name, longer) == 0))
+            return x;
+    }
+    return NULL;
+}
+
+/* Revokes the tokens that were stored in the data directory of the node that this one has replaced.
+ * If that node had an admin token, this node first creates one, because the cluster must keep one.
+ */
+static void look_at_replaced(struct server *s) {
+    Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    const struct fsm *f = replica_fsm(s->replica);
+    const struct fsm_node *old = fsm_node_find(f, s->config.join_token->replaces);
+    const struct fsm_token *x = old && old->removed ? find_of_node(f, old->id) : NULL;
+    struct server_token *t = &s->admin_token;
+    const struct fsm_token *own = t->is_known ? find(t) : NULL;
+    int r;
+
+    if (!x || t->is_pending)
+        return;
+    if (x->role == FSM_ROLE_ADMIN && fsm_access(f) == FSM_ACCESS_TOKENS &&
+        (!own || own->revoked_ms > 0)) {
+        r = make(t);
+        if (r < 0) {
+            log_warn(&s->log, "cannot create the admin token", "file=%s error=\"%s\"", t->pending,
+                     err_name(r));
+            hold(t);
+        }
+        return;
+    }
+    log_info(&s->log, "revoking a token of the replaced node", "name=%s", x->name);
+    body.revoke = (char *) (uintptr_t) x->id; /* packing does not modify it */
+    propose(t, &body);
+}
+
 static bool is_due(struct server_token *t) {
     if (t->pause > 0)
         t->pause--;
@@ -219,8 +265,11 @@ static void on_look(uv_timer_t *timer) {
     if (s->state != SERVER_SERVING || replica_leader(s->replica) == 0 ||
         fsm_feature_level(replica_fsm(s->replica)) < ACCESS_LEVEL)
         return;
-    if (is_due(&s->admin_token))
+    if (is_due(&s->admin_token)) {
+        if (s->config.join_token && s->config.join_token->replaces > 0)
+            look_at_replaced(s);
         look_at_admin(s);
+    }
     if (is_due(&s->worker_token))
         look_at_worker(s);
 }

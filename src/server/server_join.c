@@ -6,6 +6,7 @@
 
 #include "common/client/client.h"
 #include "base/hex.h"
+#include "platform/crypto/join_token.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -175,21 +176,35 @@ static bool is_learner(struct join *j, uint64_t id) {
     return found;
 }
 
+/* Asks once to be added, or to replace the node that the join token names. Returns 0 or the gRPC
+ * code. */
+static int ask_to_join(struct join *j, const uint8_t disk[16], ProtobufCMessage **ret) {
+    const struct config *c = &j->server->config;
+    Chronos__V1__AddNodeRequest add = CHRONOS__V1__ADD_NODE_REQUEST__INIT;
+    Chronos__V1__ReplaceNodeRequest replace = CHRONOS__V1__REPLACE_NODE_REQUEST__INIT;
+
+    replace.old_id = c->join_token ? c->join_token->replaces : 0;
+    add.id = replace.new_id = c->node.id;
+    add.peer_address = replace.peer_address = (char *) (uintptr_t) c->node.advertise_peer;
+    add.client_address = replace.client_address = (char *) (uintptr_t) c->node.advertise;
+    add.disk = replace.disk =
+        (ProtobufCBinaryData){.len = 16, .data = (uint8_t *) (uintptr_t) disk};
+    if (replace.old_id > 0)
+        return client_call(j->client, "/chronos.v1.ClusterService/ReplaceNode", &replace.base,
+                           &chronos__v1__change_membership_response__descriptor, ret, &j->last);
+    add.stay_learner = is_learner(j, c->node.id);
+    return client_call(j->client, "/chronos.v1.ClusterService/AddNode", &add.base,
+                       &chronos__v1__change_membership_response__descriptor, ret, &j->last);
+}
+
 int server_join_add(struct server *s, const uint8_t disk[16], struct errtext *reterr) {
     const struct config *c = &s->config;
-    Chronos__V1__AddNodeRequest req = CHRONOS__V1__ADD_NODE_REQUEST__INIT;
     ProtobufCMessage *res = NULL;
     struct join j;
     int code, rc = join_begin(&j, s, reterr);
 
-    req.id = c->node.id;
-    req.peer_address = (char *) (uintptr_t) c->node.advertise_peer;
-    req.client_address = (char *) (uintptr_t) c->node.advertise;
-    req.disk = (ProtobufCBinaryData){.len = 16, .data = (uint8_t *) (uintptr_t) disk};
     while (rc == 0) {
-        req.stay_learner = is_learner(&j, c->node.id);
-        code = client_call(j.client, "/chronos.v1.ClusterService/AddNode", &req.base,
-                           &chronos__v1__change_membership_response__descriptor, &res, &j.last);
+        code = ask_to_join(&j, disk, &res);
         if (code == 0)
             break;
         if (is_refusal(&j, code)) {

@@ -62,6 +62,18 @@ static bool is_there(const char *dir) {
     return pki_dir_read(dir, PKI_CERT, &cert, &ignored) == 0;
 }
 
+/* Returns true if the stored certificate was issued by the CA that @token names. A restored cluster
+ * has a new CA. */
+static bool is_of_cluster(const char *dir, const struct join_token *token) {
+    _cleanup_(cert_freep) char *cert = NULL, *ca = NULL;
+    uint8_t hash[CERT_HASH_BYTES];
+    struct errtext ignored;
+
+    return pki_dir_read(dir, PKI_CERT, &cert, &ignored) == 0 &&
+           pki_dir_read(dir, PKI_CA_CERT, &ca, &ignored) == 0 && strstr(cert, ca) &&
+           cert_hash(ca, hash, &ignored) == 0 && memcmp(hash, token->authority, sizeof(hash)) == 0;
+}
+
 int certificate_take(const char *data_dir, const char *worker_id, const struct join_token *token,
                      struct errtext *reterr) {
     const struct join_self self = {.worker_id = worker_id};
@@ -70,6 +82,8 @@ int certificate_take(const char *data_dir, const char *worker_id, const struct j
 
     (void) snprintf(dir, sizeof(dir), "%s/pki", data_dir);
     r = look_at_own(dir, reterr);
+    if (r == 0 && token && !is_of_cluster(dir, token))
+        r = PKI_DIR_NONE;
     if (r == PKI_DIR_NONE && !token) {
         if (!is_there(dir))
             return 0;

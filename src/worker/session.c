@@ -3,6 +3,7 @@
 #include "base/arena.h"
 #include "common/client/node_dir.h"
 #include "platform/os/clock.h"
+#include "platform/os/files.h"
 #include "platform/crypto/token.h"
 
 #include <errno.h>
@@ -15,6 +16,7 @@
 /* Unpacked messages are larger than their bytes: a small assignment of 40 bytes becomes some 400.
  */
 #define ARENA_BYTES_MAX (64U << 20)
+#define NODES_FILE_BYTES 4096
 #define HEARTBEAT_MS_MIN 20
 #define HEARTBEAT_MS_MAX 60000
 /* Failed connections are logged once the worker has been disconnected this long, so that a failover
@@ -38,6 +40,7 @@ struct session {
     struct rpc_channel *channel; /* owned; replaced at each connect */
     const char *token_file;      /* borrowed; NULL: none */
     const char *node_dir;        /* borrowed; NULL: none */
+    const char *nodes_file;      /* borrowed; NULL: none */
     uint64_t warned;             /* the addresses whose failure was logged in this interval */
     struct mono warn_from;       /* the start of this interval */
     struct rpc_stream *stream;   /* borrowed from the client until on_end */
@@ -251,6 +254,32 @@ static bool known_address(const struct session *s, const char *a) {
     return false;
 }
 
+static void add_address(struct session *s, const char *a) {
+    if (s->addresses_count == SESSION_ADDRESSES_MAX || !a[0] ||
+        strlen(a) >= SESSION_ADDRESS_BYTES_MAX || known_address(s, a))
+        return;
+    s->addresses[s->addresses_count] = strdup(a);
+    if (s->addresses[s->addresses_count])
+        s->addresses_count++;
+}
+
+/* Writes the addresses in @w to the nodes file, one per line, if they have changed. */
+static void save_addresses(struct session *s, const Chronos__V1__NodeWelcome *w) {
+    char text[NODES_FILE_BYTES] = "", old[NODES_FILE_BYTES];
+    size_t len = 0;
+    int r;
+
+    for (size_t i = 0; i < w->n_node_addresses; i++)
+        if (len + strlen(w->node_addresses[i]) + 1 < sizeof(text))
+            len += (size_t) snprintf(text + len, sizeof(text) - len, "%s\n", w->node_addresses[i]);
+    if (files_read_text(s->nodes_file, old, sizeof(old)) >= 0 && strcmp(old, text) == 0)
+        return;
+    r = files_replace(s->nodes_file, text);
+    if (r < 0)
+        log_warn(s->log, "cannot save the addresses of the nodes", "file=%s error=\"%s\"",
+                 s->nodes_file, err_name(r));
+}
+
 /* The addresses of the cluster replace those of an earlier welcome; the configured ones and the one
  * in use stay. */
 static void learn_addresses(struct session *s, const Chronos__V1__NodeWelcome *w) {
@@ -262,20 +291,10 @@ static void learn_addresses(struct session *s, const Chronos__V1__NodeWelcome *w
             free(TAKE_PTR(s->addresses[s->addresses_count]));
         }
     }
-    for (size_t i = 0; i < w->n_node_addresses; i++) {
-        const char *a = w->node_addresses[i];
-        size_t len = strlen(a);
-        char *copy;
-
-        if (s->addresses_count == SESSION_ADDRESSES_MAX)
-            return;
-        if (len == 0 || len >= SESSION_ADDRESS_BYTES_MAX || known_address(s, a))
-            continue;
-        copy = strdup(a);
-        if (!copy)
-            return;
-        s->addresses[s->addresses_count++] = copy;
-    }
+    for (size_t i = 0; i < w->n_node_addresses; i++)
+        add_address(s, w->node_addresses[i]);
+    if (s->nodes_file)
+        save_addresses(s, w);
 }
 
 static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
@@ -458,6 +477,16 @@ void session_set_token_file(struct session *s, const char *path) {
 
 void session_set_node_dir(struct session *s, const char *dir) {
     s->node_dir = dir;
+}
+
+void session_set_nodes_file(struct session *s, const char *path) {
+    char text[NODES_FILE_BYTES], *save = NULL;
+
+    s->nodes_file = path;
+    if (files_read_text(path, text, sizeof(text)) < 0)
+        return; /* the first welcome creates it */
+    for (const char *a = strtok_r(text, "\n", &save); a; a = strtok_r(NULL, "\n", &save))
+        add_address(s, a);
 }
 
 void session_start(struct session *s) {

@@ -545,6 +545,8 @@ int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **
     warn_unknown_users(w);
     session_set_token_file(w->session, o->token_file);
     session_set_node_dir(w->session, o->node_dir);
+    if (o->nodes_file)
+        session_set_nodes_file(w->session, o->nodes_file);
     session_start(w->session);
     *ret = w;
     return 0;

@@ -39,6 +39,7 @@ struct worker_options {
     size_t nodes_count;
     const char *token_file;    /* see session_set_token_file(); NULL: none */
     const char *node_dir;      /* see session_set_node_dir(); NULL: none */
+    const char *nodes_file;    /* see session_set_nodes_file(); NULL: none */
     const char *data_dir;      /* created when missing */
     uint64_t drain_ms;         /* how long running attempts may go on after worker_stop */
     uint64_t output_bytes_max; /* old outputs on disk; 0 = 1 GiB */

@@ -41,7 +41,7 @@ struct main_options {
     struct worker_label labels[WORKER_LABELS_MAX];
     char id[WORKER_ID_BYTES_MAX + 1];
     char token_nodes[JOIN_TOKEN_ADDRESSES_BYTES];
-    char beside[SESSION_ADDRESS_BYTES_MAX], beside_token[PATH_MAX];
+    char beside[SESSION_ADDRESS_BYTES_MAX], beside_token[PATH_MAX], nodes_file[PATH_MAX];
     struct join_token token; /* its addresses are where a worker without --node begins */
 };
 
@@ -83,6 +83,8 @@ static int take_token(struct main_options *o, const struct worker_values *v, str
     }
     if (o->w.nodes_count > 0)
         return 0;
+    (void) snprintf(o->nodes_file, sizeof(o->nodes_file), "%s/pki/nodes", v->data_dir);
+    o->w.nodes_file = o->nodes_file;
     (void) snprintf(o->token_nodes, sizeof(o->token_nodes), "%s", o->token.addresses);
     return add_nodes(o, o->token_nodes, e);
 }

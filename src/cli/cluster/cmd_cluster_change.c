@@ -219,7 +219,9 @@ const struct arg_command cmd_cluster_replace = {
     .details =
         "Use this command if a node has lost its disk. Start the new node with a new id and\n"
         "an empty data directory. The old node is removed in the same step in which the new\n"
-        "node becomes a voter.",
+        "node becomes a voter. PEER_ADDRESS may be the old node's, if that node has stopped.\n\n"
+        "If the cluster issues its own certificates, use \"chronos cluster join-token\n"
+        "--replace OLD_ID\" instead.",
     .examples =
         "  chronos cluster replace 2 4 10.0.0.2:7402\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",

@@ -2,8 +2,10 @@
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/common.h"
+#include "common/config/config.h"
 #include "platform/crypto/join_token.h"
 
+#include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/join_service.pb-c.h"
 
 #include <errno.h>
@@ -17,6 +19,7 @@ struct join_values {
     uint32_t kind; /* index into kind_names */
     uint64_t ttl_ms;
     uint64_t uses;
+    uint64_t replace; /* a node id, or 0 */
 };
 
 static const char *const kind_names[] = {"node", "worker", NULL};
@@ -56,9 +59,37 @@ static int print_token(const struct join_values *v, const Chronos__V1__CreateJoi
                                         (json_int_t) v->uses));
     puts(text);
     if (isatty(STDERR_FILENO))
-        fprintf(stderr, "On the new machine, run: chronos %s --join TOKEN\n",
-                v->kind == 0 ? "server" : "worker");
+        fprintf(stderr,
+                "On the new machine, run: chronos setup %s TOKEN\n"
+                "Without the package, run: chronos %s --join TOKEN\n",
+                kind_names[v->kind], v->kind == 0 ? "server" : "worker");
     return EXIT_CODE_OK;
+}
+
+/* Checks that the node @id can be replaced, so that a mistake is reported here and not on the new
+ * machine. Returns 0 or the exit code. */
+static int check_replace(struct client *c, uint64_t id) {
+    Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
+    bool is_member = false;
+    int r = cli_call(c, "cluster join-token", &req.base, &res);
+
+    if (r != 0)
+        return r;
+    for (size_t i = 0; i < res->n_nodes; i++)
+        is_member |= res->nodes[i]->id == id;
+    if (!is_member) {
+        cli_error("--replace: node %" PRIu64
+                  " is not a member; \"chronos status\" lists the members",
+                  id);
+        return EXIT_CODE_NOT_FOUND;
+    }
+    if (res->open_change[0])
+        return cli_error(
+            "--replace: another membership change is in progress: %s. Wait for it, or "
+            "abandon it with \"chronos cluster remove NEW_ID\"",
+            res->open_change);
+    return 0;
 }
 
 static int run_join_token(void *values, char **rest, size_t rest_count) {
@@ -67,18 +98,23 @@ static int run_join_token(void *values, char **rest, size_t rest_count) {
     _cleanup_(cli_reply_freep) Chronos__V1__CreateJoinTokenResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
     struct client_error e;
-    struct join_token t = {0};
+    struct join_token t = {.replaces = (uint16_t) v->replace};
     uint8_t hash[32];
     int r;
 
     (void) rest;
     ASSERT(rest_count == 0);
+    if (v->replace > 0 && (v->kind != 0 || v->uses != 1))
+        return cli_usage(
+            "--replace admits one node; it cannot be combined with --uses or --for worker");
     if (getrandom(t.secret, sizeof(t.secret), 0) != (ssize_t) sizeof(t.secret))
         return cli_fail_errno(-errno);
     r = join_token_hash(t.secret, hash);
     if (r < 0)
         return cli_fail_errno(r);
     r = cli_connect(&v->common, &c);
+    if (r == 0 && v->replace > 0)
+        r = check_replace(c, v->replace);
     if (r != 0)
         return r;
     req.secret_sha256 = (ProtobufCBinaryData){.len = sizeof(hash), .data = hash};
@@ -98,6 +134,8 @@ static const struct arg_option join_options[] = {
      offsetof(struct join_values, ttl_ms), 1000, 7ULL * 24 * 3600 * 1000},
     {"uses", 0, ARG_UINT, "N", "number of machines that may join with the token, at most 50", "1",
      NULL, offsetof(struct join_values, uses), 1, 50},
+    {"replace", 0, ARG_UINT, "ID", "the new node replaces this one, at the same or another address",
+     NULL, NULL, offsetof(struct join_values, replace), 1, CONFIG_NODE_ID_MAX},
     CLI_COMMON_OPTIONS,
 };
 
@@ -108,9 +146,12 @@ const struct arg_command cmd_cluster_join_token = {
         "The token contains the addresses of the cluster, the fingerprint of its CA and a\n"
         "secret. Pass it to \"chronos server --join\" or \"chronos worker --join\". Anyone who\n"
         "has the token can join until it expires or is used up.\n\n"
+        "With --replace, the old node is removed when the new one becomes a voter. Its\n"
+        "certificate and the tokens in its data directory then stop working.\n\n"
         "This command requires a cluster that issues its own certificates.",
     .examples =
         "  chronos cluster join-token --uses 2\n"
+        "  chronos cluster join-token --replace 3\n"
         "  chronos cluster join-token --for worker --ttl 1h",
     ARG_OPTIONS(join_options, struct join_values),
     .run = run_join_token,

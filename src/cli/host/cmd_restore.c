@@ -1,4 +1,6 @@
 /* `chronos restore`: a backup becomes the data directory of the only node of a new cluster. */
+#include "cli/host/cmd_restore.h"
+
 #include "base/address.h"
 #include "common/backup/backup_file.h"
 #include "cli/host/cmd_backup.h"
@@ -17,17 +19,6 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-
-struct restore_values {
-    const char *data_dir;
-    uint64_t node_id;
-    const char *peer_address;
-    const char *client_address;
-    uint32_t output;
-    bool clock_is_right;
-    bool paused;
-    bool certificates;
-};
 
 static int fail(const char *what, int rc, const struct errtext *why) {
     return cli_error("restore: %s: %s", what, why->s[0] ? why->s : err_name(rc));
@@ -167,6 +158,8 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
     const uint64_t up_to = backup->header->index;
     char id[33], a[33], b[33];
 
+    if (v->output == CLI_JSON && v->clear)
+        return; /* the caller prints the only document */
     if (v->output == CLI_JSON) {
         cli_print_json(json_pack(
             "{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:s}", "cluster_id",
@@ -188,6 +181,8 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
            n->index);
     if (n->paused || backup->state->work_paused)
         printf("Work      paused until you run \"chronos cluster resume\"\n");
+    if (v->clear)
+        return;
     printf(
         "\n"
         "Start the node with\n"
@@ -197,8 +192,7 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
         n->node_id, v->data_dir, n->peer_address);
 }
 
-static int run_restore(void *values, char **rest, size_t rest_count) {
-    const struct restore_values *v = values;
+int restore_backup(const struct restore_values *v, const char *path) {
     struct new_cluster n = {.node_id = v->node_id,
                             .peer_address = v->peer_address,
                             .client_address = v->client_address ? v->client_address : "",
@@ -209,17 +203,18 @@ static int run_restore(void *values, char **rest, size_t rest_count) {
     struct errtext why = {""};
     int rc, code = check_values(v);
 
-    ASSERT(rest_count == 1);
-    if (code == EXIT_CODE_OK)
+    if (code == EXIT_CODE_OK && !v->clear)
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)
-        code = cmd_backup_check("restore", rest[0], &backup);
+        code = cmd_backup_check("restore", path, &backup);
     if (code == EXIT_CODE_OK) {
         rc = fresh_cluster(&n);
         code = rc < 0 ? cli_fail_errno(rc) : check_clock(&n, &backup);
     }
+    if (code == EXIT_CODE_OK && v->clear)
+        code = v->clear(v->arg);
     if (code == EXIT_CODE_OK) {
-        rc = write_directory(v, rest[0], &n, &now, &why);
+        rc = write_directory(v, path, &n, &now, &why);
         if (rc < 0)
             code = fail(v->data_dir, rc, &why);
         else
@@ -227,6 +222,11 @@ static int run_restore(void *values, char **rest, size_t rest_count) {
     }
     backup_reader_end(&backup);
     return code;
+}
+
+static int run_restore(void *values, char **rest, size_t rest_count) {
+    ASSERT(rest_count == 1);
+    return restore_backup(values, rest[0]);
 }
 
 static const struct arg_option restore_options[] = {
@@ -261,7 +261,8 @@ const struct arg_command cmd_restore = {
         "node and a new cluster id. Jobs, workers and idempotency keys are preserved.\n\n"
         "An attempt that was running at the time of the backup continues if its worker still\n"
         "has it. Otherwise it is lost, and its job is retried according to its settings. Use\n"
-        "--paused to rehearse a restore, or to inspect the cluster before anything runs.",
+        "--paused to rehearse a restore, or to inspect the cluster before anything runs.\n\n"
+        "If Chronos runs as a system service, use \"chronos setup restore\" instead.",
     .examples =
         "  chronos restore chronos.backup --data-dir /var/lib/chronos --node-id 1 \\\n"
         "      --peer-address 10.0.0.1:7402",

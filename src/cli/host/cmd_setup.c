@@ -4,10 +4,14 @@
  *   DIR/server.env    options for the node's first start, including the join token
  *   DIR/worker.env    how the worker finds the cluster
  *
- * Existing files are overwritten only with --replace, which keeps each as FILE.old. */
+ * Existing files are overwritten only with --replace, which keeps each as FILE.old. --reset keeps
+ * the machine's settings and changes only its cluster. */
 #include "base/address.h"
 #include "cli/commands.h"
 #include "cli/common.h"
+#include "cli/host/cmd_restore.h"
+#include "cli/host/setup_data.h"
+#include "common/config/config.h"
 #include "platform/os/files.h"
 #include "platform/crypto/join_token.h"
 #include "platform/os/own_address.h"
@@ -24,16 +28,20 @@
 #define NODE_DATA_DIR "/var/lib/chronos"
 #define TEXT_BYTES 4096
 #define CLIENT_PORT 7400
+#define HOST_BYTES 512
+#define ADDRESS_BYTES (HOST_BYTES + 16)
 
 struct setup_values {
     struct cli_common common;
     const char *address, *users, *dir;
-    bool replace;
+    bool replace, reset, paused, clock_is_right;
+    bool can_reset; /* the command has that option */
 };
 
 struct setup_file {
     const char *name;
     mode_t mode;
+    bool is_settings; /* --reset keeps an existing file */
     char text[TEXT_BYTES];
 };
 
@@ -54,13 +62,14 @@ static void path_of(const struct setup_values *v, const struct setup_file *f, co
 static int check_free(const struct setup_values *v, const struct setup_file *files, size_t count) {
     char path[PATH_MAX];
 
-    for (size_t i = 0; i < count && !v->replace; i++) {
+    for (size_t i = 0; i < count && !v->replace && !v->reset; i++) {
         path_of(v, &files[i], "", path);
         if (access(path, F_OK) == 0) {
             fprintf(stderr,
                     "chronos setup: %s already exists; nothing was changed.\n"
-                    "Use --replace to overwrite it and keep the current file as %s.old\n",
-                    path, path);
+                    "Use --replace to overwrite it and keep the current file as %s.old\n%s",
+                    path, path,
+                    v->can_reset ? "Use --reset to keep this machine's settings.\n" : "");
             return EXIT_CODE_FAILED;
         }
     }
@@ -76,6 +85,8 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
     path_of(v, f, "", path);
     path_of(v, f, ".new", fresh);
     path_of(v, f, ".old", old);
+    if (f->is_settings && v->reset && access(path, F_OK) == 0)
+        return 0;
     (void) unlink(fresh);
     fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, f->mode);
     if (fd < 0)
@@ -96,9 +107,9 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
 }
 
 static int write_files(const struct setup_values *v, const struct setup_file *files, size_t count) {
-    int r = check_free(v, files, count);
+    int r = 0;
 
-    if (r == 0 && mkdir(v->dir, 0755) < 0 && errno != EEXIST)
+    if (mkdir(v->dir, 0755) < 0 && errno != EEXIST)
         r = fail(v->dir, errno);
     for (size_t i = 0; r == 0 && i < count; i++)
         r = write_file(v, &files[i]);
@@ -129,8 +140,8 @@ static bool is_host(const char *text) {
     return strchr(text, ':') ? inet_pton(AF_INET6, text, &ignored) == 1 : is_plain(text, ".-");
 }
 
-static int check(const struct setup_values *v, const char *token) {
-    struct join_token t;
+/* Checks the options, and parses @token into *ret unless it is NULL. Returns 0 or the exit code. */
+static int check(const struct setup_values *v, const char *token, struct join_token *ret) {
     struct errtext why = {""};
 
     if (v->users[0] && (!is_plain(v->users, "._-,*") || strlen(v->users) > TEXT_BYTES / 2))
@@ -138,14 +149,21 @@ static int check(const struct setup_values *v, const char *token) {
             "setup: --users %.64s: must be a comma-separated list of names, such as backup,deploy, "
             "or '*' for all users except root",
             v->users);
-    if (token && join_token_parse(token, &t, &why) != 0)
+    if (v->reset && v->replace)
+        return cli_usage(
+            "setup: --reset keeps the settings and --replace overwrites them; choose one");
+    if (!token)
+        return 0;
+    if (join_token_parse(token, ret, &why) != 0)
         return cli_usage("setup: invalid join token: %s", why.s);
-    explicit_bzero(&t, sizeof(t));
+    explicit_bzero(ret->secret, sizeof(ret->secret));
+    if (!is_plain(ret->addresses, ".-_:,[]%"))
+        return cli_usage("setup: invalid join token: its addresses contain other text");
     return 0;
 }
 
 static void fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen) {
-    *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644};
+    *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644, .is_settings = true};
     (void) snprintf(
         f->text, sizeof(f->text),
         "# Settings of this machine, written by \"chronos setup\". For all settings, see\n"
@@ -176,110 +194,346 @@ static void fill_worker(struct setup_file *f, const char *where) {
                     where);
 }
 
+/* Fills the three files of a node's machine. */
+static void fill_node(struct setup_file files[3], const struct setup_values *v, const char *listen,
+                      const char *how, const char *token) {
+    char path[PATH_MAX], old[TEXT_BYTES];
+
+    fill_yaml(&files[0], v, listen);
+    fill_server(&files[1], how, token);
+    fill_worker(&files[2], "--beside " NODE_DATA_DIR);
+    /* The options of a host that only ran a worker lead to the old cluster, and cannot be kept. */
+    path_of(v, &files[2], "", path);
+    files[2].is_settings =
+        files_read_text(path, old, sizeof(old)) > 0 && !strstr(old, JOIN_TOKEN_PREFIX);
+    explicit_bzero(old, sizeof(old));
+}
+
+/* With --reset, makes @f the existing worker.env with @token in place of its join token, so that
+ * its other options are kept. */
+static void keep_worker_options(struct setup_file *f, const struct setup_values *v,
+                                const char *token) {
+    char path[PATH_MAX], old[TEXT_BYTES - JOIN_TOKEN_TEXT_BYTES];
+    const char *at;
+
+    path_of(v, f, "", path);
+    if (!v->reset || files_read_text(path, old, sizeof(old)) < 0)
+        return;
+    at = strstr(old, JOIN_TOKEN_PREFIX);
+    if (at)
+        (void) snprintf(f->text, sizeof(f->text), "%.*s%s%s", (int) (at - old), old, token,
+                        at + strcspn(at, " \"'\n"));
+    explicit_bzero(old, sizeof(old));
+}
+
+/* ---- this machine ---------------------------------------------------------------------------- */
+
+static void format_address(const char *host, int port, char out[ADDRESS_BYTES]) {
+    (void) snprintf(out, ADDRESS_BYTES, strchr(host, ':') ? "[%.500s]:%d" : "%.500s:%d", host,
+                    port);
+}
+
+/* Finds the host at which other machines reach this one. Returns 0 or the exit code. */
+static int find_host(const struct setup_values *v, const char *command, char out[HOST_BYTES]) {
+    size_t count = v->address ? 1 : own_address_list(out, HOST_BYTES);
+
+    if (count != 1)
+        return cli_usage(
+            "setup %s: this machine has %s%s. Specify the address at which other machines "
+            "reach it, such as --address 10.0.0.1",
+            command, count == 0 ? "only a loopback address" : "several addresses: ", out);
+    if (v->address)
+        (void) snprintf(out, HOST_BYTES, "%s", v->address);
+    if (!is_host(out))
+        return cli_usage(
+            "setup %s: --address %.128s: must be an address or host name that other machines "
+            "can reach, without a port",
+            command, out);
+    return 0;
+}
+
+/* Fills @c with the settings that the node will have: those of chronos.yaml if --reset keeps that
+ * file, or else the defaults. Call config_done() in every case. Returns 0 or the exit code. */
+static int read_settings(const struct setup_values *v, struct config *c) {
+    struct errtext why = {""};
+    char path[PATH_MAX];
+
+    config_init(c);
+    c->node.data_dir = NODE_DATA_DIR;
+    (void) snprintf(path, sizeof(path), "%s/chronos.yaml", v->dir);
+    if (!v->reset || access(path, F_OK) < 0)
+        return 0;
+    if (v->users[0])
+        return cli_usage(
+            "setup: --users has no effect, because --reset keeps %s; edit worker.users there",
+            path);
+    c->file = "chronos.yaml";
+    if (config_read_file(c, path, &why) != 0)
+        return cli_usage("setup: %s", why.s);
+    return 0;
+}
+
+/* Checks that the data directory is empty or may be set aside. A node that finds data there would
+ * ignore its new configuration. Returns 0 or the exit code. */
+static int check_data(const struct setup_values *v, const char *dir) {
+    if (v->reset || !setup_data_exists(dir))
+        return 0;
+    return cli_error(
+        "setup: %s contains the data of a node; nothing was changed.\n"
+        "Stop the services, and use --reset to rename that directory and keep this machine's "
+        "settings.",
+        dir);
+}
+
 /* ---- the next command ------------------------------------------------------------------------ */
 
-static void say_next(const struct setup_values *v, const char *services, const char *by_hand) {
+/* Prints how to start the services. @address is the node's client address, or NULL if unknown. */
+static void say_next(const struct setup_values *v, const char *services, const char *by_hand,
+                     const char *scheme, const char *address) {
+    FILE *out = cli_prose(v->common.output);
+    char url[ADDRESS_BYTES + 16];
+
+    (void) snprintf(url, sizeof(url), "%s://%s/", scheme, address ? address : "");
     if (v->common.output == CLI_JSON)
-        cli_print_json(
-            json_pack("{s:s, s:s, s:s}", "dir", v->dir, "services", services, "command", by_hand));
+        cli_print_json(json_pack("{s:s, s:s, s:s, s:s*}", "dir", v->dir, "services", services,
+                                 "command", by_hand, "dashboard", address ? url : NULL));
     if (access("/run/systemd/system", F_OK) == 0)
-        fprintf(cli_prose(v->common.output),
-                "To start Chronos now and at every boot, run:\n"
-                "  systemctl enable --now %s\n",
+        fprintf(out, "To start Chronos now and at every boot, run:\n  systemctl enable --now %s\n",
                 services);
     else
-        fprintf(cli_prose(v->common.output),
-                "This machine does not use systemd. To start Chronos, run:\n"
-                "  %s\n",
-                by_hand);
+        fprintf(out, "This machine does not use systemd. To start Chronos, run:\n  %s\n", by_hand);
+    if (address)
+        fprintf(out,
+                "The dashboard will be at %s\n"
+                "To log in there, create a token:\n"
+                "  chronos token create YOUR_NAME --role admin\n",
+                url);
+}
+
+static void say_join(const struct setup_values *v) {
+    fprintf(cli_prose(v->common.output),
+            "To add nodes, create a join token:\n"
+            "  chronos cluster join-token --uses 2\n");
 }
 
 static int run_first(void *values, char **rest, size_t rest_count) {
     const struct setup_values *v = values;
     struct setup_file files[3];
-    char found[512], listen[512 + 16];
-    const char *host = v->address;
-    int r = check(v, NULL);
+    char host[HOST_BYTES], listen[ADDRESS_BYTES];
+    int r = check(v, NULL, NULL);
 
     (void) rest;
     ASSERT(rest_count == 0);
+    if (r == 0)
+        r = find_host(v, "first", host);
     if (r != 0)
         return r;
-    if (!host) {
-        size_t count = own_address_list(found, sizeof(found));
-
-        if (count != 1)
-            return cli_usage(
-                "setup first: this machine has %s%s. Specify the address at which other machines "
-                "reach it, such as --address 10.0.0.1",
-                count == 0 ? "only a loopback address" : "several addresses: ", found);
-        host = found;
-    }
-    if (!is_host(host))
-        return cli_usage(
-            "setup first: --address %.128s: must be an address or host name that other machines "
-            "can reach, without a port",
-            host);
-    (void) snprintf(listen, sizeof(listen), strchr(host, ':') ? "[%s]:%d" : "%s:%d", host,
-                    CLIENT_PORT);
-    fill_yaml(&files[0], v, listen);
-    fill_server(&files[1], "--bootstrap", "");
-    fill_worker(&files[2], "--beside " NODE_DATA_DIR);
-    r = write_files(v, files, ARRAY_LEN(files));
+    format_address(host, CLIENT_PORT, listen);
+    fill_node(files, v, listen, "--bootstrap", "");
+    r = check_free(v, files, ARRAY_LEN(files));
+    if (r == 0)
+        r = write_files(v, files, ARRAY_LEN(files));
     if (r != 0)
         return r;
     fprintf(cli_prose(v->common.output),
             "This machine is set up as the first node of a cluster, at %s.\n", listen);
     say_next(v, "chronos chronos-worker",
-             "chronos server --bootstrap --config " CONFIG_DIR "/chronos.yaml");
-    fprintf(cli_prose(v->common.output),
-            "Then create a join token for the other nodes:\n"
-            "  chronos cluster join-token --uses 2\n");
+             "chronos server --bootstrap --config " CONFIG_DIR "/chronos.yaml", "https", listen);
+    say_join(v);
     return 0;
 }
 
+/* Returns the client address that a node will have after it has joined with @t, or NULL if there is
+ * no route to the cluster. */
+static const char *joined_address(const struct config *c, const struct join_token *t,
+                                  char out[ADDRESS_BYTES]) {
+    char host[46];
+
+    if (config_file_sets(c, "node.advertise"))
+        return c->node.advertise;
+    if (config_file_sets(c, "node.listen"))
+        return c->node.listen;
+    (void) snprintf(out, ADDRESS_BYTES, "%.*s", (int) strcspn(t->addresses, ","), t->addresses);
+    if (!own_address_towards(out, host))
+        return NULL;
+    format_address(host, CLIENT_PORT, out);
+    return out;
+}
+
 static int run_node(void *values, char **rest, size_t rest_count) {
-    const struct setup_values *v = values;
+    struct setup_values *v = values;
+    _cleanup_(config_done) struct config c;
     struct setup_file files[3];
-    int r = check(v, rest[0]);
+    char address[ADDRESS_BYTES];
+    struct join_token t = {0};
+    int r = read_settings(v, &c);
 
     ASSERT(rest_count == 1);
+    v->can_reset = true;
+    if (r == 0)
+        r = check(v, rest[0], &t);
     if (r != 0)
         return r;
-    fill_yaml(&files[0], v, "");
-    fill_server(&files[1], "--join ", rest[0]);
-    fill_worker(&files[2], "--beside " NODE_DATA_DIR);
-    r = write_files(v, files, ARRAY_LEN(files));
+    if (config_file_sets(&c, "node.id") && c.node.id == t.replaces)
+        return cli_usage(
+            "setup node: %s/chronos.yaml sets node.id to the id of the replaced node, "
+            "which cannot be reused; remove that line",
+            v->dir);
+    fill_node(files, v, "", "--join ", rest[0]);
+    r = check_free(v, files, ARRAY_LEN(files));
+    if (r == 0 && t.replaces > 0)
+        r = check_data(v, c.node.data_dir);
+    if (r == 0 && v->reset)
+        r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
+    if (r == 0)
+        r = write_files(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
+    if (setup_data_exists(c.node.data_dir))
+        fprintf(stderr,
+                "Warning: %s contains the data of a node, which will ignore the token if it has "
+                "already joined a cluster. To join as a new node, use --reset.\n",
+                c.node.data_dir);
+    if (t.replaces > 0)
+        fprintf(cli_prose(v->common.output), "This machine is set up to replace node %u.\n",
+                t.replaces);
+    else
+        fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
     say_next(v, "chronos chronos-worker",
-             "chronos server --join TOKEN --config " CONFIG_DIR "/chronos.yaml");
+             "chronos server --join TOKEN --config " CONFIG_DIR "/chronos.yaml", "https",
+             joined_address(&c, &t, address));
     return 0;
 }
 
 static int run_worker(void *values, char **rest, size_t rest_count) {
-    const struct setup_values *v = values;
+    struct setup_values *v = values;
+    _cleanup_(config_done) struct config c;
     struct setup_file files[2];
     char where[JOIN_TOKEN_TEXT_BYTES + 16];
-    int r = check(v, rest[0]);
+    struct join_token t = {0};
+    int r = read_settings(v, &c);
 
     ASSERT(rest_count == 1);
+    v->can_reset = true;
+    if (r == 0)
+        r = check(v, rest[0], &t);
     if (r != 0)
         return r;
     (void) snprintf(where, sizeof(where), "--join %s", rest[0]);
     fill_yaml(&files[0], v, "");
     fill_worker(&files[1], where);
-    r = write_files(v, files, ARRAY_LEN(files));
+    keep_worker_options(&files[1], v, rest[0]);
+    r = check_free(v, files, ARRAY_LEN(files));
+    if (r == 0)
+        r = write_files(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
     explicit_bzero(where, sizeof(where));
     if (r != 0)
         return r;
     fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
+    t.addresses[strcspn(t.addresses, ",")] = '\0';
     say_next(v, "chronos-worker",
              "chronos worker --join TOKEN --config " CONFIG_DIR
-             "/chronos.yaml --data-dir " NODE_DATA_DIR "-worker");
+             "/chronos.yaml --data-dir " NODE_DATA_DIR "-worker",
+             "https", t.addresses);
+    if (v->reset)
+        fprintf(cli_prose(v->common.output),
+                "If the worker is running, restart it:\n  systemctl restart chronos-worker\n");
+    return 0;
+}
+
+/* ---- restore --------------------------------------------------------------------------------- */
+
+struct restoring {
+    const struct setup_values *v;
+    const char *data_dir;
+};
+
+static int clear_data(void *arg) {
+    const struct restoring *x = arg;
+
+    return setup_data_set_aside(x->data_dir, cli_prose(x->v->common.output));
+}
+
+/* Completes @c as the restored node will, and stores the node's host in @host. Returns 0 or the
+ * exit code. */
+static int place_restored(const struct setup_values *v, struct config *c, char host[HOST_BYTES]) {
+    bool has_address = c->cluster.members_count > 0 || config_file_sets(c, "node.listen") ||
+                       config_file_sets(c, "node.advertise");
+    char listen[ADDRESS_BYTES];
+    struct errtext why = {""};
+    struct address a;
+    int r;
+
+    if (has_address && v->address)
+        return cli_usage(
+            "setup restore: --address has no effect, because --reset keeps the "
+            "addresses in %s/chronos.yaml; edit them there",
+            v->dir);
+    if (!has_address) {
+        r = find_host(v, "restore", host);
+        if (r != 0)
+            return r;
+        format_address(host, CLIENT_PORT, listen);
+        c->node.listen = arena_strdup(&c->arena, listen);
+    }
+    c->bootstrap = true; /* chooses the same security as for a new cluster */
+    if (!c->node.listen && !has_address)
+        return cli_fail_errno(-ENOMEM);
+    if (config_finish(c, &why) != 0 || address_parse(c->node.advertise, &a, &why) != 0)
+        return cli_usage("setup restore: %s", why.s);
+    (void) snprintf(host, HOST_BYTES, "%s", a.host);
+    return 0;
+}
+
+static int run_restore(void *values, char **rest, size_t rest_count) {
+    struct setup_values *v = values;
+    _cleanup_(config_done) struct config c;
+    struct restoring x = {.v = v};
+    struct restore_values restore = {.output = v->common.output,
+                                     .clock_is_right = v->clock_is_right,
+                                     .paused = v->paused,
+                                     .clear = clear_data,
+                                     .arg = &x};
+    struct setup_file files[3];
+    char host[HOST_BYTES];
+    int r = read_settings(v, &c);
+
+    ASSERT(rest_count == 1);
+    v->can_reset = true;
+    if (r == 0)
+        r = check(v, NULL, NULL);
+    if (r == 0)
+        r = place_restored(v, &c, host);
+    if (r != 0)
+        return r;
+    fill_node(files, v, c.node.listen, "", "");
+    restore.data_dir = x.data_dir = c.node.data_dir;
+    restore.node_id = c.node.id;
+    restore.peer_address = c.node.advertise_peer;
+    restore.client_address = c.node.advertise;
+    restore.certificates = c.tls.own;
+    r = check_free(v, files, ARRAY_LEN(files));
+    if (r == 0)
+        r = check_data(v, c.node.data_dir);
+    if (r == 0)
+        r = restore_backup(&restore, rest[0]);
+    if (r == 0 && c.tls.own)
+        r = setup_data_secure(c.node.data_dir, c.node.id, host);
+    if (r == 0)
+        r = setup_data_give_to_service(c.node.data_dir);
+    if (r == 0)
+        r = write_files(v, files, ARRAY_LEN(files));
+    if (r != 0)
+        return r;
+    fprintf(cli_prose(v->common.output),
+            "\nThis machine is set up as the only node of the restored cluster, at %s.\n",
+            c.node.advertise);
+    say_next(v, "chronos chronos-worker", "chronos server --config " CONFIG_DIR "/chronos.yaml",
+             c.tls.own || c.tls.cert ? "https" : "http", c.node.advertise);
+    if (c.tls.own)
+        say_join(v);
     return 0;
 }
 
@@ -295,16 +549,31 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
      NULL, NULL, AT(replace), 0, 0},                                                               \
     {"dir", 0, ARG_STRING, "DIR", "directory for the configuration files", CONFIG_DIR, NULL,       \
      AT(dir), 0, 0}
+#define ADDRESS_OPTION                                                                             \
+    {"address", 0, ARG_STRING, "HOST",                                                             \
+     "address at which other machines reach this one (default: its only address)", NULL, NULL,     \
+     AT(address), 0, 0}
+#define RESET_OPTION                                                                               \
+    {"reset", 0, ARG_FLAG, NULL,                                                                   \
+     "keep this machine's settings, and rename a node's data directory to DIR.old-TIME", NULL,     \
+     NULL, AT(reset), 0, 0}
 /* clang-format on */
 
-static const struct arg_option first_options[] = {
-    {"address", 0, ARG_STRING, "HOST",
-     "address at which other machines reach this one (default: its only address)", NULL, NULL,
-     AT(address), 0, 0},
+static const struct arg_option first_options[] = {ADDRESS_OPTION, COMMON_OPTIONS,
+                                                  CLI_OUTPUT_OPTION};
+static const struct arg_option other_options[] = {RESET_OPTION, COMMON_OPTIONS, CLI_OUTPUT_OPTION};
+static const struct arg_option restore_options[] = {
+    ADDRESS_OPTION,
+    RESET_OPTION,
+    {"paused", 0, ARG_FLAG, NULL,
+     "start no jobs and fire no schedules until \"chronos cluster resume\"", NULL, NULL, AT(paused),
+     0, 0},
+    {"clock-is-right", 0, ARG_FLAG, NULL,
+     "trust this machine's clock even though the backup has recorded a later time", NULL, NULL,
+     AT(clock_is_right), 0, 0},
     COMMON_OPTIONS,
     CLI_OUTPUT_OPTION,
 };
-static const struct arg_option other_options[] = {COMMON_OPTIONS, CLI_OUTPUT_OPTION};
 
 static const struct arg_command first = {
     .name = "first",
@@ -336,7 +605,23 @@ static const struct arg_command worker = {
     .rest_max = 1,
     .run = run_worker,
 };
-static const struct arg_command *const children[] = {&first, &node, &worker, NULL};
+static const struct arg_command restore = {
+    .name = "restore",
+    .summary = "configure the first node of a cluster that is restored from a backup",
+    .positional = "FILE",
+    .details =
+        "Verifies the backup, restores it into the service's data directory and writes the\n"
+        "configuration. The new cluster has one node and a new CA. Stop the old cluster\n"
+        "first, or both clusters will run the jobs.",
+    .examples =
+        "  chronos setup restore chronos.backup            # on a new machine\n"
+        "  chronos setup restore chronos.backup --reset    # on a node of the old cluster",
+    ARG_OPTIONS(restore_options, struct setup_values),
+    .rest_min = 1,
+    .rest_max = 1,
+    .run = run_restore,
+};
+static const struct arg_command *const children[] = {&first, &node, &worker, &restore, NULL};
 
 const struct arg_command cmd_setup = {
     .name = "setup",

@@ -48,11 +48,12 @@ static struct node_note *note_of(struct replica *r, uint64_t id) {
 /* ---- hello ----------------------------------------------------------------------------------- */
 
 static void other_disk_text(uint64_t id, struct errtext *reterr) {
-    errtext_set(reterr,
-                "node %llu is registered with another disk, so its log may lack entries that it "
-                "acknowledged; give it a new id (run \"chronos cluster replace %llu NEW_ID "
-                "ADDRESS\", then start it with --join)",
-                (unsigned long long) id, (unsigned long long) id);
+    errtext_set(
+        reterr,
+        "node %llu is registered with another disk, so its log may lack entries that it "
+        "acknowledged; give it a new id (run \"chronos cluster join-token --replace %llu\" or "
+        "\"chronos cluster replace %llu NEW_ID ADDRESS\", then start it with --join)",
+        (unsigned long long) id, (unsigned long long) id, (unsigned long long) id);
 }
 
 /* The newest entry that is in the log, but not applied, and that binds @id to a disk. A leader that

@@ -72,6 +72,10 @@ bool membership_is_live(struct replica *r, uint64_t id) {
     return answered_within(r, id, r->o.peer_liveness_ns);
 }
 
+bool membership_is_responding(struct replica *r, uint64_t id) {
+    return answered_within(r, id, MIN(r->o.raft.election_timeout_max_ns, r->o.peer_liveness_ns));
+}
+
 bool membership_is_unheard(struct replica *r, uint64_t id) {
     struct raft_peer_status st;
 
@@ -160,7 +164,6 @@ static bool judge_closed(struct replica *r, struct change_verdict *v) {
  * is still shown as alive for some seconds. Counting it would stop the cluster until it is back. */
 static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v) {
     const struct raft_config *c = &v->config;
-    uint64_t lately_ns = MIN(r->o.raft.election_timeout_max_ns, r->o.peer_liveness_ns);
     size_t voters = 0, live = 0, in_doubt = 0, eligible = 0;
 
     for (size_t i = 0; i < c->count; i++) {
@@ -170,7 +173,7 @@ static bool judge_rest(struct replica *r, uint64_t id, struct change_verdict *v)
             continue;
         voters++;
         eligible += !divergence_is_quarantined(r, m->id);
-        if (answered_within(r, m->id, lately_ns))
+        if (membership_is_responding(r, m->id))
             live++;
         else
             in_doubt += membership_is_unheard(r, m->id) || membership_is_live(r, m->id);

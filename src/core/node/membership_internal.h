@@ -116,6 +116,8 @@ int membership_propose(struct replica *r, const struct raft_config *config,
 void membership_applied(struct replica *r);
 /* The member is this node, or has answered within the liveness window. Leader only. */
 bool membership_is_live(struct replica *r, uint64_t id);
+/* Like membership_is_live(), but within the maximum election timeout. */
+bool membership_is_responding(struct replica *r, uint64_t id);
 /* It has not answered in this term, which may have begun a moment ago. */
 bool membership_is_unheard(struct replica *r, uint64_t id);
 

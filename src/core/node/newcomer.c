@@ -71,18 +71,41 @@ static const char *address_of(struct replica *r, const struct raft_member *m) {
     return n && n->peer_address && n->peer_address[0] ? n->peer_address : m->address;
 }
 
-/* Returns true, and rejects the request, if its address belongs to a member other than @id. */
+/* Returns true if the node @id is to replace the member @old, or is already replacing it. */
+static bool is_replacing(const change_call *c, uint64_t id, const struct raft_config *config,
+                         const struct raft_member *old) {
+    const struct raft_member *m = raft_config_find(config, id);
+
+    if (m)
+        return m->replaces == old->id || old->flags == RAFT_MEMBER_VOTER_OLD;
+    return c->kind == REPLICA_CHANGE_REPLACE && c->id == old->id;
+}
+
+/* Returns true, and rejects the request, if its address belongs to a member other than @id. A
+ * replacement may take over the address of a node that has stopped. The two cannot be confused,
+ * because the handshake between peers names the expected id. */
 static bool judge_taken(struct replica *r, const change_call *c, uint64_t id,
                         struct change_verdict *v) {
     const struct raft_config *config = &v->config;
 
     for (size_t i = 0; i < config->count; i++) {
         const struct raft_member *m = &config->members[i];
+        bool replacing = is_replacing(c, id, config, m);
 
-        if (m->id == id || strcmp(address_of(r, m), c->peer_address) != 0)
+        if (m->id == id || strcmp(address_of(r, m), c->peer_address) != 0 ||
+            (replacing && !membership_is_responding(r, m->id)))
             continue;
-        membership_refuse(v, CODE_ALREADY_EXISTS, "peer_address: %s is the address of node %llu",
-                          c->peer_address, ull(m->id));
+        v->settling = replacing; /* the node may have stopped a moment ago */
+        if (replacing)
+            membership_refuse(v, CODE_ALREADY_EXISTS,
+                              "peer_address: %s is the address of node %llu, which is still "
+                              "running; stop that node first",
+                              c->peer_address, ull(m->id));
+        else
+            membership_refuse(v, CODE_ALREADY_EXISTS,
+                              "peer_address: %s is the address of node %llu; to replace that node, "
+                              "use \"chronos cluster join-token --replace %llu\"",
+                              c->peer_address, ull(m->id), ull(m->id));
         return true;
     }
     return false;

@@ -3,8 +3,10 @@
  *   chronos-join:HASH:SECRET@10.0.0.1:7400,10.0.0.2:7400
  *
  * HASH is the SHA-256 of the CA certificate. The machine uses it to authenticate the cluster before
- * sending anything. SECRET authenticates the machine to the cluster. Both are in base64url. Thread:
- * any. */
+ * sending anything. SECRET authenticates the machine to the cluster. Both are in base64url.
+ *
+ * With "replace-3:" before HASH, the new node asks to replace node 3. The cluster does not store
+ * this part, because every node that it admits may change the membership. Thread: any. */
 #pragma once
 
 #include "base/err.h"
@@ -17,6 +19,7 @@
 struct join_token {
     uint8_t authority[32];
     uint8_t secret[JOIN_TOKEN_SECRET_BYTES];
+    uint16_t replaces;                          /* the id of the node to replace, or 0 */
     char addresses[JOIN_TOKEN_ADDRESSES_BYTES]; /* client addresses, separated by commas */
 };
 

@@ -5,6 +5,8 @@ The commands of the README create three nodes with workers, and a job runs there
 user. `chronos setup` asks for missing information, rejects invalid input, and overwrites nothing unless
 asked to. The hosts are network namespaces, and lib/services.py stands in for apt and systemd.
 """
+import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -57,6 +59,7 @@ def test_written(c, w):
                 c.require(f"server {host}: {command}", code == 0, (err, w.log(host)[-800:]))
                 if command.startswith("chronos setup"):
                     c.check("it says the next command", "--config" in out or "systemctl" in out, out)
+                    c.check("and the dashboard's URL", f"https://10.0.0.{host}:7400/" in out, out)
     c.check("a job ran", re.search(r"^server[123]$", out, re.M), out)
 
 
@@ -65,6 +68,32 @@ def test_users(c, w):
     c.check("jobs run as the user that jobs have", code == 0 and "nobody" in out, (code, out, err))
     code, out, err = w.run(2, "chronos job submit --wait --user root -- true")
     c.check("and nobody's as root", code != 0, (code, out, err))
+
+
+def test_plain_text(c, w):
+    code, _, err = w.run(4, "chronos status --address 10.0.0.1:7400 --timeout 300ms")
+    c.check("the CLI is told to use TLS", code == 4 and "the node requires TLS" in err, (code, err))
+    with contextlib.closing(http.client.HTTPConnection("10.0.0.1", 7400, timeout=10)) as browser:
+        browser.request("GET", "/")
+        response = browser.getresponse()
+        c.equal("a browser, too", (response.status, b"Use https://" in response.read()), (400, True))
+
+
+def test_login_string(c, w):
+    """One string logs in a machine that knows nothing about the cluster."""
+    def there(command):
+        return w.run(4, f"export HOME=$PWD; {command}")
+
+    string = w.run(1, "chronos token create ann --role viewer --login")[1].strip()
+    c.check("it has all addresses", string.endswith("@10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"), string)
+    for how in (f"chronos login {string}", f"echo {string} | chronos login"):
+        code, out, err = there(how)
+        c.check(f"logged in: {how[:13]}", code == 0 and "as ann" in out, (code, out, err))
+        for name, bad in (("cut", string[:200]), ("wrong CA", string[:150] + string[170:])):
+            c.check(f"rejected: {name}", there(f"chronos login {bad} --timeout 300ms")[0] != 0)
+        c.equal("the saved login still works", there("chronos job list")[0], 0)
+        there("chronos logout")
+        c.equal("logout deletes the files", os.listdir(w.home(4) / ".config/chronos"), [])
 
 
 def test_worker_settings(c, w):
@@ -90,7 +119,7 @@ def test_worker_settings(c, w):
 def test_new_address(c, w):
     """A worker that started before its node logs the failed connections, and follows the node's new address."""
     w.type(3, "systemctl stop chronos-worker chronos")
-    w.run(3, "ip addr del 10.0.0.3/24 dev eth0; ip addr add 10.0.0.13/24 dev eth0")
+    w.move(3, 13)
     w.start(3, "chronos-worker")
     c.check("it logs the failure", checks.wait_for(
         lambda: re.search(r"cannot connect to the node.*10\.0\.0\.3:7400", w.log(3)), 10), w.log(3)[-800:])
@@ -116,7 +145,29 @@ def test_again(c, w):
             {"chronos.yaml": "0o644", "server.env": "0o600", "worker.env": "0o600"})
 
 
+def test_replace_first(c, w):
+    """Replaces the node that has the only admin token and that a worker host was told to contact."""
+    for options, exit_code in (("--replace 9", 3), ("--replace 1 --uses 2", 2), ("--replace 1 --for worker", 2)):
+        c.equal(f"rejected: {options}", w.run(2, f"chronos cluster join-token {options}")[0], exit_code)
+    token = w.run(2, "chronos cluster join-token --for worker")[1].strip()
+    w.run(4, f"chronos setup worker {token.split('@')[0]}@10.0.0.1:7400")
+    w.start(4, "chronos-worker")
+    c.require("the worker host connects", checks.wait_for(lambda: "joined a node" in w.log(4), 10), w.log(4))
+    old = (w.data(1) / "admin-token").read_text().strip()
+    w.erase(1)
+    w.type(4, "systemctl restart chronos-worker")
+    c.check("after a restart, it finds another node",
+            checks.wait_for(lambda: w.log(4).count("joined a node") >= 2, 15), w.log(4))
+    for host, command in ((2, "chronos cluster join-token --replace 1"), (1, "chronos setup node TOKEN"),
+                          (1, "systemctl start chronos")):
+        c.equal(command, w.type(host, command)[0], 0)
+    c.check("the old admin token is revoked", checks.wait_for(
+        lambda: "revoked" in w.run(2, f"CHRONOS_TOKEN={old} chronos job list")[2], 15), w.log(1)[-800:])
+    new = (w.data(1) / "admin-token").read_text().strip()
+    c.equal("the new node has a new one", w.run(2, f"CHRONOS_TOKEN={new} chronos token list")[0], 0)
+
+
 if __name__ == "__main__":
-    WORLD = Servers(3)
-    checks.run(*checks.bind(WORLD, test_unknown, test_written, test_users, test_worker_settings,
-                            test_new_address, test_again))
+    WORLD = Servers(4)
+    checks.run(*checks.bind(WORLD, test_unknown, test_written, test_users, test_plain_text, test_login_string,
+                            test_worker_settings, test_new_address, test_again, test_replace_first))

@@ -48,11 +48,13 @@ class World(Servers):
         if not checks.wait_for(lambda: states() == [("voter", True)] * count, 30, 0.1):
             c.require(f"host {host} sees {count} live voters", False, (states(), self.log(host)[-1500:]))
 
-    def follow(self, c, page, heading, voters, after_command=None):
-        """Runs the commands of one section. The cluster has this many voters whenever it shows its status."""
+    def follow(self, c, page, heading, voters, after_command=None, instead=None):
+        """Runs the commands of one section. The cluster has this many voters whenever it shows its status.
+
+        `instead` maps hosts of the text to the hosts on which their commands run."""
         self.done.add((page, heading))
         for where, commands in manual.steps(page, heading):
-            for host in where:
+            for host in ((instead or {}).get(h, h) for h in where):
                 for command in commands:
                     if command == "chronos status":
                         self.wait_for_voters(c, host, voters)
@@ -85,16 +87,30 @@ class World(Servers):
         for client in clients.values():
             client.close()
 
-    def procedure(self, c, page, heading, addresses, new_cluster=False):
-        self.follow(c, page, heading, len(addresses))
+    def procedure(self, c, page, heading, addresses, new_cluster=False, instead=None):
+        self.follow(c, page, heading, len(addresses), instead=instead)
         self.verify(c, heading, addresses, new_cluster)
 
     def lose(self, *lost):
         for host in lost:
-            self.stop(host, "chronos", kill=True)
-            self.stop(host, "chronos-worker", kill=True)
-            for directory in (self.data(host), self.data(host).with_name("chronos-worker"), self.etc(host)):
-                shutil.rmtree(directory, ignore_errors=True)
+            self.erase(host)
+
+    def wait_for_worker(self, c, host):
+        name = f"worker-server{host}"
+        c.require(f"{name} is live", checks.wait_for(
+            lambda: any(x["id"] == name and x["state"] == "live" for x in self.status(1)["workers"]), 40, 0.2),
+            self.log(host)[-1500:])
+
+    def run_job(self, c, host, user):
+        """Checks that the host's worker runs a job as the user."""
+        self.wait_for_worker(c, host)
+        code, out, err = self.run(1, f"chronos job submit --follow --host worker-server{host} --user {user} -- id -un")
+        c.check(f"host {host} runs a job as {user}", (code, out.strip()) == (0, user), out + err + self.log(host)[-800:])
+
+    def tokens(self, host):
+        """Returns the names of the valid tokens."""
+        listed = json.loads(self.run(host, "chronos token list -o json")[1])["tokens"]
+        return {t["name"] for t in listed if not t.get("revoked_at_ms")}
 
     def start_over(self):
         self.lose(*range(1, 8))
@@ -104,8 +120,10 @@ class World(Servers):
 def test_install_and_resize(c, w):
     w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
     w.procedure(c, INSTALL, "Adding a worker host", [1, 2, 3])
-    c.check("the worker host is live", checks.wait_for(
-        lambda: any(x["id"] == "worker-server7" and x["state"] == "live" for x in w.status(1)["workers"]), 10))
+    for host in (1, 2, 7):
+        w.run(host, """sed -i 's/users: ""/users: daemon/' /etc/chronos/chronos.yaml""")
+        w.type(host, "systemctl restart chronos-worker")
+        w.run_job(c, host, "daemon")
     w.procedure(c, MEMBERSHIP, "Adding nodes", [1, 2, 3, 4, 5])
     w.procedure(c, MEMBERSHIP, "Removing nodes", [1, 2, 3])
 
@@ -126,7 +144,11 @@ def test_restore(c, w):
     shutil.rmtree(w.home(5) / "chronos-data")
     w.verify(c, "the original cluster is unaffected", [1, 2, 3])
     w.jobs = in_backup
+    code, _, err = w.run(1, "chronos setup restore /var/backups/chronos.backup --reset")
+    c.check("a running node is not overwritten", code == 1 and "systemctl stop" in err, (code, err))
     w.procedure(c, BACKUP, "Restoring a backup", [1, 2, 3], new_cluster=True)
+    for host in (1, 2, 7):  # --reset has kept their settings
+        w.run_job(c, host, "daemon")
 
 
 def test_reverse_proxy(c, w):
@@ -164,14 +186,38 @@ def test_reverse_proxy(c, w):
     w.verify(c, "after the proxied requests", [1, 2, 3])
 
 
+def test_new_machine(c, w):
+    in_backup = set(w.jobs)
+    w.run(1, "chronos backup create /var/backups/new.backup && mv /var/backups/new.backup /var/backups/chronos.backup")
+    w.start_over()
+    w.jobs = in_backup
+    w.procedure(c, BACKUP, "Restoring on a new machine", [1], new_cluster=True)
+    c.check("it has an admin token", w.run(1, "test -s /var/lib/chronos/admin-token")[0] == 0)
+
+
+def test_same_address(c, w):
+    w.start_over()
+    w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
+    w.wait_for_worker(c, 3)
+    w.lose(3)
+    w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 3])
+    c.equal("the new node has a new id", [n["id"] for n in w.status(1)["nodes"]], [1, 2, 4])
+    code, out, err = w.run(1, "chronos job submit --follow --host worker-server3 -- hostname")
+    c.check("its worker takes over the host's jobs", (code, out) == (0, "server3\n"), out + err)
+
+
 def test_failures(c, w):
     w.start_over()
     w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
     w.lose(3)
-    w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 6])
-    c.equal("the new node has id 6", [n["id"] for n in w.status(1)["nodes"]], [1, 2, 6])
-    w.run(6, "ip addr del 10.0.0.6/24 dev eth0; ip addr add 10.0.0.16/24 dev eth0")
+    w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 6], instead={3: 6})
+    w.procedure(c, MEMBERSHIP, "Replacing a node on the same machine", [1, 2, 6])
+    c.equal("the new nodes have new ids", [n["id"] for n in w.status(1)["nodes"]], [1, 4, 5])
+    c.check("the tokens of the old nodes are revoked", checks.wait_for(
+        lambda: w.tokens(1) == {"admin-node1", "worker-node1", "worker-node4", "worker-node5"}, 10), w.tokens(1))
+    w.move(6, 16)
     w.procedure(c, MEMBERSHIP, "Changing a node's address", [1, 2, 16])
+    w.wait_for_worker(c, 6)
     w.procedure(c, MEMBERSHIP, "Stopping the whole cluster", [1, 2, 16])
     w.lose(2, 6)
     w.procedure(c, BACKUP, "Recovering from the loss of quorum", [1, 4, 5], new_cluster=True)
@@ -212,4 +258,4 @@ def test_coverage(c, w):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_install_and_resize, test_maintenance, test_restore, test_reverse_proxy,
-                            test_failures, test_encryption, test_coverage))
+                            test_new_machine, test_same_address, test_failures, test_encryption, test_coverage))

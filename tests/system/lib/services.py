@@ -7,6 +7,7 @@ import os
 import pathlib
 import re
 import shlex
+import shutil
 import socket
 
 import checks
@@ -89,6 +90,17 @@ class Servers:
             (process.kill if kill else process.terminate)()
             if not checks.wait_for(lambda: process.poll() is not None, 45):
                 raise checks.Abort(f"{service} did not stop on host {host}:\n{self.log(host)[-1500:]}")
+
+    def erase(self, host):
+        """Kills the services and deletes their files, as if the host had been reinstalled."""
+        self.stop(host, "chronos", kill=True)
+        self.stop(host, "chronos-worker", kill=True)
+        for directory in (self.data(host), self.data(host).with_name("chronos-worker"), self.etc(host)):
+            shutil.rmtree(directory, ignore_errors=True)
+
+    def move(self, host, number):
+        """Changes the host's address to 10.0.0.NUMBER."""
+        self.run(host, f"ip addr del 10.0.0.{host}/24 dev eth0; ip addr add 10.0.0.{number}/24 dev eth0")
 
     def type(self, host, command):
         """Runs one command of the manual, in which TOKEN is the latest join token. Returns what run() returns."""
