@@ -22,7 +22,7 @@
 #   make valgrind   the unit tests of the deterministic code under memcheck
 #   make limits     the tests of job resource limits, in a virtual machine with cgroup v2
 #   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
-#   make test-package  installs, upgrades, removes and purges that package on a booted Debian 12
+#   make test-package  tests that package, and the manual's procedures, on booted Debian 12 hosts
 #   make docs       regenerates the generated pages in docs/reference
 #   make format     rewrites the C files with clang-format
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)

@@ -8,5 +8,6 @@ install(CODE "
 install(SCRIPT ${CMAKE_SOURCE_DIR}/cmake/install_made.cmake)
 install(FILES packaging/systemd/chronos.sysusers DESTINATION lib/sysusers.d RENAME chronos.conf)
 install(FILES packaging/systemd/chronos.tmpfiles DESTINATION lib/tmpfiles.d RENAME chronos.conf)
-install(FILES examples/chronos.yaml DESTINATION share/doc/chronos/examples)
+install(FILES README.md CHANGELOG.md DESTINATION share/doc/chronos)
+install(DIRECTORY examples DESTINATION share/doc/chronos)
 install(DIRECTORY docs DESTINATION share/doc/chronos PATTERN internals EXCLUDE)

@@ -23,7 +23,7 @@ cp -r packaging/debian "$work/chronos/debian"
 cat >"$work/chronos/debian/changelog" <<CHANGES
 chronos ($version) stable; urgency=medium
 
-  * What is new stands in CHANGELOG.md of the sources.
+  * See /usr/share/doc/chronos/CHANGELOG.md.
 
  -- $(sed -n 's/^Maintainer: //p' packaging/debian/control)  $(date -u -R -d "@$SOURCE_DATE_EPOCH")
 CHANGES

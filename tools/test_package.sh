@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Debian package of a build on a plain Debian 12 and boots that, with its systemd, in namespaces of its
-# own. There it is configured, loaded, upgraded, removed and purged (tests/package/inside.sh).
+# own. There it is configured, loaded, upgraded, removed and purged (tests/package/inside.sh). Then the
+# procedures of the manual run on several such hosts (tests/package/test_runbooks.py).
 #
 #   tools/test_package.sh [BUILD_DIR]
 #
@@ -9,27 +10,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 build=${1:-build/release}
-for program in mmdebstrap systemd-nspawn; do
-    command -v "$program" >/dev/null || {
-        echo "$program is missing: apt-get install mmdebstrap systemd-container" >&2
-        exit 2
-    }
-done
-[[ $(id -u) -eq 0 ]] || { echo "tools/test_package.sh: only root can boot a system" >&2; exit 2; }
-
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-package
-plain=$cache/bookworm.tar
-if [[ ! -f $plain ]]; then
-    echo "Fetching a plain Debian 12"
-    mkdir -p "$cache"
-    mmdebstrap --quiet --format=tar --variant=minbase --include=systemd-sysv,dbus,iproute2 bookworm \
-        "$plain.new"
-    mv "$plain.new" "$plain"
-fi
+plain=$(tools/hosts.sh plain)
 
 work=$(mktemp -d)
 root=$work/root
-trap 'rm -rf --one-file-system "$work"' EXIT
+export CHRONOS_HOSTS=$work/hosts
+trap 'tools/hosts.sh down; rm -rf --one-file-system "$work"' EXIT
 mkdir "$root"
 tar -x -f "$plain" -C "$root"
 
@@ -71,3 +57,7 @@ SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 timeout "${SECONDS_MAX:-900}" systemd-nspawn 
     --private-network --console=pipe -D "$root" </dev/null >"$work/boot.log" 2>&1 || true
 cat "$root/test/log" || tail -n 30 "$work/boot.log"
 grep -qx 'exit code: 0' "$root/test/log"
+
+echo "== the procedures of the manual"
+tools/hosts.sh init "$new"
+tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"

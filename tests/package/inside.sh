@@ -40,6 +40,15 @@ ip addr add 10.0.0.1/24 dev net0
 ip link set net0 up
 ip link set net1 up
 
+echo "== documentation"
+for file in docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml copyright.glibc; do
+    ok "$file is installed" test -s "/usr/share/doc/chronos/$file"
+done
+for notice in 'Fedor Indutny' 'Jason Miller' 'LGPL-2.1'; do
+    ok "the notice of $notice" grep -q "$notice" /usr/share/doc/chronos/copyright
+done
+ok "the source of glibc is named" says 'glibc (= ' dpkg-deb -f "$new" Built-Using
+
 echo "== not configured"
 for service in chronos chronos-worker; do
     ok "$service does not start" no systemctl start $service
