@@ -29,7 +29,7 @@ MAY_BE_EMPTY = {
     "schedule update": {"--description", "--job-name"}, "schedule list": {"--prefix"},
     "schedule pause": {"--reason"}, "queue pause": {"--reason"}, "cluster pause": {"--reason"},
     "worker": {"--users", "--default-user", "--cgroup"}, "setup first": {"--users"},
-    "setup node": {"--users"}, "setup worker": {"--users"}}
+    "setup node": {"--users"}, "setup worker": {"--users"}, "setup restore": {"--users"}}
 # Nearly all commands share the declaration of these options, so one command represents them.
 COMMON_OPTIONS = {"--address", "--output", "--timeout", "--call-timeout"}
 # Commands that are complete without arguments and then run indefinitely or change something.

@@ -89,9 +89,9 @@ def test_refused(c, w):
 
     def plain():
         return cli("job", "list", "--timeout", "1s", address=node.address)
-    refused("plain text", plain, "TLS: ")
+    refused("plain text", plain, "does not use TLS")
     code, _, err = plain()
-    c.check("plain text: the command line fails with words", code == 4 and err.strip(), (code, err))
+    c.check("plain text: the command line fails with words", code == 4 and "requires TLS" in err, (code, err))
     old = dict(environment(), CHRONOS_TLS_CA=path("other.pem"))
     code, _, err = cli("job", "list", "--timeout", "1s", address=node.address, env=old)
     c.check("a node of another authority: the client refuses it", code == 4 and

@@ -228,6 +228,27 @@ static void test_replace(void **state) {
     cluster_free(c);
 }
 
+/* Goal: a replacement may have the address of the node that it replaces, once that has stopped. */
+static void test_replace_at_same_address(void **state) {
+    struct node_world *c = cluster_new(3);
+    unsigned leader = node_world_lead(c), old = (leader + 1) % 3, other = (leader + 2) % 3;
+    struct replica_change change = {.kind = REPLICA_CHANGE_REPLACE,
+                                    .id = old + 1,
+                                    .new_id = 4,
+                                    .peer_address = c->nodes[old].address};
+
+    (void) state;
+    assert_refused(c, leader, change, 6, "still running");
+    node_world_stop(c, old);
+    node_world_run(c, 4000);
+    change.id = other + 1;
+    assert_refused(c, leader, change, 6, "to replace that node");
+    change.id = old + 1;
+    assert_ok(cluster_change(c, other, &change), true);
+    assert_ok(cluster_change(c, other, &change), false);
+    cluster_free(c);
+}
+
 /* Goal: what cannot be is refused in words, from any node, and changes nothing. */
 static void test_refused(void **state) {
     struct node_world *c = cluster_new(3);
@@ -625,6 +646,7 @@ int main(void) {
         cmocka_unit_test(test_remove),
         cmocka_unit_test(test_leader_removes_itself),
         cmocka_unit_test(test_replace),
+        cmocka_unit_test(test_replace_at_same_address),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_removal_after_a_death),
         cmocka_unit_test(test_last_voter),
