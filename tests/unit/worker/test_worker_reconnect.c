@@ -72,6 +72,7 @@ static void owner_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     FORGET(s, beat);
     FORGET(s, hello_sent);
     FORGET(s, heard);
+    FORGET(s, warn_from); /* set again when the session is lost */
     FORGET(s, lease.renewed);
     FORGET(s, lease.pending); /* pending_count says that none is in use */
 }
