@@ -1,5 +1,7 @@
 #include "base/log.h"
 
+#include "base/utf8.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -19,6 +21,7 @@ void log_write(const struct logger *l, enum log_level level, const char *msg,
     va_start(ap, fields_fmt);
     (void) vsnprintf(fields, sizeof(fields), fields_fmt, ap);
     va_end(ap);
+    utf8_repair(fields, strlen(fields));
     l->sink(l->ctx, level, msg, fields);
 }
 

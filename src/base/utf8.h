@@ -50,3 +50,20 @@ static inline size_t utf8_cut(struct slice s, size_t max) {
         n--;
     return n;
 }
+
+/* Replaces each byte of @text that is not part of a valid character with "?". */
+static inline void utf8_repair(void *text, size_t len) {
+    uint8_t *p = text;
+
+    for (size_t i = 0, n; i < len; i += n) {
+        n = utf8_decode(p + i, len - i, NULL);
+        if (n == 0)
+            p[i++] = '?';
+    }
+}
+
+/* Returns true for control characters, and for characters that break lines or reorder text. */
+static inline bool utf8_is_control(uint32_t code) {
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x200e || code == 0x200f ||
+           (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+}

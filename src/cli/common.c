@@ -79,9 +79,11 @@ int cli_fail_keyed(const char *what, const struct client_error *e, const char *k
 static void print_error(const char *fmt, va_list ap) _printf_(1, 0);
 
 static void print_error(const char *fmt, va_list ap) {
-    fputs("chronos: ", stderr);
-    (void) vfprintf(stderr, fmt, ap);
-    fputc('\n', stderr);
+    _cleanup_(freep) char *message = NULL, *escaped = NULL;
+
+    must_do(vasprintf(&message, fmt, ap) < 0 ? -ENOMEM : 0);
+    escaped = text_lines(message);
+    fprintf(stderr, "chronos: %s\n", escaped);
 }
 
 int cli_usage(const char *fmt, ...) {

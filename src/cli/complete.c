@@ -3,11 +3,13 @@
 #include "lib/args/args_complete.h"
 #include "cli/job/cli_job.h"
 #include "cli/schedule/cli_schedule.h"
+#include "cli/text.h"
 #include "common/client/login.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/queue_service.pb-c.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -108,6 +110,18 @@ struct naming {
     size_t count;
 };
 
+/* Prints one completion. The shell inserts @word into the command line without quoting it, so a
+ * word with other than the usual characters of a name is omitted. */
+static void offer(const struct naming *n, const char *word, const char *help) {
+    _cleanup_(freep) char *line = text_line(help);
+
+    for (const char *p = word; *p; p++) {
+        if (!isalnum((unsigned char) *p) && !strchr("._-@/", *p) && (*p != ':' || p == word))
+            return;
+    }
+    args_complete_word(n->c, word, line, n->out);
+}
+
 static void name_jobs(struct naming *n) {
     Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__ListJobsResponse *res = NULL;
@@ -123,7 +137,7 @@ static void name_jobs(struct naming *n) {
 
         (void) cli_job_command_text(j->spec, command, sizeof(command));
         (void) snprintf(help, sizeof(help), "%s: %s", cli_job_state_name(j->state), command);
-        args_complete_word(n->c, j->id, help, n->out);
+        offer(n, j->id, help);
     }
 }
 
@@ -132,10 +146,9 @@ static int on_schedule(void *arg, const Chronos__V1__Schedule *s) {
     struct naming *n = arg;
     char when[HELP_BYTES];
 
-    args_complete_word(n->c, s->spec->name,
-                       s->spec->n_cron > 0 ? schedule_expressions(s->spec, when, sizeof(when))
-                                           : "after other schedules",
-                       n->out);
+    offer(n, s->spec->name,
+          s->spec->n_cron > 0 ? schedule_expressions(s->spec, when, sizeof(when))
+                              : "after other schedules");
     return ++n->count < SCHEDULES_MAX ? 0 : 1;
 }
 
@@ -147,7 +160,7 @@ static void name_queues(struct naming *n) {
     if (cli_try(n->client, &req.base, &res, &e) != 0)
         return;
     for (size_t i = 0; i < res->n_queues; i++)
-        args_complete_word(n->c, res->queues[i]->name, "queue", n->out);
+        offer(n, res->queues[i]->name, "queue");
 }
 
 static void name_workers(struct naming *n) {
@@ -158,7 +171,7 @@ static void name_workers(struct naming *n) {
     if (cli_try(n->client, &req.base, &res, &e) != 0)
         return;
     for (size_t i = 0; i < res->n_workers; i++)
-        args_complete_word(n->c, res->workers[i]->id, "worker", n->out);
+        offer(n, res->workers[i]->id, "worker");
 }
 
 static enum known known_of(const struct arg_completion *c) {

@@ -14,13 +14,7 @@
 /* ---- escaping ------------------------------------------------------------------------------ */
 
 static bool is_control(uint32_t cp, bool one_line) {
-    if (cp == '\n' || cp == '\t')
-        return one_line;
-    if (cp < 0x20 || (cp >= 0x7f && cp < 0xa0))
-        return true;
-    /* Marks and overrides that make text read in another order than it stands. */
-    return (cp >= 0x200e && cp <= 0x200f) || (cp >= 0x2028 && cp <= 0x202e) ||
-           (cp >= 0x2066 && cp <= 0x2069);
+    return cp == '\n' || cp == '\t' ? one_line : utf8_is_control(cp);
 }
 
 static int append_hex(const uint8_t *p, size_t len, struct buf *out) {
@@ -96,15 +90,23 @@ int text_escape_end(struct text_escape *e, struct buf *out) {
     return append_hex(e->pending, len, out);
 }
 
-char *text_line(const char *s) {
+static char *escape_string(const char *s, bool one_line) {
     struct text_escape e = {0};
     struct buf b;
 
     buf_init(&b, 4 * strlen(s) + 64);
-    must_do(text_escape(&e, s, strlen(s), /* one_line= */ true, &b));
+    must_do(text_escape(&e, s, strlen(s), one_line, &b));
     must_do(text_escape_end(&e, &b));
     must_do(buf_append(&b, "", 1));
     return (char *) TAKE_PTR(b.data);
+}
+
+char *text_line(const char *s) {
+    return escape_string(s, /* one_line= */ true);
+}
+
+char *text_lines(const char *s) {
+    return escape_string(s, /* one_line= */ false);
 }
 
 int text_field(int columns, const char *label, const char *value) {

@@ -28,6 +28,8 @@ int text_escape(struct text_escape *e, const void *data, size_t len, bool one_li
 int text_escape_end(struct text_escape *e, struct buf *out) _must_check_;
 /* A whole text escaped for one line; owned by the caller (free). */
 char *text_line(const char *s);
+/* Like text_line(), but keeps newlines and tabs. */
+char *text_lines(const char *s);
 /* Print "LABEL   value" with the label padded to @columns and the value escaped for one line; an
  * empty value is left out. Returns 0. */
 int text_field(int columns, const char *label, const char *value);

@@ -2,6 +2,7 @@
  */
 #include "fuzz.h"
 
+#include "base/utf8.h"
 #include "net/rpc/rpc_wire.h"
 
 #include <string.h>
@@ -24,6 +25,7 @@ static void check_text(struct slice in) {
     rpc_wire_decode_message(in, text);
     ASSERT(rpc_wire_encode_message(&b, text) == 0);
     rpc_wire_decode_message(slice_of(b.data, b.len), again);
+    utf8_repair(text, strlen(text));
     ASSERT(strcmp(text, again) == 0);
     buf_done(&b);
     free(text);

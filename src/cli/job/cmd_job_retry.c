@@ -42,9 +42,10 @@ static void ids_add(struct ids *l, const char *id) {
 
 static void tell_plan(const Chronos__V1__Job *j) {
     char command[256], result[128];
+    _cleanup_(freep) char *line =
+        text_line(cli_job_command_text(j->spec, command, sizeof(command)));
 
-    printf("%s  %s  %s\n", j->id, cli_job_result_text(j, result, sizeof(result)),
-           cli_job_command_text(j->spec, command, sizeof(command)));
+    printf("%s  %s  %s\n", j->id, cli_job_result_text(j, result, sizeof(result)), line);
 }
 
 static int fetch_page(struct client *c, const struct retry_values *v,
@@ -104,7 +105,7 @@ struct outcome {
 static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJobResult *res) {
     o->failed += res->code != RPC_OK || res->unique_key_held;
     if (res->code != RPC_OK) {
-        fprintf(stderr, "chronos: %s: %s\n", id, res->message);
+        (void) cli_error("%s: %s", id, res->message);
     } else if (o->jobs) {
         cli_json_add(o->jobs,
                      json_pack("{s:s, s:s, s:b, s:b}", "retry_of", id, "job_id", res->job_id,

@@ -226,9 +226,23 @@ json_t *json_from_message(const ProtobufCMessage *m) {
 }
 
 int json_print(const json_t *j, bool pretty, FILE *out) {
-    if (!j)
+    _cleanup_(freep) char *text = j ? json_dumps(j, pretty ? JSON_INDENT(2) : JSON_COMPACT) : NULL;
+    size_t len = text ? strlen(text) : 0, written = 0;
+
+    if (!text)
         return -ENOMEM;
-    if (json_dumpf(j, out, pretty ? JSON_INDENT(2) : JSON_COMPACT) != 0)
+    /* Jansson escapes only the C0 controls, but a terminal also acts on the others. */
+    for (size_t i = 0, n; i < len; i += n) {
+        uint32_t code = 0;
+
+        n = MAX(utf8_decode((const uint8_t *) text + i, len - i, &code), (size_t) 1);
+        if (code < ' ' || !utf8_is_control(code))
+            continue;
+        if (fprintf(out, "%.*s\\u%04x", (int) (i - written), text + written, code) < 0)
+            return -EIO;
+        written = i + n;
+    }
+    if (fputs(text + written, out) == EOF)
         return -EIO;
     if (fputc('\n', out) == EOF || fflush(out) != 0)
         return -EIO;

@@ -7,10 +7,10 @@
 #include <stdio.h>
 
 /* Returns true for the non-ASCII characters that a YAML reader treats as a line break, as a byte
- * order mark or as unprintable. */
+ * order mark or as unprintable, and for those that reorder text on a terminal. */
 static bool needs_escape(uint32_t code) {
-    return (code >= 0x80 && code < 0xa0) || code == 0x2028 || code == 0x2029 || code == 0xfeff ||
-           code == 0xfffe || code == 0xffff;
+    return (code >= 0x80 && utf8_is_control(code)) || code == 0xfeff || code == 0xfffe ||
+           code == 0xffff;
 }
 
 size_t yaml_escape(const char *s, size_t len, char out[YAML_ESCAPE_BYTES]) {

@@ -3,7 +3,9 @@
 #include "base/base64.h"
 #include "base/utf8.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -42,7 +44,7 @@ static int write_date(struct buf *out, int64_t at_s) {
     return buf_printf(out, "Date: %s +0000\r\n", date);
 }
 
-int sender_mail_write(const struct env_message *m, const char *from, struct buf *out) {
+static int write_mail(const struct env_message *m, const char *from, struct buf *out) {
     const char *at = strchr(from, '@');
     int r = buf_printf(out, "From: Chronos <%s>\r\nTo: <%s>\r\n", from, m->to);
 
@@ -66,4 +68,19 @@ int sender_mail_write(const struct env_message *m, const char *from, struct buf 
             r = buf_append_str(out, "\r\n");
     }
     return r;
+}
+
+int sender_mail_write(const struct env_message *m, const char *from, struct buf *out) {
+    _cleanup_(bytes_unrefp) struct bytes *body = bytes_copy(m->body.data, m->body.len);
+    _cleanup_(freep) char *subject = strdup(m->subject);
+    struct env_message valid = *m;
+
+    if (!body || !subject)
+        return -ENOMEM;
+    /* The message is declared as UTF-8, but a job's output can contain any bytes. */
+    utf8_repair(body->data, body->len);
+    utf8_repair(subject, strlen(subject));
+    valid.body = bytes_slice(body);
+    valid.subject = subject;
+    return write_mail(&valid, from, out);
 }

@@ -45,8 +45,7 @@ static bool is_secret(struct slice word, const char *secret) {
 
 /* Returns true for white space, control characters, and characters that reorder text. */
 static bool is_blank(uint32_t c) {
-    return c <= ' ' || (c >= 0x7f && c <= 0xa0) || c == 0x200e || c == 0x200f ||
-           (c >= 0x2028 && c <= 0x202e) || (c >= 0x2066 && c <= 0x2069);
+    return c == ' ' || c == 0xa0 || utf8_is_control(c);
 }
 
 /* Reads the word, tag or character at the start of @text and returns its length. Sets *ret_shown

@@ -2,6 +2,7 @@
 
 #include "base/time.h"
 #include "base/hex.h"
+#include "base/utf8.h"
 
 #include <string.h>
 
@@ -99,9 +100,15 @@ int rpc_wire_encode_message(struct buf *out, const char *text) {
 
     if (r < 0)
         return r;
-    for (size_t i = 0; i < len; i++) {
+    for (size_t i = 0, valid_end = 0; i < len; i++) {
         unsigned char c = (unsigned char) text[i];
 
+        if (i >= valid_end)
+            valid_end = i + utf8_decode((const uint8_t *) text + i, len - i, NULL);
+        if (i >= valid_end) { /* gRPC requires UTF-8 */
+            out->data[out->len++] = '?';
+            continue;
+        }
         if (message_char_stays(text, i, len)) {
             out->data[out->len++] = c;
             continue;

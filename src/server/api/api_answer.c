@@ -5,6 +5,8 @@
 #include "server/api/error_details.h"
 #include "server/api/access/refused.h"
 #include "server/api/http/web.h"
+#include "server/api/message_check.h"
+#include "base/utf8.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
@@ -54,8 +56,10 @@ void api_answer(struct api_call *call, const ProtobufCMessage *m) {
 }
 
 void api_reply(struct api_call *call, struct bytes *reply) {
-    _cleanup_(bytes_unrefp) struct bytes *b = reply;
+    _cleanup_(bytes_unrefp) struct bytes *b =
+        reply ? message_repair(call->served->types->output, reply) : NULL;
 
+    (void) bytes_unref(reply);
     if (!b) {
         api_fail_memory(call);
         return;
@@ -77,8 +81,12 @@ int api_write(struct api_call *call, const ProtobufCMessage *m) {
 }
 
 int api_write_encoded(struct api_call *call, struct bytes *message) {
+    _cleanup_(bytes_unrefp) struct bytes *b = message_repair(call->served->types->output, message);
+
     ASSERT(!call->ended);
-    return call->web ? web_write(call->web, message) : rpc_call_write(call->rpc, message);
+    if (!b)
+        return -ENOMEM;
+    return call->web ? web_write(call->web, b) : rpc_call_write(call->rpc, b);
 }
 
 static void end(struct api_call *call, enum rpc_code code, const char *message,
@@ -112,6 +120,7 @@ void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) {
     va_start(ap, fmt);
     (void) vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
+    utf8_repair(text, strlen(text));
     if (code == RPC_INVALID_ARGUMENT && error_details_of(code, text, details))
         end(call, code, text, &md, 1);
     else

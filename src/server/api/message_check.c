@@ -112,8 +112,10 @@ static void frame_open(struct frame *f, const ProtobufCMessageDescriptor *d, str
     *f = (struct frame){.desc = d, .bytes = bytes, .reader = wire_reader_of(bytes)};
 }
 
-int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
-                  struct errtext *reterr) {
+/* Visits every string of @message. If @writable is NULL, stops at the first invalid one. Otherwise
+ * @writable is the same memory as @message, and invalid strings are repaired in it. */
+static int walk(const ProtobufCMessageDescriptor *d, struct slice message, uint8_t *writable,
+                struct errtext *reterr) {
     struct frame frames[MESSAGE_CHECK_DEPTH_MAX];
     size_t depth = 1;
 
@@ -139,7 +141,9 @@ int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
         f->field = protobuf_c_message_descriptor_get_field(f->desc, field.number);
         if (!f->field)
             continue;
-        if (f->field->type == PROTOBUF_C_TYPE_STRING && !message_check_text(field.bytes)) {
+        if (f->field->type == PROTOBUF_C_TYPE_STRING && writable) {
+            utf8_repair(writable + (field.bytes.data - message.data), field.bytes.len);
+        } else if (f->field->type == PROTOBUF_C_TYPE_STRING && !message_check_text(field.bytes)) {
             describe(frames, depth, "must be UTF-8 text without NUL", reterr);
             return MESSAGE_CHECK_BAD;
         }
@@ -152,6 +156,22 @@ int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
         frame_open(&frames[depth++], f->field->descriptor, field.bytes);
     }
     return 0;
+}
+
+int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
+                  struct errtext *reterr) {
+    return walk(d, message, NULL, reterr);
+}
+
+struct bytes *message_repair(const ProtobufCMessageDescriptor *d, struct bytes *message) {
+    struct bytes *copy;
+
+    if (message_check(d, bytes_slice(message), NULL) == 0)
+        return bytes_ref(message);
+    copy = bytes_copy(message->data, message->len);
+    if (copy)
+        (void) walk(d, bytes_slice(copy), copy->data, NULL);
+    return copy;
 }
 
 int message_unpack(const ProtobufCMessageDescriptor *d, struct slice message, struct arena *arena,

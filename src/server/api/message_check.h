@@ -4,7 +4,7 @@
  * validated is not what was sent; and it takes bytes that are not UTF-8, which proto3 forbids and
  * which clients in other languages refuse to read back. This walks the encoded message by its
  * descriptor before it is unpacked.
- * Pure: no allocation, bounded depth. Thread: any. */
+ * Pure, with bounded depth. Thread: any. */
 #pragma once
 
 #include "base/arena.h"
@@ -25,6 +25,13 @@ int message_check(const ProtobufCMessageDescriptor *d, struct slice message,
  * full; protobuf-c does not report which. */
 int message_unpack(const ProtobufCMessageDescriptor *d, struct slice message, struct arena *arena,
                    ProtobufCMessage **ret, struct errtext *reterr) _must_check_;
+
+/* Returns a new reference to the response @message, or to a copy with "?" in place of the bytes of
+ * its strings that are not UTF-8. Stored text can be truncated or come from a job or a certificate,
+ * and most protobuf libraries reject the whole message for one such byte. Returns NULL if out of
+ * memory. */
+struct bytes *message_repair(const ProtobufCMessageDescriptor *d,
+                             struct bytes *message) _must_check_;
 
 /* @s as a string in @arena: what is no UTF-8, and NUL, as U+FFFD. NULL: memory is out. */
 char *message_text(struct slice s, struct arena *arena) _must_check_;

@@ -185,11 +185,34 @@ static void test_malformed(void **state) {
     assert_int_equal(check(NULL, 0, &e), 0);
 }
 
+/* Goal: invalid bytes in the strings of a response are replaced in a copy, and `bytes` fields are
+ * left alone. */
+static void test_repair(void **state) {
+    Chronos__V1__GetJobResponse m = CHRONOS__V1__GET_JOB_RESPONSE__INIT, *back;
+    _cleanup_(bytes_unrefp) struct bytes *bad = bytes_new(64), *good = NULL, *same = NULL;
+    Chronos__V1__Job job = CHRONOS__V1__JOB__INIT;
+    char text[] = "M\xfcller \xc3\xbc \xe2\x82";
+
+    (void) state;
+    m.job = &job;
+    job.failure_message = text;
+    job.output_tail = (ProtobufCBinaryData){.data = (uint8_t *) text, .len = 2};
+    bad->len = (uint32_t) protobuf_c_message_pack(&m.base, bad->data);
+    good = message_repair(m.base.descriptor, bad);
+    back = chronos__v1__get_job_response__unpack(NULL, good->len, good->data);
+    assert_string_equal(back->job->failure_message, "M?ller \xc3\xbc ??");
+    assert_memory_equal(back->job->output_tail.data, text, 2);
+    assert_int_equal(message_check(m.base.descriptor, bytes_slice(bad), NULL), MESSAGE_CHECK_BAD);
+    same = message_repair(m.base.descriptor, good);
+    assert_ptr_equal(same, good);
+    chronos__v1__get_job_response__free_unpacked(back, NULL);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_text),        cmocka_unit_test(test_names_the_field),
         cmocka_unit_test(test_truncations), cmocka_unit_test(test_random),
-        cmocka_unit_test(test_malformed),
+        cmocka_unit_test(test_malformed),   cmocka_unit_test(test_repair),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -84,6 +84,19 @@ static void test_mail(void **state) {
     buf_done(&b);
 }
 
+/* Goal: bytes that are not UTF-8 become "?", because the email is declared as UTF-8. */
+static void test_mail_is_utf8(void **state) {
+    const struct env_message m = {
+        .to = "ops@example.com", .subject = "ab\xc3", .body = slice_of("M\xfcl", 3)};
+    _cleanup_(buf_done) struct buf b = {.max = 4096};
+
+    (void) state;
+    assert_int_equal(sender_mail_write(&m, "chronos@example.com", &b), 0);
+    assert_int_equal(buf_append(&b, "", 1), 0);
+    assert_non_null(strstr((const char *) b.data, "=?utf-8?B?YWI/?="));
+    assert_non_null(strstr((const char *) b.data, "\r\n\r\nTT9s\r\n"));
+}
+
 static void test_outcomes(void **state) {
     static const long retried[] = {301, 401, 403, 404, 405, 408, 429, 500, 502, 503};
 
@@ -356,6 +369,7 @@ int main(void) {
         cmocka_unit_test(test_signature),
         cmocka_unit_test(test_secrets),
         cmocka_unit_test(test_mail),
+        cmocka_unit_test(test_mail_is_utf8),
         cmocka_unit_test(test_outcomes),
         cmocka_unit_test(test_quoted_text),
         NET(test_webhook),
