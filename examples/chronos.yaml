@@ -99,13 +99,17 @@ worker:
 #   key: /etc/chronos/node.key
 #   ca: /etc/chronos/ca.pem
 #   peers: required              # also use TLS between nodes
+#   public_cert: /etc/chronos/chronos.example.com.pem   # for browsers; also works with automatic certificates
+#   public_key: /etc/chronos/chronos.example.com.key
 
 # A node listens only on loopback addresses unless insecure_bind declares the network trusted, or
-# tls.ca and tls.peers require certificates on both ports.
+# the port uses TLS with client certificates or tokens.
 security:
   insecure_bind: false
   debug: false                   # if true, gdb and perf can attach to a server that holds TLS keys
   tokens: false                  # if true, a new cluster starts with authentication enabled
+  session_lifetime: 8h           # a login to the dashboard expires after this long
+  # trusted_proxies: 10.0.0.9    # reverse proxies whose X-Forwarded-For header names the client
 
 log:
   level: info

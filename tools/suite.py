@@ -128,7 +128,7 @@ def system_tests(build: Task, web: Task) -> Iterator[Task]:
     installs: dict[pathlib.Path, Task] = {}
     for path in scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js"):
         name = "system." + path.stem.removeprefix("test_")
-        needs: tuple[Task, ...] = (build, web) if name == "system.pages" else (build,)
+        needs: tuple[Task, ...] = (build, web) if name in ("system.pages", "system.proxies") else (build,)
         if path.suffix == ".js":
             name += "_js"
             npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"

@@ -16,7 +16,7 @@ export default ts.config(
   {
     files: ['**/*.js'],
     languageOptions: {
-      globals: Object.fromEntries(['process', 'console', 'fetch', 'window', 'document'].map((name) => [name, 'readonly'])),
+      globals: Object.fromEntries(['process', 'console', 'fetch', 'URL', 'window', 'document'].map((name) => [name, 'readonly'])),
     },
   },
 );

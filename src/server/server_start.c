@@ -265,6 +265,10 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.connections_max = connections_max;
     ao.per_address_max = (uint32_t) c->limits.connections_per_address;
     ao.tls = s->tls;
+    ao.requires_tokens = config_relies_on_tokens(c);
+    ao.trusted_proxies = c->security.trusted_proxies;
+    ao.public_url = c->notify.public_url;
+    ao.session_lifetime_ms = c->security.session_lifetime_ms;
     ao.authority = s->authority.key ? &s->authority : NULL;
     ao.request_bytes_max = c->limits.message_bytes;
     ao.jobs_per_call_max = c->limits.jobs_per_call;

@@ -42,7 +42,10 @@ int server_tls_start(struct server *s) {
                                             .cert = c->tls.cert,
                                             .key = c->tls.key,
                                             .ca = c->tls.ca,
-                                            .ca_optional = c->tls.own};
+                                            .ca_optional = c->tls.own,
+                                            .allows_tls12 = true,
+                                            .public_cert = c->tls.public_cert,
+                                            .public_key = c->tls.public_key};
     const struct tls_options as_client = {
         .is_server = false, .cert = c->tls.cert, .key = c->tls.key, .ca = c->tls.ca};
     struct errtext why = {0};
@@ -100,7 +103,13 @@ static void look(struct server *s) {
     if (s->peers_in)
         tls_context_ends(s->peers_in, &peers);
     if (peers.own.ms > 0 && peers.own.ms < ends.own.ms)
-        ends = peers; /* a reload succeeded only for the client port */
+        ends = (struct tls_ends){peers.own, peers.authority,
+                                 ends.public_cert}; /* only the client port was reloaded */
+    if (ends.public_cert.ms > 0 && ends.public_cert.ms < ends.own.ms &&
+        (ends.authority.ms == 0 || ends.public_cert.ms < ends.authority.ms)) {
+        ends = (struct tls_ends){.own = ends.public_cert};
+        path = s->config.tls.public_cert;
+    }
     issuer_first = ends.authority.ms > 0 && ends.authority.ms < ends.own.ms;
     which = issuer_first ? "the issuer of the certificate" : "the certificate";
     left_ms = (issuer_first ? ends.authority.ms : ends.own.ms) - replica_wall(s->replica).ms;

@@ -1,5 +1,5 @@
-/* Calls of the JSON API of the node that served the page. The token of a closed cluster is in a cookie that scripts
- * cannot read. */
+/* Calls the JSON API of the node that served the page. If authentication is on, a session cookie that scripts cannot read
+ * identifies the user. All URLs are relative to the page, so that a proxy can serve it under any path. */
 import { signal } from '@preact/signals';
 import type { Caller, LogPart, Methods } from './types';
 
@@ -20,22 +20,29 @@ async function answer(response: Response): Promise<unknown> {
   const text = await response.text();
   let body: unknown;
   try {
-    body = text === '' ? {} : JSON.parse(text);
+    body = text === '' && response.status < 502 ? {} : JSON.parse(text);
   } catch {
+    if (response.status >= 502) throw new ApiError(response.status, `The proxy cannot reach a node (HTTP status ${String(response.status)}).`);
     throw new ApiError(response.status, `The node returned an invalid response: ${text.slice(0, 200)}`);
   }
   if (response.ok) return body;
-  if (response.status === 401) needsLogin.value = true;
-  const said = (body as { detail?: string }).detail;
-  throw new ApiError(response.status, said ?? `The node returned HTTP status ${String(response.status)}.`);
+  const problem = body as { detail?: string; code?: string };
+  // Behind a proxy with Basic authentication, the status is 403 instead of 401.
+  const status = problem.code === 'UNAUTHENTICATED' ? 401 : response.status;
+  if (status === 401) needsLogin.value = true;
+  throw new ApiError(status, problem.detail ?? `The node returned HTTP status ${String(response.status)}.`);
 }
+
+/* The directory of the page, without the user name and password that its URL may contain, which fetch() rejects. */
+const base = new URL('.', location.origin + location.pathname);
 
 async function post(path: string, body: object, signal?: AbortSignal): Promise<unknown> {
   let response;
   try {
-    response = await fetch(path, {
+    response = await fetch(new URL(path, base), {
       method: 'POST',
-      headers: { 'content-type': 'application/json' },
+      // The second header proves that the request comes from this page, and sets the path of the session cookie.
+      headers: { 'content-type': 'application/json', 'x-chronos-base': base.pathname },
       body: JSON.stringify(body),
       signal: signal ?? AbortSignal.timeout(15000),
     });
@@ -47,7 +54,7 @@ async function post(path: string, body: object, signal?: AbortSignal): Promise<u
 }
 
 export async function call<M extends keyof Methods>(method: M, request: Methods[M][0]): Promise<Methods[M][1]> {
-  return (await post(`/v1/${method}`, request)) as Methods[M][1];
+  return (await post(`v1/${method}`, request)) as Methods[M][1];
 }
 
 /* What is done once, whatever becomes of the connection. */
@@ -55,12 +62,12 @@ export const freshKey = (): string =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, '0')).join('');
 
 export async function login(token: string): Promise<void> {
-  await post('/v1/login', { token });
+  await post('v1/login', { token });
   await learnCaller();
 }
 
 export async function logout(): Promise<void> {
-  await post('/v1/logout', {});
+  await post('v1/logout', {});
   caller.value = undefined;
   needsLogin.value = true;
 }
@@ -86,8 +93,11 @@ export const mayPause = (): boolean => may('ROLE_OPERATOR');
 
 /* ---- output ----------------------------------------------------------------------------------- */
 
-/* The output of an attempt from @offset on, until it ends. The browser connects again by itself and goes on behind
- * the last part. Returns what ends it. */
+const RETRY_MS_MIN = 500;
+const RETRY_MS_MAX = 10000;
+
+/* Streams the output of an attempt from @offset until the attempt finishes. Returns a function that stops the stream.
+ * EventSource gives up after an error status such as 503, so this function reconnects by itself after every failure. */
 export function followLogs(
   jobId: string,
   attempt: number,
@@ -95,25 +105,33 @@ export function followLogs(
   onPart: (part: LogPart, bytes: Uint8Array) => void,
   onBreak: (isBroken: boolean) => void,
 ): () => void {
-  const query = new URLSearchParams({
-    job_id: jobId,
-    attempt: String(attempt),
-    offset: String(offset),
-    follow: 'true',
-  });
-  const source = new EventSource(`/v1/GetJobLogs?${query.toString()}`);
-  source.onopen = () => {
-    onBreak(false);
+  let position = String(offset);
+  let delayMs = RETRY_MS_MIN;
+  let timer = 0;
+  let source: EventSource;
+  const connect = (): void => {
+    const query = new URLSearchParams({ job_id: jobId, attempt: String(attempt), offset: position, follow: 'true' });
+    source = new EventSource(new URL(`v1/GetJobLogs?${query.toString()}`, base));
+    source.onopen = () => {
+      onBreak(false);
+    };
+    source.onerror = () => {
+      source.close();
+      onBreak(true);
+      timer = window.setTimeout(connect, delayMs);
+      delayMs = Math.min(2 * delayMs, RETRY_MS_MAX);
+    };
+    source.onmessage = (event: MessageEvent<string>) => {
+      const part = JSON.parse(event.data) as LogPart;
+      position = event.lastEventId;
+      delayMs = RETRY_MS_MIN;
+      if (part.end) source.close();
+      onPart(part, Uint8Array.from(atob(part.data), (c) => c.charCodeAt(0)));
+    };
   };
-  source.onerror = () => {
-    onBreak(true);
-  };
-  source.onmessage = (event: MessageEvent<string>) => {
-    const part = JSON.parse(event.data) as LogPart;
-    onPart(part, Uint8Array.from(atob(part.data), (c) => c.charCodeAt(0)));
-    if (part.end) source.close();
-  };
+  connect();
   return () => {
+    clearTimeout(timer);
     source.close();
   };
 }

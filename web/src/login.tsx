@@ -1,4 +1,4 @@
-/* The token is sent once; from then on a cookie that no script can read stands for it. */
+/* The login page. It sends the token once, in exchange for a session cookie. */
 import { useState } from 'preact/hooks';
 import { login } from './api';
 import { Command, Heading } from './ui';

@@ -21,7 +21,7 @@ export const openBrowser = () =>
   chromium.launch({
     executablePath: browserPath(),
     chromiumSandbox: process.getuid() !== 0,
-    args: ['--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
+    args: ['--host-resolver-rules=MAP chronos.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
   });
 
 /* `chronos ARGUMENTS` against CHRONOS_ADDRESS; what it prints. */

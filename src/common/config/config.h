@@ -15,7 +15,7 @@
 #define CONFIG_NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
 #define CONFIG_LABELS_MAX 32
 #define CONFIG_PKI_DIR "pki" /* in the data directory: certificates of the cluster's making */
-#define CONFIG_SETTINGS_MAX 80
+#define CONFIG_SETTINGS_MAX 128
 #define CONFIG_FILE_BYTES_MAX ((size_t) 1024 * 1024)
 
 enum config_profile { CONFIG_PROFILE_LAN, CONFIG_PROFILE_WAN };
@@ -130,13 +130,16 @@ struct config {
     struct {
         const char *cert, *key; /* of the client port; NULL = no TLS */
         const char *ca;         /* who signs clients; NULL = they need no certificate */
-        uint32_t peers;         /* enum config_tls_peers */
+        const char *public_cert, *public_key; /* for browsers; NULL if not configured */
+        uint32_t peers;                       /* enum config_tls_peers */
         bool own; /* the node has certificates of the cluster's making, or gets them */
     } tls;
     struct {
         bool insecure_bind;
-        bool debug;  /* debuggers may look into a server that has keys */
-        bool tokens; /* a cluster that is formed asks for them */
+        bool debug;                  /* debuggers may look into a server that has keys */
+        bool tokens;                 /* a cluster that is formed asks for them */
+        const char *trusted_proxies; /* addresses and ranges; NULL or "" if none */
+        uint64_t session_lifetime_ms;
     } security;
     struct {
         uint32_t level;  /* enum log_level */
@@ -199,3 +202,7 @@ void config_print(const struct config *c, FILE *out);
 
 /* Why an even number of members is a poor choice, or "" for an odd one. @out: 512 bytes. */
 const char *config_even_size_warning(size_t members_count, char out[512]);
+
+/* Returns true if only tokens protect the client port of a node that uses tls.cert. Such a node
+ * must reject clients while authentication is off. */
+bool config_relies_on_tokens(const struct config *c);

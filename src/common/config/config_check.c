@@ -89,11 +89,15 @@ static int check_listen(const struct config *c, const char *setting, const char 
         return refuse(c, setting, reterr, why.s);
     if (address_is_loopback(address) || c->security.insecure_bind || c->tls.own)
         return 0;
-    /* Clients with certificates are known ones. */
-    if (c->tls.ca && strcmp(setting, "node.listen") == 0)
+    /* Clients are authenticated by certificates or by tokens. */
+    if ((c->tls.ca || (c->tls.cert && c->security.tokens)) && strcmp(setting, "node.listen") == 0)
         return 0;
     if (c->tls.peers == CONFIG_TLS_PEERS_REQUIRED && strcmp(setting, "node.peer_listen") == 0)
         return 0;
+    if (c->tls.cert && strcmp(setting, "node.listen") == 0)
+        return refuse(c, setting, reterr,
+                      "is not a loopback address, so clients must be authenticated; set "
+                      "security.tokens to true, or set tls.ca to require client certificates");
     errtext_set(
         &why,
         "%.128s is not a loopback address, and without TLS and authentication anyone who can reach "
@@ -105,7 +109,8 @@ static int check_listen(const struct config *c, const char *setting, const char 
 }
 
 static int check_tls(struct config *c, struct errtext *reterr) {
-    const char **files[] = {&c->tls.cert, &c->tls.key, &c->tls.ca};
+    const char **files[] = {&c->tls.cert, &c->tls.key, &c->tls.ca, &c->tls.public_cert,
+                            &c->tls.public_key};
 
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         if (*files[i] && !(*files[i])[0])
@@ -121,6 +126,32 @@ static int check_tls(struct config *c, struct errtext *reterr) {
         return refuse(c, "tls.peers", reterr,
                       "requires tls.ca, which nodes use to verify each other's certificates");
     return 0;
+}
+
+static int check_browser_access(const struct config *c, struct errtext *reterr) {
+    struct sender_guard ranges;
+    struct errtext why = {""};
+
+    if (sender_guard_init(&ranges, c->security.trusted_proxies, &why) != 0)
+        return refuse(c, "security.trusted_proxies", reterr, why.s);
+    if (!c->tls.public_cert != !c->tls.public_key)
+        return refuse(c, c->tls.public_cert ? "tls.public_cert" : "tls.public_key", reterr,
+                      "tls.public_cert and tls.public_key must be set together");
+    if (c->tls.public_cert && !c->tls.own && !c->tls.cert)
+        return refuse(c, "tls.public_cert", reterr,
+                      "is an additional certificate, but this node does not use TLS; set tls.cert "
+                      "and tls.key instead");
+    if (c->tls.public_cert && c->tls.ca && !c->security.tokens)
+        return refuse(c, "tls.public_cert", reterr,
+                      "admits clients without a certificate; set security.tokens to true");
+    return 0;
+}
+
+bool config_relies_on_tokens(const struct config *c) {
+    if (c->tls.own || !c->tls.cert)
+        return false;
+    return c->tls.ca ? c->tls.public_cert != NULL
+                     : !c->security.insecure_bind && !address_is_loopback(c->node.listen);
 }
 
 /* What others are told stands in the certificate. */
@@ -615,6 +646,8 @@ int config_finish(struct config *c, struct errtext *reterr) {
         r = check_ports(c, reterr);
     if (r == 0)
         r = check_own_name(c, reterr);
+    if (r == 0)
+        r = check_browser_access(c, reterr);
     if (r == 0)
         r = check_members(c, reterr);
     if (r == 0)

@@ -3,8 +3,10 @@
 #include "lib/codec/wire.h"
 #include "base/base64.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -89,18 +91,37 @@ static int put_length(struct buf *b, size_t at) {
 
 /* ---- single values --------------------------------------------------------------------------- */
 
+/* Reads an integer in any form that protobuf's JSON allows: 100, "100", 100.0 or 1e2. Returns false
+ * if @j is none of these, or if a floating-point number may have lost digits. */
+static bool integer_of(const json_t *j, int64_t *ret) {
+    const double exact_max = 0x1p53;
+    json_t *quoted =
+        json_is_string(j) ? json_loads(json_string_value(j), JSON_DECODE_ANY, NULL) : NULL;
+    const json_t *number = quoted ? quoted : j;
+    double real = json_real_value(number);
+    bool is_real = json_is_real(number) && real > -exact_max && real < exact_max &&
+                   !islessgreater(real, (double) (int64_t) real);
+    bool is_integer = is_real || json_is_integer(number);
+
+    if (is_integer)
+        *ret = is_real ? (int64_t) real : json_integer_value(number);
+    json_decref(quoted);
+    return is_integer;
+}
+
 static int whole(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j, int64_t min,
                  int64_t max) {
     char what[96];
+    int64_t v = 0;
     int e;
 
-    if (!json_is_integer(j) || json_integer_value(j) < min || json_integer_value(j) > max) {
+    if (!integer_of(j, &v) || v < min || v > max) {
         (void) snprintf(what, sizeof(what), "must be a whole number from %" PRId64 " to %" PRId64,
                         min, max);
         return refuse(r, what);
     }
     e = put_tag(r, f, WIRE_VARINT);
-    return e == 0 ? put_varint(r->out, (uint64_t) json_integer_value(j)) : e;
+    return e == 0 ? put_varint(r->out, (uint64_t) v) : e;
 }
 
 /* Reads a uint64. Also accepts a string, because json_from_message() writes values above INT64_MAX
@@ -111,7 +132,7 @@ static int big(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t
     char *end;
     int e;
 
-    if (!text || text[0] < '1' || text[0] > '9')
+    if (!text || text[0] < '1' || text[strspn(text, "0123456789")] != '\0')
         return whole(r, f, j, 0, INT64_MAX);
     errno = 0;
     v = strtoull(text, &end, 10);
@@ -137,8 +158,11 @@ static int name(struct reader *r, const ProtobufCFieldDescriptor *f, const json_
                           : NULL;
     char what[400] = "must be one of ";
     size_t len = strlen(what);
+    int64_t number = 0;
     int e;
 
+    if (!v && integer_of(j, &number) && number >= INT32_MIN && number <= INT32_MAX)
+        v = protobuf_c_enum_descriptor_get_value(d, (int) number);
     for (unsigned i = 0; !v && i < d->n_values && len < sizeof(what); i++)
         len += (size_t) snprintf(what + len, sizeof(what) - len, "%s%s", i > 0 ? ", " : "",
                                  d->values[i].name);
@@ -148,10 +172,24 @@ static int name(struct reader *r, const ProtobufCFieldDescriptor *f, const json_
     return e == 0 ? put_varint(r->out, (uint64_t) (int64_t) v->value) : e;
 }
 
+/* Decodes base64 in either alphabet, with or without padding. Returns the length, or -1. */
+static ssize_t decode_base64(const char *text, size_t len, uint8_t *out) {
+    _cleanup_(freep) char *url = strndup(text, len);
+    size_t digits = len;
+
+    while (digits > 0 && text[digits - 1] == '=')
+        digits--;
+    if (!url || (digits < len && (len % 4 != 0 || len - digits > 2)))
+        return -1;
+    for (char *c = url; *c; c++)
+        *c = *c == '+' ? '-' : *c == '/' ? '_' : *c;
+    return base64_decode_url(url, digits, out);
+}
+
 static int bytes(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
     size_t len = json_string_length(j);
     uint8_t *out = malloc(len + 1);
-    ssize_t n = json_is_string(j) && out ? base64_decode(json_string_value(j), len, out) : -1;
+    ssize_t n = json_is_string(j) && out ? decode_base64(json_string_value(j), len, out) : -1;
     int e = !out ? -ENOMEM : n < 0 ? refuse(r, "must be a base64 string") : 0;
 
     if (e == 0)
@@ -255,8 +293,6 @@ static int map(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t
 }
 
 static int field(struct reader *r, const ProtobufCFieldDescriptor *f, const json_t *j) {
-    if (json_is_null(j))
-        return refuse(r, "must not be null; omit the field instead");
     if (json_is_map(f))
         return map(r, f, j);
     return f->label == PROTOBUF_C_LABEL_REPEATED ? array(r, f, j) : value(r, f, j);
@@ -326,6 +362,61 @@ int json_to_message(const json_t *j, const ProtobufCMessageDescriptor *d, struct
     struct reader r = {.out = out, .reterr = reterr};
 
     return message(&r, j, d);
+}
+
+/* ---- protobuf's standard JSON ---------------------------------------------------------------- */
+
+const ProtobufCFieldDescriptor *json_field(const ProtobufCMessageDescriptor *d, const char *name) {
+    const ProtobufCFieldDescriptor *f = protobuf_c_message_descriptor_get_field_by_name(d, name);
+    char snake[PATH_BYTES_MAX], *p = snake;
+
+    if (f || 2 * strlen(name) >= sizeof(snake))
+        return f;
+    for (; *name; name++) {
+        if (isupper((unsigned char) *name))
+            *p++ = '_';
+        *p++ = (char) tolower((unsigned char) *name);
+    }
+    *p = '\0';
+    return protobuf_c_message_descriptor_get_field_by_name(d, snake);
+}
+
+static int normalize_field(json_t *value, const ProtobufCFieldDescriptor *f,
+                           struct errtext *reterr) {
+    int e = 0;
+
+    /* The keys of a map are data, and no map in the schemas contains messages. */
+    if (f->type != PROTOBUF_C_TYPE_MESSAGE || json_is_map(f))
+        return 0;
+    if (f->label != PROTOBUF_C_LABEL_REPEATED)
+        return json_normalize(value, f->descriptor, reterr);
+    for (size_t i = 0; e == 0 && i < json_array_size(value); i++)
+        e = json_normalize(json_array_get(value, i), f->descriptor, reterr);
+    return e;
+}
+
+/* The schemas bound the recursion, as in message(). */
+int json_normalize(json_t *j, const ProtobufCMessageDescriptor *d, struct errtext *reterr) {
+    for (void *i = json_object_iter(j), *next; i; i = next) {
+        const char *key = json_object_iter_key(i);
+        const ProtobufCFieldDescriptor *f = json_field(d, key);
+        json_t *value = json_object_iter_value(i);
+        int e = f ? normalize_field(value, f, reterr) : 0;
+
+        next = json_object_iter_next(j, i);
+        if (e < 0)
+            return e;
+        if (!f || (!json_is_null(value) && strcmp(key, f->name) == 0))
+            continue;
+        if (!json_is_null(value) && json_object_get(j, f->name)) {
+            errtext_set(reterr, "%s: is also given as %s; keep one of them", f->name, key);
+            return ERR_PROTO;
+        }
+        if (!json_is_null(value) && json_object_set(j, f->name, value) != 0)
+            return -ENOMEM;
+        (void) json_object_del(j, key);
+    }
+    return 0;
 }
 
 /* ---- text ------------------------------------------------------------------------------------ */

@@ -1,4 +1,5 @@
-/* gzip compression of individual gRPC messages. The functions are pure. Thread: any. */
+/* gzip compression of individual gRPC messages and HTTP bodies. The functions are pure. Thread:
+ * any. */
 #pragma once
 
 #include "base/buf.h"

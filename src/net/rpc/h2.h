@@ -129,6 +129,7 @@ struct h2_conn {
     bool heard;   /* some input has arrived */
     bool refused; /* TLS failed, or the server requires it */
     bool connecting, lingering, closing;
+    bool is_proxy; /* the peer is a trusted reverse proxy */
     char peer[64]; /* "ipv4:127.0.0.1:5012"; filled in by h2_conn_peer() */
 };
 

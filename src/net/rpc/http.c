@@ -1,16 +1,50 @@
 #include "net/rpc/http.h"
 
-#include "net/rpc/rpc_server.h"
+#include "net/rpc/gzip.h"
+#include "net/rpc/rpc_call.h"
 #include "net/rpc/rpc_wire.h"
 
 #include <errno.h>
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 
 #define ANSWER_HEADER_BYTES_MAX ((size_t) 8 * 1024)
+#define COMPRESSED_BYTES_MIN 1024
 
 const char *http_request_header(const struct http_request *q, const char *name) {
     return rpc_wire_find_pair(q->headers, name);
+}
+
+bool http_request_accepts_gzip(const struct http_request *q) {
+    bool accepts_any = false;
+
+    for (const char *p = http_request_header(q, "accept-encoding"); p && *p != '\0';
+         p += strcspn(p, ",")) {
+        const char *name = p + strspn(p, ", \t");
+        size_t len = strcspn(name, ",; \t");
+        bool has_weight;
+
+        p = name + strcspn(name, ",=");
+        has_weight = *p != '=' || strcspn(p, "123456789") < strcspn(p, ",");
+        if (len == 4 && strncasecmp(name, "gzip", len) == 0)
+            return has_weight;
+        if (len == 1 && name[0] == '*')
+            accepts_any = has_weight;
+    }
+    return accepts_any;
+}
+
+bool http_request_has_etag(const struct http_request *q, const char *etag) {
+    const char *list = http_request_header(q, "if-none-match");
+
+    return list && (strcmp(list, "*") == 0 || strstr(list, etag));
+}
+
+bool http_request_is_local(const struct http_request *q) {
+    const char *peer = q->call && q->call->stream.conn ? h2_conn_peer(q->call->stream.conn) : "";
+
+    return strncmp(peer, "ipv4:127.", 9) == 0 || strncmp(peer, "ipv6:[::1]", 10) == 0;
 }
 
 const char *http_request_peer(const struct http_request *q) {
@@ -69,6 +103,15 @@ void http_answer_seal(struct http_answer *a) {
 
 bool http_answer_has_content(const struct http_answer *a) {
     return a->status != 204 && a->status != 304;
+}
+
+struct bytes *http_compress(const struct bytes *body) {
+    struct bytes *packed = body->len >= COMPRESSED_BYTES_MIN ? bytes_new(body->len) : NULL;
+
+    if (!packed)
+        return NULL;
+    packed->len = (uint32_t) gzip_pack(slice_of(body->data, body->len), packed->data);
+    return packed->len > 0 ? packed : bytes_unref(packed);
 }
 
 /* --- HTTP/1.1 --- */

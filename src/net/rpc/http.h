@@ -15,12 +15,19 @@ struct http_request {
     const char *query;         /* the part after "?", or "" */
     const struct buf *headers; /* key-value pairs (rpc_wire.h) with lower-case names */
     struct rpc_call *call;     /* NULL in tests */
+    bool is_head;
 };
 
 /* Returns the value of the first header @name, or NULL. @name must be in lower case. */
 const char *http_request_header(const struct http_request *q, const char *name);
-/* Returns the client's address, such as "ipv4:127.0.0.1:5012", or "" if it is unknown. */
+/* Returns true if the Accept-Encoding header allows gzip. */
+bool http_request_accepts_gzip(const struct http_request *q);
+/* Returns true if the If-None-Match header matches @etag, which includes its quotes. */
+bool http_request_has_etag(const struct http_request *q, const char *etag);
+/* Returns the client's address, as rpc_call_peer() does, or "" if it is unknown. */
 const char *http_request_peer(const struct http_request *q);
+/* Returns true if the connection comes from a loopback address, regardless of X-Forwarded-For. */
+bool http_request_is_local(const struct http_request *q);
 /* Returns a key for the client's IPv4 address or IPv6 /64 network, or 0 if it is unknown. */
 uint64_t http_request_origin(const struct http_request *q);
 
@@ -48,6 +55,10 @@ void http_answer_add(struct http_answer *a, const char *name, const char *value)
 void http_answer_seal(struct http_answer *a);
 /* Returns true if the status allows a body. 204 and 304 do not. */
 bool http_answer_has_content(const struct http_answer *a);
+
+/* Returns @body compressed with gzip. Returns NULL if it is too small to benefit, or if out of
+ * memory. Thread: any. */
+struct bytes *http_compress(const struct bytes *body) _must_check_;
 
 /* Returns the reason phrase, such as "Not Found", or "" for a status that Chronos does not use. */
 const char *http_reason(unsigned status);

@@ -1,6 +1,7 @@
 #include "net/rpc/rpc_accept.h"
 
 #include "base/address.h"
+#include "net/outbound/sender_guard.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -33,9 +34,7 @@ static void log_turned_away(struct rpc_accept *a) {
     a->logged_ms = now;
 }
 
-/* Returns the key for per-address limits: the IPv4 address, or the /64 network for IPv6, because
- * one host usually controls all of it. Returns 0 for other families. */
-static uint64_t origin_of(const struct sockaddr_storage *from) {
+uint64_t rpc_accept_origin(const struct sockaddr_storage *from) {
     const struct in6_addr *in6 = &((const struct sockaddr_in6 *) from)->sin6_addr;
     uint64_t network = 0;
     uint32_t in4 = 0;
@@ -97,14 +96,15 @@ static bool accept_one(struct rpc_accept *a, int listener) {
     struct sockaddr_storage from = {0};
     socklen_t len = sizeof(from);
     int fd = accept4(listener, (struct sockaddr *) &from, &len, SOCK_CLOEXEC | SOCK_NONBLOCK);
-    uint64_t origin = origin_of(&from);
+    uint64_t origin = rpc_accept_origin(&from);
+    bool is_proxy = a->proxies && sender_guard_lists(a->proxies, (struct sockaddr *) &from);
     struct h2_conn *c = NULL;
 
     if (fd < 0 && (errno == EMFILE || errno == ENFILE))
         return turn_away_with_spare(a, listener);
     if (fd < 0) /* other errors concern only one failed connection; see accept(2) */
         return errno != EAGAIN && errno != EWOULDBLOCK && errno != ENOBUFS && errno != ENOMEM;
-    if (is_too_much(a, origin)) {
+    if (is_too_much(a, is_proxy ? 0 : origin)) {
         (void) close(fd);
         a->turned_away++;
         return true;
@@ -113,6 +113,8 @@ static bool accept_one(struct rpc_accept *a, int listener) {
     c = h2_conn_new(a->hub, NULL, NULL, fd, /* connected= */ true);
     if (c && origin != 0 && set_count(a, origin, count_from(a, origin) + 1))
         c->origin = origin;
+    if (c)
+        c->is_proxy = is_proxy;
     return true;
 }
 
@@ -216,6 +218,7 @@ int rpc_accept_start(struct rpc_accept *a, struct h2_hub *h, const struct rpc_se
     a->hub = h;
     a->connections_max = o->connections_max;
     a->per_address_max = o->per_address_max;
+    a->proxies = o->proxies;
     a->log = o->log;
     a->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
     u64map_init(&a->origins);

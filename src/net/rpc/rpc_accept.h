@@ -25,11 +25,12 @@ struct rpc_accept {
     struct h2_hub *hub;
     int spare; /* a descriptor reserved for rejecting clients at EMFILE, or -1 */
     int port;
-    uint32_t connections_max; /* 0 = unlimited */
-    uint32_t per_address_max; /* 0 = unlimited */
-    struct u64map origins;    /* open connections by IPv4 address or IPv6 network */
-    const struct logger *log; /* borrowed; may be NULL */
-    uint64_t turned_away;     /* rejected since the last log message */
+    uint32_t connections_max;           /* 0 = unlimited */
+    uint32_t per_address_max;           /* 0 = unlimited */
+    const struct sender_guard *proxies; /* borrowed; may be NULL */
+    struct u64map origins;              /* open connections by IPv4 address or IPv6 network */
+    const struct logger *log;           /* borrowed; may be NULL */
+    uint64_t turned_away;               /* rejected since the last log message */
     uint64_t logged_ms;
 };
 
@@ -37,6 +38,9 @@ struct rpc_accept {
  * message. Call rpc_accept_stop() even after an error, because some sockets may be open. */
 int rpc_accept_start(struct rpc_accept *a, struct h2_hub *h, const struct rpc_server_options *o,
                      struct errtext *reterr) _must_check_;
+/* Returns the key for per-address limits: the IPv4 address, or the /64 network for IPv6, because
+ * one host usually controls all of it. Returns 0 for other families. */
+uint64_t rpc_accept_origin(const struct sockaddr_storage *from);
 /* Removes a closed connection from the per-address count. */
 void rpc_accept_left(struct rpc_accept *a, const struct h2_conn *c);
 /* Closes the listening sockets, which frees the port immediately. @a may be freed after @on_closed

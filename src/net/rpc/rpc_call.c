@@ -327,6 +327,7 @@ static void call_arrive(struct rpc_call *c) {
 /* The headers are complete: whose call is it, and until when? */
 static void call_look(struct rpc_call *c) {
     c->seen = true;
+    rpc_call_find_client(c);
     c->deadline = MONO_NEVER;
     if (c->timeout_ns > 0)
         c->deadline = mono_add_ns((struct mono){.ns = uv_hrtime()}, c->timeout_ns);
@@ -457,10 +458,14 @@ const struct rpc_method *rpc_call_method(const struct rpc_call *c) {
 }
 
 const char *rpc_call_peer(struct rpc_call *c) {
+    if (c->client[0] != '\0')
+        return c->client;
     return c->stream.conn ? h2_conn_peer(c->stream.conn) : "";
 }
 
 uint64_t rpc_call_origin(const struct rpc_call *c) {
+    if (c->client[0] != '\0')
+        return c->client_origin;
     return c->stream.conn ? c->stream.conn->origin : 0;
 }
 

@@ -22,9 +22,10 @@ enum rpc_call_state {
 
 /* The part of the server that its calls see; rpc_server.c has the rest. */
 struct rpc_calls {
-    struct h2_hub *hub;             /* owned by the server */
-    struct bytesmap paths;          /* to struct rpc_method */
-    const struct rpc_method *plain; /* borrowed; may be NULL */
+    struct h2_hub *hub;                 /* owned by the server */
+    struct bytesmap paths;              /* to struct rpc_method */
+    const struct rpc_method *plain;     /* borrowed; may be NULL */
+    const struct sender_guard *proxies; /* borrowed; may be NULL */
     size_t message_bytes_max;
     size_t write_queue_bytes_max;
     struct buf unpacked;        /* the message that was packed: rpc_pack.h */
@@ -50,6 +51,8 @@ struct rpc_call {
     uint64_t timeout_ns; /* as asked for; 0 = none */
     struct mono deadline;
     struct mono arrive_by;
+    char client[64];        /* the client's address if a trusted proxy reported one, or "" */
+    uint64_t client_origin; /* the result of rpc_call_origin() if `client` is set */
     bool is_post, is_head;
     bool is_grpc, is_other; /* its content, if it says so */
     bool packed;            /* its messages may be gzip */
@@ -61,9 +64,11 @@ struct rpc_call {
     bool started; /* the answer's headers are queued */
 };
 
-/* For the hub: see struct h2_role. on_header is in rpc_head.c. */
+/* For the hub: see struct h2_role. on_header and find_client are in rpc_head.c. */
 struct h2_stream *rpc_call_on_begin(struct h2_conn *c);
 void rpc_call_on_header(struct h2_stream *st, struct slice name, struct slice value);
+/* Sets `client` from X-Forwarded-For if the connection comes from a trusted proxy. */
+void rpc_call_find_client(struct rpc_call *c);
 void rpc_call_on_all_sent(struct h2_stream *st);
 void rpc_call_on_event(struct h2_stream *st);
 void rpc_call_free(struct rpc_call *c);

@@ -1,11 +1,15 @@
 /* Processes request headers as they are decoded. Those that the transport needs are parsed, and the
  * others are kept for the handler. See rpc_call.h.
  *
- * These functions run inside nghttp2, so they only record state. Thread: the event loop. */
+ * These functions can run inside nghttp2, so they only record state. Thread: the event loop. */
 #include "net/rpc/rpc_call.h"
 
+#include "net/outbound/sender_guard.h"
+#include "net/rpc/rpc_accept.h"
 #include "net/rpc/rpc_wire.h"
 
+#include <arpa/inet.h>
+#include <stdio.h>
 #include <string.h>
 
 /* Returns true for "application/grpc", with or without a suffix such as "+proto" or parameters. */
@@ -85,4 +89,53 @@ void rpc_call_on_header(struct h2_stream *st, struct slice name, struct slice va
         keep(c, "host", value);
     if (slice_is(name, "grpc-encoding"))
         c->packed = slice_is(value, "gzip");
+}
+
+/* Parses one element of X-Forwarded-For. Some proxies append a port, as in "192.0.2.1:5012" or
+ * "[2001:db8::1]:5012". Returns false if @text is not an IP address. */
+static bool parse_hop(const char *text, size_t len, struct sockaddr_storage *ret) {
+    char copy[64], *host = copy, *colon;
+
+    (void) snprintf(copy, sizeof(copy), "%.*s", (int) len, text);
+    colon = strchr(copy, ':');
+    if (copy[0] == '[')
+        host++;
+    else if (colon && !strchr(colon + 1, ':'))
+        *colon = '\0';
+    host[strcspn(host, "]")] = '\0';
+    *ret = (struct sockaddr_storage){.ss_family = strchr(host, ':') ? AF_INET6 : AF_INET};
+    if (ret->ss_family == AF_INET)
+        return inet_pton(AF_INET, host, &((struct sockaddr_in *) ret)->sin_addr) == 1;
+    return inet_pton(AF_INET6, host, &((struct sockaddr_in6 *) ret)->sin6_addr) == 1;
+}
+
+/* Each proxy appends the address that it received the request from. The client is therefore the
+ * last address that is not a trusted proxy; the client can forge everything before it. */
+void rpc_call_find_client(struct rpc_call *c) {
+    struct sockaddr_storage client = {0}, hop;
+    char host[INET6_ADDRSTRLEN];
+    struct rpc_metadata md;
+    size_t pos = 0;
+
+    c->client[0] = '\0';
+    if (!c->stream.conn || !c->stream.conn->is_proxy)
+        return;
+    while (rpc_wire_next_pair(&c->head, &pos, &md)) {
+        const char *p = strcmp(md.key, "x-forwarded-for") == 0 ? md.value : "";
+
+        for (size_t len; *(p += strspn(p, ", \t")) != '\0'; p += len) {
+            len = strcspn(p, ", \t");
+            if (!parse_hop(p, len, &hop))
+                client.ss_family = AF_UNSPEC;
+            else if (client.ss_family == AF_UNSPEC ||
+                     !sender_guard_lists(c->calls->proxies, (struct sockaddr *) &hop))
+                client = hop;
+        }
+    }
+    if (client.ss_family == AF_UNSPEC ||
+        uv_ip_name((struct sockaddr *) &client, host, sizeof(host)) < 0)
+        return;
+    (void) snprintf(c->client, sizeof(c->client),
+                    client.ss_family == AF_INET ? "ipv4:%s" : "ipv6:[%s]", host);
+    c->client_origin = rpc_accept_origin(&client);
 }

@@ -26,7 +26,8 @@ struct http_request rpc_call_http(struct rpc_call *c) {
                                  .path = find(c, ":path"),
                                  .query = find(c, ":query"),
                                  .headers = &c->head,
-                                 .call = c};
+                                 .call = c,
+                                 .is_head = c->is_head};
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -106,8 +107,9 @@ void rpc_call_begin(struct rpc_call *c, struct http_answer *a) {
     ASSERT(!c->started && !c->is_stream);
     c->is_stream = true;
     c->calls->unfinished_count++;
-    if (c->stream.conn)
-        (void) submit(c, a, /* whole= */ false);
+    /* A response to HEAD ends with its headers. The handler then gets on_gone. */
+    if (c->stream.conn && submit(c, a, /* whole= */ false) && c->is_head)
+        h2_stream_end(&c->stream);
 }
 
 /* Returns @piece as an HTTP/1.1 chunk, or NULL if out of memory. */
@@ -130,7 +132,9 @@ int rpc_call_put(struct rpc_call *c, struct bytes *piece) {
 
     ASSERT(c->state == RPC_CALL_OPEN);
     ASSERT(c->is_stream);
-    if (!c->stream.conn || c->is_head || piece->len == 0)
+    if (c->is_head)
+        return 1; /* stops the handler from producing more */
+    if (!c->stream.conn || piece->len == 0)
         return 0;
     b = c->in_chunks ? chunk_of(piece) : bytes_ref(piece);
     r = b ? h2_stream_write(&c->stream, b) : -ENOMEM;
@@ -148,9 +152,9 @@ void rpc_call_end(struct rpc_call *c) {
     ASSERT(c->state == RPC_CALL_OPEN);
     ASSERT(c->is_stream);
     rpc_call_leave_open(c, RPC_CALL_FINISHING);
-    if (!c->stream.conn)
+    if (!c->stream.conn || c->is_head)
         return;
-    if (c->in_chunks && !c->is_head && (!last || h2_stream_write(&c->stream, last) < 0))
+    if (c->in_chunks && (!last || h2_stream_write(&c->stream, last) < 0))
         rpc_call_break(c, NGHTTP2_INTERNAL_ERROR);
     else
         h2_stream_end(&c->stream);

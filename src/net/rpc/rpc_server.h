@@ -41,6 +41,8 @@ struct rpc_method {
     void (*on_writable)(void *ctx, struct rpc_call *call);
 };
 
+struct sender_guard;
+
 struct rpc_server_options {
     const char *address;              /* "127.0.0.1:7400"; port 0 allowed, see rpc_server_port */
     const struct rpc_method *methods; /* borrowed for the server's life */
@@ -51,6 +53,9 @@ struct rpc_server_options {
     uint32_t per_address_max;     /* of one address, or of one IPv6 network; 0 = no bound */
     const struct logger *log;     /* borrowed for the server's life; says so; may be NULL */
     struct tls_context *tls;      /* borrowed for the server's life; NULL: plain */
+    /* The addresses of trusted reverse proxies, or NULL; borrowed for the server's life. Their
+     * X-Forwarded-For header names the client, and per_address_max does not apply to them. */
+    const struct sender_guard *proxies;
     /* Of the kind RPC_PLAIN, without a path: has all plain requests. Borrowed as `methods`; NULL:
      * they are answered with 404. */
     const struct rpc_method *plain;
@@ -78,7 +83,9 @@ void rpc_call_set_user(struct rpc_call *c, void *user);
 void *rpc_call_user(const struct rpc_call *c);
 /* What it calls: an element of the server's `methods`. */
 const struct rpc_method *rpc_call_method(const struct rpc_call *c);
-const char *rpc_call_peer(struct rpc_call *c); /* "ipv4:127.0.0.1:5012"; borrowed */
+/* Returns the client's address, such as "ipv4:127.0.0.1:5012". An address that a trusted proxy
+ * reported has no port. The string is borrowed. */
+const char *rpc_call_peer(struct rpc_call *c);
 /* The same for all calls of one IPv4 address or IPv6 network; 0: not known. */
 uint64_t rpc_call_origin(const struct rpc_call *c);
 /* The client's certificate says who it is, as tls_common_name(). */

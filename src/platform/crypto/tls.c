@@ -14,12 +14,14 @@
 
 struct tls_context {
     unsigned refs; /* one for the owner and one for each connection */
-    bool is_server, ca_optional, pinned, met_stranger;
-    uint8_t authority[32];     /* the SHA-256 of the pinned CA, if `pinned` is set */
-    struct timespec cert_time; /* mtime of the loaded certificate file */
-    char *cert, *key, *ca;     /* owned file paths; NULL if not configured */
-    SSL_CTX *ssl;              /* owned; a reload does not affect open connections */
-    BIO_METHOD *bio;           /* owned */
+    bool is_server, ca_optional, allows_tls12, pinned, met_stranger;
+    uint8_t authority[32];          /* the SHA-256 of the pinned CA, if `pinned` is set */
+    struct timespec cert_time;      /* mtime of the loaded certificate file */
+    char *cert, *key, *ca;          /* owned file paths; NULL if not configured */
+    SSL_CTX *ssl;                   /* owned; a reload does not affect open connections */
+    char *public_cert, *public_key; /* owned file paths; NULL if not configured */
+    SSL_CTX *public_ssl;            /* owned; NULL without `public_cert` */
+    BIO_METHOD *bio;                /* owned */
 };
 
 struct tls {
@@ -77,12 +79,18 @@ static int refuse(struct errtext *e, const char *what, const char *file) {
     return ERR_CONFIG;
 }
 
-static int load_key(SSL_CTX *ssl, const char *file, struct errtext *e) {
-    if (pki_check_key_mode(file, e) < 0)
+/* Loads a certificate chain and its key. Errors name the settings @cert_name and @key_name. */
+static int load_pair(SSL_CTX *ssl, const char *cert_name, const char *cert, const char *key_name,
+                     const char *key, struct errtext *e) {
+    if (cert && SSL_CTX_use_certificate_chain_file(ssl, cert) != 1)
+        return refuse(e, cert_name, cert);
+    if (!key)
+        return 0;
+    if (pki_check_key_mode(key, e) < 0)
         return ERR_CONFIG;
-    if (SSL_CTX_use_PrivateKey_file(ssl, file, SSL_FILETYPE_PEM) != 1 ||
+    if (SSL_CTX_use_PrivateKey_file(ssl, key, SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(ssl) != 1)
-        return refuse(e, "tls.key", file);
+        return refuse(e, key_name, key);
     return 0;
 }
 
@@ -118,6 +126,34 @@ static int on_protocols(SSL *ssl, const unsigned char **out, unsigned char *out_
     return SSL_TLSEXT_ERR_OK;
 }
 
+static bool covers(const SSL_CTX *ssl, const char *name, size_t len) {
+    return X509_check_host(SSL_CTX_get0_certificate(ssl), name, len,
+                           X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) == 1;
+}
+
+/* Switches to the public certificate if it covers the host name that the client asks for. If both
+ * certificates cover the name, a client that offers only HTTP/2 keeps the node's certificate:
+ * workers, joining machines and the CLI are such clients, and they trust only the cluster's CA. */
+static int on_hello(SSL *ssl, int *ret_alert, void *arg) {
+    const size_t name_at = 5; /* after the list's length, the name's type and the name's length */
+    const struct tls_context *c = arg;
+    const unsigned char *sni = NULL, *alpn = NULL;
+    size_t len = 0, alpn_len = 0;
+    bool is_grpc;
+
+    if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_server_name, &sni, &len) != 1 ||
+        len <= name_at || !covers(c->public_ssl, (const char *) sni + name_at, len - name_at))
+        return SSL_CLIENT_HELLO_SUCCESS;
+    is_grpc = SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation,
+                                        &alpn, &alpn_len) == 1 &&
+              !memmem(alpn, alpn_len, "http/1.1", strlen("http/1.1"));
+    if (is_grpc && covers(c->ssl, (const char *) sni + name_at, len - name_at))
+        return SSL_CLIENT_HELLO_SUCCESS;
+    SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);
+    *ret_alert = SSL_AD_INTERNAL_ERROR;
+    return SSL_set_SSL_CTX(ssl, c->public_ssl) ? SSL_CLIENT_HELLO_SUCCESS : SSL_CLIENT_HELLO_ERROR;
+}
+
 /* Trusts the CA in the server's chain if it has the pinned hash, then verifies the chain as
  * usual. */
 static int verify_pinned(X509_STORE_CTX *ctx, void *arg) {
@@ -149,7 +185,11 @@ static void set_rules(SSL_CTX *ssl, const struct tls_context *c) {
     static const unsigned char h2[] = "\x02h2";
     int verify = SSL_VERIFY_PEER;
 
-    (void) SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION);
+    (void) SSL_CTX_set_min_proto_version(ssl, c->allows_tls12 ? TLS1_2_VERSION : TLS1_3_VERSION);
+    /* These two affect only TLS 1.2. HTTP/2 requires both (RFC 9113, 9.2). */
+    (void) SSL_CTX_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20");
+    (void) SSL_CTX_set_options(ssl, SSL_OP_NO_RENEGOTIATION);
+    (void) SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET);
     (void) SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
     (void) SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     (void) SSL_CTX_set_num_tickets(ssl, 0);
@@ -176,26 +216,32 @@ static struct timespec time_of(const char *file) {
 
 int tls_context_reload(struct tls_context *c, struct errtext *reterr) {
     struct timespec cert_time = time_of(c->cert);
-    SSL_CTX *ssl = NULL;
-    int r = 0;
+    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
+    SSL_CTX *public_ssl = c->public_cert ? SSL_CTX_new(TLS_method()) : NULL;
+    int r = !ssl || (c->public_cert && !public_ssl) ? -ENOMEM : 0;
 
     ERR_clear_error();
-    ssl = SSL_CTX_new(TLS_method());
-    if (!ssl)
-        return -ENOMEM;
-    set_rules(ssl, c);
-    if (c->cert && SSL_CTX_use_certificate_chain_file(ssl, c->cert) != 1)
-        r = refuse(reterr, "tls.cert", c->cert);
-    if (r == 0 && c->key)
-        r = load_key(ssl, c->key, reterr);
+    if (r == 0) {
+        set_rules(ssl, c);
+        r = load_pair(ssl, "tls.cert", c->cert, "tls.key", c->key, reterr);
+    }
     if (r == 0 && c->ca)
         r = load_ca(ssl, c, reterr);
+    if (r == 0 && public_ssl) {
+        set_rules(public_ssl, c);
+        SSL_CTX_set_client_hello_cb(ssl, on_hello, c);
+        r = load_pair(public_ssl, "tls.public_cert", c->public_cert, "tls.public_key",
+                      c->public_key, reterr);
+    }
     if (r < 0) {
         SSL_CTX_free(ssl);
+        SSL_CTX_free(public_ssl);
         return r;
     }
     SSL_CTX_free(c->ssl);
+    SSL_CTX_free(c->public_ssl);
     c->ssl = ssl;
+    c->public_ssl = public_ssl;
     c->cert_time = cert_time;
     return 0;
 }
@@ -231,6 +277,7 @@ int tls_context_new(const struct tls_options *o, struct tls_context **ret, struc
     c->refs = 1;
     c->is_server = o->is_server;
     c->ca_optional = o->ca_optional;
+    c->allows_tls12 = o->allows_tls12;
     c->pinned = o->authority != NULL;
     if (c->pinned)
         memcpy(c->authority, o->authority, sizeof(c->authority));
@@ -239,6 +286,10 @@ int tls_context_new(const struct tls_options *o, struct tls_context **ret, struc
         r = copy(o->key, &c->key);
     if (r == 0)
         r = copy(o->ca, &c->ca);
+    if (r == 0)
+        r = copy(o->public_cert, &c->public_cert);
+    if (r == 0)
+        r = copy(o->public_key, &c->public_key);
     c->bio = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "bytes");
     if (r < 0 || !c->bio || BIO_meth_set_read(c->bio, bio_read) != 1 ||
         BIO_meth_set_write(c->bio, bio_write) != 1 || BIO_meth_set_ctrl(c->bio, bio_ctrl) != 1)
@@ -284,6 +335,8 @@ void tls_context_ends(const struct tls_context *c, struct tls_ends *ret) {
     if (!own)
         return;
     ret->own.ms = ends_ms(own);
+    if (c->public_ssl)
+        ret->public_cert.ms = ends_ms(SSL_CTX_get0_certificate(c->public_ssl));
     (void) SSL_CTX_get0_chain_certs(c->ssl, &chain);
     for (int i = 0; i < sk_X509_num(chain); i++)
         note_issuer(own, sk_X509_value(chain, i), ret);
@@ -302,7 +355,10 @@ struct tls_context *tls_context_free(struct tls_context *c) {
     if (!c || --c->refs > 0)
         return NULL;
     SSL_CTX_free(c->ssl);
+    SSL_CTX_free(c->public_ssl);
     BIO_meth_free(c->bio);
+    free(c->public_cert);
+    free(c->public_key);
     free(c->cert);
     free(c->key);
     free(c->ca);

@@ -1,8 +1,8 @@
-/* TLS 1.3 on memory buffers. The caller does the socket I/O and the timeouts.
+/* TLS on memory buffers. The caller does the socket I/O and the timeouts.
  *
  * A context holds the certificates and verification rules, and connections share it. A server may
- * request client certificates. A client always verifies the server's certificate and name. Older
- * TLS versions and session resumption are not supported. Thread: the loop. */
+ * request client certificates. A client always verifies the server's certificate and name. Only
+ * TLS 1.3 is used, unless `allows_tls12` is set. Sessions are not resumed. Thread: the loop. */
 #pragma once
 
 #include "base/buf.h"
@@ -18,7 +18,11 @@ struct tls_options {
     const char *key;  /* PEM file; its mode must pass pki_check_key_mode() */
     /* PEM file of trusted CAs. A server without one requests no client certificate. */
     const char *ca;
-    bool ca_optional; /* server: also accept clients without a certificate */
+    bool ca_optional;  /* server: also accept clients without a certificate */
+    bool allows_tls12; /* server: also accept TLS 1.2, with forward-secret AEAD ciphers only */
+    /* server: an optional second chain and key for clients that ask for one of its host names.
+     * These clients are not asked for a certificate. */
+    const char *public_cert, *public_key;
     /* A client can set this instead of @ca to pin a CA. It is the 32-byte SHA-256 of a CA
      * certificate that the server's chain must contain. */
     const uint8_t *authority;
@@ -37,9 +41,11 @@ int tls_context_from_environment(struct tls_context **ret, struct errtext *reter
 int tls_context_reload(struct tls_context *c, struct errtext *reterr) _must_check_;
 /* Returns true if, since the last call, a server presented a chain without the pinned CA. */
 bool tls_context_met_stranger(struct tls_context *c);
-/* The expiry times of the context's own certificate and of its issuer, or 0 if unknown. */
+/* The expiry times of the context's own certificate, of its issuer and of `public_cert`, or 0
+ * if unknown. */
 struct tls_ends {
     struct wall own, authority;
+    struct wall public_cert;
 };
 void tls_context_ends(const struct tls_context *c, struct tls_ends *ret);
 /* Releases the owner's reference; open connections keep theirs. Accepts NULL. Returns NULL. */

@@ -1,12 +1,15 @@
 #include "platform/crypto/token.h"
 
 #include "platform/os/files.h"
+#include "base/base64.h"
+#include "base/codec.h"
 #include "base/hex.h"
 #include "platform/os/random.h"
 
 #include <errno.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -51,6 +54,81 @@ int token_parse(const char *text, struct token *ret) {
     memcpy(ret->id, p, TOKEN_ID_BYTES);
     ret->id[TOKEN_ID_BYTES] = '\0';
     return hex_decode(p + TOKEN_ID_BYTES + 1, TOKEN_SECRET_BYTES, ret->secret) ? 0 : ERR_PROTO;
+}
+
+/* ---- sessions -------------------------------------------------------------------------------- */
+
+struct session {
+    uint8_t nonce[12];
+    uint8_t content[TOKEN_SECRET_BYTES + 8]; /* the secret, then the expiry time */
+    uint8_t tag[16];
+};
+
+#define SESSION_DATA_AT (sizeof(TOKEN_SESSION_PREFIX) - 1 + TOKEN_ID_BYTES + 1)
+#define SESSION_DATA_BYTES ((sizeof(struct session) * 4 + 2) / 3)
+
+/* Encrypts or decrypts @s in place with AES-256-GCM. Returns true on success. */
+static bool session_cipher(struct session *s, const uint8_t hash[TOKEN_HASH_BYTES], bool encrypt) {
+    static const uint8_t label[] = "chronos browser session";
+    EVP_CIPHER_CTX *c = EVP_CIPHER_CTX_new();
+    uint8_t key[EVP_MAX_MD_SIZE];
+    int len = 0;
+    bool ok =
+        c && HMAC(EVP_sha256(), hash, TOKEN_HASH_BYTES, label, sizeof(label) - 1, key, NULL) &&
+        EVP_CipherInit_ex(c, EVP_aes_256_gcm(), NULL, key, s->nonce, encrypt) == 1 &&
+        EVP_CipherUpdate(c, s->content, &len, s->content, sizeof(s->content)) == 1 &&
+        (encrypt || EVP_CIPHER_CTX_ctrl(c, EVP_CTRL_GCM_SET_TAG, sizeof(s->tag), s->tag) == 1) &&
+        EVP_CipherFinal_ex(c, s->content + len, &len) == 1 &&
+        (!encrypt || EVP_CIPHER_CTX_ctrl(c, EVP_CTRL_GCM_GET_TAG, sizeof(s->tag), s->tag) == 1);
+
+    EVP_CIPHER_CTX_free(c);
+    OPENSSL_cleanse(key, sizeof(key));
+    return ok;
+}
+
+int token_session_make(const struct token *t, const uint8_t hash[TOKEN_HASH_BYTES],
+                       int64_t expires_ms, char out[TOKEN_SESSION_TEXT_BYTES]) {
+    struct session s;
+    int r = random_os_fill(s.nonce, sizeof(s.nonce));
+
+    STATIC_ASSERT(SESSION_DATA_AT + BASE64_BYTES(sizeof(s)) <= TOKEN_SESSION_TEXT_BYTES, "it fits");
+    memcpy(s.content, t->secret, TOKEN_SECRET_BYTES);
+    put_le64(s.content + TOKEN_SECRET_BYTES, (uint64_t) expires_ms);
+    if (r == 0 && !session_cipher(&s, hash, /* encrypt= */ true))
+        r = -ENOMEM;
+    if (r == 0) {
+        (void) snprintf(out, TOKEN_SESSION_TEXT_BYTES, TOKEN_SESSION_PREFIX "%s_", t->id);
+        (void) base64_encode_url((const uint8_t *) &s, sizeof(s), out + SESSION_DATA_AT);
+    }
+    OPENSSL_cleanse(&s, sizeof(s));
+    return r;
+}
+
+struct slice token_session_id(const char *text) {
+    const size_t id_at = strlen(TOKEN_SESSION_PREFIX);
+
+    if (strlen(text) != SESSION_DATA_AT + SESSION_DATA_BYTES ||
+        strncmp(text, TOKEN_SESSION_PREFIX, id_at) != 0 || text[SESSION_DATA_AT - 1] != '_')
+        return slice_of("", 0);
+    return slice_of(text + id_at, TOKEN_ID_BYTES);
+}
+
+int token_session_open(const char *text, const uint8_t hash[TOKEN_HASH_BYTES], struct token *ret,
+                       int64_t *ret_expires_ms) {
+    struct slice id = token_session_id(text);
+    struct session s;
+    bool ok = id.len > 0 &&
+              base64_decode_url(text + SESSION_DATA_AT, SESSION_DATA_BYTES, (uint8_t *) &s) ==
+                  sizeof(s) &&
+              session_cipher(&s, hash, /* encrypt= */ false);
+
+    if (ok) {
+        (void) snprintf(ret->id, sizeof(ret->id), "%.*s", (int) id.len, (const char *) id.data);
+        memcpy(ret->secret, s.content, TOKEN_SECRET_BYTES);
+        *ret_expires_ms = (int64_t) get_le64(s.content + TOKEN_SECRET_BYTES);
+    }
+    OPENSSL_cleanse(&s, sizeof(s));
+    return ok ? 0 : ERR_PROTO;
 }
 
 /* ---- files ----------------------------------------------------------------------------------- */

@@ -23,6 +23,23 @@ void token_print(const struct token *t, char out[TOKEN_TEXT_BYTES]);
 /* Parses @text. Returns 0, or ERR_PROTO if it does not have the form of a token. */
 int token_parse(const char *text, struct token *ret) _must_check_;
 
+/* A browser session has the form "chs_ID_DATA". DATA is the token's secret and the session's expiry
+ * time, encrypted with a key that is derived from the token's stored hash. Every node can thus
+ * verify a session, but neither a session nor the stored hash reveals the token alone. */
+#define TOKEN_SESSION_PREFIX "chs_"
+#define TOKEN_SESSION_TEXT_BYTES 128 /* an upper bound */
+
+/* Writes a session for @t, whose hash is @hash. Returns 0 or a negative error. */
+int token_session_make(const struct token *t, const uint8_t hash[TOKEN_HASH_BYTES],
+                       int64_t expires_ms, char out[TOKEN_SESSION_TEXT_BYTES]) _must_check_;
+/* Returns the id of the token that the session @text names, or an empty slice if it is malformed.
+ */
+struct slice token_session_id(const char *text);
+/* Decrypts the session @text. The caller must verify *ret like any other token, and check the
+ * expiry time. Returns 0, or ERR_PROTO if the session was altered or does not belong to @hash. */
+int token_session_open(const char *text, const uint8_t hash[TOKEN_HASH_BYTES], struct token *ret,
+                       int64_t *ret_expires_ms) _must_check_;
+
 /* Replaces @path with a file of mode 0600 that contains @text and a newline. Returns 0 or
  * -errno. */
 int token_file_write(const char *path, const char *text) _must_check_;

@@ -73,6 +73,7 @@ void api_options_default(struct api_options *o) {
         .listing_ms_max = 2000,
         .backups_max = 2,
         .sessions_max = 10000,
+        .session_lifetime_ms = 8 * 3600 * 1000,
         .sign_of_life_ms = 5000,
         .slice_ns = 4 * NS_PER_MS,
     };
@@ -89,10 +90,13 @@ static int serve(struct api *a, uv_loop_t *loop, const char *address, struct err
         .per_address_max = a->o.per_address_max,
         .log = a->o.log,
         .tls = a->o.tls,
+        .proxies = &a->proxies,
         .plain = &a->plain,
         .ctx = a,
     };
 
+    if (sender_guard_init(&a->proxies, a->o.trusted_proxies, reterr) != 0)
+        return ERR_CONFIG;
     a->plain = (struct rpc_method){.kind = RPC_PLAIN,
                                    .on_call = web_on_call,
                                    .on_gone = web_on_gone,

@@ -6,6 +6,7 @@
 #include "server/api/api.h"
 #include "server/api/api_call.h"
 #include "base/arena.h"
+#include "net/outbound/sender_guard.h"
 
 #define API_SCRATCH_BYTES_MAX                                                                      \
     (48UL * 1024 * 1024) /* a 4 MiB request unpacks to a few times that                            \
@@ -48,6 +49,7 @@ struct api {
     struct api_served *served;      /* owned; as api_methods */
     struct rpc_method *rpc_methods; /* owned; the same for the transport */
     struct rpc_method plain;        /* for requests that are no gRPC: web.h */
+    struct sender_guard proxies;    /* o.trusted_proxies, parsed */
     struct web_call *web_calls;     /* that run */
     struct bytes *openapi;          /* owned; NULL until somebody has asked for it */
     struct reflection *reflection;  /* owned */

@@ -85,9 +85,62 @@ def test_schedules(c, world):
     c.check("is changed by who knows it", status == 200 and headers["ETag"] != tag, (status, tag))
     status, _, problem = ask(node, "PUT", "/v1/schedules/nightly", {"spec": spec}, [("If-Match", tag)])
     c.equal("and not by who knows an older one", (status, problem["code"]), (412, "ABORTED"))
-    status, _, _ = ask(node, "GET", "/v1/schedules/nightly", None,
-                       [("If-None-Match", headers["ETag"])])
-    c.equal("who has it need not read it again", status, 304)
+
+    def etag():
+        return ask(node, "GET", "/v1/schedules/nightly")[1]["ETag"]
+
+    def status_with(known):
+        return ask(node, "GET", "/v1/schedules/nightly", None, [("If-None-Match", f'"other", W/{known}')])[0]
+    c.check("an unchanged response is not sent again", checks.wait_for(lambda: status_with(etag()) == 304, 10))
+    tag = etag()
+    ask(node, "POST", "/v1/schedules/nightly/trigger")
+    c.equal("a run changes the ETag", status_with(tag), 200)
+    c.equal("but does not conflict with an update",
+            ask(node, "PUT", "/v1/schedules/nightly", {"spec": spec}, [("If-Match", tag)])[0], 200)
+
+
+def test_batches(c, world):
+    node = world.nodes[0]
+    batch = {"jobs": [{"spec": {"noop": {}}}, {"spec": {"noop": {}, "after": ["#0"]}},
+                      {"spec": {"noop": {}}, "idempotency_key": "own"}]}
+    first, again, other = (ask(node, "POST", "/v1/jobs/batch", batch, [("Idempotency-Key", key)])[2]["results"]
+                           for key in ("a", "a", "b"))
+    c.equal("a repeated batch returns the same jobs", [(r["job_id"], r["existing"]) for r in again],
+            [(r["job_id"], True) for r in first])
+    c.equal("another key creates new jobs, except for a job with its own key",
+            [(r["code"], r["existing"]) for r in other], [(0, False), (0, False), (0, True)])
+    missing = "j3999"
+    c.equal("retrying a missing job", ask(node, "POST", f"/v1/jobs/{missing}/retry")[0], 404)
+    done = curl(node, f"/v1/jobs/{first[0]['job_id']}?wait=30s")["job"]["id"]
+    c.equal("retrying a completed job", ask(node, "POST", f"/v1/jobs/{done}/retry")[0], 409)
+    status, _, answer = ask(node, "POST", "/v1/jobs/retry", {"job_ids": [missing]})
+    c.equal("a list of retries has one result for each job", (status, answer["results"][0]["code"]), (200, 5))
+
+
+def test_head(c, world):
+    node = world.nodes[0]
+    job = ask(node, "POST", "/v1/jobs", {"spec": {"shell": "true", "delay_ms": 600000}})[2]["job_id"]
+    with contextlib.closing(http.client.HTTPConnection(node.address, timeout=10)) as h:
+        for path, want in (("/v1/jobs/events", 200), (f"/v1/jobs/{job}/logs?follow", 200), ("/v1/cluster/backup", 200),
+                           ("/v1/health/events", 200), ("/v1/jobs/j3999/logs", 404), ("/healthz", 200)):
+            h.request("HEAD", path)
+            r = h.getresponse()
+            c.equal(f"HEAD {path} on one connection", (r.status, r.read()), (want, b""))
+            code, out, _ = processes.run(["curl", "-sI", "--http2-prior-knowledge", f"http://{node.address}{path}"])
+            c.equal("and over HTTP/2", (code, out.split()[:2]), (0, ["HTTP/2", str(want)]))
+
+
+def test_compression(c, world):
+    with contextlib.closing(http.client.HTTPConnection(world.nodes[0].address, timeout=HANGS_S)) as h:
+        for path, text in (("/v1/jobs?page_size=1", b'"jobs"'), ("/v1/jobs", b'"jobs"'), ("/metrics", b"# HELP"),
+                           ("/openapi.json", b'"paths"')):
+            for accepted, encoding in (("gzip", "gzip"), ("*", "gzip"), ("*, gzip;q=0", None), ("br", None)):
+                h.request("GET", path, headers={"Accept-Encoding": accepted})
+                r = h.getresponse()
+                body = gzip.decompress(r.read()) if r.headers["Content-Encoding"] else r.read()
+                c.equal(f"{path} with Accept-Encoding: {accepted}",
+                        (r.headers["Content-Encoding"], r.headers["Vary"], text in body),
+                        (encoding, "accept-encoding", True))
 
 
 def test_errors(c, world):
@@ -218,8 +271,8 @@ def test_dashboard_encoding(c, world):
 
 def main():
     world = Cluster()
-    checks.run(*checks.bind(world, test_jobs, test_schedules, test_errors, test_dashboard_encoding, test_events,
-                            test_rights),
+    checks.run(*checks.bind(world, test_jobs, test_schedules, test_batches, test_head, test_compression, test_errors,
+                            test_dashboard_encoding, test_events, test_rights),
                on_failure=world.print_logs)
 
 

@@ -116,7 +116,7 @@ class Shell:
                                             for w in self.cluster.nodes[0].status().workers), 30, 0.2)
         code, output, _ = processes.run(["bash", "-c", f"exec 2>&1; {command}"], env=self.environment,
                                         cwd=self.directory)
-        if etag := re.search(r'^etag: "(\d+)"', output, re.M):
+        if etag := re.search(r'^etag: "(\d+)-', output, re.M):
             self.etag = etag[1]
         return code, output.replace(self.directory, "")
 

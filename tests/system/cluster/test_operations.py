@@ -9,7 +9,6 @@ import json
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
@@ -20,13 +19,12 @@ hosts.own_namespace()
 
 import checks  # noqa: E402
 import manual  # noqa: E402
-import processes  # noqa: E402
 import rpc  # noqa: E402
 from cluster import ROOT  # noqa: E402
 from services import Servers  # noqa: E402
 
-INSTALL, MEMBERSHIP, UPGRADE, BACKUP, TLS, PROXY = (f"docs/operations/{name}.md" for name in (
-    "install", "membership", "upgrade", "backup-and-restore", "tls", "reverse-proxy"))
+INSTALL, MEMBERSHIP, UPGRADE, BACKUP, TLS = (f"docs/operations/{name}.md" for name in (
+    "install", "membership", "upgrade", "backup-and-restore", "tls"))
 ADMIN = ("ca.crt", "admin.crt", "admin.key")
 
 
@@ -151,41 +149,6 @@ def test_restore(c, w):
         w.run_job(c, host, "daemon")
 
 
-def test_reverse_proxy(c, w):
-    if not shutil.which("nginx"):
-        raise checks.Skip("nginx is not installed")
-    folder, name = w.directory / "nginx", "chronos.example.com"
-    folder.mkdir()
-    shutil.copy(w.data(1) / "pki/ca.crt", folder / "chronos-ca.crt")
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                    "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt"],
-                   cwd=folder, check=True, capture_output=True)
-    site = manual.blocks(manual.section(PROXY, "nginx"), "nginx")[0].replace("/etc/nginx", str(folder))
-    pathlib.Path("/var/lib/nginx").mkdir()
-    (folder / "conf").write_text(
-        f"daemon off; user root; pid {folder}/pid; events {{}} http {{ access_log off; {site} }}")
-    processes.start(["nginx", "-e", str(folder / "log"), "-c", str(folder / "conf")])
-    token = w.run(1, "chronos token create proxied --role admin")[1].strip()
-
-    def curl(path, *options):
-        return ["curl", "-sSN", "--noproxy", "*", "--cacert", str(folder / f"{name}.crt"),
-                "--resolve", f"{name}:443:127.0.0.1", "-b", str(folder / "cookies"),
-                "-H", f"Origin: https://{name}", *options, f"https://{name}{path}"]
-
-    c.require("a node is ready behind nginx", checks.wait_for(lambda: processes.run(curl("/readyz", "-f"))[0] == 0, 10))
-    code, out, err = processes.run(
-        curl("/v1/login", "-f", "-c", str(folder / "cookies"), "--json", json.dumps({"token": token})))
-    c.require("a browser logs in", code == 0, out + err)
-    out = processes.run(curl("/v1/jobs", "--json", '{"spec": {"shell": "echo live; sleep 600"}}'))[1]
-    job = json.loads(out)["job_id"]
-    with open(folder / "output", "wb") as output:
-        processes.start(curl(f"/v1/jobs/{job}/logs?follow"), stdout=output)
-    c.check("output arrives while the job runs",
-            checks.wait_for(lambda: b"live" in (folder / "output").read_bytes(), 10))
-    c.equal("the browser cancels the job", processes.run(curl(f"/v1/jobs/{job}/cancel", "-f", "--json", "{}"))[0], 0)
-    w.verify(c, "after the proxied requests", [1, 2, 3])
-
-
 def test_new_machine(c, w):
     in_backup = set(w.jobs)
     w.run(1, "chronos backup create /var/backups/new.backup && mv /var/backups/new.backup /var/backups/chronos.backup")
@@ -257,5 +220,5 @@ def test_coverage(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_install_and_resize, test_maintenance, test_restore, test_reverse_proxy,
+    checks.run(*checks.bind(World(), test_install_and_resize, test_maintenance, test_restore,
                             test_new_machine, test_same_address, test_failures, test_encryption, test_coverage))

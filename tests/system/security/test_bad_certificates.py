@@ -30,18 +30,18 @@ KINDS = (
     ("sha1", {"digest": "-sha1"}, "digest algorithm too weak"),
     ("short-key", {"key": ("-newkey", "rsa:1024")}, "certificate key too weak"),
     ("unknown-rule", {"more": "1.2.3.4=critical,ASN1:UTF8String:x\n"}, "critical extension"),
-    ("tls-1.2", {}, "protocol"),
+    ("old-tls", {}, "protocol"),
 )
 
 
-def shake_hands(port, name):
+def shake_hands(port, name, old=ssl.TLSVersion.TLSv1_2):
     """What the node sends afterwards, or why it does not."""
     context = ssl.create_default_context(cafile=path("ca.pem"))
     context.set_ciphers("DEFAULT@SECLEVEL=0")  # this side takes everything
-    if name == "tls-1.2":
+    if name == "old-tls":
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            context.maximum_version = ssl.TLSVersion.TLSv1_2
+            context.minimum_version = context.maximum_version = old
     if name != "none":
         context.load_cert_chain(path(f"{name}.pem"), path(f"{name}.key"))
     try:
@@ -66,7 +66,9 @@ def test_kinds(c, w):
             answers = []
 
             def told(port=port, name=name, line=line, words=words, before=before, answers=answers):
-                answers.append(shake_hands(port, name))
+                # The client port accepts TLS 1.2, and the peer port does not.
+                old = ssl.TLSVersion.TLSv1_1 if port == node.port else ssl.TLSVersion.TLSv1_2
+                answers.append(shake_hands(port, name, old))
                 return any(line in entry and words in entry
                            for entry in node.log()[before:].splitlines())
             # The log has one such line a second from clients, and ten in ten seconds from nodes.

@@ -21,7 +21,7 @@ static json_t *through(const ProtobufCMessageDescriptor *d, const char *text, st
     ProtobufCMessage *m = NULL;
 
     assert_non_null(j);
-    if (json_to_message(j, d, &b, e) == 0) {
+    if (json_normalize(j, d, e) == 0 && json_to_message(j, d, &b, e) == 0) {
         m = protobuf_c_message_unpack(d, NULL, b.len, b.data);
         assert_non_null(m);
         back = json_from_message(m);
@@ -90,7 +90,11 @@ static void test_bad(void **state) {
          "spec.shel: is not a field of JobSpec, which has command, "},
         {"{\"spec\": 1}", "spec: must be an object"},
         {"{\"spec\": {\"shell\": 1}}", "spec.shell: must be a string"},
-        {"{\"spec\": {\"shell\": null}}", "spec.shell: must not be null"},
+        {"{\"spec\": {\"shel\": null}}", "spec.shel: is not a field"},
+        {"{\"spec\": {\"after\": [null]}}", "spec.after[0]: must be a string"},
+        {"{\"spec\": {\"maxAttempts\": 1, \"max_attempts\": 2}}", "max_attempts: is also given as"},
+        {"{\"spec\": {\"run_on\": 99}}", "spec.run_on: must be one of"},
+        {"{\"spec\": {\"delay_ms\": 1e17}}", "spec.delay_ms: must be a whole number"},
         {"{\"spec\": {\"shell\": \"a\", \"noop\": {}}}",
          "spec.shell: cannot be given together with noop"},
         {"{\"spec\": {\"command\": {\"argv\": \"a\"}}}", "spec.command.argv: must be an array"},
@@ -101,8 +105,8 @@ static void test_bad(void **state) {
         {"{\"spec\": {\"max_attempts\": -1}}",
          "spec.max_attempts: must be a whole number from 0 to 4294967295"},
         {"{\"spec\": {\"max_attempts\": 4294967296}}", "spec.max_attempts: must be a whole number"},
-        {"{\"spec\": {\"max_attempts\": 1.0}}", "spec.max_attempts: must be a whole number"},
-        {"{\"spec\": {\"max_attempts\": \"1\"}}", "spec.max_attempts: must be a whole number"},
+        {"{\"spec\": {\"max_attempts\": 1.5}}", "spec.max_attempts: must be a whole number"},
+        {"{\"spec\": {\"max_attempts\": \"1x\"}}", "spec.max_attempts: must be a whole number"},
         {"{\"spec\": {\"memory_bytes\": \"18446744073709551616\"}}",
          "spec.memory_bytes: must be a whole number"},
         {"{\"spec\": {\"limits_optional\": 1}}", "spec.limits_optional: must be true or false"},
@@ -120,9 +124,40 @@ static void test_bad(void **state) {
     }
 }
 
-/* Goal: base64 is strict. */
+/* Goal: protobuf's standard JSON means the same as the form that Chronos writes. */
+static void test_standard_json(void **state) {
+    static const struct {
+        const ProtobufCMessageDescriptor *d;
+        const char *text, *same;
+    } rows[] = {
+        {&chronos__v1__submit_jobs_request__descriptor,
+         "{\"jobs\": [{\"idempotencyKey\": \"k\", \"spec\": {\"shell\": null, \"noop\": {}, "
+         "\"runTimeoutMs\": \"-1\", \"maxAttempts\": 2.0, \"memoryBytes\": \"1e3\", \"runOn\": 1, "
+         "\"after\": null, \"env\": {\"keepsCase\": \"v\"}}}]}",
+         "{\"jobs\": [{\"idempotency_key\": \"k\", \"spec\": {\"noop\": {}, \"run_timeout_ms\": "
+         "-1, "
+         "\"max_attempts\": 2, \"memory_bytes\": 1000, \"run_on\": \"RUN_ON_EACH\", "
+         "\"env\": {\"keepsCase\": \"v\"}}}]}"},
+        {&chronos__v1__watch_jobs_request__descriptor, "{\"afterIndex\": \"0\"}", "{}"},
+        {&chronos__v1__add_node_request__descriptor, "{\"disk\": \"-_8\"}", "{\"disk\": \"+/8=\"}"},
+    };
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct errtext e = {""};
+        json_t *got = through(rows[i].d, rows[i].text, &e);
+        json_t *want = through(rows[i].d, rows[i].same, &e);
+
+        if (!json_equal(got, want))
+            fail_msg("row %zu: %s", i, e.s);
+        json_decref(got);
+        json_decref(want);
+    }
+}
+
+/* Goal: malformed base64 is rejected. */
 static void test_bytes(void **state) {
-    static const char *const bad[] = {"A", "AA", "AAA", "AA=A", "A===", "AA==AAAA", "A-==", "===="};
+    static const char *const bad[] = {"A", "AA=", "AA=A", "A===", "AA==AAAA", "A*==", "===="};
     char text[64];
 
     (void) state;
@@ -138,6 +173,7 @@ static void test_bytes(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_good), cmocka_unit_test(test_bad),
+                                       cmocka_unit_test(test_standard_json),
                                        cmocka_unit_test(test_bytes)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -82,19 +82,66 @@ static bool is_good(const struct api *a, const struct fsm_token *t) {
     return fsm_token_good(replica_fsm(a->replica), t, replica_wall(a->replica).ms);
 }
 
-/* Returns the token in the Authorization header value @text, or NULL if it is not valid. */
-static const struct fsm_token *identify(struct api *a, const char *text) {
+/* Returns the time against which sessions expire. Like the expiry of tokens, it ignores steps of
+ * the cluster's clock. */
+static int64_t session_now_ms(const struct api *a) {
+    return replica_wall(a->replica).ms - fsm_clock_steps_ms(replica_fsm(a->replica));
+}
+
+int access_make_session(struct api *a, const char *token, char *out) {
+    uint8_t hash[TOKEN_HASH_BYTES];
+    struct token t;
+    int r = token_parse(token, &t);
+
+    if (r == 0)
+        r = token_hash(a->access->hasher, &t, hash);
+    if (r == 0)
+        r = token_session_make(&t, hash, session_now_ms(a) + (int64_t) a->o.session_lifetime_ms,
+                               out);
+    explicit_bzero(&t, sizeof(t));
+    return r;
+}
+
+/* Extracts the token from the credentials @text. Returns false if they are malformed, or if they
+ * are an invalid or expired session. Sets *ret_end_ms only for a session. */
+static bool read_credentials(const struct api *a, const char *text, struct token *ret,
+                             int64_t *ret_end_ms) {
+    const struct fsm_token *t;
+
+    if (strncasecmp(text, SCHEME, strlen(SCHEME)) == 0)
+        return token_parse(text + strlen(SCHEME), ret) == 0;
+    if (!ret_end_ms || strncmp(text, WEB_SESSION_SCHEME, strlen(WEB_SESSION_SCHEME)) != 0)
+        return false;
+    text += strlen(WEB_SESSION_SCHEME);
+    t = fsm_token_find(replica_fsm(a->replica), token_session_id(text));
+    return t && token_session_open(text, t->secret, ret, ret_end_ms) == 0 &&
+           session_now_ms(a) < *ret_end_ms;
+}
+
+/* Returns the token that the credentials @text prove, or NULL if they are not valid. A session is
+ * accepted only if @ret_session_end_ms is not NULL, and its expiry time is stored there. */
+static const struct fsm_token *identify(struct api *a, const char *text,
+                                        int64_t *ret_session_end_ms) {
     uint8_t hash[TOKEN_HASH_BYTES];
     const struct fsm_token *t;
     struct token shown;
 
     STATIC_ASSERT(sizeof(hash) == sizeof(t->secret), "both are SHA-256");
-    if (strncasecmp(text, SCHEME, strlen(SCHEME)) != 0 ||
-        token_parse(text + strlen(SCHEME), &shown) < 0 ||
+    if (!read_credentials(a, text, &shown, ret_session_end_ms) ||
         token_hash(a->access->hasher, &shown, hash) < 0)
         return NULL;
     t = fsm_token_find(replica_fsm(a->replica), slice_of(shown.id, strlen(shown.id)));
     return t && token_equal(t->secret, hash) && is_good(a, t) ? t : NULL;
+}
+
+/* Returns the reason for rejecting all calls while authentication is off, or NULL. */
+static const char *why_unavailable(const struct api *a) {
+    if (a->closing)
+        return "this cluster is still initializing and will require a token; retry shortly";
+    if (a->o.requires_tokens)
+        return "this node serves clients only while authentication is on; run \"chronos auth "
+               "enable\" on another node, or start this node once with --new-admin-token";
+    return NULL;
 }
 
 /* ---- authorization --------------------------------------------------------------------------- */
@@ -224,11 +271,9 @@ static bool is_machine(const struct api_call *call, enum api_right right) {
             rpc_call_client_name(call->rpc, CERT_WORKER_PREFIX, name, sizeof(name)));
 }
 
-/* Returns the caller's credentials, or NULL. Browsers send theirs in a cookie. */
+/* Returns the caller's credentials, or NULL. */
 static const char *shown(const struct api_call *call) {
-    if (call->web && call->web->token)
-        return call->web->token;
-    return rpc_call_metadata(call->rpc, HEADER);
+    return call->web ? call->web->token : rpc_call_metadata(call->rpc, HEADER);
 }
 
 enum access_verdict access_check(struct api_call *call) {
@@ -242,11 +287,10 @@ enum access_verdict access_check(struct api_call *call) {
     if (m->right == API_ANYBODY)
         return ACCESS_YES;
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
-        if (!a->closing)
+        text = why_unavailable(a);
+        if (!text)
             return ACCESS_YES;
-        api_fail_because(
-            call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
-            "this cluster is still initializing and will require a token; retry shortly");
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, "%s", text);
         return ACCESS_NO;
     }
     text = shown(call);
@@ -258,7 +302,7 @@ enum access_verdict access_check(struct api_call *call) {
         return ACCESS_NO;
     }
     now = (struct mono){uv_hrtime()};
-    t = identify(a, text);
+    t = identify(a, text, call->web ? &call->web->session_end_ms : NULL);
     if (!t)
         return refuse(call, now);
     if (!call->is_fresh && !m->without_contact &&
@@ -280,6 +324,8 @@ static void refuse_page(struct page_call *p, const struct page *page, const char
                                        .method = page->path,
                                        .reason = text},
                 replica_wall(p->api->replica));
+    if (status == 401)
+        status = web_guard_unauthenticated(p->request);
     http_answer_text(a, status, text);
     if (status == 401)
         http_answer_add(a, "www-authenticate", "Bearer realm=\"chronos\"");
@@ -319,7 +365,8 @@ static enum access_verdict refuse_page_token(struct page_call *p, const struct p
 enum access_verdict access_check_page(struct page_call *p, const struct page *page,
                                       struct http_answer *a) {
     char room[WEB_TOKEN_BYTES_MAX];
-    const char *text = web_guard_token(p->request, room);
+    const char *text = web_guard_token(p->api, p->request, room);
+    int64_t session_end_ms;
     enum fsm_role wanted = role_of(page->right);
     const struct fsm_token *t;
 
@@ -327,10 +374,10 @@ enum access_verdict access_check_page(struct page_call *p, const struct page *pa
     if (page->right == API_ANYBODY)
         return ACCESS_YES;
     if (fsm_access(replica_fsm(p->api->replica)) != FSM_ACCESS_TOKENS) {
-        if (!p->api->closing)
+        text = why_unavailable(p->api);
+        if (!text)
             return ACCESS_YES;
-        http_answer_text(
-            a, 503, "this cluster is still initializing and will require a token; retry shortly\n");
+        http_answer_text(a, 503, text);
         return ACCESS_NO;
     }
     if (!text) {
@@ -339,7 +386,7 @@ enum access_verdict access_check_page(struct page_call *p, const struct page *pa
                     "TOKEN\"\n");
         return ACCESS_NO;
     }
-    t = identify(p->api, text);
+    t = identify(p->api, text, &session_end_ms);
     if (!t)
         return refuse_page_token(p, page, a);
     if (t->role == FSM_ROLE_WORKER || t->role < wanted ||
@@ -382,6 +429,11 @@ static bool note_removed_nodes(struct api *a) {
     return a->access->removed_nodes != before;
 }
 
+static bool has_expired_session(const struct api_call *call) {
+    return call->web && call->web->session_end_ms != 0 &&
+           session_now_ms(call->api) >= call->web->session_end_ms;
+}
+
 void access_tick(struct api *a, struct mono now) {
     struct mono confirmed = a->access->confirmed;
     bool wanted = false, node_removed;
@@ -406,7 +458,7 @@ void access_tick(struct api *a, struct mono now) {
         /* A worker's stream stays open even if the local state is stale. The worker cannot change
          * anything through a node that is cut off from the cluster, and it keeps its jobs. */
         wanted = wanted || right != API_WORKER;
-        if (!t || !is_good(a, t) ||
+        if (!t || !is_good(a, t) || has_expired_session(c) ||
             (right != API_WORKER && mono_diff_ns(now, since) > STREAM_FRESH_NS))
             rpc_call_cut(c->rpc);
     }

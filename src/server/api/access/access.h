@@ -49,6 +49,9 @@ enum access_verdict access_check(struct api_call *call);
  * PAGE_STATE_LOCAL. */
 enum access_verdict access_check_page(struct page_call *p, const struct page *page,
                                       struct http_answer *a);
+/* Writes a browser session for @token to @out, which must hold TOKEN_SESSION_TEXT_BYTES. Returns 0
+ * or a negative error. */
+int access_make_session(struct api *a, const char *token, char *out) _must_check_;
 /* Records that @call presented an invalid secret of any kind. Returns true if its address is
  * throttled, in which case the call has been failed. Otherwise the caller must reject the call. */
 bool access_is_guessing(struct api_call *call);

@@ -10,7 +10,6 @@
 
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <xxhash.h>
 
 #define FILE_BYTES_MAX (4UL << 20) /* uncompressed */
@@ -36,18 +35,6 @@ static const struct file files[] = {
     {"/pages/icon.svg", "image/svg+xml", dashboard_icon, dashboard_icon_end},
 };
 
-/* Returns true if the Accept-Encoding header @list names gzip with a weight other than 0. */
-static bool accepts_gzip(const char *list) {
-    for (const char *p = list; p && *p != '\0'; p += strcspn(p, ",")) {
-        p += strspn(p, ", \t");
-        if (strcspn(p, ",; \t") != 4 || strncasecmp(p, "gzip", 4) != 0)
-            continue;
-        p += strcspn(p, ",=");
-        return *p != '=' || strcspn(p, "123456789") < strcspn(p, ",");
-    }
-    return false;
-}
-
 /* Returns the decompressed contents of a file, or NULL if out of memory. */
 static struct bytes *decompress(struct slice packed) {
     struct gzip_reader *reader = gzip_reader_new();
@@ -67,8 +54,7 @@ static struct bytes *decompress(struct slice packed) {
 
 static void answer(const struct page_call *p, const struct file *f, struct http_answer *ret) {
     size_t len = (size_t) (f->end - f->data);
-    const char *known = http_request_header(p->request, "if-none-match");
-    bool gzip = accepts_gzip(http_request_header(p->request, "accept-encoding"));
+    bool gzip = http_request_accepts_gzip(p->request);
     char tag[32];
 
     (void) snprintf(tag, sizeof(tag), "\"%016llx%s\"",
@@ -80,7 +66,7 @@ static void answer(const struct page_call *p, const struct file *f, struct http_
     http_answer_add(ret, "cache-control", "no-cache");
     http_answer_add(ret, "content-security-policy", POLICY);
     http_answer_add(ret, "referrer-policy", "no-referrer");
-    if (known && strstr(known, tag)) {
+    if (http_request_has_etag(p->request, tag)) {
         ret->status = 304;
         return;
     }

@@ -3,11 +3,16 @@
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 #include "server/api/http/web.h"
+#include "net/rpc/rpc_wire.h"
 
 #include "openapi_document.h"
 
 #include <errno.h>
 #include <string.h>
+
+/* Compressing this much takes a few milliseconds. A larger page is sent uncompressed, so that it
+ * does not stall the event loop. */
+#define COMPRESSED_BYTES_MAX ((size_t) 512 * 1024)
 
 /* Serves the OpenAPI document, which is generated from the schemas at build time. */
 static void openapi_on_get(const struct page_call *p, struct http_answer *ret) {
@@ -46,6 +51,21 @@ const struct page *pages_find(const char *path) {
     return NULL;
 }
 
+/* Compresses @a if the client accepts gzip, unless its handler has already chosen an encoding. */
+static void compress_page(const struct http_request *q, struct http_answer *a) {
+    _cleanup_(bytes_unrefp) struct bytes *packed = NULL;
+
+    if (a->status != 200 || !a->body || rpc_wire_find_pair(&a->headers, "vary"))
+        return;
+    http_answer_add(a, "vary", "accept-encoding");
+    if (http_request_accepts_gzip(q) && a->body->len <= COMPRESSED_BYTES_MAX)
+        packed = http_compress(a->body);
+    if (!packed)
+        return;
+    http_answer_body(a, a->type, packed);
+    http_answer_add(a, "content-encoding", "gzip");
+}
+
 bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
                   enum page_state state) {
     struct http_request q = rpc_call_http(rpc);
@@ -68,6 +88,7 @@ bool pages_answer(struct api *a, const struct page *page, struct rpc_call *rpc,
         if (verdict == ACCESS_YES)
             page->get(&call, &answer);
     }
+    compress_page(&q, &answer);
     rpc_call_answer(rpc, &answer);
     return true;
 }

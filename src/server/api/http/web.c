@@ -90,23 +90,22 @@ static void refuse_verb(struct rpc_call *rpc, const struct http_request *q, cons
     rpc_call_answer(rpc, &a);
 }
 
-static void log_out(const struct api *a, struct rpc_call *rpc) {
+static void log_out(const struct api *a, struct rpc_call *rpc, const struct http_request *q) {
     _cleanup_(http_answer_done) struct http_answer answer = {0};
 
     http_answer_init(&answer);
     answer.status = 204;
-    web_guard_set_cookie(a, NULL, &answer);
+    web_session_end(a, q, &answer);
     rpc_call_answer(rpc, &answer);
 }
 
-/* Takes the token from the cookie if there is no Authorization header. Returns false if out of
- * memory. */
-static bool read_cookie(struct web_call *w, const struct http_request *q) {
-    char room[WEB_TOKEN_BYTES_MAX];
+/* Stores the credentials of @q, if any, in @w. Returns false if out of memory. */
+static bool read_token(struct web_call *w, const struct http_request *q) {
+    char text[WEB_TOKEN_BYTES_MAX];
 
-    if (web_guard_token(q, room) != room)
+    if (!web_guard_token(w->api, q, text))
         return true;
-    w->token = strdup(room);
+    w->token = strdup(text);
     return w->token != NULL;
 }
 
@@ -134,7 +133,7 @@ static void call_method(struct api *a, struct rpc_call *rpc, const struct http_r
     struct web_call *w = web_new(a, rpc, m->route);
 
     rpc_call_set_user(rpc, w);
-    if (!w || !read_cookie(w, q)) {
+    if (!w || !read_token(w, q)) {
         web_reject(rpc, 503, "this node is out of memory");
         return;
     }
@@ -195,7 +194,7 @@ void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body) {
     else if (!m.route)
         refuse_verb(rpc, &q, m.verbs);
     else if (m.route->is_logout)
-        log_out(a, rpc);
+        log_out(a, rpc, &q);
     else if (body.len > API_SMALL_REQUEST_BYTES_MAX && is_public(a, m.route))
         web_reject(rpc, 413, "request body: must be at most 16 KiB for this endpoint");
     else

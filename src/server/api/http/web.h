@@ -29,7 +29,8 @@ struct web_call {
     struct route_match match;  /* points into the path, which `rpc` owns */
     const struct page *page;   /* the page that waits for a read barrier, or NULL */
     struct buf request;        /* the encoded request message */
-    char *token;               /* owned; the token from a cookie or a login body, or NULL */
+    char *token;               /* owned; from web_guard_token() or a login body; may be NULL */
+    int64_t session_end_ms;    /* when the caller's browser session expires, or 0 */
     bool parsed;               /* the JSON body has been converted into `request` */
     bool has_version;          /* the request has an If-Match version */
     bool in_events;            /* a stream's messages become server-sent events */
@@ -100,10 +101,16 @@ void web_wait_go_on(struct web_call *w);
 /* Rejects cross-origin requests and DNS rebinding. Returns 0, or an HTTP error status with the
  * message in @why. */
 unsigned web_guard(const struct api *a, const struct http_request *q, const char **why);
-/* web_guard_token() returns "Bearer chr_..." from the Authorization header or the cookie, or NULL
- * if there is neither. A token from the cookie is stored in @room. */
+/* Stores the credentials of @q in @out and returns it, or returns NULL if there are none. A token
+ * has the form "Bearer chr_...", and a browser session has the form "Session chs_...". */
 #define WEB_TOKEN_BYTES_MAX 256
-const char *web_guard_token(const struct http_request *q, char room[WEB_TOKEN_BYTES_MAX]);
-/* Sets the login cookie to @token, which has the form "Bearer ...". If @token is NULL, clears the
- * cookie. */
-void web_guard_set_cookie(const struct api *a, const char *token, struct http_answer *answer);
+#define WEB_SESSION_SCHEME "Session "
+const char *web_guard_token(const struct api *a, const struct http_request *q,
+                            char out[WEB_TOKEN_BYTES_MAX]);
+/* Returns the HTTP status for a request that has no valid credentials. */
+unsigned web_guard_unauthenticated(const struct http_request *q);
+/* Sets a session cookie for @token, which has the form "Bearer chr_..." and has been verified. */
+void web_session_start(struct api *a, const struct http_request *q, const char *token,
+                       struct http_answer *answer);
+/* Clears the session cookie. */
+void web_session_end(const struct api *a, const struct http_request *q, struct http_answer *answer);

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <xxhash.h>
 
 /* The keepalive interval. Proxies close a stream that is idle for a minute. */
 #define SIGN_OF_LIFE_MS 15000
@@ -76,8 +77,11 @@ static const char *find(const struct rpc_metadata *md, size_t count, const char 
 }
 
 static unsigned status_of_code(const struct web_call *w, enum rpc_code code, const char *reason) {
+    const struct http_request q = rpc_call_http(w->rpc);
     enum rpc_reason why = rpc_reason_from_word(reason);
 
+    if (code == RPC_UNAUTHENTICATED)
+        return web_guard_unauthenticated(&q);
     if (code == RPC_ABORTED && w->has_version)
         return 412;
     if (code == RPC_OUT_OF_RANGE && w->route->resume)
@@ -105,7 +109,7 @@ static json_t *problem(unsigned status, const char *code, const char *reason, co
     add(o, "code", code);
     add(o, "reason", reason);
     if (field_len > 0)
-        (void) json_object_set_new(o, "field", json_stringn(detail, field_len));
+        (void) json_object_set_new(o, "field", json_text((const uint8_t *) detail, field_len));
     return o;
 }
 
@@ -179,8 +183,7 @@ static void begin(struct web_call *w) {
     http_answer_init(&a);
     a.status = 200;
     a.type = w->in_events ? "text/event-stream" : w->route->content;
-    if (w->in_events) /* otherwise nginx buffers the events */
-        http_answer_add(&a, "x-accel-buffering", "no");
+    http_answer_add(&a, "x-accel-buffering", "no"); /* otherwise nginx holds back the data */
     rpc_call_begin(w->rpc, &a);
 }
 
@@ -216,12 +219,14 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
 /* A response as JSON, and the values from it that determine the status and the headers. */
 struct rendered {
     struct bytes *body; /* owned; NULL if out of memory */
-    char etag[32];      /* "\"5\"", the version of a schedule; otherwise empty */
+    char etag[48];      /* for a schedule, its version and a hash of the body; otherwise empty */
+    bool is_compressed;
     bool job_finished;
     bool asks_for_tokens;
 };
 
-static struct rendered render(const ProtobufCMessageDescriptor *type, const struct bytes *reply) {
+static struct rendered render(const ProtobufCMessageDescriptor *type, const struct bytes *reply,
+                              bool gzip) {
     struct arena arena;
     const ProtobufCMessage *m = unpack(type, reply, &arena);
     json_t *o = m ? json_from_message(m) : NULL;
@@ -230,23 +235,31 @@ static struct rendered render(const ProtobufCMessageDescriptor *type, const stru
     struct rendered r = {.body = web_json(o),
                          .job_finished = json_integer_value(end) != 0,
                          .asks_for_tokens = json_is_true(json_object_get(o, "closed"))};
+    struct bytes *packed = gzip && r.body ? http_compress(r.body) : NULL;
 
-    if (json_is_integer(version))
-        (void) snprintf(r.etag, sizeof(r.etag), "\"%" JSON_INTEGER_FORMAT "\"",
-                        json_integer_value(version));
+    if (packed) {
+        (void) bytes_unref(r.body);
+        r.body = packed;
+        r.is_compressed = true;
+    }
+    if (r.body && json_is_integer(version))
+        (void) snprintf(r.etag, sizeof(r.etag), "\"%" JSON_INTEGER_FORMAT "-%016" PRIx64 "\"",
+                        json_integer_value(version), XXH3_64bits(r.body->data, r.body->len));
     json_decref(o);
     arena_done(&arena);
     return r;
 }
 
-static bool client_has(const struct web_call *w, const char *tag) {
-    const char *known = rpc_call_metadata(w->rpc, "if-none-match");
+static bool accepts_gzip(const struct web_call *w) {
+    const struct http_request q = rpc_call_http(w->rpc);
 
-    return known && strcmp(known, tag) == 0;
+    /* web_session_start() may still replace the body of a login. */
+    return !w->route->is_login && http_request_accepts_gzip(&q);
 }
 
 static void send_rendered(struct web_call *w, const struct rendered *r) {
     _cleanup_(http_answer_done) struct http_answer a = {0};
+    const struct http_request q = rpc_call_http(w->rpc);
 
     if (!r->body) {
         web_reject(w->rpc, 503, "this node is out of memory");
@@ -256,12 +269,16 @@ static void send_rendered(struct web_call *w, const struct rendered *r) {
     /* If the wait timed out before the job finished, the status is 202 Accepted. */
     a.status = w->wait_end.ns != MONO_NEVER.ns && !r->job_finished ? 202 : 200;
     http_answer_body(&a, "application/json", r->body);
+    http_answer_add(&a, "vary", "accept-encoding");
     if (r->etag[0] != '\0') {
         http_answer_add(&a, "etag", r->etag);
-        a.status = client_has(w, r->etag) ? 304 : a.status;
+        if (strcmp(q.method, "GET") == 0 && http_request_has_etag(&q, r->etag))
+            a.status = 304;
     }
+    if (r->is_compressed && a.status != 304)
+        http_answer_add(&a, "content-encoding", "gzip");
     if (w->route->is_login && r->asks_for_tokens)
-        web_guard_set_cookie(w->api, w->token, &a);
+        web_session_start(w->api, &q, w->token, &a);
     rpc_call_answer(w->rpc, &a);
 }
 
@@ -269,13 +286,14 @@ struct render_task {
     struct background_task task;
     const ProtobufCMessageDescriptor *type;
     struct bytes *reply; /* a counted reference */
+    bool gzip;
     struct rendered result;
 };
 
 static void render_run(struct background_task *task) {
     struct render_task *t = CONTAINER_OF(task, struct render_task, task);
 
-    t->result = render(t->type, t->reply);
+    t->result = render(t->type, t->reply, t->gzip);
 }
 
 static void render_done(struct background_task *task, struct api_call *call) {
@@ -299,6 +317,7 @@ static bool render_in_background(struct web_call *w, struct bytes *reply) {
         .run = render_run, .done = render_done, .free = render_free, .bytes = reply->len};
     t->type = w->call->served->types->output;
     t->reply = bytes_ref(reply);
+    t->gzip = accepts_gzip(w);
     return background_submit(w->call, &t->task) == 0;
 }
 
@@ -312,10 +331,26 @@ static bool is_for_waiting(struct web_call *w, const struct bytes *reply) {
     return m && web_wait_takes_reply(w, m);
 }
 
+/* RetryJobs reports errors for each job. If the path names the only job, sends that job's error as
+ * the status of the request, and returns true. */
+static bool send_retry_error(struct web_call *w, const struct bytes *reply) {
+    const ProtobufCMessageDescriptor *type = w->call->served->types->output;
+    _cleanup_(arena_done) struct arena arena = {0};
+    const Chronos__V1__RetryJobsResponse *m;
+
+    if (type != &chronos__v1__retry_jobs_response__descriptor || w->match.fields_count == 0)
+        return false;
+    m = (const void *) unpack(type, reply, &arena);
+    if (!m || m->n_results != 1 || m->results[0]->code == RPC_OK)
+        return false;
+    web_finish(w, (enum rpc_code) m->results[0]->code, m->results[0]->message, NULL, 0);
+    return true;
+}
+
 void web_reply(struct web_call *w, struct bytes *reply) {
     struct rendered r;
 
-    if (is_for_waiting(w, reply))
+    if (is_for_waiting(w, reply) || send_retry_error(w, reply))
         return;
     /* If the background thread's queue is full, api_reply() has already rejected a large response
      * to a read. A write cannot be rejected, because it has taken effect, so its response is then
@@ -323,7 +358,7 @@ void web_reply(struct web_call *w, struct bytes *reply) {
     if (reply->len > WEB_INLINE_REPLY_BYTES_MAX && !background_is_full(w->api->background) &&
         render_in_background(w, reply))
         return;
-    r = render(w->call->served->types->output, reply);
+    r = render(w->call->served->types->output, reply, accepts_gzip(w));
     send_rendered(w, &r);
     (void) bytes_unref(r.body);
 }
@@ -415,9 +450,16 @@ int web_write(struct web_call *w, struct bytes *message) {
 void web_answer_tick(struct web_call *w, struct mono now) {
     _cleanup_(bytes_unrefp) struct bytes *b = NULL;
 
-    if (!w->began || !w->in_events || !w->call || w->call->ended ||
-        mono_diff_ns(now, w->said) < SIGN_OF_LIFE_MS * NS_PER_MS)
+    if (!w->call || w->call->ended || w->call->served->method->kind == RPC_UNARY || w->watches)
         return;
+    /* A stream can be idle from its start, as for a job that writes nothing. */
+    if (!w->began && (!w->call->begun || w->call->waiting))
+        return;
+    if (rpc_call_http(w->rpc).is_head)
+        begin(w);
+    if (!w->in_events || mono_diff_ns(now, w->said) < SIGN_OF_LIFE_MS * NS_PER_MS)
+        return;
+    begin(w);
     w->said = now;
     b = bytes_copy(":\n\n", 3);
     if (b)

@@ -3,14 +3,17 @@
  * See web.h. Thread: any. */
 #include "server/api/http/web.h"
 
+#include "server/api/message_check.h"
 #include "base/units.h"
 #include "lib/codec/json_read.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <xxhash.h>
 
 #define WAIT_MS_MAX (60ULL * 60 * 1000)
 #define NAME_BYTES_MAX 128
@@ -40,6 +43,17 @@ static unsigned no_memory(struct reading *r) {
 
 static bool has_field(const struct reading *r, const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(r->type, name) != NULL;
+}
+
+static bool is_method(const struct reading *r, const char *name) {
+    return strcmp(r->w->route->method, name) == 0;
+}
+
+/* Converts the result of a function of json_read.h to 0 or an HTTP error status. */
+static unsigned status_of_error(struct reading *r, int e) {
+    if (e == ERR_LIMIT)
+        return refuse(r, 413, "the request", "is too large");
+    return e == -ENOMEM ? no_memory(r) : e < 0 ? 400 : 0;
 }
 
 /* ---- setting a field by name ----------------------------------------------------------------- */
@@ -91,35 +105,39 @@ static unsigned set(struct reading *r, const char *path, const char *text) {
 
     if (snprintf(name, sizeof(name), "%s", path) >= (int) sizeof(name))
         return refuse(r, 400, path, "is not a known field");
+    if (!message_check_text(slice_of(path, strlen(path))) ||
+        !message_check_text(slice_of(text, strlen(text))))
+        return refuse(r, 400, path, "must be UTF-8 text");
     rest = name;
     /* Stop at "[", because label keys may contain dots. */
     while ((end = strpbrk(rest, ".[")) && *end == '.' && o) {
         *end = '\0';
-        f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
+        f = json_field(d, rest);
         if (!f || f->type != PROTOBUF_C_TYPE_MESSAGE || f->label == PROTOBUF_C_LABEL_REPEATED)
             return refuse(r, 400, path, "is not a known field");
         d = f->descriptor;
-        o = object_in(o, rest);
+        o = object_in(o, f->name);
         rest = end + 1;
     }
     end = strchr(rest, '[');
     if (end && end[strlen(end) - 1] == ']') {
         end[strlen(end) - 1] = '\0';
         *end++ = '\0';
-        f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
+        f = json_field(d, rest);
         if (!f || !json_is_map(f))
             return refuse(r, 400, path, "is not a known field");
-        o = o ? object_in(o, rest) : NULL;
-        return o ? put(r, o, path, end, json_string(text)) : no_memory(r);
+        o = o ? object_in(o, f->name) : NULL;
+        return o ? put(r, o, path, end, json_string(text))
+                 : refuse(r, 400, path, "has a parent field that is not an object");
     }
     if (!o)
         return refuse(r, 400, path, "has a parent field that is not an object");
-    f = protobuf_c_message_descriptor_get_field_by_name(d, rest);
+    f = json_field(d, rest);
     if (!f)
         return put(r, o, path, rest, json_string(text));
     if (f->label == PROTOBUF_C_LABEL_REPEATED)
-        return append(r, o, rest, json_of_text(f, text));
-    return put(r, o, path, rest, json_of_text(f, text));
+        return append(r, o, f->name, json_of_text(f, text));
+    return put(r, o, path, f->name, json_of_text(f, text));
 }
 
 /* ---- the parts of the HTTP request ----------------------------------------------------------- */
@@ -150,7 +168,7 @@ static unsigned read_wait(struct reading *r, const char *value) {
     struct errtext e = {""};
     uint64_t ms = 0;
 
-    if (strcmp(r->w->route->method, "SubmitJob") != 0 && strcmp(r->w->route->method, "GetJob") != 0)
+    if (!is_method(r, "SubmitJob") && !is_method(r, "GetJob"))
         return refuse(r, 400, "wait", "is supported only when submitting or reading one job");
     if (units_parse_duration(value, &ms, &e) != 0 || ms == 0 || ms > WAIT_MS_MAX)
         return refuse(r, 400, "wait", "must be a duration of at most 1h, such as 30s");
@@ -185,24 +203,51 @@ static unsigned read_query(struct reading *r, const char *query) {
     return status;
 }
 
-/* Parses the If-Match header, which contains an ETag of this API such as "5". */
+/* Parses the If-Match header. Only the version at the start of the ETag is compared, so "5" is the
+ * same as "5-1f0c". The weak form is accepted, because a proxy that compresses adds the prefix. */
 static unsigned read_version(struct reading *r, const char *tag) {
     char number[24];
-    size_t len = strlen(tag);
+    int len = 0;
 
     if (strcmp(tag, "*") == 0)
         return 0;
     if (!has_field(r, "version"))
         return refuse(r, 400, "If-Match",
                       "is not supported by this method, which has no version field");
-    if (len < 3 || len > sizeof(number) || tag[0] != '"' || tag[len - 1] != '"' ||
-        strspn(tag + 1, "0123456789") != len - 2)
+    tag += strncmp(tag, "W/", 2) == 0 ? 2 : 0;
+    if (sscanf(tag, "\"%20[0-9]%n", number, &len) != 1 || number[0] == '0' ||
+        strcmp(tag + len + (tag[len] == '-' ? strspn(tag + len, "-0123456789abcdef") : 0), "\"") !=
+            0)
         return refuse(r, 400, "If-Match",
-                      "must be a single ETag returned by this API, such as \"5\"");
-    memcpy(number, tag + 1, len - 2);
-    number[len - 2] = '\0';
+                      "must be a single ETag returned by this API, or a version such as \"5\"");
     r->w->has_version = true;
     return set(r, "version", number);
+}
+
+/* Derives a key from @key and the position for each job of a batch that has no key of its own. */
+static unsigned set_batch_keys(struct reading *r, const char *key) {
+    const XXH128_hash_t hash = XXH3_128bits(key, strlen(key));
+    const json_t *jobs = json_object_get(r->fields, "jobs");
+
+    for (size_t i = 0; i < json_array_size(jobs); i++) {
+        json_t *job = json_array_get(jobs, i);
+        const json_t *own = json_object_get(job, "idempotency_key");
+
+        if (!json_is_object(job) || (own && (!json_is_string(own) || json_string_length(own) > 0)))
+            continue;
+        if (json_object_set_new(job, "idempotency_key",
+                                json_sprintf("batch-%016" PRIx64 "%016" PRIx64 "-%zu", hash.high64,
+                                             hash.low64, i)) != 0)
+            return no_memory(r);
+    }
+    return 0;
+}
+
+/* Some clients send the header with every request, so a method that has no key ignores it. */
+static unsigned read_idempotency_key(struct reading *r, const char *key) {
+    if (is_method(r, "SubmitJobs") && key[0] != '\0')
+        return set_batch_keys(r, key);
+    return has_field(r, "idempotency_key") ? set(r, "idempotency_key", key) : 0;
 }
 
 static unsigned read_headers(struct reading *r, const struct http_request *q) {
@@ -212,12 +257,8 @@ static unsigned read_headers(struct reading *r, const struct http_request *q) {
     const char *resume = r->w->route->resume;
     unsigned status = 0;
 
-    if (key && !has_field(r, "idempotency_key"))
-        return refuse(
-            r, 400, "Idempotency-Key",
-            "is not supported by this method; in a batch, set idempotency_key in each job");
     if (key)
-        status = set(r, "idempotency_key", key);
+        status = read_idempotency_key(r, key);
     if (status == 0 && tag)
         status = read_version(r, tag);
     if (status == 0 && last && last[0] != '\0' && resume) {
@@ -269,6 +310,25 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     return 0;
 }
 
+/* Rejects null where a missing field would select more objects for a change. Such a null usually
+ * comes from an unset variable, like the empty string that these methods also reject. */
+static unsigned check_null_filters(struct reading *r) {
+    bool pauses = is_method(r, "PauseSchedule") || is_method(r, "ResumeSchedule");
+    const char *key;
+    json_t *value;
+
+    if (!pauses && !is_method(r, "CancelJobs"))
+        return 0;
+    json_object_foreach(r->fields, key, value) {
+        const ProtobufCFieldDescriptor *f = json_is_null(value) ? json_field(r->type, key) : NULL;
+
+        if (f && (pauses ? strcmp(f->name, "name") == 0 : strncmp(f->name, "page_", 5) != 0))
+            return refuse(r, 400, f->name,
+                          "must not be null in this request; omit the field instead");
+    }
+    return 0;
+}
+
 /* Reads the login body {"token": "chr_..."}. The token is then treated like one from the
  * Authorization header. */
 static unsigned read_login(struct reading *r) {
@@ -301,14 +361,6 @@ static unsigned check_wait(struct reading *r) {
     return 0;
 }
 
-static unsigned encode(struct reading *r) {
-    int e = json_to_message(r->fields, r->type, &r->w->request, r->why);
-
-    if (e == ERR_LIMIT)
-        return refuse(r, 413, "the request", "is too large");
-    return e == -ENOMEM ? no_memory(r) : e < 0 ? 400 : 0;
-}
-
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body, struct errtext *why) {
     const ProtobufCMethodDescriptor *types =
@@ -322,6 +374,10 @@ unsigned web_request_read(struct web_call *w, const struct http_request *q,
     if (status == 0 && m->route->is_login)
         status = read_login(&r);
     if (status == 0)
+        status = check_null_filters(&r);
+    if (status == 0)
+        status = status_of_error(&r, json_normalize(r.fields, r.type, why));
+    if (status == 0)
         status = read_path(&r, m);
     if (status == 0)
         status = read_query(&r, q->query);
@@ -330,7 +386,7 @@ unsigned web_request_read(struct web_call *w, const struct http_request *q,
     if (status == 0)
         status = check_wait(&r);
     if (status == 0)
-        status = encode(&r);
+        status = status_of_error(&r, json_to_message(r.fields, r.type, &w->request, why));
     json_decref(r.fields);
     return status;
 }

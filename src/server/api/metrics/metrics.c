@@ -118,6 +118,8 @@ static void put_certificates(const struct api *a, struct metrics_text *t) {
         metrics_ms(t, METRICS_LABELS("name", "node"), ends.own.ms);
     if (ends.authority.ms > 0)
         metrics_ms(t, METRICS_LABELS("name", "authority"), ends.authority.ms);
+    if (ends.public_cert.ms > 0)
+        metrics_ms(t, METRICS_LABELS("name", "public"), ends.public_cert.ms);
 }
 
 /* ---- calls and the process ------------------------------------------------------------------- */

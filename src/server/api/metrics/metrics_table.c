@@ -35,7 +35,8 @@ const struct metric metrics_table[] = {
     {"chronos_alarm", "name", "gauge", METRIC_NODE,
      "1 while this node raises the named alarm. \"chronos status\" shows the details."},
     {"chronos_certificate_expiry_timestamp_seconds", "name", "gauge", METRIC_NODE,
-     "Expiry time of this node's certificate (node) and of its CA certificate (authority)."},
+     "Expiry time of this node's certificate (node), of its CA certificate (authority) and of "
+     "tls.public_cert (public)."},
     {"chronos_rpc_handled_total", "method,code", "counter", METRIC_NODE,
      "Calls that this node has handled, by method and gRPC status code."},
     {"chronos_rpc_handling_seconds_total", "method", "counter", METRIC_NODE,
