@@ -20,7 +20,7 @@ class Route:
     method: Method
     verb: str
     path: str
-    session: str  # "login", "logout" or empty
+    name: str  # the operation in OpenAPI; by default, the name of the method
 
     @property
     def parameters(self) -> list[str]:
@@ -45,10 +45,12 @@ def routes(schema: Schema) -> list[Route]:
         if ("http" in method.tags) == method.client_streaming:
             method.fail("@http is required, except for a client stream, which cannot have a route")
         for text in method.tags.get("http", []):
-            match = re.fullmatch(rf"({'|'.join(VERBS)}) (/v1/\S+)(?: (login|logout))?", text)
+            match = re.fullmatch(rf"({'|'.join(VERBS)}) (/v1/\S+)(?: ([A-Z]\w+))?", text)
             if not match:
                 method.fail(f"@http {text}: expected a verb and a path that starts with /v1/")
-            route = Route(method, match[1], match[2], match[3] or "")
+            route = Route(method, match[1], match[2], match[3] or method.name)
+            if any(other.name == route.name for other in found):
+                method.fail(f"@http {text}: append a unique name for this route, such as {method.name}ByName")
             for name in route.parameters + method.tags.get("resume", []):
                 if name.split(".")[0] not in (field.name for field in method.input.fields):
                     method.fail(f"{method.input.name} has no field {name}")
@@ -108,8 +110,8 @@ def route_table(schema: Schema) -> str:
     ordered = sorted(routes(schema), key=lambda route: (len(route.parameters), VERBS.index(route.verb)))
     rows = [c.initializer(verb=c.string(r.verb), path=c.string(r.path), service=service_descriptor(r.method),
                           method=c.string(r.method.name), content=c.string(r.method.tag("content")),
-                          resume=c.string(r.method.tag("resume")), is_login=r.session == "login",
-                          is_logout=r.session == "logout",
+                          resume=c.string(r.method.tag("resume")), is_login=r.name == "Login",
+                          is_logout=r.name == "Logout",
                           get_by_name=r.method.server_streaming or r.method.package == HEALTH)
             for r in ordered]
     return c.header(c.includes({r.method.file for r in ordered}), c.array("const struct route routes[]", rows))

@@ -1,10 +1,15 @@
-"""Generates the OpenAPI 3.1 document that a node serves at /openapi.json."""
+"""Generates the OpenAPI 3.1 document that a node serves at /openapi.json.
+
+A response contains every scalar field, but a request may omit most of them. A message that is used in both directions
+therefore has two schemas, such as JobSpec and JobSpecInput.
+"""
 import collections
 import json
+import re
 from typing import Any
 
 from limits import CHARACTER_CLASSES, INT64_MAX, Limits, Quantity
-from methods import Route, role, routes
+from methods import Route, retry_class, role, routes
 from schema import Enum, Field, Message, Schema
 
 Json = dict[str, Any]
@@ -14,15 +19,50 @@ SCALARS: dict[str, Json] = {
     "double": {"type": "number"}, "int32": {"type": "integer", "format": "int32"},
     "int64": {"type": "integer", "format": "int64"}, "uint32": {"type": "integer", "format": "uint32", "minimum": 0},
     "uint64": {"type": "integer", "format": "uint64", "minimum": 0}}
-PROBLEM = {"type": "object", "description": "An error response, as defined by RFC 9457.", "properties": {
-    "status": {"type": "integer", "description": "This is the HTTP status code."},
-    **{name: {"type": "string", "description": text} for name, text in {
-        "title": "This is the name of the HTTP status.",
-        "detail": "This message describes the problem and its remedy.",
-        "code": "This is the name of the gRPC status code.",
-        "reason": "If the code has several causes, this word identifies the cause.",
-        "field": "This field of the request is invalid.",
-        "job_id": "If set, this job was submitted, but waiting for it failed."}.items()}}}
+PROBLEM = {
+    "type": "object", "description": "An error response, as defined by RFC 9457.", "required": ["status", "detail"],
+    "properties": {
+        "status": {"type": "integer", "description": "This is the HTTP status code."},
+        **{name: {"type": "string", "description": text} for name, text in {
+            "title": "This is the name of the HTTP status.",
+            "detail": "This message describes the problem and its remedy.",
+            "code": "This is the name of the gRPC status code.",
+            "reason": "If the code has several causes, this word identifies the cause.",
+            "field": "This field of the request is invalid.",
+            "job_id": "If set, this job was submitted, but waiting for it failed."}.items()}},
+    "examples": [{"status": 404, "title": "Not Found", "detail": "there is no such job", "code": "NOT_FOUND"}]}
+# status: (name, description)
+ERRORS = {
+    "400": ("BadRequest", "The request is invalid."),
+    "401": ("Unauthorized", "The token is missing, invalid, expired or revoked."),
+    "403": ("Forbidden", "The token does not permit the request, or the request comes from another site."),
+    "404": ("NotFound", "An object that the request refers to does not exist."),
+    "409": ("Conflict", "The request conflicts with the current state."),
+    "410": ("Gone", "The events after the requested position are no longer available."),
+    "412": ("PreconditionFailed", "The object has changed since the version in If-Match."),
+    "413": ("ContentTooLarge", "The body exceeds limits.message_bytes, which is 4 MiB by default."),
+    "415": ("UnsupportedMediaType", "The body is not uncompressed application/json."),
+    "429": ("TooManyRequests", "A limit has been reached. Retry later."),
+    "503": ("ServiceUnavailable", "This node cannot serve the request. A write may have taken effect; see `reason`."),
+    "504": ("GatewayTimeout", "The request timed out. A write may have taken effect."),
+    "default": ("Error", "The call failed for another reason.")}
+LOGIN = {"type": "object", "required": ["token"], "properties": {"token": STRING}, "additionalProperties": False}
+SESSION_TEXTS = {"Login": "Exchanges a token for a session cookie. Returns the caller's identity and permissions.",
+                 "Logout": "Clears the session cookie."}
+# The required fields of a ScheduleSpec depend on the request. A preview needs neither of them.
+SCHEDULE_SPEC_REQUIRED = {"CreateScheduleRequest": ["name", "job"], "UpdateScheduleRequest": ["job"]}
+# Request bodies by operation. The tests send each of them to a node.
+EXAMPLES: dict[str, Json] = {
+    "SubmitJob": {"spec": {"shell": "echo hello", "labels": {"team": "web"}}},
+    "SubmitJobs": {"jobs": [{"spec": {"command": {"argv": ["echo", "first"]}}},
+                            {"spec": {"shell": "echo second", "after": ["#0"]}}]},
+    "CancelJobs": {"queue": "mail", "states": ["JOB_STATE_PENDING"], "dry_run": True},
+    "CreateSchedule": {"spec": {"name": "nightly", "cron": ["0 3 * * *"], "job": {"shell": "echo backup"}}},
+    "UpdateSchedule": {"spec": {"cron": ["0 4 * * *"], "job": {"shell": "echo backup"}}},
+    "PauseSchedule": {"reason": "database migration"},
+    "PreviewSchedule": {"spec": {"cron": ["*/15 9-17 * * 1-5"]}, "count": 3},
+    "SetQueue": {"settings": {"max_running": 4}},
+    "CreateToken": {"name": "ci", "role": "ROLE_SUBMITTER"}}
 
 
 def reference(name: str) -> Json:
@@ -36,8 +76,6 @@ def present(members: Json) -> Json:
 def value_schema(x: Limits) -> Json:
     """Returns the schema of one value. It accepts everything that the server accepts, including 0 for "unset"."""
     field = x.field
-    if field.type_name:
-        return reference(field.type_name)
     optional = not (x.required or field.repeated)
     lowest = min([x.lowest] + [0] * optional + ([x.allow.value] if x.allow else []))
     return SCALARS[field.type] | present({
@@ -49,29 +87,6 @@ def value_schema(x: Limits) -> Json:
         "pattern": x.chars not in CHARACTER_CLASSES and x.chars and f"^[{x.chars}]*$"})
 
 
-def field_schema(schema: Schema, message: Message, field: Field) -> Json:
-    x = Limits(schema, message, field)
-    result, count = value_schema(x), x.max_items and x.max_items.value
-    if field.is_map:
-        result = {"type": "object", "additionalProperties": result, "maxProperties": count,
-                  "propertyNames": x.max_key_bytes and {"minLength": 1, "maxLength": x.max_key_bytes.value}}
-    elif field.repeated:
-        result = {"type": "array", "items": result, "maxItems": count}
-    # The keyword `required` would be wrong for a field that the path can supply.
-    return present(result | {
-        "description": x.description(), "default": x.default.value if isinstance(x.default, Quantity) else x.default,
-        "x-required": x.required, "x-oneof": field.oneof, "x-feature-level": field.level > 1 and field.level,
-        "x-submit-only": "submit_only" in field.tags})
-
-
-def message_schema(schema: Schema, message: Message) -> Json:
-    properties = {field.name: field_schema(schema, message, field) for field in message.fields}
-    if message.name == "Job":
-        properties["output_text"] = STRING | {"description": "This is output_tail as text, if there is any."}
-    size = f" The limit is {message.tag('max_bytes')}." if "max_bytes" in message.tags else ""
-    return {"type": "object", "description": message.text + size, "properties": properties}
-
-
 def enum_schema(enum: Enum) -> Json:
     return {"type": "string", "description": enum.text, "enum": [value.name for value in enum.values.values()],
             "x-enum-descriptions": [value.text for value in enum.values.values()]}
@@ -81,64 +96,183 @@ def parameter(place: str, name: str, text: str, value: Json) -> Json:
     return {"in": place, "name": name, "required": place == "path", "schema": value} | present({"description": text})
 
 
-def parameters(schema: Schema, route: Route) -> list[Json]:
-    method = route.method
-    found = [parameter("path", name, "", STRING) for name in route.parameters]
-    for field in method.input.fields if route.verb in ("GET", "DELETE") else []:
-        if field.name not in route.parameters and field.type != "message":
-            value = field_schema(schema, method.input, field)
-            found.append(parameter("query", field.name, value.pop("description"), value)
-                         | present({"style": field.is_map and "deepObject"}))
-    names = {field.name for field in method.input.fields}
-    general = [
-        ("consistency" in names, "query", "stale", "Read without asking the leader.", SCALARS["bool"]),
-        (method.name in ("SubmitJob", "GetJob"), "query", "wait", "Wait for the job, such as 30s.", STRING),
-        ("idempotency_key" in names, "header", "Idempotency-Key", "This is the same as idempotency_key.", STRING),
-        ("version" in names, "header", "If-Match", "Fail unless the object has this ETag.", STRING),
-        ("resume" in method.tags, "header", "Last-Event-ID", "Resume after this event.", STRING)]
-    return found + [parameter(place, name, text, value) for applies, place, name, text, value in general if applies]
+def parameter_name(schema: Schema, route: Route, path: str) -> str:
+    """Returns the name of a path parameter in the document: `name` for spec.name, and `job_id` for job_ids."""
+    field = find_field(schema, route.method.input, path)[1]
+    return field.name.removesuffix("s") if field.repeated else field.name
 
 
-def operation(schema: Schema, route: Route, number: int) -> Json:
-    """Returns the operation of a method's number-th route."""
-    method = route.method
-    media_type = "text/event-stream" if method.server_streaming else "application/json"
-    content = {media_type: {"schema": reference(method.output.name)}}
-    content |= {method.tag("content"): {}} if "content" in method.tags else {}
-    body = {"type": "object", "properties": {"token": STRING}, "required": ["token"]} if route.session == "login" \
-        else reference(method.input.name)
-    access = "It needs no token." if role(method) == "anyone" else f"It requires the {role(method)} role."
-    return present({
-        "operationId": method.name + (str(number) if number > 1 else ""), "tags": [method.service.name],
-        "summary": method.text.partition(". ")[0].removesuffix("."),
-        "description": f"{method.text} {access}" + f" It requires feature level {method.level}." * (method.level > 1),
-        "x-role": role(method), "parameters": parameters(schema, route),
-        "requestBody": route.verb in ("POST", "PUT") and {"content": {"application/json": {"schema": body}}},
-        "responses": {
-            "200": {"description": "Each event has one message as JSON in its data." if method.server_streaming
-                    else "The call succeeded.", "content": content},
-            "default": {"description": "The call was rejected or failed.",
-                        "content": {"application/problem+json": {"schema": reference("Problem")}}}}})
+def find_field(schema: Schema, message: Message, path: str) -> tuple[Message, Field]:
+    """Returns the field at a path such as spec.name, and the message that contains it."""
+    name, _, rest = path.partition(".")
+    field = next(field for field in message.fields if field.name == name)
+    return find_field(schema, schema.messages[field.type_name], rest) if rest else (message, field)
+
+
+def json_content(value: Json, example: Any = None) -> Json:
+    return {"application/json": present({"schema": value, "example": example})}
+
+
+def responses(route: Route) -> Json:
+    method, fields = route.method, {field.name for field in route.method.input.fields}
+    output, has_body = reference(method.output.name), route.verb in ("POST", "PUT")
+    found: Json = {"200": {"description": "The call succeeded.", "content": json_content(output)}}
+    if method.server_streaming:
+        found["200"] = {"description": "Each event has one message as JSON in its data.",
+                        "content": {"text/event-stream": {"schema": output}}}
+    if "content" in method.tags:
+        found["200"]["description"] = "The body is the raw data, or events if the client accepts text/event-stream."
+        found["200"]["content"][method.tag("content").partition(";")[0]] = {"schema": STRING}
+    if route.name == "SubmitJob":
+        found["200"] = {"description": "The job was submitted. With `wait`, the response is the finished job.",
+                        "content": json_content({"oneOf": [output, reference("GetJobResponse")]})}
+    if route.name in ("SubmitJob", "GetJob"):
+        found["202"] = {"description": "The job did not finish within `wait`.",
+                        "content": json_content(reference("GetJobResponse"))}
+    if any(field.type_name.endswith(".Schedule") and not field.repeated for field in method.output.fields):
+        found["200"]["headers"] = {"ETag": {"description": "Use it in If-Match or If-None-Match.", "schema": STRING}}
+        found |= {"304": {"description": "The response matches If-None-Match."}} if route.verb == "GET" else {}
+    if route.name == "Logout":
+        return {"204": {"description": "The cookie was cleared."}, "default": {"$ref": "#/components/responses/Error"}}
+    is_write = retry_class(method) != "read"
+    applies = {"404": is_write or route.parameters or has_body, "409": is_write or has_body, "410": "resume" in method.tags,
+               "412": "version" in fields, "413": has_body, "415": has_body}
+    return found | {status: {"$ref": "#/components/responses/" + name} for status, (name, _) in ERRORS.items()
+                    if applies.get(status, True)}
+
+
+def error_response(status: str, text: str) -> Json:
+    retry = {"Retry-After": {"description": "Wait this many seconds before a retry.", "schema": {"type": "integer"}}}
+    return present({"description": text, "headers": status in ("429", "503") and retry,
+                    "content": {"application/problem+json": {"schema": reference("Problem")}}})
+
+
+class Document:
+    """Builds the operations, and collects the schemas that they refer to."""
+
+    def __init__(self, schema: Schema) -> None:
+        self.schema = schema
+        self.routes = routes(schema)
+        self.outputs = {message.name: message for message in schema.reachable([r.method.output for r in self.routes])}
+        self.schemas: Json = {"Problem": PROBLEM}
+
+    def field_schema(self, message: Message, field: Field, is_input: bool) -> Json:
+        x = Limits(self.schema, message, field)
+        if field.type == "enum":
+            self.schemas[self.schema.enums[field.type_name].name] = enum_schema(self.schema.enums[field.type_name])
+        if field.type == "message" and is_input:
+            result = self.input_reference(self.schema.messages[field.type_name])
+        else:
+            result = reference(field.type_name) if field.type_name else \
+                value_schema(x) if is_input else SCALARS[field.type]
+        count = is_input and x.max_items and x.max_items.value
+        if field.is_map:
+            keys = is_input and x.max_key_bytes and {"minLength": 1, "maxLength": x.max_key_bytes.value}
+            result = {"type": "object", "additionalProperties": result, "maxProperties": count, "propertyNames": keys}
+        elif field.repeated:
+            result = {"type": "array", "items": result, "minItems": is_input and x.required and 1, "maxItems": count}
+        # Generators treat a property with the keyword `default` as always present, which is wrong in a request.
+        return present(result | {
+            "description": x.description(),
+            "x-default": x.default.value if isinstance(x.default, Quantity) else x.default, "x-oneof": field.oneof,
+            "x-feature-level": field.level > 1 and field.level, "x-submit-only": "submit_only" in field.tags})
+
+    def output_schema(self, message: Message) -> Json:
+        properties = {field.name: self.field_schema(message, field, False) for field in message.fields}
+        if message.name == "Job":
+            properties["output_text"] = STRING | {"description": "This is output_tail as text, if there is any."}
+        required = [field.name for field in message.fields
+                    if not field.oneof and (field.type != "message" or field.repeated or "required" in field.tags)]
+        return {"type": "object", "description": message.text, "required": required, "properties": properties}
+
+    def input_schema(self, message: Message, in_path: list[str]) -> Json:
+        fields = [field for field in message.fields if field.name not in in_path]
+        size = f" The limit is {message.tag('max_bytes')}." if "max_bytes" in message.tags else ""
+        # A field that its handler checks has no @required, but its comment states the requirement.
+        required = [field.name for field in fields if message.name != "ScheduleSpec"
+                    and ("required" in field.tags or "It is required" in field.text)]
+        properties = {field.name: self.field_schema(message, field, True) for field in fields}
+        if message.name in SCHEDULE_SPEC_REQUIRED:
+            spec = properties["spec"]
+            spec |= {"allOf": [{"$ref": spec.pop("$ref")}], "required": SCHEDULE_SPEC_REQUIRED[message.name]}
+        return {"type": "object", "description": message.text + size, "required": required, "properties": properties}
+
+    def input_reference(self, message: Message) -> Json:
+        name = message.name + "Input" * (message.name in self.outputs)
+        self.schemas[name] = self.input_schema(message, [])
+        return reference(name)
+
+    def parameters(self, route: Route) -> list[Json]:
+        method, found = route.method, []
+        for path in route.parameters:
+            message, field = find_field(self.schema, method.input, path)
+            value = self.field_schema(message, field, True)
+            found.append(parameter("path", parameter_name(self.schema, route, path), value.pop("description"),
+                                   value.get("items", value)))
+        for field in method.input.fields if route.verb in ("GET", "DELETE") and method.name != "Explain" else []:
+            if field.name not in route.parameters and field.type != "message":
+                value = self.field_schema(method.input, field, True)
+                found.append(parameter("query", field.name, value.pop("description"), value)
+                             | present({"style": field.is_map and "deepObject", "explode": field.is_map}))
+        names = {field.name for field in method.input.fields}
+        general = [
+            ("consistency" in names, "query", "stale", "Read without asking the leader.", SCALARS["bool"]),
+            (method.name in ("SubmitJob", "GetJob"), "query", "wait", "Wait at most this long for the job to finish. "
+             "The limit is 1h.", STRING | {"examples": ["30s"]}),
+            ("idempotency_key" in names or method.name == "SubmitJobs", "header", "Idempotency-Key",
+             "This key makes the request safe to repeat.", STRING),
+            ("version" in names, "header", "If-Match", "Fail unless the object has the version of this ETag.", STRING),
+            ("304" in responses(route), "header", "If-None-Match", "Omit the response if it has this ETag.", STRING),
+            ("resume" in method.tags, "header", "Last-Event-ID", "Resume after this event.", STRING)]
+        return found + [parameter(*rest) for applies, *rest in general if applies]  # type: ignore[arg-type]
+
+    def request_body(self, route: Route) -> Json:
+        message = route.method.input
+        value = LOGIN if route.name == "Login" else self.input_schema(message, route.parameters)
+        if route.verb not in ("POST", "PUT") or not value["properties"]:
+            return {}
+        is_whole = len(value["properties"]) == len(message.fields)
+        return {"requestBody": {"required": bool(value["required"]), "content": json_content(
+            self.input_reference(message) if is_whole else value, EXAMPLES.get(route.name))}}
+
+    def operation(self, route: Route) -> Json:
+        method = route.method
+        text = SESSION_TEXTS.get(route.name, method.text)
+        is_public = role(method) == "anyone" or route.name in SESSION_TEXTS
+        access = "It needs no Authorization header." if is_public else f"It requires the {role(method)} role."
+        return present({
+            "operationId": route.name, "tags": [method.service.name],
+            "summary": text.partition(". ")[0].removesuffix("."),
+            "description": f"{text} {access}" + f" It requires feature level {method.level}." * (method.level > 1),
+            "x-role": role(method), "security": is_public and [], "parameters": self.parameters(route),
+            **self.request_body(route), "responses": responses(route)})
+
+    def paths(self) -> Json:
+        paths: dict[str, Json] = collections.defaultdict(dict)
+        shapes: dict[str, str] = {}
+        for route in self.routes:
+            path = route.path
+            for name in route.parameters:
+                path = path.replace(f"{{{name}}}", f"{{{parameter_name(self.schema, route, name)}}}")
+            if shapes.setdefault(re.sub(r"\{.*?\}", "{}", path), path) != path:
+                route.method.fail(f"@http {route.path}: another route has this path with other parameter names")
+            paths[path][route.verb.lower()] = self.operation(route)
+        return paths
 
 
 def document(schema: Schema) -> str:
-    all_routes = routes(schema)
-    paths: dict[str, Json] = collections.defaultdict(dict)
-    seen: collections.Counter[str] = collections.Counter()
-    for route in all_routes:
-        seen[route.method.name] += 1
-        paths[route.path][route.verb.lower()] = operation(schema, route, seen[route.method.name])
-    messages = schema.reachable([route.method.output for route in all_routes]
-                                + [route.method.input for route in all_routes if route.verb in ("POST", "PUT")])
-    enums = schema.enums_of(messages + [route.method.input for route in all_routes])
-    schemas = {"Problem": PROBLEM} | {message.name: message_schema(schema, message) for message in messages} \
-        | {enum.name: enum_schema(enum) for enum in enums}
-    services = {route.method.service.name: route.method.service.text for route in all_routes}
+    builder = Document(schema)
+    paths = builder.paths()
+    outputs = {name: builder.output_schema(message) for name, message in builder.outputs.items()}
+    services = {route.method.service.name: route.method.service.text for route in builder.routes}
     return json.dumps({
         "openapi": "3.1.0",
         "info": {"title": "Chronos", "version": "v1", "description":
                  "Chronos is a distributed job scheduler. Timestamps are in Unix milliseconds. A field that is 0 or "
                  "empty is unset and takes its default."},
+        "servers": [{"url": ".", "description": "The node or proxy that serves this document."}],
         "tags": [{"name": name, "description": text} for name, text in services.items()], "paths": paths,
-        "components": {"schemas": schemas, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
+        "components": {"schemas": dict(sorted((builder.schemas | outputs).items())),
+                       "responses": {name: error_response(status, text) for status, (name, text) in ERRORS.items()},
+                       "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
         "security": [{"token": []}, {}]}, separators=(",", ":")) + "\n"

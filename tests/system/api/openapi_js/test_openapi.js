@@ -1,22 +1,138 @@
 #!/usr/bin/env node
-// /openapi.json against the rules of OpenAPI 3.1, by a validator that is not ours.
-//
-// Goal: tools that read such descriptions can read ours, and it is about what the node serves.
-// Method: a cluster serves it (CHRONOS_ADDRESSES); the validator resolves every reference.
-import assert from "node:assert";
+// Goal: /openapi.json is valid OpenAPI 3.1, describes the real responses, and generates a usable TypeScript client.
+// Method: the test calls every operation of a cluster (CHRONOS_ADDRESSES), with the document's example if it has one,
+// and validates each status and body against the document. It also compiles and runs client.ts.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import SwaggerParser from "@apidevtools/swagger-parser";
+import Ajv from "ajv/dist/2020.js";
+import openapiTS, { astToString } from "openapi-typescript";
 
-const address = process.env.CHRONOS_ADDRESSES.split(" ")[0];
-const answer = await fetch(`http://${address}/openapi.json`);
-assert.equal(answer.status, 200);
-const description = await answer.json();
-assert.equal(description.openapi, "3.1.0");
-const whole = await SwaggerParser.validate(structuredClone(description));
-const operations = Object.values(whole.paths).flatMap((p) => Object.values(p));
-assert.ok(operations.length > 50);
-assert.equal(new Set(operations.map((o) => o.operationId)).size, operations.length);
-const submit = whole.paths["/v1/jobs"].post;
-const { spec } = submit.requestBody.content["application/json"].schema.properties;
-assert.equal(spec.properties.shell.type, "string");
-assert.match(spec.properties.shell.description, /\/bin\/sh/);
-console.log(`${operations.length} operations: 1 passed, 0 failed`);
+const base = `http://${process.env.CHRONOS_ADDRESSES.split(" ")[0]}`;
+const document = await (await fetch(`${base}/openapi.json`)).json();
+const resolved = await SwaggerParser.validate(structuredClone(document));
+const operations = Object.entries(resolved.paths).flatMap(([path, verbs]) =>
+  Object.entries(verbs).map(([verb, operation]) => ({ ...operation, path, verb: verb.toUpperCase() })));
+const shape = (path) => path.replace(/{.*?}/g, "{}");
+assert.equal(new Set(Object.keys(resolved.paths).map(shape)).size, Object.keys(resolved.paths).length);
+assert.equal(new Set(operations.map((o) => o.operationId.replace(/\d+$/, ""))).size, operations.length);
+
+// The document allows new fields in responses. This test does not, so that it finds undocumented ones.
+for (const schema of Object.values(resolved.components.schemas)) if (schema.properties) schema.additionalProperties = false;
+const ajv = new Ajv({ strict: false, validateFormats: false, code: { optimize: false } });
+const validate = (schema, value, what) => assert.ok(ajv.validate(schema, value), `${what}: ${ajv.errorsText()}`);
+const called = new Set();
+const succeeded = new Set();
+let token;
+
+// Returns the first message of a stream of events.
+async function firstEvent(response) {
+  let text = "";
+  for await (const chunk of response.body) {
+    text += Buffer.from(chunk).toString();
+    const match = /^data: (.*)\n/m.exec(text);
+    if (match) return JSON.parse(match[1]);
+  }
+  assert.fail(`the stream has no message: ${text}`);
+}
+
+// Calls an operation, validates the request and the response, and returns the response's body.
+async function call(id, status, { path = {}, query = "", body, headers = {} } = {}) {
+  const operation = operations.find((o) => o.operationId === id);
+  const request = operation.requestBody?.content["application/json"];
+  body ??= request?.example;
+  if (body && status < 400) validate(request.schema, body, `the request of ${id}`);
+  const response = await fetch(base + operation.path.replace(/{(.*?)}/g, (_, name) => path[name]) + query, {
+    method: operation.verb,
+    body: JSON.stringify(body),
+    headers: { "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }), ...headers },
+  });
+  if (response.status !== status) assert.fail(`${id}: status ${response.status}: ${await response.text()}`);
+  const described = operation.responses[status];
+  assert.ok(described, `${id}: status ${status} is not described`);
+  called.add(id);
+  if (status < 300) succeeded.add(id);
+  const type = response.headers.get("content-type")?.split(";")[0];
+  if (!type) return assert.equal(described.content, undefined);
+  assert.ok(described.content[type], `${id}: the type ${type} is not described`);
+  const value = await (type.endsWith("json") ? response.json() : type === "text/event-stream" ? firstEvent(response) : response.text());
+  validate(described.content[type].schema, value, `the response of ${id}`);
+  return value;
+}
+
+async function jobs() {
+  const { job_id, index } = await call("SubmitJob", 200);
+  const path = { job_id };
+  await call("SubmitJobs", 200);
+  await call("GetJob", 200, { path, query: "?wait=30s" });
+  await call("WatchJobs", 200, { query: `?after_index=${index}` });
+  await call("GetJobLogs", 200, { path });
+  await call("GetJobLogs", 200, { path, headers: { accept: "text/event-stream" } });
+  await call("ExplainJob", 200, { path });
+  await call("RetryJob", 409, { path });
+  await call("GetJob", 404, { path: { job_id: "j3999" } });
+  await call("SubmitJob", 400, { body: {} });
+  const { job } = await call("SubmitJob", 202, { query: "?wait=10ms", body: { spec: { noop: {}, delay_ms: 600000 } } });
+  await call("CancelJob", 200, { path: { job_id: job.id } });
+  await call("RetryJob", 200, { path: { job_id: job.id } });
+  await call("RetryJobs", 200, { body: { job_ids: [job.id, job_id] } });
+  await call("SubmitJob", 200, { query: "?wait=30s", body: { spec: { shell: "exit 1", max_attempts: 2 } } });
+  for (const id of ["CancelJobs", "ListJobs"]) await call(id, 200);
+  for (const id of ["SetQueue", "PauseQueue", "GetQueue", "ListQueues", "ResumeQueue"]) await call(id, 200, { path: { name: "mail" } });
+}
+
+async function schedules() {
+  const path = { name: "nightly", schedule: "nightly" };
+  await call("CreateSchedule", 200);
+  await call("CreateSchedule", 409);
+  await call("UpdateSchedule", 412, { path, headers: { "if-match": '"1"' } });
+  await call("BackfillSchedule", 200, { path, body: { from_ms: Date.now() - 2e8, until_ms: Date.now() - 1e4 } });
+  await call("GetSchedule", 304, { path, headers: { "if-none-match": "*" } });
+  for (const id of ["UpdateSchedule", "TriggerSchedule", "PauseSchedule", "GetSchedule", "ResumeSchedule", "ListSchedules",
+    "PauseAllSchedules", "ResumeAllSchedules", "PreviewSchedule", "PreviewStoredSchedule", "ListTicks", "ExplainSchedule",
+    "DeleteSchedule"]) await call(id, 200, { path });
+}
+
+async function cluster() {
+  const path = { name: "hook", id: 99, old_id: 99, worker_id: "missing", token: "ci" };
+  await call("CreateNotifier", 200, { body: { name: "hook", format: "NOTIFIER_FORMAT_WEBHOOK", address: `${base}/unused` } });
+  await call("SetNotifyRule", 200, { body: { rule: {} } });
+  for (const id of ["GetNotifier", "ListNotifiers", "TestNotifier", "ChangeNotifierSecret", "DeleteNotifier", "GetClusterStatus",
+    "ListLogEntries", "ListAudit", "CreateBackup", "Check", "Watch", "SetWorkPause"]) await call(id, 200, { path });
+  await call("SetRetention", 200, { body: { retention: {} } });
+  await call("SetDrain", 200, { body: { node_id: 1 } });
+  await call("PromoteNode", 200, { path: { id: 1 } });
+  for (const id of ["RemoveNode", "DemoteNode", "DeclareWorkerLost", "ForgetWorker"]) await call(id, 404, { path });
+  for (const id of ["AddNode", "ReplaceNode", "CreateJoinToken", "Join"]) await call(id, 400, { path });
+  await call("RenewCertificate", 409);
+  ({ token } = await call("CloseCluster", 200));
+  await call("ListJobs", 401, { headers: { authorization: "Bearer chr_wrong" } });
+  await call("Login", 200, { body: { token } });
+  await call("Logout", 204);
+  for (const id of ["CreateToken", "ListTokens", "GetCaller", "RevokeToken", "OpenCluster", "TransferLeader"]) await call(id, 200, { path });
+}
+
+async function generatedClient() {
+  const here = fileURLToPath(new URL(".", import.meta.url));
+  const folder = mkdtempSync(join(here, "generated-"));
+  try {
+    writeFileSync(join(folder, "chronos.d.ts"), astToString(await openapiTS(document)));
+    copyFileSync(join(here, "client.ts"), join(folder, "client.ts"));
+    execFileSync(join(here, "node_modules/.bin/tsc"), ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022",
+      join(folder, "client.ts")], { stdio: "inherit" });
+    const { run } = await import(join(folder, "client.js"));
+    assert.deepEqual(await run(base), [3, "default", 1, "typed\n", 1, 404]);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+await generatedClient();
+await jobs();
+await schedules();
+await cluster();
+assert.deepEqual(operations.map((o) => o.operationId).filter((id) => !called.has(id)), [], "add these operations to this test");
+console.log(`${called.size} operations were called, ${succeeded.size} of them successfully: 1 passed, 0 failed`);
