@@ -100,9 +100,13 @@ function App() {
   const main = useRef<HTMLElement>(null);
   const [kind = ''] = route.value.path;
   useEffect(() => {
-    learnCaller().catch((e: unknown) => {
-      if (!(e instanceof ApiError && e.status === 401)) tell(e instanceof Error ? e.message : String(e), { isError: true });
-    });
+    // The page offers no actions until the caller is known, so keep asking. Each page reports its own load errors.
+    const learn = (): void => {
+      learnCaller().catch((e: unknown) => {
+        if (!(e instanceof ApiError && e.status === 401)) setTimeout(learn, 2000);
+      });
+    };
+    learn();
   }, []);
   return (
     <>
