@@ -135,8 +135,8 @@ def responses(route: Route) -> Json:
     if route.name == "Logout":
         return {"204": {"description": "The cookie was cleared."}, "default": {"$ref": "#/components/responses/Error"}}
     is_write = retry_class(method) != "read"
-    applies = {"404": is_write or route.parameters or has_body, "409": is_write or has_body, "410": "resume" in method.tags,
-               "412": "version" in fields, "413": has_body, "415": has_body}
+    applies = {"404": is_write or route.parameters or has_body, "409": is_write or has_body,
+               "410": "resume" in method.tags, "412": "version" in fields, "413": has_body, "415": has_body}
     return found | {status: {"$ref": "#/components/responses/" + name} for status, (name, _) in ERRORS.items()
                     if applies.get(status, True)}
 

@@ -154,7 +154,7 @@ def test_sessions(c, w):
 def last_address(w, port, prefix, *options):
     """Makes a change, and returns its address in the audit trail."""
     queue = f"queue{len(w.cli('audit')[1].splitlines())}"
-    result = curl(port, f"{prefix}/v1/queues/{queue}/pause", "-X", "POST", "-H", f"X-Chronos-Token: {w.token}", *options)
+    result = curl(port, f"{prefix}/v1/queues/{queue}/pause", "-XPOST", "-H", f"X-Chronos-Token: {w.token}", *options)
     found = re.findall(r'"address": *"(.*?)"', w.cli("audit", "--object", queue, "-o", "json")[1])
     return found[0] if found else result
 
@@ -205,7 +205,8 @@ def start_caddy(w, port):
         basicauth {{
             alice {PASSWORD_HASH}
         }}""")
-    pathlib.Path(path("Caddyfile")).write_text("{\nlog {\nlevel ERROR\n}\nadmin off\nauto_https off\n}\n" + site, encoding="ascii")
+    options = "{\nlog {\nlevel ERROR\n}\nadmin off\nauto_https off\n}\n"
+    pathlib.Path(path("Caddyfile")).write_text(options + site, encoding="ascii")
     processes.start(["chronos-test-caddy", "run", "--config", path("Caddyfile")],
                     env={"PATH": os.environ["PATH"], "HOME": DIR})
 

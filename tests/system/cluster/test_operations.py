@@ -103,7 +103,8 @@ class World(Servers):
         """Checks that the host's worker runs a job as the user."""
         self.wait_for_worker(c, host)
         code, out, err = self.run(1, f"chronos job submit --follow --host worker-server{host} --user {user} -- id -un")
-        c.check(f"host {host} runs a job as {user}", (code, out.strip()) == (0, user), out + err + self.log(host)[-800:])
+        c.check(f"host {host} runs a job as {user}", (code, out.strip()) == (0, user),
+                out + err + self.log(host)[-800:])
 
     def tokens(self, host):
         """Returns the names of the valid tokens."""

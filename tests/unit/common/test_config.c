@@ -301,6 +301,34 @@ static void test_own_certificates(void **state) {
     config_done(&c);
 }
 
+/* Goal: a node with its own certificate may listen on any address if it has tokens, and it then
+ * relies on them. */
+static void test_certificate_with_tokens(void **state) {
+    struct errtext why = {""};
+    struct config c;
+
+    (void) state;
+    for (int tokens = 0; tokens < 2; tokens++) {
+        config_init(&c);
+        c.node.listen = "10.0.0.1:7400";
+        c.tls.cert = c.tls.key = "mine.pem";
+        c.security.tokens = tokens;
+        assert_int_equal(config_finish(&c, &why), !tokens);
+        assert_true(tokens ? config_relies_on_tokens(&c) : !!strstr(why.s, "security.tokens"));
+        config_done(&c);
+    }
+    config_init(&c);
+    c.tls.public_cert = c.tls.public_key = "mine.pem";
+    assert_int_equal(config_finish(&c, &why), 1);
+    assert_non_null(strstr(why.s, "does not use TLS"));
+    config_done(&c);
+    config_init(&c);
+    c.security.trusted_proxies = "proxy.example.com";
+    assert_int_equal(config_finish(&c, &why), 1);
+    assert_non_null(strstr(why.s, "security.trusted_proxies: proxy.example.com: expected"));
+    config_done(&c);
+}
+
 /* Goal: flags win over the file, in any order, and members given as flags replace the file's. */
 static void test_flags(void **state) {
     char path[] = "/tmp/chronos-config-XXXXXX";
@@ -437,6 +465,7 @@ int main(void) {
         cmocka_unit_test(test_own_certificates),
         cmocka_unit_test(test_insecure_bind),
         cmocka_unit_test(test_flags),
+        cmocka_unit_test(test_certificate_with_tokens),
         cmocka_unit_test(test_even_sizes),
         cmocka_unit_test(test_join),
         cmocka_unit_test(test_advertise_peer),
