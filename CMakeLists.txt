@@ -8,31 +8,47 @@ set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
+option(CHRONOS_TESTS "build the tests" ON)
+option(CHRONOS_WERROR "treat compiler warnings as errors" ON)
 option(CHRONOS_CHECKS "assert whole-structure invariants after every public mutator" OFF)
 option(CHRONOS_FUZZ "build the libFuzzer targets (clang)" OFF)
 set(CHRONOS_SANITIZE "" CACHE STRING "sanitizers, comma separated")
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
-# GLOBAL: src/, proto/ and tests/ all link them.
-pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET GLOBAL libprotobuf-c)
-pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET GLOBAL libxxhash)
-pkg_check_modules(UV REQUIRED IMPORTED_TARGET GLOBAL libuv)
-pkg_check_modules(ROCKSDB REQUIRED IMPORTED_TARGET GLOBAL rocksdb)
-pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET GLOBAL libnghttp2)
-# Debian ships it as sources. Not ours: no warnings of ours.
-find_path(LLHTTP_INCLUDE llhttp.h PATHS /usr/share/include/llhttp /usr/include REQUIRED)
-find_path(LLHTTP_SOURCE llhttp.c PATHS /usr/share/llhttp REQUIRED)
-add_library(llhttp STATIC ${LLHTTP_SOURCE}/llhttp.c ${LLHTTP_SOURCE}/api.c ${LLHTTP_SOURCE}/http.c)
-target_include_directories(llhttp SYSTEM PUBLIC ${LLHTTP_INCLUDE})
-target_compile_options(llhttp PRIVATE -w)
-target_compile_definitions(llhttp PUBLIC LLHTTP_STRICT_MODE=1)
-pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET GLOBAL openssl)
-pkg_check_modules(CURL REQUIRED IMPORTED_TARGET GLOBAL libcurl)
-pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET GLOBAL zlib)
-pkg_check_modules(YAML REQUIRED IMPORTED_TARGET GLOBAL yaml-0.1)
-pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET GLOBAL jansson)
-pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET GLOBAL cmocka)
+# The minimum versions are those of Debian 12, the oldest that are tested. The targets are GLOBAL because
+# src/, proto/ and tests/ all link them.
+pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET GLOBAL libprotobuf-c>=1.4)
+pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET GLOBAL libxxhash>=0.8)
+pkg_check_modules(UV REQUIRED IMPORTED_TARGET GLOBAL libuv>=1.44)
+pkg_check_modules(ROCKSDB REQUIRED IMPORTED_TARGET GLOBAL rocksdb>=7.8)
+pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET GLOBAL libnghttp2>=1.52)
+pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET GLOBAL openssl>=3.0)
+pkg_check_modules(CURL REQUIRED IMPORTED_TARGET GLOBAL libcurl>=7.88)
+pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET GLOBAL zlib>=1.2.13)
+pkg_check_modules(YAML REQUIRED IMPORTED_TARGET GLOBAL yaml-0.1>=0.2.5)
+pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET GLOBAL jansson>=2.14)
+if(CHRONOS_TESTS)
+  pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET GLOBAL cmocka>=1.1.5)
+endif()
+
+# Most distributions ship llhttp as a library. Debian 12 ships only its sources, of version 8.1.
+pkg_check_modules(LLHTTP QUIET IMPORTED_TARGET GLOBAL libllhttp>=9)
+if(LLHTTP_FOUND)
+  add_library(llhttp ALIAS PkgConfig::LLHTTP)
+else()
+  find_path(LLHTTP_INCLUDE llhttp.h PATHS /usr/share/include/llhttp NO_CMAKE_FIND_ROOT_PATH)
+  find_path(LLHTTP_SOURCE llhttp.c PATHS /usr/share/llhttp NO_CMAKE_FIND_ROOT_PATH)
+  if(NOT LLHTTP_INCLUDE OR NOT LLHTTP_SOURCE)
+    message(FATAL_ERROR "llhttp was not found. Install the development package of llhttp 9 or later "
+      "(Debian 13: libllhttp-dev), or its sources (Debian 12: node-llhttp).")
+  endif()
+  add_library(llhttp STATIC ${LLHTTP_SOURCE}/llhttp.c ${LLHTTP_SOURCE}/api.c ${LLHTTP_SOURCE}/http.c)
+  target_include_directories(llhttp SYSTEM PUBLIC ${LLHTTP_INCLUDE})
+  target_compile_options(llhttp PRIVATE -w)
+  target_compile_definitions(llhttp PUBLIC LLHTTP_STRICT_MODE=1) # Version 9 is always strict.
+endif()
+
 find_program(CCACHE ccache)
 if(CCACHE)
   set(CMAKE_C_COMPILER_LAUNCHER ${CCACHE})
@@ -43,7 +59,17 @@ target_compile_definitions(chronos_options INTERFACE _GNU_SOURCE
   $<$<BOOL:${CHRONOS_CHECKS}>:CHRONOS_CHECKS=1>)
 target_compile_options(chronos_options INTERFACE
   -fstack-protector-strong -fno-omit-frame-pointer
-  $<$<CONFIG:RelWithDebInfo>:-D_FORTIFY_SOURCE=2> -fcf-protection)
+  $<$<CONFIG:RelWithDebInfo>:-D_FORTIFY_SOURCE=2>)
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "^(x86_64|AMD64)$")
+  target_compile_options(chronos_options INTERFACE -fcf-protection)
+else()
+  # Nodes of different architectures must compute the same results, so use the semantics of x86-64:
+  # char is signed, and a multiplication and an addition are rounded separately.
+  target_compile_options(chronos_options INTERFACE -fsigned-char -ffp-contract=off)
+endif()
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "^(aarch64|arm64)$")
+  target_compile_options(chronos_options INTERFACE -mbranch-protection=standard)
+endif()
 # Nothing here is a shared library. Without this gcc inlines no public function, not even in its own file.
 target_compile_options(chronos_options INTERFACE $<$<CONFIG:RelWithDebInfo>:-fno-semantic-interposition>)
 # Assertions name their file from the top of the tree, not by a path of the machine that built them.
@@ -61,7 +87,7 @@ endif()
 
 set(CHRONOS_WARNINGS -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion
   -Wmissing-prototypes -Wstrict-prototypes -Wswitch-enum -Wformat=2 -Wvla -Wundef -Wcast-align
-  -Wwrite-strings -Werror)
+  -Wwrite-strings $<$<BOOL:${CHRONOS_WERROR}>:-Werror>)
 add_library(chronos_warnings INTERFACE)
 target_compile_options(chronos_warnings INTERFACE ${CHRONOS_WARNINGS})
 
@@ -69,7 +95,6 @@ include(cmake/chronos.cmake)
 
 add_subdirectory(proto)
 add_subdirectory(src)
-option(CHRONOS_TESTS "build the tests" ON)
 if(CHRONOS_TESTS)
   enable_testing()
   add_subdirectory(tests)

@@ -23,10 +23,13 @@
 #   make limits     the tests of job resource limits, in a virtual machine with cgroup v2
 #   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
 #   make test-package  tests that package, and the manual's procedures, on booted Debian 12 hosts
+#   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
 #   make docs       regenerates the generated pages in docs/reference
 #   make format     rewrites the C files with clang-format
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)
 #   make install    honours DESTDIR and PREFIX
+#
+# Compiler warnings are errors in `make check` and `make test-all`, or if the first make has WERROR=ON.
 
 PREFIX ?= /usr/local
 DESTDIR ?=
@@ -41,17 +44,21 @@ PEERS ?=
 ROUNDS ?= 1
 PART ?= sim
 BUILD = build/release
+# The presets treat warnings as errors. A user's build must survive a newer compiler, so make does not.
+WERROR ?= OFF
+CONFIGURE = test -f $(BUILD)/build.ninja || cmake --preset release -DCHRONOS_WERROR=$(WERROR)
+CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package docs format lint install clean
+.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-portable docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
 
 # Builds only the program. The test runner builds the tests that it runs.
 release:
-	@test -f $(BUILD)/build.ninja || cmake --preset release
+	@$(CONFIGURE)
 	@cmake --build --preset release --target chronos
 
 sim: release
@@ -67,14 +74,17 @@ run:
 
 check:
 	@$(INSTALL) test test-all lint
+	@$(CONFIGURE_STRICT)
 	@tools/check.py $(SINCE)
 
 test:
 	@$(INSTALL) test
+	@$(CONFIGURE)
 	@tools/run_tests.py quick $(TESTS)
 
 test-all:
 	@$(INSTALL) test test-all deb lint
+	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py all $(TESTS)
 
 bench:
@@ -98,7 +108,7 @@ chaos:
 
 races:
 	@$(INSTALL) test test-all
-	@test -f $(BUILD)/build.ninja || cmake --preset release
+	@$(CONFIGURE)
 	@cmake --build --preset release
 	@tools/races.sh $(BUILD)/chronos $(ROUNDS) $(ONLY)
 
@@ -120,7 +130,7 @@ valgrind:
 
 limits:
 	@$(INSTALL)
-	@test -f $(BUILD)/build.ninja || cmake --preset release
+	@$(CONFIGURE)
 	@cmake --build --preset release --target chronos test_worker_limits
 	@tools/vm.sh $(BUILD)/tests/test_worker_limits
 
@@ -132,6 +142,10 @@ deb:
 test-package: deb
 	@$(INSTALL) test test-all
 	@tools/test_package.sh $(BUILD)
+
+test-portable:
+	@$(INSTALL) test portable
+	@tools/portable.sh $(ONLY)
 
 docs:
 	@$(INSTALL)

@@ -1,6 +1,5 @@
 # Everything that is generated from the schemas: the protobuf-c sources, the descriptors that the server's
 # reflection serves, and the tables of tools/generate.
-pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
 find_program(PROTOC protoc REQUIRED)
 find_program(PROTOC_C protoc-c REQUIRED)
 file(GLOB_RECURSE protos CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.proto)

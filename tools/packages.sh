@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs the missing packages of the given groups of packages.txt, or of all groups.
+# On a system other than Debian 12 or 13, it only lists them, and CMake reports missing libraries.
 # Usage: tools/packages.sh [GROUP...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -8,6 +9,11 @@ list=${CHRONOS_PACKAGES:-packages.txt}
 for group in "$@"; do
     grep -qxF "[$group]" "$list" || { echo "$list has no group [$group]" >&2; exit 2; }
 done
+
+# shellcheck disable=SC1090
+system=$(. "${CHRONOS_OS_RELEASE:-/etc/os-release}" 2>/dev/null && echo "${ID:-}:${VERSION_ID:-}") || true
+supported=true
+[[ $system == debian:1[23] ]] || { supported=false; system=debian:13; }
 
 # Asked once: a question for each package takes seconds on a busy machine.
 installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' 2>/dev/null || true)
@@ -23,6 +29,9 @@ while IFS= read -r line; do
     name=${line%%#*}
     name=${name//[[:space:]]/}
     [[ -n $name ]] || continue
+    if [[ $line =~ \#[[:space:]]*(debian:[0-9]+) && ${BASH_REMATCH[1]} != "$system" ]]; then
+        continue
+    fi
     if [[ $line =~ \#[[:space:]]*command:([A-Za-z0-9._-]+) ]] &&
         command -v "${BASH_REMATCH[1]}" >/dev/null; then
         continue
@@ -36,9 +45,11 @@ while IFS= read -r line; do
 done <"$list"
 [[ $((${#missing[@]} + ${#programs[@]})) -gt 0 ]] || exit 0
 
-if ! command -v apt-get >/dev/null; then
-    echo "This is not a Debian system. Install what corresponds to: ${missing[*]} ${programs[*]%%:*}" >&2
-    exit 1
+if ! $supported; then
+    echo "Packages are installed automatically only on Debian 12 and 13. If the next step fails," >&2
+    echo "install your distribution's equivalents of these Debian 13 packages:" >&2
+    echo "${missing[@]}" "${programs[@]%%:*}" | fold -s -w 96 | sed 's/^/  /' >&2
+    exit 0
 fi
 if [[ $(id -u) -eq 0 ]]; then
     run=()

@@ -4,6 +4,9 @@
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
+#elif defined(__aarch64__)
+#include <arm_acle.h>
+#include <sys/auxv.h>
 #endif
 
 /* One nibble at a time: 16 constants that a reader can check, and fast enough where the CPU has no
@@ -42,12 +45,28 @@ crc32c_extend_sse42(uint32_t crc, const void *data, size_t len) {
         c = _mm_crc32_u8((uint32_t) c, *p);
     return ~(uint32_t) c;
 }
+#elif defined(__aarch64__)
+/* The CRC instructions are optional in ARMv8.0, so only this function is compiled with them. */
+__attribute__((target("+crc"))) static uint32_t crc32c_extend_arm(uint32_t crc, const void *data,
+                                                                  size_t len) {
+    const uint8_t *p = (const uint8_t *) data;
+    uint32_t c = ~crc;
+
+    for (; len >= 8; len -= 8, p += 8)
+        c = __crc32cd(c, get_le64(p));
+    for (; len > 0; len--, p++)
+        c = __crc32cb(c, *p);
+    return ~c;
+}
 #endif
 
 uint32_t crc32c_extend(uint32_t crc, const void *data, size_t len) {
 #if defined(__x86_64__)
     if (__builtin_cpu_supports("sse4.2"))
         return crc32c_extend_sse42(crc, data, len);
+#elif defined(__aarch64__)
+    if (getauxval(AT_HWCAP) & HWCAP_CRC32)
+        return crc32c_extend_arm(crc, data, len);
 #endif
     return crc32c_extend_portable(crc, data, len);
 }

@@ -26,11 +26,15 @@ third   # command:absent-command
 fourth # a remark
 fifth   # only:present-command
 sixth   # only:absent-tool
+old     # debian:12
+new     # debian:13
 LIST
+export CHRONOS_OS_RELEASE=$dir/os-release
+printf 'ID=debian\nVERSION_ID="12"\n' >"$CHRONOS_OS_RELEASE"
 
 got=$(CHRONOS_PACKAGES="$dir/list" CHRONOS_PROGRAMS="$dir/programs" PATH="$dir:$PATH" \
     tools/packages.sh | tail -n 1)
-want="install -y -q --no-install-recommends first third fourth"
+want="install -y -q --no-install-recommends first third fourth old"
 if [[ $got != "$want" ]]; then
     echo "FAILED: asked for: $got"
     echo "        expected:  $want"
@@ -41,12 +45,25 @@ if [[ $(ls "$dir/programs") != absent-tool ]]; then
     exit 1
 fi
 got=$(CHRONOS_PACKAGES="$dir/list" PATH="$dir:$PATH" tools/packages.sh one | tail -n 1)
-if [[ $got != "${want% fourth}" ]]; then
+if [[ $got != "${want% fourth old}" ]]; then
     echo "FAILED: for the group [one], apt-get was called with: $got"
     exit 1
 fi
 if CHRONOS_PACKAGES="$dir/list" PATH="$dir:$PATH" tools/packages.sh three 2>/dev/null; then
     echo "FAILED: an unknown group was accepted"
+    exit 1
+fi
+printf 'ID=debian\nVERSION_ID="13"\n' >"$CHRONOS_OS_RELEASE"
+got=$(CHRONOS_PACKAGES="$dir/list" CHRONOS_PROGRAMS="$dir/programs" PATH="$dir:$PATH" \
+    tools/packages.sh | tail -n 1)
+if [[ $got != "${want% old} new" ]]; then
+    echo "FAILED: on Debian 13, apt-get was called with: $got"
+    exit 1
+fi
+printf 'ID=ubuntu\nVERSION_ID="24.04"\n' >"$CHRONOS_OS_RELEASE"
+got=$(CHRONOS_PACKAGES="$dir/list" PATH="$dir:$PATH" tools/packages.sh 2>&1)
+if [[ $got == *"install -y"* || $got == *download* || $got != *"first third fourth new sixth" ]]; then
+    echo "FAILED: another distribution must get only a list, but got: $got"
     exit 1
 fi
 echo "ok: only what is missing is installed"

@@ -1,0 +1,17 @@
+# Toolchain for cross-compiling to arm64. The environment variable CHRONOS_SYSROOT names a directory with
+# the arm64 libraries; `tools/portable.sh arm64` creates one.
+set(CMAKE_SYSTEM_NAME Linux)
+set(CMAKE_SYSTEM_PROCESSOR aarch64)
+set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)
+
+set(CHRONOS_SYSROOT "$ENV{CHRONOS_SYSROOT}" CACHE PATH "directory with the arm64 libraries")
+if(NOT IS_DIRECTORY "${CHRONOS_SYSROOT}/usr/lib/aarch64-linux-gnu")
+  message(FATAL_ERROR "CHRONOS_SYSROOT does not name a directory with arm64 libraries. Run `tools/portable.sh arm64`.")
+endif()
+set(CMAKE_TRY_COMPILE_PLATFORM_VARIABLES CHRONOS_SYSROOT)
+set(CMAKE_SYSROOT ${CHRONOS_SYSROOT})
+set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
+set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
+set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
+set(ENV{PKG_CONFIG_SYSROOT_DIR} ${CHRONOS_SYSROOT})
+set(ENV{PKG_CONFIG_LIBDIR} ${CHRONOS_SYSROOT}/usr/lib/aarch64-linux-gnu/pkgconfig:${CHRONOS_SYSROOT}/usr/share/pkgconfig)
