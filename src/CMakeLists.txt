@@ -15,6 +15,13 @@ set_target_properties(chronos PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY
 target_link_libraries(chronos PRIVATE chronos_warnings chronos_cli chronos_server chronos_worker)
 install(TARGETS chronos RUNTIME DESTINATION bin)
 
+include(CheckSymbolExists)
+set(CMAKE_REQUIRED_LIBRARIES PkgConfig::ROCKSDB)
+check_symbol_exists(rocksdb_logger_create_callback_logger rocksdb/c.h HAVE_ROCKSDB_CALLBACK_LOGGER)
+if(HAVE_ROCKSDB_CALLBACK_LOGGER)
+  set_source_files_properties(platform/rocks/rocks_db.c PROPERTIES COMPILE_DEFINITIONS HAVE_ROCKSDB_CALLBACK_LOGGER)
+endif()
+
 # Tests spend most of their time in these libraries, and unoptimized code is very slow under ASan.
 if(CHRONOS_SANITIZE MATCHES address AND CMAKE_BUILD_TYPE STREQUAL Debug)
   foreach(library base lib core)

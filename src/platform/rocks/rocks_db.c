@@ -75,6 +75,38 @@ static void set_table_options(rocksdb_options_t *o, rocksdb_cache_t *cache) {
     rocksdb_block_based_options_destroy(t);
 }
 
+/* RocksDB must never write to its LOG file: in builds with assertions, such as Debian's, the logger
+ * aborts the process on the first message after a failed write. Errors still reach the caller as a
+ * status. */
+#ifdef HAVE_ROCKSDB_CALLBACK_LOGGER
+#define INFO_LOG_OPTIONS ""
+
+/* NOLINTNEXTLINE(readability-non-const-parameter): RocksDB defines the signature. */
+static void discard_message(void *arg, unsigned level, char *text, size_t len) {
+    (void) arg;
+    (void) level;
+    (void) text;
+    (void) len;
+}
+
+static void disable_info_log(rocksdb_options_t *o) {
+    rocksdb_logger_t *logger =
+        rocksdb_logger_create_callback_logger(INFO_LOG_OFF, discard_message, NULL);
+
+    rocksdb_options_set_info_log(o, logger); /* takes its own reference */
+    rocksdb_logger_destroy(logger);
+}
+#else
+/* Older versions cannot replace the logger from C, so they get a level above that of any message.
+ * RocksDB has no name for that level and fails to write its OPTIONS file, which Chronos never
+ * reads. Do not set max_log_file_size, because the rotating logger writes headers at any level. */
+#define INFO_LOG_OPTIONS "fail_if_options_file_error=false;"
+
+static void disable_info_log(rocksdb_options_t *o) {
+    rocksdb_options_set_info_log_level(o, INFO_LOG_OFF);
+}
+#endif
+
 static void set_options(rocksdb_options_t *o) {
     rocksdb_options_set_paranoid_checks(o, 1);
     rocksdb_options_set_write_buffer_size(o, MEMTABLE_BYTES);
@@ -94,11 +126,7 @@ static void set_options(rocksdb_options_t *o) {
      * once there are few writes. A file with many marks of removal is such a request. */
     rocksdb_options_add_compact_on_deletion_collector_factory(o, REMOVED_WINDOW, REMOVED_MANY);
     rocksdb_options_set_bytes_per_sync(o, BYTES_PER_SYNC);
-    /* RocksDB must never write to its LOG file: in builds of 7.8 with assertions, such as Debian's,
-     * the logger aborts the process on the first message after a failed write. Errors still reach
-     * the caller as a status. Do not set max_log_file_size, because the rotating logger writes
-     * headers at any level. */
-    rocksdb_options_set_info_log_level(o, INFO_LOG_OFF);
+    disable_info_log(o);
     rocksdb_options_set_keep_log_file_num(o, 1);
     rocksdb_options_set_max_manifest_file_size(o, 4 * MIB);
     rocksdb_options_set_stats_dump_period_sec(o, 0);
@@ -116,10 +144,11 @@ static int finish_options(struct rocks_config *c, const rocksdb_options_t *base,
     char *err = NULL;
 
     c->options = rocksdb_options_create();
-    rocksdb_get_options_from_string(base,
-                                    "avoid_flush_during_shutdown=true;strict_bytes_per_sync=true;"
-                                    "memtable_insert_with_hint_prefix_extractor=fixed:1;",
-                                    c->options, &err);
+    rocksdb_get_options_from_string(
+        base,
+        "avoid_flush_during_shutdown=true;strict_bytes_per_sync=true;"
+        "memtable_insert_with_hint_prefix_extractor=fixed:1;" INFO_LOG_OPTIONS,
+        c->options, &err);
     if (!err)
         return 0;
     errtext_set(reterr, "RocksDB rejected its options: %s", err);

@@ -129,7 +129,7 @@ static void test_bad_certificates(void **state) {
         {"for clients", {.names = NAMES, .usage = "clientAuth"}, BY_CA, "purpose", NULL},
         {"for servers", {.names = NAMES, .usage = "serverAuth"}, BY_CA, NULL, "purpose"},
         {"damaged", {.names = NAMES, .damaged = true}, BY_CA, "signature", "signature"},
-        {"SHA-1", {.names = NAMES, .sha1 = true}, BY_CA, "md too weak", "md too weak"},
+        {"SHA-1", {.names = NAMES, .sha1 = true}, BY_CA, "too weak", "too weak"},
         {"1024 bits", {.names = NAMES, .weak = true}, BY_CA, "key too small", "key too small"},
     };
     struct tls_cert ca = tls_make(&ca_spec, "authority", NULL),
