@@ -73,9 +73,11 @@ static bool find_addr(const struct peer_addrs *list, const struct address *a, un
     return false;
 }
 
-/* Connecting failed: the next try goes to the other address. */
+/* Moves on to the peer's other address after a failed connection. When all have been tried, the
+ * next round uses the next IP address of each host name. */
 static void try_other(struct peer_link *l) {
     l->at = (l->at + 1) % l->addrs.n;
+    l->round += l->at == 0;
 }
 
 void peer_link_set_ready(struct peer_link *l, bool ready) {
@@ -176,6 +178,18 @@ static void start_connect(struct peer_link *l, const struct sockaddr *sa) {
         peer_link_fail(l, uv_strerror(r));
 }
 
+/* Returns one of the IP addresses of a host name. The peer may listen on only some of them, for
+ * example if the name has an IPv4 and an IPv6 address. */
+static const struct sockaddr *choose_address(const struct addrinfo *res, unsigned round) {
+    unsigned count = 1;
+
+    for (const struct addrinfo *a = res->ai_next; a; a = a->ai_next)
+        count++;
+    for (unsigned i = 0; i < round % count; i++)
+        res = res->ai_next;
+    return res->ai_addr;
+}
+
 static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res) {
     struct peer_link *l = CONTAINER_OF(req, struct peer_link, resolve);
     struct peer_net *n = l->net;
@@ -196,7 +210,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
             }
             wait_next(l);
         } else {
-            start_connect(l, res->ai_addr);
+            start_connect(l, choose_address(res, l->round));
         }
     }
     uv_freeaddrinfo(res);

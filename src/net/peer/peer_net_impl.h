@@ -170,6 +170,7 @@ struct peer_link {
     struct peer_link *bulk; /* of a link for messages: owned, NULL when not in use */
     struct peer_addrs addrs;
     unsigned at;         /* which of them is tried next */
+    unsigned round;      /* how often all of them have failed */
     struct address addr; /* the one in use; may have left addrs while it is being resolved */
     enum peer_link_state state;
     unsigned refs; /* timer, resolver, connection; 0 frees the struct */
