@@ -24,6 +24,8 @@
 #   make deb        the Debian package: build/chronos_VERSION_ARCH.deb
 #   make test-package  tests that package, and the manual's procedures, on booted Debian 12 hosts
 #   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
+#   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
+#   make test-image runs that image with Podman, alone and with the Compose file
 #   make docs       regenerates the generated pages in docs/reference
 #   make format     rewrites the C files with clang-format
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)
@@ -41,6 +43,7 @@ FULL ?=
 JOBS ?= $(shell nproc)
 ARGS ?=
 PEERS ?=
+ENGINE ?=
 ROUNDS ?= 1
 PART ?= sim
 BUILD = build/release
@@ -51,7 +54,7 @@ CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-portable docs format lint install clean
+.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-portable image test-image docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -146,6 +149,14 @@ test-package: deb
 test-portable:
 	@$(INSTALL) test portable
 	@tools/portable.sh $(ONLY)
+
+image:
+	@tools/packages.sh image
+	@ENGINE='$(ENGINE)' tools/image.sh
+
+test-image: image
+	@$(INSTALL) test test-all test-image
+	@tests/image/test_image.py
 
 docs:
 	@$(INSTALL)

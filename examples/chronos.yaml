@@ -98,6 +98,8 @@ worker:
 #   cert: /etc/chronos/node.pem
 #   key: /etc/chronos/node.key
 #   ca: /etc/chronos/ca.pem
+#   ca_dir: /etc/chronos/credentials  # instead of cert, key and ca: issue the certificate from this CA
+#   hosts: chronos.example.com   # additional names for a certificate that the node issues
 #   peers: required              # also use TLS between nodes
 #   public_cert: /etc/chronos/chronos.example.com.pem   # for browsers; also works with automatic certificates
 #   public_key: /etc/chronos/chronos.example.com.key
@@ -110,6 +112,8 @@ security:
   tokens: false                  # if true, a new cluster starts with authentication enabled
   session_lifetime: 8h           # a login to the dashboard expires after this long
   # trusted_proxies: 10.0.0.9    # reverse proxies whose X-Forwarded-For header names the client
+  # admin_token_file: /etc/chronos/credentials/admin-token    # the first tokens of a new cluster
+  # worker_token_file: /etc/chronos/credentials/worker-token
 
 log:
   level: info

@@ -95,6 +95,7 @@ static int dispatch(int argc, char **argv) {
                                                   worker_group(&worker),
                                                   &cmd_dev,
                                                   &cmd_setup,
+                                                  &cmd_credentials,
                                                   &cmd_status,
                                                   &cmd_job,
                                                   &cmd_schedule,

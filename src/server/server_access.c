@@ -5,7 +5,11 @@
  * Each token is stored in the data directory, in a file that only its owner can read. It is first
  * written to a ".pending" file, then committed to the log, and then the file is renamed. A node
  * that is killed in between continues with the same token, and a file with the final name always
- * holds a token that the cluster knows. Thread: the event loop. */
+ * holds a token that the cluster knows.
+ *
+ * An operator can instead provide the first tokens in files. Each node that bootstraps copies them
+ * to ".pending" files, and deletes the copies once the tokens are committed. Later starts do not
+ * read the operator's files, so a revoked token stays revoked. Thread: the event loop. */
 #include "server/server_internal.h"
 
 #include "core/fsm/command.h"
@@ -45,18 +49,22 @@ static int init_token(struct server *s, struct server_token *t, const char *what
     return 0;
 }
 
-/* Generates a new token and writes it to the pending file. Returns 0 or a negative error. */
-static int make(struct server_token *t) {
+static int write_pending(struct server_token *t) {
     char text[TOKEN_TEXT_BYTES];
-    int r = token_make(&t->token);
+    int r;
 
-    if (r < 0)
-        return r;
     token_print(&t->token, text);
     r = token_file_write(t->pending, text);
     explicit_bzero(text, sizeof(text));
     t->is_known = t->is_pending = r == 0;
     return r;
+}
+
+/* Generates a new token and writes it to the pending file. Returns 0 or a negative error. */
+static int make(struct server_token *t) {
+    int r = token_make(&t->token);
+
+    return r < 0 ? r : write_pending(t);
 }
 
 static const struct fsm_token *find(const struct server_token *t) {
@@ -77,6 +85,12 @@ static void on_proposed(void *arg, const struct replica_proposed *res) {
 static void hold(struct server_token *t) {
     t->last_pause = MIN(MAX(2 * t->last_pause, 1U), (unsigned) PAUSE_LOOKS_MAX);
     t->pause = t->last_pause;
+}
+
+static bool is_due(struct server_token *t) {
+    if (t->pause > 0)
+        t->pause--;
+    return !t->is_proposed && t->pause == 0;
 }
 
 static void propose(struct server_token *t, Chronos__Internal__V1__SetAccess *body) {
@@ -163,6 +177,75 @@ static void look_at_admin(struct server *s) {
     settle(t);
     api_set_closing(s->api, false);
     show(t);
+}
+
+/* ---- tokens that the operator provides ------------------------------------------------------- */
+
+/* Commits a provided token unless another node has done so. Returns false until then. */
+static bool commit_provided(struct server_token *t, const char *name, enum fsm_role role,
+                            enum fsm_access access) {
+    if (!t->is_pending)
+        return true;
+    if (!find(t) && fsm_access(replica_fsm(t->server->replica)) != FSM_ACCESS_TOKENS) {
+        if (is_due(t))
+            agree(t, name, role, access);
+        return false;
+    }
+    if (find(t))
+        log_info(&t->server->log, "a provided token is registered", "name=%s id=%s", name,
+                 t->token.id);
+    else
+        log_warn(&t->server->log,
+                 "ignoring a provided token, because another node has already enabled "
+                 "authentication without it",
+                 "name=%s id=%s", name, t->token.id);
+    t->is_pending = false;
+    (void) unlink(t->pending); /* if this fails, the next start repeats it */
+    return true;
+}
+
+/* The admin token opens the cluster to clients, so the worker token is committed first. Otherwise
+ * waiting workers would be throttled for presenting an unknown token. */
+static void look_at_provided(struct server *s) {
+    if (!s->provided_admin.is_pending ||
+        !commit_provided(&s->provided_worker, "workers", FSM_ROLE_WORKER, FSM_ACCESS_UNSAID) ||
+        !commit_provided(&s->provided_admin, "admin", FSM_ROLE_ADMIN, FSM_ACCESS_TOKENS))
+        return;
+    api_set_closing(s->api, s->admin_token.is_pending);
+}
+
+/* Reads the token in @path, which the setting @setting names. Returns 0 or ERR_CONFIG. */
+static int read_provided(struct server_token *t, const char *setting, const char *path,
+                         struct errtext *why) {
+    char text[TOKEN_TEXT_BYTES];
+    int r = token_file_read(path, text);
+
+    if (r == 0)
+        r = token_parse(text, &t->token);
+    explicit_bzero(text, sizeof(text));
+    if (r == 0)
+        return 0;
+    errtext_set(why, "%s: %.200s: %s; \"chronos credentials\" creates token files", setting, path,
+                r == ERR_PROTO ? "the first line is not a valid token" : strerror(-r));
+    return ERR_CONFIG;
+}
+
+static int take_provided(struct server *s, struct errtext *why) {
+    const char *worker_file = s->config.security.worker_token_file;
+    struct server_token *admin = &s->provided_admin, *worker = &s->provided_worker;
+    int r =
+        read_provided(admin, "security.admin_token_file", s->config.security.admin_token_file, why);
+
+    if (r == 0 && worker_file)
+        r = read_provided(worker, "security.worker_token_file", worker_file, why);
+    if (r == 0 && worker_file && strcmp(admin->token.id, worker->token.id) == 0) {
+        errtext_set(why,
+                    "security.worker_token_file contains the admin token; use a separate token");
+        return ERR_CONFIG;
+    }
+    if (r == 0 && worker_file)
+        r = write_pending(worker);
+    return r == 0 ? write_pending(admin) : r;
 }
 
 /* ---- the token of the co-located worker ------------------------------------------------------ */
@@ -253,18 +336,13 @@ static void look_at_replaced(struct server *s) {
     propose(t, &body);
 }
 
-static bool is_due(struct server_token *t) {
-    if (t->pause > 0)
-        t->pause--;
-    return !t->is_proposed && t->pause == 0;
-}
-
 static void on_look(uv_timer_t *timer) {
     struct server *s = timer->data;
 
     if (s->state != SERVER_SERVING || replica_leader(s->replica) == 0 ||
         fsm_feature_level(replica_fsm(s->replica)) < ACCESS_LEVEL)
         return;
+    look_at_provided(s);
     if (is_due(&s->admin_token)) {
         if (s->config.join_token && s->config.join_token->replaces > 0)
             look_at_replaced(s);
@@ -276,12 +354,19 @@ static void on_look(uv_timer_t *timer) {
 
 int server_access_init(struct server *s) {
     struct errtext why = {""};
+    bool provided = s->config.security.admin_token_file;
     int r = init_token(s, &s->admin_token, "admin");
 
     if (r == 0)
         r = init_token(s, &s->worker_token, "worker");
+    if (r == 0)
+        r = init_token(s, &s->provided_admin, "provided-admin");
+    if (r == 0)
+        r = init_token(s, &s->provided_worker, "provided-worker");
+    if (r == 0 && s->forming && provided)
+        r = take_provided(s, &why);
     if (r == 0 && !s->admin_token.is_pending &&
-        (s->config.new_admin_token || (s->forming && s->config.security.tokens)))
+        (s->config.new_admin_token || (s->forming && s->config.security.tokens && !provided)))
         r = make(&s->admin_token);
     if (r < 0)
         server_fail(s, "cannot create the admin token", r, &why);

@@ -4,7 +4,10 @@
  * Every node has the CA key. It signs its own certificate when that nears expiry or lacks a host
  * name, and it signs those of joining machines (server/api/access/join.c). Open connections keep
  * the certificate that they started with. Invariant: DATA_DIR/pki exists before the first entry of
- * the cluster's log. */
+ * the cluster's log.
+ *
+ * With tls.ca_dir, the operator provides the CA. Its key is then never copied to the data
+ * directory, and the node needs no join token (ADR-0065). */
 #include "server/server_internal.h"
 
 #include "base/address.h"
@@ -18,6 +21,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define LOOK_MS 1000
 
@@ -112,6 +117,8 @@ static int use_files(struct server *s) {
     return server_tls_tell(s);
 }
 
+static int use_provided_ca(struct server *s, struct errtext *why);
+
 int server_pki_join(struct server *s) {
     struct config *c = &s->config;
     struct errtext why = {0};
@@ -120,7 +127,11 @@ int server_pki_join(struct server *s) {
     if (!c->tls.own)
         return 0;
     s->pki_dir = arena_printf(&s->arena, "%s/" CONFIG_PKI_DIR, c->node.data_dir);
-    r = s->pki_dir ? take_place(s, &why) : -ENOMEM;
+    r = s->pki_dir ? 0 : -ENOMEM;
+    if (r == 0 && c->tls.ca_dir)
+        r = use_provided_ca(s, &why);
+    if (r == 0)
+        r = take_place(s, &why);
     if (r == PKI_DIR_NONE && c->join_token) {
         r = come_in(s, &why);
         if (r == 0)
@@ -174,6 +185,9 @@ static void describe_self(const struct server *s, const char cluster[33],
     *ret = (struct cert_subject){.cluster = cluster, .node_id = c->node.id};
     for (size_t i = 0; i < self.hosts_count; i++)
         ret->hosts[ret->hosts_count++] = self.hosts[i];
+    STATIC_ASSERT(4 + CONFIG_TLS_HOSTS_MAX <= CERT_HOSTS_MAX, "all names fit");
+    for (size_t i = 0; i < c->tls.hosts_count; i++)
+        ret->hosts[ret->hosts_count++] = c->tls.host_list[i];
 }
 
 static bool speaks_for(const struct cert_facts *f, const struct cert_subject *who) {
@@ -242,6 +256,36 @@ static int refresh(struct server *s, char **ret_new, struct errtext *why) {
     return 0;
 }
 
+/* Loads the CA from tls.ca_dir. If the node has no certificate from that CA yet, this function
+ * issues one, with which the node can ask to join. The cluster id is still unknown at this point,
+ * so server_pki_start() issues the final certificate. Returns 0 or a negative error. */
+static int use_provided_ca(struct server *s, struct errtext *why) {
+    _cleanup_(cert_freep) char *previous = NULL, *cert = NULL;
+    const char *key_path = arena_printf(&s->arena, "%s/" PKI_KEY, s->pki_dir);
+    const char *cert_path = arena_printf(&s->arena, "%s/" PKI_CERT, s->pki_dir);
+    int r = pki_dir_read_authority(s->config.tls.ca_dir, clock_wall(), &s->authority_cert,
+                                   &s->authority_key, why);
+
+    if (r == 0)
+        r = key_path && cert_path ? pki_dir_read(s->pki_dir, PKI_CA_CERT, &previous, why) : -ENOMEM;
+    if (r < 0)
+        return r;
+    s->authority = (struct cert_authority){.cert = s->authority_cert, .key = s->authority_key};
+    /* Kubernetes makes the files of a volume group-writable when it applies fsGroup. If this call
+     * fails, reading the key reports the mode. */
+    (void) chmod(key_path, 0600);
+    if (previous && strcmp(previous, s->authority_cert) == 0 && access(cert_path, F_OK) == 0)
+        return 0;
+    if (previous && strcmp(previous, s->authority_cert) != 0)
+        log_warn(&s->log, "the CA has changed; issuing a new certificate", "tls.ca_dir=\"%s\"",
+                 s->config.tls.ca_dir);
+    /* The copy of the CA certificate is written last, so a crash repeats these steps. */
+    r = unlink(cert_path) == 0 || errno == ENOENT ? refresh(s, &cert, why) : -errno;
+    if (r == 0)
+        r = pki_dir_write(s->pki_dir, PKI_CERT, cert, why);
+    return r == 0 ? pki_dir_write(s->pki_dir, PKI_CA_CERT, s->authority_cert, why) : r;
+}
+
 int server_pki_start(struct server *s) {
     _cleanup_(cert_freep) char *cert = NULL;
     struct errtext why = {0};
@@ -249,7 +293,7 @@ int server_pki_start(struct server *s) {
 
     if (!s->config.tls.own)
         return 0;
-    r = load_authority(s, &why);
+    r = s->config.tls.ca_dir ? 0 : load_authority(s, &why);
     if (r == 0)
         r = refresh(s, &cert, &why);
     if (r == 0 && cert)

@@ -277,7 +277,7 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.lists_max = c->limits.lists;
     ao.sessions_max = c->limits.worker_streams;
     ao.admin_token_path = s->admin_token.path;
-    ao.closing = s->admin_token.is_pending;
+    ao.closing = s->admin_token.is_pending || s->provided_admin.is_pending;
     rc = api_new(&s->loop, &ao, &s->api, &why);
     if (rc < 0)
         server_fail(s, "cannot serve clients", rc, &why);
@@ -528,6 +528,8 @@ int server_start(struct server *s) {
     if (rc == 0)
         rc = start_storage(s, &env.disk);
     if (rc == 0)
+        rc = server_access_init(s); /* before the bootstrap is written to the log */
+    if (rc == 0)
         rc = start_clocks(s);
     if (rc == 0)
         rc = start_peers(s);
@@ -542,8 +544,6 @@ int server_start(struct server *s) {
     env.peers = peer_net_env(s->peers);
     env.sender = sender_env(s->sender);
     rc = start_replica(s, &env);
-    if (rc == 0)
-        rc = server_access_init(s);
     if (rc == 0)
         rc = start_api(s, connections_max);
     if (rc == 0)

@@ -399,13 +399,15 @@ static const struct arg_option options[] = {
 const struct arg_command worker_command = {
     .abbreviates = true,
     .name = "worker",
+    .env_prefix = "CHRONOS_WORKER_",
     .summary = "run jobs for a cluster",
     .details =
         "Without a command, starts a worker, which runs the jobs that the cluster assigns to\n"
         "it. The worker connects to one node and switches to another if that node fails;\n"
         "running jobs are not interrupted. Jobs that --keep-jobs leaves running continue\n"
         "until the host shuts down at the latest.\n\n"
-        "The options below apply to the worker process, not to the commands.",
+        "The options below apply to the worker process, not to the commands. Each can also\n"
+        "come from a variable: CHRONOS_WORKER_DATA_DIR sets --data-dir.",
     .examples =
         "  chronos worker --node 10.0.0.1:7400,10.0.0.2:7400 --data-dir /var/lib/chronos/worker\n"
         "  chronos worker --join TOKEN --data-dir /var/lib/chronos/worker\n"

@@ -134,7 +134,8 @@ def check_examples(build, problems):
 
 def check_packages(build, problems):
     program = os.path.join(ROOT, build, "chronos")
-    line = re.search(r"^apt-get install (lib.*)$", read("docs/operations/install.md"), re.M)
+    release = "13" if 'VERSION_ID="13"' in read("/etc/os-release") else "12"
+    line = re.search(r"^# Debian %s\napt-get install (lib.*)$" % release, read("docs/operations/install.md"), re.M)
     if not line:
         problems.append("docs/operations/install.md: no line names the packages that a host needs")
         return

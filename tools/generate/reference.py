@@ -152,9 +152,10 @@ def configuration_page(rows: list[list[str]]) -> str:
     sections = itertools.groupby(rows, lambda row: row[1].split(".")[0] if row[0] == "setting" else "Other flags")
     return page(
         "Configuration", "src/common/config/config.c and tools/generate/setting_notes.py",
-        "These are the settings of `chronos server`. Each is both a flag and a key of the YAML file: `--node.id 2` is\n"
-        "`node: {id: 2}`. Flags override the file, which overrides the defaults. The server refuses to start with an\n"
-        "unknown key, a wrong type, a value out of range or an invalid combination.\n"
+        "These are the settings of `chronos server`. Each is a flag, a key of the YAML file and an\n"
+        "[environment variable](../operations/containers.md#settings-from-the-environment): `--node.id 2` is\n"
+        "`node: {id: 2}` and `CHRONOS_SERVER_NODE_ID=2`. Flags override variables, which override the file. The\n"
+        "server refuses to start with an unknown key, a wrong type, a value out of range or an invalid combination.\n"
         "[examples/chronos.yaml](../../examples/chronos.yaml) is a complete file.",
         *(f"## {title}\n\n" + table("Setting, Default, Values, Description", (setting_row(*row) for row in section))
           for title, section in sections))

@@ -52,6 +52,9 @@ NOTES = {
     "notify.smtp_password_file": "Only the first line is used.",
     "notify.mail_from": "It is required with `notify.smtp`.",
     "tls.cert": "See [TLS](../operations/tls.md).",
+    "tls.ca_dir": "See [Providing the CA](../operations/tls.md#providing-the-ca).",
+    "tls.hosts": "It lists up to 4 names.",
+    "security.admin_token_file": "See [Providing the CA](../operations/tls.md#providing-the-ca).",
     "security.debug": "This includes `perf`. It matters only with TLS, because the keys are then in memory.",
     "security.tokens": "See [Authentication](../operations/security.md#authentication).",
     "member": "The file has `cluster.members` instead, a list of `{id, address, client_address}`, which these flags "

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "common/config/config_internal.h"
+#include "lib/args/args_env.h"
 #include "lib/yaml/yaml_escape.h"
 #include "platform/os/files.h"
 
@@ -223,6 +224,12 @@ const struct arg_option config_options[] = {
      NULL, NULL, AT(tls.public_cert), 0, 0},
     {"tls.public_key", 0, ARG_STRING, "FILE", "PEM private key of tls.public_cert", NULL, NULL,
      AT(tls.public_key), 0, 0},
+    {"tls.ca_dir", 0, ARG_STRING, "DIR",
+     "directory with the ca.crt and ca.key from which this node issues its own certificate", NULL,
+     NULL, AT(tls.ca_dir), 0, 0},
+    {"tls.hosts", 0, ARG_STRING, "HOST[,...]",
+     "additional host names or addresses for the certificate that this node issues to itself", NULL,
+     NULL, AT(tls.hosts), 0, 0},
     {"tls.peers", 0, ARG_CHOICE, NULL,
      "TLS between nodes; each node's certificate must contain its id", "off", peers_names,
      AT(tls.peers), 0, 0},
@@ -242,6 +249,12 @@ const struct arg_option config_options[] = {
     {"security.trusted_proxies", 0, ARG_STRING, "LIST",
      "addresses or ranges of reverse proxies whose X-Forwarded-For header names the client", NULL,
      NULL, AT(security.trusted_proxies), 0, 0},
+    {"security.admin_token_file", 0, ARG_STRING, "FILE",
+     "with --bootstrap, enable authentication with the admin token in this file", NULL, NULL,
+     AT(security.admin_token_file), 0, 0},
+    {"security.worker_token_file", 0, ARG_STRING, "FILE",
+     "with --bootstrap, also register the worker token in this file", NULL, NULL,
+     AT(security.worker_token_file), 0, 0},
 
     {"log.level", 0, ARG_CHOICE, NULL, "minimum level to log", "info", level_names, AT(log.level),
      0, 0},
@@ -277,11 +290,13 @@ STATIC_ASSERT(ARRAY_LEN(config_options) <= CONFIG_SETTINGS_MAX, "one origin for 
 
 const struct arg_command config_server_command = {
     .name = "server",
+    .env_prefix = "CHRONOS_SERVER_",
     .summary = "run a node",
     .details =
         "A node is a member of the Raft cluster. It serves clients and, by default, starts a\n"
-        "worker on the same host. Flags override the --config file, which overrides the\n"
-        "defaults. Set booleans as in --worker.enabled=false.\n\n"
+        "worker on the same host. Set booleans as in --worker.enabled=false.\n\n"
+        "Each option can also come from a variable: CHRONOS_SERVER_NODE_DATA_DIR sets\n"
+        "--node.data_dir. Flags override variables, which override the --config file.\n\n"
         "The first start needs --bootstrap (a new cluster) or --join (an existing one). Later\n"
         "starts read the membership from the data directory, and use cluster.members only as\n"
         "a hint.\n\n"
@@ -393,6 +408,8 @@ static int apply_list_flags(struct config *c, struct errtext *reterr) {
 /* Parse argv twice: the first pass finds --config, the file is read, the second pass puts the flags
  * over it. Origins of the flags come from comparing with their names. */
 static void mark_flags(struct config *c, int argc, char **argv) {
+    for (size_t i = 0; i < config_options_count; i++)
+        c->origins[i].variable = args_env_value(&config_server_command, config_options[i].name);
     for (int a = 1; a < argc; a++) {
         const char *name = argv[a];
         size_t len;
@@ -461,6 +478,7 @@ static int load(struct config *c, int argc, char **argv, struct errtext *why) {
         if (r != 0)
             return r;
     }
+    args_env_warn_unknown(&config_server_command, "chronos server", stderr);
     mark_flags(c, argc, argv);
     r = apply_list_flags(c, why);
     if (r == 0)

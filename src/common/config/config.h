@@ -1,7 +1,7 @@
 /* The configuration of a node: every setting, its default, its flag and its check.
  *
- * What it is: one structure filled from defaults, then a YAML file, then flags (the later wins),
- * completed (what follows from other settings) and checked as a whole.
+ * What it is: one structure filled from defaults, then a YAML file, variables and flags (the later
+ * wins), completed (what follows from other settings) and checked as a whole.
  * What it is not: it opens no socket and creates no directory.
  * Invariants: after config_finish every pointer is set, every number is within its bounds and the
  * combination is one a node can start with. Printing and parsing again gives the same structure.
@@ -14,8 +14,9 @@
 #define CONFIG_MEMBERS_MAX 15
 #define CONFIG_NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
 #define CONFIG_LABELS_MAX 32
+#define CONFIG_TLS_HOSTS_MAX 4
 #define CONFIG_PKI_DIR "pki" /* in the data directory: certificates of the cluster's making */
-#define CONFIG_SETTINGS_MAX 128
+#define CONFIG_SETTINGS_MAX 112
 #define CONFIG_FILE_BYTES_MAX ((size_t) 1024 * 1024)
 
 enum config_profile { CONFIG_PROFILE_LAN, CONFIG_PROFILE_WAN };
@@ -44,6 +45,7 @@ struct config_label {
 /* Where a setting's value came from. */
 struct config_origin {
     uint32_t line; /* > 0: that line of the file */
+    bool variable; /* an environment variable is set; it overrides the file */
     bool flag;     /* the last word was a flag's */
 };
 
@@ -132,6 +134,10 @@ struct config {
         const char *ca;         /* who signs clients; NULL = they need no certificate */
         const char *public_cert, *public_key; /* for browsers; NULL if not configured */
         uint32_t peers;                       /* enum config_tls_peers */
+        const char *ca_dir; /* holds the CA; NULL if the CA is in the data directory */
+        const char *hosts;  /* comma-separated, or NULL */
+        const char *host_list[CONFIG_TLS_HOSTS_MAX]; /* the same, split */
+        size_t hosts_count;
         bool own; /* the node has certificates of the cluster's making, or gets them */
     } tls;
     struct {
@@ -140,6 +146,7 @@ struct config {
         bool tokens;                 /* a cluster that is formed asks for them */
         const char *trusted_proxies; /* addresses and ranges; NULL or "" if none */
         uint64_t session_lifetime_ms;
+        const char *admin_token_file, *worker_token_file; /* NULL if not configured */
     } security;
     struct {
         uint32_t level;  /* enum log_level */

@@ -4,10 +4,12 @@
 #include "base/address.h"
 #include "base/url.h"
 #include "common/backup/backup_times.h"
+#include "lib/args/args_env.h"
 #include "platform/crypto/join_token.h"
 #include "net/outbound/sender.h"
 #include "net/outbound/sender_guard.h"
 
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -26,6 +28,7 @@ static int refuse(const struct config *c, const char *setting, struct errtext *r
                   const char *why) {
     size_t i = config_find(setting);
     struct config_origin from = {0};
+    char variable[ARGS_ENV_NAME_BYTES];
 
     if (i < config_settings_count)
         from = c->origins[i];
@@ -35,6 +38,9 @@ static int refuse(const struct config *c, const char *setting, struct errtext *r
         from.line = c->labels_line;
     if (from.flag)
         errtext_set(reterr, "--%s: %s", setting, why);
+    else if (from.variable)
+        errtext_set(reterr, "%s: %s", args_env_name(&config_server_command, setting, variable),
+                    why);
     else if (from.line > 0)
         errtext_set(reterr, "%.128s:%u: %s: %s", c->file ? c->file : "config", from.line, setting,
                     why);
@@ -254,6 +260,11 @@ static bool is_text(const char *s) {
     return s && s[0];
 }
 
+static void drop_empty(const char **text) {
+    if (!is_text(*text))
+        *text = NULL;
+}
+
 static const char *or_default(const char *s, const char *def) {
     return is_text(s) ? s : def;
 }
@@ -261,7 +272,7 @@ static const char *or_default(const char *s, const char *def) {
 static bool is_given(const struct config *c, const char *setting) {
     const struct config_origin *from = &c->origins[config_find(setting)];
 
-    return from->flag || from->line > 0;
+    return from->flag || from->variable || from->line > 0;
 }
 
 /* Who has set the lease has said how long a silence may last; he keeps that. */
@@ -305,6 +316,9 @@ static int take_token(struct config *c, struct errtext *reterr) {
         errtext_set(reterr, "--join: %s", why.s);
         return 1;
     }
+    if (c->tls.ca_dir)
+        return refuse(c, "tls.ca_dir", reterr,
+                      "cannot be combined with a join token; use --join HOST:PORT");
     if (c->tls.cert) {
         errtext_set(reterr,
                     "--join: a join token provides its own certificates; remove tls.cert, tls.key "
@@ -313,6 +327,62 @@ static int take_token(struct config *c, struct errtext *reterr) {
     }
     c->join_token = t;
     c->join = t->addresses;
+    return 0;
+}
+
+/* Checks the settings that provide a CA and tokens from files. The files are read at startup. */
+static int check_credentials(struct config *c, struct errtext *reterr) {
+    drop_empty(&c->tls.ca_dir);
+    drop_empty(&c->security.admin_token_file);
+    drop_empty(&c->security.worker_token_file);
+    if (c->tls.ca_dir && c->tls.cert)
+        return refuse(c, "tls.ca_dir", reterr,
+                      "cannot be combined with tls.cert; remove one of them");
+    if (c->security.worker_token_file && !c->security.admin_token_file)
+        return refuse(c, "security.worker_token_file", reterr,
+                      "requires security.admin_token_file");
+    c->security.tokens |= c->security.admin_token_file != NULL;
+    return 0;
+}
+
+static bool is_host(const char *text) {
+    static const char letters[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    size_t len = strlen(text);
+    struct in6_addr parsed;
+
+    return (len > 0 && len <= 253 && strspn(text, letters) == len) ||
+           inet_pton(AF_INET6, text, &parsed) == 1;
+}
+
+static int split_hosts(struct config *c, struct errtext *reterr) {
+    struct errtext why;
+    char *rest;
+
+    if (!is_text(c->tls.hosts))
+        return 0;
+    if (!c->tls.own)
+        return refuse(c, "tls.hosts", reterr,
+                      "applies only to automatic certificates; set tls.ca_dir, or remove it");
+    rest = arena_strdup(&c->arena, c->tls.hosts);
+    if (!rest)
+        return -ENOMEM;
+    while (rest) {
+        const char *host = strsep(&rest, ",");
+
+        if (c->tls.hosts_count == CONFIG_TLS_HOSTS_MAX)
+            errtext_set(&why, "has too many names; list at most %d", CONFIG_TLS_HOSTS_MAX);
+        else if (!is_host(host))
+            errtext_set(&why,
+                        "\"%.128s\" is not a host name or address; separate names with commas, "
+                        "and omit the port",
+                        host);
+        else {
+            c->tls.host_list[c->tls.hosts_count++] = host;
+            continue;
+        }
+        return refuse(c, "tls.hosts", reterr, why.s);
+    }
     return 0;
 }
 
@@ -330,8 +400,9 @@ static int choose_tls(struct config *c, struct errtext *reterr) {
     if (r != 0 || !path)
         return r != 0 ? r : -ENOMEM;
     /* Encrypted but open to everybody would be no better than it was. */
-    c->security.tokens |= !c->tls.cert && forms_for_others(c);
-    c->tls.own = !c->tls.cert && (c->join_token || forms_for_others(c) || access(path, F_OK) == 0);
+    c->security.tokens |= c->tls.ca_dir || (!c->tls.cert && forms_for_others(c));
+    c->tls.own = !c->tls.cert &&
+                 (c->tls.ca_dir || c->join_token || forms_for_others(c) || access(path, F_OK) == 0);
     c->id_given = is_given(c, "node.id");
     c->is_placed = is_text(c->node.listen) || is_text(c->node.peer_listen) ||
                    is_text(c->node.advertise) || is_text(c->node.advertise_peer) || find_self(c);
@@ -543,11 +614,6 @@ static int check_mail(struct config *c, struct errtext *reterr) {
     return refuse(c, "notify.smtp_password_file", reterr, why.s);
 }
 
-static void drop_empty(const char **text) {
-    if (!is_text(*text))
-        *text = NULL;
-}
-
 static int check_proxy(struct config *c, struct errtext *reterr) {
     struct sender_guard ranges;
     struct errtext why = {""};
@@ -631,7 +697,11 @@ int config_finish(struct config *c, struct errtext *reterr) {
     if (r == 0)
         r = check_tls(c, reterr);
     if (r == 0)
+        r = check_credentials(c, reterr);
+    if (r == 0)
         r = choose_tls(c, reterr);
+    if (r == 0)
+        r = split_hosts(c, reterr);
     if (r == 0)
         r = fill_peer_listen(c);
     if (r == 0)

@@ -1,6 +1,7 @@
 #include "lib/args/args.h"
 
 #include "base/units.h"
+#include "lib/args/args_env.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -411,12 +412,16 @@ int args_parse(const struct arg_command *cmd, int argc, char **argv, void *value
     if (!rest)
         return -ENOMEM;
     p.rest = rest;
+    if (args_env_read_values(cmd, values, reterr) != 0)
+        return PARSE_REFUSED;
     for (p.at = 1; p.at < argc; p.at++) {
         r = parse_one(&p);
         if (r != PARSE_OK)
             return r;
     }
     r = check_rest(&p);
+    if (r == PARSE_OK)
+        r = args_env_read_lists(cmd, values);
     if (r != PARSE_OK)
         return r;
     *ret_rest_count = p.rest_count;
@@ -466,6 +471,7 @@ static int run_leaf(const struct arg_command *cmd, const char *path, int argc, c
         r = args_parse(cmd, argc, argv, values, &rest, &rest_count, &why);
     }
     if (r == PARSE_OK) {
+        args_env_warn_unknown(cmd, path, stderr);
         r = cmd->run(values, rest, rest_count);
     } else if (r == PARSE_HELP) {
         args_help(cmd, path, stdout);

@@ -84,6 +84,7 @@ struct arg_command {
      * they select the objects to change. NULL-terminated, or NULL. Otherwise the last value wins.
      */
     const char *const *selectors;
+    const char *env_prefix; /* if set, options can also come from variables; see args_env.h */
     const struct arg_command *const *children; /* NULL-terminated, or NULL */
     const struct arg_alias *aliases; /* more children; ends with a NULL name, or is NULL */
     /* A command has children, run or main. If it has both children and run, run is called when no

@@ -291,6 +291,29 @@ static bool read_time(const ASN1_TIME *t, struct wall *ret) {
     return read;
 }
 
+int cert_check_authority(const struct cert_authority *ca, struct wall now, struct errtext *reterr) {
+    /* OpenSSL would ask for the password of an encrypted key on the terminal. */
+    _cleanup_(free_key) EVP_PKEY *k = strstr(ca->key, "ENCRYPTED") ? NULL : read_key(ca->key);
+    _cleanup_(free_cert) X509 *x = read_cert(ca->cert);
+    const char *problem = NULL;
+    struct wall ends;
+
+    if (!x || !read_time(X509_get0_notAfter(x), &ends))
+        problem = "the certificate is not in PEM format";
+    else if (!k || !(EVP_PKEY_is_a(k, "EC") || EVP_PKEY_is_a(k, "RSA")))
+        problem = "the key is not an unencrypted EC or RSA key in PEM format";
+    else if (X509_check_private_key(x, k) != 1)
+        problem = "the key does not belong to the certificate";
+    else if (X509_check_ca(x) != 1 || X509_self_signed(x, 0) != 1 || !X509_get0_subject_key_id(x))
+        problem = "the certificate is not a self-signed CA with a subject key identifier";
+    else if (now.ms >= ends.ms)
+        problem = "the certificate has expired";
+    ERR_clear_error();
+    if (problem)
+        errtext_set(reterr, "%s", problem);
+    return problem ? ERR_PROTO : 0;
+}
+
 static void note_host(struct cert_facts *f, const GENERAL_NAME *n) {
     char *out;
     const ASN1_STRING *s = n->type == GEN_DNS ? n->d.dNSName : n->d.iPAddress;

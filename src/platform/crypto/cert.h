@@ -48,6 +48,9 @@ int cert_new_key(char **ret_key) _must_check_;
 /* Creates a self-signed CA certificate that is valid for 30 years. */
 int cert_new_authority(const char *key, const char *name, struct wall now,
                        char **ret_cert) _must_check_;
+/* Checks that a CA from another source can issue certificates at @now. */
+int cert_check_authority(const struct cert_authority *ca, struct wall now,
+                         struct errtext *reterr) _must_check_;
 /* Creates a certificate signing request for @key. */
 int cert_new_request(const char *key, char **ret_request) _must_check_;
 

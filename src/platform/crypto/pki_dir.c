@@ -108,3 +108,26 @@ int pki_dir_make_authority(const char *dir, const char *name, struct wall now,
     r = pki_dir_write(dir, PKI_CA_KEY, key, reterr);
     return r == 0 ? pki_dir_write(dir, PKI_CA_CERT, cert, reterr) : r;
 }
+
+int pki_dir_read_authority(const char *dir, struct wall now, char **ret_cert, char **ret_key,
+                           struct errtext *reterr) {
+    _cleanup_(cert_freep) char *cert = NULL, *key = NULL;
+    struct errtext why = {"one of the files is missing"};
+    int r = pki_dir_read(dir, PKI_CA_CERT, &cert, reterr);
+
+    if (r == 0)
+        r = pki_dir_read(dir, PKI_CA_KEY, &key, reterr);
+    if (r < 0)
+        return r;
+    if (r == PKI_DIR_NONE ||
+        cert_check_authority(&(struct cert_authority){.cert = cert, .key = key}, now, &why) < 0) {
+        errtext_set(reterr,
+                    "cannot use " PKI_CA_CERT " and " PKI_CA_KEY
+                    " in %.200s: %s; \"chronos credentials\" creates a CA in an empty directory",
+                    dir, why.s);
+        return ERR_CONFIG;
+    }
+    *ret_cert = TAKE_PTR(cert);
+    *ret_key = TAKE_PTR(key);
+    return 0;
+}

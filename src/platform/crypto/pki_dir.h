@@ -33,6 +33,10 @@ int pki_dir_write(const char *dir, const char *name, const char *text,
 /* Creates the CA for the cluster @name. Returns 0, or a negative error with *reterr. */
 int pki_dir_make_authority(const char *dir, const char *name, struct wall now,
                            struct errtext *reterr) _must_check_;
+/* Reads and checks a CA that an operator has provided. Release both results with cert_free().
+ * Returns 0, or a negative error with *reterr. */
+int pki_dir_read_authority(const char *dir, struct wall now, char **ret_cert, char **ret_key,
+                           struct errtext *reterr) _must_check_;
 /* Reads this machine's key, and creates it on first use. Returns 0, or a negative error with
  * *reterr. */
 int pki_dir_key(const char *dir, char **ret, struct errtext *reterr) _must_check_;

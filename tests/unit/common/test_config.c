@@ -1,6 +1,7 @@
 /* The configuration: defaults, file, flags, refusals, and printing that parses back. */
 #include "common/config/config.h"
 
+#include "lib/args/args_env.h"
 #include "platform/crypto/join_token.h"
 
 #include <stdarg.h>
@@ -445,6 +446,63 @@ static void test_advertise_peer(void **state) {
     config_done(&c);
 }
 
+static void set_variable(const char *option, const char *value) {
+    char name[ARGS_ENV_NAME_BYTES];
+
+    args_env_name(&config_server_command, option, name);
+    assert_int_equal(value ? setenv(name, value, 1) : unsetenv(name), 0);
+}
+
+/* Goal: flags override variables, which override the file. Each option has its own variable. */
+static void test_variables(void **state) {
+    char path[] = "/tmp/chronos-config-XXXXXX";
+    FILE *f = fdopen(mkstemp(path), "w");
+    char *argv[] = {(char *) "server", (char *) "--node.id=3", (char *) "--worker.labels=c=d"};
+    struct config c;
+    int code = -1;
+
+    (void) state;
+    assert_non_null(f);
+    assert_true(fputs("cluster: {name: file}\nworker: {slots: 5, labels: {x: y}}\n", f) >= 0);
+    assert_int_equal(fclose(f), 0);
+    set_variable("config", path);
+    set_variable("node.id", "2");
+    set_variable("cluster.name", "variable");
+    set_variable("worker.slots", "");
+    set_variable("worker.lease", "20s");
+    set_variable("member", " 2=127.0.0.1:7412,127.0.0.1:7410  3=127.0.0.1:7422");
+    set_variable("worker.labels", "os=Debian 13\nzone=a\n");
+    assert_int_equal(setenv("CHRONOS_SERVER_DIE_WITH_PARENT", "true", 1), 0);
+
+    assert_int_equal(config_load(&c, 1, argv, &code), 0);
+    assert_int_equal(c.node.id, 2);
+    assert_string_equal(c.cluster.name, "variable");
+    assert_int_equal(c.worker.slots, 5);
+    assert_int_equal(c.worker.lost_after_ms, 20000);
+    assert_int_equal(c.cluster.members_count, 2);
+    assert_string_equal(c.node.listen, "127.0.0.1:7410");
+    assert_int_equal(c.worker.labels_count, 2);
+    assert_string_equal(c.worker.labels[0].value, "Debian 13");
+    assert_true(c.die_with_parent);
+    config_done(&c);
+
+    assert_int_equal(config_load(&c, 3, argv, &code), 0);
+    assert_int_equal(c.node.id, 3);
+    assert_int_equal(c.worker.labels_count, 1);
+    assert_string_equal(c.worker.labels[0].key, "c");
+    config_done(&c);
+
+    assert_int_equal(remove(path), 0);
+    for (size_t i = 0; i < config_options_count; i++)
+        set_variable(config_options[i].name, NULL);
+    for (size_t i = 0; i < config_options_count; i++) {
+        assert_null(args_env_value(&config_server_command, config_options[i].name));
+        set_variable(config_options[i].name, "x");
+    }
+    for (size_t i = 0; i < config_options_count; i++)
+        set_variable(config_options[i].name, NULL);
+}
+
 /* Goal: only even sizes are warned about, with the numbers that say why. */
 static void test_even_sizes(void **state) {
     char text[512];
@@ -466,6 +524,7 @@ int main(void) {
         cmocka_unit_test(test_insecure_bind),
         cmocka_unit_test(test_flags),
         cmocka_unit_test(test_certificate_with_tokens),
+        cmocka_unit_test(test_variables),
         cmocka_unit_test(test_even_sizes),
         cmocka_unit_test(test_join),
         cmocka_unit_test(test_advertise_peer),

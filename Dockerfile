@@ -1,0 +1,43 @@
+# The Chronos image. `docker build -t chronos .` takes Debian from a registry, and `make image` builds the
+# base image itself. docs/operations/containers.md describes how to use the image.
+ARG BASE=docker.io/library/debian:13-slim
+
+FROM $BASE AS build
+WORKDIR /src
+COPY packages.txt ./
+COPY tools/packages.sh tools/
+RUN apt-get update -q && tools/packages.sh build optional
+COPY . .
+# The optional secret "ca" holds additional CAs for npm, for a build behind a proxy. A normal build continues
+# without the dashboard if npm fails, so npm runs separately here.
+RUN --mount=type=secret,id=ca \
+    if [ -f /run/secrets/ca ]; then export NODE_EXTRA_CA_CERTS=/run/secrets/ca; fi && web/packages.sh
+RUN --mount=type=cache,target=/root/.cache/ccache make && strip build/release/chronos
+# Lists the packages of the libraries that the program links directly.
+RUN objdump -p build/release/chronos | awk '$1 == "NEEDED" {print "*/" $2}' | xargs dpkg-query -S | \
+    cut -d : -f 1 | sort -u >/libraries
+
+FROM $BASE
+COPY --from=build /libraries /tmp/
+RUN apt-get update -q && \
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends \
+        ca-certificates curl tini tzdata $(cat /tmp/libraries) && \
+    rm -rf /tmp/libraries /var/lib/apt/lists/* /var/cache/apt/* && \
+    groupadd --gid 7400 chronos && \
+    useradd --uid 7400 --gid chronos --home-dir /data --no-create-home chronos && \
+    install -d -o chronos -g chronos /data /etc/chronos/credentials
+COPY --from=build /src/build/release/chronos /usr/local/bin/
+COPY packaging/container/entrypoint.sh /usr/local/bin/chronos-entrypoint
+COPY packaging/container/single-node.yaml /etc/chronos/
+COPY LICENSE packaging/debian/copyright /usr/share/doc/chronos/
+
+LABEL org.opencontainers.image.title=Chronos \
+      org.opencontainers.image.description="A distributed job scheduler" \
+      org.opencontainers.image.licenses=Apache-2.0
+USER 7400:7400
+# The default data directories are relative to this directory, and commands find a running node there.
+WORKDIR /data
+VOLUME /data
+EXPOSE 7400 7402
+ENTRYPOINT ["tini", "--", "chronos-entrypoint"]
+CMD []

@@ -1,0 +1,134 @@
+#!/usr/bin/python3
+"""The container image that `make image` has built.
+
+Goal: the commands of docs/operations/containers.md work, for one container and for the Compose file.
+Method: Podman and docker-compose, as root, in a network namespace of this test, so that the published
+ports and the firewall rules do not affect the host. CONTAINERS_CONF selects Podman's options.
+"""
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system/lib"))
+
+import checks  # noqa: E402
+
+if os.geteuid() != 0:
+    checks.skip_script("only root can run Podman in a private network namespace")
+if "CHRONOS_TEST_IMAGE" not in os.environ:
+    os.environ["CHRONOS_TEST_IMAGE"] = "yes"
+    checks.restart_in_namespaces("--net")
+
+import processes  # noqa: E402
+from cluster import ROOT, temporary_directory  # noqa: E402
+
+VERSION = re.search(r"project\(chronos VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text(encoding="utf-8"))[1]
+IMAGE = f"chronos:{VERSION}"
+NAME = f"chronos-test-{os.getpid()}"
+WORK = temporary_directory()
+
+
+def run(*argv):
+    code, out, err = processes.run(list(argv), seconds=120)
+    return out.strip() if code == 0 else f"FAILED ({code}): {out}{err}"
+
+
+def get(port, path, ca, token=""):
+    """Returns the status and the body. The certificate must be valid for localhost."""
+    pathlib.Path(WORK, "ca.crt").write_text(ca + "\n", encoding="utf-8")
+    body, _, status = run("curl", "-sS", "-4", "--compressed", "--noproxy", "*", "--cacert", f"{WORK}/ca.crt", "-m", "5",
+                          "-w", "\n%{http_code}", *(["-H", f"Authorization: Bearer {token}"] if token else []),
+                          f"https://localhost:{port}{path}").rpartition("\n")
+    return status, body
+
+
+def start_single(*options):
+    return run("podman", "run", "-d", "--name", NAME, "-p", "7400:7400", "-v", f"{NAME}:/data", *options, IMAGE)
+
+
+def inside(*argv):
+    return run("podman", "exec", NAME, *argv)
+
+
+def test_single(c):
+    try:
+        started = start_single("-e", "CHRONOS_SERVER_WORKER_SLOTS=3")
+        c.require("the container starts", "FAILED" not in started, started)
+        hint = checks.wait_for(lambda: re.search(r"podman exec \S+ cat \S+", run("podman", "logs", NAME)), 20)
+        c.require("it prints how to log in", hint)
+        c.require("that command prints a token",
+                  checks.wait_for(lambda: run(*hint[0].split()).startswith("chr_"), 20, 0.5))
+        token, ca = run(*hint[0].split()), inside("cat", "chronos-data/pki/ca.crt")
+        c.check("the log does not contain the token", token not in "".join(processes.run(["podman", "logs", NAME])[1:]))
+        status, page = get(7400, "/", ca)
+        c.check("the dashboard is served", status == "200" and "app.js" in page, page)
+        c.equal("the API requires the token", [get(7400, "/v1/jobs", ca, t)[0] for t in ("", token)], ["401", "200"])
+        c.check("a job runs, and not as root",
+                "uid=7400" in inside("chronos", "job", "submit", "--follow", "--", "id"))
+        c.check("a variable sets the worker's slots", "0/3" in inside("chronos", "worker", "list"))
+        created = inside("chronos", "schedule", "create", "nightly", "--cron", "0 3 * * *", "--timezone",
+                         "Europe/Berlin", "--", "true")
+        c.check("time zones are installed", "FAILED" not in created, created)
+        inside("chronos", "job", "submit", "--", "sleep", "600")
+        run("podman", "stop", NAME)
+        c.equal("it stops cleanly with a running job", run("podman", "inspect", "-f", "{{.State.ExitCode}}", NAME), "0")
+        run("podman", "rm", NAME)
+        start_single("--read-only", "--cap-drop=all", "--security-opt=no-new-privileges")
+        c.check("a new container keeps the data, the CA and the token",
+                checks.wait_for(lambda: "nightly" in get(7400, "/v1/schedules", ca, token)[1], 20, 0.5))
+        c.check("jobs run with a read-only root and no capabilities",
+                "Completed" in inside("sh", "-c", "chronos job submit --follow -- true 2>&1"))
+    finally:
+        if c.failed:
+            print("".join(processes.run(["podman", "logs", NAME])[1:]))
+        run("podman", "rm", "-f", "-t", "0", NAME)
+        run("podman", "volume", "rm", NAME)
+
+
+def test_compose(c):
+    service = processes.start(["podman", "system", "service", "--time=0", f"unix://{WORK}/podman.sock"])
+    os.environ.update(DOCKER_HOST=f"unix://{WORK}/podman.sock", COMPOSE_PROJECT_NAME=NAME,
+                      COMPOSE_FILE=str(ROOT / "packaging/container/compose.yaml"))
+    checks.wait_for(lambda: os.path.exists(f"{WORK}/podman.sock"), 20)
+
+    def on(node, *argv):
+        return run("docker-compose", "exec", "-T", node, *argv)
+
+    def has_three_voters():
+        status = on("node2", "chronos", "status", "-o", "json")
+        return "FAILED" not in status and [n.get("is_alive") for n in json.loads(status)["nodes"]] == [True] * 3
+
+    def runs_job(node):
+        return "it runs" in on(node, "chronos", "job", "submit", "--follow", "--", "echo", "it runs")
+
+    try:
+        started = run("docker-compose", "up", "-d")
+        c.require("the services start", "FAILED" not in started, started)
+        c.require("three nodes form a cluster", checks.wait_for(has_three_voters, 30, 0.5))
+        token, ca = (on("node1", "cat", f"/etc/chronos/credentials/{name}") for name in ("admin-token", "ca.crt"))
+        c.equal("each published port requires the token",
+                [get(port, "/v1/jobs", ca, t)[0] for port in (7400, 7410, 7420) for t in ("", token)],
+                ["401", "200"] * 3)
+        c.equal("the worker has only its own credentials", on("worker", "ls", "/etc/chronos/credentials").split(),
+                ["ca.crt", "worker-token"])
+        c.check("a job runs", runs_job("node1"))
+        run("docker-compose", "stop", "node1")
+        c.check("a job runs while a node is stopped", runs_job("node3"))
+        run("docker-compose", "down")
+        run("docker-compose", "up", "-d")
+        c.require("new containers resume the cluster", checks.wait_for(has_three_voters, 30, 0.5))
+        c.check("with the same token and jobs", "it runs" in get(7400, "/v1/jobs", ca, token)[1])
+        c.check("and run jobs", runs_job("node1"))
+    finally:
+        if c.failed:
+            print(run("docker-compose", "logs", "--tail", "15"))
+        run("docker-compose", "down", "--volumes")
+        service.terminate()
+
+
+if __name__ == "__main__":
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    checks.run(test_single, test_compose)
