@@ -17,7 +17,9 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
+#define STALL_MS_MAX 5000
 #define FLUSH_BYTES (1024UL * 1024) /* what a flush writes beside the records */
 #define HEALED_BYTES                                                                               \
     (64UL * 1024 * 1024) /* what waits in memory, twice: the next start writes it */
@@ -157,9 +159,31 @@ static uint64_t property(const struct store *s, const char *name) {
     return rocksdb_property_int(s->db, name, &value) == 0 ? value : 0;
 }
 
-static int store_write(struct kv_rocks *k, struct store *s, const struct kv_op *ops, size_t n) {
-    char *err = NULL;
+/* Writes @batch, and waits while RocksDB stalls writes. The waiting is done here, because RocksDB 9
+ * would keep waiting after the disk has filled up instead of returning the error. */
+static int write_batch(struct kv_rocks *k, struct store *s, rocksdb_writebatch_t *batch) {
+    for (unsigned waited_ms = 0;; waited_ms++) {
+        char *err = NULL;
 
+        rocksdb_write(s->db, k->config.write_now, batch, &err);
+        if (!err || !rocks_is_stall(err))
+            return err ? fail_write(k, err) : 0;
+        rocksdb_free(err);
+        err = NULL;
+        if (property(s, "rocksdb.is-write-stopped") == 0) { /* only slowed down */
+            rocksdb_write(s->db, k->config.write, batch, &err);
+            return err ? fail_write(k, err) : 0;
+        }
+        /* A failed flush is reported by the next attempt, but a compaction without space is not. */
+        if (waited_ms >= STALL_MS_MAX && property(s, "rocksdb.background-errors") > 0) {
+            set_last_error(k, "writes are stopped, because compaction lacks disk space");
+            return -ENOSPC;
+        }
+        (void) usleep(1000);
+    }
+}
+
+static int store_write(struct kv_rocks *k, struct store *s, const struct kv_op *ops, size_t n) {
     ASSERT(ops || n == 0);
     if (k->dir.read_only)
         return -EROFS;
@@ -173,8 +197,16 @@ static int store_write(struct kv_rocks *k, struct store *s, const struct kv_op *
             rocksdb_writebatch_put(s->batch, (const char *) o->key.data, o->key.len,
                                    (const char *) o->value.data, o->value.len);
     }
-    rocksdb_write(s->db, k->config.write, s->batch, &err);
-    return err ? fail_write(k, err) : 0;
+    return write_batch(k, s, s->batch);
+}
+
+/* Returns the error that keeps the store from accepting writes, or 0. An empty batch reports it. */
+static int check_writable(struct kv_rocks *k, struct store *s) {
+    rocksdb_writebatch_t *empty = rocksdb_writebatch_create();
+    int r = write_batch(k, s, empty);
+
+    rocksdb_writebatch_destroy(empty);
+    return r;
 }
 
 /* One column family, its memtables flushed in order: covers every write before the call. Not begun
@@ -182,6 +214,7 @@ static int store_write(struct kv_rocks *k, struct store *s, const struct kv_op *
 static int store_flush(struct kv_rocks *k, struct store *s) {
     uint64_t bytes = property(s, "rocksdb.cur-size-all-mem-tables") + FLUSH_BYTES;
     char *err = NULL;
+    int r;
 
     if (k->dir.read_only)
         return -EROFS;
@@ -189,6 +222,11 @@ static int store_flush(struct kv_rocks *k, struct store *s) {
         set_last_error(k, "the disk quota is exceeded");
         return -EDQUOT;
     }
+    /* Do not request a flush while RocksDB recovers from a full disk. With RocksDB 9, the recovery
+     * would never finish, and closing the store would block. */
+    r = check_writable(k, s);
+    if (r < 0)
+        return r;
     rocksdb_flush(s->db, k->config.flush, &err);
     return err ? fail_write(k, err) : 0;
 }

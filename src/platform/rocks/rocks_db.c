@@ -55,6 +55,10 @@ int rocks_error_of(const char *text) {
     return -EIO;
 }
 
+bool rocks_is_stall(const char *text) {
+    return strncmp(text, "Result incomplete", 17) == 0 && strstr(text, "Write stall");
+}
+
 static void set_table_options(rocksdb_options_t *o, rocksdb_cache_t *cache) {
     rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
 
@@ -172,6 +176,9 @@ int rocks_config_init(struct rocks_config *c, struct errtext *reterr) {
     rocksdb_readoptions_set_fill_cache(c->scan, 0); /* a long scan must not empty the cache */
     c->write = rocksdb_writeoptions_create();
     rocksdb_writeoptions_disable_WAL(c->write, 1);
+    c->write_now = rocksdb_writeoptions_create();
+    rocksdb_writeoptions_disable_WAL(c->write_now, 1);
+    rocksdb_writeoptions_set_no_slowdown(c->write_now, 1);
     c->flush = rocksdb_flushoptions_create();
     rocksdb_flushoptions_set_wait(c->flush, 1);
     return r;
@@ -182,6 +189,8 @@ void rocks_config_done(struct rocks_config *c) {
         rocksdb_flushoptions_destroy(c->flush);
     if (c->write)
         rocksdb_writeoptions_destroy(c->write);
+    if (c->write_now)
+        rocksdb_writeoptions_destroy(c->write_now);
     if (c->scan)
         rocksdb_readoptions_destroy(c->scan);
     if (c->read)

@@ -16,6 +16,7 @@ struct rocks_config {
     rocksdb_readoptions_t *read; /* single keys: fills the cache */
     rocksdb_readoptions_t *scan; /* iterators: do not */
     rocksdb_writeoptions_t *write;
+    rocksdb_writeoptions_t *write_now; /* fails instead of waiting; see rocks_is_stall() */
     rocksdb_flushoptions_t *flush;
 };
 
@@ -45,3 +46,5 @@ void rocks_config_empty_cache(struct rocks_config *c);
 
 /* The number for one of RocksDB's error texts; -EIO when it says nothing more. */
 int rocks_error_of(const char *text);
+/* Returns true if a write with write_now failed only because it would have had to wait. */
+bool rocks_is_stall(const char *text);
