@@ -87,9 +87,10 @@ compare_simulators() {
     local expected page
 
     make --no-print-directory sim
-    expected=$(build/release/chronos-sim --seeds 1-20 --stats)
+    expected=$(build/release/chronos-sim --seeds 1-20 --stats | grep -v events/s)
     for page in 4096 65536; do
-        diff <(echo "$expected") <(qemu-aarch64-static -p "$page" build/arm64/chronos-sim --seeds 1-20 --stats)
+        diff <(echo "$expected") \
+            <(qemu-aarch64-static -p "$page" build/arm64/chronos-sim --seeds 1-20 --stats | grep -v events/s)
         echo "ok: with pages of $page bytes, the simulator gives the same results as on this machine"
     done
 }

@@ -477,12 +477,15 @@ static void act(struct world *w) {
         bad_request(w, n);
     else if (dice < 70)
         transfer(w, n);
-    else if (dice < 78)
-        drain(w, n, draw_member(w, &c, 0), "", rng_chance(&w->rng, 600));
-    else if (dice < 84)
-        drain(w, n, 0, w->workers[rng_below(&w->rng, w->workers_count)].id,
-              rng_chance(&w->rng, 600));
-    else if (dice < 92)
+    else if (dice < 84) {
+        /* Drawn first, because the order in which arguments are evaluated differs on arm64. */
+        bool on = rng_chance(&w->rng, 600);
+
+        if (dice < 78)
+            drain(w, n, draw_member(w, &c, 0), "", on);
+        else
+            drain(w, n, 0, w->workers[rng_below(&w->rng, w->workers_count)].id, on);
+    } else if (dice < 92)
         move(w);
     else
         wipe(w, &c, &w->nodes[rng_below(&w->rng, w->nodes_count)]);
