@@ -68,9 +68,10 @@ outside() {
 # Prints the id of the host's init process.
 init_of() {
     local pid child
-    pid=$(pid_of "$state/$1/pid") || return 1
-    for child in $(pgrep -P "$pid"); do pgrep -x -P "$child" systemd && return; done
-    return 1
+    ! pid_of "$state/$1/init.pid" || return 0
+    pid=$(pid_of "$state/$1/pid") && child=$(pgrep -n -P "$pid") && pid=$(pgrep -x -P "$child" systemd) || return 1
+    save_pid "$pid" "$state/$1/init.pid"
+    echo "$pid"
 }
 
 init() {

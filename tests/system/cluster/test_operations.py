@@ -99,6 +99,18 @@ class World(Servers):
             lambda: any(x["id"] == name and x["state"] == "live" for x in self.status(1)["workers"]), 40, 0.2),
             self.log(host)[-1500:])
 
+    def lose_for_good(self, c, host):
+        """Loses the host while it runs a job without a time limit, and waits until the cluster notices."""
+        def worker():
+            return next((x for x in self.status(1)["workers"] if x["id"] == f"worker-server{host}"),
+                        {"state": "live", "running": 0})  # The status fails during an election.
+
+        self.wait_for_worker(c, host)
+        self.run(1, f"chronos job submit --no-timeout --host worker-server{host} -- sleep 600")
+        c.require("a job runs there", checks.wait_for(lambda: worker()["running"], 10), worker())
+        self.lose(host)
+        c.require("the cluster notices", checks.wait_for(lambda: worker()["state"] != "live", 30, 0.2), worker())
+
     def run_job(self, c, host, user):
         """Checks that the host's worker runs a job as the user."""
         self.wait_for_worker(c, host)
@@ -162,8 +174,7 @@ def test_new_machine(c, w):
 def test_same_address(c, w):
     w.start_over()
     w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
-    w.wait_for_worker(c, 3)
-    w.lose(3)
+    w.lose_for_good(c, 3)
     w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 3])
     c.equal("the new node has a new id", [n["id"] for n in w.status(1)["nodes"]], [1, 2, 4])
     code, out, err = w.run(1, "chronos job submit --follow --host worker-server3 -- hostname")
@@ -173,7 +184,7 @@ def test_same_address(c, w):
 def test_failures(c, w):
     w.start_over()
     w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
-    w.lose(3)
+    w.lose_for_good(c, 3)
     w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 6], instead={3: 6})
     w.procedure(c, MEMBERSHIP, "Replacing a node on the same machine", [1, 2, 6])
     c.equal("the new nodes have new ids", [n["id"] for n in w.status(1)["nodes"]], [1, 4, 5])
