@@ -106,10 +106,10 @@ class World(Servers):
                         {"state": "live", "running": 0})  # The status fails during an election.
 
         self.wait_for_worker(c, host)
-        self.run(1, f"chronos job submit --no-timeout --host worker-server{host} -- sleep 600")
+        self.run(1, f"chronos job submit --no-timeout --max-attempts 1 --host worker-server{host} -- sleep 600")
         c.require("a job runs there", checks.wait_for(lambda: worker()["running"], 10), worker())
         self.lose(host)
-        c.require("the cluster notices", checks.wait_for(lambda: worker()["state"] != "live", 30, 0.2), worker())
+        c.require("the cluster notices", checks.wait_for(lambda: worker()["state"] == "unreachable", 30, 0.2), worker())
 
     def run_job(self, c, host, user):
         """Checks that the host's worker runs a job as the user."""
@@ -168,7 +168,7 @@ def test_new_machine(c, w):
     w.start_over()
     w.jobs = in_backup
     w.procedure(c, BACKUP, "Restoring on a new machine", [1], new_cluster=True)
-    c.check("it has an admin token", w.run(1, "test -s /var/lib/chronos/admin-token")[0] == 0)
+    c.check("it has an admin token", checks.wait_for((w.data(1) / "admin-token").exists, 5))
 
 
 def test_same_address(c, w):
