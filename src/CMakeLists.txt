@@ -32,22 +32,28 @@ endif()
 # Each attempt has a keeper, a program of its own: small, quick to start, and brought along inside
 # `chronos`. Sanitizers need the shared C library.
 file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
-add_executable(chronos-keeper main/chronos_keeper.c ${keeper_sources} platform/os/clock.c platform/os/files.c
+add_library(keeper_objects OBJECT ${keeper_sources} platform/os/clock.c platform/os/files.c
   platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
   base/array.c base/defs.c base/err.c lib/domain/lease.c)
-set_target_properties(chronos-keeper PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
-target_link_libraries(chronos-keeper PRIVATE chronos_warnings chronos_options)
-target_include_directories(chronos-keeper SYSTEM PRIVATE ${CMAKE_BINARY_DIR}/proto) # generated constants only
-add_dependencies(chronos-keeper chronos_proto)
-target_compile_options(chronos-keeper PRIVATE -ffunction-sections)
-target_link_options(chronos-keeper PRIVATE -Wl,--gc-sections)
+target_link_libraries(keeper_objects PUBLIC chronos_warnings chronos_options)
+target_include_directories(keeper_objects SYSTEM PUBLIC ${CMAKE_BINARY_DIR}/proto) # generated constants only
+add_dependencies(keeper_objects chronos_proto)
+target_compile_options(keeper_objects PRIVATE -ffunction-sections)
+target_link_options(keeper_objects INTERFACE -Wl,--gc-sections)
+add_executable(chronos-keeper main/chronos_keeper.c)
+target_link_libraries(chronos-keeper PRIVATE keeper_objects)
+# A static program cannot load PAM modules, so jobs that need them get a second keeper.
+add_executable(chronos-keeper-pam main/chronos_keeper_pam.c platform/pam/pam_session.c)
+target_link_libraries(chronos-keeper-pam PRIVATE keeper_objects PkgConfig::PAM)
+set_target_properties(chronos-keeper chronos-keeper-pam PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)
   target_link_options(chronos-keeper PRIVATE -static -s)
+  target_link_options(chronos-keeper-pam PRIVATE -s)
 endif()
 set_source_files_properties(worker/keeper_image.c PROPERTIES
   COMPILE_DEFINITIONS KEEPER_IMAGE_FILE="$<TARGET_FILE:chronos-keeper>"
-  OBJECT_DEPENDS ${CMAKE_BINARY_DIR}/chronos-keeper)
-add_dependencies(chronos_worker chronos-keeper)
+  OBJECT_DEPENDS "${CMAKE_BINARY_DIR}/chronos-keeper;${CMAKE_BINARY_DIR}/chronos-keeper-pam")
+add_dependencies(chronos_worker chronos-keeper chronos-keeper-pam)
 
 # Only those that tell it: another version compiles nothing else anew.
 set_source_files_properties(core/node/replica.c worker/worker_session.c cli/cmd_version.c cli/manual.c

@@ -46,6 +46,10 @@ static inline struct slice slice_of_text(const char *text) {
     return slice_of(text, strlen(text));
 }
 
+static inline bool slice_equal(struct slice a, struct slice b) {
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
 static inline bool slice_is(struct slice s, const char *text) {
     return s.len == strlen(text) && (s.len == 0 || memcmp(s.data, text, s.len) == 0);
 }

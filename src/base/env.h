@@ -105,6 +105,7 @@ struct env_sender {
     /* 0: @done is called once, later, unless the host ends before. -ENOMEM, -errno. */
     int (*send)(void *ctx, const struct env_message *m, env_sent_fn done, void *arg);
     void *ctx;
+    bool has_mail_server;
 };
 
 struct env {

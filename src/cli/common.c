@@ -18,6 +18,7 @@
 #include <string.h>
 #include <sys/random.h>
 #include <time.h>
+#include <unistd.h>
 
 #define PATH_BYTES 128
 
@@ -227,4 +228,19 @@ int64_t cli_now_ms(void) {
 
     (void) clock_gettime(CLOCK_REALTIME, &ts);
     return (int64_t) ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
+}
+
+bool cli_confirm(const char *command, const char *flag) {
+    char line[16];
+
+    (void) fflush(stdout);
+    if (!isatty(STDIN_FILENO)) {
+        cli_error("%s: nothing was changed; add %s to confirm", command, flag);
+        return false;
+    }
+    fputs("Type yes to continue: ", stderr);
+    if (fgets(line, sizeof(line), stdin) && strcmp(line, "yes\n") == 0)
+        return true;
+    cli_error("%s: nothing was changed", command);
+    return false;
 }

@@ -67,6 +67,10 @@ int cli_error(const char *fmt, ...) _printf_(1, 2);
 /* Out of memory or a full disk behind standard output; returns EXIT_CODE_FAILED. */
 int cli_fail_errno(int err) _must_check_;
 
+/* Asks the user to type "yes". Without a terminal, it advises the option @flag instead. Returns
+ * false after printing that @command changed nothing. */
+bool cli_confirm(const char *command, const char *flag);
+
 /* Where sentences for people go: to standard error when standard output is JSON. */
 static inline FILE *cli_prose(uint32_t output) {
     return output == CLI_JSON ? stderr : stdout;

@@ -7,10 +7,11 @@
 
 #include <string.h>
 
-static const char *const keys[] = {"notify_to", "notify_when", "notify_after", "notify_remind"};
+static const char *const keys[] = {"notify_to", "notify_when", "notify_after", "notify_remind",
+                                   "notify_output_to"};
 
 bool notify_options_given(const struct notify_options *o) {
-    return o->to.count > 0 || o->when.count > 0 || o->after || o->remind;
+    return o->to.count > 0 || o->when.count > 0 || o->after || o->remind || o->output_to.count > 0;
 }
 
 /* Replaces the field of @s that keys[@i] names with @values. Does nothing if @count is 0. Returns 0
@@ -25,7 +26,7 @@ static int take(const char *prefix, size_t i, char *const *values, size_t count,
     for (size_t k = 0; k < count; k++)
         if (strcmp(values[k], "inherit") != 0 &&
             schedule_field_set(f, &s->base, values[k], arena, &why) != 0)
-            return cli_usage("--%s%s: %s", prefix, keys[i] + strlen("notify_"), why.s);
+            return cli_usage("--%s%s: %s", prefix, f->flag.name + strlen("notify-"), why.s);
     return 0;
 }
 
@@ -56,12 +57,16 @@ int notify_options_take(const struct notify_options *o, const char *prefix, stru
         r = take(prefix, 2, &after, after != NULL, &s, arena);
     if (r == 0)
         r = take(prefix, 3, &remind, remind != NULL, &s, arena);
+    if (r == 0)
+        r = take(prefix, 4, (char *const *) (uintptr_t) o->output_to.items, o->output_to.count, &s,
+                 arena);
     *rule = s.notify;
     return r;
 }
 
 void notify_options_print(int columns, const Chronos__V1__NotifyRule *rule) {
-    static const char *const labels[] = {"notify", "events", "after failures", "remind every"};
+    static const char *const labels[] = {"notify", "events", "after failures", "remind every",
+                                         "output to"};
     Chronos__V1__ScheduleSpec s = CHRONOS__V1__SCHEDULE_SPEC__INIT;
 
     /* The cast is safe because the rule is only read. */

@@ -9,7 +9,7 @@
 #include "chronos/v1/notify.pb-c.h"
 
 struct notify_options {
-    struct arg_list to, when;
+    struct arg_list to, when, output_to;
     const char *after, *remind; /* NULL = not given */
 };
 
@@ -26,7 +26,10 @@ struct notify_options {
      (at) + offsetof(struct notify_options, after), 0, 0},                                         \
     {prefix "remind", 0, ARG_STRING, "TIME",                                                       \
      "repeat the notification at this interval while failing, none, or inherit", NULL, NULL,       \
-     (at) + offsetof(struct notify_options, remind), 0, 0}
+     (at) + offsetof(struct notify_options, remind), 0, 0},                                        \
+    {prefix "output-to", 0, ARG_LIST, "NOTIFIER",                                                  \
+     "notifier for the output of every job that prints something, none, or inherit", NULL, NULL,   \
+     (at) + offsetof(struct notify_options, output_to), 0, 0}
 /* clang-format on */
 
 bool notify_options_given(const struct notify_options *o);

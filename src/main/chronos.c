@@ -96,6 +96,7 @@ static int dispatch(int argc, char **argv) {
                                                   &cmd_dev,
                                                   &cmd_setup,
                                                   &cmd_credentials,
+                                                  &cmd_migrate_cron,
                                                   &cmd_status,
                                                   &cmd_job,
                                                   &cmd_schedule,

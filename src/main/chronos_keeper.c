@@ -2,5 +2,5 @@
 #include "worker/keeper/keeper.h"
 
 int main(int argc, char **argv) {
-    return keeper_run(argc, argv);
+    return keeper_run(argc, argv, /* pam= */ NULL);
 }

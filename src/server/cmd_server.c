@@ -9,13 +9,13 @@
 #include "base/exit_code.h"
 #include "server/server_internal.h"
 #include "platform/os/clock.h"
+#include "platform/process/spawn.h"
 
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -172,7 +172,6 @@ static int run(struct server *s) {
 }
 
 int cmd_server(int argc, char **argv) {
-    struct rlimit no_core = {0, 0};
     struct server *s = calloc(1, sizeof(*s));
     int code = EXIT_FAILURE;
 
@@ -187,7 +186,7 @@ int cmd_server(int argc, char **argv) {
     (void) signal(SIGPIPE, SIG_IGN);
     (void) signal(SIGXFSZ, SIG_IGN); /* a limit on files is an error with words, no sudden death */
     (void) umask(077);
-    (void) setrlimit(RLIMIT_CORE, &no_core);
+    spawn_disable_own_core_dumps();
     if (config_load(&s->config, argc, argv, &code) == 0)
         code = run(s);
     config_done(&s->config);

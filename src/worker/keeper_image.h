@@ -1,11 +1,7 @@
-/* The keeper executable, embedded at build time so that `chronos` remains a single file. */
+/* The keeper executables, embedded at build time so that `chronos` remains a single file. */
 #pragma once
 
-#include <stddef.h>
-#include <stdint.h>
+#include "base/bytes.h"
 
-extern const unsigned char keeper_image[], keeper_image_end[];
-
-static inline size_t keeper_image_bytes(void) {
-    return (uintptr_t) keeper_image_end - (uintptr_t) keeper_image;
-}
+/* Returns the statically linked keeper or, if @pam is true, the one that can open PAM sessions. */
+struct slice keeper_image(bool pam);

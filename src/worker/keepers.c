@@ -2,6 +2,7 @@
 
 #include "worker/keeper_image.h"
 #include "platform/os/files.h"
+#include "platform/pam/pam_session.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -19,8 +20,7 @@
 #ifndef MFD_EXEC
 #define MFD_EXEC 0x0010U
 #endif
-#define PROGRAM "keeper"
-#define PROGRAM_NEW "keeper.new"
+#define FILE_NEW "keeper.new"
 /* Descriptors to be passed to a keeper are first moved to this number or higher. Otherwise one
  * dup2() in the child could overwrite the source of another. */
 #define HIGH_FD 16
@@ -38,24 +38,18 @@ static int move_up(int *fd) {
     return 0;
 }
 
-/* Writes the keeper executable to the data directory. It is replaced by a rename, so running
- * keepers keep the old file. Returns 0 or -errno. */
-static int write_program(int data_fd) {
-    int fd =
-        openat(data_fd, PROGRAM_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0700);
-    int r = fd < 0 ? -errno : files_write_all(fd, keeper_image, keeper_image_bytes());
+/* Writes a file in the data directory. It is replaced by a rename, so running keepers keep the old
+ * file. Returns 0 or -errno. */
+static int write_file(int data_fd, const char *name, struct slice content, mode_t mode) {
+    int fd = openat(data_fd, FILE_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, mode);
+    int r = fd < 0 ? -errno : files_write_all(fd, content.data, content.len);
 
     if (fd >= 0)
         (void) close(fd);
-    if (r == 0 && renameat(data_fd, PROGRAM_NEW, data_fd, PROGRAM) < 0)
-        r = -errno;
-    /* This fails on a file system that is mounted noexec. */
-    if (r == 0 && faccessat(data_fd, PROGRAM, X_OK, AT_EACCESS) < 0)
-        r = -errno;
-    return r;
+    return r == 0 && renameat(data_fd, FILE_NEW, data_fd, name) < 0 ? -errno : r;
 }
 
-static int write_memory(struct keepers *k) {
+static int write_memory(struct keeper_program *k, struct slice image) {
     char path[40];
     int fd = memfd_create(KEEPER_NAME, MFD_CLOEXEC | MFD_EXEC), r;
 
@@ -63,7 +57,7 @@ static int write_memory(struct keepers *k) {
         fd = memfd_create(KEEPER_NAME, MFD_CLOEXEC);
     if (fd < 0)
         return -errno;
-    r = files_write_all(fd, keeper_image, keeper_image_bytes());
+    r = files_write_all(fd, image.data, image.len);
     /* A file that is open for writing cannot be executed. */
     (void) snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
     k->image_fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -72,32 +66,50 @@ static int write_memory(struct keepers *k) {
     (void) close(fd);
     if (r == 0)
         r = move_up(&k->image_fd);
-    (void) snprintf(k->program, sizeof(k->program), "/proc/self/fd/%d", k->image_fd);
+    (void) snprintf(k->path, sizeof(k->path), "/proc/self/fd/%d", k->image_fd);
     return r;
+}
+
+static int install(struct keeper_program *p, int data_fd, const char *path, bool pam) {
+    const char *name = pam ? "keeper-pam" : "keeper";
+
+    /* The access check fails on a file system that is mounted noexec. */
+    if (write_file(data_fd, name, keeper_image(pam), 0700) == 0 &&
+        faccessat(data_fd, name, X_OK, AT_EACCESS) == 0 &&
+        snprintf(p->path, sizeof(p->path), "%s/%s", path, name) < (int) sizeof(p->path))
+        return 0;
+    return write_memory(p, keeper_image(pam));
 }
 
 int keepers_open(struct keepers *k, int data_fd, const char *path, const char *instance) {
     int r;
 
-    *k = (struct keepers){.data_fd = -1, .image_fd = -1, .instance = instance};
+    *k = (struct keepers){
+        .data_fd = -1, .plain.image_fd = -1, .pam.image_fd = -1, .instance = instance};
     k->data_fd = fcntl(data_fd, F_DUPFD_CLOEXEC, HIGH_FD);
     if (k->data_fd < 0)
         return -errno;
     if (mkdirat(data_fd, KEEPER_SOCKETS, 0700) < 0 && errno != EEXIST)
         return -errno;
-    r = write_program(data_fd);
-    if (r == 0 &&
-        snprintf(k->program, sizeof(k->program), "%s/" PROGRAM, path) >= (int) sizeof(k->program))
-        r = -ENAMETOOLONG;
-    return r == 0 ? 0 : write_memory(k);
+    r = install(&k->plain, data_fd, path, /* pam= */ false);
+    if (r < 0 || geteuid() != 0)
+        return r;
+    /* A full disk must not keep the worker from starting. A job that needs this file then fails
+     * with PAM's error message. */
+    (void) mkdirat(data_fd, KEEPER_PAM, 0700);
+    (void) write_file(data_fd, KEEPER_PAM "/" PAM_SESSION_SERVICE,
+                      slice_of_text(PAM_SESSION_FALLBACK), 0600);
+    return install(&k->pam, data_fd, path, /* pam= */ true);
 }
 
 void keepers_close(struct keepers *k) {
-    if (k->data_fd >= 0)
-        (void) close(k->data_fd);
-    if (k->image_fd >= 0)
-        (void) close(k->image_fd);
-    k->data_fd = k->image_fd = -1;
+    int *const fds[] = {&k->data_fd, &k->plain.image_fd, &k->pam.image_fd};
+
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
+        if (*fds[i] >= 0)
+            (void) close(*fds[i]);
+        *fds[i] = -1;
+    }
 }
 
 /* --- starting a keeper --- */
@@ -126,7 +138,7 @@ static int add_attributes(posix_spawnattr_t *a) {
                                             POSIX_SPAWN_SETSIGDEF);
 }
 
-static int run(const struct keepers *k, int channel, pid_t *ret_pid) {
+static int run(const struct keepers *k, const char *program, int channel, pid_t *ret_pid) {
     char key[KEEPER_KEY_ROOM + 1], env[sizeof(KEEPER_ENV) + 64 + sizeof(key)];
     const char *argv[] = {KEEPER_NAME, key, NULL}; /* the key identifies the attempt in `ps` */
     const char *envp[] = {env, NULL};
@@ -146,14 +158,14 @@ static int run(const struct keepers *k, int channel, pid_t *ret_pid) {
     if (r == 0)
         r = add_actions(&actions, k, channel);
     if (r == 0)
-        r = -posix_spawn(ret_pid, k->program, &actions, &attributes,
-                         (char *const *) (uintptr_t) argv, (char *const *) (uintptr_t) envp);
+        r = -posix_spawn(ret_pid, program, &actions, &attributes, (char *const *) (uintptr_t) argv,
+                         (char *const *) (uintptr_t) envp);
     (void) posix_spawnattr_destroy(&attributes);
     (void) posix_spawn_file_actions_destroy(&actions);
     return r;
 }
 
-static int start_new(const struct keepers *k, int plan_fd, struct spare *ret) {
+static int start_new(const struct keepers *k, const char *program, int plan_fd, struct spare *ret) {
     int pair[2], r;
 
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) < 0)
@@ -162,7 +174,7 @@ static int start_new(const struct keepers *k, int plan_fd, struct spare *ret) {
     if (r == 0)
         r = move_up(&pair[1]);
     if (r == 0)
-        r = run(k, pair[1], &ret->pid);
+        r = run(k, program, pair[1], &ret->pid);
     (void) close(pair[1]);
     if (r < 0)
         (void) close(pair[0]);
@@ -173,18 +185,20 @@ static int start_new(const struct keepers *k, int plan_fd, struct spare *ret) {
 
 int keepers_start(const struct keepers *k, struct spares *spares, const struct keeper_plan *plan,
                   pid_t *ret_pid, int *ret_channel) {
+    const bool pam = plan->pam_user[0] != '\0';
+    const char *program = pam ? k->pam.path : k->plain.path;
     struct spare keeper = {.channel = -1};
     int plan_fd = -1, r;
 
     /* Fail if the keeper executable is gone, which means that the data directory was removed. An
      * idle keeper would otherwise still start the job, and its output would be lost. */
-    if (access(k->program, F_OK) < 0)
+    if (access(program, F_OK) < 0)
         return -errno;
     r = plan_write(plan, &plan_fd);
     if (r < 0)
         return r;
-    if (!spares_hand(spares, plan_fd, &keeper))
-        r = start_new(k, plan_fd, &keeper);
+    if (pam || !spares_hand(spares, plan_fd, &keeper))
+        r = start_new(k, program, plan_fd, &keeper);
     (void) close(plan_fd);
     if (r < 0)
         return r;

@@ -12,14 +12,18 @@
 #include <limits.h>
 #include <sys/types.h>
 
-struct keepers {
-    int data_fd;            /* owned; the data directory, which keepers inherit */
-    int image_fd;           /* owned; the memory file that holds the executable, or -1 */
-    char program[PATH_MAX]; /* the path of the executable */
-    const char *instance;   /* borrowed; identifies the data directory */
+struct keeper_program {
+    int image_fd; /* owned; the memory file that holds the executable, or -1 */
+    char path[PATH_MAX];
 };
 
-/* Writes the keeper executable to the data directory @path, or to a memory file if that directory
+struct keepers {
+    int data_fd; /* owned; the data directory, which keepers inherit */
+    struct keeper_program plain, pam;
+    const char *instance; /* borrowed; identifies the data directory */
+};
+
+/* Writes the keeper executables to the data directory @path, or to a memory file if that directory
  * is full or mounted noexec. Returns 0 or -errno. */
 int keepers_open(struct keepers *k, int data_fd, const char *path,
                  const char *instance) _must_check_;

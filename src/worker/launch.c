@@ -1,6 +1,7 @@
 #include "worker/launch.h"
 
 #include "lib/cron/civil.h"
+#include "lib/domain/job_path.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -28,8 +29,7 @@ struct launch *launch_free(struct launch *l) {
 }
 
 static bool refused_name(const char *name) {
-    return name[0] == '\0' || strchr(name, '=') != NULL || strncmp(name, "LD_", 3) == 0 ||
-           strncmp(name, "CHRONOS_", 8) == 0;
+    return name[0] == '\0' || strchr(name, '=') != NULL || strncmp(name, "CHRONOS_", 8) == 0;
 }
 
 struct env_list {
@@ -78,6 +78,21 @@ static const char *home_of(const struct launch *l, const struct launch_base *bas
     return l->as.name ? l->as.home : base->home;
 }
 
+/* Sets the variables that the job's own may override. Debian's cron sets neither LANG nor USER. */
+static void set_base(struct env_list *e, const struct launch *l, const struct launch_base *base,
+                     bool like_cron) {
+    env_set(e, "PATH", like_cron ? JOB_PATH_CRON : JOB_PATH);
+    env_set(e, "HOME", home_of(l, base));
+    if (!like_cron)
+        env_set(e, "LANG", "C.UTF-8");
+    if (l->as.name && !like_cron)
+        env_set(e, "USER", l->as.name);
+    if (l->as.name)
+        env_set(e, "LOGNAME", l->as.name);
+    if (l->as.name || like_cron)
+        env_set(e, "SHELL", like_cron ? "/bin/sh" : l->as.shell);
+}
+
 static int build_env(struct launch *l, const struct launch_base *base, const struct ref *ref,
                      const Chronos__V1__Assignment *a) {
     const Chronos__V1__JobSpec *spec = a->spec;
@@ -89,14 +104,7 @@ static int build_env(struct launch *l, const struct launch_base *base, const str
     l->start = arena_zalloc(&l->arena, sizeof(ENV_START) + CIVIL_TEXT_BYTES);
     if (!e.items || !l->start)
         return -ENOMEM;
-    env_set(&e, "PATH", LAUNCH_PATH);
-    env_set(&e, "HOME", home_of(l, base));
-    env_set(&e, "LANG", "C.UTF-8");
-    if (l->as.name) {
-        env_set(&e, "USER", l->as.name);
-        env_set(&e, "LOGNAME", l->as.name);
-        env_set(&e, "SHELL", l->as.shell);
-    }
+    set_base(&e, l, base, spec->like_cron);
     for (size_t i = 0; i < spec->n_env; i++)
         if (!refused_name(spec->env[i]->key))
             env_set(&e, spec->env[i]->key, spec->env[i]->value);
@@ -107,8 +115,8 @@ static int build_env(struct launch *l, const struct launch_base *base, const str
     env_set(&e, "CHRONOS_FENCING_TOKEN", number);
     ref_key_text(ref, key);
     (void) snprintf(mark, sizeof(mark), "%s/%s", base->instance, key);
-    env_set(&e, LAUNCH_ENV_MARK, mark);
-    l->mark = e.count > 0 ? e.items[e.count - 1] : NULL;
+    if (!spec->leave_running) /* a restarted worker kills the processes that have the mark */
+        env_set(&e, LAUNCH_ENV_MARK, mark);
     set_schedule(&e, a);
     launch_set_start(l, (struct wall){0});
     e.items[e.count++] = l->start;
@@ -191,6 +199,26 @@ static void set_limits(struct launch *l, const struct launch_base *base,
     l->output_limit_bytes = spec->output_limit_bytes;
 }
 
+/* Cron starts a job even if it cannot enter the home directory. */
+static bool starts_at_home(const Chronos__V1__JobSpec *spec) {
+    for (size_t i = 0; i < spec->n_env; i++)
+        if (strcmp(spec->env[i]->key, "HOME") == 0)
+            return strcmp(spec->env[i]->value, spec->working_dir) == 0;
+    return strcmp(spec->working_dir, "~") == 0;
+}
+
+static int find_user(struct launch *l, const struct launch_base *base,
+                     const Chronos__V1__JobSpec *spec, struct errtext *reterr) {
+    int r = run_as_find(&base->users, spec->user, &l->arena, &l->as, reterr);
+
+    if (r == 0 && spec->like_cron && !l->as.name)
+        r = run_as_self(&l->arena, &l->as);
+    l->pam = spec->like_cron && l->as.changes;
+    l->cwd_optional = spec->like_cron && starts_at_home(spec);
+    l->leave_running = spec->leave_running;
+    return r;
+}
+
 /* What the job may use, and what only this host knows. */
 static int set_host_things(struct launch *l, const struct launch_base *base, const struct ref *ref,
                            const Chronos__V1__JobSpec *spec, struct errtext *reterr) {
@@ -226,7 +254,7 @@ int launch_new(const struct launch_base *base, const struct ref *ref,
     set_limits(l, base, a);
     r = copy_argv(l, spec, reterr);
     if (r == 0)
-        r = run_as_find(&base->users, spec->user, &l->arena, &l->as, reterr);
+        r = find_user(l, base, spec, reterr);
     if (r == 0)
         r = build_env(l, base, ref, a);
     if (r == 0)

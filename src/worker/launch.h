@@ -1,7 +1,7 @@
 /* What a job's process is started with: program, arguments, environment, directory.
  *
  * What it is: a job specification turned into what execve(2) takes. The environment is clean: a
- * fixed base, then the job's own variables, then CHRONOS_*. LD_* and CHRONOS_* of the job are
+ * fixed base, then the job's own variables, then CHRONOS_*. CHRONOS_* variables of the job are
  * dropped here too, although the API refuses them.
  * What it is not: the starting itself.
  * Thread: any; no state. */
@@ -18,7 +18,6 @@
 #include "chronos/v1/worker_service.pb-c.h"
 #include "chronos/generated/schema_limits.h"
 
-#define LAUNCH_PATH "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #define LAUNCH_ENV_MARK "CHRONOS_ATTEMPT_KEY"
 #define LAUNCH_BYTES_MAX (8U << 20)
 
@@ -28,11 +27,13 @@
 
 struct launch {
     struct arena arena; /* owns everything below */
-    const char *mark;   /* the entry of envp that only this attempt has */
     char *start;        /* the entry of envp that launch_set_start writes */
     char **argv;        /* NULL-terminated */
     char **envp;        /* NULL-terminated */
     struct run_as as;
+    bool pam;          /* open a PAM session for that user */
+    bool cwd_optional; /* start in / if cwd cannot be entered */
+    bool leave_running;
     const char *env_file;        /* absolute; "" = none */
     const char *cgroup;          /* absolute; "" = none */
     struct cgroup_limits limits; /* of the group */

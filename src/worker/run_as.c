@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define ENTRY_BYTES_FIRST 1024
+#define ENTRY_BYTES_FIRST ((size_t) 1024)
 #define ENTRY_BYTES_MAX (1024U * 1024)
 #define GROUPS_FIRST 64
 #define GROUPS_MAX 65536 /* the Linux limit per process */
@@ -152,9 +152,27 @@ static const char *shell_of(const struct passwd *pw) {
                                                                                 : "/bin/sh";
 }
 
+static int take_entry(const struct passwd *pw, struct arena *a, struct run_as *ret) {
+    *ret = (struct run_as){.changes = geteuid() == 0,
+                           .ids = {.uid = pw->pw_uid, .gid = pw->pw_gid},
+                           .name = pw->pw_name,
+                           .home = pw->pw_dir && pw->pw_dir[0] == '/' ? pw->pw_dir : "/",
+                           .shell = shell_of(pw)};
+    return find_groups(pw, a, &ret->ids);
+}
+
+int run_as_self(struct arena *a, struct run_as *ret) {
+    char *entry = arena_alloc(a, 16 * ENTRY_BYTES_FIRST);
+    struct passwd pw, *found = NULL;
+
+    if (!entry)
+        return -ENOMEM;
+    (void) getpwuid_r(geteuid(), &pw, entry, 16 * ENTRY_BYTES_FIRST, &found);
+    return found ? take_entry(found, a, ret) : 0;
+}
+
 int run_as_find(const struct run_as_rules *r, const char *name, struct arena *a, struct run_as *ret,
                 struct errtext *reterr) {
-    struct run_as found = {.changes = geteuid() == 0};
     struct passwd pw;
     int rc;
 
@@ -167,15 +185,5 @@ int run_as_find(const struct run_as_rules *r, const char *name, struct arena *a,
     rc = find_entry(name, a, &pw, reterr);
     if (rc == 0 && !is_allowed(r, name, pw.pw_uid))
         rc = refuse(r, name, reterr);
-    if (rc == 0)
-        rc = find_groups(&pw, a, &found.ids);
-    if (rc != 0)
-        return rc;
-    found.ids.uid = pw.pw_uid;
-    found.ids.gid = pw.pw_gid;
-    found.name = pw.pw_name;
-    found.home = pw.pw_dir && pw.pw_dir[0] == '/' ? pw.pw_dir : "/";
-    found.shell = shell_of(&pw);
-    *ret = found;
-    return 0;
+    return rc != 0 ? rc : take_entry(&pw, a, ret);
 }

@@ -39,3 +39,6 @@ int run_as_tell(const struct run_as_rules *r, struct buf *out) _must_check_;
  * RUN_AS_E_REFUSED with a failure message in *reterr. */
 int run_as_find(const struct run_as_rules *r, const char *name, struct arena *a, struct run_as *ret,
                 struct errtext *reterr) _must_check_;
+/* Looks up the worker's own user. If it has no account, leaves *ret unchanged. Returns 0 or
+ * -ENOMEM. */
+int run_as_self(struct arena *a, struct run_as *ret) _must_check_;

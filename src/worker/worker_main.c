@@ -7,6 +7,7 @@
 #include "common/client/node_dir.h"
 #include "common/config/config.h"
 #include "platform/os/notify.h"
+#include "platform/process/spawn.h"
 #include "worker/certificate.h"
 #include "worker/session.h"
 #include "worker/worker.h"
@@ -18,7 +19,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #define SLOTS_PER_CORE 4
@@ -316,7 +316,7 @@ static int run_worker(void *values, char **rest, size_t rest_count) {
             log_warn(&log, "the configuration file does not exist; using only the options",
                      "file=%s", v->config);
         (void) signal(SIGPIPE, SIG_IGN);
-        (void) setrlimit(RLIMIT_CORE, &(struct rlimit){0}); /* reports hold jobs' output */
+        spawn_disable_own_core_dumps();
         r = certificate_take(v->data_dir, o.w.id, v->join ? &o.token : NULL, &e);
         if (r == 0 && uv_loop_init(&m.loop) < 0)
             return EXIT_CODE_FAILED;

@@ -4,9 +4,12 @@
 #include "lib/domain/field_rules.h"
 
 #include "base/arena.h"
+#include "base/words.h"
+#include "platform/os/boot.h"
 
 #include <inttypes.h>
 #include <string.h>
+#include <unistd.h>
 
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
 #define ABILITIES_BYTES_MAX 8192 /* the limit that nodes accept in a hello message */
@@ -75,16 +78,26 @@ static bool add_labels(struct worker *w, struct arena *a, Chronos__V1__WorkerHel
     return hello->labels != NULL;
 }
 
-/* Returns the worker's capabilities, separated by spaces: the allowed users and the supported
- * resource limits. Returns "" if out of memory, so that jobs that need a capability go to other
- * workers. */
+/* Appends the host name, and "pam" if the worker can open PAM sessions. Returns 0 or -ENOMEM. */
+static int add_host(struct buf *words) {
+    char name[HOST_NAME_MAX + 1] = "", plain[sizeof(name)];
+
+    (void) gethostname(name, sizeof(name) - 1);
+    name[strcspn(name, " ")] = '\0';
+    return buf_printf(words, "host:%s %s", words_plain(name, plain, sizeof(plain)),
+                      geteuid() == 0 ? "pam " : "");
+}
+
+/* Returns the worker's capabilities, separated by spaces: the allowed users, the supported resource
+ * limits and the facts of add_host(). Returns "" if out of memory, so that jobs that need a
+ * capability go to other workers. */
 static char *abilities(struct worker *w, struct arena *a) {
     struct buf words;
     char *text = NULL;
 
     buf_init(&words, ABILITIES_BYTES_MAX);
     if (run_as_tell(&w->o.users, &words) == 0 && cgroups_tell(&w->cgroups, &words) == 0 &&
-        words.len > 0)
+        add_host(&words) == 0)
         text = arena_printf(a, "%.*s", (int) words.len - 1, (const char *) words.data);
     buf_done(&words);
     return text ? text : (char *) (uintptr_t) "";
@@ -94,7 +107,12 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
     Chronos__V1__WorkerHello hello = CHRONOS__V1__WORKER_HELLO__INIT;
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
     char version[] = CHRONOS_VERSION;
+    struct boot boot;
 
+    if (boot_read(&boot) == 0) {
+        hello.boot_id = boot.id;
+        hello.uptime_ms = boot.uptime_ms;
+    }
     hello.worker_id = w->id;
     hello.incarnation = w->incarnation;
     hello.hello = ++w->hellos;

@@ -36,7 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     arena_init(&arena, ARENA_BYTES);
     buf_init(&b, ARENA_BYTES);
     if (read_tab((const char *) data + 1, size - 1, user_column, &arena, &l) == 0) {
-        size_t left_out = crontab_write(&l, user_column, &arena, &b);
+        size_t left_out = crontab_write(&l, user_column, /* default_user= */ NULL, &arena, &b);
 
         ASSERT(read_tab((const char *) b.data, b.len, user_column, &arena, &again) == 0);
         ASSERT(again.count + left_out == l.count);

@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
 
         ASSERT(var >= f.memory && var + strlen(var) < f.memory + f.memory_bytes);
         ASSERT(equals && equals > var);
-        ASSERT(strncmp(var, "LD_", 3) != 0 && strncmp(var, "CHRONOS_", 8) != 0);
+        ASSERT(strncmp(var, "CHRONOS_", 8) != 0);
     }
     env_file_done(&f);
     return 0;

@@ -37,7 +37,7 @@ USES = {
 # The only folders that may include the headers of each third-party library.
 WRAPPERS = {
     "rocksdb/": "platform/rocks", "openssl/": "platform/crypto", "nghttp2/": "net/rpc", "llhttp.h": "net/rpc",
-    "zlib.h": "net/rpc", "curl/": "net/outbound", "yaml.h": "lib/yaml",
+    "zlib.h": "net/rpc", "curl/": "net/outbound", "yaml.h": "lib/yaml", "security/": "platform/pam",
 }
 PURE = ("core", "lib/cron", "lib/domain")
 FILES_PER_FOLDER_MAX = 55

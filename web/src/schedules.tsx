@@ -44,7 +44,7 @@ export function filterOf(text: string, state: string): Request {
   const labels = words.filter((w) => w.includes('=')).map((w) => [w.slice(0, w.indexOf('=')), w.slice(w.indexOf('=') + 1)]);
   return {
     labels: Object.fromEntries(labels) as Record<string, string>,
-    name_contains: words.find((w) => !w.includes('=')) ?? '',
+    search: words.find((w) => !w.includes('=')) ?? '',
     only_paused: state === 'paused',
     only_alarmed: state === 'alarm',
     only_broken: state === 'broken',

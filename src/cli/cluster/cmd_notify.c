@@ -1,6 +1,7 @@
 /* `chronos notify`: manages notifiers and the cluster-wide notification rule. */
 #include "cli/commands.h"
 #include "cli/common.h"
+#include "cli/cluster/notify_test.h"
 #include "cli/notify_options.h"
 #include "platform/crypto/sender_sign.h"
 
@@ -8,14 +9,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "chronos/v1/notify_service.pb-c.h"
 
 #define COLUMNS 16
 #define LINE_BYTES_MAX 4096
-#define TEST_MS 75000 /* longer than the time limit of an HTTP delivery */
-#define LOOK_MS 50
 #define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
 
@@ -314,74 +312,19 @@ static const struct arg_command cmd_notify_delete = {
 
 /* ---- test ------------------------------------------------------------------------------------ */
 
-/* Checks whether the test notification @number has been delivered. *@lost holds the notifier's
- * count of lost notifications from the last check at which the test was still queued, and is
- * updated here. Returns the exit code, or -1 if there is no result yet. */
-static int look(struct client *c, const Chronos__V1__GetNotifierRequest *req, uint64_t number,
-                uint64_t *lost) {
-    _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *res = NULL;
-    int r = cli_call(c, req->name, &req->base, &res);
-    const Chronos__V1__Notifier *n = r == 0 ? res->notifier : NULL;
-
-    if (!n)
-        return r != 0 ? r : -1;
-    if (n->settled >= number) {
-        /* The test has left the queue. It was delivered if no notification was lost since the last
-         * check. It was also delivered if it was the last to leave and there is no error, because a
-         * successful delivery clears the error. */
-        if (n->lost == *lost || (n->settled == number && !n->error[0]))
-            return EXIT_CODE_OK;
-        fprintf(stderr, "chronos notify test: %s\n",
-                n->error[0] ? n->error : "a notification was lost, possibly the test; try again");
-        return EXIT_CODE_FAILED;
-    }
-    *lost = n->lost;
-    /* TestNotifier clears the retry time, and the next failed delivery sets it again. Until then,
-     * any stored error is from before this test. */
-    if (n->next_try_at_ms == 0 || n->tries == 0)
-        return -1;
-    fprintf(stderr,
-            "chronos notify test: %s%s; delivery will be retried, see \"chronos notify get %s\"\n",
-            n->settled + 1 < number ? "the test waits for an earlier notification, which failed: "
-                                    : "",
-            n->error, req->name);
-    return EXIT_CODE_FAILED;
-}
-
 static int run_test(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__TestNotifierRequest req = CHRONOS__V1__TEST_NOTIFIER_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__TestNotifierResponse *res = NULL;
-    Chronos__V1__GetNotifierRequest get = CHRONOS__V1__GET_NOTIFIER_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__GetNotifierResponse *before = NULL;
-    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
-    uint64_t lost;
     int r = cli_connect(common, &c);
 
     ASSERT(rest_count == 1);
-    req.name = get.name = rest[0];
     if (r == 0)
-        r = cli_call(c, rest[0], &get.base, &before);
-    if (r == 0)
-        r = cli_call(c, rest[0], &req.base, &res);
-    if (r != 0)
-        return r;
-    r = -1;
-    lost = before->notifier ? before->notifier->lost : 0;
-    for (unsigned i = 0; r < 0 && i < TEST_MS / LOOK_MS; i++) {
-        (void) nanosleep(&pause, NULL);
-        r = look(c, &get, res->number, &lost);
-    }
-    if (common->output == CLI_JSON)
+        r = notify_test(c, rest[0]);
+    if (common->output == CLI_JSON && (r == EXIT_CODE_OK || r == EXIT_CODE_FAILED))
         cli_print_json(json_pack("{s:s, s:b}", "name", rest[0], "delivered", r == EXIT_CODE_OK));
     else if (r == EXIT_CODE_OK)
         printf("The test notification was delivered to %s.\n", rest[0]);
-    if (r >= 0)
-        return r;
-    fprintf(stderr, "chronos notify test: no result after %d s; see \"chronos notify get %s\"\n",
-            TEST_MS / 1000, rest[0]);
-    return EXIT_CODE_FAILED;
+    return r;
 }
 
 static const struct arg_command cmd_notify_test = {
@@ -515,6 +458,7 @@ static const struct arg_command cmd_notify_rule = {
         "  late       a run missed its start or finish deadline\n"
         "  long       a run exceeded --longer-than\n"
         "  finished   a job or run finished, whatever its result\n"
+        "  output     a job finished and had printed something\n"
         "  alarm      a cluster alarm was raised or cleared (only in this rule)",
     .examples =
         "  chronos notify rule --when failed --when recovered --when alarm --when missed\n"

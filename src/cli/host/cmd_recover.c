@@ -234,23 +234,6 @@ static void print_statement(const struct recovery *r) {
             last);
 }
 
-static bool is_confirmed(const struct recovery *r) {
-    char line[16];
-
-    if (r->v->yes)
-        return true;
-    if (!isatty(STDIN_FILENO)) {
-        fprintf(stderr, "chronos: recover: nothing was changed; add --yes to confirm\n");
-        return false;
-    }
-    fprintf(cli_prose(r->v->common.output), "Type yes to continue: ");
-    (void) fflush(stdout);
-    if (fgets(line, sizeof(line), stdin) && strcmp(line, "yes\n") == 0)
-        return true;
-    fprintf(stderr, "chronos: recover: nothing was changed\n");
-    return false;
-}
-
 /* ---- doing it -------------------------------------------------------------------------------- */
 
 /* Every entry of the log counts from here on: what was acknowledged is among them. */
@@ -392,7 +375,7 @@ static int run_recover(void *values, char **rest, size_t rest_count) {
     rc = look(&r);
     if (rc == 0) {
         print_statement(&r);
-        if (!is_confirmed(&r)) {
+        if (!r.v->yes && !cli_confirm("recover", "--yes")) {
             code = EXIT_CODE_USAGE;
         } else {
             rc = make_new_cluster(&r);

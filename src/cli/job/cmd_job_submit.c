@@ -1,6 +1,7 @@
 /* `chronos job submit`. Every submit carries an idempotency key, so that repeating it is safe. */
 #include "cli/job/cli_job.h"
 #include "cli/field_options.h"
+#include "cli/job/job_host.h"
 #include "cli/job/job_level.h"
 
 #define JOB_TEXT_MAX 1024
@@ -98,12 +99,15 @@ static int after_submit(struct client *c, const struct submit_values *v,
     return EXIT_CODE_OK;
 }
 
-static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobRequest *req) {
+static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobRequest *req,
+                  struct arena *arena) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__SubmitJobResponse *reply = NULL;
     struct client_error e;
     int r = cli_connect(&v->fields.common, &c);
 
+    if (r == 0)
+        r = job_host_resolve(c, arena, &req->spec->host);
     if (r != 0)
         return r;
     r = job_level_check(c, req->spec, &e);
@@ -133,7 +137,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     if (r == 0) {
         req.spec = &spec;
         req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
-        r = submit(v, &req);
+        r = submit(v, &req, &arena);
     }
     arena_done(&arena);
     return r;

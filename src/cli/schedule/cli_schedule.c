@@ -203,6 +203,7 @@ int schedule_each(struct client *c, const struct schedule_filter *f,
         r = field_options_pair("label", &filter_labels, &req.base, f->labels->items[i], &arena);
     req.page_size = PAGE_SIZE;
     req.name_prefix = (char *) (uintptr_t) (f->prefix ? f->prefix : "");
+    req.search = (char *) (uintptr_t) (f->search ? f->search : "");
     req.only_paused = f->only_paused;
     req.only_alarmed = f->only_alarmed;
     req.only_unwell = f->only_unwell;

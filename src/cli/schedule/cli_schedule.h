@@ -8,6 +8,7 @@
 
 extern const struct arg_command cmd_schedule_create;
 extern const struct arg_command cmd_schedule_update;
+extern const struct arg_command cmd_schedule_rename;
 extern const struct arg_command cmd_schedule_get;
 extern const struct arg_command cmd_schedule_list;
 extern const struct arg_command cmd_schedule_delete;
@@ -42,6 +43,10 @@ int schedule_try_update(struct client *c, Chronos__V1__ScheduleSpec *spec, uint6
                         struct client_error *reterr) _must_check_;
 int schedule_try_delete(struct client *c, const char *name, uint64_t version, bool cancel_open_runs,
                         struct client_error *reterr) _must_check_;
+/* As cli_try. The caller owns *ret. */
+int schedule_try_rename(struct client *c, const char *name, const char *new_name,
+                        Chronos__V1__ScheduleResponse **ret,
+                        struct client_error *reterr) _must_check_;
 
 /* Pause it until it is resumed, or resume it. As cli_try. */
 int schedule_try_pause(struct client *c, const char *name, bool paused,
@@ -53,6 +58,7 @@ enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s);
 struct schedule_filter {
     const struct arg_list *labels; /* KEY=VALUE texts; NULL = all */
     const char *prefix;            /* of the name; NULL = all */
+    const char *search;            /* text in the name, host or command; NULL = all */
     bool only_paused, only_alarmed, only_unwell;
     int64_t next_before_ms; /* 0 = no bound */
     bool stale;
@@ -128,11 +134,16 @@ struct schedule_plan_options {
     const struct cli_common *common;
     bool dry_run;
     bool check_only;               /* tell what is refused; show and change nothing */
+    bool only_print;               /* show the plan, which the caller applies later */
+    bool quiet;                    /* do not print the plan as a table */
     bool prune;                    /* delete what is not among them */
     const struct arg_list *labels; /* prune only schedules with these; NULL = all */
     bool paused;                   /* those that are created begin so */
     /* Which of those @prune may delete; NULL = all. */
     bool (*may_prune)(void *arg, const Chronos__V1__ScheduleSpec *stored);
+    /* Returns the stored name of the schedule @name if it is to be renamed, or else NULL. May be
+     * NULL. */
+    const char *(*old_name)(void *arg, const char *name);
     void *arg;
 };
 

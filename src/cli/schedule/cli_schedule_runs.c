@@ -42,7 +42,10 @@ const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_
     const char *text = "waiting";
     char failure[64];
 
-    if (r->state == STATE(FAILED))
+    if (r->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT &&
+        r->started_at_ms == 0)
+        text = "missed (queue timeout)";
+    else if (r->state == STATE(FAILED))
         text = cli_job_failure_text(r->failure_reason, r->exit_code, r->term_signal, failure,
                                     sizeof(failure));
     else if (r->state == STATE(COMPLETED))

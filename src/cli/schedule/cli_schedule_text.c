@@ -49,10 +49,11 @@ const char *schedule_after_text(const Chronos__V1__ScheduleSpec *spec, char *out
 
 const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t bytes) {
     char when[32];
+    const bool at_boot = s->spec->n_cron > 0 && cron_is_reboot(s->spec->cron[0]) && !s->paused;
 
     if (s->spec->n_after > 0 && !s->finished)
         return schedule_after_text(s->spec, out, bytes);
-    (void) snprintf(out, bytes, "%s", text_time(s->next_run_ms, when));
+    (void) snprintf(out, bytes, "%s", at_boot ? "@reboot" : text_time(s->next_run_ms, when));
     return out;
 }
 
@@ -90,6 +91,8 @@ const char *schedule_reason_text(Chronos__V1__TickReason r) {
         return "already ran while the cluster's clock was ahead";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_FOLLOWED:
         return "upstream finished";
+    case CHRONOS__V1__TICK_REASON__TICK_REASON_BOOT:
+        return "the host booted";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED:
         return "upstream did not run, or did not have the required result";
     case CHRONOS__V1__TICK_REASON__TICK_REASON_UNSPECIFIED:

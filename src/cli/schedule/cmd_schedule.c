@@ -335,23 +335,13 @@ const struct arg_command cmd_schedule_trigger = {
 /* ---- the group --------------------------------------------------------------------------------
  */
 
-static const struct arg_command *const children[] = {&cmd_schedule_create,
-                                                     &cmd_schedule_update,
-                                                     &cmd_schedule_get,
-                                                     &cmd_schedule_list,
-                                                     &cmd_schedule_delete,
-                                                     &cmd_schedule_pause,
-                                                     &cmd_schedule_resume,
-                                                     &cmd_schedule_trigger,
-                                                     &cmd_schedule_backfill,
-                                                     &cmd_schedule_preview,
-                                                     &cmd_schedule_describe,
-                                                     &cmd_schedule_history,
-                                                     &cmd_schedule_missed,
-                                                     &cmd_schedule_apply,
-                                                     &cmd_schedule_export,
-                                                     &cmd_schedule_import,
-                                                     NULL};
+static const struct arg_command *const children[] = {
+    &cmd_schedule_create,   &cmd_schedule_update,  &cmd_schedule_rename,
+    &cmd_schedule_get,      &cmd_schedule_list,    &cmd_schedule_delete,
+    &cmd_schedule_pause,    &cmd_schedule_resume,  &cmd_schedule_trigger,
+    &cmd_schedule_backfill, &cmd_schedule_preview, &cmd_schedule_describe,
+    &cmd_schedule_history,  &cmd_schedule_missed,  &cmd_schedule_apply,
+    &cmd_schedule_export,   &cmd_schedule_import,  NULL};
 
 const struct arg_command cmd_schedule = {
     .name = "schedule",

@@ -100,6 +100,7 @@ const struct arg_command cmd_schedule_apply = {
 struct export_values {
     struct cli_common common;
     struct arg_list labels;
+    const char *default_user;
     bool crontab, user_column;
 };
 
@@ -145,7 +146,7 @@ static void write_out(const struct export_values *v, struct export *x) {
     }
     buf_init(&b, EXPORT_BYTES_MAX);
     if (v->crontab)
-        left_out = crontab_write(&x->list, v->user_column, &x->arena, &b);
+        left_out = crontab_write(&x->list, v->user_column, v->default_user, &x->arena, &b);
     else
         schedule_yaml_write(&x->list, &b);
     cli_print_buf(&b);
@@ -179,6 +180,10 @@ static int run_export(void *values, char **rest, size_t rest_count) {
         return cli_usage("--crontab cannot be combined with --output json");
     if (v->user_column && !v->crontab)
         r = cli_usage("--user-column requires --crontab");
+    if (v->default_user && !v->user_column)
+        r = cli_usage("--default-user requires --user-column");
+    if (v->default_user && (!v->default_user[0] || strpbrk(v->default_user, " \t\r\n/")))
+        r = cli_usage("--default-user: expected the name of a user");
     if (rest_count > 0 && v->labels.count > 0)
         r = cli_usage("schedule names cannot be combined with --label");
     if (r == 0)
@@ -203,6 +208,8 @@ static const struct arg_option export_options[] = {
      offsetof(struct export_values, crontab), 0, 0},
     {"user-column", 0, ARG_FLAG, NULL, "with --crontab, include a user column as in /etc/crontab",
      NULL, NULL, offsetof(struct export_values, user_column), 0, 0},
+    {"default-user", 0, ARG_STRING, "NAME", "with --user-column, the user of jobs that name none",
+     NULL, NULL, offsetof(struct export_values, default_user), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 

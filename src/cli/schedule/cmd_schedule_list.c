@@ -1,12 +1,16 @@
 /* `chronos schedule list`. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "cli/job/cli_job.h"
+#include "cli/job/job_host.h"
 #include "cli/must.h"
 
 #include "base/map.h"
 
 #include <inttypes.h>
 #include <string.h>
+
+#define COMMAND_TEXT_BYTES 512
 
 enum { ANY, ACTIVE, PAUSED, ALARM, FINISHED, BROKEN };
 static const char *const state_names[] = {"any",      "active",  "paused", "alarm",
@@ -15,7 +19,7 @@ static const char *const state_names[] = {"any",      "active",  "paused", "alar
 struct list_values {
     struct cli_common common;
     struct arg_list labels;
-    const char *prefix;
+    const char *prefix, *search, *host;
     const char *state;
     const char *next_before;
     uint64_t limit;
@@ -26,6 +30,7 @@ struct list_values {
 struct listing {
     const struct list_values *v;
     uint32_t state; /* index into state_names */
+    char *worker;   /* the worker that --host selects */
     struct table table;
     json_t *schedules;     /* owned; JSON only */
     struct bytesmap first; /* names of those that were listed first: they are broken or late */
@@ -37,8 +42,10 @@ struct listing {
 };
 
 static const struct table_column list_columns[] = {
-    {"NAME", TABLE_LEFT, false},      {"STATE", TABLE_LEFT, false}, {"NEXT RUN", TABLE_LEFT, false},
-    {"LAST RUN", TABLE_RIGHT, false}, {"TOOK", TABLE_RIGHT, false}, {"RESULT", TABLE_LEFT, true},
+    {"NAME", TABLE_LEFT, false},     {"STATE", TABLE_LEFT, false},
+    {"NEXT RUN", TABLE_LEFT, false}, {"LAST RUN", TABLE_RIGHT, false},
+    {"TOOK", TABLE_RIGHT, false},    {"RESULT", TABLE_LEFT, true},
+    {"HOST", TABLE_LEFT, false},     {"COMMAND", TABLE_LEFT, true},
 };
 
 /* The last run: when it ended, how long it took, what came of it and what it said last. */
@@ -64,6 +71,14 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
         table_add(t, NULL, "%s", s->last_tick ? schedule_outcome_text(s->last_tick) : "-");
 }
 
+static void add_host_and_command(struct table *t, const Chronos__V1__ScheduleSpec *spec) {
+    const bool on_each = spec->job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+    char command[COMMAND_TEXT_BYTES];
+
+    table_add(t, NULL, "%s", spec->job->host[0] ? spec->job->host : on_each ? "(each)" : "-");
+    table_add(t, NULL, "%s", cli_job_command_text(spec->job, command, sizeof(command)));
+}
+
 static void add_row(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
     bool active = strcmp(schedule_state(s), state_names[ACTIVE]) == 0;
     char next[SCHEDULE_AFTER_BYTES], *seconds;
@@ -84,6 +99,7 @@ static void add_row(const struct listing *l, struct table *t, const Chronos__V1_
                 strlen(seconds + 3) + 1); /* as most are: there is more to see */
     table_add(t, NULL, "%s", next);
     add_run(l, t, s);
+    add_host_and_command(t, s->spec);
 }
 
 /* In the second round those are left out that the first one has shown. */
@@ -100,6 +116,8 @@ static bool is_new(struct listing *l, const Chronos__V1__Schedule *s) {
 }
 
 static bool is_wanted(const struct listing *l, const Chronos__V1__Schedule *s) {
+    if (l->worker && strcmp(s->spec->job->host, l->worker) != 0)
+        return false;
     if (l->state == ANY || l->state == BROKEN)
         return true;
     return strcmp(schedule_state(s), state_names[l->state]) == 0;
@@ -146,8 +164,11 @@ static int parse_state(const char *text, uint32_t *ret) {
 
 static int run_list(void *values, char **rest, size_t rest_count) {
     struct listing l = {.v = values};
-    struct schedule_filter f = {
-        .labels = &l.v->labels, .prefix = l.v->prefix, .only_unwell = true, .stale = l.v->stale};
+    struct schedule_filter f = {.labels = &l.v->labels,
+                                .prefix = l.v->prefix,
+                                .search = l.v->search,
+                                .only_unwell = true,
+                                .stale = l.v->stale};
     _cleanup_(client_freep) struct client *c = NULL;
     int r = parse_state(l.v->state, &l.state);
 
@@ -162,13 +183,18 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     table_init(&l.table, list_columns, ARRAY_LEN(list_columns));
-    l.table.spare = "TOOK,LAST RUN";
+    l.table.spare = "TOOK,LAST RUN,COMMAND,HOST";
     if (l.v->common.output == CLI_JSON)
         l.schedules = must_have(json_array());
     arena_init(&l.names, SCHEDULE_ARENA_BYTES);
     l.now_ms = cli_now_ms();
     l.begins = true;
-    r = schedule_each(c, &f, on_schedule, &l);
+    if (l.v->host) {
+        l.worker = must_have(arena_strdup(&l.names, l.v->host));
+        r = job_host_resolve(c, &l.names, &l.worker);
+    }
+    if (r == 0)
+        r = schedule_each(c, &f, on_schedule, &l);
     l.begins = f.only_unwell = false;
     if (r == 0 && l.state != BROKEN)
         r = schedule_each(c, &f, on_schedule, &l);
@@ -192,6 +218,10 @@ static const struct arg_option list_options[] = {
      0, 0},
     {"prefix", 0, ARG_TEXT, "TEXT", "only schedules whose name starts with this text", NULL, NULL,
      AT(prefix), 0, 0},
+    {"search", 0, ARG_STRING, "TEXT",
+     "only schedules whose name, host or command contains this text", NULL, NULL, AT(search), 0, 0},
+    {"host", 0, ARG_STRING, "WORKER", "only schedules for the worker with this id or host name",
+     NULL, NULL, AT(host), 0, 0},
     {"next-before", 0, ARG_STRING, "TIME",
      "only schedules that run before this time, such as 2h (from now)", NULL, NULL, AT(next_before),
      0, 0},

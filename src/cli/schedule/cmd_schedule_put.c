@@ -4,7 +4,9 @@
 #include "base/units.h"
 #include "cli/schedule/cli_schedule.h"
 #include "cli/field_options.h"
+#include "cli/job/job_host.h"
 #include "cli/must.h"
+#include "cli/specfile/crontab.h"
 #include "lib/domain/masked.h"
 
 struct put_values {
@@ -73,13 +75,15 @@ static void tell_limit(const struct put *p, const Chronos__V1__JobSpec *job) {
             units_print_duration((uint64_t) job->run_timeout_ms, text));
 }
 
-static int send_create(const struct put *p) {
+static int send_create(struct put *p) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     char random_key[CLI_KEY_BYTES];
     const char *key = cli_key(p->v->key, random_key);
     struct client_error e;
     int r = cli_connect(&p->v->fields.common, &c);
+    if (r == 0)
+        r = job_host_resolve(c, &p->arena, &p->spec->job->host);
     if (r != 0)
         return r;
     if (schedule_try_create(c, p->spec, p->v->paused, key, &res, &e) != 0)
@@ -127,13 +131,33 @@ static int fetch(struct put *p, struct client *c, const char *name, uint64_t *re
     return 0;
 }
 
+/* --label replaces all labels. Without those of the import, the next import would not recognize the
+ * schedule and would create a second one for its entry. */
+static void keep_origin(struct put *p, const Chronos__V1__ScheduleSpec *before) {
+    const struct schedule_field *labels = schedule_field_of("labels", /* job= */ false);
+
+    for (size_t i = 0; i < before->n_labels; i++) {
+        const char *key = before->labels[i]->key;
+
+        if (strncmp(key, CRONTAB_LABEL_PREFIX, strlen(CRONTAB_LABEL_PREFIX)) == 0 &&
+            !schedule_spec_label(p->spec, key)[0])
+            schedule_field_put(labels, &p->spec->base, key, before->labels[i]->value, &p->arena);
+    }
+}
+
 static int change(struct put *p, char **argv, size_t argc) {
+    const Chronos__V1__ScheduleSpec *before;
+    int r;
+
     for (size_t i = 0; i < p->v->unset.count; i++) {
         if (!field_options_unset(p->spec, p->v->unset.items[i]))
             return cli_usage("--unset %.64s: not a field of a schedule or its job",
                              p->v->unset.items[i]);
     }
-    return set_fields(p, argv, argc);
+    before = schedule_spec_copy(p->spec, &p->arena);
+    r = set_fields(p, argv, argc);
+    keep_origin(p, before);
+    return r;
 }
 
 static int update(struct put *p, char **rest, size_t rest_count) {
@@ -151,6 +175,8 @@ static int update(struct put *p, char **rest, size_t rest_count) {
         return r;
     before = schedule_spec_copy(p->spec, &p->arena);
     r = change(p, rest + 1, rest_count - 1);
+    if (r == 0 && strcmp(p->spec->job->host, before->job->host) != 0)
+        r = job_host_resolve(c, &p->arena, &p->spec->job->host);
     if (r != 0)
         return r;
     if (masked_restore(p->spec->job, before->job, &why) != 0) /* older nodes do not check */

@@ -1,6 +1,7 @@
 /* What `schedule apply` and `import` do: compare the definitions they have read with the stored
  * ones, show what would change and which next runs move, and carry it out. */
 #include "cli/schedule/cli_schedule.h"
+#include "cli/job/job_host.h"
 #include "cli/job/job_level.h"
 #include "cli/must.h"
 #include "lib/domain/masked.h"
@@ -19,6 +20,7 @@ static const char *const action_colours[] = {NULL, "32", "33", "31"};
 struct step {
     enum action action;
     const char *name;
+    const char *old_name;            /* if it is renamed; otherwise NULL */
     const char *label;               /* "crontab:7: NAME": names made by an import are in no file */
     Chronos__V1__ScheduleSpec *spec; /* NULL: DELETE */
     uint64_t version;                /* of the stored one */
@@ -34,6 +36,7 @@ struct step {
 struct plan {
     const struct schedule_plan_options *o;
     struct client *client;
+    struct job_hosts hosts;
     struct arena *arena;
     const struct schedule_list *wanted; /* by name */
     struct schedule_list pruned;        /* stored ones that go, by name */
@@ -142,7 +145,11 @@ static int plan_one(struct plan *p, size_t i) {
     s->spec = spec;
     s->pause = p->wanted->pauses[i];
     s->label = must_have(arena_printf(p->arena, "%s: %s", p->wanted->places[i], s->name));
-    r = schedule_try_get(p->client, spec->name, &res, &e);
+    s->old_name = p->o->old_name ? p->o->old_name(p->o->arg, spec->name) : NULL;
+    r = spec->job ? job_hosts_resolve(&p->hosts, p->client, p->arena, &spec->job->host) : 0;
+    if (r != 0)
+        return r;
+    r = schedule_try_get(p->client, s->old_name ? s->old_name : spec->name, &res, &e);
     if (r == RPC_NOT_FOUND) {
         s->action = ACTION_CREATE;
         r = unmask(p, s, NULL);
@@ -348,6 +355,17 @@ static void print_json(const struct plan *p) {
 /* ---- carrying out -----------------------------------------------------------------------------
  */
 
+/* Returns the gRPC code. */
+static int redefine(struct plan *p, const struct step *s, struct client_error *e) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *renamed = NULL, *updated = NULL;
+    int r = s->old_name ? schedule_try_rename(p->client, s->old_name, s->name, &renamed, e) : 0;
+
+    if (r != 0 || !s->redefined)
+        return r;
+    return schedule_try_update(p->client, s->spec,
+                               renamed ? renamed->schedule->version : s->version, &updated, e);
+}
+
 /* The gRPC code. */
 static int take_step(struct plan *p, const struct step *s, struct client_error *e) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
@@ -362,8 +380,7 @@ static int take_step(struct plan *p, const struct step *s, struct client_error *
                                 cli_key(NULL, key), &res, e);
         break;
     case ACTION_UPDATE:
-        if (s->redefined)
-            r = schedule_try_update(p->client, s->spec, s->version, &res, e);
+        r = redefine(p, s, e);
         if (r == 0 && s->pause != SCHEDULE_PAUSE_UNSAID)
             r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, e);
         break;
@@ -425,10 +442,13 @@ int schedule_carry_out(const struct schedule_plan_options *o, const struct sched
         return r;
     p.client = c;
     r = make_plan(&p);
+    job_hosts_done(&p.hosts);
     if (o->check_only)
         return r;
-    if (r == 0 && o->common->output == CLI_TABLE)
+    if (r == 0 && o->common->output == CLI_TABLE && !o->quiet)
         print_plan(&p);
+    if (o->only_print && !o->dry_run)
+        return r;
     if (r == 0 && !o->dry_run)
         take_steps(&p);
     if (r == 0 && o->common->output == CLI_JSON)

@@ -2,6 +2,7 @@
 #include "cli/specfile/crontab.h"
 
 #include "base/map.h"
+#include "base/words.h"
 #include "cli/specfile/crontab_times.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
@@ -15,6 +16,7 @@
 #define SLUG_BYTES_MAX 40
 #define NAME_BYTES_MAX 129
 #define LABEL_BYTES_MAX 255
+#define START_WITHIN_MS 60000 /* cron runs an entry in its minute or not at all */
 
 struct variable {
     const char *name, *value;
@@ -27,13 +29,14 @@ struct reader {
     struct buf *notes;
     struct errtext *reterr;
     uint32_t line;
-    struct variable variables[VARIABLES_MAX]; /* HOME included; not SHELL, CRON_TZ, MAILTO */
+    struct variable variables[VARIABLES_MAX]; /* the environment of the next entry */
     size_t variables_count;
     const char *time_zone, *shell, *mailto;
     const char *given_name; /* by the comment above, or NULL */
     /* The last job, while no variable has changed. Those that follow share its environment. */
     const Chronos__V1__JobSpec *alike;
-    bool full; /* there are too many variables, and reading ends */
+    bool full;     /* there are too many variables, and reading ends */
+    bool migrated; /* the current line starts with CRONTAB_MIGRATED */
     bool user_noted;
     struct bytesmap names; /* made so far -> how often, as struct made */
 };
@@ -115,39 +118,70 @@ static int set_variable(struct reader *r, const char *name, const char *value) {
     return 0;
 }
 
+static void unset_variable(struct reader *r, const char *name) {
+    size_t kept = 0;
+
+    r->alike = NULL;
+    for (size_t i = 0; i < r->variables_count; i++)
+        if (strcmp(r->variables[i].name, name) != 0)
+            r->variables[kept++] = r->variables[i];
+    r->variables_count = kept;
+}
+
+/* Debian's cron also removes trailing blanks inside the quotes, and then a second pair of quotes.
+ */
+static const char *trim_like_debian(struct reader *r, const char *value) {
+    size_t len = strlen(value);
+
+    while (len > 0 && isblank((unsigned char) value[len - 1]))
+        len--;
+    if (len >= 2 && (*value == '"' || *value == '\'') && value[len - 1] == *value) {
+        value++;
+        len -= 2;
+    }
+    return must_have(arena_printf(r->arena, "%.*s", (int) len, value));
+}
+
 static int assign(struct reader *r, const char *name, const char *value) {
-    if (strcmp(name, "CRON_TZ") == 0) {
+    if (r->o->is_debian)
+        value = trim_like_debian(r, value);
+    if (strcmp(name, "CRON_TZ") == 0 && !r->o->is_debian) {
+        if (strcmp(value, r->o->time_zone) != 0)
+            note(r, name, "applies to the entries below it, although " CRONTAB_ZONE_NOTE);
         r->time_zone = value;
         return 0;
     }
+    if (strcmp(name, "CRON_TZ") == 0)
+        note(r, name, "does not change the times, because " CRONTAB_ZONE_NOTE);
     if (strcmp(name, "SHELL") == 0) {
         if (value[0] != '/')
             return refuse(r, "SHELL", "must be an absolute path");
         r->shell = value;
-        return 0;
     }
     if (strcmp(name, "MAILTO") == 0) {
         if (strlen(value) > LABEL_BYTES_MAX)
             note(r, "MAILTO", "is longer than 255 bytes and was ignored; no email is sent");
-        r->mailto = value;
-        if (value[0] && !strchr(value, '@'))
-            note(r, "MAILTO", "is not an email address and was ignored");
-        return 0;
+        r->mailto = strlen(value) > LABEL_BYTES_MAX ? "" : value;
     }
     if (strncmp(name, "CHRONOS_", 8) == 0)
         return refuse(r, name, "variables that start with CHRONOS_ are reserved");
-    if (strcmp(name, "RANDOM_DELAY") == 0 || strcmp(name, "MAILFROM") == 0) {
-        note(r, name, "is not supported and was ignored");
-        return 0;
-    }
-    return set_variable(r, name, value);
+    if (words_have("RANDOM_DELAY MAILFROM CONTENT_TYPE CONTENT_TRANSFER_ENCODING", ' ', name,
+                   strlen(name)))
+        note(r, name, "has no effect in Chronos, and is only passed to the command");
+    /* Cron overrides LOGNAME, and the shell is /bin/sh anyway. */
+    if (strcmp(name, "LOGNAME") != 0 &&
+        (strcmp(name, "SHELL") != 0 || strcmp(value, "/bin/sh") != 0))
+        return set_variable(r, name, value);
+    unset_variable(r, name);
+    return 0;
 }
 
 /* ---- the command ------------------------------------------------------------------------------
  */
 
-/* Split at the first % that is not escaped; \% is a %, further ones are newlines of the input (as
- * in cron's do_command.c). *ret_input NULL = none. */
+/* Split at the first % that is not escaped; \% is a %, further ones are newlines of the input. In
+ * the command, but not in the input, two backslashes are one (as in Debian's cron). *ret_input
+ * NULL = none. */
 static void split_input(struct reader *r, const char *text, char **ret_command, char **ret_input) {
     size_t len = strlen(text);
     char *out = must_have(arena_alloc(r->arena, len + 2)), *at = out;
@@ -156,6 +190,11 @@ static void split_input(struct reader *r, const char *text, char **ret_command, 
     *ret_command = out;
     *ret_input = NULL;
     for (const char *p = text; *p; p++) {
+        if (escaped && *p == '\\' && !*ret_input) {
+            *at++ = '\\';
+            escaped = false;
+            continue;
+        }
         if (escaped && *p != '%')
             *at++ = '\\';
         if (!escaped && *p == '%') {
@@ -238,13 +277,9 @@ static uint32_t hash(uint32_t h, const char *text) {
     return h * 16777619U;
 }
 
-/* Releases before 0.3.0 knew neither host nor file. */
-static uint32_t identity(const struct reader *r, const char *user, const char *command) {
-    uint32_t h = 2166136261U;
+static uint32_t identity(const char *user, const char *command) {
+    uint32_t h = hash(2166136261U, user);
 
-    if (r->o->host)
-        h = hash(hash(h, r->o->host), r->o->file);
-    h = hash(h, user);
     for (const char *p = command; *p; p++)
         h = (h ^ (uint8_t) *p) * 16777619U;
     return h;
@@ -321,7 +356,7 @@ static char *make_name(struct reader *r, const char *user, const char *command) 
         slug[used++] = is_name_character(*p) ? *p : '_';
     slug[used] = '\0';
     name = must_have(arena_printf(r->arena, "%s%s-%08" PRIx32, r->o->prefix,
-                                  used > 0 ? slug : "entry", identity(r, user, command)));
+                                  used > 0 ? slug : "entry", identity(user, command)));
     m = made_of(r, name);
     while (m->count++ > 0) {
         char *numbered = must_have(arena_printf(r->arena, "%s-%" PRIu32, name, m->count));
@@ -366,7 +401,7 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
         rc = take_fields(r, p, ret);
     if (rc == 0 && **p == '*') /* as cronie has it */
         return refuse(r, "", SIXTH_FIELD);
-    if (rc != 0 || strcmp(*ret, "@reboot") == 0)
+    if (rc != 0)
         return rc;
     rc = cron_parse(*ret, "", /* and_days= */ false, &c, &why);
     if (rc == ERR_CONFIG)
@@ -384,7 +419,7 @@ static void set_labels(struct reader *r, Chronos__V1__ScheduleSpec *spec, const 
         schedule_field_put(labels, &spec->base, CRONTAB_HOST_LABEL, r->o->host, r->arena);
         schedule_field_put(labels, &spec->base, CRONTAB_FILE_LABEL, r->o->file, r->arena);
     }
-    if (r->mailto && r->mailto[0] && strlen(r->mailto) <= LABEL_BYTES_MAX)
+    if (r->mailto)
         schedule_field_put(labels, &spec->base, CRONTAB_MAILTO_LABEL, r->mailto, r->arena);
 }
 
@@ -411,7 +446,7 @@ static void set_environment(struct reader *r, const char *user, Chronos__V1__Job
 }
 
 /* A definition that does what cron would. */
-static int build(struct reader *r, const char *user, const char *command,
+static int build(struct reader *r, const char *expression, const char *user, const char *command,
                  Chronos__V1__ScheduleSpec **ret) {
     Chronos__V1__ScheduleSpec *spec = must_have(arena_zalloc(r->arena, sizeof(*spec)));
     Chronos__V1__JobSpec *job = must_have(arena_zalloc(r->arena, sizeof(*job)));
@@ -425,6 +460,8 @@ static int build(struct reader *r, const char *user, const char *command,
     spec->missed = CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP;
     job->run_timeout_ms = -1;
     job->max_attempts = 1;
+    job->like_cron = job->leave_running = true;
+    job->queue_timeout_ms = cron_is_reboot(expression) ? 0 : START_WITHIN_MS;
     rc = set_payload(r, job, command);
     set_labels(r, spec, user);
     set_environment(r, user, job);
@@ -440,6 +477,11 @@ static void append(struct reader *r, Chronos__V1__ScheduleSpec *spec) {
 
     made_of(r, spec->name)->spec = spec;
     schedule_list_add(&r->list, spec, place, SCHEDULE_PAUSE_UNSAID, r->arena);
+    if (r->o->on_entry)
+        r->o->on_entry(r->o->arg, &(struct crontab_entry){.spec = spec,
+                                                          .place = place,
+                                                          .named = r->given_name != NULL,
+                                                          .migrated = r->migrated});
 }
 
 /* The schedule that lines of the same given name already made, or NULL. 1 = refused. */
@@ -496,21 +538,15 @@ static int read_entry(struct reader *r, const char *line) {
         rc = take_user(r, &p, &user);
     if (rc != 0)
         return rc;
-    if (strcmp(expression, "@reboot") == 0) {
-        note(r, "@reboot", "the entry was skipped; Chronos does not run jobs at boot");
-        return 0;
-    }
-    if (user[0] && !r->user_noted) {
+    if (user[0] && r->o->users_as_labels && !r->user_noted) {
         r->user_noted = true;
         note(r, user,
-             r->o->users_as_labels
-                 ? "users are recorded in the label " CRONTAB_USER_LABEL
-                   "; jobs run as the worker's user"
-                 : "jobs run as their crontab user, which the worker must allow (worker.users)");
+             "users are recorded in the label " CRONTAB_USER_LABEL
+             "; jobs run as the worker's user");
     }
     rc = r->given_name ? check_given_name(r) : 0;
     if (rc == 0)
-        rc = build(r, user, p, &spec);
+        rc = build(r, expression, user, p, &spec);
     if (rc == 0)
         rc = find_merged(r, spec, &merged);
     if (rc != 0)
@@ -531,8 +567,10 @@ static bool is_utf8(const char *text) {
 }
 
 static int read_line(struct reader *r, const char *text) {
-    const char *line = skip_space(text), *name, *value;
+    const char *line, *name, *value;
 
+    r->migrated = strncmp(text, CRONTAB_MIGRATED, strlen(CRONTAB_MIGRATED)) == 0;
+    line = skip_space(text + (r->migrated ? strlen(CRONTAB_MIGRATED) : 0));
     if (*line == '\0') {
         r->given_name = NULL;
         return 0;
@@ -623,12 +661,25 @@ int crontab_read(const char *text, size_t len, const struct crontab_options *o, 
     return rc;
 }
 
+bool crontab_is_entry(const char *line, struct arena *arena) {
+    struct reader r = {.arena = arena};
+    const char *p = skip_space(line), *ignored;
+
+    return !strchr("#\r\n", *p) && !split_assignment(&r, p, &ignored, &ignored);
+}
+
+const char *crontab_mailto(const Chronos__V1__ScheduleSpec *spec) {
+    for (size_t i = 0; i < spec->n_labels; i++)
+        if (strcmp(spec->labels[i]->key, CRONTAB_MAILTO_LABEL) == 0)
+            return spec->labels[i]->value;
+    return NULL;
+}
+
 const char *crontab_sixth_word(const char *line, struct arena *arena, const char **ret_next) {
-    const char *ignored;
     struct reader r = {.arena = arena};
     const char *p = skip_space(line), *word;
 
-    if (*p == '\0' || *p == '#' || split_assignment(&r, p, &ignored, &ignored))
+    if (!crontab_is_entry(line, arena))
         return NULL;
     for (int i = p[*p == '-'] == '@' ? 4 : 0; i < 5; i++)
         (void) take_word(&r, &p);

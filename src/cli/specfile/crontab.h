@@ -1,23 +1,20 @@
-/* The crontabs of Vixie's cron and its heirs, read as schedules and written back.
+/* Reads crontabs as schedules, and writes schedules as a crontab.
  *
- * What it is: lines of `minute hour day month weekday [user] command`, @daily and the like, and
- * assignments, which hold for the lines below them: CRON_TZ is the time zone, SHELL what runs the
- * command, HOME also the working directory, MAILTO a label, of which cli/schedule/crontab_mail.h
- * makes more; the others are the job's environment. The user is the job's, which then begins in
- * that user's home. An unescaped % ends the command, what follows is its standard input. What
- * Chronos cannot have
- * (@reboot) is left out with a note. A schedule read from a crontab does as cron does: runs beside
- * each other, nothing caught up, no time limit, one attempt.
- * What it is not: anacron, nor the choice of files and what becomes of them
- * (cli/schedule/crontab_files.h). What cron would refuse is refused, and all such lines are told at
- * once. Names: a line `# chronos: NAME` names the entry below it (several lines of one name are one
- * schedule); else the name is made of host, file, user and command, so that it stays when the time
- * is changed or lines move. Thread: any. */
+ * A crontab has entries of the form `minute hour day month weekday [user] command`, or with @daily
+ * and the like, and assignments, which apply to the entries below them. CRON_TZ is the time zone,
+ * SHELL runs the command, HOME is also the working directory, and MAILTO is also a label. An
+ * unescaped % ends the command, and the rest is its standard input. The reader rejects the lines
+ * that cron would reject, and reports all of them at once.
+ *
+ * A line `# chronos: NAME` names the entry below it, and several entries with one name are one
+ * schedule. Other entries get the name that releases before 0.3.0 gave them, which the import
+ * replaces (cli/crontab/crontab_match.c). Thread: any. */
 #pragma once
 
 #include "cli/specfile/schedule_yaml.h"
 
 #define CRONTAB_BYTES_MAX ((size_t) 16 * 1024 * 1024)
+#define CRONTAB_LABEL_PREFIX "crontab."
 #define CRONTAB_USER_LABEL "crontab.user"
 #define CRONTAB_MAILTO_LABEL "crontab.mailto"
 /* Whose entry it is. What earlier releases imported has none of these two. */
@@ -25,16 +22,29 @@
 #define CRONTAB_FILE_LABEL "crontab.file"
 #define CRONTAB_ZONE_NOTE "Debian's cron ignores CRON_TZ and uses its machine's time zone"
 
+/* migrate-cron disables an entry for cron with this prefix. The reader ignores it. */
+#define CRONTAB_MIGRATED "#chronos# "
+
+struct crontab_entry {
+    Chronos__V1__ScheduleSpec *spec;
+    const char *place; /* "FILE:LINE" */
+    bool named;        /* it has a `# chronos:` comment */
+    bool migrated;     /* its line starts with CRONTAB_MIGRATED */
+};
+
 struct crontab_options {
     const char *name;      /* of the file, for messages */
     const char *time_zone; /* until a CRON_TZ */
     const char *prefix;    /* of made names; may be "" */
-    const char *host;      /* NULL: nobody's, and names are those of earlier releases */
+    const char *host;      /* for the labels; NULL = none */
     const char *file;      /* of @host */
     const char *user;      /* whose crontab it is, when there is no user column; NULL = nobody's */
     struct buf *faults;    /* gets a line for each that is refused; may be NULL */
     bool user_column;      /* the form of /etc/crontab */
     bool users_as_labels;  /* jobs run as the worker decides; the user is a label */
+    bool is_debian;        /* as Debian's cron does, ignore CRON_TZ and trim quoted values */
+    void (*on_entry)(void *arg, const struct crontab_entry *e); /* may be NULL */
+    void *arg;
 };
 
 /* @notes  gets a line for each thing that is not as in cron
@@ -47,10 +57,18 @@ int crontab_read(const char *text, size_t len, const struct crontab_options *o, 
  * *ret_next is that other word. */
 const char *crontab_sixth_word(const char *line, struct arena *arena, const char **ret_next);
 
-/* In another order: see there. What a crontab cannot say is left out, with a comment that says why.
- * Returns how many schedules that concerns. */
-size_t crontab_write(const struct schedule_list *l, bool user_column, struct arena *arena,
-                     struct buf *out);
+/* Returns true if cron would take @line, which may end with a newline, for an entry. */
+bool crontab_is_entry(const char *line, struct arena *arena);
+/* Returns the MAILTO of the entry that @spec came from, which may be "", or NULL if it had none. */
+const char *crontab_mailto(const Chronos__V1__ScheduleSpec *spec);
+/* Returns the command of @job as one shell command, without its standard input. */
+const char *crontab_command_text(const Chronos__V1__JobSpec *job, struct arena *arena);
+
+/* Writes the schedules, not necessarily in the same order. If @user_column, @default_user is the
+ * user of jobs that name none; it may be NULL. A schedule that a crontab cannot express is replaced
+ * by a comment with the reason. Returns the number of those schedules. */
+size_t crontab_write(const struct schedule_list *l, bool user_column, const char *default_user,
+                     struct arena *arena, struct buf *out);
 
 /* ---- shared by the reader and the writer ------------------------------------------------------
  */

@@ -1,8 +1,11 @@
 /* The writer of cli/specfile/crontab.h. */
 #include "cli/specfile/crontab.h"
 
+#include "base/map.h"
+#include "base/words.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
+#include "lib/domain/job_path.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +19,7 @@ struct writer {
     struct buf *out;
     struct arena *arena;
     bool user_column;
+    const char *default_user;               /* NULL = none */
     const char *time_zone, *shell, *mailto; /* NULL = not said yet */
     const char *names[VARIABLES_MAX];
     const char *values[VARIABLES_MAX];
@@ -26,6 +30,18 @@ struct writer {
 struct command {
     const char *shell, *text;
     const char *input; /* NULL = none */
+};
+
+/* A schedule as an entry. */
+struct entry {
+    const Chronos__V1__ScheduleSpec *spec;
+    struct command command;
+    Chronos__V1__JobSpec__EnvEntry **env; /* the job's variables, and PATH if cron's differs */
+    size_t env_count;
+    /* For each variable: true if an assignment sets it, and false if the command does. */
+    bool *assigned;
+    const char *why_not; /* the reason why it is left out, or NULL */
+    bool paused;
 };
 
 /* ---- what cannot be said ----------------------------------------------------------------------
@@ -77,11 +93,11 @@ static const char *five_fields(const char *text, char out[CRON_TEXT_BYTES_MAX]) 
 
     if (cron_parse(text, "", /* and_days= */ false, &c, NULL) != 0)
         return "an expression is invalid";
-    if (c.times.kind != CRON_CALENDAR)
+    if (c.times.kind != CRON_CALENDAR && !c.at_boot)
         return "an expression is not a five-field cron expression";
-    if (c.fields != 5)
+    if (c.fields != 5 && !c.at_boot)
         return "an expression has seconds or years";
-    for (size_t f = CRON_MINUTE; f <= CRON_WEEKDAY; f++) {
+    for (size_t f = CRON_MINUTE; f <= CRON_WEEKDAY && !c.at_boot; f++) {
         for (size_t i = 0; i < c.items_count[f]; i++) {
             const char *why = make_plain(&c.items[f][i], f);
 
@@ -144,6 +160,8 @@ static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec
         (void) split_here(arena, j->shell, &ret.input, &ret.text);
         return ret;
     }
+    if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
+        return (struct command){.shell = "/bin/sh", .text = ""};
     if (c->n_argv == 5 && strcmp(c->argv[1], "-c") == 0 &&
         split_here(arena, c->argv[2], &ret.input, &ret.text) &&
         strcmp(ret.text, CRONTAB_OTHER_SHELL) == 0) {
@@ -168,10 +186,18 @@ static struct command command_of(struct arena *arena, const Chronos__V1__JobSpec
     return ret;
 }
 
-/* Percent signs escaped; newlines, of the input only, are percent signs. */
-static void append_escaped(struct buf *out, const char *text) {
-    for (const char *p = text; *p; p++)
-        must_print(out, "%s%c", *p == '%' ? "\\" : "", *p == '\n' ? '%' : *p);
+const char *crontab_command_text(const Chronos__V1__JobSpec *job, struct arena *arena) {
+    return command_of(arena, job).text;
+}
+
+/* Escapes percent signs, and writes the newlines of the input as percent signs. In a command, it
+ * also doubles a backslash that cron would combine with the next character. */
+static void append_escaped(struct buf *out, const char *text, bool is_command) {
+    for (const char *p = text; *p; p++) {
+        const bool escapes = *p == '%' || (is_command && *p == '\\' && strchr("\\%", p[1]));
+
+        must_print(out, "%s%c", escapes ? "\\" : "", *p == '\n' ? '%' : *p);
+    }
 }
 
 /* ---- assignments ------------------------------------------------------------------------------
@@ -209,14 +235,6 @@ static size_t find_variable(const struct writer *w, const char *name) {
     return i;
 }
 
-static bool variables_fit(const struct writer *w, const Chronos__V1__JobSpec *j) {
-    size_t count = w->variables_count;
-
-    for (size_t i = 0; i < j->n_env; i++)
-        count += find_variable(w, j->env[i]->key) == w->variables_count;
-    return count <= VARIABLES_MAX;
-}
-
 static void say_variable(struct writer *w, const char *name, const char *value) {
     size_t i = find_variable(w, name);
 
@@ -229,68 +247,95 @@ static void say_variable(struct writer *w, const char *name, const char *value) 
     say(w, name, &w->values[i], value);
 }
 
-static bool can_say_all(const Chronos__V1__ScheduleSpec *s, const struct command *c) {
-    for (size_t i = 0; i < s->job->n_env; i++) {
-        if (!quote_for(s->job->env[i]->value))
-            return false;
-    }
-    return quote_for(s->time_zone) && quote_for(c->shell) &&
-           quote_for(schedule_spec_label(s, CRONTAB_MAILTO_LABEL));
+static const char *user_of(const struct writer *w, const Chronos__V1__ScheduleSpec *s) {
+    const char *user = s->job->user[0] ? s->job->user : schedule_spec_label(s, CRONTAB_USER_LABEL);
+
+    return user[0] || !w->default_user ? user : w->default_user;
 }
 
-static void say_all(struct writer *w, const Chronos__V1__ScheduleSpec *s, const struct command *c) {
-    const char *mailto = schedule_spec_label(s, CRONTAB_MAILTO_LABEL);
+/* Returns true if the assignment of MAILTO or SHELL for @e also sets the variable @v. */
+static bool is_setting(const struct entry *e, const Chronos__V1__JobSpec__EnvEntry *v) {
+    const char *mailto = crontab_mailto(e->spec);
+
+    return (strcmp(v->key, "MAILTO") == 0 && mailto && strcmp(v->value, mailto) == 0) ||
+           (strcmp(v->key, "SHELL") == 0 && strcmp(v->value, e->command.shell) == 0);
+}
+
+/* Returns true if an assignment would only set the variable @v, and has no other meaning. */
+static bool is_assignable(const Chronos__V1__JobSpec__EnvEntry *v) {
+    static const char special[] = "CRON_TZ LOGNAME MAILTO SHELL";
+
+    return !words_have(special, ' ', v->key, strlen(v->key)) && quote_for(v->value);
+}
+
+static void say_all(struct writer *w, const struct entry *e) {
+    const Chronos__V1__ScheduleSpec *s = e->spec;
+    const char *mailto = crontab_mailto(s);
 
     say(w, "CRON_TZ", &w->time_zone, s->time_zone[0] ? s->time_zone : "UTC");
-    if (w->shell || strcmp(c->shell, "/bin/sh") != 0)
-        say(w, "SHELL", &w->shell, c->shell);
-    if (w->mailto || mailto[0])
-        say(w, "MAILTO", &w->mailto, mailto);
-    for (size_t i = 0; i < s->job->n_env; i++)
-        say_variable(w, s->job->env[i]->key, s->job->env[i]->value);
+    if (w->shell || strcmp(e->command.shell, "/bin/sh") != 0)
+        say(w, "SHELL", &w->shell, e->command.shell);
+    if (w->mailto || mailto)
+        say(w, "MAILTO", &w->mailto, mailto ? mailto : user_of(w, s));
+    for (size_t i = 0; i < e->env_count; i++)
+        if (e->assigned[i])
+            say_variable(w, e->env[i]->key, e->env[i]->value);
 }
 
 /* ---- entries ----------------------------------------------------------------------------------
  */
 
-static const char *env_of(const Chronos__V1__JobSpec *j, const char *name) {
-    for (size_t i = 0; i < j->n_env; i++) {
-        if (strcmp(j->env[i]->key, name) == 0)
-            return j->env[i]->value;
-    }
-    return NULL;
-}
+/* Appends the commands that set the directory, and the variables that no assignment sets. */
+static void append_prefix(const struct entry *e, struct buf *out) {
+    const char *dir = e->spec->job->working_dir;
+    const char *start = "~"; /* where cron starts the command */
 
-/* What assignments cannot do: take back a variable that an entry above has set, and a directory of
- * its own. */
-static void append_prefix(struct writer *w, const Chronos__V1__JobSpec *j, struct buf *out) {
-    const char *home = env_of(j, "HOME");
-    const char *begin = home ? home : "~"; /* where it is without a word */
-
-    for (size_t i = 0; i < w->variables_count; i++) {
-        if (!env_of(j, w->names[i]))
-            must_print(out, "unset %s; ", w->names[i]);
-    }
-    if (j->working_dir[0] && strcmp(j->working_dir, begin) != 0) {
+    for (size_t i = 0; i < e->env_count; i++)
+        if (e->assigned[i] && strcmp(e->env[i]->key, "HOME") == 0)
+            start = e->env[i]->value;
+    if (dir[0] && strcmp(dir, start) != 0) {
         /* Within quotes a ~ would not stand for the home. */
-        must_print(out, "cd %s", j->working_dir[0] == '~' ? "~" : "");
-        if (strcmp(j->working_dir, "~") != 0)
-            append_word(out, j->working_dir + (j->working_dir[0] == '~'));
-        must_print(out, " && ");
+        must_print(out, "cd %s", dir[0] == '~' ? "~" : "");
+        if (dir[0] == '~' && dir[1] == '/')
+            must_print(out, "/");
+        if (strcmp(dir, "~") != 0)
+            append_word(out, dir[0] == '~' ? dir + 2 : dir);
+        /* With &&, the second command of "a; b" would run in the wrong directory. */
+        must_print(out, " || exit 1; ");
+    }
+    for (size_t i = 0; i < e->env_count; i++) {
+        if (e->assigned[i] || is_setting(e, e->env[i]))
+            continue;
+        must_print(out, "export %s=", e->env[i]->key);
+        append_word(out, e->env[i]->value);
+        must_print(out, "; ");
     }
 }
 
-static void write_entry(struct writer *w, const Chronos__V1__ScheduleSpec *s,
-                        const struct command *c, bool paused) {
-    const char *user = s->job->user[0] ? s->job->user : schedule_spec_label(s, CRONTAB_USER_LABEL);
-    struct buf prefix;
+/* Returns the text of @e after its times and its user. */
+static const char *line_of(const struct entry *e, struct arena *arena) {
+    _cleanup_(buf_done) struct buf command = {0}, line = {0};
+
+    buf_init(&command, SCRATCH_BYTES_MAX);
+    buf_init(&line, SCRATCH_BYTES_MAX);
+    append_prefix(e, &command);
+    must_do(buf_append(&command, e->command.text, strlen(e->command.text) + 1));
+    append_escaped(&line, (const char *) command.data, /* is_command= */ true);
+    if (e->command.input) {
+        must_print(&line, "%%");
+        append_escaped(&line, e->command.input, /* is_command= */ false);
+    }
+    must_do(buf_append(&line, "", 1));
+    return must_have(arena_memdup(arena, line.data, line.len));
+}
+
+static void write_entry(struct writer *w, const struct entry *e, bool paused) {
+    const Chronos__V1__ScheduleSpec *s = e->spec;
+    const char *line = line_of(e, w->arena);
 
     must_print(w->out, "\n");
-    say_all(w, s, c);
+    say_all(w, e);
     must_print(w->out, "# chronos: %s\n", s->name);
-    buf_init(&prefix, CRONTAB_BYTES_MAX);
-    append_prefix(w, s->job, &prefix);
-    must_do(buf_append(&prefix, "", 1));
     for (size_t i = 0; i < s->n_cron; i++) {
         char fields[CRON_TEXT_BYTES_MAX];
 
@@ -298,16 +343,9 @@ static void write_entry(struct writer *w, const Chronos__V1__ScheduleSpec *s,
             continue; /* cannot happen: looked at before */
         must_print(w->out, "%s%s ", paused ? "# paused: " : "", fields);
         if (w->user_column)
-            must_print(w->out, "%s ", user[0] ? user : "root");
-        append_escaped(w->out, (const char *) prefix.data);
-        append_escaped(w->out, c->text);
-        if (c->input) {
-            must_print(w->out, "%%");
-            append_escaped(w->out, c->input);
-        }
-        must_print(w->out, "\n");
+            must_print(w->out, "%s ", user_of(w, s));
+        must_print(w->out, "%s\n", line);
     }
-    buf_done(&prefix);
 }
 
 /* A value of an assignment that a line cannot hold. */
@@ -330,29 +368,30 @@ static bool same_input(const struct command *a, const struct command *b) {
            (a->input[len] == '\0' || strcmp(a->input + len, "\n") == 0);
 }
 
-/* Returns true if the reader accepts the entry for @s and finds the same variables and input in it.
- * A crontab has no general way to quote: for example, a command cannot start with "-", and an
- * assignment to SHELL or MAILTO is a setting for all entries below it. */
-static bool reads_back(const Chronos__V1__ScheduleSpec *s, const struct command *c,
-                       bool user_column) {
+/* Returns true if the reader accepts the entry @e and finds the same input in it. A crontab has no
+ * general way to quote: for example, a command cannot start with "-". */
+static bool reads_back(const struct writer *w, const struct entry *e) {
     const struct crontab_options o = {
-        .name = "", .time_zone = "UTC", .prefix = "", .user_column = user_column};
+        .name = "", .time_zone = "UTC", .prefix = "", .user_column = w->user_column};
     struct schedule_list read = {0};
     struct buf text, notes;
     struct arena arena;
-    struct writer alone = {.out = &text, .arena = &arena, .user_column = user_column};
+    struct writer alone = {.out = &text,
+                           .arena = &arena,
+                           .user_column = w->user_column,
+                           .default_user = w->default_user};
     bool same;
 
     arena_init(&arena, SCRATCH_BYTES_MAX);
     buf_init(&text, SCRATCH_BYTES_MAX);
     buf_init(&notes, SCRATCH_BYTES_MAX);
-    write_entry(&alone, s, c, /* paused= */ false);
+    write_entry(&alone, e, /* paused= */ false);
     same = crontab_read((const char *) text.data, text.len, &o, &arena, &read, &notes, NULL) == 0 &&
            read.count == 1;
     if (same) {
         struct command again = command_of(&arena, read.items[0]->job);
 
-        same = read.items[0]->job->n_env == s->job->n_env && same_input(c, &again);
+        same = same_input(&e->command, &again);
     }
     buf_done(&notes);
     buf_done(&text);
@@ -360,51 +399,109 @@ static bool reads_back(const Chronos__V1__ScheduleSpec *s, const struct command 
     return same;
 }
 
-/* False: it is left out. */
-static bool write_one(struct writer *w, const Chronos__V1__ScheduleSpec *s, bool paused) {
-    char fields[CRON_TEXT_BYTES_MAX];
-    const char *why = why_not(s);
-    struct command c = {0};
+/* Returns true if the job of @s finds programs where cron does not. */
+static bool needs_path(const Chronos__V1__ScheduleSpec *s) {
+    if (!s->job || s->job->like_cron || schedule_spec_label(s, CRONTAB_FILE_LABEL)[0])
+        return false;
+    for (size_t i = 0; i < s->job->n_env; i++)
+        if (strcmp(s->job->env[i]->key, "PATH") == 0)
+            return false;
+    return true;
+}
 
-    if (!why && s->job->user[0] && !w->user_column)
-        why = "it specifies a user, which requires --user-column";
+/* Fills in @e from its spec. Returns the reason why it must be left out, or NULL. */
+static const char *prepare(const struct writer *w, struct entry *e) {
+    const Chronos__V1__ScheduleSpec *s = e->spec;
+    const char *why = why_not(s);
+    char fields[CRON_TEXT_BYTES_MAX];
+
     for (size_t i = 0; !why && i < s->n_cron; i++)
         why = five_fields(s->cron[i], fields);
-    if (!why) {
-        c = command_of(w->arena, s->job);
-        if (strpbrk(c.text, "\n\r") || has_line_break(s->job))
-            why = "its command or a variable has more than one line";
-        else if (!can_say_all(s, &c))
-            why = "a variable has quotes that cron cannot read";
-        else if (strlen(c.text) + (c.input ? strlen(c.input) : 0) > COMMAND_BYTES_MAX)
-            why = "its command is too long for cron";
-        else if (!variables_fit(w, s->job))
-            why = "the crontab would have more than 256 variables";
-        else if (!reads_back(s, &c, w->user_column))
-            why = "its command or a variable would have a different meaning in a crontab";
-    }
     if (why)
-        must_print(w->out, "\n# left out: %s: %s\n", s->name, why);
-    else
-        write_entry(w, s, &c, paused);
-    return !why;
+        return why;
+    if (s->job->user[0] && !w->user_column)
+        return "it specifies a user, which requires --user-column";
+    if (w->user_column && !user_of(w, s)[0])
+        return "it names no user; choose one with --default-user";
+    e->command = command_of(w->arena, s->job);
+    if (strpbrk(e->command.text, "\n\r") || has_line_break(s->job))
+        return "its command or a variable has more than one line";
+    if (!quote_for(s->time_zone) || !quote_for(e->command.shell) ||
+        !quote_for(schedule_spec_label(s, CRONTAB_MAILTO_LABEL)))
+        return "a variable has quotes that cron cannot read";
+    e->env = must_have(arena_zalloc(w->arena, (s->job->n_env + 1) * sizeof(*e->env)));
+    e->assigned = must_have(arena_zalloc(w->arena, s->job->n_env + 1));
+    for (; e->env_count < s->job->n_env; e->env_count++)
+        e->env[e->env_count] = s->job->env[e->env_count];
+    if (needs_path(s)) {
+        Chronos__V1__JobSpec__EnvEntry path = {.key = (char *) (uintptr_t) "PATH",
+                                               .value = (char *) (uintptr_t) JOB_PATH};
+
+        e->env[e->env_count++] = must_have(arena_memdup(w->arena, &path, sizeof(path)));
+    }
+    return NULL;
 }
 
-/* An assignment holds for all lines below it. Entries with few variables come first, so that those
- * that were read from one crontab need none taken back. */
+/* Decides which variables of @e are set by assignments. An assignment cannot be taken back, so it
+ * is possible only for a variable that all later entries assign too. @below is the next entry that
+ * is written, or NULL. Returns the reason why @e must be left out, or NULL. */
+static const char *choose_assignments(const struct writer *w, struct entry *e,
+                                      const struct entry *below) {
+    _cleanup_(bytesmap_done) struct bytesmap allowed = {0};
+    size_t count = 0;
+
+    for (size_t i = 0; below && i < below->env_count; i++)
+        if (below->assigned[i])
+            must_do(bytesmap_put(&allowed, slice_of_text(below->env[i]->key), e));
+    for (size_t i = 0; i < e->env_count; i++) {
+        e->assigned[i] = is_assignable(e->env[i]) &&
+                         (!below || bytesmap_get(&allowed, slice_of_text(e->env[i]->key)));
+        count += e->assigned[i];
+    }
+    if (count > VARIABLES_MAX)
+        return "the crontab would have more than 256 variables";
+    if (strlen(line_of(e, w->arena)) > COMMAND_BYTES_MAX)
+        return "its command is too long for cron";
+    return reads_back(w, e) ? NULL : "its command would have a different meaning in a crontab";
+}
+
+/* Entries with few variables come first, so that the entries of one crontab need only assignments.
+ */
 static size_t count_variables(const Chronos__V1__ScheduleSpec *s) {
-    return s->job ? s->job->n_env : 0;
+    size_t count = needs_path(s);
+
+    for (size_t i = 0; s->job && i < s->job->n_env; i++)
+        count += is_assignable(s->job->env[i]);
+    return 2 * count + (crontab_mailto(s) != NULL);
 }
 
-size_t crontab_write(const struct schedule_list *l, bool user_column, struct arena *arena,
-                     struct buf *out) {
-    struct writer w = {.out = out, .arena = arena, .user_column = user_column};
-    struct schedule_list sorted = schedule_list_sorted(l, count_variables, arena);
+size_t crontab_write(const struct schedule_list *l, bool user_column, const char *default_user,
+                     struct arena *arena, struct buf *out) {
+    struct writer w = {
+        .out = out, .arena = arena, .user_column = user_column, .default_user = default_user};
+    const struct schedule_list sorted = schedule_list_sorted(l, count_variables, arena);
+    struct entry *entries = must_have(arena_zalloc(arena, (l->count + 1) * sizeof(*entries)));
+    const struct entry *below = NULL;
     size_t left_out = 0;
 
+    for (size_t i = l->count; i-- > 0;) {
+        struct entry *e = &entries[i];
+
+        e->spec = sorted.items[i];
+        e->paused = sorted.pauses[i] == SCHEDULE_PAUSE_ON;
+        e->why_not = prepare(&w, e);
+        if (!e->why_not)
+            e->why_not = choose_assignments(&w, e, below);
+        below = e->why_not ? below : e;
+    }
     must_print(out, "# Written by chronos schedule export --crontab.\n");
     must_print(out, "# " CRONTAB_ZONE_NOTE ".\n");
-    for (size_t i = 0; i < l->count; i++)
-        left_out += !write_one(&w, sorted.items[i], sorted.pauses[i] == SCHEDULE_PAUSE_ON);
+    for (const struct entry *e = entries; e < entries + l->count; e++) {
+        if (e->why_not)
+            must_print(out, "\n# left out: %s: %s\n", e->spec->name, e->why_not);
+        else
+            write_entry(&w, e, e->paused);
+        left_out += e->why_not != NULL;
+    }
     return left_out;
 }

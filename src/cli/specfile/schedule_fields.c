@@ -11,7 +11,7 @@ const size_t schedule_fields_count = ARRAY_LEN(schedule_fields);
 const size_t schedule_job_fields_count = ARRAY_LEN(schedule_job_fields);
 
 const char *const schedule_event_names[] = {"failed",   "recovered", "missed", "late", "long",
-                                            "finished", "alarm",     "none",   NULL};
+                                            "finished", "output",    "alarm",  "none", NULL};
 
 const char *schedule_event_api_name(const char *name) {
     if (strcmp(name, "failed") == 0)

@@ -416,6 +416,31 @@ const char *leases_state(struct replica *r, const struct fsm_worker *w) {
     return leases_trouble(r, w) ? "held_off" : "live";
 }
 
+/* Sets the fields of @st that come from the worker's capabilities. Returns false if out of
+ * memory. */
+static bool describe_host(const struct fsm_worker *w, struct arena *a,
+                          Chronos__V1__WorkerStatus *st) {
+    char *rest = arena_strdup(a, w->abilities ? w->abilities : "");
+    size_t words = 1;
+
+    for (const char *p = rest; p && *p; p++)
+        words += *p == ' ';
+    st->users = arena_alloc(a, words * sizeof(*st->users));
+    if (!rest || !st->users)
+        return false;
+    while (rest) {
+        char *word = strsep(&rest, " ");
+
+        if (strncmp(word, "user:", strlen("user:")) == 0)
+            st->users[st->n_users++] = word + strlen("user:");
+        else if (strncmp(word, "host:", strlen("host:")) == 0)
+            st->host = word + strlen("host:");
+        else if (strcmp(word, "pam") == 0)
+            st->has_pam = true;
+    }
+    return true;
+}
+
 static bool leases_status(struct replica *r, struct arena *a,
                           Chronos__V1__GetClusterStatusResponse *s) {
     size_t count = 0;
@@ -443,6 +468,8 @@ static bool leases_status(struct replica *r, struct arena *a,
         st->state = (char *) (uintptr_t) leases_state(r, w);
         st->trouble = (char *) (uintptr_t) (trouble ? trouble : "");
         st->silent_since_ms = w->silent_since_ms;
+        if (!describe_host(w, a, st))
+            return false;
         if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
             st->version = rec->version;
             /* Copy the labels one by one. The two map entry types have the same fields, but

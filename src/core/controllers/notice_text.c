@@ -2,6 +2,7 @@
 
 #include "base/utf8.h"
 #include "core/controllers/notice_words.h"
+#include "core/fsm/fsm.h"
 #include "lib/codec/json_quote.h"
 #include "lib/cron/civil.h"
 #include "lib/domain/job_id.h"
@@ -97,6 +98,15 @@ static char *subject_of(const struct draft *d) {
                         d->command[shown] ? "..." : "");
 }
 
+static int write_output_heading(const notice *x, struct buf *b) {
+    if (x->event != (int32_t) FSM_NOTICE_OUTPUT)
+        return buf_append_str(b, "\nLast lines of output:\n\n");
+    if (x->output_bytes <= x->output.len)
+        return buf_append_str(b, "\nOutput:\n\n");
+    return buf_printf(b, "\nThe last %zu of %" PRIu64 " bytes of output:\n\n", x->output.len,
+                      x->output_bytes);
+}
+
 static int write_mail(const struct draft *d, struct buf *b) {
     int r = write_headline(&d->words, b);
 
@@ -107,7 +117,7 @@ static int write_mail(const struct draft *d, struct buf *b) {
     if (r == 0)
         r = write_line(b, "dashboard", d->words.url);
     if (r == 0 && d->x->output.len > 0)
-        r = buf_append_str(b, "\nLast lines of output:\n\n");
+        r = write_output_heading(d->x, b);
     if (r == 0 && d->x->output.len > 0)
         r = buf_append(b, d->x->output.data, d->x->output.len);
     return r == 0 ? write_members(d, b) : r;
@@ -177,9 +187,11 @@ static int write_chat(const struct draft *d, struct buf *part, struct buf *text)
         r = write_members(d, part);
     if (r == 0)
         r = write_escaped(text, "```\n", slice_of(part->data, part->len), "```\n");
-    return r != 0 ? r
-                  : write_escaped(text, "```\n", slice_of(d->x->output.data, d->x->output.len),
-                                  "\n```");
+    return r != 0
+               ? r
+               : write_escaped(text, "```\n",
+                               fsm_notice_last_lines(slice_of(d->x->output.data, d->x->output.len)),
+                               "\n```");
 }
 
 static int write_slack(const struct draft *d, struct buf *b) {

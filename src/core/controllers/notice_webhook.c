@@ -34,6 +34,7 @@ static const char *event_word(const notice *x) {
         [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
         [FSM_NOTICE_TEST] = "test",     [FSM_NOTICE_STILL] = "broken",
         [FSM_NOTICE_ALARM] = "raised",  [FSM_NOTICE_ALARM_CLEARED] = "cleared",
+        [FSM_NOTICE_OUTPUT] = "output",
     };
 
     return x->event > 0 && (size_t) x->event < ARRAY_LEN(words) ? words[x->event] : "unknown";

@@ -81,6 +81,10 @@ static const char *what_happened(const notice *x) {
         return "was raised";
     case FSM_NOTICE_ALARM_CLEARED:
         return "has cleared";
+    case FSM_NOTICE_OUTPUT:
+        return x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
+                   ? "printed output and failed"
+                   : "printed output";
     case FSM_NOTICE_TEST:
         break;
     }

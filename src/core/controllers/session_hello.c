@@ -226,6 +226,10 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
         if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
             return -ENOMEM;
     }
+    if (fsm_feature_level(replica_fsm(s->replica)) >= FSM_CRON_LEVEL) {
+        item.boot_id = h->boot_id;
+        item.uptime_ms = h->uptime_ms;
+    }
     /* An applied_index of 0 marks an entry from an older release, so use at least 1. For a node
      * that has applied nothing, 1 is as good as 0, because log entry 1 is the initial Raft
      * configuration and never a registration. */

@@ -36,6 +36,7 @@
 #define FSM_REOPEN_LEVEL 4      /* apply decides the same whether or not the node was restarted */
 #define FSM_WORDING_LEVEL 4     /* stored messages use their current wording */
 #define FSM_STALL_LEVEL 4       /* schedules whose due runs do not happen are failing */
+#define FSM_CRON_LEVEL 4        /* @reboot, the output event, and renaming schedules */
 #define FSM_ISOLATION_LEVEL 4   /* one worker or schedule cannot stop the others (ADR-0058) */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */

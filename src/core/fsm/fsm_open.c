@@ -373,7 +373,7 @@ static int load_schedule(struct loader *l, struct slice key, struct slice value)
         return -ENOMEM;
     schedules_view(s, &rec, w->open_count, w->waits, w->waits_count);
     l->f->schedules_paused += s->paused;
-    r = health_list(l->f, s);
+    r = schedules_list(l->f, s);
     if (r == 0)
         r = promises_follow(l->f, &rec);
     if (r < 0)

@@ -7,7 +7,7 @@
  *   second minute hour day month weekday          6
  *   second minute hour day month weekday year     7
  *   @yearly @annually @monthly @weekly @daily @midnight @hourly
- *   @every DURATION[/PHASE]   @at RFC3339   @manual
+ *   @every DURATION[/PHASE]   @at RFC3339   @manual   @reboot
  *
  * Invariant: cron_print of what cron_parse read parses to an equal expression and prints the same
  * text again. Thread: any; an expression is immutable. */
@@ -86,6 +86,7 @@ struct cron {
     struct cron_times times;
     uint8_t fields; /* CALENDAR: 5, 6 or 7 as written */
     bool newer;     /* programs of feature level 1 cannot read it */
+    bool at_boot;   /* @reboot: like @manual, it has no ticks that could be computed */
     uint8_t items_count[CRON_FIELDS];
     struct cron_item items[CRON_FIELDS][CRON_ITEMS_MAX];
 };
@@ -95,6 +96,10 @@ struct cron {
  * 0; ERR_CONFIG. */
 int cron_parse(const char *text, const char *id, bool and_days, struct cron *ret,
                struct errtext *reterr) _must_check_;
+/* Returns true if @text is the expression @reboot. */
+bool cron_is_reboot(const char *text);
+/* Returns true if @text is @manual or @reboot, which select no times. */
+bool cron_is_timeless(const char *text);
 /* Whether H stands in it: with another @id it fires at another time. */
 bool cron_is_hashed(const struct cron *c);
 /* The canonical text into @out (CRON_TEXT_BYTES_MAX; longer cannot happen for what was parsed).

@@ -323,7 +323,7 @@ void cron_describe(const struct cron *c, char *out, size_t out_bytes) {
         put(&o, "once, at %s", civil_print_utc(t->at_s, at));
         break;
     case CRON_MANUAL:
-        put(&o, "only when triggered");
+        put(&o, "%s", c->at_boot ? "once after each boot of its host" : "only when triggered");
         break;
     }
 }

@@ -319,7 +319,7 @@ int cron_parse_fields(struct text *t, struct cron *c) {
         errtext_set(t->reterr,
                     "column %zu: found %zu fields; use 5 (minute hour day month weekday), 6 "
                     "(second first) or 7 (second first, year last), or @hourly, @daily, @weekly, "
-                    "@monthly, @yearly, @every, @at, @manual",
+                    "@monthly, @yearly, @every, @at, @manual, @reboot",
                     t->at + 1, n);
         return ERR_CONFIG;
     }

@@ -1,6 +1,7 @@
 /* Parses the expressions that start with '@': intervals, single times and aliases such as
  * @daily. */
 #include <string.h>
+#include <strings.h>
 
 #include "lib/cron/civil.h"
 #include "lib/cron/cron_text_internal.h"
@@ -140,7 +141,7 @@ static int parse_alias(struct text *t, struct cron *c, size_t word_len) {
     }
     return refuse(t, t->at,
                   "after '@', expected yearly, annually, monthly, weekly, daily, midnight, hourly, "
-                  "every INTERVAL[/PHASE], at TIME or manual");
+                  "every INTERVAL[/PHASE], at TIME, manual or reboot");
 }
 
 int cron_parse_at_form(struct text *t, struct cron *c) {
@@ -149,7 +150,8 @@ int cron_parse_at_form(struct text *t, struct cron *c) {
 
     while (t->at + n < t->len && !is_space(t->s[t->at + n]))
         n++;
-    if (word_is(t, "@manual", n)) {
+    if (word_is(t, "@manual", n) || word_is(t, "@reboot", n)) {
+        c->at_boot = word_is(t, "@reboot", n);
         t->at += n;
         c->times.kind = CRON_MANUAL;
         rc = 0;
@@ -166,4 +168,16 @@ int cron_parse_at_form(struct text *t, struct cron *c) {
     if (rc == 0 && t->at < t->len)
         rc = refuse(t, t->at, "unexpected text after the expression");
     return rc;
+}
+
+static bool is_word(const char *text, const char *word) {
+    return strncasecmp(text + strspn(text, " \t"), word, strlen(word)) == 0;
+}
+
+bool cron_is_reboot(const char *text) {
+    return is_word(text, "@reboot");
+}
+
+bool cron_is_timeless(const char *text) {
+    return is_word(text, "@manual") || cron_is_reboot(text);
 }

@@ -124,7 +124,7 @@ void cron_print(const struct cron *c, char out[CRON_TEXT_BYTES_MAX]) {
         put(&o, civil_print(c->times.at_s, "Z", at));
         break;
     case CRON_MANUAL:
-        put(&o, "@manual");
+        put(&o, c->at_boot ? "@reboot" : "@manual");
         break;
     }
 }

@@ -136,7 +136,8 @@ static int env_send(void *ctx, const struct env_message *m, env_sent_fn done, vo
 }
 
 struct env_sender sender_env(struct sender *s) {
-    return (struct env_sender){.send = env_send, .ctx = s};
+    return (struct env_sender){
+        .send = env_send, .ctx = s, .has_mail_server = s->settings.o.smtp != NULL};
 }
 
 bool sender_proxy_is_valid(const char *url) {

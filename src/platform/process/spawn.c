@@ -109,7 +109,7 @@ static CHILD_CODE int child_files(void) {
 }
 
 static CHILD_CODE int child_limits(const struct spawn_request *req) {
-    if (child_limit(RLIMIT_CORE, 0) < 0 || child_files() < 0)
+    if (!req->inherits && (child_limit(RLIMIT_CORE, 0) < 0 || child_files() < 0))
         return -1;
     for (size_t i = 0; i < req->limits_count; i++) {
         if (child_limit(req->limits[i].resource, req->limits[i].value) < 0)
@@ -213,7 +213,7 @@ static CHILD_CODE void child_exec(const struct child *c) {
 }
 
 static CHILD_CODE bool child_cwd(const struct spawn_request *req) {
-    return !req->cwd || chdir(req->cwd) == 0;
+    return !req->cwd || chdir(req->cwd) == 0 || (req->cwd_optional && chdir("/") == 0);
 }
 
 static CHILD_CODE enum spawn_step child_steps(const struct child *c) {
@@ -225,8 +225,10 @@ static CHILD_CODE enum spawn_step child_steps(const struct child *c) {
         return SPAWN_STEP_STDIO;
     if (close_range(3, ~0U, 0) < 0)
         return SPAWN_STEP_CLOSE_FDS;
-    (void) umask(req->shares_files ? 022 : 077);
-    child_oom_score();
+    if (!req->inherits) {
+        (void) umask(req->shares_files ? 022 : 077);
+        child_oom_score();
+    }
     if (req->cgroup_procs && child_cgroup(req->cgroup_procs) < 0)
         return SPAWN_STEP_CGROUP;
     if (req->own_cwd && !child_cwd(req))
@@ -364,6 +366,14 @@ int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
 
 int spawn_init_reaper(void) {
     return prctl(PR_SET_CHILD_SUBREAPER, 1UL, 0UL, 0UL, 0UL) < 0 ? -errno : 0;
+}
+
+void spawn_disable_own_core_dumps(void) {
+    struct rlimit limit = {0};
+
+    (void) getrlimit(RLIMIT_CORE, &limit);
+    limit.rlim_cur = 0;
+    (void) setrlimit(RLIMIT_CORE, &limit);
 }
 
 static uint64_t timeval_us(struct timeval t) {

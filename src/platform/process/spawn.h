@@ -59,6 +59,9 @@ struct spawn_request {
     bool own_cwd; /* cwd is a directory of its own: entered also when @user could not go there */
     const struct spawn_user *user; /* NULL: whoever this process is */
     bool shares_files;             /* umask 022, as at a login, instead of 077 */
+    bool cwd_optional;             /* start in / if cwd cannot be entered */
+    /* Keep this process's umask, resource limits and OOM score, which a PAM session has set. */
+    bool inherits;
     const char *cgroup_procs; /* cgroup.procs of the control group that it joins; NULL: stays */
     const struct spawn_limit *limits; /* soft and hard; override the defaults: CORE 0, NOFILE 1024
                                          with this process's hard limit */
@@ -84,6 +87,10 @@ int spawn_start(const struct spawn_request *req, struct spawn_result *ret,
 /* Once at start: orphans of attempts are re-parented to this process instead of to init, so that
  * they can be found and reaped. 0 or -errno (fatal: descendants could escape). */
 int spawn_init_reaper(void) _must_check_;
+
+/* Disables core dumps of this process, which would contain secrets and the output of jobs. The hard
+ * limit stays, so that a job from a crontab gets the same one as under cron. */
+void spawn_disable_own_core_dumps(void);
 
 struct spawn_exit {
     pid_t pid;

@@ -21,16 +21,19 @@ static bool is_space(char c) {
 }
 
 static bool at_line_end(const struct reader *r) {
-    return r->p == r->end || *r->p == '\n' ||
-           (*r->p == '\r' && (r->p + 1 == r->end || r->p[1] == '\n'));
+    return r->p == r->end || *r->p == '\n' || *r->p == '\r';
 }
 
-/* Consumes and returns the next character. CRLF is returned as '\n'. */
+/* Consumes and returns the next character. CRLF and CR are returned as '\n'. */
 static char take(struct reader *r) {
-    if (*r->p == '\r' && at_line_end(r) && r->p + 1 < r->end)
-        r->p++;
-    r->line += *r->p == '\n';
-    return *r->p++;
+    char c = *r->p++;
+
+    if (c == '\r') {
+        r->p += r->p < r->end && *r->p == '\n';
+        c = '\n';
+    }
+    r->line += c == '\n';
+    return c;
 }
 
 static void skip_line(struct reader *r) {
@@ -102,10 +105,27 @@ static bool is_name(const char *s, size_t len) {
     return len > 0;
 }
 
+/* Skips the word "export", with which files that are also read by a shell start their lines. */
+static void skip_export(struct reader *r) {
+    static const char word[] = "export";
+    const char *p = r->p;
+
+    if ((size_t) (r->end - p) < sizeof(word) || memcmp(p, word, strlen(word)) != 0 ||
+        !is_space(p[strlen(word)]))
+        return;
+    p += strlen(word);
+    while (p < r->end && is_space(*p))
+        p++;
+    if (p < r->end && *p != '=')
+        r->p = p;
+}
+
 static int take_name(struct reader *r) {
-    const char *begin = r->p;
+    const char *begin;
     size_t len;
 
+    skip_export(r);
+    begin = r->p;
     while (!at_line_end(r) && *r->p != '=')
         r->p++;
     if (at_line_end(r))
@@ -115,8 +135,8 @@ static int take_name(struct reader *r) {
         len--;
     if (!is_name(begin, len))
         return refuse(r, r->line, "invalid variable name; it must match [A-Za-z_][A-Za-z0-9_]*");
-    if (strncmp(begin, "CHRONOS_", 8) == 0 || strncmp(begin, "LD_", 3) == 0)
-        return refuse(r, r->line, "names that start with CHRONOS_ or LD_ cannot be set");
+    if (len >= 8 && strncmp(begin, "CHRONOS_", 8) == 0)
+        return refuse(r, r->line, "names that start with CHRONOS_ cannot be set");
     memcpy(r->out, begin, len);
     r->out += len;
     *r->out++ = '=';

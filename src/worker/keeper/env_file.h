@@ -3,8 +3,8 @@
  * Each line is NAME=VALUE, and a line that starts with # or ; is a comment. Spaces around the name
  * and value are ignored. In single quotes, every character is literal. In double quotes, a
  * backslash escapes " \ $ and `. Quoted values may span lines. Outside quotes, a backslash escapes
- * the next character or continues the line. Nothing is expanded. A byte order mark and CRLF line
- * endings are accepted.
+ * the next character or continues the line. Nothing is expanded. A byte order mark, CRLF and CR
+ * line endings, and the word "export" before a name are accepted.
  *
  * Unlike systemd, this parser rejects a line without "=", an invalid name and an unterminated
  * quote. Errors give the line number but never quote the file, which may contain passwords.

@@ -52,6 +52,8 @@ static bool read_output(struct keeper *k) {
         close_output(k);
         return false;
     }
+    if (k->finished.ms != 0)
+        return true; /* the output of processes that were left running is discarded */
     r = output_append(&k->output, buf, (size_t) n);
     if (r < 0)
         channel_tell(k, KEEPER_TROUBLE, r);
@@ -95,8 +97,11 @@ static void end(struct keeper *k) {
     for (int i = 0; i < DRAIN_READS_MAX && k->output_fd >= 0; i++)
         if (!read_output(k))
             break;
-    close_output(k);
+    if (!k->left_running)
+        close_output(k);
     output_close(&k->output);
+    if (k->session)
+        k->pam->close(TAKE_PTR(k->session));
     k->finished = clock_wall();
     k->run_end = k->grace_end = k->look_at = MONO_NEVER;
     k->directory_left = k->plan.own_cwd && !remove_directory(k->plan.cwd);
@@ -114,12 +119,20 @@ static bool nothing_left(const struct keeper *k) {
            (k->plan.cgroup[0] == '\0' || cgroup_is_empty(k->plan.cgroup));
 }
 
+/* Returns true if the processes that outlive the main process may keep running. They may not if the
+ * attempt is being terminated. */
+static bool leaves_running(const struct keeper *k) {
+    return k->plan.leave_running && k->cause == KEEPER_CAUSE_NONE;
+}
+
 /* In TERMINATING or KILLING, finishes the attempt if no process remains. Otherwise sends SIGKILL
  * once the grace period is over, and schedules the next check. */
 static void look(struct keeper *k) {
     struct mono now = clock_mono();
 
-    if (nothing_left(k)) {
+    k->left_running = k->exited && leaves_running(k) && !nothing_left(k);
+    k->spent |= k->left_running;
+    if (k->left_running || nothing_left(k)) {
         move(k, KEEPER_EVENT_NOTHING_LEFT);
         end(k);
         return;
@@ -151,7 +164,7 @@ static void on_children(struct keeper *k) {
         return;
     /* If the main process has exited, kill the rest of its process group now. Until the main
      * process is reaped, the group id cannot be reused. */
-    if (!k->exited && k->phase != KEEPER_PHASE_TERMINATING &&
+    if (!k->exited && k->phase != KEEPER_PHASE_TERMINATING && !leaves_running(k) &&
         waitid(P_PID, (id_t) k->pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid != 0)
         (void) kill(-k->pid, SIGKILL);
     (void) spawn_reap(on_exit_of, k);
@@ -271,6 +284,8 @@ static void start(struct keeper *k) {
     struct spawn_request req = {.argv = k->plan.argv,
                                 .cwd = k->plan.cwd,
                                 .own_cwd = k->plan.own_cwd,
+                                .cwd_optional = k->plan.cwd_optional,
+                                .inherits = k->plan.pam_user[0] != '\0',
                                 .user = k->plan.other_user ? &k->plan.user : NULL,
                                 .shares_files = k->plan.shares_files,
                                 .no_new_privileges = k->plan.no_new_privileges};
@@ -325,8 +340,10 @@ static void keeper_done(struct keeper *k) {
         (void) close(k->lease_fd);
 }
 
-bool keeper_hold(const struct keeper_plan *plan, int signal_fd) {
+bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *pam, int signal_fd,
+                 int *ret_output_fd) {
     _cleanup_(keeper_done) struct keeper k = {.plan = *plan,
+                                              .pam = pam,
                                               .signal_fd = signal_fd,
                                               .phase = KEEPER_PHASE_STARTING,
                                               .output_fd = -1,
@@ -340,6 +357,7 @@ bool keeper_hold(const struct keeper_plan *plan, int signal_fd) {
                                               .tell_at = MONO_NEVER,
                                               .forget_at = MONO_NEVER};
 
+    *ret_output_fd = -1;
     if (set_up(&k) < 0)
         return false; /* the worker sees the channel close */
     start(&k);
@@ -364,5 +382,6 @@ bool keeper_hold(const struct keeper_plan *plan, int signal_fd) {
         if (!k.dismissed)
             on_time(&k, clock_mono());
     }
+    *ret_output_fd = k.output_fd;
     return k.stays && !k.spent;
 }

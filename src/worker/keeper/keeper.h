@@ -12,8 +12,10 @@
  * keeper_state. */
 #pragma once
 
+#include "platform/pam/pam_session.h"
 #include "worker/keeper/plan.h"
 #include "worker/keeper/wire.h"
 
-/* Runs the keeper process with the descriptors described in wire.h. Returns its exit status. */
-int keeper_run(int argc, char **argv);
+/* Runs the keeper process with the descriptors described in wire.h. Returns its exit status.
+ * @pam is NULL in the statically linked keeper, which cannot load PAM modules. */
+int keeper_run(int argc, char **argv, const struct pam_session_ops *pam);

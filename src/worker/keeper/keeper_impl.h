@@ -22,7 +22,9 @@ struct keeper {
     enum spawn_step step; /* the step at which starting the process failed */
     int error;
     struct errtext reason;  /* why the job's request cannot be met, or "" */
-    const char *const *env; /* `plan.env`, or an owned copy merged with `env_file` */
+    const char *const *env; /* `plan.env`, or an owned copy merged with other variables */
+    const struct pam_session_ops *pam;
+    struct pam_session *session; /* owned; NULL if none is open */
     struct env_file env_file;
     char *cgroup_procs; /* owned; the path of the job's cgroup.procs file */
     bool out_of_memory;
@@ -31,6 +33,7 @@ struct keeper {
     int output_fd; /* owned; the job's output pipe, or -1 once closed */
     int output_dir_fd;
     bool directory_left;
+    bool left_running; /* the attempt has ended, and processes that it started keep running */
 
     /* Monotonic deadlines. MONO_NEVER means not set. */
     struct mono run_end, grace_end;
@@ -59,8 +62,11 @@ int prepare(struct keeper *k) _must_check_;
 void prepare_done(struct keeper *k);
 
 /* keeper.c. Supervises the attempt of @plan until its result is recorded. Returns true if this
- * process can take another attempt on the same channel. */
-bool keeper_hold(const struct keeper_plan *plan, int signal_fd);
+ * process can take another attempt on the same channel. If processes that were left running still
+ * have the output pipe open, *ret_output_fd is its read end, which the caller owns. Otherwise it is
+ * -1. */
+bool keeper_hold(const struct keeper_plan *plan, const struct pam_session_ops *pam, int signal_fd,
+                 int *ret_output_fd);
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
 void keeper_contact(struct keeper *k, uint64_t contact_ns);

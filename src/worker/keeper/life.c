@@ -15,13 +15,16 @@
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 struct life {
     /* The buffers in argv[1] and in the KEEPER_ENV variable that show the attempt's key in /proc.
      * Each has KEEPER_KEY_ROOM bytes. */
     char *argument, *mark;
+    char *variable; /* the start of the KEEPER_ENV variable's name */
     int signal_fd;
+    const struct pam_session_ops *pam;
 };
 
 /* Writes the attempt's @key to @place, which a restarted worker may be reading through /proc. The
@@ -40,14 +43,37 @@ static void show_key(const struct life *l, const char *key) {
     write_key(l->mark, key);
 }
 
+/* Discards the output of processes that were left running, until they close the pipe. Without a
+ * reader, SIGPIPE would kill them at their next write. This process first removes its mark, so that
+ * a restarted worker does not take it for a keeper. */
+static void discard_output(const struct life *l, int fd) {
+    struct pollfd p = {.fd = fd, .events = POLLIN};
+    char buf[4096];
+
+    write_key(l->argument, "discarding-output");
+    l->variable[0] = '_';
+    (void) close(KEEPER_CHANNEL_FD);
+    (void) close(KEEPER_DATA_FD);
+    (void) signal(SIGCHLD, SIG_IGN);
+    while (waitpid(-1, NULL, WNOHANG) > 0)
+        continue;
+    while (read(fd, buf, sizeof(buf)) != 0)
+        (void) poll(&p, 1, -1);
+}
+
 static bool hold_next(const struct life *l) {
     _cleanup_(freep) void *memory = NULL;
     struct keeper_plan plan;
+    int output_fd;
+    bool reusable;
 
     if (plan_receive(KEEPER_CHANNEL_FD, &plan, &memory) < 0)
         return false;
     show_key(l, plan.key);
-    return keeper_hold(&plan, l->signal_fd);
+    reusable = keeper_hold(&plan, l->pam, l->signal_fd, &output_fd);
+    if (output_fd >= 0)
+        discard_output(l, output_fd);
+    return reusable;
 }
 
 /* Waits until the worker sends the plan of another attempt or closes the channel. There is no
@@ -80,7 +106,7 @@ static int open_signals(void) {
     return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
-int keeper_run(int argc, char **argv) {
+int keeper_run(int argc, char **argv, const struct pam_session_ops *pam) {
     char *mark = getenv(KEEPER_ENV);
     struct life l;
 
@@ -91,7 +117,9 @@ int keeper_run(int argc, char **argv) {
     (void) prctl(PR_SET_NAME, KEEPER_NAME);
     l = (struct life){.argument = argv[1],
                       .mark = mark + strlen(mark) - KEEPER_KEY_ROOM,
-                      .signal_fd = open_signals()};
+                      .variable = mark - sizeof(KEEPER_ENV),
+                      .signal_fd = open_signals(),
+                      .pam = pam};
     if (l.signal_fd < 0 || spawn_init_reaper() < 0)
         return 1; /* the worker sees the channel close */
     while (hold_next(&l) && wait_as_spare(&l))

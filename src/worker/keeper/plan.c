@@ -18,7 +18,7 @@ struct head {
     uint32_t argc, envc;
     uint32_t own_cwd, no_new_privileges, shares_files;
     uint32_t other_user, uid, gid, groups; /* the group ids follow this header, then the strings */
-    uint32_t cpu_milli, tasks, reserved;
+    uint32_t cpu_milli, tasks, cwd_optional, leave_running, reserved;
 };
 STATIC_ASSERT(sizeof(struct head) % 8 == 0, "groups and pointers beside it are aligned");
 
@@ -55,11 +55,13 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                      .no_new_privileges = p->no_new_privileges,
                      .shares_files = p->shares_files,
                      .other_user = p->other_user,
+                     .cwd_optional = p->cwd_optional,
+                     .leave_running = p->leave_running,
                      .uid = p->user.uid,
                      .gid = p->user.gid,
                      .groups = (uint32_t) p->user.groups_count};
     const size_t groups_bytes = p->user.groups_count * sizeof(gid_t);
-    const char *names[] = {p->key, p->output, p->cwd, p->env_file, p->cgroup, NULL};
+    const char *names[] = {p->key, p->output, p->cwd, p->env_file, p->cgroup, p->pam_user, NULL};
     size_t bytes = sizeof(h) + groups_bytes;
     _cleanup_(freep) char *all = NULL;
     char *at;
@@ -122,6 +124,8 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
         .no_new_privileges = h.no_new_privileges != 0,
         .shares_files = h.shares_files != 0,
         .other_user = h.other_user != 0,
+        .cwd_optional = h.cwd_optional != 0,
+        .leave_running = h.leave_running != 0,
         .user = {.uid = h.uid, .gid = h.gid, .groups_count = h.groups}};
     if (h.groups > (size_t) (end - at) / sizeof(gid_t))
         return ERR_PROTO;
@@ -132,6 +136,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     ret->cwd = next(&at, end);
     ret->env_file = next(&at, end);
     ret->cgroup = next(&at, end);
+    ret->pam_user = next(&at, end);
     ret->argv = list;
     for (uint32_t i = 0; i < h.argc; i++)
         *list++ = next(&at, end);

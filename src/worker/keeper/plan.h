@@ -22,6 +22,9 @@ struct keeper_plan {
     bool shares_files; /* run the job with umask 022 */
     bool other_user;   /* run as `user` instead of the keeper's user */
     struct spawn_user user;
+    const char *pam_user;    /* open a PAM session for this user, or "" for none */
+    bool cwd_optional;       /* start in / if `cwd` cannot be entered */
+    bool leave_running;      /* do not kill the processes that outlive the main process */
     const char *const *argv; /* NULL-terminated */
     const char *const *env;  /* NULL-terminated */
     uint64_t run_timeout_ms; /* KEEPER_NEVER if there is no timeout */

@@ -1,6 +1,6 @@
-/* Prepares an attempt's directory, cgroup and environment file before its program starts. If the
- * job requests something unavailable, keeper.reason gets a message, and the failure is attributed
- * to the job instead of the worker. */
+/* Prepares an attempt's directory, cgroup, environment file and PAM session before its program
+ * starts. If the job requests something unavailable, keeper.reason gets a message, and the failure
+ * is attributed to the job instead of the worker. */
 #include "worker/keeper/env_file.h"
 #include "worker/keeper/keeper_impl.h"
 #include "platform/os/files.h"
@@ -118,6 +118,52 @@ static int read_variables(struct keeper *k) {
     return r > 0 ? -EINVAL : r;
 }
 
+/* ---- the PAM session -------------------- */
+
+static bool has_variable(const char *const *env, const char *variable) {
+    size_t name = strcspn(variable, "=") + 1;
+
+    while (*env && strncmp(*env, variable, name) != 0)
+        env++;
+    return *env;
+}
+
+/* Adds the variables in @more that the environment lacks. Returns 0 or -ENOMEM. */
+static int add_missing(struct keeper *k, const char *const *more) {
+    size_t n = 0, added = 0;
+    const char **all;
+
+    while (k->env[n])
+        n++;
+    while (more[added])
+        added++;
+    all = malloc((n + added + 1) * sizeof(*all));
+    if (!all)
+        return -ENOMEM;
+    memcpy(all, k->env, n * sizeof(*all));
+    for (; *more; more++)
+        if (!has_variable(k->env, *more))
+            all[n++] = *more;
+    all[n] = NULL;
+    if (k->env != k->plan.env)
+        free((void *) (uintptr_t) k->env);
+    k->env = all;
+    return 0;
+}
+
+/* The session changes this process, and the job inherits the changes. As in cron, the job's own
+ * variables override those of the session. */
+static int open_session(struct keeper *k) {
+    char fallback[40];
+    int r;
+
+    ASSERT(k->pam);
+    k->spent = true;
+    (void) snprintf(fallback, sizeof(fallback), "/proc/self/fd/%d/" KEEPER_PAM, KEEPER_DATA_FD);
+    r = k->pam->open(k->plan.pam_user, fallback, &k->plan.user, &k->session, &k->reason);
+    return r < 0 ? r : add_missing(k, k->pam->variables(k->session));
+}
+
 /* ---- entry points -------------------- */
 
 int prepare(struct keeper *k) {
@@ -133,10 +179,12 @@ int prepare(struct keeper *k) {
             r = -ENOMEM;
         }
     }
-    return r;
+    return r == 0 && k->plan.pam_user[0] ? open_session(k) : r;
 }
 
 void prepare_done(struct keeper *k) {
+    if (k->session)
+        k->pam->restore(k->session);
     if (k->env != k->plan.env)
         free((void *) (uintptr_t) k->env);
     k->env = NULL;

@@ -16,6 +16,8 @@
 #define KEEPER_KEY_ROOM 72
 /* The subdirectory of the worker's data directory where keepers without a worker listen. */
 #define KEEPER_SOCKETS "keepers"
+/* The subdirectory that holds the PAM configuration for hosts that have none for cron. */
+#define KEEPER_PAM "pam"
 
 /* The descriptors that a keeper inherits. */
 #define KEEPER_CHANNEL_FD 3

@@ -260,13 +260,6 @@ static void check_view(struct schedule_model *m, struct sim_node *n, const struc
         differs(w, n, s, "paused", !paused, paused);
 }
 
-/* By name, unless that one is gone. */
-static bool same_after(struct schedule_model *m, const struct model_line *l, const char *after) {
-    const struct model_schedule *s = schedule_model_find(m, l->after);
-
-    return l->after == 0 ? after[0] == '\0' : !s || strcmp(s->name, after) == 0;
-}
-
 static void check_line(struct schedule_model *m, struct sim_node *n, struct model_schedule *s,
                        uint64_t ordinal) {
     struct model_line *l = &s->lines[ordinal % MODEL_LINES];
@@ -287,7 +280,7 @@ static void check_line(struct schedule_model *m, struct sim_node *n, struct mode
         t->fired != l->fired || t->waiting != l->waiting || (int) t->reason != l->reason ||
         (int) t->cause != l->cause || t->job_seq != l->job_seq ||
         t->decided_at_ms != l->decided_at_ms || t->generation != l->generation ||
-        !same_after(m, l, t->after))
+        l->after != (t->after[0] ? jm_text_hash(t->after) : 0))
         sim_fail(w,
                  "node %u: schedule %s: line %llu is tick %lld..%lld count %llu reason %d cause %d "
                  "job %llu, must be tick %lld..%lld count %llu reason %d cause %d job %llu",

@@ -448,7 +448,7 @@ SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
 #define SHAPE_TYPE struct fsm_schedule
 SHAPE(schedule_shape,
     SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
-    SAME(max_per_worker),
+    SAME(max_per_worker), SAME(boot_worker),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
     CUSTOM(next, schedule_next),
@@ -494,7 +494,8 @@ SAME_NUMBER(last_schedule, struct schedule_set, last, seq)
 SHAPE(schedule_set_shape,
     CUSTOM(first, first_schedule), CUSTOM(last, last_schedule), STRUCT(follow, follow_shape),
     STRUCT(promises, promises_shape), U64MAP(unwell, schedule_shape),
-    U64MAP(troubled, schedule_shape), LOCAL(slabs), LOCAL(unused)); /* the allocator */
+    U64MAP(troubled, schedule_shape), U64MAP(at_boot, schedule_shape),
+    LOCAL(slabs), LOCAL(unused)); /* the allocator */
 #undef SHAPE_TYPE
 
 COMPARER(work_once, struct schedule_work) {

@@ -48,7 +48,8 @@ struct sim_worker {
     uint64_t directory, starts; /* data directory id, and the number of starts on it */
     bool tells_gone;            /* it keeps a journal of attempts; false for the previous release */
     bool others_gone;           /* until the welcome: it reports all unlisted attempts as gone */
-    bool twin;                  /* it runs on another host with the first worker's id */
+    uint64_t boot_id, booted_ns; /* of its host */
+    bool twin;                   /* it runs on another host with the first worker's id */
     uint32_t slots;
     bool up;
     unsigned node;       /* the node of its session */

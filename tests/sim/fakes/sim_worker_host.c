@@ -26,6 +26,8 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
                          Chronos__V1__WorkerHello *h) {
     h->abilities = sim_text(host_of(wk)->abilities);
     h->version = sim_text(wk->tells_gone ? "sim" : "");
+    h->boot_id = wk->tells_gone ? wk->boot_id + 1 : 0;
+    h->uptime_ms = (int64_t) ((wk->world->now_ns - wk->booted_ns) / NS_PER_MS);
     if (!sim_has(wk->world, SIM_LABELS))
         return;
     x->zone[0] = (char) ('a' + (wk->slot + wk->starts / 2) % 3);

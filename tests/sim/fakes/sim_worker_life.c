@@ -169,8 +169,11 @@ static void start_again(struct sim_worker *wk, bool lives_on) {
     if (wk->session)
         sim_worker_leave(wk);
     wk->tells_gone = lives_on || draw_program(w);
-    if (!lives_on)
+    if (!lives_on) { /* the host has booted */
         lease_init(&wk->lease);
+        wk->boot_id++;
+        wk->booted_ns = w->now_ns;
+    }
     for (struct sim_attempt *a = wk->attempts; a; a = next) {
         next = a->next;
         if (!knew && !a->gone)

@@ -87,7 +87,8 @@ struct jm_spec {
 
 /* A NotifyRule. A field that is 0 is inherited. */
 struct jm_rule {
-    unsigned to;   /* one bit for each notifier, one for unknown names and one for "none" */
+    unsigned to; /* one bit for each notifier, one for unknown names and one for "none" */
+    unsigned output_to;
     unsigned when; /* JM_EVENT() bits; bit 0 is "none" */
     uint32_t after;
     int64_t remind_ms;
@@ -152,6 +153,7 @@ struct jm_job {
     bool cancel, kill;
     int failure_reason;
     int32_t exit_code, term_signal;
+    bool printed; /* the attempt that finished it had output */
     uint64_t lost, released;
     const struct jm_worker *refused[FSM_REFUSALS_MAX]; /* they could not start it */
     size_t refusals;
@@ -556,6 +558,13 @@ bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int
 void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event, uint64_t subject);
 /* @j does not belong to a schedule. */
 void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
+void jm_notify_output(struct job_model *m, const struct jm_job *j);
+/* These two are in schedule_model.c. The first decides the ticks of @reboot schedules for the
+ * accepted registration @x. The second returns the rule of the schedule @seq and replaces
+ * *io_subject with its subject, if that schedule exists. */
+void schedule_model_boot(struct schedule_model *m,
+                         const Chronos__Internal__V1__RegisterWorkerItem *x);
+struct jm_rule schedule_model_rule(struct schedule_model *m, uint64_t seq, uint64_t *io_subject);
 int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifier *x);
 void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleNotices *x);
 uint64_t jm_alarm_key(const char *name, const char *subject);

@@ -21,15 +21,12 @@ static unsigned number_of(const char *name) {
 }
 
 int jm_event_of(const char *word) {
-    static const char *const words[] = {[FSM_NOTICE_BROKEN] = "broken",
-                                        [FSM_NOTICE_FIXED] = "fixed",
-                                        [FSM_NOTICE_MISSED] = "missed",
-                                        [FSM_NOTICE_LATE] = "late",
-                                        [FSM_NOTICE_LONG] = "long",
-                                        [FSM_NOTICE_FINISHED] = "finished",
-                                        [FSM_NOTICE_TEST] = "test",
-                                        [FSM_NOTICE_ALARM] = "raised",
-                                        [FSM_NOTICE_ALARM_CLEARED] = "cleared"};
+    static const char *const words[] = {
+        [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
+        [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
+        [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
+        [FSM_NOTICE_TEST] = "test",     [FSM_NOTICE_OUTPUT] = "output",
+        [FSM_NOTICE_ALARM] = "raised",  [FSM_NOTICE_ALARM_CLEARED] = "cleared"};
 
     for (int i = FSM_NOTICE_BROKEN; i < (int) ARRAY_LEN(words); i++)
         if (words[i] && strcmp(words[i], word) == 0)
@@ -46,6 +43,8 @@ struct jm_rule jm_rule_of(const Chronos__V1__NotifyRule *x) {
         return rule;
     for (size_t i = 0; i < x->n_to; i++)
         rule.to |= strcmp(x->to[i], "none") == 0 ? NOBODY : 1U << number_of(x->to[i]);
+    for (size_t i = 0; i < x->n_output_to; i++)
+        rule.output_to |= 1U << number_of(x->output_to[i]);
     for (size_t i = 0; i < x->n_when; i++)
         rule.when |= 1U << jm_event_of(x->when[i]);
     rule.after = x->after;
@@ -63,6 +62,7 @@ struct jm_rule jm_rule_read(ProtobufCBinaryData encoded) {
 
 static struct jm_rule inherit(struct jm_rule own, struct jm_rule wider) {
     return (struct jm_rule){.to = own.to ? own.to : wider.to,
+                            .output_to = own.output_to ? own.output_to : wider.output_to,
                             .when = own.when ? own.when : wider.when,
                             .after = own.after ? own.after : wider.after,
                             .remind_ms = own.remind_ms ? own.remind_ms : wider.remind_ms};
@@ -154,6 +154,21 @@ void jm_notify_job_ended(struct job_model *m, const struct jm_job *j) {
     if (j->state == JM_STATE(COMPLETED) && was_broken)
         events |= JM_EVENT(FIXED);
     notify(m, &rule, events, j->seq, 0);
+}
+
+void jm_notify_output(struct job_model *m, const struct jm_job *j) {
+    const struct jm_job *run = j->repeated_run != 0 ? job_model_find(m, j->repeated_run) : j;
+    uint64_t subject = j->seq;
+    const struct jm_rule own = schedule_model_rule(m->schedules, run->schedule_seq, &subject);
+    const struct jm_rule rule = jm_rule_for(m, own, j->queue_hash);
+    const unsigned to = rule.output_to | (rule.when & JM_EVENT(OUTPUT) ? recipients(m, &rule) : 0);
+
+    for (unsigned i = 0; i < JM_NOTIFIERS; i++) {
+        if (!(to & 1U << i) || m->notifiers[i].created_index == 0 || m->notifiers[i].off)
+            continue;
+        expect(m, &m->notifiers[i], FSM_NOTICE_OUTPUT, subject, /* state_change= */ false);
+        m->stats[SIM_STAT_NOTICES_OUTPUT]++;
+    }
 }
 
 /* ---- alarms ---------------------------------------------------------------------------------- */

@@ -151,6 +151,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
         m->ended_bytes += j->bytes;
         if (j->schedule_seq == 0 && j->repeated_run == 0)
             jm_notify_job_ended(m, j);
+        if (j->printed && m->level >= FSM_CRON_LEVEL)
+            jm_notify_output(m, j);
     }
     note_version(m, j);
     tell(m, j, from);
@@ -432,6 +434,7 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
     } else {
         j->failure_reason = reason;
         j->exit_code = x->exit_code;
+        j->printed = x->output_tail.len > 0;
         j->term_signal = x->term_signal;
         j->lost += x->outcome == OUTCOME(RELEASED) && reason == REASON_IS(WORKER_LOST);
     }

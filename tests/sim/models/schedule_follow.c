@@ -12,6 +12,13 @@
 
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 
+/* Returns the value of model_line.after for the schedule @seq, which may be 0. */
+static uint64_t name_of(struct schedule_model *m, uint64_t seq) {
+    const struct model_schedule *s = schedule_model_find(m, seq);
+
+    return s ? jm_text_hash(s->name) : 0;
+}
+
 static bool by_hand(int cause) {
     return cause == TICK_REASON(TRIGGER) || cause == TICK_REASON(BACKFILL);
 }
@@ -128,19 +135,20 @@ static enum model_verdict verdict_of(const struct model_schedule *s, const struc
     return s->when == RULE(ALL_DONE) && ran > 0 ? MODEL_RUNS : MODEL_NEVER;
 }
 
-static struct model_line line_of(int64_t tick_s, uint64_t after, uint64_t job_seq, int reason) {
+static struct model_line line_of(struct schedule_model *m, int64_t tick_s, uint64_t after,
+                                 uint64_t job_seq, int reason) {
     return (struct model_line){.tick_s = tick_s,
                                .last_tick_s = tick_s,
                                .count = 1,
                                .reason = reason,
                                .cause = TICK_REASON(NOT_FOLLOWED),
-                               .after = after,
+                               .after = name_of(m, after),
                                .job_seq = job_seq};
 }
 
 static void settle_tick(struct schedule_model *m, struct model_schedule *s,
                         const struct model_open *o, const struct model_news *n) {
-    struct model_line l = line_of(o->tick_s, o->by, o->job_seq, TICK_REASON(NOT_FOLLOWED));
+    struct model_line l = line_of(m, o->tick_s, o->by, o->job_seq, TICK_REASON(NOT_FOLLOWED));
 
     if (verdict_of(s, o) == MODEL_RUNS) {
         sim_count(m->world, SIM_STAT_TICKS_FOLLOWED);
@@ -202,7 +210,8 @@ static void withdraw(struct schedule_model *m, struct model_schedule *s,
         struct model_line *l = model_line_at(s, i);
 
         if (l->reason == TICK_REASON(NOT_FOLLOWED) && l->job_seq == 0 && !by_hand(l->cause) &&
-            l->generation == s->generation && l->after == n->seq && l->tick_s > n->tick_s)
+            l->generation == s->generation && l->after == name_of(m, n->seq) &&
+            l->tick_s > n->tick_s)
             model_withdraw_line(m, s, l);
     }
     model_follow_note(m,
@@ -212,7 +221,7 @@ static void withdraw(struct schedule_model *m, struct model_schedule *s,
 static void hear_one(struct schedule_model *m, struct model_schedule *s,
                      const struct model_news *n) {
     struct model_open o = {.tick_s = n->tick_s, .by = n->seq};
-    struct model_line l = line_of(n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
+    struct model_line l = line_of(m, n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
 
     if (n->revised) {
         reconsider(m, s, n);
@@ -272,7 +281,7 @@ static void open_tick(struct schedule_model *m, struct model_schedule *s,
         return;
     sim_count(m->world, SIM_STAT_TICKS_NOT_FOLLOWED);
     model_add_line(m, s,
-                   line_of(s->ticks[0].tick_s, missing(s, &s->ticks[0]), 0, TICK_REASON(CAP)));
+                   line_of(m, s->ticks[0].tick_s, missing(s, &s->ticks[0]), 0, TICK_REASON(CAP)));
     drop(s, 0);
 }
 
@@ -281,7 +290,7 @@ static void open_tick(struct schedule_model *m, struct model_schedule *s,
 static void close_span(struct schedule_model *m, struct model_schedule *s, size_t which,
                        const struct model_news *n) {
     bool known = n->tick_s <= s->gap_to_s && s->gap_from_s <= n->last_tick_s;
-    struct model_line l = line_of(n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
+    struct model_line l = line_of(m, n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
 
     for (size_t i = 0; i < s->ticks_count;) {
         struct model_open o = s->ticks[i];
@@ -293,7 +302,7 @@ static void close_span(struct schedule_model *m, struct model_schedule *s, size_
         }
         drop(s, i);
         if (known)
-            model_add_line(m, s, line_of(o.tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED)));
+            model_add_line(m, s, line_of(m, o.tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED)));
     }
     l.last_tick_s = n->last_tick_s;
     l.count = n->count;
@@ -346,7 +355,8 @@ static void hear_several(struct schedule_model *m, struct model_schedule *s,
 
 void model_follow_drop(struct schedule_model *m, struct model_schedule *s) {
     for (size_t i = 0; i < s->ticks_count; i++)
-        model_add_line(m, s, line_of(s->ticks[i].tick_s, s->ticks[i].by, 0, TICK_REASON(DELETED)));
+        model_add_line(m, s,
+                       line_of(m, s->ticks[i].tick_s, s->ticks[i].by, 0, TICK_REASON(DELETED)));
     s->ticks_count = 0;
     s->gap_from_s = s->gap_to_s = 0;
 }

@@ -124,6 +124,9 @@ static void define(struct schedule_model *m, struct model_schedule *s,
     model_health_permit(m);
     model_stall_excuse(s);
     s->max_runs = p->max_runs;
+    if (p->boot_worker[0] && s->boot_worker != jm_text_hash(p->boot_worker))
+        s->watermark_s = MAX(s->watermark_s, m->now_ms / 1000);
+    s->boot_worker = p->boot_worker[0] ? jm_text_hash(p->boot_worker) : 0;
     s->version++;
     memcpy(s->before, b->seqs, sizeof(s->before));
     s->before_count = b->count;
@@ -217,6 +220,18 @@ static void begin_generation(struct schedule_model *m, struct model_schedule *s,
     s->watermark_s = h ? h->watermark_s : MAX(s->watermark_s, m->now_ms / 1000);
 }
 
+/* The definitions of the dependent schedules change too, because they contain the name. */
+static void rename_to(struct schedule_model *m, struct model_schedule *s, const char *name) {
+    (void) snprintf(s->name, sizeof(s->name), "%s", name);
+    for (struct model_schedule *x = m->first; x; x = x->next)
+        for (size_t i = 0; i < x->before_count; i++)
+            if (x->before[i] == s->seq) {
+                model_touch(m, &x->pause);
+                x->version++;
+            }
+    sim_count(m->world, SIM_STAT_SCHEDULES_RENAMED);
+}
+
 static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedule *p,
                uint64_t *ret_seq) {
     struct model_before follows;
@@ -227,9 +242,11 @@ static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedul
 
     if (p->create)
         return create(m, p, ret_seq);
-    s = model_by_name(m, p->name);
+    s = model_by_name(m, p->old_name[0] ? p->old_name : p->name);
     if (!s)
         return FSM_NOT_FOUND;
+    if (p->old_name[0] && model_by_name(m, p->name))
+        return FSM_NAME_TAKEN;
     *ret_seq = s->seq;
     if ((p->version != 0 && p->version != s->version) ||
         (p->handover && !is_current(m, s, p->handover)))
@@ -243,6 +260,8 @@ static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedul
     before = s->rule;
     if (anew)
         begin_generation(m, s, p);
+    if (p->old_name[0])
+        rename_to(m, s, p->name);
     define(m, s, p, &follows);
     s->torn = !anew && (s->torn || !rule_same_ticks(&before, &s->rule));
     model_settle(m, s);
@@ -354,6 +373,31 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
     s->decided_at_ms = sim_now_ms(m->world);
     if (s->behind) /* until no tick is left that is older than that */
         s->behind = rule_next(&s->rule, s->watermark_s, s->decided_at_ms / 1000 - 1) != RULE_NEVER;
+}
+
+void schedule_model_boot(struct schedule_model *m,
+                         const Chronos__Internal__V1__RegisterWorkerItem *x) {
+    const int64_t tick_s = (m->now_ms - x->uptime_ms) / 1000;
+
+    for (struct model_schedule *s = m->first; s && x->boot_id != 0; s = s->next) {
+        if (s->boot_worker != jm_text_hash(x->worker_id) || s->boot_id == x->boot_id ||
+            tick_s <= s->watermark_s)
+            continue;
+        model_touch(m, &s->pause);
+        model_decide(m, s, tick_s, TICK_REASON(BOOT), false);
+        s->watermark_s = tick_s;
+        s->boot_id = x->boot_id;
+        sim_count(m->world, SIM_STAT_BOOT_TICKS);
+    }
+}
+
+struct jm_rule schedule_model_rule(struct schedule_model *m, uint64_t seq, uint64_t *io_subject) {
+    const struct model_schedule *s = schedule_model_find(m, seq);
+
+    if (!s)
+        return (struct jm_rule){0};
+    *io_subject = jm_text_hash(s->name);
+    return s->notify;
 }
 
 /* A trigger with its own JobSpec cannot be buffered, because a buffered tick is only an instant. */

@@ -74,7 +74,7 @@ struct model_line { /* of the history */
     int64_t steps_ms; /* of the clock, in all, until then */
     uint64_t generation;
     uint32_t skipped_workers;
-    uint64_t after; /* the schedule that decided it, by which it was not followed */
+    uint64_t after; /* a hash of the name of the upstream schedule that prevented the run */
     bool apart;     /* it shares no line with what came before */
     bool news;      /* not compared yet */
     bool revised;   /* a manual retry completed this run, or caused it (schedule_retries.c) */
@@ -176,6 +176,7 @@ struct model_schedule {
     uint64_t queue_hash;
     bool pause_on_failure;
     uint64_t max_runs;
+    uint64_t boot_worker, boot_id; /* with @reboot: a hash of the worker's id, and its last boot */
     int64_t watermark_s;
     int64_t clear_s; /* no tick without outcome up to here */
     /* By a clock that is right: when it was defined last, and when ticks of it were decided last.

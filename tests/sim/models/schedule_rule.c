@@ -18,7 +18,7 @@ static bool read_expression(const char *text, struct rule_expression *x) {
     long long every = 0, phase = 0;
 
     *x = (struct rule_expression){0};
-    if (strcmp(text, "@manual") == 0) {
+    if (strcmp(text, "@manual") == 0 || strcmp(text, "@reboot") == 0) {
         x->manual = true;
         return true;
     }

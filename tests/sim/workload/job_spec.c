@@ -50,6 +50,8 @@ static void draw_environment(struct draft *d) {
     d->spec.working_dir = SIM_PICK(d->rng, directories);
     d->spec.env_file = sim_text(rng_chance(d->rng, 500) ? "/etc/job.env" : "");
     d->spec.output_limit_bytes = rng_below(d->rng, 2) * 4096;
+    d->spec.like_cron = rng_chance(d->rng, 100);
+    d->spec.leave_running = rng_chance(d->rng, 100);
 }
 
 static void draw_labels(struct draft *d) {

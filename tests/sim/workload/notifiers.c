@@ -30,14 +30,19 @@ void sim_notifiers_draw(struct world *w) {
     w->node_options.alarm_delay_ns = rng_range(&w->rng, 200, 3000) * NS_PER_MS;
 }
 
-Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w) {
-    static const char *const events[] = {"broken", "fixed", "missed", "late", "long", "finished"};
+Chronos__V1__NotifyRule *sim_notify_rule_draw(struct sim_node *n) {
+    static const char *const events[] = {"broken", "fixed",    "missed", "late",
+                                         "long",   "finished", "output"};
+    const bool has_output = fsm_feature_level(replica_fsm(n->replica)) >= FSM_CRON_LEVEL;
+    struct world *w = n->world;
     static const int64_t reminders_ms[] = {0, -1, 60000};
     const char *const names[] = {jm_notifier_names[0], jm_notifier_names[1], "deleted"};
     Chronos__V1__NotifyRule *rule = sim_new(w, &chronos__v1__notify_rule__descriptor);
 
     rule->n_to = draw_words(w, names, ARRAY_LEN(names), &rule->to);
-    rule->n_when = draw_words(w, events, ARRAY_LEN(events), &rule->when);
+    rule->n_when = draw_words(w, events, ARRAY_LEN(events) - !has_output, &rule->when);
+    if (has_output && rng_chance(&w->rng, 400))
+        rule->n_output_to = draw_words(w, names, ARRAY_LEN(names), &rule->output_to);
     rule->after = (uint32_t) rng_below(&w->rng, 4);
     rule->remind_ms = reminders_ms[rng_below(&w->rng, ARRAY_LEN(reminders_ms))];
     return rule;
@@ -45,7 +50,7 @@ Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w) {
 
 /* Only the cluster's rule can select alarms. */
 static Chronos__V1__NotifyRule *draw_cluster_rule(struct sim_node *n) {
-    Chronos__V1__NotifyRule *rule = sim_notify_rule_draw(n->world);
+    Chronos__V1__NotifyRule *rule = sim_notify_rule_draw(n);
 
     if (rule->n_when > 0 && fsm_feature_level(replica_fsm(n->replica)) >= FSM_ALARMS_LEVEL &&
         rng_chance(&n->world->rng, 500))
@@ -120,7 +125,7 @@ void sim_notifier_change(struct sim_node *n) {
     } else if (dice < 35) {
         set(n, "", FSM_NOTIFIER_RULE);
     } else if (dice < 55) {
-        settings.notify = rng_chance(rng, 800) ? sim_notify_rule_draw(n->world) : NULL;
+        settings.notify = rng_chance(rng, 800) ? sim_notify_rule_draw(n) : NULL;
         sim_queue_set(n, &settings, SIM_QUEUE_FIELD(30));
     } else {
         sim_notifiers_wake(n);

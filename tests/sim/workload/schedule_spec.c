@@ -37,6 +37,8 @@ static void draw_expressions(struct world *w, Chronos__V1__ScheduleSpec *spec) {
         spec->cron[0] = sim_text(rng_chance(rng, 700) ? "@every 1s" : "@every 2s");
     if (spec->n_cron == 1 && rng_chance(rng, 40))
         spec->cron[0] = sim_text("@manual");
+    else if (spec->n_cron == 1 && !sim_has(w, SIM_PIPELINES) && rng_chance(rng, 150))
+        spec->cron[0] = sim_text("@reboot");
     spec->n_exclude = rng_chance(rng, 100);
     spec->exclude = sim_alloc(w, sizeof(char *));
     spec->exclude[0] = sim_format(w, "*/%u * * * *", (unsigned) rng_range(rng, 2, 3));
@@ -135,7 +137,7 @@ static void draw_retention(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) 
 }
 
 static void draw_notify(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
-    spec->notify = rng_chance(&n->world->rng, 600) ? sim_notify_rule_draw(n->world) : NULL;
+    spec->notify = rng_chance(&n->world->rng, 600) ? sim_notify_rule_draw(n) : NULL;
 }
 
 static const struct {

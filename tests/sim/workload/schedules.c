@@ -85,6 +85,10 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     Chronos__Internal__V1__PutSchedule *put;
     struct schedule_packed packed;
 
+    if (spec->n_cron > 0 && cron_is_reboot(spec->cron[0])) {
+        spec->job->host = sim_text("worker1");
+        spec->job->run_on = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
+    }
     if (!compile(d, spec, &timetable) ||
         validate_schedule_level(spec, sim_level(d->node), NULL) != 0 ||
         validate_schedule_pack(spec, &w->arena, &packed, NULL) != 0)
@@ -104,6 +108,7 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     put->keep_runs_max = spec->keep_runs_max;
     put->max_per_worker = spec->max_per_worker;
     put->keep_bytes_max = spec->keep_bytes_max;
+    put->boot_worker = sim_text(validate_schedule_boot_worker(spec));
     d->command.body_case = SIM_BODY(PUT_SCHEDULE);
     d->command.put_schedule = put;
     return put;
@@ -179,6 +184,25 @@ static bool draft_edit(struct draft *d) {
     if (put->new_generation && !w->records_history && rng_chance(&w->rng, 700))
         put->handover = hand_over(d, rec, spec);
     put->version = new_timing && !put->handover && rng_chance(&w->rng, 300) ? 0 : rec->version;
+    return true;
+}
+
+/* The new name is often taken. */
+static bool draft_rename(struct draft *d) {
+    const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
+    struct world *w = d->world;
+    Chronos__V1__ScheduleSpec *spec =
+        rec ? validate_schedule_unpack(slice(rec->spec), slice(rec->job), &w->arena) : NULL;
+    Chronos__Internal__V1__PutSchedule *put;
+
+    if (!spec || sim_level(d->node) < FSM_CRON_LEVEL || w->records_history)
+        return false;
+    spec->name = sim_format(w, "s%u", (unsigned) rng_below(&w->rng, w->schedules));
+    put = put_of(d, spec);
+    if (!put)
+        return false;
+    put->old_name = d->name;
+    put->version = rec->version;
     return true;
 }
 
@@ -343,6 +367,8 @@ static bool draft_any(struct draft *d) {
         return draft_old_plan(d);
     if (rng_chance(&w->rng, 30))
         return draft_stale_alarm(d);
+    if (!sim_has(w, SIM_PIPELINES) && rng_chance(&w->rng, 80))
+        return draft_rename(d);
     if (dice < 40)
         return sim_has(w, SIM_PIPELINES) ? draft_run(d) : draft_create(d);
     if (dice < 60)

@@ -111,7 +111,7 @@ void sim_queue_set(struct sim_node *n, const Chronos__V1__QueueSettings *setting
 /* ---- notifiers.c -------------------- */
 
 void sim_notifiers_draw(struct world *w); /* the nodes' settings */
-Chronos__V1__NotifyRule *sim_notify_rule_draw(struct world *w);
+Chronos__V1__NotifyRule *sim_notify_rule_draw(struct sim_node *n);
 
 /* ---- the actors, which workload.c calls periodically with a running node -------------------- */
 

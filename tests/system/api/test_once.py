@@ -237,6 +237,8 @@ ROWS = [
     Row("schedule update", "UpdateSchedule", lambda w: (lambda n: (n, w.get(n).version))(
         w.schedule()), lambda w, x: [x[0], "--cron", "@weekly"],
         lambda w, x: w.get(x[0]).version - x[1]),
+    Row("schedule rename", "RenameSchedule", lambda w: (w.schedule(), w.name("s")),
+        lambda w, x: [*x], lambda w, x: int(w.get(x[0]) is None and bool(w.get(x[1])))),
     Row("schedule delete", "DeleteSchedule", lambda w: w.schedule(),
         lambda w, x: [x], lambda w, x: int(w.get(x) is None)),
     Row("schedule pause", "PauseSchedule", lambda w: w.schedule(),
@@ -310,6 +312,7 @@ OTHERS = {
     "server", "dev", "restore", "recover", "inspect wal", "inspect state",
     "inspect meta", "bench", "version", "completion", "manual", "setup first",
     "setup node", "setup worker",
+    "migrate-cron",  # the same calls as "schedule import"
     "cluster join-token",  # this cluster signs nothing, and refuses
     "login", "logout", "token list",
     "auth enable", "auth disable",  # nobody else would get in: test_tokens.py

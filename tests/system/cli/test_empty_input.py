@@ -308,7 +308,8 @@ def test_empty_files(c, w):
         file.unlink(missing_ok=True)
         if text is not None:
             file.write_bytes(text)
-        code, _, err = w.cli("schedule", "import", "--anywhere", str(source), *options, stdin=text)
+        code, _, err = w.cli("schedule", "import", "--anywhere", "--user", "ann", "--without-users", str(source),
+                             *options, stdin=text)
         return code, "--allow-empty" in err, w.http("GET", "/v1/schedules/entry")[0]
     entry = b"# chronos: entry\n0 0 1 1 * /bin/true\n"
     for what, source, empty in (("standard input", "-", b""), ("file", file, b" \n"),
@@ -320,7 +321,7 @@ def test_empty_files(c, w):
         c.equal("unless --allow-empty is given", imported(source, empty, "--allow-empty"),
                 (0, False, 404))
     imported(file, entry)
-    c.equal("commenting out the last entry deletes it", imported(file, b"# 0 0 1 1 * /bin/true\n"),
+    c.equal("a file of comments is not empty", imported(file, b"# 0 0 1 1 * /bin/true\n", "--prune"),
             (0, False, 404))
     w.must("schedule", "apply", "--prune", "-f", "-", stdin=b"schedules: []\n")
     c.equal("an explicit empty list deletes all schedules", w.get("/v1/schedules")["schedules"], [])

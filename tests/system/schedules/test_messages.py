@@ -196,9 +196,9 @@ def test_crontab(c, w):
     name = next(s["spec"]["name"] for s in json.loads(name)["schedules"]
                 if s["spec"].get("labels", {}).get("crontab.mailto"))
     w.cli("schedule", "trigger", name)
-    checks.wait_for(lambda: len(w.mails.mails) > before, 10)
+    checks.wait_for(lambda: len(w.mails.mails) > before + 1, 10)
     got = [(m[1], "lost" in mail_of(m[2]).get_content()) for m in w.mails.mails[before:]]
-    c.equal("one mail, of that entry", got, [(["ann@example.com"], True)])
+    c.equal("the output and the failure of that entry", got, [(["ann@example.com"], True)] * 2)
     tab.write_text("MAILTO=<ann@>\n0 0 1 1 * echo lost; exit 9\n", encoding="utf-8")
     code, _, err = w.cluster.cli("schedule", "import", "--host", "h", "--anywhere", str(tab))
     c.check("an address that cannot be had is named, and the earlier one stays", code == 0 and

@@ -451,13 +451,14 @@ def test_crontab(c, world):
     tab.write_text(CRONTAB, encoding="utf-8")
     # Only root can run jobs as others.
     column = ["--user-column"] if os.geteuid() == 0 else ["--user-column", "--without-users"]
+    column += ["--prefix", "h-"]
     code, out, err = world.cli("schedule", "import", str(tab), *column, "--dry-run")
-    c.check("import --dry-run", code == 0 and "4 to create" in out and "@reboot" in err and
+    c.check("import --dry-run", code == 0 and "5 to create" in out and
             "mails ops@example.org" in out and "crontab:7:" in err, (code, out, err))
     code, out, err = world.cli("schedule", "import", str(tab), *column)
-    c.check("import", code == 0 and "4 to create" in out, (code, out, err))
+    c.check("import", code == 0 and "5 to create" in out, (code, out, err))
     code, out, _ = world.cli("schedule", "import", str(tab), *column)
-    c.check("import again: nothing changes", code == 0 and "4 unchanged" in out, out)
+    c.check("import again: nothing changes", code == 0 and "5 unchanged" in out, out)
     code, out, _ = world.cli("schedule", "list", "-o", "json")
     names = {s["spec"]["name"]: s["spec"] for s in json.loads(out)["schedules"]}
     zones = {s["time_zone"] for s in names.values()}
@@ -468,31 +469,31 @@ def test_crontab(c, world):
     runs = {}
     for name in names:
         code, job, err = world.cli("schedule", "trigger", name)
-        runs[name.split("-")[0]] = wait_job(world, job.strip())
+        runs[name.removeprefix("h-")] = wait_job(world, job.strip())
     c.check("import: % is standard input, \\% a percent sign, variables",
             runs["cat"] and runs["cat"]["output_text"] == "line one\nline two\n50% of world\n",
             runs["cat"])
-    c.check("import: SHELL", runs["echo"] and
-            runs["echo"]["output_text"] == "/bin/bash world WORLD\nin\n", runs["echo"])
+    c.check("import: SHELL", runs["echo-2"] and
+            runs["echo-2"]["output_text"] == "/bin/bash world WORLD\nin\n", runs["echo"])
     code, exported, err = world.cli("schedule", "export", "--crontab", "--user-column")
     c.check("export --crontab", code == 0 and "ignores CRON_TZ" in err and
             "17 * * * * root cd / && echo hourly\n" in exported and
             "CRON_TZ=Europe/Berlin\n" in exported, (exported, err))
     tab.write_text(exported, encoding="utf-8")
     code, out, err = world.cli("schedule", "import", str(tab), *column)
-    c.check("export --crontab, import: nothing changes", code == 0 and "4 unchanged" in out,
+    c.check("export --crontab, import: nothing changes", code == 0 and "5 unchanged" in out,
             (out, err))
     tab.write_text(CRONTAB.replace("17 *\t", "18 *\t"), encoding="utf-8")
     code, out, _ = world.cli("schedule", "import", str(tab), *column, "--dry-run")
     c.check("import: another time is a change of the same schedule", code == 0 and
-            "1 to change" in out and "3 unchanged" in out and "  cron; next run" in out, out)
+            "1 to change" in out and "4 unchanged" in out and "  cron; next run" in out, out)
     tab.write_text("* * * * * ok\n61 * * * * bad\n5/15 * * * * bad\n", encoding="utf-8")
     code, out, err = world.cli("schedule", "import", str(tab))
     c.check("import: bad lines refuse the file, all at once", code == 2 and "crontab:2:" in err and
             "crontab:3:" in err and not out, (code, err))
     tab.write_text("", encoding="utf-8")
     code, out, err = world.cli("schedule", "import", str(tab), "--allow-empty")
-    c.check("import: an empty file has no schedules any more", code == 0 and "4 to delete" in out,
+    c.check("import: an empty file has no schedules any more", code == 0 and "5 to delete" in out,
             (out, err))
 
 
@@ -505,7 +506,7 @@ def test_crontabs_of_hosts(c, world):
     def imported(text, host, *options, file=tab):
         file.write_text(text, encoding="utf-8")
         code, out, err = world.cli("schedule", "import", "--host", host, "--tz", "UTC", *options,
-                                   "--anywhere", str(file if file == tab else directory / "cron.d"))
+                                   "--prune", "--anywhere", str(file if file == tab else directory / "cron.d"))
         return out.splitlines()[-1] if code == 0 else (code, err)
 
     def schedules(host):
@@ -532,7 +533,7 @@ def test_crontabs_of_hosts(c, world):
                                      "--without-users", file=more),
             "1 to create, 0 to change, 0 to delete, 0 unchanged")
     _, _, err = world.cli("schedule", "import", "-", "--host", "a", "--anywhere", "--dry-run",
-                          stdin=b"0 3 * * * /opt/x --b\n")
+                          "--user", "ann", stdin=b"0 3 * * * /opt/x --b\n")
     c.check("a copy under another name is pointed out", f"from {tab}; both will run" in err, err)
     more.unlink()
     c.equal("that is gone from its directory", imported("", "a", file=directory / "cron.d/other"),
@@ -549,11 +550,12 @@ def test_crontabs_of_hosts(c, world):
 def test_move_in(c, world):
     """A crontab is tried beside cron, and then runs on its own host."""
     def imported(text, *options):
-        return world.cli("schedule", "import", "-", "--tz", "UTC", *options, stdin=text)
+        return world.cli("schedule", "import", "-", "--tz", "UTC", "--user", "ann", "--without-users",
+                         *options, stdin=text)
     tab, label = b"* * 1 1 * /bin/true\n\n# chronos: where\n30 2 1 1 * pwd\n", "crontab.host=node2"
     code, _, err = imported(tab, "--host", "elsewhere")
     c.check("a host without a worker is refused", code == 2 and "--worker ID" in err, err)
-    code, _, err = imported(b"0 1 * * * user-of-web1 /opt/x\n")
+    code, _, err = cli("schedule", "import", "-", "--yaml", stdin=b"0 1 * * * user-of-web1 /opt/x\n")
     c.check("a user of another host is no program", code == 2 and "--user-column" in err, err)
     code, out, err = imported(tab, "--host", "node2", "--paused")
     c.check("the plan names pause and worker", code == 0 and "+ where  paused" in out and
@@ -660,7 +662,7 @@ def test_terminal(c, world):
 def test_offline_import(c):
     code, out, err = cli("schedule", "import", "-", "--tz", "UTC", "--prefix", "h1-", "--yaml",
                          stdin=b"*/5 * * * * /opt/x.sh\n")
-    c.check("import --yaml needs no cluster", code == 0 and "name: h1-x.sh-" in out and
+    c.check("import --yaml needs no cluster", code == 0 and "name: h1-x\n" in out and
             "shell: /opt/x.sh" in out, (out, err))
 
 

@@ -24,7 +24,7 @@ DB=second
 0 3 1 1 * /bin/two
 """
 REAL = {"one": {"DB": "first"}, "two": {"DB": "second"}}
-IMPORT = ("schedule", "import", "-", "--anywhere", "--tz", "UTC")
+IMPORT = ("schedule", "import", "-", "--user", "ann", "--without-users", "--anywhere", "--tz", "UTC")
 APPLY = ("schedule", "apply", "--prune", "-f", "-")
 
 

@@ -2,6 +2,7 @@
 #include "cli/specfile/crontab.h"
 
 #include "base/rand.h"
+#include "cli/specfile/crontab_name.h"
 #include "unit/seed.h"
 
 #include <stdarg.h>
@@ -43,7 +44,7 @@ static void read_well(const char *text, bool user_column, struct result *r) {
 
 static void write_tab(struct result *r, bool user_column, struct buf *out, size_t *left_out) {
     buf_init(out, ARENA_BYTES);
-    *left_out = crontab_write(&r->l, user_column, &r->arena, out);
+    *left_out = crontab_write(&r->l, user_column, /* default_user= */ NULL, &r->arena, out);
     assert_int_equal(buf_append(out, "", 1), 0);
 }
 
@@ -100,22 +101,21 @@ static void test_assignments(void **state) {
     done(&r);
 }
 
-/* Goal: the user column is read in that form only, and @reboot is left out with a note. */
+/* Goal: the user column is read in that form only, and a run at boot may wait for its worker. */
 static void test_user_column(void **state) {
     struct result r;
 
     (void) state;
     read_well("17 *\t* * *\troot    cd / && run-parts /etc/cron.hourly\n@reboot root x\n", true,
               &r);
-    assert_int_equal(r.l.count, 1);
+    assert_int_equal(r.l.count, 2);
     assert_string_equal(r.l.items[0]->job->shell, "cd / && run-parts /etc/cron.hourly");
     assert_string_equal(r.l.items[0]->job->user, "root");
     assert_string_equal(r.l.items[0]->job->working_dir, "~");
     assert_int_equal(r.l.items[0]->n_labels, 0);
-    assert_int_equal(buf_append(&r.notes, "", 1), 0);
-    assert_non_null(
-        strstr((const char *) r.notes.data, "tab:1: root: jobs run as their crontab user"));
-    assert_non_null(strstr((const char *) r.notes.data, "tab:2: @reboot: the entry was skipped"));
+    assert_int_equal(r.l.items[0]->job->queue_timeout_ms, 60000);
+    assert_string_equal(r.l.items[1]->cron[0], "@reboot");
+    assert_int_equal(r.l.items[1]->job->queue_timeout_ms, 0);
     done(&r);
 }
 
@@ -154,7 +154,8 @@ static void test_percent(void **state) {
         const char *command, *script;
     } cases[] = {
         {"date +\\%F", "date +%F"},
-        {"a \\\\% b", "a \\% b"},
+        {"a \\\\\\% b", "a \\% b"},
+        {"a \\\\%b\\\\c", "exec <<'CRON_INPUT'\nb\\\\c\nCRON_INPUT\na \\"},
         {"a\\b\\", "a\\b\\"},
         {"cat%one%two", "exec <<'CRON_INPUT'\none\ntwo\nCRON_INPUT\ncat"},
         {"cat%one%", "exec <<'CRON_INPUT'\none\nCRON_INPUT\ncat"},
@@ -198,39 +199,46 @@ static void test_names(void **state) {
     done(&a);
 }
 
-/* Goal: an entry belongs to a host and a file: equal ones of others have other names. Without a
- * host they are those of earlier releases. Method: one line, read for each; names that 0.2.0 made.
- */
+/* Goal: the reader generates the names that release 0.2.0 did, and labels the host and file. */
 static void test_hosts(void **state) {
     static const char text[] = "0 3 * * * /usr/bin/certbot renew\n";
-    static const struct {
-        const char *host, *file;
-    } owners[] = {{"a", "/etc/crontab"}, {"b", "/etc/crontab"}, {"a", "/etc/cron.d/certbot"}};
-    const char *names[ARRAY_LEN(owners)];
+    const struct crontab_options o = {
+        .name = "tab", .time_zone = "UTC", .prefix = "", .host = "a", .file = "/etc/crontab"};
     struct result r;
 
     (void) state;
-    read_well(text, false, &r);
+    read_well("", false, &r);
+    assert_int_equal(crontab_read(text, sizeof(text) - 1, &o, &r.arena, &r.l, &r.notes, &r.why), 0);
     assert_string_equal(r.l.items[0]->name, "certbot-8e3e0399");
-    assert_int_equal(r.l.items[0]->n_labels, 0);
-    for (size_t i = 0; i < ARRAY_LEN(owners); i++) {
-        const struct crontab_options o = {.name = "tab",
-                                          .time_zone = "UTC",
-                                          .prefix = "",
-                                          .host = owners[i].host,
-                                          .file = owners[i].file};
-
-        assert_int_equal(crontab_read(text, sizeof(text) - 1, &o, &r.arena, &r.l, &r.notes, &r.why),
-                         0);
-        names[i] = r.l.items[0]->name;
-        assert_int_equal(r.l.items[0]->n_labels, 2);
-        assert_string_equal(r.l.items[0]->labels[0]->value, owners[i].host);
-        assert_string_equal(r.l.items[0]->labels[1]->value, owners[i].file);
-    }
-    assert_string_not_equal(names[0], names[1]);
-    assert_string_not_equal(names[0], names[2]);
-    assert_string_not_equal(names[1], names[2]);
+    assert_string_equal(schedule_spec_label(r.l.items[0], CRONTAB_HOST_LABEL), "a");
+    assert_string_equal(schedule_spec_label(r.l.items[0], CRONTAB_FILE_LABEL), "/etc/crontab");
     done(&r);
+}
+
+/* Goal: an entry is named after the program that does its work. */
+static void test_program_names(void **state) {
+    static const char *const cases[][2] = {
+        {"cd / && run-parts --report /etc/cron.hourly", "cron.hourly"},
+        {"test -x /sbin/anacron || { cd / && run-parts /srv/daily/; }", "daily"},
+        {"[ -x /opt/expire ] && if [ ! -d /run/x ]; then /opt/expire; fi", "expire"},
+        {"command -v collect > /dev/null && collect 1 1", "collect"},
+        {"nice -n 19 ionice -c3 /usr/local/bin/pg-backup.sh", "pg-backup"},
+        {"/usr/bin/flock -n /tmp/sync.lock -c 'sync-orders --all'", "sync-orders"},
+        {"A=1 timeout -s KILL 30m sudo -u www php8.2 /srv/artisan run", "artisan"},
+        {"test \"$(date +%d)\" = 01 && perl -e 'sleep int(rand(9))' && certbot renew", "certbot"},
+        {"su - postgres -c \"vacuumdb -a\" >/dev/null 2>&1", "vacuumdb"},
+        {"python3 -m shop.jobs", "shop.jobs"},
+        {"$HOME/bin/b\xc3\xbcro 2>&1", "b-ro"},
+        {"echo hello", "echo"},
+        {"[ 1 ] ;; & $(", "entry"},
+    };
+    struct arena arena;
+
+    (void) state;
+    arena_init(&arena, ARENA_BYTES);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(crontab_program_name(cases[i][0], &arena), cases[i][1]);
+    arena_done(&arena);
 }
 
 /* Goal: what cron, cronie and SUSE's cron take is taken, and means the same. Method: a table of
@@ -461,11 +469,10 @@ static void test_left_out(void **state) {
         (void) snprintf(want, sizeof(want), "# left out: s%d: ", i);
         assert_non_null(strstr(text, want));
     }
-    /* t3 has no variable: it comes first, and needs none taken back. */
-    assert_true(strstr(text, "# chronos: t3") < strstr(text, "A=b\n"));
-    assert_non_null(strstr(text, "A=b\n# chronos: t1\n* * * * * /bin/echo 'it'\\''s' '\\%'\n"));
-    /* A variable cannot be taken back by an assignment. */
-    assert_non_null(strstr(text, "# chronos: t2\n* * * * * unset A; cd '/d d' && c\n"));
+    /* An assignment cannot be taken back, so only the last entry has one for its own variable. */
+    assert_non_null(strstr(text, "\nPATH=/usr/local/sbin:"));
+    assert_non_null(strstr(text, "t1\n* * * * * export A=b; /bin/echo 'it'\\''s' '\\%'\n"));
+    assert_non_null(strstr(text, "B=b\n# chronos: t2\n* * * * * cd '/d d' || exit 1; c\n"));
     buf_done(&out);
     done(&r);
 }
@@ -506,7 +513,8 @@ static void test_quotes(void **state) {
     write_tab(&r, false, &out, &left_out);
     assert_non_null(
         strstr((const char *) out.data, "\nA='say \"hi\"'\nB=\"it's\"\nC=it's \"so\"\n"));
-    assert_int_equal(left_out, 1);
+    assert_non_null(strstr((const char *) out.data, " export D='\"it'\\''s\" so'; b\n"));
+    assert_int_equal(left_out, 0);
     buf_done(&out);
     done(&r);
 }
@@ -598,9 +606,6 @@ static void test_unreadable_entries(void **state) {
         "{command: ['7', x]}",
         "{shell: \"a\\x01\"}",
         "{shell: a, env: {A: \"\\e[0m\"}}",
-        "{shell: a, env: {SHELL: /bin/false}}",
-        "{shell: a, env: {CRON_TZ: Asia/Tokyo}}",
-        "{shell: a, env: {MAILTO: a@b}}",
         "{shell: \"exec <<'CRON_INPUT'\\na\\\\\\nb\\nCRON_INPUT\\ncat\"}",
     };
     struct buf b;
@@ -614,11 +619,11 @@ static void test_unreadable_entries(void **state) {
                         jobs[i]);
         expect_one_left_out(yaml);
     }
-    assert_int_equal(buf_append_str(&b, "schedules:\n"), 0);
+    assert_int_equal(
+        buf_append_str(&b, "schedules: [{name: s, cron: '@daily', job: {shell: a, env: {"), 0);
     for (int i = 0; i < 257; i++)
-        assert_int_equal(
-            buf_printf(&b, "- {name: s%d, cron: '@daily', job: {shell: a, env: {V%d: x}}}\n", i, i),
-            0);
+        assert_int_equal(buf_printf(&b, "V%d: x, ", i), 0);
+    assert_int_equal(buf_append_str(&b, "}}}]"), 0);
     assert_int_equal(buf_append(&b, "", 1), 0);
     expect_one_left_out((const char *) b.data);
     buf_done(&b);
@@ -660,6 +665,7 @@ int main(void) {
         cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_left_out),
         cmocka_unit_test(test_hosts),
+        cmocka_unit_test(test_program_names),
         cmocka_unit_test(test_dialects),
         cmocka_unit_test(test_all_faults),
         cmocka_unit_test(test_plain_cron),

@@ -259,6 +259,8 @@ static json_t *value_of(struct scene *s, const struct api_method *m,
         return json_format(s->client, "['%s']", text_at(subject, "job"));
     if (strcmp(f->name, "name") == 0 && strstr(m->service->name, "Notify"))
         return json_at(json_format(s->client, "['ops']"), "0");
+    if (strcmp(f->name, "new_name") == 0) /* The name is taken, so the subject keeps its own. */
+        return json_at(json_format(s->client, "['own-last']"), "0");
     if (strcmp(f->name, "name") == 0)
         return json_at(subject, of_schedule ? "schedule" : "queue");
     if (strcmp(f->name, "schedule") == 0 || strcmp(f->name, "queue") == 0)
@@ -420,6 +422,8 @@ static void test_own_names_remain(void **state) {
     assert_string_equal(text_at(r, "schedule.spec.after.0"), "own-up");
     assert_string_equal(text_at(r, "schedule.last_tick.after"), "own-up");
     (void) rpc_do(&s.team, "GetJob", "{'job_id': '%s'}", text_at(r, "schedule.last_tick.job_id"));
+    r = rpc_try(&s.team, "RenameSchedule", "{'name': 'own-sibling', 'new_name': 'outside'}");
+    assert_int_equal(code_of(r), RPC_PERMISSION_DENIED);
     r = rpc_try(&s.team, "DeleteSchedule", "{'name': 'own-up'}");
     assert_int_equal(code_of(r), RPC_FAILED_PRECONDITION);
     assert_contains(text_at(r, "message"), "own-sibling, (hidden);");

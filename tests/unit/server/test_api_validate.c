@@ -432,7 +432,7 @@ static const struct {
     {shell_empty, "spec.shell: must not be empty"},
     {shell_too_long, "spec.shell: must be at most 131,071"},
     {env_good, NULL},
-    {env_ld, "spec.env[\"LD_PRELOAD\"]: names that begin with LD_"},
+    {env_ld, NULL},
     {env_chronos, "spec.env[\"CHRONOS_JOB_ID\"]: names that begin with CHRONOS_"},
     {env_digit, "spec.env[\"9A\"]: the name must be"},
     {env_empty_name, "spec.env[\"\"]: the key must be 1 to 255 bytes"},

@@ -72,7 +72,7 @@ static void test_refused(void **state) {
         {"export A=secret\n", "line 1: invalid variable name"},
         {"1A=secret\n", "line 1: invalid variable name"},
         {"A-B=secret\n", "line 1: invalid variable name"},
-        {"\nLD_PRELOAD=secret\n", "line 2: names that start with"},
+        {"\rexport CHRONOS_X=secret\n", "line 2: names that start with"},
         {"CHRONOS_JOB_ID=secret\n", "line 1: names that start with"},
         {"A=1\n\nB='secret\nC=2\n", "line 3: unterminated quote"},
         {"A=\"secret\\\"\n", "line 1: unterminated quote"},

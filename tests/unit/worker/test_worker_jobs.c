@@ -99,7 +99,7 @@ static void test_runs_once(void **state) {
  * prints them; golden comparison. */
 static void test_environment(void **state) {
     Chronos__V1__JobSpec__EnvEntry entries[3], *env[3];
-    char keys[3][20] = {"COLOUR", "LD_PRELOAD", "CHRONOS_JOB_ID"};
+    char keys[3][20] = {"COLOUR", "CHRONOS_OTHER", "CHRONOS_JOB_ID"};
     char values[3][20] = {"blue", "/evil.so", "forged"}, golden[1000];
     Chronos__V1__JobSpec spec;
     struct worker_process p;

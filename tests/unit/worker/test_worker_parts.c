@@ -128,6 +128,7 @@ static void test_plan(void **state) {
                             .own_cwd = true,
                             .env_file = "/e",
                             .cgroup = "/c",
+                            .pam_user = "ann",
                             .limits = {.memory_bytes = 5, .cpu_milli = 6, .tasks = 7},
                             .other_user = true,
                             .user = {.uid = 8, .gid = 9, .groups = groups, .groups_count = 3},
@@ -642,7 +643,7 @@ static void test_launch_refuses(void **state) {
     assert_int_equal(launch_new(&base, &ref, &a, &l, &e), 0);
     assert_true(l->run_timeout_ms == LAUNCH_NO_TIMEOUT && l->kill_grace_ms == 10000);
     assert_string_equal(l->cwd, "/w/j1-1");
-    assert_string_equal(l->mark, "CHRONOS_ATTEMPT_KEY=i/j1-1-2");
+    assert_string_equal(l->envp[6], "CHRONOS_ATTEMPT_KEY=i/j1-1-2");
     (void) launch_free(l);
 }
 

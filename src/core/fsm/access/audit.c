@@ -73,7 +73,11 @@ static void of_drain(const union record_item *i, struct object *ret) {
 }
 
 static void of_put_schedule(const union record_item *i, struct object *ret) {
-    set_name(ret, "schedule", i->put_schedule.name);
+    const struct item_put_schedule *s = &i->put_schedule;
+
+    set_name(ret, "schedule", s->old_name.len > 0 ? s->old_name : s->name);
+    if (s->old_name.len > 0)
+        ret->detail = text_cut(s->name, FSM_AUDIT_OBJECT_BYTES_MAX);
 }
 
 static void of_delete_schedule(const union record_item *i, struct object *ret) {

@@ -261,6 +261,8 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         r = retention_note_end(f, a, j, rec);
         if (r == 0 && rec->schedule_seq == 0 && rec->again_schedule == 0)
             r = notices_job_ended(f, a, j->seq, rec);
+        if (r == 0)
+            r = notices_job_output(f, a, j->seq, rec);
     }
     if (r == 0)
         r = due_follow(f, j, rec);

@@ -88,10 +88,6 @@ int keys_remember(struct fsm *f, const struct apply *a, const struct key_name *k
                  : idem_push(&f->keys, rec->created_at_ms - rec->clock_steps_ms, rec->job_seq, key);
 }
 
-static bool same(struct slice a, struct slice b) {
-    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct slice request_hash,
                struct record_key *ret, enum fsm_code *ret_code) {
     uint8_t name[RECORD_NAME_BYTES_MAX];
@@ -105,7 +101,7 @@ int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct 
     if (r == KEYS_NOT_FOUND && keys_are_scoped(f, a)) {
         /* The first try of this request may have been applied before keys were scoped. */
         r = keys_find(f, a, k->key, ret);
-        if (r == 0 && !same(ret->request_hash, request_hash))
+        if (r == 0 && !slice_equal(ret->request_hash, request_hash))
             r = KEYS_NOT_FOUND;
     }
     if (r < 0)
@@ -116,7 +112,7 @@ int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct 
     }
     ASSERT(ret->job_seq > 0);
     ASSERT(ret->job_seq < f->next_seq);
-    *ret_code = same(ret->request_hash, request_hash) ? FSM_EXISTING : FSM_KEY_CONFLICT;
+    *ret_code = slice_equal(ret->request_hash, request_hash) ? FSM_EXISTING : FSM_KEY_CONFLICT;
     return 0;
 }
 

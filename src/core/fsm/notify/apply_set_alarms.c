@@ -70,7 +70,7 @@ static int split(struct slice record, const struct item_set_alarms *s, struct sp
 
         if (record_decode(&record_shape_raised_alarm, field.bytes, &one, &offset) < 0)
             return ERR_CORRUPT;
-        if (notify_same(one.name, s->name) && notify_same(one.subject, s->subject)) {
+        if (slice_equal(one.name, s->name) && slice_equal(one.subject, s->subject)) {
             ret->found = true;
             ret->since_ms = one.since_ms;
             continue;

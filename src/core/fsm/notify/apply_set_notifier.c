@@ -50,8 +50,8 @@ static int create_again(struct fsm *f, struct apply *a, const struct fsm_notifie
         r = notifiers_open(f, a, n, &rec, &e);
     if (r != 0)
         return r;
-    a->asked_before = rec.format == wanted.format && notify_same(rec.address, wanted.address) &&
-                      notify_same(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
+    a->asked_before = rec.format == wanted.format && slice_equal(rec.address, wanted.address) &&
+                      slice_equal(rec.secret, wanted.secret) && rec.only_named == wanted.only_named;
     res->code = a->asked_before ? FSM_OK : FSM_NAME_TAKEN;
     return 0;
 }
@@ -75,7 +75,7 @@ static int change_secret(struct fsm *f, struct apply *a, struct fsm_notifier *n,
                            "this notifier has no signing secret; only webhook notifiers have one"));
         return 0;
     }
-    a->asked_before = notify_same(rec.secret, fresh.secret);
+    a->asked_before = slice_equal(rec.secret, fresh.secret);
     if (a->asked_before)
         return 0;
     rec.old_secret = rec.secret;
@@ -108,7 +108,8 @@ static bool is_supported(const struct fsm *f, struct slice encoded) {
     struct notify_rule rule;
 
     return fsm_notify_rule_ok(encoded) && notify_rule_read(encoded, &rule) &&
-           (f->feature_level >= FSM_ALARMS_LEVEL || !(rule.when & 1U << FSM_NOTICE_ALARM));
+           (f->feature_level >= FSM_ALARMS_LEVEL ||
+            !(rule.when & (1U << FSM_NOTICE_ALARM | 1U << FSM_NOTICE_OUTPUT)));
 }
 
 int apply_set_notifier(struct fsm *f, struct apply *a, const void *item, struct slice raw,

@@ -59,7 +59,7 @@ bool notice_next_member(struct wire_reader *members, struct record_notice *ret) 
 static bool is_similar(const struct record_notice *x, const struct record_notice *y) {
     return x->event == y->event && (x->schedule.len > 0) == (y->schedule.len > 0) &&
            x->state == y->state && (x->stall != 0) == (y->stall != 0) &&
-           notify_same(x->alarm, y->alarm);
+           slice_equal(x->alarm, y->alarm);
 }
 
 /* Returns true if the new event @x must not be delivered before the queued notice @y. */
@@ -76,7 +76,7 @@ static bool must_follow(const struct record_notice *x, const struct record_notic
     if (!notice_is_state_change(x) || !notice_is_state_change(y))
         return false;
     do {
-        if (notify_same(subject, notice_subject(&one, other)))
+        if (slice_equal(subject, notice_subject(&one, other)))
             return true;
     } while (notice_next_member(&members, &one));
     return false;
@@ -94,7 +94,9 @@ int notice_find_group(struct fsm *f, const struct record_notifier *rec,
     uint64_t newest = 0;
 
     *ret_at = 0;
-    if (notices_waiting(rec) <= max / SIMILAR_DIVISOR)
+    /* A member of a group loses its output, so that event is grouped only to avoid losing it. */
+    if (notices_waiting(rec) <= max / SIMILAR_DIVISOR ||
+        (x->event == (int32_t) FSM_NOTICE_OUTPUT && !crowded))
         return 0;
     for (uint64_t at = rec->next - 1; at > rec->first && rec->next - at <= LOOK_BACK; at--) {
         uint8_t key[NOTICE_KEY_BYTES];

@@ -413,7 +413,8 @@ int notices_queue_by_rule(struct fsm *f, struct apply *a, const struct notify_ru
     bool any = false;
 
     for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
-        if (notify_rule_selects(f, rule, n)) {
+        if (x->event == (int32_t) FSM_NOTICE_OUTPUT ? notify_rule_sends_output(f, rule, n)
+                                                    : notify_rule_selects(f, rule, n)) {
             any = true;
             r = add_to(f, a, n);
         }

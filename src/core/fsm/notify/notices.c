@@ -3,6 +3,7 @@
 
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_shared.h"
+#include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 
 #include <errno.h>
@@ -32,7 +33,7 @@ static int queue_rule(struct fsm *f, struct apply *a, struct slice name, struct 
     return notify_rule_read(slice_of(copy, rec.notify.len), ret) ? 0 : ERR_CORRUPT;
 }
 
-struct slice notices_last_lines(struct slice output) {
+struct slice fsm_notice_last_lines(struct slice output) {
     size_t begin = output.len, lines = 0;
 
     if (begin > 0 && output.data[begin - 1] == '\n')
@@ -69,7 +70,7 @@ int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                  struct record_notice *x) {
     if (x->event == 0 || notify_rule_names(rule, "none"))
         return 0;
-    x->output = notices_last_lines(x->output);
+    x->output = fsm_notice_last_lines(x->output);
     return notices_queue_by_rule(f, a, rule, x);
 }
 
@@ -89,13 +90,30 @@ static int had_failed(struct fsm *f, struct apply *a, const struct record_job *r
     return MIN(r, 0);
 }
 
+static struct record_notice notice_of_job(uint64_t seq, const struct record_job *rec) {
+    struct record_job_spec named;
+    size_t at;
+
+    if (record_decode(&record_shape_job_spec, rec->spec, &named, &at) < 0)
+        named = (struct record_job_spec){0}; /* an undecodable spec has no name */
+    return (struct record_notice){.queue = rec->queue,
+                                  .job_seq = seq,
+                                  .job_name = named.name,
+                                  .state = rec->state,
+                                  .attempt = rec->attempt,
+                                  .failure_reason = rec->failure_reason,
+                                  .exit_code = rec->exit_code,
+                                  .term_signal = rec->term_signal,
+                                  .message = rec->failure_message,
+                                  .output = rec->output_tail,
+                                  .worker = rec->worker_id};
+}
+
 int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
     unsigned events = BIT(FINISHED);
-    struct record_job_spec named;
     struct notify_rule rule;
     struct record_notice x;
     bool was_broken;
-    size_t at;
     int r;
 
     if (!f->notify.first)
@@ -107,23 +125,56 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct
         events |= BIT(BROKEN);
     if (rec->state == (int32_t) S_COMPLETED && was_broken)
         events |= BIT(FIXED);
-    if (record_decode(&record_shape_job_spec, rec->spec, &named, &at) < 0)
-        named = (struct record_job_spec){0}; /* an undecodable spec has no name */
-    x = (struct record_notice){.queue = rec->queue,
-                               .job_seq = seq,
-                               .job_name = named.name,
-                               .state = rec->state,
-                               .attempt = rec->attempt,
-                               .failure_reason = rec->failure_reason,
-                               .exit_code = rec->exit_code,
-                               .term_signal = rec->term_signal,
-                               .message = rec->failure_message,
-                               .output = rec->output_tail,
-                               .worker = rec->worker_id};
+    x = notice_of_job(seq, rec);
     r = notices_rule(f, a, x.queue, (struct slice){0}, &rule);
     if (r < 0)
         return r;
     x.event = notices_pick(&rule, events);
     r = notices_send(f, a, &rule, &x);
+    return MIN(r, 0);
+}
+
+/* Copies the name and the notification rule of the schedule @seq, unless it has been deleted. */
+static int read_schedule(struct fsm *f, uint64_t seq, struct slice *ret_name,
+                         struct slice *ret_rule) {
+    struct record_schedule_spec spec;
+    struct record_schedule rec;
+    size_t at;
+    int r = schedules_peek(f, seq, &rec);
+
+    if (r != 0)
+        return MIN(r, 0);
+    *ret_name = slice_of(arena_memdup(&f->arena, rec.name.data, rec.name.len), rec.name.len);
+    /* The API validates schedule specs, but the state machine must tolerate any bytes. */
+    if (record_decode(&record_shape_schedule_spec, rec.spec, &spec, &at) == 0 &&
+        spec.notify.len > 0 && fsm_notify_rule_ok(spec.notify))
+        *ret_rule =
+            slice_of(arena_memdup(&f->arena, spec.notify.data, spec.notify.len), spec.notify.len);
+    return ret_name->data && (ret_rule->data || ret_rule->len == 0) ? 0 : -ENOMEM;
+}
+
+int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
+    const uint64_t schedule = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
+    const struct fsm_notifier *n = f->notify.first;
+    struct slice name = {0}, own = {0};
+    struct notify_rule rule;
+    struct record_notice x;
+    int r;
+
+    if (!n || rec->output_tail.len == 0 || f->feature_level < FSM_CRON_LEVEL)
+        return 0;
+    r = schedule > 0 ? read_schedule(f, schedule, &name, &own) : 0;
+    if (r == 0)
+        r = notices_rule(f, a, rec->queue, own, &rule);
+    while (r == 0 && n && !notify_rule_sends_output(f, &rule, n))
+        n = n->following;
+    if (r != 0 || !n)
+        return r;
+    x = notice_of_job(seq, rec);
+    x.event = FSM_NOTICE_OUTPUT;
+    x.schedule = name;
+    x.tick_s = x.last_tick_s = rec->tick_s;
+    x.output_bytes = rec->output_bytes;
+    r = notices_queue_by_rule(f, a, &rule, &x);
     return MIN(r, 0);
 }

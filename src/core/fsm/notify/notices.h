@@ -48,6 +48,7 @@ enum fsm_notice_event {
     FSM_NOTICE_STILL, /* a reminder that a schedule is still failing */
     FSM_NOTICE_ALARM,
     FSM_NOTICE_ALARM_CLEARED,
+    FSM_NOTICE_OUTPUT,
 };
 
 /* The values of SetNotifier.action. */
@@ -106,3 +107,5 @@ bool fsm_alarms_wanted(const struct fsm *f);
 struct slice fsm_notify_rule(const struct fsm *f);
 /* Returns true if @rule is valid: its event names are known and it is within the size limits. */
 bool fsm_notify_rule_ok(struct slice rule);
+/* Returns the last lines of @output, which all events but the output event contain. */
+struct slice fsm_notice_last_lines(struct slice output);

@@ -25,10 +25,6 @@ static inline struct slice notices_key(uint64_t notifier, uint64_t notice,
     return slice_of(out, NOTICE_KEY_BYTES);
 }
 
-static inline bool notify_same(struct slice a, struct slice b) {
-    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 static inline uint64_t notices_waiting(const struct record_notifier *rec) {
     return rec->next - rec->first - rec->holes;
 }
@@ -42,6 +38,9 @@ bool notify_rule_names(const struct notify_rule *r, const char *notifier);
  * sends to every enabled notifier that does not have only_named set. */
 bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,
                          const struct fsm_notifier *n);
+/* Returns true if the rule @r sends the output event to the notifier @n. */
+bool notify_rule_sends_output(const struct fsm *f, const struct notify_rule *r,
+                              const struct fsm_notifier *n);
 
 /* ---- notifiers.c -------------------- */
 

@@ -8,7 +8,7 @@ static const char *const event_names[] = {
     [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
     [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
     [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
-    [FSM_NOTICE_ALARM] = "alarm",
+    [FSM_NOTICE_ALARM] = "alarm",   [FSM_NOTICE_OUTPUT] = "output",
 };
 
 /* Returns the bit for @word, an event name from NotifyRule.when, or 0 if the name is unknown. */
@@ -19,16 +19,20 @@ static unsigned event_bit(struct slice word) {
     return slice_is(word, "none") ? NOTIFY_NEVER : 0;
 }
 
+static bool take_name(const struct wire_field *f, struct slice *names, size_t *count) {
+    if (f->type != WIRE_LEN || *count == FSM_NOTIFY_TO_MAX || f->bytes.len == 0 ||
+        f->bytes.len > FSM_NOTIFIER_NAME_BYTES_MAX)
+        return false;
+    names[(*count)++] = f->bytes;
+    return true;
+}
+
 static bool take(const struct wire_field *f, struct notify_rule *r) {
     unsigned bit;
 
     switch (f->number) {
     case 1:
-        if (f->type != WIRE_LEN || r->to_count == FSM_NOTIFY_TO_MAX || f->bytes.len == 0 ||
-            f->bytes.len > FSM_NOTIFIER_NAME_BYTES_MAX)
-            return false;
-        r->to[r->to_count++] = f->bytes;
-        return true;
+        return take_name(f, r->to, &r->to_count);
     case 2:
         bit = f->type == WIRE_LEN ? event_bit(f->bytes) : 0;
         r->when |= bit;
@@ -40,6 +44,8 @@ static bool take(const struct wire_field *f, struct notify_rule *r) {
         r->remind_ms = (int64_t) f->value;
         return f->type == WIRE_VARINT &&
                (r->remind_ms == -1 || r->remind_ms == 0 || r->remind_ms >= REMIND_MS_MIN);
+    case 5:
+        return take_name(f, r->output_to, &r->output_to_count);
     default:
         return true;
     }
@@ -67,6 +73,10 @@ void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from) 
     if (r->to_count == 0) {
         memcpy(r->to, from->to, sizeof(r->to));
         r->to_count = from->to_count;
+    }
+    if (r->output_to_count == 0) {
+        memcpy(r->output_to, from->output_to, sizeof(r->output_to));
+        r->output_to_count = from->output_to_count;
     }
     r->when = r->when ? r->when : from->when;
     r->after = r->after ? r->after : from->after;
@@ -96,4 +106,13 @@ bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,
         if (!other->off && notify_rule_names(r, other->name))
             return false;
     return !n->only_named;
+}
+
+bool notify_rule_sends_output(const struct fsm *f, const struct notify_rule *r,
+                              const struct fsm_notifier *n) {
+    for (size_t i = 0; i < r->output_to_count; i++)
+        if (slice_is(r->output_to[i], n->name))
+            return !n->off;
+    return (r->when & 1U << FSM_NOTICE_OUTPUT) && !notify_rule_names(r, "none") &&
+           notify_rule_selects(f, r, n);
 }

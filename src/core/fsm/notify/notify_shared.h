@@ -8,7 +8,9 @@
 struct notify_rule {
     struct slice to[FSM_NOTIFY_TO_MAX]; /* borrowed */
     size_t to_count;                    /* after notify_rule_finish(), 0 means all notifiers */
-    unsigned when;                      /* bit mask of 1 << enum fsm_notice_event */
+    struct slice output_to[FSM_NOTIFY_TO_MAX]; /* borrowed */
+    size_t output_to_count;
+    unsigned when; /* bit mask of 1 << enum fsm_notice_event */
     uint32_t after;
     int64_t remind_ms; /* after notify_rule_finish(), 0 means no reminders */
 };
@@ -18,6 +20,9 @@ struct notify_rule {
 /* Queues the notifications for a finished job that is not a run of a schedule. */
 int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq,
                       const struct record_job *rec) _must_check_;
+/* Queues the output event for any finished job, if it has printed something. */
+int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq,
+                       const struct record_job *rec) _must_check_;
 /* Gets the effective rule for an event in @queue. @schedule_rule is the NotifyRule of the schedule
  * concerned, or empty. */
 int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slice schedule_rule,
@@ -28,5 +33,3 @@ int32_t notices_pick(const struct notify_rule *rule, unsigned events);
  * if it has a recipient, 0 if not, or a negative error. */
 int notices_send(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                  struct record_notice *x) _must_check_;
-/* Returns the tail of @output that fits into a notification. */
-struct slice notices_last_lines(struct slice output);

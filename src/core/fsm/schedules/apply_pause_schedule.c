@@ -6,10 +6,6 @@
 
 #include <errno.h>
 
-static bool same(struct slice a, struct slice b) {
-    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 static int pause_all(struct fsm *f, struct apply *a, const struct item_pause_schedule *s,
                      struct slice reason, struct fsm_result *res) {
     struct schedules_pause *p = &f->schedules_pause;
@@ -19,7 +15,7 @@ static int pause_all(struct fsm *f, struct apply *a, const struct item_pause_sch
         f->output.schedules_pause_changed = true;
     }
     res->changed = s->on ? !p->paused || p->until_ms != s->until_ms ||
-                               !same(slice_of(p->reason, p->reason_len), reason)
+                               !slice_equal(slice_of(p->reason, p->reason_len), reason)
                          : p->paused;
     if (!res->changed)
         return 0;
@@ -46,7 +42,7 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
         return r;
     res->schedule_seq = rec->seq;
     res->changed = s->on ? !rec->paused || rec->paused_until_ms != s->until_ms ||
-                               !same(rec->pause_reason, reason)
+                               !slice_equal(rec->pause_reason, reason)
                          : rec->paused;
     if (s->drop_buffered && f->feature_level >= FSM_ADMISSION_LEVEL) {
         res->ordinals = f->work->waits_count;

@@ -46,6 +46,7 @@ static bool known_reason(const struct item_tick *t) {
     case REASON(BACKFILL):
     case REASON(BUFFERED):
     case REASON(FOLLOWED):
+    case REASON(BOOT):
     case REASON(NOT_FOLLOWED):
     case REASON(OVERLAP):
     case REASON(DELETED):

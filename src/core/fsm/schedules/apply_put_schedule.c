@@ -40,6 +40,9 @@ static void define(struct record_schedule *rec, const struct item_put_schedule *
     rec->follows = after->packed;
     if (after->count > 0)
         rec->watermark_s = 0; /* it has no ticks of its own */
+    if (s->boot_worker.len > 0 && !slice_equal(rec->boot_worker, s->boot_worker))
+        rec->watermark_s = MAX(rec->watermark_s, a->now_ms / 1000); /* earlier boots do not count */
+    rec->boot_worker = s->boot_worker;
     rec->name = s->name;
     rec->spec = s->spec;
     rec->job = s->job;
@@ -72,6 +75,17 @@ static int put_name(struct fsm *f, struct slice name, uint64_t seq) {
     ASSERT(!e->exists);
     r = record_encode(&record_shape_name, &rec, &f->encode);
     return r < 0 ? r : store_put(f, e, slice_of(f->encode.data, f->encode.len));
+}
+
+static int move_name(struct fsm *f, const struct item_put_schedule *s, uint64_t seq) {
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+    struct overlay_entry *e;
+    int r = store_open(f, record_name_key('i', s->old_name, key), &e);
+
+    if (r < 0)
+        return r;
+    store_delete(f, e);
+    return put_name(f, s->name, seq);
 }
 
 static int create(struct fsm *f, struct apply *a, const struct item_put_schedule *s,
@@ -180,6 +194,8 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     }
     if (s->new_generation || follows_anew(rec, s, &after))
         r = begin_generation(f, a, s->handover.len > 0 ? &h : NULL);
+    if (r == 0 && s->old_name.len > 0)
+        r = move_name(f, s, rec->seq);
     define(rec, s, &after, a, f->begun_index);
     schedules_set_slot_limit(f, view, rec->max_per_worker);
     res->version = rec->version;
@@ -188,6 +204,24 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     if (r == 0)
         r = schedule_settle(f, a); /* the new policy may let them run */
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_PUT);
+}
+
+/* @holder is the schedule that has the new name, or NULL. */
+static int replace_and_rename(struct fsm *f, struct apply *a, const struct item_put_schedule *s,
+                              const struct fsm_schedule *holder, struct fsm_result *res) {
+    struct fsm_schedule *view = NULL;
+    int r = schedules_find(f, s->old_name, &view, a->err);
+
+    if (r < 0)
+        return r;
+    if (!view || holder) {
+        res->code = view ? FSM_NAME_TAKEN : FSM_NOT_FOUND;
+        return 0;
+    }
+    r = replace(f, a, s, view, res);
+    return r < 0 || res->code != FSM_OK
+               ? r
+               : rename_in_dependents(f, a, res->schedule_seq, s->old_name, s->name);
 }
 
 static int create_keyed(struct fsm *f, struct apply *a, const struct item_put_schedule *s,
@@ -254,6 +288,8 @@ int apply_put_schedule(struct fsm *f, struct apply *a, const void *item, struct 
         return r;
     if (s->create)
         return create_keyed(f, a, s, view, res);
+    if (s->old_name.len > 0)
+        return replace_and_rename(f, a, s, view, res);
     if (!view) {
         res->code = FSM_NOT_FOUND;
         return 0;

@@ -10,7 +10,6 @@
 #include "core/fsm/store.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #define BIT(event) (1U << FSM_NOTICE_##event)
 /* The maximum number of failing schedules that one change of the rules reports. Any others are
@@ -40,7 +39,7 @@ static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
         named = (struct record_job_spec){0};
     x->attempt = rec.attempt;
     x->message = rec.failure_message;
-    x->output = notices_last_lines(rec.output_tail);
+    x->output = fsm_notice_last_lines(rec.output_tail);
     x->worker = rec.worker_id;
     x->job_name = named.name;
     r = copy(f, &x->message);
@@ -204,36 +203,22 @@ int notices_unreported(struct fsm *f, struct apply *a) {
     return notices_health(f, a, &c);
 }
 
-static int by_number(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+static bool is_unreported(const struct fsm_schedule *s, const void *arg) {
+    (void) arg;
+    return s->unreported;
+}
 
-    return (x > y) - (x < y);
+static int report(struct fsm *f, struct apply *a, const void *arg) {
+    int r = notices_unreported(f, a);
+
+    (void) arg;
+    return r == 0 && f->work->rec.report == REPORT_SENT ? schedule_store(f, a, FSM_SCHEDULE_STATE)
+                                                        : r;
 }
 
 int schedules_rules_changed(struct fsm *f, struct apply *a) {
-    const struct u64map *troubled = &f->schedule_set->troubled;
-    const struct u64map_slot *slot;
-    size_t count = 0, pos = 0;
-    uint64_t *seqs;
-    int r = 0;
+    const struct schedules_walk w = {
+        .wanted = is_unreported, .each = report, .max = REPORTS_PER_COMMAND};
 
-    if (!f->notify.first || troubled->count == 0)
-        return 0;
-    seqs = calloc(troubled->count, sizeof(*seqs));
-    if (!seqs)
-        return -ENOMEM;
-    while ((slot = u64map_next(troubled, &pos)))
-        if (((const struct fsm_schedule *) slot->value)->unreported)
-            seqs[count++] = ((const struct fsm_schedule *) slot->value)->seq;
-    qsort(seqs, count, sizeof(*seqs), by_number); /* the order of the map differs between nodes */
-    for (size_t i = 0; r == 0 && i < MIN(count, (size_t) REPORTS_PER_COMMAND); i++) {
-        r = schedule_load(f, a, u64map_get(&f->schedules, seqs[i]));
-        if (r == 0)
-            r = notices_unreported(f, a);
-        if (r == 0 && f->work->rec.report == REPORT_SENT)
-            r = schedule_store(f, a, FSM_SCHEDULE_STATE);
-        f->work->view = NULL;
-    }
-    free(seqs);
-    return r;
+    return f->notify.first ? schedules_walk(f, a, &f->schedule_set->troubled, &w) : 0;
 }

@@ -196,21 +196,6 @@ int fsm_schedule_next_trouble(struct fsm *f, size_t *pos, struct fsm_trouble *re
     return 0;
 }
 
-/* Adds @s to @m if @is_in is true, and otherwise removes it. Returns 0 or -ENOMEM. */
-static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
-    if (is_in)
-        return u64map_put(m, s->seq, s);
-    if (m->count > 0)
-        (void) u64map_del(m, s->seq);
-    return 0;
-}
-
-int health_list(struct fsm *f, struct fsm_schedule *s) {
-    int r = keep_in(&f->schedule_set->unwell, s, s->health != 0);
-
-    return r < 0 ? r : keep_in(&f->schedule_set->troubled, s, s->broken || s->late);
-}
-
 bool health_last_failed(const struct fsm *f, size_t skip, struct fsm_run *ret) {
     struct runs runs;
 

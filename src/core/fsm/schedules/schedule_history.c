@@ -87,10 +87,6 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
     };
 }
 
-static bool same(struct slice a, struct slice b) {
-    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 /* Put @o into the newest line. 1: it is another kind of line. */
 static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t ordinal) {
     struct overlay_entry *e;
@@ -102,7 +98,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
         return r;
     if (rec.fired || rec.reason != o->reason || rec.cause != o->cause ||
         rec.job_seq != o->job_seq || rec.generation != f->work->rec.generation ||
-        rec.last_tick_s >= o->tick_s || o->apart || !same(rec.after, o->after) ||
+        rec.last_tick_s >= o->tick_s || o->apart || !slice_equal(rec.after, o->after) ||
         rec.promises != promises_not_run(f, o) || rec.alone)
         return 1;
     rec.last_tick_s = o->last_tick_s;
@@ -364,7 +360,7 @@ int history_unfollow(struct fsm *f, struct apply *a, struct slice name, int64_t 
         r = open_line(f, a, i - 1, &rec, &e);
         if (r == 0 && rec.reason == (int32_t) REASON(NOT_FOLLOWED) && rec.job_seq == 0 &&
             !schedules_by_hand(rec.cause) && rec.generation == s->generation &&
-            rec.tick_s > after_s && same(rec.after, name))
+            rec.tick_s > after_s && slice_equal(rec.after, name))
             r = withdraw(f, a, &rec, i - 1, e);
     }
     return r < 0 ? r : follow_withdraw(f, after_s);

@@ -82,6 +82,7 @@ struct schedule_set {
     struct promises promises;    /* the deadlines that have not been evaluated yet */
     struct u64map unwell;        /* seq -> struct fsm_schedule; see schedule_health.c */
     struct u64map troubled;      /* the subset of unwell that is failing or late */
+    struct u64map at_boot;       /* seq -> struct fsm_schedule, for @reboot schedules */
 };
 
 /* Reads the next @count numbers of a packed field. Returns 0, WIRE_END or ERR_PROTO. */
@@ -118,6 +119,19 @@ int schedules_find(struct fsm *f, struct slice name, struct fsm_schedule **ret,
 /* Updates the in-memory view @s from the record @rec. */
 void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, size_t open_count,
                     const struct schedule_wait *waits, size_t waits_count);
+/* Updates the sets in struct schedule_set after the view @s has changed. Returns 0 or -ENOMEM. */
+int schedules_list(struct fsm *f, struct fsm_schedule *s) _must_check_;
+/* schedules_walk() calls `each` for at most `max` schedules in @set for which `wanted` returns
+ * true, in the order of their numbers. The schedule is loaded into f->work first, and `each` must
+ * store it if it changes anything. */
+struct schedules_walk {
+    bool (*wanted)(const struct fsm_schedule *s, const void *arg);
+    int (*each)(struct fsm *f, struct apply *a, const void *arg);
+    const void *arg;
+    size_t max;
+};
+int schedules_walk(struct fsm *f, struct apply *a, const struct u64map *set,
+                   const struct schedules_walk *w) _must_check_;
 int schedules_emit(struct fsm *f, uint64_t seq, enum fsm_schedule_change change) _must_check_;
 /* Returns true if @cause is a manual run, which is exempt from pauses and max_runs. */
 bool schedules_by_hand(int32_t cause);
@@ -297,8 +311,6 @@ bool health_is_missed(int32_t reason);
 /* Sets the health fields of @s from its record. */
 void health_view(struct fsm_schedule *s, const struct record_schedule *rec);
 bool health_record_ok(const struct record_schedule *rec);
-/* Updates the sets of unhealthy schedules after the view @s has changed. Returns 0 or -ENOMEM. */
-int health_list(struct fsm *f, struct fsm_schedule *s) _must_check_;
 
 /* ---- promises.c: the deadlines of the runs of f->work -------------------- */
 
@@ -366,6 +378,18 @@ int schedule_remove_open(struct schedule_work *w, struct apply *a, uint64_t job_
 int retries_release(struct fsm *f, struct apply *a) _must_check_;
 /* Cancels the jobs that still wait for that, because the schedule is being deleted. */
 int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
+
+/* ---- schedule_boot.c -------------------- */
+
+/* Returns the value of fsm_schedule.boot_worker for the worker id @id. */
+uint32_t boot_hash(struct slice id);
+
+/* ---- schedule_rename.c -------------------- */
+
+/* Replaces the name @from with @to in the specs of the schedules that depend on the schedule @seq.
+ * No schedule may be loaded. */
+int rename_in_dependents(struct fsm *f, struct apply *a, uint64_t seq, struct slice from,
+                         struct slice to) _must_check_;
 
 /* ---- schedule_rerun.c -------------------- */
 

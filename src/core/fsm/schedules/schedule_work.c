@@ -212,7 +212,7 @@ int schedule_store(struct fsm *f, struct apply *a, enum fsm_schedule_change chan
     f->schedules_paused -= w->view->paused;
     schedules_view(w->view, &w->rec, w->open_count, w->waits, w->waits_count);
     f->schedules_paused += w->view->paused;
-    r = health_list(f, w->view);
+    r = schedules_list(f, w->view);
     if (r == 0)
         r = promises_follow(f, &w->rec);
     if (r < 0)

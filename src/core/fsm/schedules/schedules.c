@@ -67,6 +67,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     f->schedules_paused -= s->paused;
     (void) u64map_del(&f->schedule_set->unwell, s->seq);
     (void) u64map_del(&f->schedule_set->troubled, s->seq);
+    (void) u64map_del(&f->schedule_set->at_boot, s->seq);
     promises_forget(f, s->seq);
     schedules_set_slot_limit(f, s, 0);
     *s = (struct fsm_schedule){.next = f->schedule_set->unused};
@@ -95,6 +96,7 @@ void schedules_free_all(struct fsm *f) {
     u64map_done(&f->schedules);
     u64map_done(&f->schedule_set->unwell);
     u64map_done(&f->schedule_set->troubled);
+    u64map_done(&f->schedule_set->at_boot);
     promises_free(f);
     free(f->schedule_set);
 }
@@ -166,9 +168,58 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->buffered = (uint32_t) waits_count;
     s->job_bytes = (uint32_t) rec->job.len;
     s->max_per_worker = rec->max_per_worker;
+    s->boot_worker = boot_hash(rec->boot_worker);
     s->alarmed = rec->alarm.len > 0;
     s->promised = rec->promised.len > 0;
     health_view(s, rec);
+}
+
+/* Adds @s to @m if @is_in is true, and otherwise removes it. Returns 0 or -ENOMEM. */
+static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
+    if (is_in)
+        return u64map_put(m, s->seq, s);
+    if (m->count > 0)
+        (void) u64map_del(m, s->seq);
+    return 0;
+}
+
+int schedules_list(struct fsm *f, struct fsm_schedule *s) {
+    int r = keep_in(&f->schedule_set->unwell, s, s->health != 0);
+
+    if (r == 0)
+        r = keep_in(&f->schedule_set->troubled, s, s->broken || s->late);
+    return r < 0 ? r : keep_in(&f->schedule_set->at_boot, s, s->boot_worker != 0);
+}
+
+static int by_number(const void *a, const void *b) {
+    uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+
+    return (x > y) - (x < y);
+}
+
+int schedules_walk(struct fsm *f, struct apply *a, const struct u64map *set,
+                   const struct schedules_walk *w) {
+    _cleanup_(freep) uint64_t *seqs = NULL;
+    const struct u64map_slot *slot;
+    size_t count = 0, pos = 0;
+    int r = 0;
+
+    if (set->count == 0)
+        return 0;
+    seqs = calloc(set->count, sizeof(*seqs));
+    if (!seqs)
+        return -ENOMEM;
+    while ((slot = u64map_next(set, &pos)))
+        if (w->wanted(slot->value, w->arg))
+            seqs[count++] = ((const struct fsm_schedule *) slot->value)->seq;
+    qsort(seqs, count, sizeof(*seqs), by_number); /* the order of the map differs between nodes */
+    for (size_t i = 0; r == 0 && i < MIN(count, w->max); i++) {
+        r = schedule_load(f, a, u64map_get(&f->schedules, seqs[i]));
+        if (r == 0)
+            r = w->each(f, a, w->arg);
+        f->work->view = NULL;
+    }
+    return r;
 }
 
 int schedules_emit(struct fsm *f, uint64_t seq, enum fsm_schedule_change change) {

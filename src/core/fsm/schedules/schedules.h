@@ -44,15 +44,16 @@ struct fsm_schedule {
     uint32_t job_bytes; /* what each run copies */
     /* The slot limit on each worker. 0 selects the default (slot_limit.h). */
     uint32_t max_per_worker;
-    bool paused;                      /* itself. May be over: fsm_schedule_paused */
-    bool alarmed;                     /* SetScheduleAlarm with a text */
-    bool broken;                      /* it is failing: the last run failed, or it is stalled */
-    bool stalled;                     /* due runs do not succeed (schedule_stall.c) */
-    bool expecting;                   /* a run has been due since the last one finished */
-    bool unreported;                  /* it is failing, and no notification has been sent */
-    bool promised;                    /* open runs have deadlines */
-    bool late;                        /* an open run has missed a deadline */
-    uint8_t health;                   /* a chronos.v1.HealthReason; 0 if it has no problem */
+    uint32_t boot_worker; /* a hash of the worker id of an @reboot schedule; otherwise 0 */
+    bool paused;          /* itself. May be over: fsm_schedule_paused */
+    bool alarmed;         /* SetScheduleAlarm with a text */
+    bool broken;          /* it is failing: the last run failed, or it is stalled */
+    bool stalled;         /* due runs do not succeed (schedule_stall.c) */
+    bool expecting;       /* a run has been due since the last one finished */
+    bool unreported;      /* it is failing, and no notification has been sent */
+    bool promised;        /* open runs have deadlines */
+    bool late;            /* an open run has missed a deadline */
+    uint8_t health;       /* a chronos.v1.HealthReason; 0 if it has no problem */
     struct fsm_schedule *next, *prev; /* all, by seq */
 };
 

@@ -24,6 +24,13 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
 int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job *rec,
                         uint64_t job_seq) _must_check_;
 
+/* ---- schedule_boot.c -------------------- */
+
+/* Starts the @reboot schedules of the worker whose registration @x has been accepted, if its host
+ * has booted since their last tick. */
+int schedules_worker_registered(struct fsm *f, struct apply *a,
+                                const struct item_register *x) _must_check_;
+
 /* ---- notices_schedule.c -------------------- */
 
 /* Reports failing schedules that no rule had asked for, after a rule or a notifier has changed. */

@@ -12,6 +12,7 @@
  * for a directory has one process at a time. Whoever comes from another directory waits until the
  * worker is lost: it may run on another host, under an id that was given twice. */
 #include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
 
@@ -273,7 +274,9 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     f->output.workers_changed = true;
     res->code = FSM_OK;
     r = workers_set_labels(w, raw);
-    return r < 0 ? r : workers_put(f, a, w, raw);
+    if (r == 0)
+        r = workers_put(f, a, w, raw);
+    return r < 0 ? r : schedules_worker_registered(f, a, s);
 }
 
 /* A restored state has attempts of this worker, and somebody else comes under its name: the process

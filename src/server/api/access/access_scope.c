@@ -386,6 +386,20 @@ enum access_verdict scope_update(struct api_call *call, const ProtobufCMessage *
                : v;
 }
 
+/* Both names must be in scope. */
+enum access_verdict scope_rename(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__RenameScheduleRequest *req = (const void *) request;
+    const struct fsm_token *t = access_token(call);
+
+    if (!access_is_scoped(t))
+        return ACCESS_YES;
+    if (t->schedules[0] == '\0' || is_one_of(t->schedules, slice_of_text(req->new_name)))
+        return schedule_verdict(call, req->name, "name");
+    api_fail(call, RPC_PERMISSION_DENIED,
+             "new_name: the token %s has no access to a schedule named %s", t->name, req->new_name);
+    return ACCESS_NO;
+}
+
 static enum access_verdict check_name(struct api_call *call, const char *name) {
     const struct fsm_token *t = access_token(call);
 

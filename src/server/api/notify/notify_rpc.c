@@ -5,6 +5,7 @@
  * and a secret only when it is set.
  *
  * Thread: the event loop. */
+#include "core/node/duty.h"
 #include "server/api/api_impl.h"
 
 #include "server/api/notify/notify_rule.h"
@@ -291,6 +292,7 @@ static void list(struct api_call *call, void *request) {
 
     (void) request;
     resp.notifiers = all;
+    resp.has_mail_server = replica_env(a->replica)->sender.has_mail_server;
     for (const struct fsm_notifier *n = fsm_notifier_first(f); r == 0 && n; n = n->following) {
         all[resp.n_notifiers] = &views[resp.n_notifiers];
         r = view_of(a, n, &views[resp.n_notifiers++]);

@@ -6,9 +6,11 @@
 #include <stdio.h>
 #include <string.h>
 
+STATIC_ASSERT(FSM_ALARMS_LEVEL == FSM_CRON_LEVEL, "one level has the events alarm and output");
+
 static bool is_event(const char *word) {
-    static const char *const words[] = {"broken", "fixed",    "missed", "late",
-                                        "long",   "finished", "alarm",  "none"};
+    static const char *const words[] = {"broken",   "fixed", "missed", "late", "long",
+                                        "finished", "alarm", "output", "none"};
 
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (strcmp(words[i], word) == 0)
@@ -16,50 +18,62 @@ static bool is_event(const char *word) {
     return false;
 }
 
-/* Returns true if the rule in the request's @field may have the event "alarm" at index @i.
- * Otherwise the call has failed or will be restarted by api_look_again(). */
-static bool may_have_alarm(struct api_call *call, const char *field, size_t i) {
-    if (strcmp(field, "rule") != 0) {
+/* Returns true if the rule in the request's @field may have the event @word at index @i. Otherwise
+ * the call has failed or will be restarted by api_look_again(). */
+static bool may_have(struct api_call *call, const char *field, size_t i, const char *word) {
+    const bool is_alarm = strcmp(word, "alarm") == 0;
+
+    if (is_alarm && strcmp(field, "rule") != 0) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "%s.when[%zu]: alarms belong to no queue or schedule; select them with \"chronos "
                  "notify rule\"",
                  field, i);
         return false;
     }
-    if (fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)
+    if ((!is_alarm && strcmp(word, "output") != 0) ||
+        fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)
         return true;
     if (!api_await_level(call))
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s.when[%zu]: alarm is " VALIDATE_TOO_NEW, field,
-                 i);
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s.when[%zu]: %s is " VALIDATE_TOO_NEW, field, i,
+                 word);
     return false;
+}
+
+/* Returns true if all @names, the values of @field.@key, are notifiers. Otherwise the call has
+ * failed or will be restarted. */
+static bool all_exist(struct api_call *call, const char *field, const char *key, char *const *names,
+                      size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(names[i], "none") == 0 ||
+            fsm_notifier_find(replica_fsm(call->api->replica), names[i]))
+            continue;
+        if (!api_look_again(call))
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "%s.%s[%zu]: there is no notifier %.64s; create it first with \"chronos "
+                     "notify create\"",
+                     field, key, i, names[i]);
+        return false;
+    }
+    return true;
 }
 
 /* Validates @rule. Returns 0, or 1 if the call has failed or will be restarted. */
 static int check(struct api_call *call, const Chronos__V1__NotifyRule *rule, const char *field) {
-    const struct fsm *f = replica_fsm(call->api->replica);
     char prefix[32];
 
     (void) snprintf(prefix, sizeof(prefix), "%s.", field);
-    if (!api_supports_fields(call, &rules_notify_rule, &rule->base, prefix))
+    if (!api_supports_fields(call, &rules_notify_rule, &rule->base, prefix) ||
+        !all_exist(call, field, "to", rule->to, rule->n_to) ||
+        !all_exist(call, field, "output_to", rule->output_to, rule->n_output_to))
         return 1;
-    for (size_t i = 0; i < rule->n_to; i++)
-        if (strcmp(rule->to[i], "none") != 0 && !fsm_notifier_find(f, rule->to[i])) {
-            if (api_look_again(call))
-                return 1;
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "%s.to[%zu]: there is no notifier %.64s; create it first with \"chronos "
-                     "notify create\"",
-                     field, i, rule->to[i]);
-            return 1;
-        }
     for (size_t i = 0; i < rule->n_when; i++) {
-        if (strcmp(rule->when[i], "alarm") == 0 && !may_have_alarm(call, field, i))
+        if (!may_have(call, field, i, rule->when[i]))
             return 1;
         if (!is_event(rule->when[i])) {
-            api_fail(
-                call, RPC_INVALID_ARGUMENT,
-                "%s.when[%zu]: must be broken, fixed, missed, late, long, finished, alarm or none",
-                field, i);
+            api_fail(call, RPC_INVALID_ARGUMENT,
+                     "%s.when[%zu]: must be broken, fixed, missed, late, long, finished, output, "
+                     "alarm or none",
+                     field, i);
             return 1;
         }
     }

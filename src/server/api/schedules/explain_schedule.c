@@ -169,6 +169,7 @@ static const char *skip_reason(struct explanation *x, const Chronos__Internal__V
     case REASON(BACKFILL):
     case REASON(BUFFERED):
     case REASON(FOLLOWED):
+    case REASON(BOOT):
     case _CHRONOS__V1__TICK_REASON_IS_INT_SIZE:
         break;
     }

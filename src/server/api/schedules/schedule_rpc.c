@@ -1,4 +1,5 @@
-/* CreateSchedule and UpdateSchedule, and what all methods of the service share.
+/* CreateSchedule, UpdateSchedule and RenameSchedule, and the code that all methods of the service
+ * share.
  *
  * An update decides whether a new generation begins by comparing what decides the ticks with the
  * definition it replaces, and what becomes of ticks that are due and not decided, so it is proposed
@@ -132,6 +133,13 @@ schedule_rpc_result(struct api_call *call, const struct replica_proposed *res, c
 
 /* ---- create and update ----------------------------------------------------------------------- */
 
+/* HTTP clients send /v1/schedules/./pause as /v1/schedules/pause, the global pause. */
+#define DOT_NAME_ERROR "\".\" and \"..\" cannot be used in a URL; choose another name"
+
+static bool is_dot_name(const char *name) {
+    return strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
+}
+
 int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
                            struct timetable **ret, struct schedule_packed *ret_packed) {
     struct api *a = call->api;
@@ -146,9 +154,8 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     struct errtext e = {0};
     int r = validate_schedule(spec, &o, &a->scratch, ret, &e);
 
-    if (r == 0 && is_new && (strcmp(spec->name, ".") == 0 || strcmp(spec->name, "..") == 0)) {
-        /* HTTP clients send /v1/schedules/./pause as /v1/schedules/pause, the global pause. */
-        errtext_set(&e, "spec.name: \".\" and \"..\" cannot be used in a URL; choose another name");
+    if (r == 0 && is_new && is_dot_name(spec->name)) {
+        errtext_set(&e, "spec.name: " DOT_NAME_ERROR);
         r = VALIDATE_BAD;
     }
     if (r == 0 && notify_rule_take(call, spec->notify, "spec.notify", &rule) != 0)
@@ -214,6 +221,7 @@ static void fill_put(Chronos__Internal__V1__PutSchedule *put, const Chronos__V1_
     put->keep_runs_max = spec->keep_runs_max;
     put->max_per_worker = spec->max_per_worker;
     put->keep_bytes_max = spec->keep_bytes_max;
+    put->boot_worker = (char *) (uintptr_t) validate_schedule_boot_worker(spec); /* only read */
 }
 
 static void propose_put(struct api_call *call, Chronos__Internal__V1__PutSchedule *put,
@@ -395,4 +403,74 @@ void handle_update_schedule(struct api_call *call, void *request) {
     /* Checked before anything is waited for, so that what is wrong is said without a leader. */
     if (schedule_rpc_take_spec(call, req->spec, false, &t, &packed) == 0)
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, update);
+}
+
+/* ---- rename ---------------------------------------------------------------------------------- */
+
+static api_handler rename_stored;
+
+static void on_renamed(struct api_call *call, const struct replica_proposed *res) {
+    const int code = res->output->results_count == 1 ? (int) res->output->results[0].code : FSM_OK;
+    const struct fsm_result *result;
+
+    if (code == FSM_VERSION_MISMATCH && call->tries < UPDATE_TRIES_MAX) {
+        call->tries++;
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, rename_stored);
+        return;
+    }
+    result = schedule_rpc_result(call, res, code == FSM_NAME_TAKEN ? "new_name" : "name");
+    if (result)
+        schedule_rpc_reply(call, result->schedule_seq, res->index);
+}
+
+/* A rename is an update, because H in an expression selects other ticks for another name. */
+static void rename_stored(struct api_call *call, void *request) {
+    const Chronos__V1__RenameScheduleRequest *req = request;
+    _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__Internal__V1__ScheduleHandover handover =
+        CHRONOS__INTERNAL__V1__SCHEDULE_HANDOVER__INIT;
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__Internal__V1__PutSchedule put;
+    struct arena *scratch = &call->api->scratch;
+    struct schedule_packed packed;
+    Chronos__V1__ScheduleSpec *spec;
+    const struct fsm_schedule *s;
+    struct errtext e = {0};
+    int r;
+
+    if (schedule_rpc_find(call, req->name, &s, &rec) != 0)
+        return;
+    spec = validate_schedule_unpack(slice_of(rec->spec.data, rec->spec.len),
+                                    slice_of(rec->job.data, rec->job.len), scratch);
+    if (!spec) {
+        schedule_rpc_fail_read(call, "the schedule", ERR_CORRUPT);
+        return;
+    }
+    spec->name = req->new_name;
+    r = timetable_new(spec, ticks_zones(call->api->replica), &t, &e);
+    if (r == 0)
+        r = validate_schedule_pack(spec, scratch, &packed, &e);
+    if (r != 0) {
+        if (r == -ENOMEM)
+            api_fail_memory(call);
+        else
+            api_fail(call, RPC_FAILED_PRECONDITION, "name: cannot be renamed: %s", e.s);
+        return;
+    }
+    fill_put(&put, spec, &packed);
+    put.old_name = req->name;
+    put.version = rec->version;
+    handover.at_ms = edit_ms(call);
+    put.handover = &handover;
+    if (compare(call, s, rec, t, &put) == 0)
+        propose_put(call, &put, 0, on_renamed);
+}
+
+void handle_rename_schedule(struct api_call *call, void *request) {
+    const Chronos__V1__RenameScheduleRequest *req = request;
+
+    if (is_dot_name(req->new_name))
+        api_fail(call, RPC_INVALID_ARGUMENT, "new_name: " DOT_NAME_ERROR);
+    else
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, rename_stored);
 }

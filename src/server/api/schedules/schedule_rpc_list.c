@@ -53,6 +53,26 @@ static bool has_labels(const Chronos__V1__ListSchedulesRequest *req,
     return true;
 }
 
+/* Returns true if the name, the host or the command contains @text, ignoring case. */
+static bool mentions(const Chronos__V1__ScheduleSpec *spec, const char *text) {
+    const Chronos__V1__JobSpec *job = spec->job;
+    struct buf line;
+    bool found;
+    int r = 0;
+
+    if (strcasestr(spec->name, text) || strcasestr(job->host, text))
+        return true;
+    if (job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
+        return job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
+               strcasestr(job->shell, text);
+    buf_init(&line, (size_t) 2 * SCHEMA_JOB_SPEC_BYTES_MAX);
+    for (size_t i = 0; r == 0 && i < job->command->n_argv; i++)
+        r = buf_printf(&line, "%s ", job->command->argv[i]);
+    found = r == 0 && buf_append(&line, "", 1) == 0 && strcasestr((const char *) line.data, text);
+    buf_done(&line);
+    return found;
+}
+
 /* What can be told before the definition is decoded. */
 static bool wanted_by_state(struct schedule_rpc_list *l, const struct fsm_schedule *s) {
     if ((l->req->only_alarmed && !s->alarmed) || (l->req->only_broken && !s->broken) ||
@@ -67,7 +87,7 @@ static bool wanted(const struct schedule_rpc_list *l, const Chronos__V1__Schedul
 
     if (before_ms != 0 && (v->next_run_ms == 0 || v->next_run_ms >= before_ms))
         return false;
-    return has_labels(l->req, v->spec);
+    return has_labels(l->req, v->spec) && mentions(v->spec, l->req->search);
 }
 
 static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {
@@ -77,6 +97,8 @@ static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {
                                  (req->only_broken ? 4UL : 0) + (req->only_unwell ? 8UL : 0));
 
     h = XXH3_64bits_withSeed(req->name_contains, strlen(req->name_contains), h);
+    if (req->search[0] != '\0') /* older nodes compute the hash without it */
+        h = XXH3_64bits_withSeed(req->search, strlen(req->search), ~h);
     h = XXH3_64bits_withSeed(&req->next_before_ms, sizeof(req->next_before_ms), h);
     for (size_t i = 0; i < req->n_labels; i++) {
         h = XXH3_64bits_withSeed(req->labels[i]->key, strlen(req->labels[i]->key), h);

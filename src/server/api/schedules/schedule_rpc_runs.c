@@ -9,7 +9,6 @@
 #include <string.h>
 
 #define LATE_RUNS_MAX 100
-#define JOB_ARENA_BYTES_MAX (8UL * 1024 * 1024) /* a record with its specification and output */
 
 int schedule_rpc_promises(unsigned promises, struct arena *arena, Chronos__V1__Promises **ret) {
     *ret = NULL;
@@ -88,7 +87,7 @@ static int read_worker(struct api *a, uint64_t seq, struct arena *arena,
     struct arena own;
     int r;
 
-    arena_init(&own, JOB_ARENA_BYTES_MAX);
+    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     r = fsm_read_job(replica_fsm(a->replica), seq, &own, &job);
     if (r == 0)
         r = set_worker(job, arena, o);
@@ -203,7 +202,7 @@ int schedule_rpc_view_run(struct api *a, const Chronos__Internal__V1__ScheduleRe
     while (i < n && runs[i].first_job != tick->job_seq)
         i++;
     job_seq = i < n ? runs[i].job_seq : schedule_rpc_job_of_run(replica_fsm(a->replica), rec, tick);
-    arena_init(&own, JOB_ARENA_BYTES_MAX);
+    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
     r = fsm_read_job(replica_fsm(a->replica), job_seq, &own, &job);
     if (r >= 0 && i < n) {
         struct slice output = {0};

@@ -56,7 +56,7 @@ void schedule_rpc_next(struct api *a, const struct fsm_schedule *s,
     uint64_t hash = timetable_name_hash(rec->name);
     int64_t now_ms = replica_wall(a->replica).ms;
     int64_t at = first_second(s, spec, now_ms);
-    bool by_hand = spec->n_cron == 0 || strncmp(spec->cron[0], "@manual", 7) == 0;
+    bool by_hand = spec->n_cron == 0 || cron_is_timeless(spec->cron[0]);
     uint32_t steps = 0;
 
     *ret = (struct schedule_rpc_next){.tick_s = CRON_NEVER, .run_tick_s = CRON_NEVER};

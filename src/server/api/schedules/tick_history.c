@@ -1,5 +1,7 @@
 #include "server/api/schedules/tick_history.h"
 
+#include "core/fsm/record.h"
+
 #define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define NARROW_STEPS_MAX 2000 /* for each record; see timetable_next() */
 
@@ -8,8 +10,28 @@ static bool is_trigger(const Chronos__Internal__V1__TickRecord *l) {
     return l->cause == TICK_REASON(TRIGGER);
 }
 
-static bool has_run(const Chronos__Internal__V1__TickRecord *l) {
-    return l->fired || l->reason == TICK_REASON(RAN_BEFORE);
+static bool has_run(const struct tick_history *h, size_t i) {
+    const Chronos__Internal__V1__TickRecord *l = h->lines[i];
+
+    return (l->fired && !h->expired[i]) || l->reason == TICK_REASON(RAN_BEFORE);
+}
+
+/* Sets *ret to true if the only job of the tick @l reached its queue timeout before it ever
+ * started, and has not been retried. Returns 0 or a negative error. */
+static int read_expired(struct fsm *f, const Chronos__Internal__V1__TickRecord *l, bool *ret) {
+    struct record_job job;
+    struct arena arena;
+    int r;
+
+    *ret = false;
+    if (!l->fired || l->waiting || l->on_each || l->job_seq == 0)
+        return 0;
+    arena_init(&arena, SCHEDULES_JOB_ARENA_BYTES);
+    r = fsm_read_job_flat(f, l->job_seq, &arena, &job);
+    *ret = r == 0 && job.attempt == 0 && job.retried_as == 0 &&
+           job.failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
+    arena_done(&arena);
+    return MIN(r, 0);
 }
 
 static bool covers(const Chronos__Internal__V1__TickRecord *l, int64_t tick_s) {
@@ -23,7 +45,8 @@ int tick_history_read(struct api_call *call, const Chronos__Internal__V1__Schedu
                              .begin_s = rec->first_ordinal > 1 ? INT64_MAX : 0};
 
     h.lines = arena_alloc(&a->scratch, (h.count + 1) * sizeof(*h.lines));
-    if (!h.lines) {
+    h.expired = arena_alloc(&a->scratch, (h.count + 1) * sizeof(*h.expired));
+    if (!h.lines || !h.expired) {
         api_fail_memory(call);
         return 1;
     }
@@ -31,6 +54,8 @@ int tick_history_read(struct api_call *call, const Chronos__Internal__V1__Schedu
         int r = fsm_read_tick(replica_fsm(a->replica), rec->seq, rec->first_ordinal + i,
                               &a->scratch, &h.lines[i]);
 
+        if (r == 0)
+            r = read_expired(replica_fsm(a->replica), h.lines[i], &h.expired[i]);
         if (r != 0) {
             schedule_rpc_fail_read(call, "the schedule's history", r < 0 ? r : ERR_CORRUPT);
             return 1;
@@ -49,7 +74,7 @@ static size_t deciding_record(const struct tick_history *h, int64_t tick_s) {
 
     for (size_t i = 0; i < h->count; i++)
         if (covers(h->lines[i], tick_s) &&
-            (found == h->count || has_run(h->lines[i]) || !has_run(h->lines[found])))
+            (found == h->count || has_run(h, i) || !has_run(h, found)))
             found = i;
     return found;
 }
@@ -57,7 +82,7 @@ static size_t deciding_record(const struct tick_history *h, int64_t tick_s) {
 bool tick_history_was_missed(const struct tick_history *h, int64_t tick_s) {
     size_t i = deciding_record(h, tick_s);
 
-    return i < h->count && !has_run(h->lines[i]);
+    return i < h->count && !has_run(h, i);
 }
 
 /* Narrows the range of @line to the first and last tick that the record @i decides. */
@@ -85,8 +110,8 @@ bool tick_history_keep_missed(const struct tick_history *h, size_t i, const stru
                               Chronos__Internal__V1__TickRecord *line) {
     uint64_t decided_elsewhere = 0;
 
-    if (has_run(line) || is_trigger(line))
-        return !has_run(line);
+    if (has_run(h, i) || is_trigger(line))
+        return !has_run(h, i);
     if (line->count == 1)
         return deciding_record(h, line->tick_s) == i;
     /* A backfill or a rerun writes one record for each tick. */

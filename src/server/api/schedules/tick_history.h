@@ -9,6 +9,7 @@
 /* The retained records of a schedule, oldest first. */
 struct tick_history {
     Chronos__Internal__V1__TickRecord **lines; /* lines[0] has the schedule's first_ordinal */
+    bool *expired; /* for each line: its job reached the queue timeout without starting */
     size_t count;
     int64_t begin_s; /* the outcomes of earlier ticks are unknown */
 };
@@ -17,7 +18,8 @@ struct tick_history {
 int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                       struct tick_history *ret) _must_check_;
 
-/* Returns true if the tick was skipped, and no record shows that it ran or is waiting to run. */
+/* Returns true if the tick was skipped or expired, and no record shows that it ran or is waiting to
+ * run. */
 bool tick_history_was_missed(const struct tick_history *h, int64_t tick_s);
 
 /* Reduces @line, a copy of the record @i, to the ticks that never ran and have no newer record.

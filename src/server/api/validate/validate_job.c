@@ -57,9 +57,6 @@ static const char *variable_problem(const char *name, const char *value) {
         return "the name must be [A-Za-z_][A-Za-z0-9_]*";
     if (strncmp(name, "CHRONOS_", 8) == 0)
         return "names that begin with CHRONOS_ are reserved";
-    /* They would load code of the submitter's choice into every program that the job starts. */
-    if (strncmp(name, "LD_", 3) == 0)
-        return "names that begin with LD_ are not allowed";
     if (strlen(name) + 1 + strlen(value) > SCHEMA_COMMAND_ARGV_BYTES_MAX)
         return "name and value must be at most 131,070 bytes";
     return NULL;
@@ -90,6 +87,10 @@ static int check_process(const Chronos__V1__JobSpec *s, struct errtext *reterr) 
         return bad(reterr, "user", "must not start with a hyphen");
     if (s->limits_optional && s->memory_bytes == 0 && s->cpu_milli == 0 && s->tasks == 0)
         return bad(reterr, "limits_optional", "requires memory_bytes, cpu_milli or tasks");
+    if (s->leave_running && (s->memory_bytes != 0 || s->cpu_milli != 0 || s->tasks != 0))
+        return bad(reterr, "leave_running",
+                   "cannot be combined with memory_bytes, cpu_milli or tasks, because the job's "
+                   "cgroup is removed when it finishes; set --leave-running=false");
     return check_env(s, reterr);
 }
 

@@ -1,5 +1,6 @@
 #include "server/api/validate/validate_schedule.h"
 
+#include "core/fsm/fsm.h"
 #include "lib/domain/masked.h"
 
 #include <errno.h>
@@ -58,8 +59,26 @@ static int check_zone(const Chronos__V1__ScheduleSpec *s, const struct validate_
     return r < 0 ? bad(reterr, "time_zone", why.s) : 0;
 }
 
-static bool is_manual(const char *expression) {
-    return strncmp(expression + strspn(expression, " \t"), "@manual", 7) == 0;
+static bool runs_at_boot(const Chronos__V1__ScheduleSpec *s) {
+    return s->n_cron > 0 && cron_is_reboot(s->cron[0]);
+}
+
+const char *validate_schedule_boot_worker(const Chronos__V1__ScheduleSpec *s) {
+    return runs_at_boot(s) ? s->job->host : "";
+}
+
+/* These fields apply to computed ticks, and a boot is not one. */
+static int check_boot(const Chronos__V1__ScheduleSpec *s, struct errtext *reterr) {
+    const char *field = s->n_exclude > 0   ? "exclude"
+                        : s->start_ms > 0  ? "start_ms"
+                        : s->end_ms > 0    ? "end_ms"
+                        : s->spread_ms > 0 ? "spread_ms"
+                        : s->jitter_ms > 0 ? "jitter_ms"
+                                           : NULL;
+
+    if (s->job && s->job->host[0] == '\0')
+        return bad(reterr, "job.host", "is required with @reboot; name the worker with --host");
+    return field ? bad(reterr, field, "cannot be combined with @reboot") : 0;
 }
 
 /* A dependent schedule takes its ticks from its upstream schedules. */
@@ -82,19 +101,20 @@ static int check_expressions(const Chronos__V1__ScheduleSpec *s, struct errtext 
     if (s->n_cron == 0)
         return bad(reterr, "cron", "is missing; use @manual for a schedule without ticks");
     for (size_t i = 0; i < s->n_cron && s->n_cron > 1; i++) {
-        if (is_manual(s->cron[i])) {
-            errtext_set(reterr, "spec.cron[%zu]: @manual cannot be combined with other expressions",
-                        i);
+        if (cron_is_timeless(s->cron[i])) {
+            errtext_set(reterr, "spec.cron[%zu]: %.20s cannot be combined with other expressions",
+                        i, s->cron[i]);
             return VALIDATE_BAD;
         }
     }
     for (size_t i = 0; i < s->n_exclude; i++) {
-        if (is_manual(s->exclude[i])) {
-            errtext_set(reterr, "spec.exclude[%zu]: @manual cannot be used as an exclusion", i);
+        if (cron_is_timeless(s->exclude[i])) {
+            errtext_set(reterr, "spec.exclude[%zu]: %.20s cannot be used as an exclusion", i,
+                        s->exclude[i]);
             return VALIDATE_BAD;
         }
     }
-    return 0;
+    return runs_at_boot(s) ? check_boot(s, reterr) : 0;
 }
 
 /* The smallest interval among the next ticks, CRON_NEVER with fewer than two of them. *ret_none:
@@ -130,7 +150,7 @@ static int check_ticks(const Chronos__V1__ScheduleSpec *s, const struct validate
     if (s->n_after > 0 || (!o->must_tick && s->spread_ms == 0 && s->jitter_ms == 0))
         return 0;
     smallest = smallest_interval(t, o->now_s, &none);
-    if (o->must_tick && none && !is_manual(s->cron[0])) {
+    if (o->must_tick && none && !cron_is_timeless(s->cron[0])) {
         if (s->end_ms != 0 && s->end_ms / 1000 <= o->now_s)
             return bad(reterr, "end_ms", "is in the past, so the schedule would never fire");
         return bad(reterr, "cron",
@@ -184,6 +204,8 @@ int validate_schedule_level(const Chronos__V1__ScheduleSpec *s, uint32_t level,
     }
     if (field_rules_find_newer(&rules_schedule_spec, &s->base, level, &path))
         return bad(reterr, path.s, "is " VALIDATE_TOO_NEW);
+    if (level < FSM_CRON_LEVEL && runs_at_boot(s))
+        return bad(reterr, "cron[0]", "@reboot is " VALIDATE_TOO_NEW);
     for (size_t i = 0; level < 2 && i < s->n_cron + s->n_exclude; i++) {
         bool exclude = i >= s->n_cron;
         size_t at = exclude ? i - s->n_cron : i;

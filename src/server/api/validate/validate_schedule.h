@@ -43,3 +43,6 @@ int validate_schedule_pack(Chronos__V1__ScheduleSpec *spec, struct arena *arena,
  * NULL: the bytes do not decode, or memory is out. */
 Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct slice job,
                                                     struct arena *arena) _must_check_;
+
+/* Returns the value of PutSchedule.boot_worker for the validated @spec, which has a job. */
+const char *validate_schedule_boot_worker(const Chronos__V1__ScheduleSpec *spec);

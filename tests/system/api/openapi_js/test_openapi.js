@@ -88,6 +88,8 @@ async function schedules() {
   const path = { name: "nightly", schedule: "nightly" };
   await call("CreateSchedule", 200);
   await call("CreateSchedule", 409);
+  await call("RenameSchedule", 200, { path, body: { new_name: "renamed" } });
+  await call("RenameSchedule", 200, { path: { name: "renamed" }, body: { new_name: "nightly" } });
   await call("UpdateSchedule", 412, { path, headers: { "if-match": '"1"' } });
   await call("BackfillSchedule", 200, { path, body: { from_ms: Date.now() - 2e8, until_ms: Date.now() - 1e4 } });
   await call("GetSchedule", 304, { path, headers: { "if-none-match": "*" } });

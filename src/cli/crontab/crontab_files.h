@@ -12,6 +12,8 @@ struct crontab_file {
     const char *path;     /* "-" = standard input */
     const char *identity; /* name stored in the cluster; normally the absolute path */
     const char *user;     /* owner; NULL if the path does not imply one */
+    const char *text;     /* the content, once it has been read; "" if the file is skipped */
+    bool implicit;        /* the user did not name it, so it is skipped if cron ignores it */
 };
 
 struct crontab_files {
@@ -24,15 +26,26 @@ struct crontab_files {
 };
 
 /* Expands @paths, which are files and directories. In a directory, files whose names cron ignores
- * are skipped with a note on standard error. Returns 0, or the exit code after printing the
- * error. */
-int crontab_files_find(char *const *paths, size_t count, struct arena *arena,
+ * are skipped with a note on standard error. @user is the value of --user, or NULL. Returns 0, or
+ * the exit code after printing the error. */
+int crontab_files_find(char *const *paths, size_t count, const char *user, struct arena *arena,
                        struct crontab_files *ret) _must_check_;
+/* Like crontab_files_find(), for all places where this host's cron looks. */
+int crontab_files_of_host(struct arena *arena, struct crontab_files *ret) _must_check_;
+/* Returns true if @identity is in one of those places. */
+bool crontab_files_is_crons(const char *identity);
+/* Returns true if this host's crontabs are those of Debian's cron. */
+bool crontab_files_are_debians(void);
+/* Prints a note if cron ignores @f, whose text has been read. Returns true if the import should
+ * skip the file too. */
+bool crontab_files_skip(const struct crontab_file *f, struct arena *arena);
+/* Returns the identity of the file that the label crontab.file names. */
+const char *crontab_files_identity(const char *label, struct arena *arena);
 
-/* Determines whether the entries in @text have a user column. @said is the value of --user-column:
+/* Determines whether the entries of @f have a user column. @said is the value of --user-column:
  * "true", "false" or NULL. Returns 0, or 1 with *reterr filled if the file is ambiguous. */
-int crontab_files_column(const struct crontab_file *f, const char *text, const char *said,
-                         struct arena *arena, bool *ret, struct errtext *reterr) _must_check_;
+int crontab_files_column(const struct crontab_file *f, const char *said, struct arena *arena,
+                         bool *ret, struct errtext *reterr) _must_check_;
 
 /* Returns true if @identity is one of @files, or a path directly in one of their directories. */
 bool crontab_files_have(const struct crontab_files *files, const char *identity);

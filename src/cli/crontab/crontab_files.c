@@ -1,4 +1,4 @@
-#include "cli/schedule/crontab_files.h"
+#include "cli/crontab/crontab_files.h"
 
 #include "base/map.h"
 #include "cli/common.h"
@@ -33,7 +33,29 @@ static const char *user_of(const char *path) {
     return NULL;
 }
 
-static void add(struct crontab_files *f, const char *path, const char *identity,
+static bool is_system_crontab(const char *identity) {
+    return strcmp(identity, "/etc/crontab") == 0 ||
+           strncmp(identity, "/etc/cron.d/", strlen("/etc/cron.d/")) == 0;
+}
+
+bool crontab_files_is_crons(const char *identity) {
+    return is_system_crontab(identity) || user_of(identity);
+}
+
+bool crontab_files_are_debians(void) {
+    return access(spools[0], F_OK) == 0 && access("/etc/pam.d/crond", F_OK) < 0;
+}
+
+const char *crontab_files_identity(const char *label, struct arena *arena) {
+    /* Release 0.3.0 recorded a crontab from standard input under this name. */
+    static const char piped[] = "crontab of ";
+
+    return strncmp(label, piped, strlen(piped)) == 0
+               ? must_have(arena_printf(arena, "%s%s", spools[0], label + strlen(piped)))
+               : label;
+}
+
+static void add(struct crontab_files *f, const char *path, const char *identity, bool implicit,
                 struct arena *arena) {
     struct crontab_file *item;
 
@@ -46,6 +68,7 @@ static void add(struct crontab_files *f, const char *path, const char *identity,
     item->path = must_have(arena_strdup(arena, path));
     item->identity = must_have(arena_strdup(arena, identity));
     item->user = user_of(item->identity);
+    item->implicit = implicit;
 }
 
 /* Returns true if cron reads a file of this name in /etc/cron.d; see run-parts(8). */
@@ -70,12 +93,13 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
         return cli_usage("%.256s: %s", path, strerror(errno));
     while ((e = readdir(d)) != NULL) {
         char *full = must_have(arena_printf(arena, "%s/%s", path, e->d_name));
+        char *own = must_have(arena_printf(arena, "%s/%s", identity, e->d_name));
         struct stat st;
 
         if (e->d_name[0] == '.' || stat(full, &st) < 0 || !S_ISREG(st.st_mode))
             continue;
-        if (is_read_by_cron(e->d_name))
-            add(f, full, must_have(arena_printf(arena, "%s/%s", identity, e->d_name)), arena);
+        if (is_read_by_cron(e->d_name) || user_of(own))
+            add(f, full, own, /* implicit= */ true, arena);
         else
             fprintf(stderr, "%s: skipped because cron ignores files with such names\n", full);
     }
@@ -85,12 +109,13 @@ static int add_directory(struct crontab_files *f, const char *path, const char *
     return 0;
 }
 
-/* Returns the file name under which a crontab from standard input is recorded. The input is assumed
- * to be the output of the current user's `crontab -l`. */
-static const char *own_crontab(struct arena *arena) {
-    const struct passwd *pw = getpwuid(geteuid());
+/* Returns the identity of a crontab on standard input, which is taken for the output of
+ * `crontab -l`. If @user is NULL, it is that of the current user. */
+static const char *piped_identity(const char *user, struct arena *arena) {
+    const struct passwd *pw = user ? NULL : getpwuid(geteuid());
 
-    return pw ? must_have(arena_printf(arena, "crontab of %s", pw->pw_name)) : "standard input";
+    return user || pw ? must_have(arena_printf(arena, "%s%s", spools[0], user ? user : pw->pw_name))
+                      : "standard input";
 }
 
 static struct crontab_files files_new(size_t directories_max, struct arena *arena) {
@@ -99,7 +124,7 @@ static struct crontab_files files_new(size_t directories_max, struct arena *aren
         .directories = must_have(arena_zalloc(arena, (directories_max + 1) * sizeof(char *)))};
 }
 
-int crontab_files_find(char *const *paths, size_t count, struct arena *arena,
+int crontab_files_find(char *const *paths, size_t count, const char *user, struct arena *arena,
                        struct crontab_files *ret) {
     int rc = 0;
 
@@ -109,16 +134,95 @@ int crontab_files_find(char *const *paths, size_t count, struct arena *arena,
         struct stat st;
 
         if (strcmp(paths[i], "-") == 0)
-            add(ret, "-", own_crontab(arena), arena);
+            add(ret, "-", piped_identity(user, arena), /* implicit= */ false, arena);
         else if (!realpath(paths[i], full) || stat(full, &st) < 0)
             rc = cli_usage("%.256s: %s", paths[i], strerror(errno));
         else if (S_ISDIR(st.st_mode))
             rc = add_directory(ret, paths[i], full, arena);
         else
-            add(ret, paths[i], S_ISREG(st.st_mode) ? full : paths[i], arena);
+            add(ret, paths[i],
+                S_ISREG(st.st_mode) && !is_system_crontab(paths[i]) ? full : paths[i],
+                /* implicit= */ false, arena);
+    }
+    for (struct crontab_file *f = ret->items; f < ret->items + ret->count; f++)
+        if (strcmp(f->path, "-") == 0 || (!f->user && !is_system_crontab(f->identity)))
+            f->user = user;
+    return rc;
+}
+
+int crontab_files_of_host(struct arena *arena, struct crontab_files *ret) {
+    int rc = 0;
+
+    *ret = files_new(1 + ARRAY_LEN(spools), arena);
+    if (access("/etc/crontab", F_OK) == 0)
+        add(ret, "/etc/crontab", "/etc/crontab", /* implicit= */ true, arena);
+    if (access("/etc/cron.d", F_OK) == 0)
+        rc = add_directory(ret, "/etc/cron.d", "/etc/cron.d", arena);
+    for (size_t i = 0; rc == 0 && i < ARRAY_LEN(spools); i++) {
+        const char *dir =
+            must_have(arena_printf(arena, "%.*s", (int) strlen(spools[i]) - 1, spools[i]));
+
+        if (access(dir, F_OK) == 0)
+            return add_directory(ret, dir, dir, arena);
     }
     return rc;
 }
+
+/* ---- the files that cron ignores ------------------------------------------------------------- */
+
+static const char *problem_of_file(const struct crontab_file *f) {
+    const char *owner = user_of(f->identity);
+    const struct passwd *pw = owner ? getpwnam(owner) : NULL;
+    struct stat link, st;
+
+    if (lstat(f->identity, &link) < 0 || stat(f->identity, &st) < 0)
+        return NULL;
+    if (owner && !pw)
+        return "there is no such user";
+    if (S_ISLNK(link.st_mode) && (owner || link.st_uid != 0))
+        return owner ? "it is a symbolic link" : "root does not own the symbolic link";
+    if (st.st_uid != 0 && (!pw || st.st_uid != pw->pw_uid))
+        return "it has the wrong owner";
+    if (owner && (st.st_mode & 07777) != 0600)
+        return "its mode is not 0600";
+    if (st.st_mode & (S_IWGRP | S_IWOTH))
+        return "its group or other users may write to it";
+    return st.st_nlink != 1 ? "it has several hard links" : NULL;
+}
+
+static const char *problem_of_text(const struct crontab_file *f, struct arena *arena) {
+    char *rest = must_have(arena_strdup(arena, f->text));
+
+    while (rest) {
+        const char *line = strsep(&rest, "\n"), *next;
+        const char *user = f->user ? NULL : crontab_sixth_word(line, arena, &next);
+
+        if (!rest && !strchr("#", line[strspn(line, " \t")]))
+            return "its last line does not end with a newline";
+        if (user && !getpwnam(user))
+            return must_have(arena_printf(arena, "there is no user \"%.64s\"", user));
+    }
+    return NULL;
+}
+
+bool crontab_files_skip(const struct crontab_file *f, struct arena *arena) {
+    _cleanup_(freep) char *shown = NULL;
+    const char *why;
+
+    if (strcmp(f->path, "-") == 0 || !crontab_files_is_crons(f->identity) ||
+        !crontab_files_are_debians())
+        return false;
+    why = problem_of_file(f);
+    why = why ? why : problem_of_text(f, arena);
+    if (!why)
+        return false;
+    shown = text_line(why);
+    fprintf(stderr, "%s: %scron ignores this file, because %s\n", f->path,
+            f->implicit ? "skipped: " : "", shown);
+    return f->implicit;
+}
+
+/* ---- sets of files --------------------------------------------------------------------------- */
 
 static bool is_in_directory(const char *identity, const char *directory) {
     size_t len = strlen(directory);
@@ -177,16 +281,15 @@ static bool is_program(const char *word) {
     return false;
 }
 
-int crontab_files_column(const struct crontab_file *f, const char *text, const char *said,
-                         struct arena *arena, bool *ret, struct errtext *reterr) {
+int crontab_files_column(const struct crontab_file *f, const char *said, struct arena *arena,
+                         bool *ret, struct errtext *reterr) {
     _cleanup_(bytesmap_done) struct bytesmap seen = {0};
+    const char *text = f->text;
     bool noted = false;
     char *copy, *line;
     unsigned number = 0;
 
-    *ret = said ? strcmp(said, "true") == 0
-                : strcmp(f->identity, "/etc/crontab") == 0 ||
-                      strncmp(f->identity, "/etc/cron.d/", strlen("/etc/cron.d/")) == 0;
+    *ret = said ? strcmp(said, "true") == 0 : is_system_crontab(f->identity);
     if (said || *ret || f->user)
         return 0;
     copy = must_have(arena_strdup(arena, text + (strncmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0)));

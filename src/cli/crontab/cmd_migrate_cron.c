@@ -1,0 +1,278 @@
+/* `chronos migrate-cron`: moves this host's crontab entries to Chronos, or back to cron. */
+#include "cli/commands.h"
+
+#include "cli/cluster/notify_test.h"
+#include "cli/crontab/cron_handover.h"
+#include "cli/crontab/crontab_edit.h"
+#include "cli/crontab/crontab_mail.h"
+#include "cli/must.h"
+#include "cli/specfile/crontab.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define COMMAND "migrate-cron"
+#define PATHS_MAX 1000
+#define CLOCK_DIFFERENCE_MS_MAX 4000 /* must be less than the margins in cron_handover.c */
+
+struct migrate_values {
+    struct import_options o;
+    bool dry_run, yes, undo, force, without_mail;
+};
+
+static int find_files(struct import *m, char **paths, size_t count) {
+    int r;
+
+    if (count == 0)
+        return crontab_files_of_host(&m->arena, &m->files);
+    r = crontab_files_find(paths, count, /* user= */ NULL, &m->arena, &m->files);
+    for (size_t i = 0; r == 0 && i < m->files.count; i++) {
+        m->files.items[i].implicit = true;
+        if (!crontab_files_is_crons(m->files.items[i].identity))
+            r = cli_usage("%.256s: cron does not read this file; use \"chronos schedule import\"",
+                          m->files.items[i].path);
+    }
+    return r;
+}
+
+/* ---- checks ---------------------------------------------------------------------------------- */
+
+static int check_worker(struct import *m) {
+    const Chronos__V1__WorkerStatus *w = import_worker(m);
+
+    if (!m->hosts.status)
+        return cli_error(COMMAND ": the token may not read the cluster's status; use an admin's");
+    if (!w)
+        return cli_error(COMMAND ": no worker runs on %s; see \"chronos setup --help\"", m->host);
+    if (strcmp(w->state, "live") != 0)
+        return cli_error(COMMAND ": worker %s is %s; see \"systemctl status chronos-worker\"",
+                         w->id, w->state);
+    if (m->is_old)
+        return cli_error(COMMAND ": upgrade all nodes and this host's worker first");
+    return import_users_allowed(m) ? 0 : EXIT_CODE_FAILED;
+}
+
+/* The handover relies on both sides agreeing when a minute starts. A preview of a schedule that
+ * ticks every second shows the cluster's time. */
+static int check_clock(struct import *m) {
+    Chronos__V1__PreviewScheduleRequest req = CHRONOS__V1__PREVIEW_SCHEDULE_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__PreviewScheduleResponse *res = NULL;
+    Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
+    char expression[] = "@every 1s", *cron = expression;
+    const int64_t before_ms = cli_now_ms();
+    int64_t at_ms;
+    int r;
+
+    spec.cron = &cron;
+    spec.n_cron = 1;
+    req.spec = &spec;
+    req.count = 1;
+    r = cli_call(m->client, COMMAND, &req.base, &res);
+    if (r != 0 || res->n_instants == 0)
+        return r;
+    at_ms = res->instants[0]->tick_ms;
+    if (at_ms > before_ms - CLOCK_DIFFERENCE_MS_MAX &&
+        at_ms < cli_now_ms() + CLOCK_DIFFERENCE_MS_MAX)
+        return 0;
+    return cli_error(COMMAND ": the clocks of this host and the cluster differ by %" PRId64
+                             " s; synchronize them first, for example with \"timedatectl set-ntp "
+                             "true\"",
+                     imaxabs(at_ms - before_ms) / 1000);
+}
+
+static void print_differences(const struct import *m) {
+    fprintf(
+        cli_prose(m->o->common.output),
+        "\nDifferences from cron:\n"
+        "  - The worker runs at most %" PRIu32
+        " jobs at a time (worker.slots). A run that cannot\n"
+        "    start within a minute is missed, and is reported as a failure.\n"
+        "  - No entry starts while this host cannot reach a majority of the nodes.\n"
+        "  - A nonzero exit code counts as a failure, and causes a notification.\n"
+        "  - Mail has another subject and sender, and at most the last 64 KiB of the output.\n"
+        "  - Cron keeps running, and runs the entries that are added later, until you repeat this\n"
+        "    command.\n\n",
+        import_worker(m)->slots);
+}
+
+/* Creates the notifiers, and sends a test message. */
+static int set_up_mail(struct import *m) {
+    struct crontab_mail mail = {0};
+
+    crontab_mail_take(m, &mail);
+    if (mail.notifier && !mail.failed) {
+        fprintf(stderr, "Sending a test message through the notifier %s.\n", mail.notifier);
+        mail.failed = notify_test(m->client, mail.notifier) != 0;
+    }
+    if (!mail.failed)
+        return 0;
+    return cli_error(COMMAND
+                     ": mail does not work, so cron still runs the entries. Check "
+                     "notify.smtp in /etc/chronos/chronos.yaml on every node, or add "
+                     "--without-mail");
+}
+
+/* ---- migrating ------------------------------------------------------------------------------- */
+
+/* Runs all checks, so that one attempt shows every problem, and prints the plan. */
+static int preview(struct import *m, const struct migrate_values *v) {
+    struct crontab_mail mail = {.dry_run = true, .out = cli_prose(v->o.common.output)};
+    int worst = m->count > 0 ? check_worker(m) : 0, r = check_clock(m);
+
+    worst = worst != 0 ? worst : r;
+    if (!v->without_mail)
+        crontab_mail_take(m, &mail);
+    if (mail.lacks_server || mail.failed)
+        worst = cli_error(COMMAND ": set up mail first, or add --without-mail");
+    if (worst != 0)
+        return worst;
+    r = import_carry_out(m,
+                         (struct schedule_plan_options){.dry_run = v->dry_run, .only_print = true});
+    if (r == 0 && m->count > 0)
+        print_differences(m);
+    return r;
+}
+
+static int migrate(struct import *m, const struct migrate_values *v) {
+    const struct schedule_plan_options quietly = {.paused = true, .quiet = true};
+    struct cron_handover h = {0};
+    int r = import_read(m);
+
+    if (r == 0)
+        r = import_prepare(m);
+    if (r == 0)
+        r = preview(m, v);
+    if (r != 0 || v->dry_run)
+        return r;
+    if (m->count == 0 && import_deletions(m).count == 0) {
+        fputs("There are no entries to migrate.\n", stderr);
+        return 0;
+    }
+    if (!v->yes && !cli_confirm(COMMAND, "--yes"))
+        return EXIT_CODE_FAILED;
+    r = v->without_mail ? 0 : set_up_mail(m);
+    if (r == 0)
+        r = import_carry_out(m, quietly);
+    /* A migrated schedule stays paused if an operator has paused it since. */
+    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
+        if (!e->migrated || !e->stored)
+            schedule_list_add(&h.schedules, e->spec, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
+    return r != 0 || h.schedules.count == 0 ? r : cron_handover(m, &h);
+}
+
+/* ---- undoing --------------------------------------------------------------------------------- */
+
+/* Reduces m->files to those that have migrated entries, and reads them. */
+static int read_migrated(struct import *m) {
+    size_t kept = 0;
+
+    for (size_t i = 0; i < m->files.count; i++) {
+        struct crontab_file f = m->files.items[i];
+        _cleanup_(freep) char *text = NULL;
+        size_t len = 0;
+        int r = schedule_read_file(f.path, CRONTAB_BYTES_MAX, &text, &len);
+
+        if (r != 0)
+            return r;
+        f.text = must_have(arena_memdup(&m->arena, text, len + 1));
+        if (strcmp(crontab_edit(f.text, /* disable= */ false, &m->arena), f.text) != 0)
+            m->files.items[kept++] = f;
+    }
+    m->files.count = kept;
+    m->files.directories_count = 0;
+    return 0;
+}
+
+static int undo(struct import *m, const struct migrate_values *v) {
+    FILE *out = cli_prose(v->o.common.output);
+    struct cron_handover h = {.to_cron = true};
+    int r = read_migrated(m);
+
+    if (r == 0 && m->files.count == 0)
+        fputs("No crontab has migrated entries.\n", stderr);
+    if (r != 0 || m->files.count == 0)
+        return r;
+    r = v->force ? 0 : cli_connect(&v->o.common, &m->client);
+    if (r == 0 && !v->force)
+        r = match_fetch(m);
+    if (r != 0) {
+        cli_error(COMMAND ": to give the entries back to cron without the cluster, add --force");
+        return r;
+    }
+    h.schedules = m->ours;
+    for (size_t i = 0; i < m->files.count; i++)
+        fprintf(out, "enable the entries in %s\n", m->files.items[i].path);
+    for (size_t i = 0; i < h.schedules.count; i++)
+        fprintf(out, "pause %s\n", h.schedules.items[i]->name);
+    if (v->dry_run)
+        return 0;
+    if (!v->yes && !cli_confirm(COMMAND, "--yes"))
+        return EXIT_CODE_FAILED;
+    r = cron_handover(m, &h);
+    if (r == 0)
+        fprintf(out, "%s: chronos schedule %s -l " CRONTAB_HOST_LABEL "=%s\n",
+                v->force ? "The schedules are not paused. To keep the entries from running twice"
+                         : "The paused schedules keep their history. To delete them",
+                v->force ? "pause" : "delete", m->host);
+    return r;
+}
+
+static int run_migrate(void *values, char **rest, size_t rest_count) {
+    struct migrate_values *v = values;
+    _cleanup_(import_done) struct import m = {0};
+    int r = import_init(&m, &v->o, COMMAND);
+
+    m.is_local = true;
+    v->o.allow_empty = true; /* the confirmation covers deletions */
+    v->o.is_debian = crontab_files_are_debians();
+    if (r == 0 && v->force && !v->undo)
+        r = cli_usage("--force requires --undo");
+    if (r == 0 && geteuid() != 0)
+        r = cli_usage(COMMAND ": only root can read and change all crontabs; use sudo");
+    if (r == 0)
+        r = find_files(&m, rest, rest_count);
+    if (r != 0)
+        return r;
+    return v->undo ? undo(&m, v) : migrate(&m, v);
+}
+
+#define AT(field) offsetof(struct migrate_values, field)
+
+static const struct arg_option options[] = {
+    {"dry-run", 0, ARG_FLAG, NULL, "run the checks and show the plan without applying it", NULL,
+     NULL, AT(dry_run), 0, 0},
+    {"yes", 0, ARG_FLAG, NULL, "do not ask for confirmation", NULL, NULL, AT(yes), 0, 0},
+    {"undo", 0, ARG_FLAG, NULL, "give the entries back to cron, and pause their schedules", NULL,
+     NULL, AT(undo), 0, 0},
+    {"force", 0, ARG_FLAG, NULL, "with --undo, do not contact the cluster", NULL, NULL, AT(force),
+     0, 0},
+    {"without-mail", 0, ARG_FLAG, NULL, "do not mail the output of the entries", NULL, NULL,
+     AT(without_mail), 0, 0},
+    IMPORT_MAIL_DOMAIN_OPTION(AT(o.mail_domain)),
+    {"worker", 0, ARG_STRING, "ID", "run the entries on this worker (default: this host's)", NULL,
+     NULL, AT(o.worker), 0, 0},
+    {"host", 0, ARG_STRING, "NAME", "name of this host in schedule names and labels", NULL, NULL,
+     AT(o.host), 0, 0},
+    CLI_COMMON_OPTIONS,
+};
+
+const struct arg_command cmd_migrate_cron = {
+    .name = COMMAND,
+    .summary = "move this host's cron jobs to Chronos, or back",
+    .positional = "[FILE...]",
+    .details =
+        "Finds /etc/crontab, /etc/cron.d and the users' crontabs, or takes only the named ones.\n"
+        "It checks that the worker may run as each user and that mail works, shows the plan,\n"
+        "and asks for confirmation. It then creates the schedules and turns the entries into\n"
+        "comments within one minute, so that no entry runs twice or is skipped.\n\n"
+        "Repeat the command to migrate new entries and to apply edits.",
+    .examples =
+        "  sudo chronos migrate-cron --dry-run\n"
+        "  sudo chronos migrate-cron\n"
+        "  sudo chronos migrate-cron --undo",
+    ARG_OPTIONS(options, struct migrate_values),
+    .rest_max = PATHS_MAX,
+    .run = run_migrate,
+};

@@ -1,0 +1,17 @@
+/* Moves crontab entries from cron to Chronos, or back, so that none runs twice or is skipped.
+ *
+ * Both schedulers start entries only at the beginning of a minute, and cron first reloads the files
+ * that have changed. The schedules and the files are therefore changed together in the middle of
+ * one minute. If a step fails, the earlier ones are reverted. Thread: the caller's. */
+#pragma once
+
+#include "cli/crontab/crontab_import.h"
+
+struct cron_handover {
+    bool to_cron;                   /* pause the schedules and enable the lines, not the reverse */
+    struct schedule_list schedules; /* those to resume or pause */
+};
+
+/* Waits for the middle of a minute, and hands over the files of @m. Returns 0, or the exit code
+ * after printing the error. */
+int cron_handover(struct import *m, const struct cron_handover *h) _must_check_;

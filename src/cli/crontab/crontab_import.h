@@ -1,0 +1,87 @@
+/* Synchronizes schedules with the crontabs of a host, for `schedule import` and `migrate-cron`.
+ *
+ * Labels record the host and file that each schedule came from. Importing a file again updates,
+ * adds and deletes only the schedules of that file. All functions that return an int return 0, or
+ * the exit code after printing the error. Thread: the caller's. */
+#pragma once
+
+#include "cli/crontab/crontab_files.h"
+#include "cli/job/job_host.h"
+#include "cli/schedule/cli_schedule.h"
+
+#include <limits.h>
+
+struct import_options {
+    struct cli_common common;
+    const char *time_zone, *prefix, *host, *worker, *user, *user_column, *mail_domain;
+    bool without_users, anywhere, allow_empty;
+    bool is_debian; /* read variables as Debian's cron does */
+};
+
+#define IMPORT_MAIL_DOMAIN_OPTION(offset)                                                          \
+    {                                                                                              \
+        "mail-domain", 0, ARG_STRING, "DOMAIN",                                                    \
+            "mail domain of local users (default: this machine's, if it has a mail server)", NULL, \
+            NULL, offset, 0, 0                                                                     \
+    }
+
+/* One entry, or several lines that have the same name. */
+struct import_entry {
+    Chronos__V1__ScheduleSpec *spec;
+    const char *place;                 /* "FILE:LINE" */
+    Chronos__V1__ScheduleSpec *stored; /* the schedule that it replaces, or NULL */
+    bool named;                        /* it has a `# chronos:` comment */
+    bool migrated;                     /* its line is disabled for cron */
+};
+
+struct import {
+    const struct import_options *o;
+    const char *command; /* for messages */
+    char host[HOST_NAME_MAX + 1];
+    bool is_local; /* the crontabs belong to this machine */
+    struct arena arena;
+    struct crontab_files files;
+    /* The inputs that are empty: blank files, and directories that contain no crontab. */
+    struct crontab_files empty;
+    struct import_entry *entries; /* owned */
+    size_t count, capacity;
+    struct client *client;       /* owned */
+    struct schedule_list others; /* the host's schedules that came from other files */
+    struct schedule_list ours;   /* the schedules that came from these files */
+    struct job_hosts hosts;
+    const char *worker; /* the id of the worker that runs new entries; NULL = any */
+    /* The cluster or the worker is too old for like_cron, @reboot and the output event. */
+    bool is_old;
+};
+
+/* Initializes @m. Call import_done() even if this fails. */
+int import_init(struct import *m, const struct import_options *o, const char *command) _must_check_;
+void import_done(struct import *m);
+/* Parses m->files, and prints every invalid line. */
+int import_read(struct import *m) _must_check_;
+/* Completes the entries without a cluster, and returns them. */
+struct schedule_list import_offline(struct import *m);
+/* Connects, finds the stored schedules of the entries, and chooses their names and worker. */
+int import_prepare(struct import *m) _must_check_;
+/* Returns the status of the worker that runs new entries, or NULL if it is unknown. */
+const Chronos__V1__WorkerStatus *import_worker(const struct import *m);
+/* Returns true if the entries' workers allow their users. Otherwise prints how to fix that. */
+bool import_users_allowed(struct import *m);
+/* Returns the schedules whose entries are no longer in the crontabs. */
+struct schedule_list import_deletions(struct import *m);
+/* Prints the plan and applies it, as @o specifies. The fields of @o that select the schedules to
+ * delete are ignored. */
+int import_carry_out(struct import *m, struct schedule_plan_options o) _must_check_;
+
+/* ---- crontab_match.c -------------------- */
+
+/* Reads the host's schedules into m->ours and m->others. */
+int match_fetch(struct import *m) _must_check_;
+/* Sets `stored` for the entries that have a schedule, and gives all entries their final names. */
+int match_entries(struct import *m) _must_check_;
+/* Gives all entries their final names without a cluster. */
+void match_offline(struct import *m);
+/* Replaces e->spec with a copy of e->stored that has the fields that a crontab determines. */
+void match_keep_overrides(struct import *m, struct import_entry *e);
+/* Returns the user of the entry that @spec came from, or "". */
+const char *match_user(const Chronos__V1__ScheduleSpec *spec);

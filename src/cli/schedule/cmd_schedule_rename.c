@@ -1,0 +1,47 @@
+/* `chronos schedule rename`. */
+#include "cli/schedule/cli_schedule.h"
+
+int schedule_try_rename(struct client *c, const char *name, const char *new_name,
+                        Chronos__V1__ScheduleResponse **ret, struct client_error *reterr) {
+    Chronos__V1__RenameScheduleRequest req = CHRONOS__V1__RENAME_SCHEDULE_REQUEST__INIT;
+
+    /* The casts are safe because serializing the request does not modify the strings. */
+    req.name = (char *) (uintptr_t) name;
+    req.new_name = (char *) (uintptr_t) new_name;
+    return cli_try(c, &req.base, ret, reterr);
+}
+
+static int run_rename(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+    char next[SCHEDULE_AFTER_BYTES];
+    struct client_error e;
+    int r = cli_connect(common, &c);
+
+    ASSERT(rest_count == 2);
+    if (r != 0)
+        return r;
+    if (schedule_try_rename(c, rest[0], rest[1], &res, &e) != 0)
+        return cli_fail(rest[0], &e);
+    if (common->output == CLI_JSON)
+        return cli_print_message(&res->schedule->base);
+    printf("%s renamed to %s; next run %s\n", rest[0], rest[1],
+           schedule_next_text(res->schedule, next, sizeof(next)));
+    return 0;
+}
+
+const struct arg_command cmd_schedule_rename = {
+    .name = "rename",
+    .summary = "rename a schedule and keep its history",
+    .positional = "NAME NEW_NAME",
+    .details =
+        "Dependent schedules follow the new name. Existing jobs keep the old one, and a token\n"
+        "that is limited to the old name does not cover the new one. H in an expression,\n"
+        "--spread and --jitter derive their times from the name, so those times change.",
+    .examples = "  chronos schedule rename web1-run-report daily-report",
+    CLI_ONLY_COMMON_OPTIONS,
+    .rest_min = 2,
+    .rest_max = 2,
+    .run = run_rename,
+};

@@ -1,0 +1,5 @@
+/* The default values of PATH for jobs. */
+#pragma once
+
+#define JOB_PATH "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+#define JOB_PATH_CRON "/usr/bin:/bin" /* with JobSpec.like_cron */

@@ -1,0 +1,38 @@
+/* Opens a PAM session as cron does: account check, credentials, session.
+ *
+ * PAM modules change the calling process, such as its resource limits and its umask, so the caller
+ * should be a process that serves only one job. The functions are reached through a table, so that
+ * a statically linked program can contain their callers without libpam. Thread: the only one. */
+#pragma once
+
+#include "platform/process/spawn.h"
+
+/* The configuration is the first of /etc/pam.d/chronos, cron and crond that exists. If there is
+ * none, it is the file PAM_SESSION_SERVICE in the fallback directory, which should have this
+ * content. */
+#define PAM_SESSION_SERVICE "chronos"
+#define PAM_SESSION_FALLBACK                                                                       \
+    "auth required pam_permit.so\n"                                                                \
+    "account [success=ok user_unknown=ignore authinfo_unavail=ignore default=bad] pam_unix.so\n"   \
+    "account required pam_permit.so\n"                                                             \
+    "session required pam_env.so\n"                                                                \
+    "session optional pam_env.so envfile=/etc/default/locale\n"                                    \
+    "session required pam_limits.so\n"
+
+struct pam_session;
+
+struct pam_session_ops {
+    /* Opens a session for the user @name. The caller must be root. Modules can add supplementary
+     * groups, so io_user->groups then points into the session. Returns 0, or -errno with a message
+     * in *reterr. */
+    int (*open)(const char *name, const char *fallback_dir, struct spawn_user *io_user,
+                struct pam_session **ret, struct errtext *reterr);
+    /* Returns the session's variables, a NULL-terminated list that the session owns. */
+    const char *const *(*variables)(const struct pam_session *s);
+    /* Restores this process's umask and, as far as it is permitted, its resource limits. Call it
+     * after the job has inherited them. */
+    void (*restore)(const struct pam_session *s);
+    void (*close)(struct pam_session *s);
+};
+
+extern const struct pam_session_ops pam_session_ops;
