@@ -109,8 +109,8 @@ arm64() {
 case ${1:-} in
 debian13 | arm64) "$@" ;;
 "")
-    debian13
-    arm64
+    debian13 "${@:2}"
+    arm64 "${@:2}"
     ;;
 *)
     echo "tools/portable.sh: unknown platform \"$1\"; use debian13 or arm64" >&2

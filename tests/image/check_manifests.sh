@@ -5,16 +5,17 @@
 # PATH; conda-forge has them in the packages etcd, kubernetes-server and kubernetes-client.
 # Usage: tests/image/check_manifests.sh build/release/chronos
 set -euo pipefail
-if [[ $$ -ne 1 ]]; then
+if [[ -z ${CHRONOS_TEST_NAMESPACE:-} ]]; then
     for program in etcd kube-apiserver kube-controller-manager kubectl; do
         command -v "$program" >/dev/null || { echo "$program is not in PATH" >&2; exit 2; }
     done
-    exec unshare --map-root-user --net --pid --fork --kill-child "$0" "$@"
+    CHRONOS_TEST_NAMESPACE=yes exec unshare --map-root-user --net --pid --fork --kill-child "$0" "$@"
 fi
 chronos=$(realpath "$1")
 manifests=$(realpath "$(dirname "$0")/../../packaging/kubernetes")
 work=$(mktemp -d)
-trap 'status=$?; [[ $status -eq 0 ]] || tail -n 5 "$work"/*.log; kill $(jobs -p); wait; rm -rf "$work"; exit $status' EXIT
+# The servers end with this script, which is the first process of the namespace.
+trap '[[ $? -eq 0 ]] || tail -n 5 "$work"/*.log; rm -rf "$work"' EXIT
 cd "$work"
 export HOME=$work KUBECONFIG=$work/kubeconfig
 

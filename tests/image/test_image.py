@@ -39,8 +39,9 @@ def run(*argv):
 def get(port, path, ca, token=""):
     """Returns the status and the body. The certificate must be valid for localhost."""
     pathlib.Path(WORK, "ca.crt").write_text(ca + "\n", encoding="utf-8")
-    body, _, status = run("curl", "-sS", "-4", "--compressed", "--noproxy", "*", "--cacert", f"{WORK}/ca.crt", "-m", "5",
-                          "-w", "\n%{http_code}", *(["-H", f"Authorization: Bearer {token}"] if token else []),
+    header = ["-H", f"Authorization: Bearer {token}"] if token else []
+    body, _, status = run("curl", "-sS", "-4", "--compressed", "--noproxy", "*", "--cacert", f"{WORK}/ca.crt",
+                          "-m", "5", "-w", "\n%{http_code}", *header,
                           f"https://localhost:{port}{path}").rpartition("\n")
     return status, body
 
