@@ -9,7 +9,7 @@ set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
 option(CHRONOS_TESTS "build the tests" ON)
-option(CHRONOS_WERROR "treat compiler warnings as errors" ON)
+option(CHRONOS_WERROR "treat compiler warnings as errors; the presets turn it on" OFF)
 option(CHRONOS_CHECKS "assert whole-structure invariants after every public mutator" OFF)
 option(CHRONOS_FUZZ "build the libFuzzer targets (clang)" OFF)
 set(CHRONOS_SANITIZE "" CACHE STRING "sanitizers, comma separated")

@@ -70,7 +70,7 @@ def test_single(c):
         c.check("a job runs, and not as root",
                 "uid=7400" in inside("chronos", "job", "submit", "--follow", "--", "id"))
         c.check("a variable sets the worker's slots", "0/3" in inside("chronos", "worker", "list"))
-        created = inside("chronos", "schedule", "create", "nightly", "--cron", "0 3 * * *", "--timezone",
+        created = inside("chronos", "schedule", "create", "nightly", "--cron", "0 3 * * *", "--tz",
                          "Europe/Berlin", "--", "true")
         c.check("time zones are installed", "FAILED" not in created, created)
         inside("chronos", "job", "submit", "--", "sleep", "600")

@@ -22,7 +22,7 @@ KINDS = (
     ("stranger", {"by": "other"}, "issuer"),
     ("itself", None, "self-signed"),
     ("by-a-leaf", {"by": "good"}, "issuer"),
-    ("expired", {"days": "-1"}, "expired"),
+    ("expired", {"clock": "-10 days"}, "expired"),
     ("not-yet", {"clock": "+5 days"}, "not yet valid"),
     ("for-servers", {"usage": "serverAuth"}, "purpose"),
     ("for-mail", {"usage": "emailProtection"}, "purpose"),

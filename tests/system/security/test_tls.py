@@ -229,7 +229,7 @@ if __name__ == "__main__":
     certificate("node")
     certificate("client")
     certificate("stranger", by="other")
-    certificate("expired", days="-1")
+    certificate("expired", clock="-10 days")
     certificate("server", usage="serverAuth")
     # wait_ready asks with plain text: the node's own log tells instead.
     world = Cluster(1, start=False, flags=("--tls.cert", path("node.pem"), "--tls.key",
