@@ -96,7 +96,8 @@ def mount(*args):
 
 def add_programs(directory, programs, work):
     """Shadows the directory with one that has links to its files and also these scripts."""
-    real, shadow = f"{work}/real{len(directory)}", f"{work}/shadow{len(directory)}"
+    # The real directory must not be mounted below the work directory, which is deleted recursively at exit.
+    real, shadow = f"/run/real{len(directory)}", f"{work}/shadow{len(directory)}"
     for path in real, shadow:
         os.mkdir(path, 0o755)
         os.chmod(path, 0o755)
