@@ -422,8 +422,6 @@ static void test_own_names_remain(void **state) {
     assert_string_equal(text_at(r, "schedule.spec.after.0"), "own-up");
     assert_string_equal(text_at(r, "schedule.last_tick.after"), "own-up");
     (void) rpc_do(&s.team, "GetJob", "{'job_id': '%s'}", text_at(r, "schedule.last_tick.job_id"));
-    r = rpc_try(&s.team, "RenameSchedule", "{'name': 'own-sibling', 'new_name': 'outside'}");
-    assert_int_equal(code_of(r), RPC_PERMISSION_DENIED);
     r = rpc_try(&s.team, "DeleteSchedule", "{'name': 'own-up'}");
     assert_int_equal(code_of(r), RPC_FAILED_PRECONDITION);
     assert_contains(text_at(r, "message"), "own-sibling, (hidden);");
@@ -474,12 +472,25 @@ static void test_hidden_upstream_is_kept(void **state) {
     scene_done(&s);
 }
 
+static void test_rename_stays_in_scope(void **state) {
+    const json_t *r;
+    struct scene s;
+
+    (void) state;
+    scene_init(&s, "ROLE_OPERATOR", ", 'schedules': ['own-*']");
+    r = rpc_try(&s.team, "RenameSchedule", "{'name': 'own-sibling', 'new_name': 'outside'}");
+    assert_int_equal(code_of(r), RPC_PERMISSION_DENIED);
+    (void) rpc_do(&s.team, "RenameSchedule", "{'name': 'own-sibling', 'new_name': 'own-renamed'}");
+    scene_done(&s);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_queue_token),       cmocka_unit_test(test_schedule_token),
         cmocka_unit_test(test_viewer_of_both),    cmocka_unit_test(test_unscoped_token),
         cmocka_unit_test(test_own_names_remain),  cmocka_unit_test(test_hidden_upstream_is_kept),
         cmocka_unit_test(test_explanation_parts),
+        cmocka_unit_test(test_rename_stays_in_scope),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
