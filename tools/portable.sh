@@ -14,6 +14,9 @@ cd "$(dirname "$0")/.."
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-portable
 [[ $(id -u) -eq 0 ]] || { echo "tools/portable.sh: only root can create a root file system" >&2; exit 2; }
 mkdir -p "$cache"
+# qemu-user 7.2 rejects PR_SET_CHILD_SUBREAPER, without which no worker starts. It also reports no memory use in
+# /proc/self/stat.
+NOT_EMULATED='^unit[.](os_small|spawn|worker_(jobs|keepers|limits|node|reconnect|users))$'
 
 # Runs a command in the directory /src of the root file system $1. The mounts and any remaining
 # processes disappear when the command exits.
@@ -103,7 +106,9 @@ arm64() {
     # qemu's default CPU has pointer authentication, which is very slow to emulate.
     export QEMU_LD_PREFIX=$CHRONOS_SYSROOT QEMU_CPU=cortex-a72
     compare_simulators
-    with_qemu ctest --test-dir build/arm64 --output-on-failure --timeout 1800 -j "$(nproc)" -R "${1:-^(unit|golden)}"
+    echo "SKIPPED $NOT_EMULATED: qemu-user lacks kernel features that they need"
+    with_qemu ctest --test-dir build/arm64 --output-on-failure --timeout 3600 -j "$(nproc)" \
+        -R "${1:-^(unit|golden)}" -E "$NOT_EMULATED"
 }
 
 case ${1:-} in

@@ -30,7 +30,9 @@ def openssl(*args, clock=None):
 
 
 def authority(name, extra=()):
-    openssl("req", "-x509", *EC, "-nodes", "-days", "9", "-subj", f"/CN={name}", *extra, "-keyout",
+    # Python 3.13 rejects a CA without the keyUsage extension.
+    openssl("req", "-x509", *EC, "-nodes", "-days", "9", "-subj", f"/CN={name}",
+            "-addext", "keyUsage=keyCertSign,digitalSignature", *extra, "-keyout",
             f"{name}.key", "-out", f"{name}.pem")
 
 
