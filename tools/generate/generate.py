@@ -31,6 +31,7 @@ OUTPUTS: dict[str, Callable[[Schema], str]] = {
     "spec_option_tables.h": spec_options.tables,
     "openapi.json": openapi.document,
     "types.ts": typescript.types,
+    "forms.ts": typescript.forms,
 }
 
 

@@ -1,6 +1,10 @@
-"""Generates the TypeScript types of the JSON API for the dashboard."""
+"""Generates the TypeScript types of the JSON API and the form descriptions for the dashboard."""
+import json
+import re
+
 from limits import Limits
 from schema import NOTICE, PUBLIC, Field, Message, Schema
+from spec_options import SpecField, spec_fields
 
 SCALARS = {"bool": "boolean", "string": "string", "bytes": "string"}
 # A request may omit any field. A response has every field except absent messages and the unused members of a oneof.
@@ -35,3 +39,53 @@ def types(schema: Schema) -> str:
                     for method in methods if not method.server_streaming)
     return "\n".join([f"/* {NOTICE} */\n", PRELUDE, *enums, *(interface(schema, message) for message in messages),
                       f"export interface Methods {{\n{calls}}}\n"])
+
+
+def form_field(x: SpecField, path: list[str], options: dict[str, str], **more: object) -> dict[str, object]:
+    """Describes one input of a form. @options maps the CLI options that a help text can mention to their keys."""
+    text = x.help[:1].upper() + x.help[1:] + "." if x.help else x.field.text
+    text = re.sub(r'; see "chronos.*"', "", text).replace("this many milliseconds", "this long")
+    text = re.sub(r"--([a-z-]+)", lambda m: f'"{options.get(m[1], m[1]).replace("_", " ")}"', text)
+    choices = dict(zip(x.enum.short_names(), (v.name for v in x.enum.values.values()))) if x.enum else {}
+    choices.pop("unspecified", None)
+    return {"key": x.key, "path": path + x.api_name.split("."), "help": text.replace(", in milliseconds", ""),
+            "kind": "TEXTS" if x.enum and x.field.repeated else x.kind, "choices": choices,
+            "limits": "; ".join(x.limits.phrases(short=True)).replace("`", ""),
+            "default": "" if x.field.repeated or "option_has_no_default" in x.field.tags else x.default,
+            "submitOnly": x.submit_only, "payload": ""} | more
+
+
+def leaves(schema: Schema, message: Message) -> list[SpecField]:
+    """Returns the fields of a message, with each nested message replaced by its own fields."""
+    found = []
+    for outer in message.fields:
+        holder = schema.messages[outer.type_name] if outer.type == "message" else message
+        found += [SpecField(holder, field, None if field is outer else outer, Limits(schema, holder, field),
+                            schema.enums.get(field.type_name))
+                  for field in ([outer] if holder is message else holder.fields)]
+    return found
+
+
+def forms(schema: Schema) -> str:
+    """Returns the inputs of the dashboard's forms, the kinds of job, and the role that each method requires."""
+    job = schema.messages[PUBLIC + "JobSpec"]
+    own, of_job = spec_fields(schema, "ScheduleSpec"), spec_fields(schema, "JobSpec")
+    options = {x.option: x.key for x in own + of_job}
+    payloads = {field.name: field.text for field in job.fields if field.oneof}
+    members = [((x.parent or x.field).name, x) for x in leaves(schema, job) if (x.parent or x.field).oneof]
+    # A payload with a single field uses the payload's name as its key, as in `command: [ls, -l]`.
+    payload_fields = [form_field(x, ["job"], options, payload=name,
+                                 key=name if [n for n, _ in members].count(name) == 1 else x.key)
+                      for name, x in members]
+    tables = {"scheduleFields": [form_field(x, [], options) for x in own],
+              "jobFields": payload_fields + [form_field(x, ["job"], options) for x in of_job]}
+    for table, name in (("queueFields", "QueueSettings"), ("tokenFields", "CreateTokenRequest"),
+                        ("notifierFields", "CreateNotifierRequest")):
+        tables[table] = [form_field(x, [], options) for x in leaves(schema, schema.messages[PUBLIC + name])]
+    access = {method.name: [method.tag("role"), method.tag("scope")] for method in schema.methods
+              if "http" in method.tags and not method.server_streaming}
+    return "\n".join([f"/* {NOTICE} */", "import type { Field } from '../src/fields';",
+                      *(f"export const {name}: Field[] = {json.dumps(rows, indent=1)};"
+                        for name, rows in tables.items()),
+                      f"export const payloads: Record<string, string> = {json.dumps(payloads, indent=1)};",
+                      f"export const access: Record<string, [string, string]> = {json.dumps(access)};\n"])

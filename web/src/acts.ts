@@ -1,9 +1,10 @@
 /* What people do with schedules and jobs. Each throws what went wrong; the button tells it. */
 import { call, freshKey } from './api';
 import { link } from './route';
+import { placeText } from './status';
 import type { Job, JobSpec, TickOutcome } from './types';
-import { tell } from './ui';
-import { hasEnded, reasonText } from './words';
+import { ask, tell } from './ui';
+import { commandText, hasEnded, reasonText } from './words';
 
 function tellOutcome(name: string, o: TickOutcome): void {
   if (o.fired && !o.waiting)
@@ -21,6 +22,10 @@ export interface OtherValues {
   args: string[];
   ignoreOverlap: boolean;
 }
+
+/* Asks before a job starts, and shows its command and host. */
+export const askToRun = (title: string, spec: JobSpec): Promise<boolean> =>
+  ask({ title, text: `This command will run on ${placeText(spec)}:`, code: commandText(spec), label: 'Run' });
 
 /* The id of the job, when one began. */
 export async function runNow(name: string, other?: OtherValues): Promise<string> {
@@ -48,6 +53,8 @@ export async function resume(name: string, after: () => void): Promise<void> {
 }
 
 export async function cancel(job: Job): Promise<void> {
+  const text = 'If the job is running, its processes are terminated.';
+  if (!(await ask({ title: `Cancel job ${job.id}?`, text, code: commandText(job.spec), label: 'Cancel job', isDanger: true }))) return;
   const answer = await call('CancelJob', { job_id: job.id });
   tell(hasEnded(answer.job.state) ? `Job ${job.id} was cancelled.` : `Job ${job.id} is being cancelled.`);
 }
@@ -61,7 +68,11 @@ export async function submit(spec: JobSpec): Promise<string> {
 
 /* As `chronos job retry` what has failed or was cancelled; else as it was begun before. */
 export async function runAgain(job: Job): Promise<string> {
-  if (job.state === 'JOB_STATE_COMPLETED') return job.schedule ? runNow(job.schedule) : submit(job.spec);
+  const isNewRun = job.state === 'JOB_STATE_COMPLETED';
+  // A new run uses the schedule's current definition, which may differ from that of this job.
+  const spec = isNewRun && job.schedule ? (await call('GetSchedule', { name: job.schedule })).schedule.spec.job : job.spec;
+  if (!(await askToRun(`Run ${job.schedule || job.id} again?`, spec))) return '';
+  if (isNewRun) return job.schedule ? runNow(job.schedule) : submit(job.spec);
   const { results } = await call('RetryJobs', { job_ids: [job.id] });
   const result = results[0];
   if (result?.code !== 0) throw new Error(result?.message ?? 'The node returned no result for this job.');

@@ -1,12 +1,14 @@
 /* Calls the JSON API of the node that served the page. If authentication is on, a session cookie that scripts cannot read
  * identifies the user. All URLs are relative to the page, so that a proxy can serve it under any path. */
 import { signal } from '@preact/signals';
+import { access } from '../generated/forms';
 import type { Caller, LogPart, Methods } from './types';
 
 export class ApiError extends Error {
   constructor(
     readonly status: number,
     message: string,
+    readonly field = '', // the invalid field of the request, such as "spec.cron[0]"
   ) {
     super(message);
   }
@@ -26,12 +28,14 @@ async function answer(response: Response): Promise<unknown> {
     throw new ApiError(response.status, `The node returned an invalid response: ${text.slice(0, 200)}`);
   }
   if (response.ok) return body;
-  const problem = body as { detail?: string; code?: string };
+  const problem = body as { detail?: string; code?: string; field?: string };
   // Behind a proxy with Basic authentication, the status is 403 instead of 401.
   const status = problem.code === 'UNAUTHENTICATED' ? 401 : response.status;
   if (status === 401) needsLogin.value = true;
-  throw new ApiError(status, problem.detail ?? `The node returned HTTP status ${String(response.status)}.`);
+  throw new ApiError(status, problem.detail ?? `The node returned HTTP status ${String(response.status)}.`, problem.field);
 }
+
+export const messageOf = (e: unknown): string => (e instanceof Error ? e.message : String(e));
 
 /* The directory of the page, without the user name and password that its URL may contain, which fetch() rejects. */
 const base = new URL('.', location.origin + location.pathname);
@@ -77,21 +81,39 @@ export async function learnCaller(): Promise<void> {
   needsLogin.value = false;
 }
 
-/* ---- who may do what: docs/operations/security.md --------------------------------------------- */
-
-const ranks = ['ROLE_UNSPECIFIED', 'ROLE_VIEWER', 'ROLE_SUBMITTER', 'ROLE_OPERATOR', 'ROLE_ADMIN'];
-
-/* In an open cluster everybody may do everything. The node checks each call anyway. */
-function may(role: string): boolean {
-  const c = caller.value;
-  if (!c) return false;
-  return !c.closed || ranks.indexOf(c.token?.role ?? '') >= ranks.indexOf(role);
+/* Applies @each to all items, at most four at a time, which leaves connections free for the rest of the page. */
+export async function mapLimited<T, R>(items: T[], each: (item: T) => Promise<R>): Promise<R[]> {
+  const results: R[] = [];
+  const queue = items.entries();
+  const work = async (): Promise<void> => {
+    for (const [i, item] of queue) results[i] = await each(item);
+  };
+  await Promise.all([work(), work(), work(), work()]);
+  return results;
 }
 
-export const maySubmit = (): boolean => may('ROLE_SUBMITTER');
-export const mayPause = (): boolean => may('ROLE_OPERATOR');
+/* ---- permissions: docs/operations/security.md ------------------------------------------------- */
+
+const ranks = ['ROLE_VIEWER', 'ROLE_SUBMITTER', 'ROLE_OPERATOR', 'ROLE_ADMIN'];
+
+/* Returns true if the user's token allows a method. This only hides buttons: the node checks every call. */
+export function may(method: keyof Methods): boolean {
+  const c = caller.value;
+  if (!c?.token) return c?.closed === false;
+  const [role, scope] = access[method] ?? ['admin', 'cluster'];
+  if (scope === 'cluster' && c.token.queues.length + c.token.schedules.length > 0) return false;
+  return ranks.indexOf(c.token.role) >= ranks.indexOf(`ROLE_${role.toUpperCase()}`);
+}
+
+export function mayUseShell(): boolean {
+  const token = caller.value?.token;
+  return !token || token.role === 'ROLE_ADMIN' || token.rights.includes('EXTRA_RIGHT_SHELL');
+}
 
 /* ---- output ----------------------------------------------------------------------------------- */
+
+export const logsUrl = (jobId: string, attempt: number): string =>
+  new URL(`v1/jobs/${encodeURIComponent(jobId)}/logs?attempt=${String(attempt)}`, base).href;
 
 const RETRY_MS_MIN = 500;
 const RETRY_MS_MAX = 10000;

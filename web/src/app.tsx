@@ -2,26 +2,28 @@
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import { ApiError, caller, learnCaller, logout, needsLogin } from './api';
-import { Cluster } from './cluster';
+import { Banner, Cluster } from './cluster';
+import { EditSchedule, SubmitJob } from './editor';
 import { JobPage } from './job';
 import { Jobs } from './jobs';
 import { Login } from './login';
 import { route } from './route';
 import { SchedulePage } from './schedule';
 import { Schedules } from './schedules';
+import { useStatusUpdates } from './status';
 import { Timeline } from './timeline';
-import { Empty, Heading, Notes, tell } from './ui';
-import { isLocalTime, keep, theme } from './words';
+import { Empty, Heading, Notes, Questions, tell } from './ui';
+import { browserZone, keep, theme, zone } from './words';
 
 const pages: [string, string, string][] = [
   ['', 'Schedules', 'schedules'],
   ['timeline', 'Timeline', ''],
-  ['jobs', 'Jobs', 'jobs'],
+  ['jobs', 'Jobs', 'submit'],
   ['cluster', 'Cluster', ''],
 ];
 
 function Page() {
-  const [kind = '', name] = route.value.path;
+  const [kind = '', name, action] = route.value.path;
   const [error] = useErrorBoundary() as [Error | undefined, () => void];
   if (error)
     return (
@@ -29,12 +31,16 @@ function Page() {
         Reload the page or use the command line. Please report this error: <code>{error.message}</code>
       </Empty>
     );
+  if (kind === 'new') return <EditSchedule key="new" name="" isCopy />;
+  if (kind === 'submit') return <SubmitJob key={location.hash} />;
+  if (kind === 'schedules' && name && (action === 'edit' || action === 'copy'))
+    return <EditSchedule key={location.hash} name={name} isCopy={action === 'copy'} />;
   if (kind === 'schedules' && name) return <SchedulePage key={name} name={name} />;
   if (kind === 'jobs' && name) return <JobPage key={name} id={name} />;
   if (kind === '' || kind === 'schedules') return <Schedules />;
   if (kind === 'jobs') return <Jobs />;
   if (kind === 'timeline') return <Timeline />;
-  if (kind === 'cluster') return <Cluster />;
+  if (kind === 'cluster') return <Cluster tab={name ?? ''} />;
   return (
     <>
       <Heading title="Page not found" />
@@ -59,11 +65,11 @@ function Settings() {
         type="button"
         class="plain"
         onClick={() => {
-          isLocalTime.value = !isLocalTime.value;
-          keep('chronos-time', isLocalTime.value ? 'local' : 'utc');
+          zone.value = zone.value === 'UTC' ? browserZone : 'UTC';
+          keep('chronos-time', zone.value === browserZone ? 'local' : 'utc');
         }}
       >
-        Times: {isLocalTime.value ? 'local' : 'UTC'}
+        Time zone: {zone.value}
       </button>
       <button
         type="button"
@@ -99,6 +105,7 @@ function Settings() {
 function App() {
   const main = useRef<HTMLElement>(null);
   const [kind = ''] = route.value.path;
+  useStatusUpdates();
   useEffect(() => {
     // The page offers no actions until the caller is known, so keep asking. Each page reports its own load errors.
     const learn = (): void => {
@@ -124,7 +131,7 @@ function App() {
         {!needsLogin.value && (
           <nav aria-label="Pages">
             {pages.map(([path, title, also]) => (
-              <a key={path} href={`#/${path}`} aria-current={kind === path || (kind !== '' && kind === also) ? 'page' : undefined}>
+              <a key={path} href={`#/${path}`} aria-current={kind === path || (kind !== '' && kind === also) || (kind === 'new' && path === '') ? 'page' : undefined}>
                 {title}
               </a>
             ))}
@@ -132,12 +139,14 @@ function App() {
         )}
       </header>
       <main ref={main} tabIndex={-1}>
+        {!needsLogin.value && <Banner />}
         {needsLogin.value ? <Login /> : <Page />}
       </main>
       <footer>
         <Settings />
       </footer>
       <Notes />
+      <Questions />
     </>
   );
 }

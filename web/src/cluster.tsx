@@ -1,20 +1,39 @@
 /* Nodes, workers, queues, and what is wrong with them, each with the command that cures it. */
 import type { ComponentChildren } from 'preact';
-import { call } from './api';
+import { Audit, Notifiers, Queues, Tokens } from './admin';
+import { call, may } from './api';
 import { cureOf } from './cures';
 import { useLoad } from './load';
-import type { ClusterStatus, NodeStatus, Queue, WorkerStatus } from './types';
-import { Command, Facts, Heading, Shown, State, Time } from './ui';
-import { bytesText, elapsedText, plain, type Tone } from './words';
+import { route } from './route';
+import { loadStatus, status, statusError } from './status';
+import type { ClusterStatus, NodeStatus, WorkerStatus } from './types';
+import { Act, ask, Command, Empty, Facts, Heading, Shown, State, Table, tell, Time } from './ui';
+import { bytesText, elapsedText, plain, type Tone, withLocalTimes } from './words';
 
 const REFRESH_MS = 3000;
-const QUEUES = 200;
+
+/* Shows the most important cluster alarm above every page except the one that lists all alarms. */
+export function Banner() {
+  const s = status.value;
+  const [first, ...more] = [
+    statusError.value && `The cluster status is unavailable. ${statusError.value}`,
+    s?.leader_id === 0 && 'The cluster has no quorum.',
+    s?.work_paused && `All work is paused. ${s.work_pause_reason}`,
+    ...(s?.alarms ?? []),
+  ].filter((text): text is string => Boolean(text));
+  if (!first || route.value.path.join('/') === 'cluster') return null;
+  return (
+    <p class="banner" role="status">
+      <strong>Cluster alarm:</strong> {plain(withLocalTimes(first))} <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
+    </p>
+  );
+}
 
 function Cures({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
   return (
     <li>
       {title && <strong>{title} </strong>}
-      <span>{plain(text)}</span>
+      <span>{plain(withLocalTimes(text))}</span>
       {children}
     </li>
   );
@@ -70,38 +89,37 @@ function nodeState(n: NodeStatus): [string, Tone] {
   return n.role === 'leader' ? ['leader', 'ok'] : [n.role || 'unknown', 'ok'];
 }
 
-function Nodes({ nodes }: { nodes: NodeStatus[] }) {
+function Drain(props: { name: string; target: { node_id: number } | { worker_id: string }; isDraining: boolean; reload: () => void }) {
+  const { name, isDraining } = props;
+  const text = 'It receives no new jobs. Jobs that still run after the drain timeout are stopped and requeued.';
+  const act = async (): Promise<void> => {
+    if (!isDraining && !(await ask({ title: `Drain ${name}?`, text, label: 'Drain', isDanger: true }))) return;
+    await call('SetDrain', { ...props.target, on: !isDraining });
+    tell(`The drain of ${name} has ${isDraining ? 'ended' : 'started'}.`);
+    props.reload();
+  };
+  return may('SetDrain') ? <Act label={isDraining ? 'Undrain' : 'Drain'} about={name} act={act} /> : null;
+}
+
+/* A node does not report its host name, so the table shows those of the workers that are connected to it. */
+function Nodes({ s, reload }: { s: ClusterStatus; reload: () => void }) {
   return (
-    <table class="list cards">
-      <caption><h2>Nodes</h2></caption>
-      <thead>
-        <tr>
-          <th scope="col">Node</th>
-          <th scope="col">State</th>
-          <th scope="col">Membership</th>
-          <th scope="col">Client address</th>
-          <th scope="col" class="number">Applied index</th>
-          <th scope="col" class="number">Disk free</th>
-          <th scope="col">Version</th>
-        </tr>
-      </thead>
-      <tbody>
-        {nodes.map((n) => (
-          <tr key={n.id}>
-            <th scope="row">{n.id}</th>
-            <td>
-              <State state={nodeState(n)} />
-              {n.draining && <Command text={`chronos cluster undrain ${String(n.id)}`} />}
-            </td>
-            <td data-label="Membership">{n.membership}</td>
-            <td data-label="Client address">{plain(n.client_address || '-')}</td>
-            <td class="number" data-label="Applied index">{n.applied_index}</td>
-            <td class="number" data-label="Disk free">{n.disk_free_bytes > 0 ? bytesText(n.disk_free_bytes) : '-'}</td>
-            <td data-label="Version">{plain(n.version || '-')}</td>
-          </tr>
-        ))}
-      </tbody>
-    </table>
+    <Table
+      title="Nodes"
+      columns={['Node', 'State', 'Worker hosts', 'Membership', 'Client address', 'Applied index', 'Disk free', 'Version', '']}
+      rows={s.nodes.map((n) => [
+        String(n.id),
+        String(n.id),
+        <State state={nodeState(n)} />,
+        [...new Set(s.workers.filter((w) => w.node_id === n.id && w.host).map((w) => w.host))].join(', ') || '-',
+        n.membership,
+        n.client_address || '-',
+        n.applied_index,
+        n.disk_free_bytes > 0 ? bytesText(n.disk_free_bytes) : '-',
+        n.version || '-',
+        <Drain name={`node ${String(n.id)}`} target={{ node_id: n.id }} isDraining={n.draining} reload={reload} />,
+      ])}
+    />
   );
 }
 
@@ -120,7 +138,7 @@ const workerCures: Record<string, (id: string) => string> = {
   unreachable: (id) => `chronos worker declare-lost ${id}`,
 };
 
-function Workers({ workers }: { workers: WorkerStatus[] }) {
+function Workers({ workers, reload }: { workers: WorkerStatus[]; reload: () => void }) {
   if (workers.length === 0)
     return (
       <section>
@@ -131,108 +149,43 @@ function Workers({ workers }: { workers: WorkerStatus[] }) {
       </section>
     );
   return (
-    <table class="list cards">
-      <caption><h2>Workers</h2></caption>
-      <thead>
-        <tr>
-          <th scope="col">Worker</th>
-          <th scope="col">State</th>
-          <th scope="col">Running</th>
-          <th scope="col">Heartbeat</th>
-          <th scope="col">Labels</th>
-        </tr>
-      </thead>
-      <tbody>
-        {workers.map((w) => (
-          <tr key={w.id}>
-            <th scope="row">{plain(w.id)}</th>
-            <td>
-              <State state={[w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
-              {w.trouble && <p class="cause">{plain(w.trouble)}</p>}
-              {workerCures[w.state] && <Command text={workerCures[w.state]?.(w.id) ?? ''} />}
-            </td>
-            <td>
-              <svg class="gauge" viewBox="0 0 56 6" aria-hidden="true">
-                <rect width={(56 * Math.min(w.running, w.slots)) / Math.max(w.slots, 1)} height={6} rx={3} />
-              </svg>
-              {w.running} of {w.slots}
-            </td>
-            <td data-label="Heartbeat">{w.last_heartbeat_ms < 0 ? 'never' : `${elapsedText(w.last_heartbeat_ms)} ago`}</td>
-            <td class="long" data-label="Labels">{plain(Object.entries(w.labels).map(([k, v]) => `${k}=${v}`).join(', ') || '-')}</td>
-          </tr>
-        ))}
-      </tbody>
-    </table>
+    <Table
+      title="Workers"
+      columns={['Worker', 'State', 'Host', 'Running', 'Heartbeat', 'Users', 'Labels', '']}
+      rows={workers.map((w) => [
+        w.id,
+        <a href={`#/jobs?host=${encodeURIComponent(w.id)}`}>{plain(w.id)}</a>,
+        <>
+          <State state={[w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
+          {w.trouble && <p class="cause">{plain(w.trouble)}</p>}
+          {workerCures[w.state] && <Command text={workerCures[w.state]?.(w.id) ?? ''} />}
+        </>,
+        w.host || '-',
+        <>
+          <svg class="gauge" viewBox="0 0 56 6" aria-hidden="true">
+            <rect width={(56 * Math.min(w.running, w.slots)) / Math.max(w.slots, 1)} height={6} rx={3} />
+          </svg>
+          {w.running} of {w.slots}
+        </>,
+        w.last_heartbeat_ms < 0 ? 'never' : `${elapsedText(w.last_heartbeat_ms)} ago`,
+        w.users.join(', ') || '-',
+        Object.entries(w.labels).map(([k, v]) => `${k}=${v}`).join(', ') || '-',
+        <Drain name={`worker ${w.id}`} target={{ worker_id: w.id }} isDraining={w.state === 'draining'} reload={reload} />,
+      ])}
+    />
   );
 }
 
-function limitsOf({ settings: s }: Queue): string {
-  const limits = [
-    s.max_running > 0 && `${String(s.max_running)} running`,
-    s.max_running_per_key > 0 && `${String(s.max_running_per_key)} running per key`,
-    s.fair && 'round-robin by key',
-    s.rate && `${String(s.rate.starts)} starts per ${elapsedText(s.rate.period_ms)}`,
-    s.max_pending > 0 && `${String(s.max_pending)} pending`,
-  ];
-  return limits.filter(Boolean).join(', ') || 'none';
-}
-
-function Queues({ queues }: { queues: Queue[] }) {
-  if (queues.length === 0) return null;
-  return (
-    <table class="list cards">
-      <caption><h2>Queues</h2></caption>
-      <thead>
-        <tr>
-          <th scope="col">Queue</th>
-          <th scope="col">State</th>
-          <th scope="col" class="number">Running</th>
-          <th scope="col" class="number">Pending</th>
-          <th scope="col">Limits</th>
-        </tr>
-      </thead>
-      <tbody>
-        {queues.map((q) => (
-          <tr key={q.name}>
-            <th scope="row">{plain(q.name)}</th>
-            <td>
-              <State state={q.paused ? ['paused', 'warn'] : ['active', 'ok']} />
-              {q.paused && (
-                <>
-                  {q.pause_reason && <p class="cause">{plain(q.pause_reason)}</p>}
-                  <Command text={`chronos queue resume ${q.name}`} />
-                </>
-              )}
-            </td>
-            <td class="number" data-label="Running">{q.running}</td>
-            <td class="number" data-label="Pending">{q.pending}</td>
-            <td class="long" data-label="Limits">{limitsOf(q)}</td>
-          </tr>
-        ))}
-      </tbody>
-    </table>
-  );
-}
-
-export function Cluster() {
-  const loaded = useLoad(
-    '',
-    async () => {
-      const [status, { queues }] = await Promise.all([call('GetClusterStatus', {}), call('ListQueues', { page_size: QUEUES })]);
-      return { status, queues };
-    },
-    REFRESH_MS,
-  );
+function Overview() {
+  const loaded = useLoad('', loadStatus, REFRESH_MS);
   return (
     <>
-      <Heading title="Cluster" />
       <Shown of={loaded}>
-        {({ status: s, queues }) => (
+        {(s) => (
           <>
             <Alarms s={s} />
-            <Nodes nodes={s.nodes} />
-            <Workers workers={s.workers} />
-            <Queues queues={queues} />
+            <Nodes s={s} reload={loaded.reload} />
+            <Workers workers={s.workers} reload={loaded.reload} />
             <h2>Summary</h2>
             <Facts
               isWide
@@ -251,6 +204,29 @@ export function Cluster() {
           </>
         )}
       </Shown>
+    </>
+  );
+}
+
+const tabs = [
+  ['', 'Status', Overview, 'GetClusterStatus'],
+  ['queues', 'Queues', Queues, 'ListQueues'],
+  ['notifiers', 'Notifiers', Notifiers, 'ListNotifiers'],
+  ['tokens', 'Tokens', Tokens, 'ListTokens'],
+  ['audit', 'Audit', Audit, 'ListAudit'],
+] as const;
+
+export function Cluster({ tab }: { tab: string }) {
+  const Tab = tabs.find(([path]) => path === tab)?.[2];
+  return (
+    <>
+      <Heading title="Cluster" />
+      <nav class="tabs" aria-label="Cluster pages">
+        {tabs.filter(([, , , method]) => may(method)).map(([path, title]) => (
+          <a key={path} href={`#/cluster/${path}`} aria-current={path === tab ? 'page' : undefined}>{title}</a>
+        ))}
+      </nav>
+      {Tab ? <Tab /> : <Empty title="There is no page at this address">Choose one of the pages above.</Empty>}
     </>
   );
 }

@@ -1,7 +1,7 @@
 /* Shows the explanation that `chronos why` prints: a headline, the details and a suggested command. */
 import type { ExplainResponse } from './types';
 import { Command } from './ui';
-import { plain } from './words';
+import { plain, withLocalTimes } from './words';
 
 export function Explanation({ of, isBad }: { of: ExplainResponse; isBad: boolean }) {
   const style = isBad ? 'why bad' : 'why';
@@ -10,12 +10,12 @@ export function Explanation({ of, isBad }: { of: ExplainResponse; isBad: boolean
   return (
     <section class={style} aria-label="Explanation">
       <p>
-        <strong>{plain(of.headline)}</strong>
+        <strong>{plain(withLocalTimes(of.headline))}</strong>
       </p>
       {of.details.length > 0 && (
         <ul>
           {of.details.map((detail) => (
-            <li key={detail}>{plain(detail)}</li>
+            <li key={detail}>{plain(detail.startsWith('Last line of output') ? detail : withLocalTimes(detail))}</li>
           ))}
         </ul>
       )}

@@ -1,12 +1,13 @@
 /* One job: what it writes, why it is where it is, its attempts; cancel it, run it again. */
 import { useState } from 'preact/hooks';
 import { cancel, runAgain, runNow, submit, type OtherValues } from './acts';
-import { call, maySubmit } from './api';
+import { call, may } from './api';
 import { Explanation } from './explanation';
 import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { Output } from './output';
 import { link } from './route';
+import { hostName } from './status';
 import type { Job } from './types';
 import { Act, Facts, Heading, Shown, State, tell, Time } from './ui';
 import { attemptEnds, commandText, elapsedText, hasEnded, jobState, liveState, now, plain, resultText } from './words';
@@ -107,6 +108,7 @@ function Details({ job }: { job: Job }) {
         ['Labels', Object.entries(job.spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
         ['Created', <Time ms={job.created_at_ms} exact />],
         ['Created by', job.submitted_by],
+        ['Host', hostName(job.worker_id)],
         ['Worker', job.worker_id],
         ['Started', job.started_at_ms > 0 && <Time ms={job.started_at_ms} exact />],
         ['Finished', job.finished_at_ms > 0 && <Time ms={job.finished_at_ms} exact />],
@@ -145,7 +147,7 @@ function StateLine({ job }: { job: Job }) {
 
 function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   const [isAsking, setAsking] = useState(false);
-  if (!maySubmit()) return null;
+  if (!may('SubmitJob')) return null;
   const show = (id: string): void => {
     if (!id) return;
     location.hash = link('jobs', id);
@@ -177,6 +179,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
       <button type="button" onClick={() => { setAsking(true); }}>
         Run with parameters
       </button>
+      <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>Copy</a>
       {isAsking && (
         <OtherValuesDialog
           title={`Run ${titleOf(job)} with parameters`}
@@ -226,10 +229,11 @@ export function JobPage({ id }: { id: string }) {
                 <div>
                   {attempt > 0 ? (
                     <Output
-                      key={`${id}/${String(attempt)}`}
+                      attempts={attemptsOf(job).map((x) => x.attempt)}
+                      choose={choose}
                       jobId={id}
                       attempt={attempt}
-                      bytes={attempt === job.attempt ? job.output_bytes : 0}
+                      bytes={job.earlier_attempts.find((x) => x.attempt === attempt)?.output_bytes ?? job.output_bytes}
                       isOpen={!hasEnded(job.state) && attempt === job.attempt}
                       onEnd={loaded.reload}
                     />

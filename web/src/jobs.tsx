@@ -1,12 +1,15 @@
 /* Jobs, newest first, by state and by what stands in their command or name. */
-import { call } from './api';
+import { useMemo } from 'preact/hooks';
+import { call, may } from './api';
+import { type BulkAction, BulkBar, Check, type Selection, useSelection } from './bulk';
 import { titleOf } from './job';
-import { currentFilter, FilterForm, Pager, usePages } from './list';
+import { currentFilter, type Filter, FilterForm, type Found, labelsOf, Pager, periods, scan, usePages } from './list';
 import { useLoad } from './load';
 import { link } from './route';
+import { hostName, workersOf } from './status';
 import type { Job, JobState } from './types';
 import { Command, Empty, Heading, Shown, State, Time } from './ui';
-import { commandText, elapsedText, jobState, liveState, now, plain, resultText } from './words';
+import { commandText, elapsedText, hasEnded, jobState, liveState, now, plain, resultText } from './words';
 
 const ROWS = 50;
 const REFRESH_MS = 5000;
@@ -18,13 +21,60 @@ const states: JobState[] = [
   'JOB_STATE_CANCELLED',
 ];
 
-function Row({ job }: { job: Job }) {
+const times: [string, string][] = [['1h', 'Last hour'], ['1d', 'Last 24 hours'], ['7d', 'Last 7 days'], ['range', 'Time range']];
+
+function instantOf(text: string): number {
+  if (text && !(Date.parse(text) > 0)) throw new Error(`The time filter "${text}" is invalid.`);
+  return text ? Date.parse(text) : 0;
+}
+
+/* Returns the next jobs that match a filter. @at is the end of a relative period, and must be the same for all pages. */
+async function findJobs(f: Filter, at: number, rows: number, token: string): Promise<Found<Job>> {
+  const workers = await workersOf(f.host);
+  const period = periods[f.time];
+  const request = {
+    command_contains: f.find,
+    states: states.filter((s) => s === f.state),
+    worker_id: workers.length === 1 ? workers[0] : '',
+    queue: f.queue,
+    labels: labelsOf(f),
+    created_after_ms: period ? at - period : instantOf(f.from),
+    created_before_ms: instantOf(f.until),
+  };
+  return scan(async (page_token, missing) => {
+    const page = await call('ListJobs', { ...request, page_token, page_size: workers.length > 1 ? rows : missing });
+    return { items: page.jobs.filter((job) => !f.host || workers.includes(job.worker_id)), next: page.next_page_token };
+  }, rows, token);
+}
+
+const bulkActions: BulkAction<Job>[] = [
+  {
+    verb: 'Retry',
+    done: 'retried',
+    effect: 'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried are included.',
+    applies: (job) => (job.state === 'JOB_STATE_FAILED' || job.state === 'JOB_STATE_CANCELLED') && !job.retried_as,
+    batch: 500,
+    run: async (job_ids) => (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
+  },
+  {
+    verb: 'Cancel',
+    done: 'cancelled',
+    effect: 'Pending jobs do not start, and the processes of running jobs are terminated.',
+    isDanger: true,
+    applies: (job) => !hasEnded(job.state) && !job.cancel_requested,
+    batch: 1,
+    run: ([job_id]) => call('CancelJob', { job_id }).then(() => []),
+  },
+];
+
+function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
   const title = titleOf(job);
   const command = commandText(job.spec);
   const took = job.started_at_ms > 0 ? (job.finished_at_ms || now.value) - job.started_at_ms : -1;
   return (
     <tr>
       <th scope="row" class="name">
+        {may('CancelJob') && <Check of={selection} items={[job]} label={`Select ${job.id}`} />}
         <a href={link('jobs', job.id)}>{plain(title)}</a>
         <span class="quiet words">
           {job.id}
@@ -35,7 +85,8 @@ function Row({ job }: { job: Job }) {
         <State state={liveState(job)} />
         {job.state === 'JOB_STATE_FAILED' && <span class="quiet">{resultText(job)}</span>}
       </td>
-      <td class="at-worker">{plain(job.worker_id)}</td>
+      <td class="at-worker">{plain(hostName(job.worker_id || job.spec.host))}</td>
+      <td class="at-queue">{job.spec.queue}</td>
       <td class="at-created">
         <Time ms={job.created_at_ms} />
       </td>
@@ -45,39 +96,40 @@ function Row({ job }: { job: Job }) {
 }
 
 export function Jobs() {
-  const { text, state, key, isSet } = currentFilter();
+  const filter = currentFilter();
+  const { key, isSet } = filter;
   const pages = usePages(key);
-  const loaded = useLoad(
-    `${key}\n${pages.token}`,
-    () =>
-      call('ListJobs', {
-        page_size: ROWS,
-        page_token: pages.token,
-        command_contains: text,
-        states: states.filter((s) => s === state),
-      }),
-    REFRESH_MS,
-  );
+  const selection = useSelection<Job>(key, (job) => job.id);
+  const at = useMemo(Date.now, [key]);
+  const loaded = useLoad(`${key}\n${pages.token}`, () => findJobs(filter, at, ROWS, pages.token), REFRESH_MS);
   return (
     <>
-      <Heading title="Jobs">
-        <FilterForm
-          label="Command or name"
-          placeholder="Search by command or name"
-          states={states.map((s) => [s, jobState(s)[0]])}
-        />
-      </Heading>
+      <Heading title="Jobs">{may('SubmitJob') && <a class="button main" href="#/submit">Submit a job</a>}</Heading>
+      <FilterForm search="Command or name" states={states.map((s) => [s, jobState(s)[0]])} times={times} />
       <Shown of={loaded}>
-        {({ jobs, next_page_token }) => (
+        {({ items: jobs, next }) => (
           <>
+            <BulkBar
+              noun="job"
+              selection={selection}
+              shown={jobs}
+              isFiltered={isSet}
+              search={(rows, token) => findJobs(filter, at, rows, token)}
+              actions={may('CancelJob') ? bulkActions : []}
+              reload={loaded.reload}
+            />
             {jobs.length > 0 ? (
               <table class="list jobs">
                 <caption class="unseen">Jobs, newest first</caption>
                 <thead>
                   <tr>
-                    <th scope="col">Job</th>
+                    <th scope="col" class="name">
+                      {may('CancelJob') && <Check of={selection} items={jobs} label="Select all on this page" />}
+                      Job
+                    </th>
                     <th scope="col">State</th>
-                    <th scope="col">Worker</th>
+                    <th scope="col">Host</th>
+                    <th scope="col">Queue</th>
                     <th scope="col">Created</th>
                     <th scope="col" class="number">
                       Duration
@@ -86,7 +138,7 @@ export function Jobs() {
                 </thead>
                 <tbody>
                   {jobs.map((job) => (
-                    <Row key={job.id} job={job} />
+                    <Row key={job.id} job={job} selection={selection} />
                   ))}
                 </tbody>
               </table>
@@ -102,7 +154,7 @@ export function Jobs() {
               </Empty>
             )}
             <div class="below">
-              <Pager pages={pages} next={next_page_token} toTop />
+              <Pager pages={pages} next={next} toTop />
             </div>
           </>
         )}

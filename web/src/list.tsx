@@ -1,6 +1,8 @@
 /* Paging and filtering, shared by the pages that show lists. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { route, setQuery } from './route';
+import { changeQuery, param } from './route';
+import { hostNames } from './status';
+import { inputTime, parseTime, zone } from './words';
 
 interface Pages {
   token: string; // page token of the current page
@@ -39,45 +41,118 @@ export function Pager({ pages, next, toTop = false }: { pages: Pages; next: stri
   );
 }
 
-/* Returns the filter in the URL. `key` changes whenever the filter does. */
-export function currentFilter(): { text: string; state: string; key: string; isSet: boolean } {
-  const text = route.value.query.get('find') ?? '';
-  const state = route.value.query.get('state') ?? '';
-  return { text, state, key: `${text}\n${state}`, isSet: text !== '' || state !== '' };
+const CALLS_MAX = 20;
+
+export interface Found<T> {
+  items: T[];
+  next: string; // the token at which the search continues, or '' at the end
 }
 
-/* @states are pairs of a value and its label. */
-export function FilterForm(props: { label: string; placeholder: string; states: [string, string][] }) {
-  const { text, state } = currentFilter();
-  const [typed, setTyped] = useState(text);
-  useLayoutEffect(() => { setTyped(text); }, [text]);
+/* Reads pages from @token until it has at least @rows items. The number of calls is bounded, so a search with few matches can
+ * return fewer items and a token. */
+export async function scan<T>(read: (token: string, missing: number) => Promise<Found<T>>, rows: number, token = ''): Promise<Found<T>> {
+  const items: T[] = [];
+  let next = token;
+  for (let i = 0; i < CALLS_MAX && items.length < rows; i++) {
+    const page = await read(next, rows - items.length);
+    items.push(...page.items);
+    next = page.next;
+    if (!next) break;
+  }
+  return { items, next };
+}
+
+const names = ['find', 'state', 'host', 'queue', 'label', 'time', 'from', 'until'] as const;
+type Inputs = Record<(typeof names)[number], string>;
+export type Filter = Inputs & { key: string; isSet: boolean };
+
+/* Returns the filter in the URL. `key` changes whenever the filter does. */
+export function currentFilter(): Filter {
+  const values = names.map(param);
+  return { ...(Object.fromEntries(names.map((n) => [n, param(n)])) as Inputs), key: JSON.stringify(values), isSet: values.some(Boolean) };
+}
+
+/* Returns the labels that a filter requires. The search field also accepts them if @fromSearch is true. */
+export function labelsOf(filter: Filter, fromSearch = false): Record<string, string> {
+  const pairs = filter.label.split(/,\s*(?=[^,=]+=)/).filter(Boolean);
+  if (fromSearch && isLabel(filter.find)) pairs.push(filter.find);
+  return Object.fromEntries(pairs.map((pair) => {
+    const at = pair.indexOf('=');
+    if (at < 1) throw new Error(`The label filter "${pair}" must have the form key=value.`);
+    return [pair.slice(0, at), pair.slice(at + 1)];
+  }));
+}
+
+export const isLabel = (text: string): boolean => /^[a-z][\w./-]*=\S*$/.test(text);
+
+export const HOUR_MS = 3600000;
+export const periods: Record<string, number> = { '1h': HOUR_MS, '6h': 6 * HOUR_MS, '1d': 24 * HOUR_MS, '2d': 48 * HOUR_MS, '7d': 168 * HOUR_MS };
+
+type Options = [string, string][]; // pairs of a value and its label
+
+export function Select(props: { label: string; value: string; options: Options; set: (value: string) => void }) {
+  return (
+    <select aria-label={props.label} value={props.value} onChange={(event) => { props.set(event.currentTarget.value); }}>
+      {props.options.map(([value, label]) => (
+        <option key={value} value={value}>{label}</option>
+      ))}
+    </select>
+  );
+}
+
+export function FilterForm(props: { search: string; states: Options; times?: Options }) {
+  const filter = currentFilter();
+  // The URL contains instants in UTC, so that a shared link selects the same jobs in every time zone.
+  const local = (text: string): string => (Date.parse(text) > 0 ? inputTime(Date.parse(text)) : '');
+  const utc = (text: string): string => text && new Date(parseTime(text)).toISOString();
+  const initial = { ...filter, from: local(filter.from), until: local(filter.until) };
+  const [typed, setTyped] = useState<Inputs>(initial);
+  const [isOpen, setOpen] = useState(false);
+  useLayoutEffect(() => { setTyped(initial); }, [filter.key, zone.value]);
+  const apply = (changes: Partial<Inputs> = {}): void => {
+    const values = { ...typed, from: utc(typed.from), until: utc(typed.until), ...changes };
+    changeQuery(Object.fromEntries(names.map((n) => [n, values[n].trim()])));
+  };
+  const input = (name: keyof Inputs, label: string, list?: string) => (
+    <input
+      type="search"
+      class={name}
+      aria-label={label}
+      placeholder={label}
+      list={list}
+      value={typed[name]}
+      onInput={(event) => { setTyped({ ...typed, [name]: event.currentTarget.value }); }}
+    />
+  );
+  const time = (name: 'from' | 'until', label: string) => (
+    <label>
+      {label} ({zone.value})
+      <input type="datetime-local" min="2000-01-01T00:00" value={typed[name]} onInput={(event) => { setTyped({ ...typed, [name]: event.currentTarget.value }); }} />
+    </label>
+  );
+  const hasMore = isOpen || names.slice(2).some((n) => filter[n]);
   return (
     <form
-      class="filter"
+      class={hasMore ? 'filter open' : 'filter'}
       role="search"
       onSubmit={(event) => {
         event.preventDefault();
-        setQuery({ find: typed.trim(), state });
+        apply();
       }}
     >
-      <label>
-        <span class="unseen">{props.label}</span>
-        <input
-          type="search"
-          value={typed}
-          placeholder={props.placeholder}
-          onInput={(event) => { setTyped(event.currentTarget.value); }}
-        />
-      </label>
-      <label>
-        <span class="unseen">State</span>
-        <select value={state} onChange={(event) => { setQuery({ find: typed.trim(), state: event.currentTarget.value }); }}>
-          <option value="">Any state</option>
-          {props.states.map(([value, label]) => (
-            <option key={value} value={value}>{label}</option>
-          ))}
-        </select>
-      </label>
+      {input('find', props.search)}
+      <Select label="State" value={filter.state} options={[['', 'Any state'], ...props.states]} set={(state) => { apply({ state }); }} />
+      <div class="more">
+        {input('host', 'Host', 'hosts')}
+        <datalist id="hosts">{hostNames().map((host) => <option key={host} value={host} />)}</datalist>
+        {input('queue', 'Queue')}
+        {input('label', 'Label (key=value)')}
+        {props.times && (
+          <Select label="Time" value={filter.time} options={[['', 'Any time'], ...props.times]} set={(t) => { apply({ time: t, from: '', until: '' }); }} />
+        )}
+        {filter.time === 'range' && <>{time('from', 'From')}{time('until', 'Until')}</>}
+      </div>
+      {!hasMore && <button type="button" class="phone" onClick={() => { setOpen(true); }}>More</button>}
       <button type="submit">Filter</button>
     </form>
   );

@@ -1,6 +1,6 @@
 /* What a page shows comes from the node, and is asked for again while somebody looks. */
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
-import { ApiError } from './api';
+import { ApiError, messageOf } from './api';
 
 export interface Loaded<T> {
   data?: T;
@@ -31,7 +31,7 @@ export function useLoad<T>(key: string, load: () => Promise<T>, everyMs: number)
         const data = await latest.current();
         if (!isGone) setState({ key, data });
       } catch (e) {
-        const error = e instanceof ApiError ? e : new ApiError(0, String(e));
+        const error = e instanceof ApiError ? e : new ApiError(400, messageOf(e));
         // What was there stays in sight beside the error.
         if (!isGone) setState((old) => (old.key === key ? { ...old, error } : { key, error }));
       }

@@ -1,34 +1,71 @@
-/* What an attempt writes, as it writes it. */
+/* The live output of an attempt. The text is appended to the DOM directly, because it can be too large to render repeatedly. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { followLogs } from './api';
-import { Command } from './ui';
-import { bytesText, plain } from './words';
+import { ansiDecoder, type Run } from './ansi';
+import { followLogs, logsUrl } from './api';
+import { Select } from './list';
+import { bytesText } from './words';
 
-/* The browser shows the end of long output; the command line has all of it. */
-const SHOWN_BYTES = 256 * 1024;
-const SHOWN_CHARACTERS = 512 * 1024;
+/* The page shows only the end of longer output. The download has all of it. */
+const SHOWN_BYTES = 1024 * 1024;
+const SHOWN_CHARACTERS = 2 * SHOWN_BYTES;
+const SHOWN_RUNS = 30000;
+const MATCHES_MAX = 1000;
+const SEARCH_DELAY_MS = 150;
 
 interface Props {
   jobId: string;
   attempt: number;
-  bytes: number; // written so far, as the job says
-  isOpen: boolean; // it still runs
+  attempts: number[];
+  choose: (attempt: number) => void;
+  bytes: number; // the size of the output, if the job has reported it
+  isOpen: boolean; // true if the attempt is still running
   onEnd: () => void;
 }
 
-export function Output({ jobId, attempt, bytes, isOpen, onEnd }: Props) {
+function nodeOf({ text, style }: Run): Node {
+  return style ? Object.assign(document.createElement('span'), { className: style, textContent: text }) : new Text(text);
+}
+
+/* Returns the occurrences of a text, ignoring case. A match can span several colours. */
+function findRanges(pre: HTMLElement, query: string): Range[] {
+  const nodes = [...pre.childNodes].map((node) => (node.firstChild ?? node) as Text);
+  const ranges: Range[] = [];
+  let i = 0;
+  let start = 0;
+  const position = (offset: number): [Node, number] => {
+    while (offset > start + (nodes[i]?.length ?? Infinity)) start += nodes[i++]?.length ?? 0;
+    return [nodes[i] ?? pre, offset - start];
+  };
+  for (const match of nodes.map((node) => node.data).join('').matchAll(new RegExp(query.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'gi'))) {
+    const range = new Range();
+    range.setStart(...position(match.index));
+    range.setEnd(...position(match.index + match[0].length));
+    if (ranges.push(range) === MATCHES_MAX) break;
+  }
+  return ranges;
+}
+
+export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd }: Props) {
   const box = useRef<HTMLPreElement>(null);
-  const [start] = useState(Math.max(0, bytes - SHOWN_BYTES));
-  const [seen, setSeen] = useState({ bytes: 0, isCut: start > 0, isTail: false, hasEnded: false });
+  const [seen, setSeen] = useState({ bytes: 0, isCut: false, isTail: false, hasEnded: false });
   const [isBroken, setBroken] = useState(false);
-  const end = useRef(onEnd);
-  end.current = onEnd;
+  const [isWrapped, setWrapped] = useState(true);
+  const [query, setQuery] = useState('');
+  const [matches, setMatches] = useState({ query, ranges: [] as Range[] });
+  const [step, setStep] = useState(0);
+  const latest = useRef({ onEnd, query });
+  latest.current = { onEnd, query };
 
   useEffect(() => {
-    const decoder = new TextDecoder();
+    const start = Math.max(0, bytes - SHOWN_BYTES);
+    const utf8 = new TextDecoder();
+    const decode = ansiDecoder();
     let characters = 0;
+    let nodes = 0;
     let isCut = start > 0;
-    let total = 0;
+    let total = start;
+    box.current?.replaceChildren();
+    setSeen({ bytes: 0, isCut, isTail: false, hasEnded: false });
     return followLogs(
       jobId,
       attempt,
@@ -36,24 +73,52 @@ export function Output({ jobId, attempt, bytes, isOpen, onEnd }: Props) {
       (part, data) => {
         const pre = box.current;
         if (!pre) return;
-        const text = plain(decoder.decode(data, { stream: !part.end }), false);
-        // Somebody who reads further up stays there.
-        const isAtEnd = pre.scrollHeight - pre.scrollTop - pre.clientHeight < 40;
-        if (text) pre.append(text);
-        characters += text.length;
+        // If the user has scrolled up or is searching, the position does not change.
+        const isAtEnd = !latest.current.query && pre.scrollHeight - pre.scrollTop - pre.clientHeight < 40;
+        for (const run of decode(utf8.decode(data, { stream: !part.end }), part.end)) {
+          pre.append(nodeOf(run));
+          characters += run.text.length;
+          nodes++;
+        }
         total += data.length;
-        while (characters > SHOWN_CHARACTERS && pre.childNodes.length > 1) {
+        for (; (characters > SHOWN_CHARACTERS || nodes > SHOWN_RUNS) && nodes > 1; nodes--) {
           characters -= pre.firstChild?.textContent?.length ?? 0;
           pre.firstChild?.remove();
           isCut = true;
         }
         if (isAtEnd) pre.scrollTop = pre.scrollHeight;
         setSeen({ bytes: total, isCut, isTail: part.tail_only, hasEnded: part.end });
-        if (part.end) end.current();
+        if (part.end) latest.current.onEnd();
       },
       setBroken,
     );
-  }, [jobId, attempt, start]);
+  }, [jobId, attempt]);
+
+  // A pending search is not postponed, so that it also happens while output keeps arriving.
+  const timer = useRef(0);
+  useEffect(() => {
+    timer.current ||= window.setTimeout(() => {
+      const text = latest.current.query;
+      timer.current = 0;
+      setMatches({ query: text, ranges: text && box.current ? findRanges(box.current, text) : [] });
+    }, SEARCH_DELAY_MS);
+  }, [query, seen]);
+
+  const count = matches.ranges.length;
+  const index = ((step % count) + count) % count;
+  const current = matches.ranges[index];
+  useEffect(() => {
+    // Firefox before version 140 cannot highlight ranges. It still scrolls to each match.
+    if (!current || !('highlights' in CSS)) return undefined;
+    CSS.highlights.set('match', new Highlight(...matches.ranges)).set('current', new Highlight(current));
+    return () => { CSS.highlights.clear(); };
+  }, [matches, current]);
+  useEffect(() => {
+    const pre = box.current;
+    if (!pre || !current) return;
+    const [outer, inner] = [pre.getBoundingClientRect(), current.getBoundingClientRect()];
+    pre.scrollBy(inner.left - outer.left - outer.width / 2, inner.top - outer.top - outer.height / 2);
+  }, [matches.query, step]);
 
   const isLive = isOpen && !seen.hasEnded;
   return (
@@ -62,17 +127,34 @@ export function Output({ jobId, attempt, bytes, isOpen, onEnd }: Props) {
         <h2 id="output-title">Output</h2>
         <span class="quiet">
           {isLive && <span class={isBroken ? 'live broken' : 'live'}>{isBroken ? 'reconnecting' : 'live'}</span>}
-          {bytesText(seen.isCut ? Math.max(bytes, seen.bytes) : seen.bytes)}
+          {bytesText(seen.bytes)}
         </span>
       </div>
-      {seen.isCut && (
-        <p class="quiet cut">
-          Only the end of the output is shown. To see all of it, run: <Command text={`chronos job logs ${jobId} --attempt ${String(attempt)}`} />
-        </p>
-      )}
+      <div class="tools">
+        <input
+          type="search"
+          aria-label="Search the output"
+          placeholder="Search"
+          value={query}
+          onInput={(event) => { setQuery(event.currentTarget.value); setStep(0); }}
+          onKeyDown={(event) => { if (event.key === 'Enter') setStep(step + (event.shiftKey ? -1 : 1)); }}
+        />
+        <span class="quiet" aria-live="polite">
+          {matches.query && (count === 0 ? 'No matches' : `${String(index + 1)} of ${String(count)}${count === MATCHES_MAX ? '+' : ''}`)}
+        </span>
+        {count > 1 && <button type="button" aria-label="Previous match" onClick={() => { setStep(step - 1); }}>↑</button>}
+        {count > 1 && <button type="button" aria-label="Next match" onClick={() => { setStep(step + 1); }}>↓</button>}
+        {attempts.length > 1 && <Select label="Attempt" value={String(attempt)} options={attempts.map((n) => [String(n), `Attempt ${String(n)}`])} set={(n) => { choose(Number(n)); }} />}
+        <label class="check">
+          <input type="checkbox" checked={isWrapped} onChange={() => { setWrapped(!isWrapped); }} />
+          Wrap lines
+        </label>
+        <a href={logsUrl(jobId, attempt)} download={`${jobId}-${String(attempt)}.log`}>Download</a>
+      </div>
+      {seen.isCut && <p class="quiet cut">Only the end of the output is shown and searched. The download contains all of it.</p>}
       {seen.isTail && <p class="quiet cut">The worker is unreachable, so only the tail that is stored with the result is shown.</p>}
-      {/* A region that can be scrolled must be one that the keyboard can reach. */}
-      <pre ref={box} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
+      {/* A scrollable region must be reachable with the keyboard. */}
+      <pre ref={box} class={isWrapped ? '' : 'unwrapped'} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
       {seen.bytes === 0 && (
         <p class="quiet nothing">{seen.hasEnded ? 'The job produced no output.' : isOpen ? 'No output yet.' : ''}</p>
       )}

@@ -26,8 +26,15 @@ export function link(...path: string[]): string {
   return `#/${path.map(encodeURIComponent).join('/')}`;
 }
 
+export const param = (name: string): string => route.value.query.get(name) ?? '';
+
+/* Changes some parameters of the query and keeps the others. */
+export function changeQuery(values: Record<string, string>): void {
+  setQuery({ ...Object.fromEntries(route.value.query), ...values });
+}
+
 /* Another query on the same page, without a step in the browser's history. */
-export function setQuery(values: Record<string, string>): void {
+function setQuery(values: Record<string, string>): void {
   const query = new URLSearchParams(Object.entries(values).filter(([, v]) => v !== ''));
   const text = query.toString();
   history.replaceState(null, '', link(...route.value.path) + (text ? `?${text}` : ''));

@@ -1,21 +1,31 @@
 /* One schedule: how long its runs took, what became of each tick, what comes next. */
-import { useState } from 'preact/hooks';
-import { pause, resume, runNow } from './acts';
-import { call, mayPause, maySubmit } from './api';
+import type { JSX } from 'preact';
+import { useMemo, useState } from 'preact/hooks';
+import { askToRun, pause, resume, runNow } from './acts';
+import { AuditTable, readAudit } from './admin';
+import { call, freshKey, may } from './api';
 import { barOfTick, Bars, Legend, summary } from './bars';
 import { Explanation } from './explanation';
-import { Pager, usePages } from './list';
+import { idOf, labelOf, ofSchedule, shownText, textsOf } from './fields';
+import { FormDialog } from './form';
+import { Dependencies } from './graph';
+import { HOUR_MS, Pager, usePages } from './list';
 import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { link } from './route';
-import type { PreviewInstant, Schedule, TickOutcome } from './types';
-import { Act, Empty, Facts, Heading, Shown, State, Time } from './ui';
+import { placeText } from './status';
+import type { PreviewInstant, Schedule, ScheduleSpec, TickOutcome } from './types';
+import { Act, Empty, Facts, Heading, Shown, State, tell, Time } from './ui';
 import {
   commandText,
+  countText,
   elapsedText,
+  inputTime,
   isUnwell,
   runState,
   outcomeText,
+  parseOffset,
+  parseTime,
   plain,
   reasonText,
   relativeText,
@@ -23,33 +33,113 @@ import {
   scheduleState,
   timeText,
   unwellText,
+  zone,
 } from './words';
 
 const REFRESH_MS = 5000;
 const TICKS = 60;
 const NEXT = 20;
+const CHANGES = 10;
+
+/* Warns that a crontab or a file is the source of the definition. */
+export function Managed({ spec: { labels } }: { spec: ScheduleSpec }) {
+  const crontab = labels['crontab.file'];
+  const file = labels['managed-by'];
+  if (crontab)
+    return (
+      <p class="why warn">
+        This schedule was imported from {plain(crontab)} on {plain(labels['crontab.host'] ?? 'an unknown host')}. Importing that crontab
+        again overwrites its times, time zone, command, environment, user and directory, and keeps the other settings.
+      </p>
+    );
+  return file ? <p class="why warn">This schedule is managed by {plain(file)}. Applying that file again overwrites changes made here.</p> : null;
+}
+
+function Checkbox({ label, value, set }: { label: string; value: boolean; set: (value: boolean) => void }) {
+  return (
+    <label class="check">
+      <input type="checkbox" checked={value} onChange={(event) => { set(event.currentTarget.checked); }} />
+      {label}
+    </label>
+  );
+}
+
+function Backfill({ name, onClose }: { name: string; onClose: () => void }) {
+  const [from, setFrom] = useState(inputTime(Date.now() - 24 * HOUR_MS));
+  const [until, setUntil] = useState(inputTime(Date.now()));
+  const [only_missed, setOnlyMissed] = useState(false);
+  const [ignore_overlap, setIgnoreOverlap] = useState(false);
+  const key = JSON.stringify([from, until, only_missed, ignore_overlap]);
+  const idempotency_key = useMemo(freshKey, [key]);
+  const request = () => ({ name, from_ms: parseTime(from), until_ms: parseTime(until), only_missed, ignore_overlap });
+  const count = useLoad(key, async () => (await call('BackfillSchedule', { ...request(), dry_run: true })).ticks, 0);
+  const submit = async (): Promise<void> => {
+    if (!count.data) return;
+    const { outcomes } = await call('BackfillSchedule', { ...request(), idempotency_key });
+    const skipped = outcomes.filter((o) => !o.fired);
+    tell(`${countText(outcomes.length - skipped.length, 'run')} started or queued.${skipped[0] ? ` ${String(skipped.length)} skipped: ${reasonText(skipped[0])}.` : ''}`, { isError: skipped.length > 0 });
+    onClose();
+  };
+  return (
+    <FormDialog title={`Backfill ${name}`} label={count.data ? `Run ${countText(count.data, 'tick')}` : 'Run'} submit={submit} onClose={onClose}>
+      <label>From ({zone.value})<input type="datetime-local" required value={from} onInput={(e) => { setFrom(e.currentTarget.value); }} /></label>
+      <label>Until ({zone.value})<input type="datetime-local" required value={until} onInput={(e) => { setUntil(e.currentTarget.value); }} /></label>
+      <Checkbox label="Only ticks that did not run" value={only_missed} set={setOnlyMissed} />
+      <Checkbox label="Run concurrently, regardless of the overlap policy" value={ignore_overlap} set={setIgnoreOverlap} />
+      <p class={count.error ? 'why bad' : 'why'} role="status">
+        {count.error ? plain(count.error.message.replace(/^(from|until)_ms/, '$1')) : count.data === undefined ? 'Counting...' : `This range has ${countText(count.data, 'tick')} to run.`}
+      </p>
+    </FormDialog>
+  );
+}
+
+function Delete({ s, onClose }: { s: Schedule; onClose: () => void }) {
+  const [version] = useState(s.version); // the version that the user saw
+  const [cancel_open_runs, setCancel] = useState(false);
+  const name = s.spec.name;
+  const submit = async (): Promise<void> => {
+    await call('DeleteSchedule', { name, version, cancel_open_runs });
+    location.hash = '#/';
+    tell(`${name} was deleted.`);
+  };
+  return (
+    <FormDialog title={`Delete ${name}?`} label="Delete schedule" isDanger submit={submit} onClose={onClose}>
+      <p>The schedule and its history of ticks are removed. This cannot be undone.</p>
+      <Managed spec={s.spec} />
+      {s.open_job_ids.length > 0 && <Checkbox label={`Also cancel ${countText(s.open_job_ids.length, 'active job')}`} value={cancel_open_runs} set={setCancel} />}
+    </FormDialog>
+  );
+}
 
 function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
-  const [isAsking, setAsking] = useState(false);
+  const [dialog, open] = useState('');
   const name = s.spec.name;
-  if (!maySubmit()) return null;
+  if (!may('TriggerSchedule')) return null;
+  const close = (): void => {
+    open('');
+    reload();
+  };
   return (
     <div class="acts">
       <Act
         label="Run now"
         kind="main"
         act={async () => {
-          await runNow(name);
+          if (await askToRun(`Run ${name} now?`, s.spec.job)) await runNow(name);
           reload();
         }}
       />
-      <button type="button" onClick={() => { setAsking(true); }}>
-        Run with parameters
-      </button>
-      {mayPause() && !s.finished && (
+      <button type="button" onClick={() => { open('run'); }}>Run with parameters</button>
+      {s.spec.cron.length > 0 && <button type="button" onClick={() => { open('backfill'); }}>Backfill</button>}
+      {may('PauseSchedule') && !s.finished && (
         <Act label={s.paused ? 'Resume' : 'Pause'} act={() => (s.paused ? resume(name, reload) : pause(name, reload))} />
       )}
-      {isAsking && (
+      <a class="button" href={link('schedules', name, 'edit')}>Edit</a>
+      <a class="button" href={link('schedules', name, 'copy')}>Copy</a>
+      <button type="button" class="danger" onClick={() => { open('delete'); }}>Delete</button>
+      {dialog === 'backfill' && <Backfill name={name} onClose={close} />}
+      {dialog === 'delete' && <Delete s={s} onClose={close} />}
+      {dialog === 'run' && (
         <OtherValuesDialog
           title={`Run ${name} with parameters`}
           spec={s.spec.job}
@@ -58,7 +148,7 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
             const id = await runNow(name, values);
             if (id) location.hash = link('jobs', id);
           }}
-          onClose={() => { setAsking(false); }}
+          onClose={close}
         />
       )}
     </div>
@@ -135,7 +225,7 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
   return (
     <section>
       {first.ticks.length === 0 ? (
-        <Empty title="No runs yet">See "Next ticks" for the time of the first run.</Empty>
+        <Empty title="No runs yet">Each tick will be listed here with its outcome.</Empty>
       ) : (
         <table class="list ticks">
           <caption><h2>Ticks</h2></caption>
@@ -165,70 +255,75 @@ function Ticks({ name, first }: { name: string; first: { ticks: TickOutcome[]; n
   );
 }
 
-function Next({ s, instants }: { s: Schedule; instants: PreviewInstant[] }) {
-  if (s.spec.after.length > 0)
-    return (
-      <section>
-        <h2>Next ticks</h2>
-        <p>
-          Runs after{' '}
-          {s.spec.after.map((name, i) => (
-            <>
-              {i > 0 && ', '}
-              <a href={link('schedules', name)}>{name}</a>
-            </>
-          ))}
-          .
-        </p>
-      </section>
-    );
-  if (instants.length === 0) return <Empty title="No upcoming runs">The schedule has finished, or runs only when triggered manually.</Empty>;
+/* Lists upcoming ticks in the schedule's own time zone. */
+export function Instants({ title, instants, timeZone }: { title: string; instants: PreviewInstant[]; timeZone: string }) {
   return (
-    <section>
-      <table class="list small next">
-        <caption><h2>Next ticks</h2></caption>
-        <thead>
-          <tr>
-            <th scope="col">Local time</th>
-            <th scope="col">From now</th>
+    <table class="list small next">
+      <caption><h2>{title}</h2></caption>
+      <thead>
+        <tr>
+          <th scope="col">Time in {plain(timeZone)}</th>
+          <th scope="col">From now</th>
+        </tr>
+      </thead>
+      <tbody>
+        {instants.map((i) => (
+          <tr key={`${String(i.tick_ms)}${i.local}`} class={i.fires ? '' : 'not'}>
+            <th scope="row" title={timeText(i.tick_ms)}>
+              {/* A time that a DST change skips does not exist, so it cannot be computed from the timestamp. */}
+              {i.fires ? timeText(i.tick_ms, parseOffset(i.local)) : i.local.slice(0, 19).replace('T', ' ')}
+              {i.note && <span class="remark">{i.note}</span>}
+            </th>
+            <td>{i.fires ? relativeText(i.start_ms) : 'not run'}</td>
           </tr>
-        </thead>
-        <tbody>
-          {instants.map((i) => (
-            <tr key={`${String(i.tick_ms)}${i.local}`} class={i.fires ? '' : 'not'}>
-              <th scope="row" title={timeText(i.tick_ms)}>
-                {i.local}
-                {i.note && <span class="remark">{i.note}</span>}
-              </th>
-              <td>{i.fires ? relativeText(i.start_ms) : 'not run'}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+const alwaysShown = ['time_zone', 'job.run_timeout', 'job.queue', 'overlap', 'missed'];
+const shownElsewhere = ['name', 'description', 'job.payload', 'job.shell', 'job.command', 'job.host', 'job.user', 'notify_to'];
+
+/* Shows the main settings, and every other field that differs from its default. */
+function Definition({ s }: { s: Schedule }) {
+  const texts = textsOf(ofSchedule, s.spec);
+  const { job } = s.spec;
+  const rest = ofSchedule.filter((f) => !shownElsewhere.includes(idOf(f)) && (idOf(f) in texts || alwaysShown.includes(idOf(f))));
+  const by = (who: string): string => who && ` by ${who}`;
+  return (
+    <section class="definition" aria-labelledby="definition-title">
+      <h2 id="definition-title">Definition</h2>
+      <code class="block" tabIndex={0}>{plain(commandText(job), false)}</code>
+      <Facts
+        isWide
+        rows={[
+          ['Host', placeText(job)],
+          ['User', job.user || "the worker's default"],
+          ...rest.map((f): [string, JSX.Element] => [labelOf(f), <span class="lines">{plain(shownText(f, texts), false)}</span>]),
+          ['Notify to', s.spec.notify?.to.length ? s.spec.notify.to.join(', ') : 'inherited from the queue or cluster'],
+          ['Created', timeText(s.created_at_ms) + by(s.created_by)],
+          ['Changed', s.updated_at_ms > s.created_at_ms && timeText(s.updated_at_ms) + by(s.updated_by)],
+        ]}
+      />
     </section>
   );
 }
 
-const lower = (name: string, prefix: string): string => name.slice(prefix.length).toLowerCase();
-
-function Definition({ s }: { s: Schedule }) {
-  const spec = s.spec;
+/* Shows the newest failure among the recent runs of a schedule that is no longer failing. */
+function LastError({ s }: { s: Schedule }) {
+  const run = s.recent_runs.find((r) => r.state === 'JOB_STATE_FAILED');
+  if (!run) return null;
   return (
-    <Facts
-      rows={[
-        ['Cron', spec.cron.length > 0 && <code>{spec.cron.join('; ')}</code>],
-        ['Exclude', spec.exclude.length > 0 && <code>{spec.exclude.join('; ')}</code>],
-        ['Time zone', spec.cron.length > 0 && (spec.time_zone || 'UTC')],
-        ['Command', <code>{plain(commandText(spec.job))}</code>],
-        ['Queue', spec.job.queue],
-        ['Overlap policy', lower(spec.overlap, 'OVERLAP_POLICY_')],
-        ['Missed-tick policy', lower(spec.missed, 'MISSED_POLICY_')],
-        ['Labels', Object.entries(spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
-        ['Changed', <Time ms={s.updated_at_ms} exact />],
-        ['Changed by', s.updated_by],
-      ]}
-    />
+    <p class="why">
+      Last error: {plain(runResultText(run))} in job <a href={link('jobs', run.job_id)}>{run.job_id}</a> at <Time ms={run.ended_at_ms} exact />
+    </p>
   );
+}
+
+function Changes({ s }: { s: Schedule }) {
+  const loaded = useLoad(`${String(s.version)} ${String(s.paused)}`, () => readAudit({ object: s.spec.name }, CHANGES, 'schedule'), 0);
+  return <Shown of={loaded}>{(entries) => entries.length > 0 && <AuditTable title="Recent changes" entries={entries} />}</Shown>;
 }
 
 /* Returns true if the schedule has a problem that Explain reports. Explain omits missed deadlines. */
@@ -271,17 +366,24 @@ export function SchedulePage({ name }: { name: string }) {
             {s.spec.description && <p>{plain(s.spec.description)}</p>}
             {why && <Explanation of={why} isBad={isFailing(s)} />}
             {isUnwell(s) && !isFailing(s) && <p class="why bad">{plain(unwellText(s))}</p>}
+            {!isFailing(s) && <LastError s={s} />}
+            <Managed spec={s.spec} />
+            <Definition s={s} />
+            <Dependencies s={s} />
             <div class="beside">
               <div>
                 <Durations s={s} ticks={ticks.ticks} />
                 <Ticks name={name} first={ticks} />
               </div>
-              <aside aria-label="Next ticks and definition">
-                <Next s={s} instants={instants} />
-                <h2>Definition</h2>
-                <Definition s={s} />
+              <aside aria-label="Next ticks">
+                {instants.length > 0 ? (
+                  <Instants title="Next ticks" instants={instants} timeZone={s.spec.time_zone} />
+                ) : (
+                  <Empty title="No upcoming ticks">{s.finished ? 'The schedule has finished.' : `Runs ${plain(s.in_words)}.`}</Empty>
+                )}
               </aside>
             </div>
+            {may('ListAudit') && <Changes s={s} />}
           </>
         )}
       </Shown>

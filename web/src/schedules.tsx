@@ -1,57 +1,103 @@
 /* All schedules: those that need attention first, then the others by name, as many as fit on a page. */
-import { pause, resume, runNow } from './acts';
-import { call, mayPause, maySubmit } from './api';
+import { useMemo } from 'preact/hooks';
+import { askToRun, pause, resume, runNow } from './acts';
+import { call, may } from './api';
 import { Bars, Legend, recentBars, summary } from './bars';
-import { currentFilter, FilterForm, Pager, usePages } from './list';
+import { type BulkAction, BulkBar, Check, type Selection, useSelection } from './bulk';
+import { currentFilter, type Filter, FilterForm, type Found, isLabel, labelsOf, Pager, periods, scan, usePages } from './list';
 import { useLoad } from './load';
 import { link } from './route';
-import type { Methods, Schedule } from './types';
+import { placeText, status, workersOf } from './status';
+import type { Schedule } from './types';
 import { Act, Command, Empty, Heading, Shown, State, Time } from './ui';
-import { elapsedText, isStalled, isUnwell, jobState, now, plain, runResultText, scheduleState, unwellText } from './words';
+import { commandText, elapsedText, isStalled, isUnwell, jobState, now, plain, runResultText, scheduleState, unwellText } from './words';
 
 const ROWS = 50;
 const UNWELL_ROWS = 20;
+const COUNTED = 200;
+const SCANNED_PER_CALL = 250;
 const REFRESH_MS = 5000;
-/* A page of the node may hold less than was asked for, when few schedules fit the filter. */
-const CALLS_MAX = 20;
 
-type Request = Methods['ListSchedules'][0];
+/* The states of scheduleState that each kind of problem includes. */
+const problems: Record<string, string[] | undefined> = { broken: ['failing', 'alarm'], waiting: ['waiting'], late: ['late', 'missed'] };
 
-interface Page {
-  schedules: Schedule[];
-  next: string;
-}
+export const scheduleStates: [string, string][] = [
+  ['unwell', 'Needs attention'],
+  ['broken', 'Failing'],
+  ['waiting', 'Waiting'],
+  ['late', 'Late'],
+  ['paused', 'Paused'],
+  ['alarm', 'Alarm'],
+];
 
-async function fill(request: Request, rows: number, token: string): Promise<Page> {
-  const schedules: Schedule[] = [];
-  let next = token;
-  for (let i = 0; i < CALLS_MAX && schedules.length < rows; i++) {
-    const answer = await call('ListSchedules', {
-      ...request,
-      page_size: rows - schedules.length,
-      page_token: next,
-    });
-    schedules.push(...answer.schedules);
-    next = answer.next_page_token;
-    if (!next) break;
-  }
-  return { schedules, next };
-}
-
-/* "team=billing report": labels, and a part of the name. */
-export function filterOf(text: string, state: string): Request {
-  const words = text.split(/\s+/).filter(Boolean);
-  const labels = words.filter((w) => w.includes('=')).map((w) => [w.slice(0, w.indexOf('=')), w.slice(w.indexOf('=') + 1)]);
-  return {
-    labels: Object.fromEntries(labels) as Record<string, string>,
-    search: words.find((w) => !w.includes('=')) ?? '',
-    only_paused: state === 'paused',
-    only_alarmed: state === 'alarm',
-    only_broken: state === 'broken',
-    only_unwell: state === 'unwell',
+/* Returns the next schedules that match a filter. The node cannot filter by host, queue or kind of problem, so this function
+ * does. @at is the time to which "next run within" refers, and must be the same for all pages. */
+export async function findSchedules(f: Filter, at: number, rows: number, token: string): Promise<Found<Schedule>> {
+  const workers = await workersOf(f.host);
+  const problem = problems[f.state];
+  const period = periods[f.time];
+  const isFilteredHere = f.host !== '' || f.queue !== '' || problem !== undefined;
+  const request = {
+    labels: labelsOf(f, true),
+    search: (isLabel(f.find) ? '' : f.find) || (workers.length === 1 ? workers[0] : ''),
+    only_paused: f.state === 'paused',
+    only_alarmed: f.state === 'alarm',
+    only_unwell: f.state === 'unwell' || problem !== undefined,
+    next_before_ms: period ? at + period : 0,
     with_recent: true,
   };
+  const matches = (s: Schedule): boolean =>
+    (!f.host || workers.includes(s.spec.job.host)) && (!f.queue || s.spec.job.queue === f.queue) && (problem?.includes(scheduleState(s)[0]) ?? true);
+  return scan(async (page_token, missing) => {
+    const page = await call('ListSchedules', { ...request, page_token, page_size: isFilteredHere ? SCANNED_PER_CALL : missing });
+    return { items: page.schedules.filter(matches), next: page.next_page_token };
+  }, rows, token);
 }
+
+/* The totals for the whole cluster, regardless of the filter. */
+function Overview() {
+  const { data } = useLoad('', () => scan(async (page_token, page_size) => {
+    const page = await call('ListSchedules', { only_unwell: true, page_size, page_token });
+    return { items: page.schedules, next: page.next_page_token };
+  }, COUNTED), REFRESH_MS);
+  const s = status.value;
+  const tile = (href: string, label: string, n: number | undefined, tone = '', suffix = '') => (
+    <a href={href} class={n ? tone : ''}>
+      <strong>{n === undefined ? '-' : n.toLocaleString('en') + suffix}</strong> {label}
+    </a>
+  );
+  const problem = (state: string, label: string) =>
+    tile(`#/?state=${state}`, label, data?.items.filter((x) => problems[state]?.includes(scheduleState(x)[0])).length, 'bad', data?.next ? '+' : '');
+  return (
+    <nav class="tiles" aria-label="Overview">
+      {problem('broken', 'failing')}
+      {problem('waiting', 'waiting')}
+      {problem('late', 'late')}
+      {tile('#/', 'schedules', s?.schedules)}
+      {tile('#/jobs?state=JOB_STATE_RUNNING', 'jobs running', s?.jobs_running)}
+      {tile('#/jobs?state=JOB_STATE_PENDING', 'jobs pending', s?.jobs_pending)}
+    </nav>
+  );
+}
+
+const bulkActions: BulkAction<Schedule>[] = [
+  {
+    verb: 'Pause',
+    done: 'paused',
+    effect: 'Their ticks are skipped until you resume them. Active runs continue.',
+    applies: (s) => !s.paused && !s.finished,
+    batch: 1,
+    run: ([name]) => call('PauseSchedule', { name, reason: 'paused from the dashboard' }).then(() => []),
+  },
+  {
+    verb: 'Resume',
+    done: 'resumed',
+    effect: 'They run again from their next tick.',
+    applies: (s) => s.paused,
+    batch: 1,
+    run: ([name]) => call('ResumeSchedule', { name }).then(() => []),
+  },
+];
 
 function LastRun({ s }: { s: Schedule }) {
   const run = s.last_run;
@@ -112,14 +158,19 @@ function Why({ s }: { s: Schedule }) {
   );
 }
 
-function Row({ s, reload }: { s: Schedule; reload: () => void }) {
+function Row({ s, reload, selection }: { s: Schedule; reload: () => void; selection: Selection<Schedule> }) {
   const bars = recentBars(s);
   const name = s.spec.name;
   return (
     <tr>
       <th scope="row" class="name">
+        {may('PauseSchedule') && <Check of={selection} items={[s]} label={`Select ${name}`} />}
         <a href={link('schedules', name)}>{name}</a>
         <span class="quiet words">{plain(s.in_words)}</span>
+        <span class="quiet words runs">
+          {plain(placeText(s.spec.job))}
+          <code>{plain(commandText(s.spec.job).slice(0, 200))}</code>
+        </span>
         <Why s={s} />
       </th>
       <td class="at-state">
@@ -134,18 +185,18 @@ function Row({ s, reload }: { s: Schedule; reload: () => void }) {
       <td class="at-next" data-label="next run">
         <NextRun s={s} />
       </td>
-      {maySubmit() && (
+      {may('TriggerSchedule') && (
         <td class="at-acts">
           <div class="acts">
             <Act
               label="Run now"
               about={name}
               act={async () => {
-                await runNow(name);
+                if (await askToRun(`Run ${name} now?`, s.spec.job)) await runNow(name);
                 reload();
               }}
             />
-            {mayPause() && !s.finished && (
+            {may('PauseSchedule') && !s.finished && (
               <Act
                 label={s.paused ? 'Resume' : 'Pause'}
                 about={name}
@@ -159,18 +210,21 @@ function Row({ s, reload }: { s: Schedule; reload: () => void }) {
   );
 }
 
-function Table(props: { title: string; schedules: Schedule[]; reload: () => void }) {
+function Table(props: { title: string; schedules: Schedule[]; reload: () => void; selection: Selection<Schedule> }) {
   return (
     <table class="list schedules">
       <caption><h2>{props.title}</h2></caption>
       <thead>
         <tr>
-          <th scope="col">Schedule</th>
+          <th scope="col" class="name">
+            {may('PauseSchedule') && <Check of={props.selection} items={props.schedules} label={`Select all: ${props.title}`} />}
+            Schedule
+          </th>
           <th scope="col" class="at-state">State</th>
           <th scope="col" class="at-bars">Last 20 runs</th>
           <th scope="col" class="at-last">Last run</th>
           <th scope="col" class="at-next">Next run</th>
-          {maySubmit() && (
+          {may('TriggerSchedule') && (
             <th scope="col" class="at-acts">
               <span class="unseen">Actions</span>
             </th>
@@ -179,68 +233,76 @@ function Table(props: { title: string; schedules: Schedule[]; reload: () => void
       </thead>
       <tbody>
         {props.schedules.map((s) => (
-          <Row key={s.spec.name} s={s} reload={props.reload} />
+          <Row key={s.spec.name} s={s} reload={props.reload} selection={props.selection} />
         ))}
       </tbody>
     </table>
   );
 }
 
-const states: [string, string][] = [
-  ['unwell', 'Needs attention'],
-  ['broken', 'Failing'],
-  ['paused', 'Paused'],
-  ['alarm', 'Alarm'],
-];
+const times: [string, string][] = [['1h', 'Due within 1 hour'], ['6h', 'Due within 6 hours'], ['1d', 'Due within 1 day'], ['7d', 'Due within 7 days']];
 
 export function Schedules() {
-  const { text, state, key, isSet } = currentFilter();
+  const filter = currentFilter();
+  const { state, key, isSet } = filter;
   const pages = usePages(key);
+  const selection = useSelection<Schedule>(key, (s) => s.spec.name);
+  const at = useMemo(Date.now, [key]);
   const loaded = useLoad(
     `${key}\n${pages.token}`,
     async () => {
-      const request = filterOf(text, state);
       const [unwell, page] = await Promise.all([
-        pages.index === 0 && state === '' ? fill({ ...request, only_unwell: true }, UNWELL_ROWS, '') : undefined,
-        fill(request, ROWS, pages.token),
+        pages.index === 0 && state === '' ? findSchedules({ ...filter, state: 'unwell' }, at, UNWELL_ROWS, '') : undefined,
+        findSchedules(filter, at, ROWS, pages.token),
       ]);
-      return { first: unwell?.schedules ?? [], hasMoreUnwell: Boolean(unwell?.next), page };
+      return { first: unwell?.items ?? [], hasMoreUnwell: Boolean(unwell?.next), page };
     },
     REFRESH_MS,
   );
+  const table = (title: string, schedules: Schedule[]) =>
+    schedules.length > 0 && <Table title={title} schedules={schedules} reload={loaded.reload} selection={selection} />;
 
   return (
     <>
-      <Heading title="Schedules">
-        <FilterForm label="Name or label" placeholder="Name or label (key=value)" states={states} />
-      </Heading>
+      <Heading title="Schedules">{may('CreateSchedule') && <a class="button main" href="#/new">New schedule</a>}</Heading>
+      <Overview />
+      <FilterForm search="Name, host or command" states={scheduleStates} times={times} />
       <Shown of={loaded}>
         {({ first, hasMoreUnwell, page }) => {
-          const others = state === '' ? page.schedules.filter((s) => !isUnwell(s)) : page.schedules;
+          const others = state === '' ? page.items.filter((s) => !isUnwell(s)) : page.items;
+          const shown = [...first, ...others];
           return (
             <>
-              {first.length > 0 && <Table title="Needs attention" schedules={first} reload={loaded.reload} />}
+              <BulkBar
+                noun="schedule"
+                selection={selection}
+                shown={shown}
+                isFiltered={isSet}
+                search={(rows, token) => findSchedules(filter, at, rows, token)}
+                actions={may('PauseSchedule') ? bulkActions : []}
+                reload={loaded.reload}
+              />
+              {table('Needs attention', first)}
               {hasMoreUnwell && (
                 <p>
                   <a href="#/?state=unwell">Show all schedules that need attention</a>
                 </p>
               )}
-              {others.length > 0 && (
-                <Table title={first.length > 0 ? 'Other schedules' : 'All schedules'} schedules={others} reload={loaded.reload} />
-              )}
-              {first.length + others.length === 0 && pages.index === 0 && !page.next && (
+              {table(first.length > 0 ? 'Other schedules' : isSet ? 'Matching schedules' : 'All schedules', others)}
+              {shown.length === 0 && page.next && <Empty title="No matches so far">Select Next to search the remaining schedules.</Empty>}
+              {shown.length === 0 && pages.index === 0 && !page.next && (
                 <Empty title={isSet ? 'No schedules match the filter' : 'No schedules yet'}>
                   {isSet ? (
                     <a href="#/">Show all</a>
                   ) : (
                     <>
-                      To create a schedule, run: <Command text="chronos schedule create hello --cron '@every 1m' -- echo hello" />
+                      To move the crontabs of a host here, run: <Command text="chronos migrate-cron" />
                     </>
                   )}
                 </Empty>
               )}
               <div class="below">
-                {first.length + others.length > 0 && <Legend />}
+                {shown.length > 0 && <Legend />}
                 <Pager pages={pages} next={page.next} toTop />
               </div>
             </>

@@ -1,134 +1,177 @@
-/* Schedules on one time axis: a day back, what became of each tick; a day ahead, when each comes. */
-import { call } from './api';
-import { barOfTick, type Bar } from './bars';
-import { Pager, usePages } from './list';
+/* The past and upcoming runs of the matching schedules on one time axis, below their total load. */
+import { useMemo } from 'preact/hooks';
+import { call, mapLimited } from './api';
+import { barOfRun, barOfTick } from './bars';
+import { currentFilter, FilterForm, HOUR_MS, Pager, periods, Select, usePages } from './list';
 import { useLoad } from './load';
-import { link } from './route';
+import { changeQuery, link, param } from './route';
+import { findSchedules, scheduleStates } from './schedules';
+import { placeText } from './status';
 import type { Schedule } from './types';
 import { Empty, Heading, Shown } from './ui';
-import { elapsedText, isLocalTime, now, plain, relativeText, timeText } from './words';
+import { countText, elapsedText, offsetAt, plain, timeText, zone } from './words';
 
-const HOUR_MS = 3600000;
-const DAY_MS = 24 * HOUR_MS;
-const ROWS = 25;
-/* Of each schedule and direction. What is beyond is drawn as a band: it comes closer than marks can show. */
-const MARKS = 200;
-const REFRESH_MS = 30000;
+const ROWS = 300;
+/* The number of ticks to read for one schedule and direction. The second read happens only if the first does not cover the window. */
+const READS = [50, 1000];
+const BUCKETS = 96;
+const REFRESH_MS = 60000;
 const WIDTH = 960;
 const HEIGHT = 22;
+const LOAD_HEIGHT = 56;
 
+const spans: [string, string][] = [['1h', '1 hour'], ['6h', '6 hours'], ['1d', '1 day'], ['2d', '2 days'], ['7d', '1 week']];
 const legend = [
   ['ok', 'completed'],
   ['bad', 'failed (taller mark)'],
+  ['run', 'active'],
   ['off', 'cancelled'],
   ['next', 'upcoming (width is the typical duration)'],
-  ['band', "older ticks (see the schedule's page)"],
+  ['band', 'too many ticks to show (load is estimated)'],
 ];
 
-interface Row {
-  s: Schedule;
-  past: Bar[];
-  pastFrom: number; // marks are complete since then
-  next: { at: number; took: number }[];
-  nextTo: number; // and until then
+interface View {
+  from: number;
+  to: number;
+  now: number;
 }
 
-async function rowOf(s: Schedule, at: number): Promise<Row> {
-  const name = s.spec.name;
-  const hasNext = s.spec.cron.length > 0 && !s.finished && !s.paused;
-  const [past, next] = await Promise.all([
-    call('ListTicks', { name, page_size: MARKS }),
-    hasNext ? call('PreviewSchedule', { name, count: MARKS }) : undefined,
-  ]);
-  const bars = past.ticks.map(barOfTick);
-  const instants = (next?.instants ?? []).filter((i) => i.fires);
-  return {
-    s,
-    past: bars.filter((b) => b.at > at - DAY_MS),
-    pastFrom: past.next_page_token ? (bars.at(-1)?.at ?? 0) : 0,
-    next: instants.filter((i) => i.start_ms < at + DAY_MS).map((i) => ({ at: i.start_ms, took: s.usual_duration_ms })),
-    nextTo: instants.length >= MARKS ? (instants.at(-1)?.start_ms ?? Infinity) : Infinity,
-  };
+interface Mark {
+  at: number;
+  took: number;
+  kind: string;
+  text: string;
+  runs: number; // 1 for a run, 0 for a tick that did not run, or the estimated number in a band
 }
 
-function Axis({ at }: { at: number }) {
-  const step = 6 * HOUR_MS;
-  const shift = isLocalTime.value ? new Date(at).getTimezoneOffset() * 60000 : 0;
-  // There the word "now" stands.
-  const near = (innerWidth < 860 ? 7 : 2) * HOUR_MS;
-  const first = Math.ceil((at - DAY_MS - shift) / step) * step + shift;
-  const marks = Array.from({ length: 8 }, (_, i) => first + i * step).filter((ms) => ms < at + DAY_MS - near / 2);
+const band = (at: number, end: number, interval: number): Mark =>
+  ({ at, took: end - at, kind: 'band', text: `About one run every ${elapsedText(interval)}`, runs: (end - at) / Math.max(interval, 1000) });
+
+async function pastOf(s: Schedule, v: View): Promise<Mark[]> {
+  if (v.from >= v.now || !s.last_tick) return [];
+  const marks = s.recent_runs.map((r) => ({ ...barOfRun(r), at: r.started_at_ms || r.tick_ms, runs: 1 }));
+  const oldest = s.recent_runs.at(-1)?.ended_at_ms ?? Infinity;
+  if (s.open_job_ids.length + s.recent_not_run.length === 0 && (marks.length < 20 || oldest < v.from)) return marks;
+  let found: Mark[] = [];
+  for (const page_size of READS) {
+    const { ticks, next_page_token } = await call('ListTicks', { name: s.spec.name, page_size });
+    found = ticks.map((t) => {
+      const started = t.run?.started_at_ms ?? 0;
+      const bar = barOfTick(t);
+      return { ...bar, at: started || t.tick_ms, took: bar.kind === 'run' && started ? v.now - started : bar.took, runs: Number(t.fired) };
+    });
+    if (!next_page_token || (found.at(-1)?.at ?? 0) < v.from) return found;
+  }
+  const [first, last] = [found.at(-1)?.at ?? 0, found[0]?.at ?? 0];
+  return [...found, band(Math.max(v.from, s.created_at_ms), first, (last - first) / found.length)].filter((m) => m.took >= 0);
+}
+
+async function upcomingStarts(name: string, v: View): Promise<number[]> {
+  let starts: number[] = [];
+  for (const count of READS) {
+    const { instants } = await call('PreviewSchedule', { name, count, from_ms: Math.max(v.from, v.now) });
+    starts = instants.filter((i) => i.fires).map((i) => i.start_ms);
+    if (starts.length < count || (starts.at(-1) ?? 0) >= v.to) break;
+  }
+  return starts;
+}
+
+/* Schedules with the same timing share one preview in @previews. */
+async function futureOf(s: Schedule, v: View, previews: Map<string, Promise<number[]>>): Promise<Mark[]> {
+  if (s.spec.cron.length === 0 || s.paused || v.to <= v.now || s.next_run_ms === 0 || s.next_run_ms >= v.to) return [];
+  const { name, cron, exclude, time_zone, dst, day_match, start_ms, end_ms, spread_ms, jitter_ms, max_runs } = s.spec;
+  const isIndividual = spread_ms + jitter_ms + max_runs > 0 || /\bH\b|@every/i.test([...cron, ...exclude].join());
+  const key = isIndividual ? name : JSON.stringify([cron, exclude, time_zone, dst, day_match, start_ms, end_ms]);
+  const preview = previews.get(key) ?? upcomingStarts(name, v);
+  previews.set(key, preview);
+  const starts = await preview;
+  const took = s.usual_duration_ms;
+  const marks = starts.filter((at) => at < v.to).map((at) => ({ at, took, kind: 'next', runs: 1, text: timeText(at) + (took > 0 ? `, usually takes ${elapsedText(took)}` : '') }));
+  const [first = 0, last = 0] = [starts[0], starts.at(-1)];
+  return marks.length === READS.at(-1) ? [...marks, band(last, v.to, (last - first) / starts.length)] : marks;
+}
+
+/* Returns the number of runs that are active in each of @count intervals of @size milliseconds. */
+function loadOf(marks: Mark[], from: number, size: number, count: number): number[] {
+  const load = Array<number>(count).fill(0);
+  for (const m of marks) {
+    const last = Math.min(count - 1, Math.floor((m.at + m.took - from) / size));
+    for (let i = Math.max(0, Math.floor((m.at - from) / size)); i <= last; i++)
+      load[i] = (load[i] ?? 0) + (m.kind === 'band' ? (m.runs * size) / Math.max(m.took, size) : m.runs);
+  }
+  return load.map(Math.round);
+}
+
+/* Returns the first multiple of @step at or after @ms, counted in the time zone of the page. */
+const roundUp = (ms: number, step: number): number => Math.ceil((ms + offsetAt(ms)) / step) * step - offsetAt(ms);
+const share = (ms: number, v: View): number => (ms - v.from) / (v.to - v.from);
+
+function Quietest({ marks, view }: { marks: Mark[]; view: View }) {
+  const from = roundUp(Math.max(view.from, view.now), HOUR_MS);
+  const hours = Math.floor((view.to - from) / HOUR_MS);
+  if (hours < 2) return null;
+  const load = loadOf(marks, from, HOUR_MS, hours);
+  const hour = (n: number): string => `${timeText(from + load.indexOf(n) * HOUR_MS)} (${countText(n, 'run')})`;
+  return <p>The quietest upcoming hour starts at <strong>{hour(Math.min(...load))}</strong>, and the busiest at {hour(Math.max(...load))}.</p>;
+}
+
+function Load({ title, marks, view }: { title: string; marks: Mark[]; view: View }) {
+  const size = (view.to - view.from) / BUCKETS;
+  const load = loadOf(marks, view.from, size, BUCKETS);
+  const peak = Math.max(...load);
+  const label = `at most ${countText(peak, 'run')} in ${elapsedText(size)}`;
+  return (
+    <li class="load">
+      <span><strong>{plain(title)}</strong> <span class="quiet words">{label}</span></span>
+      <svg class="bars line" role="img" aria-label={`${title}: ${label}`} viewBox={`0 0 ${String(WIDTH)} ${String(LOAD_HEIGHT)}`} preserveAspectRatio="none">
+        {load.map((n, i) => {
+          const height = Math.max(2, (n / peak) * LOAD_HEIGHT);
+          return n > 0 && (
+            <rect key={i} class="run" x={(i * WIDTH) / BUCKETS} y={LOAD_HEIGHT - height} width={WIDTH / BUCKETS - 1.5} height={height}>
+              <title>{`${timeText(view.from + i * size)}: ${countText(n, 'run')}`}</title>
+            </rect>
+          );
+        })}
+      </svg>
+    </li>
+  );
+}
+
+function Axis({ view }: { view: View }) {
+  const span = view.to - view.from;
+  const step = ([1 / 6, 1, 3, 6].find((hours) => span <= 8 * hours * HOUR_MS) ?? 24) * HOUR_MS;
+  const first = roundUp(view.from, step);
+  // Each mark is rounded again, because the offset of the zone can change within the window.
+  const marks = Array.from({ length: 9 }, (_, i) => roundUp(first + (i - 0.5) * step, step)).filter((ms) => ms >= view.from && share(ms, view) < 0.95);
+  const left = (ms: number) => ({ left: `${String(share(ms, view) * 100)}%` });
+  const isNear = (ms: number): boolean => Math.abs(ms - view.now) / span < (innerWidth < 860 ? 0.14 : 0.04);
   return (
     <div class="axis" aria-hidden="true">
-      {marks.map((ms) => (
-        <span key={ms} class={ms < at && ms > at - near ? 'near' : ''} style={{ left: `${String(((ms - at + DAY_MS) / (2 * DAY_MS)) * 100)}%` }}>
-          {timeText(ms).slice(11, 16)}
-        </span>
-      ))}
-      <span class="now" style={{ left: '50%' }}>
-        now
-      </span>
+      {marks.map((ms) => {
+        const text = timeText(ms);
+        return <span key={ms} style={left(ms)}>{!isNear(ms) && (text.includes(' 00:00') ? text.slice(5, 10) : text.slice(11, 16))}</span>;
+      })}
+      {view.now > view.from && view.now < view.to && <span class="now" style={left(view.now)}>now</span>}
     </div>
   );
 }
 
-interface Mark {
-  x: number;
-  width: number;
-  kind: string;
-  text: string;
-}
-
-const xOf = (ms: number, at: number): number => ((ms - at + DAY_MS) / (2 * DAY_MS)) * WIDTH;
-/* At least two pixels, also where the axis is a phone's width. */
-const wide = (ms: number): number => Math.max(innerWidth < 860 ? 6 : 2, (ms / (2 * DAY_MS)) * WIDTH);
-
-function comingText(n: Row['next'][0]): string {
-  const usual = n.took > 0 ? `, usually takes ${elapsedText(n.took)}` : '';
-  return `${timeText(n.at)}, ${relativeText(n.at)}${usual}`;
-}
-
-/* Marks that touch are one: nobody could tell them apart, and a browser would draw thousands. */
-function joined(marks: Mark[]): Mark[] {
-  const out: Mark[] = [];
+function Line({ marks, view }: { marks: Mark[]; view: View }) {
+  // Marks that touch are joined, because a browser would otherwise draw thousands that look like one.
+  const shapes: { x: number; end: number; kind: string; text: string }[] = [];
   for (const m of marks) {
-    const last = out.at(-1);
-    if (last?.kind === m.kind && m.x < last.x + last.width + 0.5)
-      out[out.length - 1] = { ...last, width: Math.max(last.width, m.x + m.width - last.x), text: `from ${last.text.replace(/^from /, '')}` };
-    else out.push(m);
+    const x = Math.max(0, share(m.at, view) * WIDTH);
+    const end = Math.min(WIDTH, Math.max(x + (innerWidth < 860 ? 6 : 2), share(m.at + m.took, view) * WIDTH));
+    const last = shapes.at(-1);
+    if (last?.kind === m.kind && x < last.end + 0.5) Object.assign(last, { end: Math.max(end, last.end), text: `from ${last.text.replace(/^from /, '')}` });
+    else shapes.push({ x, end, kind: m.kind, text: m.text });
   }
-  return out;
-}
-
-function Line({ row, at }: { row: Row; at: number }) {
-  const next = joined(row.next.map((n) => ({ x: xOf(n.at, at), width: wide(n.took), kind: 'next', text: comingText(n) })));
-  const past = joined(row.past.map((b) => ({ x: xOf(b.at, at), width: wide(b.took), kind: b.kind, text: b.text })).reverse());
-  const failed = row.past.filter((b) => b.kind === 'bad').length;
-  const label =
-    `${String(row.past.length)}${row.pastFrom > at - DAY_MS ? ' or more' : ''} ticks in the last 24 hours` +
-    `${failed > 0 ? `, ${String(failed)} failed` : ''}; ` +
-    `${String(row.next.length)}${row.nextTo < at + DAY_MS ? ' or more' : ''} in the next 24 hours`;
+  const count = (...kinds: string[]): string => String(marks.filter((m) => kinds.includes(m.kind)).length);
+  const label = `${count('ok')} completed, ${count('bad')} failed, ${count('next')} upcoming${count('band') === '0' ? '' : ', and more'}`;
   return (
     <svg class="bars line" role="img" aria-label={label} viewBox={`0 0 ${String(WIDTH)} ${String(HEIGHT)}`} preserveAspectRatio="none">
-      {row.pastFrom > at - DAY_MS && (
-        <rect class="band" x={0} y={5} width={xOf(row.pastFrom, at)} height={12}>
-          <title>{`Many ticks: ${plain(row.s.in_words)}`}</title>
-        </rect>
-      )}
-      {row.nextTo < at + DAY_MS && (
-        <rect class="next" x={xOf(row.nextTo, at)} y={5} width={WIDTH - xOf(row.nextTo, at)} height={12}>
-          <title>{`Many ticks: ${plain(row.s.in_words)}`}</title>
-        </rect>
-      )}
-      {[...past, ...next].map((m) => (
-        <rect
-          key={`${m.kind}${String(m.x)}`}
-          class={m.kind}
-          x={m.x}
-          y={m.kind === 'bad' ? 1 : 5}
-          width={m.width}
-          height={m.kind === 'bad' ? 20 : 12}
-        >
+      {shapes.map((m, i) => (
+        <rect key={i} class={m.kind} x={m.x} y={m.kind === 'bad' ? 1 : 5} width={m.end - m.x} height={m.kind === 'bad' ? 20 : 12}>
           <title>{plain(m.text)}</title>
         </rect>
       ))}
@@ -136,44 +179,88 @@ function Line({ row, at }: { row: Row; at: number }) {
   );
 }
 
+interface Row {
+  s: Schedule;
+  marks: Mark[];
+}
+
+function Chart({ rows, view, isGrouped }: { rows: Row[]; view: View; isGrouped: boolean }) {
+  const groupOf = (row: Row): string => (isGrouped ? placeText(row.s.spec.job) : '');
+  const all = rows.flatMap((row) => row.marks);
+  return (
+    <>
+      <Quietest marks={all} view={view} />
+      <div class="timeline">
+        <Axis view={view} />
+        <ul><Load title="Total load" marks={all} view={view} /></ul>
+        {[...new Set(rows.map(groupOf))].sort().map((group) => {
+          const members = rows.filter((row) => groupOf(row) === group);
+          return (
+            <ul key={group} aria-label={group || 'Schedules'}>
+              {group && <Load title={group} marks={members.flatMap((row) => row.marks)} view={view} />}
+              {members.map(({ s, marks }) => (
+                <li key={s.spec.name}>
+                  <a href={link('schedules', s.spec.name)}>{s.spec.name}</a>
+                  <Line marks={marks} view={view} />
+                </li>
+              ))}
+            </ul>
+          );
+        })}
+      </div>
+    </>
+  );
+}
+
 export function Timeline() {
-  const pages = usePages();
-  const token = pages.token;
+  const filter = currentFilter();
+  const pages = usePages(filter.key);
+  const zoom = spans.find(([key]) => key === param('zoom'))?.[0] ?? '2d';
+  const span = periods[zoom] ?? 0;
+  const centre = Date.parse(param('at')) || 0; // 0 follows the current time
+  const isGrouped = param('group') === 'host';
   const loaded = useLoad(
-    token,
+    JSON.stringify([filter.key, pages.token, zoom, centre]),
     async () => {
-      const at = now.value;
-      const page = await call('ListSchedules', { page_size: ROWS, page_token: token });
-      const rows = await Promise.all(page.schedules.map((s) => rowOf(s, at)));
-      return { at, rows, next: page.next_page_token };
+      const now = Date.now();
+      const from = roundUp((centre || now) - span / 2, span / BUCKETS);
+      const view = { from, to: from + span, now };
+      const previews = new Map<string, Promise<number[]>>();
+      const page = await findSchedules({ ...filter, time: '' }, now, ROWS, pages.token);
+      const rows = await mapLimited(page.items, async (s) => {
+        const marks = [...(await pastOf(s, view)), ...(await futureOf(s, view, previews))];
+        return { s, marks: marks.filter((m) => m.at < view.to && m.at + m.took >= from).sort((a, b) => a.at - b.at) };
+      });
+      return { view, rows, next: page.next };
     },
     REFRESH_MS,
   );
+  const { data } = loaded;
+  const chart = useMemo(() => data && <Chart rows={data.rows} view={data.view} isGrouped={isGrouped} />, [data, isGrouped]);
+  const move = (by: number): void => { changeQuery({ at: new Date((centre || Date.now()) + (by * span) / 2).toISOString() }); };
   return (
     <>
       <Heading title="Timeline">
-        <p class="quiet">The last 24 hours and the next 24 hours</p>
+        <div class="tools">
+          <label class="check">
+            <input type="checkbox" checked={isGrouped} onChange={() => { changeQuery({ group: isGrouped ? '' : 'host' }); }} />
+            Group by host
+          </label>
+          <Select label="Zoom" value={zoom} options={spans} set={(value) => { changeQuery({ zoom: value }); }} />
+          <div class="acts">
+            <button type="button" onClick={() => { move(-1); }}>Earlier</button>
+            <button type="button" onClick={() => { changeQuery({ at: '' }); }}>Now</button>
+            <button type="button" onClick={() => { move(1); }}>Later</button>
+          </div>
+        </div>
       </Heading>
+      <FilterForm search="Name, host or command" states={scheduleStates} />
       <Shown of={loaded}>
-        {({ at, rows, next }) => (
+        {({ view, rows, next }) => (
           <>
-            {rows.length === 0 ? (
-              <Empty title="No schedules yet">
-                See <a href="#/">Schedules</a> to create one.
-              </Empty>
-            ) : (
-              <div class="timeline">
-                <Axis at={at} />
-                <ul>
-                  {rows.map((row) => (
-                    <li key={row.s.spec.name}>
-                      <a href={link('schedules', row.s.spec.name)}>{row.s.spec.name}</a>
-                      <Line row={row} at={at} />
-                    </li>
-                  ))}
-                </ul>
-              </div>
-            )}
+            <p class="quiet">{timeText(view.from)} to {timeText(view.to)}{zone.value !== 'UTC' && ` (${zone.value})`}</p>
+            {(next || pages.index > 0) && <p class="why warn">The load includes only the {countText(rows.length, 'schedule')} on this page. Use the filter to narrow the list.</p>}
+            {rows.length > 0 ? chart : <Empty title="No schedules to show">Change the filter, or see <a href="#/">Schedules</a> to create one.</Empty>}
             <div class="below">
               <p class="legend">
                 {legend.map(([kind, word]) => (
@@ -185,7 +272,7 @@ export function Timeline() {
                   </span>
                 ))}
               </p>
-              <Pager pages={pages} next={next} />
+              <Pager pages={pages} next={next} toTop />
             </div>
           </>
         )}

@@ -1,10 +1,10 @@
 /* Small parts that all pages share. */
 import { signal } from '@preact/signals';
 import type { ComponentChildren, JSX } from 'preact';
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { ApiError } from './api';
+import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { type ApiError, messageOf } from './api';
 import type { Loaded } from './load';
-import { plain, relativeText, timeText, type Tone } from './words';
+import { plain, relativeText, timeText, type Tone, withLocalTimes } from './words';
 
 /* ---- state: a shape, a word and a colour, so that none is needed alone ------------------------- */
 
@@ -64,7 +64,7 @@ export function Notes() {
     <div class="notes" role="status">
       {n && (
         <div class={n.isError ? 'note bad' : 'note'}>
-          <span>{plain(n.text)}</span>
+          <span>{plain(withLocalTimes(n.text))}</span>
           {n.link && <a href={n.link.href}>{n.link.text}</a>}
           {n.undo && (
             <button type="button" class="plain" onClick={n.undo}>
@@ -93,7 +93,7 @@ export function Act(props: {
     try {
       await props.act();
     } catch (e) {
-      tell(e instanceof Error ? e.message : String(e), { isError: true });
+      tell(messageOf(e), { isError: true });
     }
     setBusy(false);
   };
@@ -210,6 +210,7 @@ export function Facts({ rows, isWide = false }: { rows: [string, ComponentChildr
 /* A dialog of the browser's own: it keeps the focus inside, and Escape closes it. */
 export function Dialog(props: { title: string; onClose: () => void; children: ComponentChildren }) {
   const dialog = useRef<HTMLDialogElement>(null);
+  const id = useId();
   // Before the next key: an effect after the paint would leave that key to the page behind.
   useLayoutEffect(() => {
     const element = dialog.current;
@@ -221,9 +222,80 @@ export function Dialog(props: { title: string; onClose: () => void; children: Co
     if (event.target instanceof Node && event.target.isConnected) props.onClose();
   };
   return (
-    <dialog ref={dialog} onCancel={closed} onClose={closed} aria-labelledby="dialog-title">
-      <h2 id="dialog-title">{plain(props.title)}</h2>
+    <dialog ref={dialog} onCancel={closed} onClose={closed} aria-labelledby={id}>
+      <h2 id={id}>{plain(props.title)}</h2>
       {props.children}
     </dialog>
+  );
+}
+
+/* ---- confirmation ------------------------------------------------------------------------------ */
+
+interface Question {
+  title: string;
+  text: string;
+  code?: string;
+  label: string; // of the button that confirms
+  isDanger?: boolean;
+}
+
+const question = signal<(Question & { answer: (isYes: boolean) => void }) | undefined>(undefined);
+addEventListener('hashchange', () => question.value?.answer(false));
+
+/* Opens a confirmation dialog. Returns true if the user confirms. */
+export const ask = (q: Question): Promise<boolean> =>
+  new Promise((resolve) => {
+    question.value?.answer(false);
+    question.value = {
+      ...q,
+      answer: (isYes) => {
+        question.value = undefined;
+        resolve(isYes);
+      },
+    };
+  });
+
+export function Questions() {
+  const q = question.value;
+  if (!q) return null;
+  return (
+    <Dialog title={q.title} onClose={() => { q.answer(false); }}>
+      <p>{plain(q.text)}</p>
+      {q.code && <code class="block" tabIndex={0}>{plain(q.code, false)}</code>}
+      <div class="acts">
+        <button type="button" class={q.isDanger ? 'danger' : 'main'} onClick={() => { q.answer(true); }}>{q.label}</button>
+        {/* This button has the focus, so that a repeated key press does not confirm. */}
+        <button type="button" autofocus onClick={() => { q.answer(false); }}>Go back</button>
+      </div>
+    </Dialog>
+  );
+}
+
+/* A table that becomes a list of cards on a phone. The first cell of each row is its header. */
+export function Table(props: { title: string; columns: string[]; rows: [string, ...ComponentChildren[]][] }) {
+  return (
+    <table class="list cards">
+      <caption><h2>{props.title}</h2></caption>
+      <thead>
+        <tr>
+          {props.columns.map((name) => (
+            <th key={name} scope="col">{name || <span class="unseen">Actions</span>}</th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>
+        {props.rows.map(([key, ...cells]) => (
+          <tr key={key}>
+            {cells.map((cell, i) => {
+              const content = typeof cell === 'string' ? plain(cell) : cell;
+              const label = props.columns[i];
+              if (i === 0) return <th scope="row">{content}</th>;
+              if (!label) return <td class="long at-buttons">{content}</td>;
+              return <td data-label={label === 'State' ? undefined : label}>{content}</td>;
+            })}
+          </tr>
+        ))}
+      </tbody>
+    </table>
   );
 }

@@ -20,8 +20,9 @@ export function keep(key: string, value: string): void {
   }
 }
 
-/* As the command line, unless somebody prefers the clock of this machine. */
-export const isLocalTime = signal(stored('chronos-time') === 'local');
+export const browserZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+/* The time zone in which the pages show and read times. */
+export const zone = signal(stored('chronos-time') === 'utc' ? 'UTC' : browserZone);
 export const theme = signal(stored('chronos-theme') ?? 'auto');
 
 /* Moves once a second, so that "in 5s" stays true. */
@@ -33,12 +34,46 @@ document.addEventListener('visibilitychange', () => (now.value = Date.now()));
 
 const two = (n: number): string => String(n).padStart(2, '0');
 
-/* "2026-07-01 12:34:56", "-" for 0. */
-export function timeText(ms: number): string {
-  if (ms <= 0) return '-';
-  const at = new Date(isLocalTime.value ? ms - new Date(ms).getTimezoneOffset() * 60000 : ms);
-  return at.toISOString().slice(0, 19).replace('T', ' ');
+/* Returns the offset in milliseconds of the first "+02:00" in a text, or 0 if there is none. */
+export function parseOffset(text: string): number {
+  const [, sign, hours, minutes] = /([+-])(\d\d):(\d\d)/.exec(text) ?? [];
+  return sign ? (sign === '-' ? -60000 : 60000) * (Number(hours) * 60 + Number(minutes)) : 0;
 }
+
+/* Returns the UTC offset of a zone at an instant, in milliseconds. Throws if the browser does not know the zone. */
+export function offsetAt(ms: number, timeZone = zone.value): number {
+  if (timeZone === 'UTC') return 0;
+  if (timeZone === browserZone) return -new Date(ms).getTimezoneOffset() * 60000;
+  return parseOffset(new Intl.DateTimeFormat('en', { timeZone, timeZoneName: 'longOffset' }).format(ms));
+}
+
+/* Formats an instant as "2026-07-01 12:34:56 UTC+2", or 0 as "-". */
+export function timeText(ms: number, offset = offsetAt(ms)): string {
+  if (ms <= 0) return '-';
+  const minutes = Math.abs(offset) / 60000;
+  const suffix = `${offset < 0 ? '-' : '+'}${String(Math.floor(minutes / 60))}${minutes % 60 ? `:${two(minutes % 60)}` : ''}`;
+  return `${new Date(ms + offset).toISOString().slice(0, 19).replace('T', ' ')} UTC${offset ? suffix : ''}`;
+}
+
+/* Converts the UTC times in a message of the node to the format and zone of the page. */
+export const withLocalTimes = (text: string): string =>
+  text.replace(/(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:Z| UTC(?![+-]))/g, (all, day: string, time: string) => {
+    const ms = Date.parse(`${day}T${time}Z`);
+    return ms > 0 ? timeText(ms) : all;
+  });
+
+/* Parses a date with an optional time and offset. Without an offset, the time is in @timeZone. */
+export function parseTime(text: string, timeZone = zone.value): number {
+  const [, day = '', time = '00:00', offset] = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:\d\d)?)?$/.exec(text) ?? [];
+  const wall = Date.parse(`${day}T${time}Z`);
+  if (!(wall > 0) || !new Date(wall).toISOString().startsWith(day)) throw new Error('Enter a time such as 2026-07-01 or 2026-07-01 14:30.');
+  return wall - (offset ? parseOffset(offset) : offsetAt(wall - offsetAt(wall, timeZone), timeZone));
+}
+
+/* Returns the value of a datetime-local input for an instant. */
+export const inputTime = (ms: number): string => timeText(ms).slice(0, 16).replace(' ', 'T');
+
+export const countText = (n: number, noun: string): string => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
 
 /* "850ms", "12.3s", "4m05s", "3h20m", "5d 3h". */
 export function elapsedText(ms: number): string {
@@ -100,11 +135,12 @@ export const hasEnded = (s: JobState): boolean =>
 
 const plainWord = /^[A-Za-z0-9_@%+=:,./-]+$/;
 
-/* As a shell would read it. */
+/* Joins arguments so that a shell would split them again. */
+export const joinWords = (argv: string[]): string => argv.map((w) => (plainWord.test(w) ? w : `'${w.replaceAll("'", "'\\''")}'`)).join(' ');
+
 export function commandText(spec: JobSpec): string {
   if (spec.shell !== undefined) return spec.shell;
-  if (!spec.command) return '(noop)';
-  return spec.command.argv.map((w) => (plainWord.test(w) ? w : `'${w.replaceAll("'", "'\\''")}'`)).join(' ');
+  return spec.command ? joinWords(spec.command.argv) : '(noop)';
 }
 
 const failures: Record<string, string> = {
@@ -139,6 +175,7 @@ export const attemptEnds: Record<string, string> = {
 
 const problems: Partial<Record<HealthReason, string>> = {
   HEALTH_REASON_CANNOT_FIRE: 'alarm',
+  HEALTH_REASON_WAITING: 'waiting',
   HEALTH_REASON_LATE: 'late',
   HEALTH_REASON_LONG: 'late',
   HEALTH_REASON_MISSED: 'missed',
@@ -157,7 +194,7 @@ export const isUnwell = (s: Schedule): boolean => scheduleState(s)[1] === 'bad';
 
 /* Returns true if the schedule is failing because due runs do not happen. */
 export const isStalled = (s: Schedule): boolean =>
-  scheduleState(s)[0] === 'failing' && healthReason(s) !== 'HEALTH_REASON_FAILED';
+  ['failing', 'waiting'].includes(scheduleState(s)[0]) && healthReason(s) !== 'HEALTH_REASON_FAILED';
 
 /* Why it is unwell. */
 export function unwellText(s: Schedule): string {
@@ -165,7 +202,7 @@ export function unwellText(s: Schedule): string {
   const late = s.late_runs[0];
   if (s.alarm) return s.alarm;
   if (s.health && isStalled(s))
-    return `Failing since ${timeText(s.health.failing_since_ms)}: ${s.health.message}${s.waiting_reason && `; ${s.waiting_reason}`}`;
+    return `Failing since ${timeText(s.health.failing_since_ms)}: ${withLocalTimes(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (n === 1) return `The last run failed at ${timeText(s.broken_since_ms)}`;
   if (n > 1) return `${String(n)} runs failed in a row since ${timeText(s.broken_since_ms)}`;
   if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;

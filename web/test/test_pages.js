@@ -6,10 +6,11 @@
  * only for what is to be seen. Usage: tests/system/api/test_pages.py starts node and this. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { address, chronos, openBrowser } from './browser.js';
+import { address, api, chronos, openBrowser } from './browser.js';
 import { hostile } from './hostile.js';
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -20,13 +21,13 @@ const complaints = [];
 let ran = 0;
 
 const browser = await openBrowser();
-const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });
+const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, timezoneId: 'Asia/Kolkata' });
 page.setDefaultTimeout(15000);
 page.on('pageerror', (error) => complaints.push(`error: ${error}`));
 page.on('dialog', (dialog) => complaints.push(`dialog: ${dialog.message()}`));
 page.on('console', (message) => {
-  // Chromium notes each refused call; here that is a cluster that asks for a token.
-  const isRefusal = message.text().includes('status of 401');
+  // Chromium logs each rejected call. The tests provoke invalid input, missing tokens and conflicts.
+  const isRefusal = /status of 40[019]/.test(message.text());
   if (message.type() === 'error' && !isRefusal) complaints.push(`console: ${message.text()}`);
 });
 await page.exposeFunction('pwned', () => complaints.push('a hostile text ran'));
@@ -36,6 +37,22 @@ const button = (name) => page.getByRole('button', { name });
 const heading = (name) => page.getByRole('heading', { name, level: 1 });
 const output = page.getByRole('region', { name: 'Output of job' });
 const see = (locator) => locator.first().waitFor();
+const dialog = page.getByRole('dialog');
+const field = (name) => page.getByLabel(name, { exact: true });
+const text = (words) => page.getByText(words);
+const specOf = async (name) => (await api('GetSchedule', { name })).schedule.spec;
+const create = (name, more = {}) => api('CreateSchedule', { spec: { name, cron: ['0 0 1 1 *'], job: { noop: {} }, ...more } });
+
+async function confirm(name) {
+  await dialog.getByRole('button', { name, exact: true }).click();
+}
+
+/* Waits until the description of a field contains an error. */
+const seeError = (name, message) => see(page.locator('.field', { has: field(name) }).locator('.wrong').getByText(message));
+
+async function accessible(where) {
+  assert.deepEqual(await findings(where), []);
+}
 
 async function open(path) {
   await page.goto(`${base}/#/${path}`);
@@ -77,7 +94,7 @@ async function brokenFirst() {
   await see(why.getByRole('listitem').getByText('It is a run of schedule backup'));
   assert.match(await why.locator('code').innerText(), /^chronos job logs j\w+$/);
   await page.getByRole('navigation', { name: 'Breadcrumb' }).getByRole('link', { name: 'backup' }).click();
-  await see(why.getByText('backup is failing'));
+  await see(why.getByText(/backup is failing.* UTC\+5:30/));
   await see(why.getByText('Last line of output: the disk is full'));
   await page.goBack();
   await see(output.getByText('the disk is full'));
@@ -85,6 +102,7 @@ async function brokenFirst() {
 
 async function runAgain() {
   await button('Run again').click();
+  await confirm('Run');
   await see(page.getByText('Running'));
   await see(output.getByText('begin'));
   assert.equal(await output.getByText('the disk is full').count(), 0);
@@ -117,7 +135,7 @@ async function otherValues() {
     await page.evaluate(() => new Promise((done) => window.requestAnimationFrame(() => window.requestAnimationFrame(done))));
     assert.equal(await page.getByRole('dialog').count(), 1, 'Escape and Enter open the dialog again');
   }
-  await page.getByRole('dialog').getByRole('button', { name: 'Close' }).press('Enter');
+  await page.getByRole('dialog').getByRole('button', { name: 'Go back' }).press('Enter');
   await page.getByRole('dialog').waitFor({ state: 'detached' });
   await page.keyboard.press('Enter'); // the focus is back on the button that opened it
   await see(page.getByRole('dialog'));
@@ -131,7 +149,7 @@ async function otherValues() {
 
 async function filters() {
   await open('');
-  await page.getByPlaceholder('Name or label').fill('REPORT');
+  await page.getByPlaceholder('Name, host or command').fill('REPORT');
   await page.keyboard.press('Enter');
   await link('backup').first().waitFor({ state: 'detached' });
   await see(link('a-report'));
@@ -139,13 +157,316 @@ async function filters() {
   await see(page.getByText('No schedules match the filter'));
 }
 
+async function createSchedule() {
+  await open('');
+  await link('New schedule').click();
+  assert.match(await field('Time zone').inputValue(), /^Asia\/(Kolkata|Calcutta)$/);
+  await button('Review and save').click();
+  await seeError('Name', 'required');
+  await field('Name').fill('nightly');
+  await field('Cron expression').fill('61 2 * * *');
+  await seeError('Cron expression', 'the minute must be 0-59');
+  await field('Cron expression').fill('30 2 * * *');
+  await field('Time zone').fill('Asia/Tokyo');
+  await see(page.getByRole('status').getByText(/02:30.*Tokyo/));
+  await see(text(/02:30:00 UTC\+9/));
+  await field('Shell command').fill('echo "$A"');
+  await field('Timeout').fill('soon');
+  await seeError('Timeout', 'Enter a duration');
+  await field('Timeout').fill('1h30m');
+  await page.locator('summary', { hasText: 'Retries' }).click();
+  await field('Retries').fill('5000');
+  await seeError('Retries', 'at most 1,000');
+  await accessible('the form with an error');
+  await field('Retries').fill('1');
+  await button('YAML').click();
+  const source = await field('Definition in YAML').inputValue();
+  assert.match(source, /run_timeout: 90m/);
+  await field('Definition in YAML').fill(`${source}      colour: red\n`);
+  await see(text('job.colour: unknown key'));
+  await field('Definition in YAML').fill(`${source}      env: {A: 007}\n`);
+  await button('Form').click();
+  assert.equal(await field('Environment').inputValue(), 'A=007');
+  await button('Review and save').click();
+  await confirm('Create');
+  await see(heading('nightly'));
+  const { cron, time_zone, job } = await specOf('nightly');
+  assert.deepEqual([cron, time_zone, job.run_timeout_ms, job.retry.times, job.env], [['30 2 * * *'], 'Asia/Tokyo', 5400000, 1, { A: '007' }]);
+}
+
+async function editSchedule() {
+  await see(page.getByRole('table', { name: 'Recent changes' }).getByText('CreateSchedule'));
+  await link('Edit').click();
+  await field('Timeout').fill('2h');
+  const worker = (await api('GetClusterStatus')).workers[0];
+  await field('Host').fill(worker.host);
+  await field('Name').fill('books');
+  await button('Review and save').click();
+  await see(dialog.locator('del', { hasText: '90m' }));
+  await see(dialog.locator('ins', { hasText: '2h' }));
+  await chronos('schedule', 'update', 'nightly', '--description', 'from a colleague');
+  await confirm('Save');
+  await see(dialog.getByRole('alert').getByText('from a colleague'));
+  assert.equal((await specOf('nightly')).job.run_timeout_ms, 5400000);
+  await accessible('the review with a conflict');
+  await confirm('Save');
+  await see(heading('books'));
+  const spec = await specOf('books');
+  assert.deepEqual([spec.description, spec.job.run_timeout_ms, spec.job.host], ['from a colleague', 7200000, worker.id]);
+  await button('Delete').click();
+  await confirm('Delete schedule');
+  await see(text('books was deleted'));
+  await assert.rejects(specOf('books'), /NOT_FOUND/);
+}
+
+/* Copies the manual's example, which has every key, and a definition with awkward values. Each passes through the YAML tab. */
+async function copyLosesNothing() {
+  const manual = readFileSync(new URL('../../docs/reference/schedule-file.md', import.meta.url), 'utf8');
+  const file = join(directory, 'schedules.yaml');
+  writeFileSync(file, /```yaml\n([^]*?)```/.exec(manual)[1].replaceAll('[ops]', '[none]').replace(/end: .*/, 'end: 2199-01-01').replace('paused: false', 'paused: true'));
+  await chronos('schedule', 'apply', '-f', file);
+  const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~', "it's", 'e=f'];
+  const env = Object.fromEntries(values.map((value, i) => [`V${i}`, value]));
+  await create('awkward', { description: `${hostile[1]}\n`, labels: { [hostile[2]]: hostile[1] }, job: { command: { argv: ['echo', ...values] }, env, name: hostile[0] } });
+  for (const name of ['nightly', 'awkward']) {
+    await open(`schedules/${name}`);
+    await link('Copy').click();
+    await button('YAML').click();
+    const source = await field('Definition in YAML').inputValue();
+    await field('Definition in YAML').fill(`${source}\n`);
+    await button('Review and save').click();
+    await dialog.getByLabel('Create the schedule paused').check();
+    await confirm('Create');
+    await see(heading(`${name}-copy`));
+    assert.deepEqual({ ...(await specOf(`${name}-copy`)), name }, await specOf(name));
+    writeFileSync(file, source);
+    assert.match(await chronos('schedule', 'apply', '-f', file, '--dry-run'), /1 unchanged/);
+  }
+  await see(page.getByRole('region', { name: 'Definition' }).getByText(hostile[0], { exact: true }));
+}
+
+async function schedulePage() {
+  await create('last', { cron: [], after: ['check'], labels: { 'crontab.file': hostile[1], 'crontab.host': hostile[2] } });
+  await open('schedules/check');
+  await see(page.getByRole('list', { name: 'Upstream schedules' }).getByRole('link', { name: 'nightly' }));
+  await accessible('a schedule with dependencies');
+  await page.getByRole('list', { name: 'Dependent schedules' }).getByRole('link', { name: 'last' }).click();
+  await see(text(`imported from ${hostile[1]} on ${hostile[2]}`));
+  await open('schedules/nightly');
+  const definition = page.getByRole('region', { name: 'Definition' });
+  await see(definition.getByText('/opt/books --all'));
+  assert.match(await definition.innerText(), /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+5m[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/);
+  await button('Time zone').click();
+  await see(definition.getByText(/:\d\d UTC by/));
+  await button('Time zone').click();
+}
+
+async function runAndBackfill() {
+  await create('invoices', { cron: ['0 12 * * *'], overlap: 'OVERLAP_POLICY_ALLOW' });
+  await api('PauseSchedule', { name: 'invoices' });
+  const runs = async () => (await api('ListJobs', { schedule: 'invoices' })).jobs;
+  await open('');
+  await button('Run now: invoices').click();
+  await see(dialog.getByText('Run invoices now?'));
+  await page.keyboard.press('Enter'); // The focus is on "Go back".
+  await dialog.waitFor({ state: 'detached' });
+  await link('invoices').first().click();
+  await button('Backfill').click();
+  await dialog.getByLabel('From').fill('2024-03-01T17:30');
+  await dialog.getByLabel('Until').fill('2024-03-04T17:30');
+  await confirm('Run 3 ticks');
+  await see(text('3 runs started'));
+  assert.deepEqual((await runs()).map((job) => job.tick_ms).sort(), [1, 2, 3].map((day) => Date.UTC(2024, 2, day, 12)));
+  await button('Run now').click();
+  await confirm('Run');
+  await see(text('invoices started as job'));
+  assert.equal((await runs()).length, 4);
+}
+
+async function submitAndReadLogs() {
+  await open('jobs');
+  await link('Submit a job').click();
+  // The first sequence is split between two writes. The hyperlink and the command to clear the screen must be dropped.
+  await field('Shell command').fill(String.raw`printf '\033[3'; sleep 0.1; printf '2mgreen\033[0m and \033[38;2;255;0;0m<b>red</b>\033[m\033[2J\033]8;;javascript:pwned()\007 green\r\n'; echo "try $CHRONOS_ATTEMPT"; exit 1`);
+  await page.locator('summary', { hasText: 'Retries' }).click();
+  await field('Retries').fill('1');
+  await field('Retry delay').fill('1ms');
+  await field('Directory').evaluate((input) => (input.closest('details').open = true));
+  await field('Directory').fill('relative');
+  await button('Submit').click();
+  await confirm('Run');
+  await seeError('Directory', 'absolute path');
+  await field('Directory').fill('');
+  await button('Submit').click();
+  await confirm('Run');
+  await see(output.getByText('try 2'));
+  await field('Attempt').selectOption('1');
+  await see(output.getByText('try 1'));
+  assert.equal(await output.textContent(), 'green and <b>red</b> green\ntry 1\n');
+  assert.deepEqual(await output.locator('*').evaluateAll((all) => all.map((e) => `${e.className} ${e.textContent}`)), ['fg2 green', 'fg1 <b>red</b>']);
+  await field('Search the output').fill('GREEN');
+  await see(text('1 of 2'));
+  await button('Next match').click();
+  await see(text('2 of 2'));
+  await field('Search the output').fill('n and <b>');
+  await see(text('1 of 1'));
+  await field('Wrap lines').uncheck();
+  await see(page.locator('pre.unwrapped'));
+  const [download] = await Promise.all([page.waitForEvent('download'), link('Download').click()]);
+  assert.match(readFileSync(await download.path(), 'utf8'), /\[32mgreen[^]*try 1/);
+}
+
+async function bulk() {
+  const submit = async (queue) => (await api('SubmitJob', { spec: { noop: {}, queue, delay_ms: 3600000, labels: { batch: hostile[1] } } })).job_id;
+  const ids = [await submit('bulk'), await submit('bulk'), await submit('bulk'), await submit('other')];
+  const jobs = () => Promise.all(ids.map(async (job_id) => (await api('GetJob', { job_id })).job));
+  const bar = page.getByRole('group', { name: 'Bulk actions' });
+  await open('jobs');
+  await field(`Select ${ids[0]}`).check();
+  await bar.getByRole('button', { name: 'Cancel' }).click();
+  await confirm('Cancel 1 job');
+  await see(text('1 job cancelled'));
+  await field('Time').selectOption('1h');
+  await field('Queue').fill('bulk');
+  await field('Label (key=value)').fill(`batch=${hostile[1]}`);
+  await button('Filter').click();
+  await page.reload(); // The filter is in the URL.
+  await bar.getByRole('button', { name: 'Cancel' }).click();
+  await confirm('Cancel 2 jobs');
+  await see(text('2 jobs cancelled'));
+  await bar.getByRole('button', { name: 'Retry' }).click();
+  await confirm('Retry 3 jobs');
+  await see(text('3 jobs retried'));
+  assert.deepEqual((await jobs()).map((job) => [job.state, job.retried_as !== '']), [...Array(3).fill(['JOB_STATE_CANCELLED', true]), ['JOB_STATE_PENDING', false]]);
+
+  await field('Time').selectOption('range');
+  await page.getByLabel('Until').fill('2024-03-01T17:30');
+  await button('Filter').click();
+  await see(link('Show all'));
+  assert.match(decodeURIComponent(page.url()), /until=2024-03-01T12:00:00/);
+
+  const { host, id } = (await api('GetClusterStatus')).workers[0];
+  for (const name of ['pinned-1', 'pinned-2']) await create(name, { job: { noop: {}, host: id } });
+  const paused = async () => (await api('ListSchedules', { name_prefix: 'pinned' })).schedules.map((s) => s.paused);
+  await open(`?host=${host}`);
+  await bar.getByRole('button', { name: 'Pause' }).click();
+  await confirm('Pause 2 schedules');
+  await see(button('Resume: pinned-2'));
+  await field('Select pinned-2').check();
+  await bar.getByRole('button', { name: 'Resume' }).click();
+  await confirm('Resume 1 schedule');
+  await see(button('Pause: pinned-2'));
+  assert.deepEqual(await paused(), [true, false]);
+}
+
+async function overviewAndBanner() {
+  await create('stuck', { cron: ['@every 2s'], start_within_ms: 1000, job: { noop: {}, require: 'missing=true' } });
+  await open('?state=late');
+  await see(link('1 late').or(link('1 waiting')));
+  await api('DeleteSchedule', { name: 'stuck', cancel_open_runs: true });
+  await open('');
+  await link('1 failing').click();
+  await see(page.getByRole('table', { name: 'Matching schedules' }));
+  assert.deepEqual(await page.locator('tbody th > a').allTextContents(), ['backup']);
+  await api('SetWorkPause', { on: true, reason: hostile[1] });
+  await open('jobs');
+  await page.reload();
+  await see(text(`All work is paused. ${hostile[1]}`));
+  await api('SetWorkPause', { on: false });
+}
+
+async function timeline() {
+  // In the browser's zone, these run in every hour except the one that starts at 04:00.
+  for (const name of ['load-1', 'load-2']) await create(name, { cron: ['10 0-3,5-23 * * *'], time_zone: 'Asia/Kolkata', job: { noop: {}, require: name } });
+  await open('timeline?find=load-');
+  await field('Zoom').selectOption('7d');
+  await see(text(/quietest upcoming hour starts at .* 04:00:00 UTC\+5:30 \(0 runs\), and the busiest .*\(2 runs\)/));
+  await field('Group by host').check();
+  await see(page.getByRole('list', { name: 'any host with load-2' }).getByRole('link', { name: 'load-2' }));
+  await field('Zoom').selectOption('1h');
+  await see(text(/Total load at most \d runs? in 37/));
+  assert.match(page.url(), /find=load-&zoom=1h&group=host/);
+  for (const name of ['load-1', 'load-2']) await api('DeleteSchedule', { name, cancel_open_runs: true });
+}
+
+async function administration() {
+  const worker = async () => (await api('GetClusterStatus')).workers[0];
+  await open('cluster');
+  await see(page.getByRole('table', { name: 'Nodes' }).getByText((await worker()).host, { exact: true }));
+  await button(/^Drain: worker/).click();
+  await confirm('Drain');
+  await see(button('Undrain: worker'));
+  assert.equal((await worker()).state, 'draining');
+  await button('Undrain: worker').click();
+  await see(button(/^Drain: worker/));
+
+  await link('Queues').click();
+  await button('Edit: other').click();
+  await field('Max running').fill('2');
+  await field('Rate starts').fill('10');
+  await confirm('Save');
+  await seeError('Rate period', /./);
+  await field('Rate period').fill('1m');
+  await confirm('Save');
+  await see(text('2 running, 10 starts per 1m'));
+  await button('Pause: other').click();
+  await see(button('Resume: other'));
+
+  let status = 200;
+  const receiver = createServer((request, response) => request.resume().on('end', () => response.writeHead(status).end(hostile[1])));
+  await new Promise((resolve) => receiver.listen(0, '127.0.0.1', resolve).unref());
+  await link('Notifiers').click();
+  await button('New notifier').click();
+  await field('Name').fill(hostile[1]);
+  await field('Address').fill(`http://127.0.0.1:${receiver.address().port}/`);
+  await confirm('Create');
+  await seeError('Name', 'must consist of');
+  await field('Name').fill('ops');
+  await confirm('Create');
+  await see(dialog.getByText('whsec_'));
+  await confirm('Close');
+  await button('Test: ops').click();
+  await see(text('ops received the test notification'));
+  status = 500;
+  await button('Test: ops').click();
+  await see(text(/test notification to ops failed.*500/));
+  await button('Delete: ops').click();
+  await confirm('Delete notifier');
+  await see(text('No notifiers'));
+
+  await link('Tokens').click();
+  await button('New token').click();
+  await field('Name').fill('deploy');
+  await field('Role').selectOption('submitter');
+  await field('shell').check();
+  await field('Expires after').fill('30d');
+  await accessible('the token dialog');
+  await confirm('Create');
+  await see(dialog.getByText('chr_'));
+  await confirm('Close');
+  await see(text('submitter + shell'));
+  await button('Revoke: deploy').click();
+  await confirm('Revoke token');
+  await see(text('revoked'));
+
+  await link('Audit').click();
+  await field('Object name or id').fill('deploy');
+  await button('Filter').click();
+  await page.locator('tbody tr').nth(2).waitFor({ state: 'detached' });
+  await see(text('RevokeToken'));
+  assert.match(await page.locator('tbody').innerText(), /RevokeToken[^]*CreateToken/);
+}
+
 /* Each page in both themes, by the rules of axe. */
 async function everyoneCanRead() {
-  const { jobs } = JSON.parse(await chronos('job', 'list', '-o', 'json'));
+  const { jobs } = JSON.parse(await chronos('job', 'list', '--schedule', 'backup', '-o', 'json'));
   const found = [];
-  for (const path of ['', 'schedules/backup', `jobs/${jobs[0].id}`, 'jobs', 'timeline', 'cluster']) {
+  for (const path of ['', 'schedules/backup', `jobs/${jobs[0].id}`, 'jobs', 'timeline', 'cluster', 'cluster/queues', 'cluster/tokens', 'submit']) {
     await open(path);
-    await page.locator('main :is(table, pre, .timeline)').first().waitFor();
+    await page.locator('main :is(table, pre, .timeline, .editor)').first().waitFor();
+    await page.setViewportSize({ width: 390, height: 800 });
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390, `${path} is too wide for a phone`);
+    await page.setViewportSize({ width: 1440, height: 900 });
     for (const colorScheme of ['light', 'dark']) {
       await page.emulateMedia({ colorScheme });
       // Only colours differ between the themes.
@@ -228,6 +549,12 @@ async function onlyLooks() {
   await link('backup').first().click();
   await see(heading('backup'));
   assert.equal(await page.getByRole('button', { name: /Run|Pause|Resume|Cancel/ }).count(), 0);
+  assert.equal(await page.getByRole('link', { name: /Edit|Copy/ }).count(), 0);
+  await open('cluster');
+  await see(page.getByRole('table', { name: 'Workers' }));
+  assert.deepEqual(await page.getByRole('navigation', { name: 'Cluster pages' }).getByRole('link').allTextContents(), ['Status', 'Queues', 'Notifiers']);
+  assert.equal(await button('Drain').count(), 0);
+  await open('schedules/backup');
   await button('Log out').click();
   await see(heading('Log in'));
   await page.getByLabel('Token', { exact: true }).fill(admin);
@@ -252,6 +579,16 @@ try {
   await step('it is paused, and that is taken back', pauseAndResume);
   await step('it is run with other values, by keyboard', otherValues);
   await step('schedules are found by name and state', filters);
+  await step('the overview counts problems, and alarms appear in a banner', overviewAndBanner);
+  await step('a schedule is created in the form and in YAML', createSchedule);
+  await step('it is edited despite a concurrent change, renamed and deleted', editSchedule);
+  await step('a copy keeps every field, and the CLI accepts its YAML', copyLosesNothing);
+  await step('a schedule shows its definition, source and dependencies', schedulePage);
+  await step('a manual run asks first, and a range is backfilled', runAndBackfill);
+  await step('a job is submitted, and its coloured output is searched', submitAndReadLogs);
+  await step('jobs and schedules are changed in bulk', bulk);
+  await step('the timeline finds a quiet hour', timeline);
+  await step('workers, queues, notifiers and tokens are administered', administration);
   await step('no page has findings of axe, light or dark', everyoneCanRead);
   await step('hostile texts stay text', textStaysText);
   await step('the job list has pages and a filter', paging);

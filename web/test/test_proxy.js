@@ -1,9 +1,9 @@
-/* Uses the dashboard through reverse proxies: logs in, follows the output of a job, cancels the job and logs out.
+/* Uses the dashboard through reverse proxies: logs in, follows and downloads the output of a job, cancels the job and logs out.
  *
  * Usage: node test_proxy.js DIRECTORY URL..., as started by tests/system/api/test_proxies.py. The proxy with the http:// URL
  * interrupts idle streams, and rejects them with status 503 while DIRECTORY/unavailable exists. */
 import assert from 'node:assert/strict';
-import { rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { chronos, openBrowser } from './browser.js';
 
@@ -35,7 +35,11 @@ async function use(page, url) {
   await output.getByText('second').waitFor();
   assert.equal(await output.textContent(), 'first\nsecond\n');
 
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'Download' }).click()]);
+  assert.equal(readFileSync(await download.path(), 'utf8'), 'first\nsecond\n');
+
   await page.getByRole('button', { name: 'Cancel' }).click();
+  await page.getByRole('button', { name: 'Cancel job' }).click();
   await page.getByRole('status').getByText('cancelled').first().waitFor();
   await page.getByRole('button', { name: 'Log out' }).click();
   await page.getByRole('heading', { name: 'Log in' }).waitFor();

@@ -19,7 +19,7 @@ from cluster import BIN, ROOT, Cluster  # noqa: E402
 def test_in_browser(c, world):
     world.start()
     status, out, err = processes.run(
-        ["node", str(ROOT / "web/test/test_pages.js")], seconds=120,
+        ["node", str(ROOT / "web/test/test_pages.js")], seconds=400,
         env={**os.environ, "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": world.addresses})
     print(out, err)
     c.equal("what people do with the dashboard", status, 0)
@@ -31,7 +31,7 @@ def main():
         checks.skip_script("the npm packages of web could not be installed")
     if not any(map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))):
         checks.skip_script("Chromium is not installed")
-    world = Cluster(1, start=False)
+    world = Cluster(1, flags=["--notify.allow_addresses", "127.0.0.1"], start=False)
     checks.run(*checks.bind(world, test_in_browser), on_failure=world.print_logs)
 
 

@@ -1,0 +1,345 @@
+/* The pages that create, edit and copy a schedule, and that submit a job. */
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import { askToRun } from './acts';
+import { ApiError, call, caller, freshKey, may, mayUseShell, messageOf } from './api';
+import { errorsOf, type Field, idOf, labelOf, messageFrom, ofJob, ofSchedule, shownText, type Texts, textsOf } from './fields';
+import { focusError, FormDialog, type FormState, Inputs, Problem } from './form';
+import { useLoad } from './load';
+import { link, param } from './route';
+import { Instants, Managed } from './schedule';
+import type { JobSpec, PreviewScheduleResponse, Schedule, ScheduleSpec } from './types';
+import { Empty, Heading, Shown, tell } from './ui';
+import { browserZone, plain, timeText } from './words';
+import { fromYaml, toYaml } from './yaml';
+
+const PREVIEW_DELAY_MS = 200;
+
+const common = ['name', 'description', 'cron', 'time_zone', 'job.payload', 'job.host', 'job.user', 'job.run_timeout'];
+/* A field belongs to the first section whose pattern matches its id, so a new field needs no change here. */
+const sections: [string, RegExp][] = [
+  ['Environment', /^job\.(env|working_dir|like_cron|leave_running)/],
+  ['Retries and limits', /^job\.(retry|max_attempts|lost_after|kill_grace|\w+_timeout|output_limit|memory|cpus|tasks|limits_)/],
+  ['Queue and placement', /^job\.(queue|limit_key|head_start|require|prefer|run_on)|^max_per_worker/],
+  ['Dependencies', /^(job\.)?(after|when)$/],
+  ['Notifications and deadlines', /^notify|_within$|^longer_than|^pause_on/],
+  ['Labels', /labels$|^job\.name/],
+  ['Retention', /^keep_|^remove_after/],
+  ['Timing and overlap', /^(?!job\.)/],
+  ['Start time', /^job\.(run_at|delay)/],
+  ['Other settings', /./],
+];
+
+const isEmpty = (texts: Texts): boolean => Object.keys(texts).length === 0;
+const newJob = (): Texts => ({ 'job.payload': mayUseShell() ? 'shell' : 'command' });
+
+function Section({ title, fields, form }: { title: string; fields: Field[]; form: FormState }) {
+  const [isOpen, setOpen] = useState(false);
+  const hasError = fields.some((f) => form.errors[idOf(f)]);
+  useEffect(() => { if (hasError) setOpen(true); }, [hasError]);
+  const set = fields.filter((f) => form.texts[idOf(f)]).map(labelOf);
+  return (
+    <details open={isOpen || hasError} onToggle={(event) => { setOpen(event.currentTarget.open); }}>
+      <summary>{title} <span class="quiet">{set.join(', ')}</span></summary>
+      <Inputs fields={fields} form={form} />
+    </details>
+  );
+}
+
+function Sections({ fields, form }: { fields: Field[]; form: FormState }) {
+  const first = common.flatMap((id) => fields.filter((f) => idOf(f) === id || (id === 'job.payload' && f.payload)));
+  const rest = fields.filter((f) => !first.includes(f));
+  return (
+    <>
+      <Inputs fields={first} form={form} />
+      {sections.map((section) => {
+        const own = rest.filter((f) => sections.find(([, pattern]) => pattern.test(idOf(f))) === section);
+        return own.length > 0 && <Section key={section[0]} title={section[0]} fields={own} form={form} />;
+      })}
+    </>
+  );
+}
+
+/* Returns an error for each of the fields @ids, and for the job's payload, that is empty. */
+function missing(fields: Field[], texts: Texts, ids: string[]): Texts {
+  const required = fields.filter((f) => ids.includes(idOf(f)) || (f.payload === f.key && f.payload === texts['job.payload']));
+  return Object.fromEntries(required.filter((f) => !texts[idOf(f)]?.trim()).map((f) => [idOf(f), 'This field is required.']));
+}
+
+function Denied() {
+  return <Empty title="Permission denied">This action needs the submitter role.</Empty>;
+}
+
+/* ---- schedules ---------------------------------------------------------------------------------- */
+
+const changed = (a: Texts, b: Texts): Field[] => ofSchedule.filter((f) => a[idOf(f)] !== b[idOf(f)]);
+
+function Changes({ before, after }: { before: Texts; after: Texts }) {
+  return (
+    <dl class="facts changes">
+      {changed(before, after).map((f) => (
+        <div key={idOf(f)}>
+          <dt>{labelOf(f)}</dt>
+          <dd>
+            {!isEmpty(before) && <del><span class="unseen">from </span>{plain(shownText(f, before) || '(not set)', false)}</del>}
+            <ins><span class="unseen">to </span>{plain(shownText(f, after) || '(not set)', false)}</ins>
+          </dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+interface Checked {
+  errors: Texts;
+  preview?: PreviewScheduleResponse;
+}
+
+/* Validates an unfinished definition on the node. The preview depends only on the timing fields, so it survives other errors. */
+async function check(texts: Texts): Promise<Checked> {
+  const { message, errors } = messageFrom(ofSchedule, texts);
+  const { job, ...timing } = message as Partial<ScheduleSpec>;
+  if (!timing.cron && !timing.after) return { errors };
+  const isComplete = isEmpty(missing(ofSchedule, texts, ['name'])) && isEmpty(errors);
+  let found = errors;
+  for (const spec of isComplete ? [{ ...timing, job }, timing] : [timing]) {
+    try {
+      return { errors: found, preview: await call('PreviewSchedule', { spec, count: 5 }) };
+    } catch (e) {
+      found = { ...errorsOf(ofSchedule, e), ...found };
+    }
+  }
+  return { errors: found };
+}
+
+function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }) {
+  const [base, setBase] = useState(stored); // the version that a save replaces
+  const [texts, setTexts] = useState(initial);
+  const [source, setSource] = useState<string>(); // the text of the YAML tab, while it is shown
+  const [sourceError, setSourceError] = useState('');
+  const [checked, setChecked] = useState<Checked>({ errors: {} });
+  const [rejected, setRejected] = useState<Texts>({}); // errors of the last attempt to save
+  const [isReviewing, setReviewing] = useState(false);
+  const [conflict, setConflict] = useState<Texts>(); // the definition before a concurrent edit
+  const [paused, setPaused] = useState(false);
+  const key = useMemo(freshKey, [texts, paused]);
+  const parsed = messageFrom(ofSchedule, texts);
+  const spec = parsed.message as unknown as ScheduleSpec;
+  const before = base ? textsOf(ofSchedule, base.spec) : {};
+  const after = textsOf(ofSchedule, spec);
+  const errors = { ...checked.errors, ...rejected };
+
+  useEffect(() => {
+    let isStale = false;
+    const timer = setTimeout(() => void check(texts).then((c) => { if (!isStale) setChecked(c); }), PREVIEW_DELAY_MS);
+    const warn = (event: Event): void => { if (texts !== initial) event.preventDefault(); };
+    addEventListener('beforeunload', warn);
+    return () => {
+      isStale = true;
+      clearTimeout(timer);
+      removeEventListener('beforeunload', warn);
+    };
+  }, [texts]);
+
+  const edit = (change: (old: Texts) => Texts): void => {
+    setTexts(change);
+    setRejected({});
+  };
+  const reject = (found: Texts): void => {
+    setRejected(found);
+    setReviewing(false);
+    focusError();
+  };
+  const review = async (): Promise<void> => {
+    if (sourceError) return;
+    const result = await check(texts);
+    setChecked(result);
+    const found = { ...result.errors, ...missing(ofSchedule, texts, texts['after']?.trim() ? ['name'] : ['name', 'cron']) };
+    if (!isEmpty(found)) reject(found);
+    else if (base && changed(before, after).length === 0) tell('Nothing has changed.');
+    else setReviewing(true);
+  };
+  /* Applies the user's changes to the newest version, so that the other user's changes to other fields are kept. */
+  const merge = async (name: string): Promise<void> => {
+    const { schedule } = await call('GetSchedule', { name });
+    const merged = { ...textsOf(ofSchedule, schedule.spec), ...Object.fromEntries(changed(before, after).map((f) => [idOf(f), after[idOf(f)] ?? ''])) };
+    setConflict(before);
+    setBase(schedule);
+    setTexts(merged);
+    if (source !== undefined) setSource(toYaml(merged));
+  };
+  const save = async (): Promise<void> => {
+    const name = base?.spec.name ?? spec.name;
+    let warnings: string[] = [];
+    try {
+      if (!base) ({ warnings } = await call('CreateSchedule', { spec, paused, idempotency_key: key }));
+      else if (changed(before, after).some((f) => idOf(f) !== 'name')) {
+        const saved = await call('UpdateSchedule', { spec: { ...spec, name }, version: base.version });
+        warnings = saved.warnings;
+        setBase(saved.schedule);
+        setConflict(undefined);
+      }
+    } catch (e) {
+      if (e instanceof ApiError && e.field === 'version') await merge(name);
+      else reject(errorsOf(ofSchedule, e));
+      return;
+    }
+    try {
+      if (name !== spec.name) await call('RenameSchedule', { name, new_name: spec.name });
+    } catch (e) {
+      reject({ name: `The schedule was not renamed, but any other changes were saved. ${messageOf(e)}` });
+      return;
+    }
+    location.hash = link('schedules', spec.name);
+    tell([`${spec.name} was ${base ? 'saved' : 'created'}.`, ...warnings].join(' '), { isError: warnings.length > 0 });
+  };
+  const showYaml = (): void => {
+    if (source !== undefined) return;
+    if (isEmpty(parsed.errors)) setSource(toYaml(after));
+    else reject(parsed.errors);
+  };
+  const editYaml = (text: string): void => {
+    setSource(text);
+    try {
+      const next = fromYaml(text);
+      edit(() => next);
+      setSourceError('');
+    } catch (e) {
+      setSourceError(messageOf(e));
+    }
+  };
+  const inWords = checked.preview ? `Runs ${checked.preview.description}` : '';
+  const yamlErrors = sourceError || Object.entries(errors).map(([id, text]) => (id ? `${id}: ${text}` : text)).join('\n');
+
+  return (
+    <>
+      {base && <Managed spec={base.spec} />}
+      <form
+        class="beside editor"
+        onSubmit={(event) => {
+          event.preventDefault();
+          void review();
+        }}
+      >
+        <div>
+          <div class="tabs" role="group" aria-label="View">
+            <button type="button" aria-pressed={source === undefined} onClick={() => { if (sourceError) focusError(); else setSource(undefined); }}>Form</button>
+            <button type="button" aria-pressed={source !== undefined} onClick={showYaml}>YAML</button>
+          </div>
+          {source === undefined ? (
+            <Sections fields={ofSchedule} form={{ texts, errors, hints: { cron: inWords }, set: (id, text) => { edit((old) => ({ ...old, [id]: text })); } }} />
+          ) : (
+            <textarea
+              class="source"
+              aria-label="Definition in YAML"
+              aria-invalid={yamlErrors !== ''}
+              rows={Math.max(14, source.split('\n').length + 1)}
+              spellcheck={false}
+              value={source}
+              onInput={(event) => { editYaml(event.currentTarget.value); }}
+            />
+          )}
+          <Problem text={source === undefined ? errors[''] : yamlErrors} />
+        </div>
+        <aside aria-label="Preview">
+          <p class="why" role="status">{plain(inWords) || 'Enter a valid cron expression to see the next runs.'}</p>
+          {checked.preview && checked.preview.instants.length > 0 && <Instants title="Next runs" instants={checked.preview.instants} timeZone={after['time_zone'] ?? 'UTC'} />}
+          <div class="acts">
+            <button type="submit" class="main">Review and save</button>
+            <a class="button" href={base ? link('schedules', base.spec.name) : '#/'}>Discard</a>
+          </div>
+        </aside>
+      </form>
+      {isReviewing && (
+        <FormDialog title={base ? `Save changes to ${base.spec.name}?` : `Create ${spec.name}?`} label={base ? 'Save' : 'Create'} submit={save} onClose={() => { setReviewing(false); }}>
+          {conflict && base && (
+            <div class="why warn" role="alert">
+              <p>Nothing was saved, because {plain(base.updated_by || 'another user')} changed this schedule at {timeText(base.updated_at_ms)}:</p>
+              <Changes before={conflict} after={before} />
+              <p>If you save now, the following changes are applied to that version.</p>
+            </div>
+          )}
+          <Changes before={before} after={after} />
+          {base && <Managed spec={base.spec} />}
+          {!base && (
+            <label class="check">
+              <input type="checkbox" checked={paused} onChange={(event) => { setPaused(event.currentTarget.checked); }} />
+              Create the schedule paused
+            </label>
+          )}
+        </FormDialog>
+      )}
+    </>
+  );
+}
+
+/* Without a name, the form starts empty. */
+export function EditSchedule({ name, isCopy }: { name: string; isCopy: boolean }) {
+  const loaded = useLoad(name, async () => (name ? (await call('GetSchedule', { name })).schedule : null), 0);
+  const initial = useMemo(() => {
+    const spec = loaded.data?.spec;
+    if (!spec) return { ...newJob(), time_zone: browserZone };
+    // A copy does not belong to the original's crontab or file, whose next import would otherwise delete it.
+    const labels = Object.fromEntries(Object.entries(spec.labels).filter(([k]) => !k.startsWith('crontab.') && k !== 'managed-by'));
+    return textsOf(ofSchedule, isCopy ? { ...spec, name: `${name}-copy`, labels } : spec);
+  }, [loaded.data, caller.value]);
+  return (
+    <>
+      <nav class="path" aria-label="Breadcrumb">
+        <a href={name ? link('schedules', name) : '#/'}>{plain(name) || 'Schedules'}</a>
+      </nav>
+      <Heading title={name ? `${isCopy ? 'Copy' : 'Edit'} ${name}` : 'New schedule'} />
+      <Shown of={loaded}>
+        {(s) => caller.value && (may('CreateSchedule') ? <ScheduleForm initial={initial} stored={s && !isCopy ? s : undefined} /> : <Denied />)}
+      </Shown>
+    </>
+  );
+}
+
+/* ---- jobs --------------------------------------------------------------------------------------- */
+
+function JobForm({ initial }: { initial: Texts }) {
+  const [texts, setTexts] = useState(initial);
+  const [errors, setErrors] = useState<Texts>({});
+  // If a response is lost and the user submits the same form again, no second job is created.
+  const key = useMemo(freshKey, [texts]);
+  const submit = async (): Promise<Texts> => {
+    const parsed = messageFrom(ofJob, texts);
+    const found = { ...parsed.errors, ...missing(ofJob, texts, []) };
+    const spec = parsed.message['job'] as JobSpec;
+    if (!isEmpty(found) || !(await askToRun('Submit this job?', spec))) return found;
+    const { job_id, job_ids, existing } = await call('SubmitJob', { spec, idempotency_key: key });
+    location.hash = link('jobs', job_id);
+    tell(existing ? `Job ${job_id} already exists.` : job_ids.length > 1 ? `Created jobs ${job_ids.join(', ')}.` : `Created job ${job_id}.`);
+    return {};
+  };
+  return (
+    <form
+      class="editor narrow"
+      onSubmit={(event) => {
+        event.preventDefault();
+        void submit().catch((e: unknown) => errorsOf(ofJob, e, (path) => path.replace(/^spec/, 'job'))).then(setErrors).then(focusError);
+      }}
+    >
+      <Sections fields={ofJob} form={{ texts, errors, set: (id, text) => { setTexts((old) => ({ ...old, [id]: text })); setErrors({}); } }} />
+      <Problem text={errors['']} />
+      <div class="acts">
+        <button type="submit" class="main">Submit</button>
+        <a class="button" href="#/jobs">Discard</a>
+      </div>
+    </form>
+  );
+}
+
+export function SubmitJob() {
+  const job_id = param('copy');
+  const loaded = useLoad(job_id, async () => (job_id ? (await call('GetJob', { job_id })).job : null), 0);
+  return (
+    <>
+      <nav class="path" aria-label="Breadcrumb"><a href="#/jobs">Jobs</a></nav>
+      <Heading title="Submit a job" />
+      <Shown of={loaded}>
+        {(job) => caller.value && (may('SubmitJob') ? <JobForm initial={job ? textsOf(ofJob.filter((f) => !f.submitOnly), { job: job.spec }) : newJob()} /> : <Denied />)}
+      </Shown>
+    </>
+  );
+}
