@@ -50,7 +50,7 @@ def form_field(x: SpecField, path: list[str], options: dict[str, str], **more: o
     choices.pop("unspecified", None)
     return {"key": x.key, "path": path + x.api_name.split("."), "help": text.replace(", in milliseconds", ""),
             "kind": "TEXTS" if x.enum and x.field.repeated else x.kind, "choices": choices,
-            "limits": "; ".join(x.limits.phrases(short=True)).replace("`", ""),
+            "limits": "; ".join(x.limits.phrases(short=True)).replace("`", "").replace("-1 (", "none ("),
             "default": "" if x.field.repeated or "option_has_no_default" in x.field.tags else x.default,
             "submitOnly": x.submit_only, "payload": ""} | more
 

@@ -64,3 +64,6 @@ export function ansiDecoder(): (chunk: string, isLast: boolean) => Run[] {
     return runs;
   };
 }
+
+/* Removes colour sequences from a line of output. In an explanation, the node has replaced their escape character with "?". */
+export const withoutColours = (line: string): string => line.replace(/[\x1b?]\[[\d;:]*[mK]/g, '');

@@ -1,4 +1,5 @@
 /* Shows the explanation that `chronos why` prints: a headline, the details and a suggested command. */
+import { withoutColours } from './ansi';
 import type { ExplainResponse } from './types';
 import { Command } from './ui';
 import { plain, withLocalTimes } from './words';
@@ -15,7 +16,7 @@ export function Explanation({ of, isBad }: { of: ExplainResponse; isBad: boolean
       {of.details.length > 0 && (
         <ul>
           {of.details.map((detail) => (
-            <li key={detail}>{plain(detail.startsWith('Last line of output') ? detail : withLocalTimes(detail))}</li>
+            <li key={detail}>{plain(detail.startsWith('Last line of output') ? withoutColours(detail) : withLocalTimes(detail))}</li>
           ))}
         </ul>
       )}

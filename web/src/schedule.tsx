@@ -74,7 +74,7 @@ function Backfill({ name, onClose }: { name: string; onClose: () => void }) {
   const request = () => ({ name, from_ms: parseTime(from), until_ms: parseTime(until), only_missed, ignore_overlap });
   const count = useLoad(key, async () => (await call('BackfillSchedule', { ...request(), dry_run: true })).ticks, 0);
   const submit = async (): Promise<void> => {
-    if (!count.data) return;
+    if (!count.data) throw new Error('Choose a range that has ticks to run.');
     const { outcomes } = await call('BackfillSchedule', { ...request(), idempotency_key });
     const skipped = outcomes.filter((o) => !o.fired);
     tell(`${countText(outcomes.length - skipped.length, 'run')} started or queued.${skipped[0] ? ` ${String(skipped.length)} skipped: ${reasonText(skipped[0])}.` : ''}`, { isError: skipped.length > 0 });

@@ -1,6 +1,7 @@
 /* All schedules: those that need attention first, then the others by name, as many as fit on a page. */
 import { useMemo } from 'preact/hooks';
 import { askToRun, pause, resume, runNow } from './acts';
+import { withoutColours } from './ansi';
 import { call, may } from './api';
 import { Bars, Legend, recentBars, summary } from './bars';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from './bulk';
@@ -153,7 +154,7 @@ function Why({ s }: { s: Schedule }) {
     <p class="cause">
       {plain(unwellText(s))}
       {run && s.consecutive_failures > 0 && !s.alarm && !isStalled(s) && `: ${runResultText(run)}`}
-      {run?.last_line && s.consecutive_failures > 0 && <code>{plain(run.last_line)}</code>}
+      {run?.last_line && s.consecutive_failures > 0 && <code>{plain(withoutColours(run.last_line))}</code>}
     </p>
   );
 }

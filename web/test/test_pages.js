@@ -69,7 +69,7 @@ async function step(name, part) {
 /* ---- what there is ------------------------------------------------------------------------------ */
 
 async function prepare() {
-  const wait = 'echo begin; until [ -e "$0" ]; do sleep 0.02; done; echo "the disk is full"; exit 3';
+  const wait = 'echo begin; until [ -e "$0" ]; do sleep 0.02; done; printf "the \\033[31mdisk\\033[0m is full\\n"; exit 3';
   writeFileSync(gate, '');
   await chronos('schedule', 'create', 'backup', '--cron', '30 2 * * *', '--', 'sh', '-c', wait, gate);
   await chronos('schedule', 'create', 'a-report', '--cron', '@hourly', '--', 'sh', '-c', 'echo "$COLOUR: $1"', 'sh');
@@ -430,6 +430,7 @@ async function administration() {
   status = 500;
   await button('Test: ops').click();
   await see(text(/test notification to ops failed.*500/));
+  await accessible('notifiers');
   await button('Delete: ops').click();
   await confirm('Delete notifier');
   await see(text('No notifiers'));
@@ -455,6 +456,7 @@ async function administration() {
   await page.locator('tbody tr').nth(2).waitFor({ state: 'detached' });
   await see(text('RevokeToken'));
   assert.match(await page.locator('tbody').innerText(), /RevokeToken[^]*CreateToken/);
+  await accessible('the audit trail');
 }
 
 /* Each page in both themes, by the rules of axe. */
@@ -505,6 +507,32 @@ async function textStaysText() {
   assert.equal(await output.textContent(), hostile.map((text) => `${text}\n`).join(''));
   const details = await page.getByRole('complementary').textContent();
   assert.deepEqual(Object.values(labels).filter((text) => !details.includes(text)), []);
+}
+
+/* Fills every text input of each form with markup, and submits it. The test fails if the markup becomes an element. */
+async function hostileInputs() {
+  const markup = hostile[30];
+  const forms = [['new'], ['submit'], [''], ['jobs'], ['timeline'], ['cluster/audit'], ['cluster/queues', 'New queue'], ['cluster/notifiers', 'New notifier'], ['cluster/tokens', 'New token']];
+  for (const [path, opener] of forms) {
+    await open('nowhere');
+    await see(heading('Page not found'));
+    await open(path);
+    if (opener) await button(opener).click();
+    const form = page.locator('form');
+    await form.waitFor();
+    const filled = await form.locator('textarea, input:not([type=checkbox])').evaluateAll(async (inputs, value) => {
+      for (const input of inputs) {
+        input.value = value;
+        input.dispatchEvent(new window.Event('input'));
+        await new Promise((rendered) => window.setTimeout(rendered));
+      }
+      return inputs.length;
+    }, markup);
+    assert.ok(filled >= 2, path);
+    await form.locator('[type=submit]').click();
+    await see(page.locator('.wrong, .trouble, .empty', { hasNotText: 'No notifiers' }));
+    assert.equal(await page.locator('img').count(), 0, path);
+  }
 }
 
 /* Needs the 51 jobs of textStaysText, which do not fit on one page. */
@@ -591,6 +619,7 @@ try {
   await step('workers, queues, notifiers and tokens are administered', administration);
   await step('no page has findings of axe, light or dark', everyoneCanRead);
   await step('hostile texts stay text', textStaysText);
+  await step('markup in any input stays text', hostileInputs);
   await step('the job list has pages and a filter', paging);
   await step('who has a token logs in, and a viewer only looks', onlyLooks);
 } catch (error) {
