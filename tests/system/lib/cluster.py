@@ -12,6 +12,7 @@ import random
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tempfile
 
@@ -38,12 +39,26 @@ def temporary_directory():
     return directory
 
 
+def _mounts_below(directory):
+    lines = pathlib.Path("/proc/self/mountinfo").read_text("utf-8", "surrogateescape").splitlines()
+    points = (line.split()[4].replace("\\040", " ") for line in lines)
+    return [p for p in points if p.startswith(os.path.realpath(directory) + "/")]
+
+
+def remove_directory(directory):
+    """Removes a tree, but never the content of another directory that is bind-mounted in it."""
+    for point in reversed(_mounts_below(directory)):
+        subprocess.run(["umount", "--lazy", point], check=False)
+    if not _mounts_below(directory):
+        shutil.rmtree(directory, ignore_errors=True)
+
+
 @atexit.register
 def _remove_directories():
     processes.end_all()
     if not os.environ.get("CHRONOS_KEEP"):
         for directory in _directories:
-            shutil.rmtree(directory, ignore_errors=True)
+            remove_directory(directory)
 
 
 def _is_free(port):
