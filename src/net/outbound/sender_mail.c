@@ -9,29 +9,66 @@
 #include <string.h>
 #include <time.h>
 
-#define LINE_BYTES 57 /* 76 characters in base64 */
+#define PLAIN_LINE_BYTES 900 /* SMTP allows 998 */
+#define QUOTED_LINE_BYTES 76
 #define WORD_BYTES 42 /* subject bytes per encoded word, which may have at most 75 characters */
 
-static int write_base64(struct buf *out, const uint8_t *data, size_t len) {
-    char text[BASE64_BYTES(LINE_BYTES)];
-
-    ASSERT(len <= LINE_BYTES);
-    return buf_append(out, text, base64_encode(data, len, text));
+static bool is_printable(uint8_t c) {
+    return (c >= ' ' && c <= '~') || c == '\t';
 }
 
-/* Writes the subject as RFC 2047 encoded words, without splitting a UTF-8 character. */
-static int write_subject(struct buf *out, const char *subject) {
-    int r = buf_append_str(out, "Subject:");
+/* Returns true if @text can be sent unencoded, so that grep and simple mail readers understand it.
+ * A line that starts with a dot is encoded, because it is special in SMTP. */
+static bool is_plain(struct slice text) {
+    size_t column = 0;
 
+    for (const uint8_t *p = text.data; p < text.data + text.len; p++) {
+        column = *p == '\n' ? 0 : column + 1;
+        if (column > PLAIN_LINE_BYTES || (column == 1 && *p == '.') ||
+            (*p != '\n' && !is_printable(*p)))
+            return false;
+    }
+    return true;
+}
+
+/* Writes the subject as it is, or as RFC 2047 encoded words that do not split a UTF-8 character. */
+static int write_subject(struct buf *out, const char *subject) {
+    char text[BASE64_BYTES(WORD_BYTES)];
+    int r;
+
+    if (is_plain(slice_of_text(subject)) && !strchr(subject, '\n') && !strstr(subject, "=?"))
+        return buf_printf(out, "Subject: %s\r\n", subject);
+    r = buf_append_str(out, "Subject:");
     for (size_t len = strlen(subject), n; r == 0 && len > 0; subject += n, len -= n) {
         n = utf8_cut(slice_of(subject, len), WORD_BYTES);
-        r = buf_append_str(out, " =?utf-8?B?");
-        if (r == 0)
-            r = write_base64(out, (const uint8_t *) subject, n);
-        if (r == 0)
-            r = buf_append_str(out, n < len ? "?=\r\n" : "?=");
+        r = buf_printf(out, " =?utf-8?B?%.*s?=\r\n",
+                       (int) base64_encode((const uint8_t *) subject, n, text), text);
     }
-    return r == 0 ? buf_append_str(out, "\r\n") : r;
+    return r;
+}
+
+/* Writes @body with CRLF line ends and, if @quoted, in the quoted-printable encoding (RFC 2045). */
+static int write_body(struct buf *out, struct slice body, bool quoted) {
+    const uint8_t *end = body.data + body.len;
+    size_t start = out->len; /* of the current line */
+    int r = 0;
+
+    for (const uint8_t *p = body.data; r == 0 && p < end; p++) {
+        const bool is_last = p + 1 == end || p[1] == '\n';
+
+        if (*p == '\n' || (quoted && out->len - start > QUOTED_LINE_BYTES - strlen("=XX="))) {
+            r = buf_append_str(out, *p == '\n' ? "\r\n" : "=\r\n");
+            start = out->len;
+        }
+        if (r != 0 || *p == '\n')
+            continue;
+        if (quoted && (!is_printable(*p) || *p == '=' || (*p == '.' && out->len == start) ||
+                       (is_last && (*p == ' ' || *p == '\t'))))
+            r = buf_printf(out, "=%02X", *p);
+        else
+            r = buf_append(out, p, 1);
+    }
+    return r == 0 && out->len > start ? buf_append_str(out, "\r\n") : r;
 }
 
 static int write_date(struct buf *out, int64_t at_s) {
@@ -46,6 +83,7 @@ static int write_date(struct buf *out, int64_t at_s) {
 
 static int write_mail(const struct env_message *m, const char *from, struct buf *out) {
     const char *at = strchr(from, '@');
+    const bool quoted = !is_plain(m->body);
     int r = buf_printf(out, "From: Chronos <%s>\r\nTo: <%s>\r\n", from, m->to);
 
     if (r == 0)
@@ -55,19 +93,13 @@ static int write_mail(const struct env_message *m, const char *from, struct buf 
     if (r == 0 && m->id)
         r = buf_printf(out, "Message-ID: <%s%s>\r\n", m->id, at ? at : "@chronos");
     if (r == 0)
-        r = buf_append_str(out,
-                           "Auto-Submitted: auto-generated\r\n"
-                           "MIME-Version: 1.0\r\n"
-                           "Content-Type: text/plain; charset=utf-8\r\n"
-                           "Content-Transfer-Encoding: base64\r\n\r\n");
-    for (size_t i = 0; r == 0 && i < m->body.len; i += LINE_BYTES) {
-        size_t rest = m->body.len - i;
-
-        r = write_base64(out, m->body.data + i, rest < LINE_BYTES ? rest : LINE_BYTES);
-        if (r == 0)
-            r = buf_append_str(out, "\r\n");
-    }
-    return r;
+        r = buf_printf(out,
+                       "Auto-Submitted: auto-generated\r\n"
+                       "MIME-Version: 1.0\r\n"
+                       "Content-Type: text/plain; charset=utf-8\r\n"
+                       "Content-Transfer-Encoding: %s\r\n\r\n",
+                       quoted ? "quoted-printable" : "7bit");
+    return r == 0 ? write_body(out, m->body, quoted) : r;
 }
 
 int sender_mail_write(const struct env_message *m, const char *from, struct buf *out) {

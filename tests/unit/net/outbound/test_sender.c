@@ -76,25 +76,48 @@ static void test_mail(void **state) {
     assert_int_equal(sender_mail_write(&m, "chronos@example.com", &b), 0);
     assert_int_equal(buf_append(&b, "", 1), 0);
     assert_null(strstr((const char *) b.data, "Bcc"));
-    assert_null(strstr((const char *) b.data, "QUIT"));
     assert_non_null(strstr((const char *) b.data, "\r\nDate: Tue, 14 Nov 2023 22:13:20 +0000\r\n"));
     assert_non_null(strstr((const char *) b.data, "\r\nMessage-ID: <ntc_7@example.com>\r\n"));
     assert_non_null(strstr((const char *) b.data, "\r\nSubject: =?utf-8?B?YnJva2VuOiBy"));
-    assert_non_null(strstr((const char *) b.data, "\r\n\r\nYQ0KLg0KUVVJVA==\r\n"));
+    assert_non_null(strstr((const char *) b.data, "\r\n\r\na=0D\r\n=2E=0D\r\nQUIT\r\n"));
     buf_done(&b);
 }
 
 /* Goal: bytes that are not UTF-8 become "?", because the email is declared as UTF-8. */
 static void test_mail_is_utf8(void **state) {
     const struct env_message m = {
-        .to = "ops@example.com", .subject = "ab\xc3", .body = slice_of("M\xfcl", 3)};
+        .to = "ops@example.com", .subject = "\xc3\xa4\xc3", .body = slice_of("M\xfcl", 3)};
     _cleanup_(buf_done) struct buf b = {.max = 4096};
 
     (void) state;
     assert_int_equal(sender_mail_write(&m, "chronos@example.com", &b), 0);
     assert_int_equal(buf_append(&b, "", 1), 0);
-    assert_non_null(strstr((const char *) b.data, "=?utf-8?B?YWI/?="));
-    assert_non_null(strstr((const char *) b.data, "\r\n\r\nTT9s\r\n"));
+    assert_non_null(strstr((const char *) b.data, "=?utf-8?B?w6Q/?="));
+    assert_non_null(strstr((const char *) b.data, "\r\n\r\nM?l\r\n"));
+}
+
+static void expect_in_mail(const char *subject, const char *text, const char *expected) {
+    const struct env_message m = {.to = "a@b", .subject = subject, .body = slice_of_text(text)};
+    _cleanup_(buf_done) struct buf b = {.max = 4096};
+
+    assert_int_equal(sender_mail_write(&m, "chronos@example.com", &b), 0);
+    assert_int_equal(buf_append(&b, "", 1), 0);
+    if (!strstr((const char *) b.data, expected))
+        fail_msg("%s\nlacks\n%s", (const char *) b.data, expected);
+}
+
+/* Goal: text is encoded only if necessary, and encoded lines have at most 76 characters. */
+static void test_mail_is_readable(void **state) {
+    char text[1000] = "", line[100];
+
+    (void) state;
+    expect_in_mail("a: b", "", "\r\nSubject: a: b\r\n");
+    expect_in_mail("=?x?=", "", "\r\nSubject: =?utf-8?B?PT94Pz0=?=\r\nDate");
+    expect_in_mail("s", "a=1 \n\nb\n", "7bit\r\n\r\na=1 \r\n\r\nb\r\n");
+    expect_in_mail("s", "\xc3\xa4=1 \n", "printable\r\n\r\n=C3=A4=3D1=20\r\n");
+    memset(text, '.', sizeof(text) - 1);
+    (void) snprintf(line, sizeof(line), "\n=2E%.70s=\r\n=2E.", text);
+    expect_in_mail("s", text, line);
 }
 
 static void test_outcomes(void **state) {
@@ -370,6 +393,7 @@ int main(void) {
         cmocka_unit_test(test_secrets),
         cmocka_unit_test(test_mail),
         cmocka_unit_test(test_mail_is_utf8),
+        cmocka_unit_test(test_mail_is_readable),
         cmocka_unit_test(test_outcomes),
         cmocka_unit_test(test_quoted_text),
         NET(test_webhook),
