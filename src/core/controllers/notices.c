@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#define LANES 32
 #define AGAIN_MS 1000 /* retry delay after a local failure */
 #define NOTICE_ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
@@ -34,7 +35,7 @@ struct lane {
 };
 
 struct notices {
-    struct lane lanes[FSM_NOTIFIERS_MAX];
+    struct lane lanes[LANES];
     struct mono at;  /* when the next send or retry is due */
     bool look;       /* the alarm must be recomputed */
     char alarm[512]; /* "" if there is no alarm */
@@ -125,12 +126,11 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
 }
 
 /* Returns the delivery slot ("lane") that @n is using, or else a free one. Returns NULL if all
- * slots are in use, which can happen while deliveries to deleted notifiers are still in
- * progress. */
+ * slots are in use. */
 static struct lane *lane_of(struct notices *t, const struct fsm_notifier *n) {
     struct lane *free = NULL;
 
-    for (size_t i = 0; i < FSM_NOTIFIERS_MAX; i++) {
+    for (size_t i = 0; i < LANES; i++) {
         if (t->lanes[i].state != LANE_FREE && t->lanes[i].notifier == n->number)
             return &t->lanes[i];
         if (t->lanes[i].state == LANE_FREE)
@@ -148,7 +148,7 @@ static void serve(struct replica *r, const struct fsm_notifier *n, struct wall n
     int64_t wait_ms = n->try_ms - (now.ms - fsm_clock_steps_ms(replica_fsm(r)));
     struct lane *l = lane_of(t, n);
 
-    if (n->first == n->next || n->off || (l && l->state != LANE_FREE))
+    if (l && l->state != LANE_FREE)
         return;
     if (wait_ms > 0 && n->ahead == 0)
         t->at = mono_min(t->at, mono_add_ms(at, (uint64_t) wait_ms));
@@ -195,7 +195,7 @@ static void turn(struct replica *r) {
     t->at = MONO_NEVER;
     if (t->look)
         look(r);
-    for (size_t i = 0; i < FSM_NOTIFIERS_MAX; i++) {
+    for (size_t i = 0; i < LANES; i++) {
         struct lane *l = &t->lanes[i];
 
         if (l->state == LANE_TOLD)
@@ -213,7 +213,8 @@ static void turn(struct replica *r) {
         return;
     now = replica_wall_at(r, &at);
     for (const struct fsm_notifier *n = fsm_notifier_first(f); n; n = n->following)
-        serve(r, n, now, at);
+        if (n->first != n->next && !n->off)
+            serve(r, n, now, at);
 }
 
 static struct mono deadline(const struct replica *r) {

@@ -13,10 +13,12 @@ static int create(struct fsm *f, const struct apply *a, const struct item_set_no
 
     if (r < 0)
         return r;
-    if (f->notify.count == FSM_NOTIFIERS_MAX) {
+    if (f->notify.count >= (f->feature_level >= FSM_CRON_LEVEL
+                                ? FSM_NOTIFIERS_MAX
+                                : FSM_NOTIFIERS_MAX_BEFORE_LEVEL_4)) {
         refuse(res, STORED_TEXT(
                         f, "32 notifiers are there already: delete one that nobody needs",
-                        "the limit of 32 notifiers is reached; delete an unused notifier first"));
+                        "the limit of 500 notifiers is reached; delete an unused notifier first"));
         return 0;
     }
     if (rec.address.len == 0 || rec.address.len > FSM_NOTIFIER_ADDRESS_BYTES_MAX ||

@@ -284,7 +284,7 @@ void handle_get_notifier(struct api_call *call, void *request) {
 
 static void list(struct api_call *call, void *request) {
     Chronos__V1__ListNotifiersResponse resp = CHRONOS__V1__LIST_NOTIFIERS_RESPONSE__INIT;
-    Chronos__V1__Notifier views[FSM_NOTIFIERS_MAX], *all[FSM_NOTIFIERS_MAX];
+    Chronos__V1__Notifier *all[FSM_NOTIFIERS_MAX];
     struct api *a = call->api;
     const struct fsm *f = replica_fsm(a->replica);
     struct slice rule = fsm_notify_rule(f);
@@ -294,8 +294,10 @@ static void list(struct api_call *call, void *request) {
     resp.notifiers = all;
     resp.has_mail_server = replica_env(a->replica)->sender.has_mail_server;
     for (const struct fsm_notifier *n = fsm_notifier_first(f); r == 0 && n; n = n->following) {
-        all[resp.n_notifiers] = &views[resp.n_notifiers];
-        r = view_of(a, n, &views[resp.n_notifiers++]);
+        Chronos__V1__Notifier *view = arena_alloc(&a->scratch, sizeof(*view));
+
+        all[resp.n_notifiers++] = view;
+        r = view ? view_of(a, n, view) : -ENOMEM;
     }
     resp.rule = chronos__v1__notify_rule__unpack(arena_pb(&a->scratch), rule.len, rule.data);
     if (r == 0 && !resp.rule)

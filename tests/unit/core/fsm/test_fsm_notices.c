@@ -490,6 +490,10 @@ static void test_notifiers(void **state) {
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_NAME_TAKEN);
     for (unsigned i = 1; i < FSM_NOTIFIERS_MAX; i++) {
         (void) snprintf(name, sizeof(name), "n%u", i);
+        if (i == FSM_NOTIFIERS_MAX_BEFORE_LEVEL_4) {
+            assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, name, NULL), FSM_REFUSED);
+            assert_int_equal(fixture_do(&x, cmd_set_feature_level(4, x.now_ms)), FSM_OK);
+        }
         assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, name, NULL), FSM_OK);
     }
     assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "more", NULL), FSM_REFUSED);
