@@ -1,14 +1,38 @@
 /* `chronos schedule rename`. */
 #include "cli/schedule/cli_schedule.h"
 
+/* Returns true, and the schedule in *ret, if @before now has the name @name. */
+static bool is_renamed(struct client *c, const Chronos__V1__Schedule *before, const char *name,
+                       Chronos__V1__ScheduleResponse **ret) {
+    struct client_error ignored;
+
+    if (schedule_try_get(c, name, ret, &ignored) != 0)
+        return false;
+    if ((*ret)->schedule->created_at_ms == before->created_at_ms &&
+        (*ret)->schedule->version > before->version)
+        return true;
+    chronos__v1__schedule_response__free_unpacked(*ret, NULL);
+    *ret = NULL;
+    return false;
+}
+
 int schedule_try_rename(struct client *c, const char *name, const char *new_name,
                         Chronos__V1__ScheduleResponse **ret, struct client_error *reterr) {
     Chronos__V1__RenameScheduleRequest req = CHRONOS__V1__RENAME_SCHEDULE_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *before = NULL;
+    int r = schedule_try_get(c, name, &before, reterr);
 
+    if (r != 0)
+        return r;
     /* The casts are safe because serializing the request does not modify the strings. */
     req.name = (char *) (uintptr_t) name;
     req.new_name = (char *) (uintptr_t) new_name;
-    return cli_try(c, &req.base, ret, reterr);
+    r = cli_try(c, &req.base, ret, reterr);
+    /* If the response to a successful request was lost, the repeated request fails. */
+    if ((r == RPC_NOT_FOUND || r == RPC_ALREADY_EXISTS) && client_maybe_done(c) &&
+        is_renamed(c, before->schedule, new_name, ret))
+        return 0;
+    return r;
 }
 
 static int run_rename(void *values, char **rest, size_t rest_count) {

@@ -311,7 +311,7 @@ OTHERS = {
     "worker drain", "worker undrain",  # the same call as "cluster drain" and "cluster undrain"
     "server", "dev", "restore", "recover", "inspect wal", "inspect state",
     "inspect meta", "bench", "version", "completion", "manual", "setup first",
-    "setup node", "setup worker",
+    "setup node", "setup worker", "setup restore", "credentials",
     "migrate-cron",  # the same calls as "schedule import"
     "cluster join-token",  # this cluster signs nothing, and refuses
     "login", "logout", "token list",
