@@ -17,7 +17,7 @@ MUTANTS = [
      "if (r < 0 || name->key.len == 0 ||", "if (r < 0 || name->key.len == 0 || res->job_seq % 16 == 0 ||",
      {"says": "before, job"}),
     ("fsm-key-conflict-ignored", "src/core/fsm/jobs/keys.c",
-     "same(ret->request_hash, request_hash) ? FSM_EXISTING : FSM_KEY_CONFLICT", "FSM_EXISTING",
+     "slice_equal(ret->request_hash, request_hash) ? FSM_EXISTING : FSM_KEY_CONFLICT", "FSM_EXISTING",
      {"says": "its key was given to another request"}),
     ("fsm-cancel-not-kept", "src/core/fsm/jobs/jobs.c",
      "    } else if (rec.cancel_requested) {\n        event = JOB_EVENT_LOSE_CANCELLED;\n    } else if",

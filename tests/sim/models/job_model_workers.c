@@ -295,7 +295,8 @@ struct jm_result jm_register(struct job_model *m,
     w->hello = x->hello;
     jm_label(w, x);
     m->workers_changed_index = m->index;
-    schedule_model_boot(m->schedules, x);
+    if (m->schedules)
+        schedule_model_boot(m->schedules, x);
     return (struct jm_result){.code = FSM_OK};
 }
 

@@ -424,7 +424,7 @@ def test_refused(c, world):
                 (5, "r3: spec.job.working_dir:"), (6, "past: spec.end_ms:"))) and
             " r2:" not in err and "4 of 5 schedules were rejected" in err, (code, out, err))
     c.equal("apply: the good one among them is not made", world.cli("schedule", "get", "r2")[0], 3)
-    code, _, err = world.cli("schedule", "import", "-", "--dry-run",
+    code, _, err = world.cli("schedule", "import", "-", "--user", "root", "--dry-run",
                              stdin=b"\xef\xbb\xbf0 1 * * * good\n\n0 2 * * * caf\xe9\n")
     c.check("import: a byte order mark does not matter, another encoding does", code == 2 and
             "standard input:3: " in err and "UTF-8" in err and "nothing was changed" in err, err)
@@ -454,7 +454,7 @@ def test_crontab(c, world):
     column += ["--prefix", "h-"]
     code, out, err = world.cli("schedule", "import", str(tab), *column, "--dry-run")
     c.check("import --dry-run", code == 0 and "5 to create" in out and
-            "mails ops@example.org" in out and "crontab:7:" in err, (code, out, err))
+            "mails ops@example.org" in out and "crontab:10: %" in err, (code, out, err))
     code, out, err = world.cli("schedule", "import", str(tab), *column)
     c.check("import", code == 0 and "5 to create" in out, (code, out, err))
     code, out, _ = world.cli("schedule", "import", str(tab), *column)
@@ -473,8 +473,8 @@ def test_crontab(c, world):
     c.check("import: % is standard input, \\% a percent sign, variables",
             runs["cat"] and runs["cat"]["output_text"] == "line one\nline two\n50% of world\n",
             runs["cat"])
-    c.check("import: SHELL", runs["echo-2"] and
-            runs["echo-2"]["output_text"] == "/bin/bash world WORLD\nin\n", runs["echo"])
+    c.check("import: SHELL", runs["cat-2"] and
+            runs["cat-2"]["output_text"] == "/bin/bash world WORLD\nin\n", runs["cat-2"])
     code, exported, err = world.cli("schedule", "export", "--crontab", "--user-column")
     c.check("export --crontab", code == 0 and "ignores CRON_TZ" in err and
             "17 * * * * root cd / && echo hourly\n" in exported and
@@ -492,7 +492,7 @@ def test_crontab(c, world):
     c.check("import: bad lines refuse the file, all at once", code == 2 and "crontab:2:" in err and
             "crontab:3:" in err and not out, (code, err))
     tab.write_text("", encoding="utf-8")
-    code, out, err = world.cli("schedule", "import", str(tab), "--allow-empty")
+    code, out, err = world.cli("schedule", "import", str(tab), "--allow-empty", "--prune")
     c.check("import: an empty file has no schedules any more", code == 0 and "5 to delete" in out,
             (out, err))
 

@@ -139,8 +139,8 @@ static void test_list(void **state) {
 }
 
 static int convert_scenario(void *arg) {
-    const struct record_job rec = {.worker_id = slice_of_text("w1")};
-    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
+    const struct record_job rec = {.worker_id = slice_of_text("not UTF-8: \xfc")};
+    _cleanup_(bytes_unrefp) struct bytes *b = NULL, *repaired = NULL;
     struct arena arena;
     struct slice job;
 
@@ -149,12 +149,14 @@ static int convert_scenario(void *arg) {
     if (convert_job(7, &rec, (struct convert_facts){0}, &arena, &job) == 0)
         b = convert_job_response(job, 9);
     arena_done(&arena);
-    return b ? 0 : -ENOMEM;
+    if (b)
+        repaired = message_repair(&chronos__v1__get_job_response__descriptor, b);
+    return repaired ? 0 : -ENOMEM;
 }
 
 static void test_convert(void **state) {
     (void) state;
-    assert_true(nth_memory_loop(convert_scenario, NULL) >= 2);
+    assert_true(nth_memory_loop(convert_scenario, NULL) >= 3);
 }
 
 /* ---- schedules ---------------------------------------------------------------------------------

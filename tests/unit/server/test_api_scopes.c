@@ -489,8 +489,7 @@ int main(void) {
         cmocka_unit_test(test_queue_token),       cmocka_unit_test(test_schedule_token),
         cmocka_unit_test(test_viewer_of_both),    cmocka_unit_test(test_unscoped_token),
         cmocka_unit_test(test_own_names_remain),  cmocka_unit_test(test_hidden_upstream_is_kept),
-        cmocka_unit_test(test_explanation_parts),
-        cmocka_unit_test(test_rename_stays_in_scope),
+        cmocka_unit_test(test_explanation_parts), cmocka_unit_test(test_rename_stays_in_scope),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -69,7 +69,7 @@ static void test_refused(void **state) {
         {"A=1\nsecret\n", "line 2: missing \"=\""},
         {"A=\"x\ny\"\nsecret\n", "line 3: missing \"=\""},
         {"=secret\n", "line 1: invalid variable name"},
-        {"export A=secret\n", "line 1: invalid variable name"},
+        {"local A=secret\n", "line 1: invalid variable name"},
         {"1A=secret\n", "line 1: invalid variable name"},
         {"A-B=secret\n", "line 1: invalid variable name"},
         {"\rexport CHRONOS_X=secret\n", "line 2: names that start with"},
