@@ -139,7 +139,7 @@ static int refuse(const struct run_as_rules *r, const char *name, struct errtext
         errtext_set(reterr,
                     "user \"%.64s\": this worker may not run jobs as that user; its setting "
                     "worker.users (--users) allows %.200s",
-                    name, r->users[0] ? r->users : "nobody");
+                    name, r->users[0] ? r->users : "no other user");
     return RUN_AS_E_REFUSED;
 }
 

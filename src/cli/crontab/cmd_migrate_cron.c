@@ -19,7 +19,7 @@
 
 struct migrate_values {
     struct import_options o;
-    bool dry_run, yes, undo, force, without_mail;
+    bool dry_run, yes, prune, undo, force, without_mail;
 };
 
 static int find_files(struct import *m, char **paths, size_t count) {
@@ -82,6 +82,25 @@ static int check_clock(struct import *m) {
                      imaxabs(at_ms - before_ms) / 1000);
 }
 
+/* Lists the entries that cron runs now, and the schedules that have no entry. */
+static void print_entries(struct import *m) {
+    const struct schedule_list removed = import_deletions(m);
+    FILE *out = cli_prose(m->o->common.output);
+
+    for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
+        _cleanup_(freep) char *line = text_line(must_have(
+            arena_printf(&m->arena, "%s  %s  %s  %.100s", e->place, e->spec->cron[0],
+                         match_user(e->spec), crontab_command_text(e->spec->job, &m->arena))));
+
+        if (!e->migrated)
+            fprintf(out, "%s\n    %s %s%s\n", line, e->stored ? "is already" : "becomes",
+                    e->spec->name, e->stored ? "; unless that is paused, it runs twice now" : "");
+    }
+    for (size_t i = 0; m->o->keeps_removed && i < removed.count; i++)
+        fprintf(out, "%s has no entry in the crontabs, and is kept; to delete it, add --prune\n",
+                removed.items[i]->name);
+}
+
 static void print_differences(const struct import *m) {
     fprintf(
         cli_prose(m->o->common.output),
@@ -90,8 +109,11 @@ static void print_differences(const struct import *m) {
         " jobs at a time (worker.slots). A run that cannot\n"
         "    start within a minute is missed, and is reported as a failure.\n"
         "  - No entry starts while this host cannot reach a majority of the nodes.\n"
-        "  - A nonzero exit code counts as a failure, and causes a notification.\n"
+        "  - A nonzero exit code counts as a failure. To be notified of failures, see\n"
+        "    \"chronos notify create --help\".\n"
         "  - Mail has another subject and sender, and at most the last 64 KiB of the output.\n"
+        "  - The leader sends the mail. The mail server of every node must therefore be able to\n"
+        "    deliver to the recipients, including this host's local users.\n"
         "  - Cron keeps running, and runs the entries that are added later, until you repeat this\n"
         "    command.\n\n",
         import_worker(m)->slots);
@@ -102,16 +124,19 @@ static int set_up_mail(struct import *m) {
     struct crontab_mail mail = {0};
 
     crontab_mail_take(m, &mail);
-    if (mail.notifier && !mail.failed) {
-        fprintf(stderr, "Sending a test message through the notifier %s.\n", mail.notifier);
-        mail.failed = notify_test(m->client, mail.notifier) != 0;
-    }
-    if (!mail.failed)
+    if (mail.failed)
+        return cli_error(COMMAND ": cron still runs the entries; fix that, or add --without-mail");
+    if (!mail.notifier)
+        return 0;
+    fprintf(stderr, "Sending a test message through the notifier %s. Check that it arrives.\n",
+            mail.notifier);
+    if (notify_test(m->client, mail.notifier) == 0)
         return 0;
     return cli_error(COMMAND
-                     ": mail does not work, so cron still runs the entries. Check "
-                     "notify.smtp in /etc/chronos/chronos.yaml on every node, or add "
-                     "--without-mail");
+                     ": mail does not work, so cron still runs the entries. Check notify.smtp in "
+                     "/etc/chronos/chronos.yaml on every node. If the server rejects a local "
+                     "user, forward that user in /etc/aliases or specify --mail-domain. To send no "
+                     "mail, add --without-mail");
 }
 
 /* ---- migrating ------------------------------------------------------------------------------- */
@@ -128,6 +153,7 @@ static int preview(struct import *m, const struct migrate_values *v) {
         worst = cli_error(COMMAND ": set up mail first, or add --without-mail");
     if (worst != 0)
         return worst;
+    print_entries(m);
     r = import_carry_out(m,
                          (struct schedule_plan_options){.dry_run = v->dry_run, .only_print = true});
     if (r == 0 && m->count > 0)
@@ -146,15 +172,19 @@ static int migrate(struct import *m, const struct migrate_values *v) {
         r = preview(m, v);
     if (r != 0 || v->dry_run)
         return r;
-    if (m->count == 0 && import_deletions(m).count == 0) {
+    if (m->count == 0 && (!v->prune || import_deletions(m).count == 0)) {
         fputs("There are no entries to migrate.\n", stderr);
         return 0;
     }
     if (!v->yes && !cli_confirm(COMMAND, "--yes"))
         return EXIT_CODE_FAILED;
     r = v->without_mail ? 0 : set_up_mail(m);
-    if (r == 0)
-        r = import_carry_out(m, quietly);
+    if (r != 0)
+        return r;
+    /* A tick between the creation and the handover would be listed as missed, although cron ran it.
+     */
+    (void) cron_handover_await();
+    r = import_carry_out(m, quietly);
     /* A migrated schedule stays paused if an operator has paused it since. */
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
         if (!e->migrated || !e->stored)
@@ -225,8 +255,9 @@ static int run_migrate(void *values, char **rest, size_t rest_count) {
     int r = import_init(&m, &v->o, COMMAND);
 
     m.is_local = true;
-    v->o.allow_empty = true; /* the confirmation covers deletions */
-    v->o.is_debian = crontab_files_are_debians();
+    v->o.is_migration = v->o.allow_empty = true;
+    /* On a host that was reinstalled, the schedules are the only copy of the users' entries. */
+    v->o.keeps_removed = !v->prune;
     if (r == 0 && v->force && !v->undo)
         r = cli_usage("--force requires --undo");
     if (r == 0 && geteuid() != 0)
@@ -244,6 +275,8 @@ static const struct arg_option options[] = {
     {"dry-run", 0, ARG_FLAG, NULL, "run the checks and show the plan without applying it", NULL,
      NULL, AT(dry_run), 0, 0},
     {"yes", 0, ARG_FLAG, NULL, "do not ask for confirmation", NULL, NULL, AT(yes), 0, 0},
+    {"prune", 0, ARG_FLAG, NULL, "delete the schedules of entries that no longer exist", NULL, NULL,
+     AT(prune), 0, 0},
     {"undo", 0, ARG_FLAG, NULL, "give the entries back to cron, and pause their schedules", NULL,
      NULL, AT(undo), 0, 0},
     {"force", 0, ARG_FLAG, NULL, "with --undo, do not contact the cluster", NULL, NULL, AT(force),

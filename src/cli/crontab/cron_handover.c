@@ -13,8 +13,7 @@
 #define LATEST_MS 45000
 #define END_MS 55000 /* a handover that has not finished by then is reverted */
 
-/* Returns the start of the minute in which the handover can begin now. */
-static int64_t await_middle(void) {
+int64_t cron_handover_await(void) {
     const struct timespec pause = {.tv_nsec = 100L * 1000 * 1000};
     bool announced = false;
 
@@ -89,7 +88,7 @@ static int hand_over(struct import *m, const struct cron_handover *h, int64_t en
 }
 
 int cron_handover(struct import *m, const struct cron_handover *h) {
-    const int64_t minute_ms = await_middle();
+    const int64_t minute_ms = cron_handover_await();
     sigset_t all, before;
     char when[32];
     int r;

@@ -15,3 +15,6 @@ struct cron_handover {
 /* Waits for the middle of a minute, and hands over the files of @m. Returns 0, or the exit code
  * after printing the error. */
 int cron_handover(struct import *m, const struct cron_handover *h) _must_check_;
+/* Waits for the part of a minute in which a handover can begin. Returns the start of that minute.
+ */
+int64_t cron_handover_await(void);

@@ -96,7 +96,9 @@ static int read_text(struct import *m, const struct crontab_file *f, size_t len)
         .user = f->user,
         .faults = &faults,
         .users_as_labels = v->without_users,
-        .is_debian = v->is_debian,
+        /* A migrated file must keep the meaning that it had for cron. */
+        .is_debian =
+            (v->is_migration || strstr(f->text, CRONTAB_MIGRATED)) && crontab_files_are_debians(),
         .on_entry = add_entry,
         .arg = m,
     };
@@ -450,7 +452,7 @@ int import_carry_out(struct import *m, struct schedule_plan_options o) {
 
     find_changes(&a);
     o.common = &m->o->common;
-    o.prune = true;
+    o.prune = !m->o->keeps_removed;
     o.labels = &labels;
     o.may_prune = may_prune;
     o.old_name = old_name;

@@ -15,7 +15,8 @@ struct import_options {
     struct cli_common common;
     const char *time_zone, *prefix, *host, *worker, *user, *user_column, *mail_domain;
     bool without_users, anywhere, allow_empty;
-    bool is_debian; /* read variables as Debian's cron does */
+    bool is_migration;  /* read variables as this host's cron does */
+    bool keeps_removed; /* do not delete the schedules of entries that no longer exist */
 };
 
 #define IMPORT_MAIL_DOMAIN_OPTION(offset)                                                          \

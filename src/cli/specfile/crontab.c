@@ -38,6 +38,7 @@ struct reader {
     bool full;     /* there are too many variables, and reading ends */
     bool migrated; /* the current line starts with CRONTAB_MIGRATED */
     bool user_noted;
+    bool given_name_used;  /* an entry above has @given_name */
     struct bytesmap names; /* made so far -> how often, as struct made */
 };
 
@@ -389,7 +390,8 @@ static int take_fields(struct reader *r, const char **p, const char **ret) {
     return why ? refuse(r, *ret, why) : 0;
 }
 
-/* The five fields, or the word with '@', with one space between them. 1 = refused. */
+/* The five fields, or the word with '@', with one space between them, or NULL if no date matches
+ * them. 1 = refused. */
 static int take_expression(struct reader *r, const char **p, const char **ret) {
     struct errtext why = {""};
     struct cron c;
@@ -404,6 +406,11 @@ static int take_expression(struct reader *r, const char **p, const char **ret) {
     if (rc != 0)
         return rc;
     rc = cron_parse(*ret, "", /* and_days= */ false, &c, &why);
+    if (rc == ERR_CONFIG && strstr(why.s, CRON_NO_DATE)) { /* a common way to disable an entry */
+        note(r, *ret, "skipped, because " CRON_NO_DATE);
+        *ret = NULL;
+        return 0;
+    }
     if (rc == ERR_CONFIG)
         return refuse(r, *ret, why.s);
     must_do(rc);
@@ -536,7 +543,7 @@ static int read_entry(struct reader *r, const char *line) {
 
     if (rc == 0)
         rc = take_user(r, &p, &user);
-    if (rc != 0)
+    if (rc != 0 || !expression)
         return rc;
     if (user[0] && r->o->users_as_labels && !r->user_noted) {
         r->user_noted = true;
@@ -547,10 +554,19 @@ static int read_entry(struct reader *r, const char *line) {
     rc = r->given_name ? check_given_name(r) : 0;
     if (rc == 0)
         rc = build(r, expression, user, p, &spec);
-    if (rc == 0)
-        rc = find_merged(r, spec, &merged);
     if (rc != 0)
         return rc;
+    rc = find_merged(r, spec, &merged);
+    if (rc != 0 && r->given_name &&
+        r->given_name_used) { /* It is not a further time of that job. */
+        r->given_name = NULL;
+        spec->name = make_name(r, user, p);
+        merged = NULL;
+        rc = 0;
+    }
+    if (rc != 0)
+        return rc;
+    r->given_name_used = true;
     if (!merged)
         append(r, spec);
     return schedule_field_set(schedule_field_of("cron", /* job= */ false),
@@ -577,6 +593,7 @@ static int read_line(struct reader *r, const char *text) {
     }
     if (*line == '#') {
         r->given_name = name_in_comment(r, line);
+        r->given_name_used = false;
         return 0;
     }
     for (const char *p = line; *p; p++) {

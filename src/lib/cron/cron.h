@@ -91,6 +91,8 @@ struct cron {
     struct cron_item items[CRON_FIELDS][CRON_ITEMS_MAX];
 };
 
+#define CRON_NO_DATE "no date matches" /* part of the error for an expression that never fires */
+
 /* Read @text. @id resolves H (the schedule's id; "" is allowed). Refused with the column and what
  * is allowed there: syntax, values out of range, dates that never come.
  * 0; ERR_CONFIG. */

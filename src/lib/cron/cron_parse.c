@@ -341,7 +341,7 @@ int cron_parse_fields(struct text *t, struct cron *c) {
     compile(c, t->id);
     if (cron_next(&c->times, NULL, CRON_DST_LITERAL, -1, NULL) == CRON_NEVER)
         return refuse(t, 0,
-                      "no date matches: the month never has that day, or no year has that date");
+                      CRON_NO_DATE ": the month never has that day, or no year has that date");
     return 0;
 }
 

@@ -24,8 +24,8 @@ NEVER = "0 0 1 1 *"
 
 class World:
     def __init__(self):
-        self.cluster = Cluster(1, workers=False, flags=("--worker.lease", "3s", "--worker.heartbeat_interval", "500ms",
-                                                       "--notify.allow_addresses", "127.0.0.1"))
+        self.cluster = Cluster(1, workers=False, flags=(
+            "--worker.lease", "3s", "--worker.heartbeat_interval", "500ms", "--notify.allow_addresses", "127.0.0.1"))
         self.dir = pathlib.Path(temporary_directory())
         self.tab = self.dir / "tab"
         self.worker = None
@@ -121,6 +121,18 @@ def test_overrides(c, w):
     w.clear()
 
 
+def test_odd_entries(c, w):
+    w.imports(f"# chronos: one\n{NEVER} first\n{NEVER} second\n0 0 31 2 * disabled\n", "--prefix", "h-")
+    c.equal("a name applies to one command, and February 31 is skipped", sorted(w.specs()), ["h-second", "one"])
+    w.clear()
+
+
+def test_many_recipients(c, w):
+    w.imports("".join(f"MAILTO=user{i}@example.test\n{NEVER} job{i}\n" for i in range(40)), "--paused")
+    c.equal("40 addresses get 40 notifiers", len({s["notify"]["to"][0] for s in w.specs().values()}), 40)
+    w.clear()
+
+
 def test_earlier_release(c, w):
     """Release 0.3.0 named a piped crontab after the importing user, and set no user."""
     w.ok("schedule", "create", "cd-6e7ba33a", "--cron", NEVER, "--shell", "cd /srv && ./report", "--host", "w7",
@@ -144,7 +156,8 @@ def test_rename(c, w):
             {"backup": [], "verify": ["backup"]})
     count = len(w.ticks("verify"))
     c.check("and keeps running", checks.wait_for(lambda: len(w.ticks("verify")) > count, 20))
-    for args, want in (("backup", "verify"), "already exists"), (("a-dump", "x"), "no schedule"), (("backup", "a/b"), "new_name"):
+    for args, want in ((("backup", "verify"), "already exists"), (("a-dump", "x"), "no schedule"),
+                       (("backup", "a/b"), "new_name")):
         code, _, err = w.cli("schedule", "rename", *args)
         c.check(f"rename {args} is rejected", code != 0 and want in err, err)
     c.check("it is audited", "backup" in "".join(x for x in w.ok("audit").splitlines() if "a-dump" in x))
@@ -214,7 +227,8 @@ def test_reboot(c, w):
             lambda: w.json("schedule", "get", "boot").get("recent_runs", [])[boots - 1:], 20))
         w.cluster.node(1).kill()
         w.cluster.node(1).start()
-        c.require("the worker reconnects", checks.wait_for(lambda: w.cli("job", "submit", "--wait", "--", "true")[0] == 0, 30))
+        c.require("the worker reconnects",
+                  checks.wait_for(lambda: w.cli("job", "submit", "--wait", "--", "true")[0] == 0, 30))
         c.equal("once", [t["reason"] for t in w.ticks("boot")], ["TICK_REASON_BOOT"] * boots)
     w.stop_worker(signal.SIGKILL)
     w.start_worker()
@@ -247,7 +261,8 @@ def test_export(c, w):
     """The export is imported again and run."""
     w.ok("schedule", "create", "a", "--cron", NEVER, "--cwd", f"{w.dir}/missing", "--shell", "true; echo ran")
     w.ok("schedule", "create", "b", "--cron", NEVER, "-e", "CRON_TZ=Asia/Tokyo", "--shell", "echo $CRON_TZ $X")
-    w.ok("schedule", "create", "c", "--cron", NEVER, "-e", "X=it's", "-e", "Y=", "--shell", r"printf '%s\\%s' $X $CRON_TZ")
+    w.ok("schedule", "create", "c", "--cron", NEVER, "-e", "X=it's", "-e", "Y=",
+         "--shell", r"printf '%s\\%s' $X $CRON_TZ")
     exported = w.ok("schedule", "export", "--crontab")
     w.clear()
     w.imports(exported)
@@ -263,9 +278,9 @@ def test_export(c, w):
 
 def main():
     w = World()
-    checks.run(*checks.bind(w, test_standard_input, test_users, test_overrides, test_earlier_release, test_rename,
-                            test_hosts, test_missed, test_background, test_reboot, test_output_event, test_environment,
-                            test_export), on_failure=w.cluster.print_logs)
+    checks.run(*checks.bind(w, test_standard_input, test_users, test_overrides, test_odd_entries, test_many_recipients,
+                            test_earlier_release, test_rename, test_hosts, test_missed, test_background, test_reboot,
+                            test_output_event, test_environment, test_export), on_failure=w.cluster.print_logs)
 
 
 if __name__ == "__main__":

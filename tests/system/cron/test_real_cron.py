@@ -8,7 +8,6 @@ two minutes must be equal, and every entry must have run exactly once in each mi
 """
 import collections
 import email
-import email.policy
 import os
 import pathlib
 import resource
@@ -249,7 +248,7 @@ def mails_of_cron():
 
 
 def mails_of_chronos(w):
-    texts = [(to[0], email.message_from_bytes(text, policy=email.policy.default).get_content())
+    texts = [(to[0], email.message_from_bytes(text).get_payload().replace("\r\n", "\n"))
              for _, to, text in w.smtp.mails]
     return sorted((to, text.split("\nOutput:\n\n")[1]) for to, text in texts if "\nOutput:\n\n" in text)
 
@@ -259,6 +258,7 @@ def test_chronos(c, w):
     c.equal("cron sends four mails", len(by_cron), 4)
     code, out, err = w.migrate("--yes")
     c.require("migrate-cron", code == 0 and "+ web1-probe" in out, (out, err))
+    c.check("the plan shows each entry", "/etc/cron.d/reports:9  * * * * *  ann  echo WARNING" in out, out)
     c.equal("it names each file that cron ignores", err.count(": skipped"), 8)
     found = w.minute()
     c.equal("every entry runs once, and @reboot does not", {k: len(v) for k, v in found.items()},
@@ -272,6 +272,11 @@ def test_chronos(c, w):
             "has expired" in w.cluster.cli("job", "list", "-s", "failed", "-o", "json")[1])
     code, out, _ = w.migrate("--yes")
     c.check("repeating it changes nothing", code == 0 and "0 to create, 0 to change, 0 to delete" in out, out)
+    os.rename(f"{SPOOL}/ann", "/var/spool/ann")
+    code, out, _ = w.migrate("--yes")
+    c.check("the schedules of a missing crontab are kept", code == 0 and "0 to delete" in out and "--prune" in out, out)
+    c.check("unless --prune is given", "4 to delete" in w.migrate("--dry-run", "--prune")[1])
+    os.rename("/var/spool/ann", f"{SPOOL}/ann")
 
 
 def test_undo(c, w):

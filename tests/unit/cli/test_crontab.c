@@ -315,14 +315,13 @@ static void test_refusals(void **state) {
         {"* * * * *\n", "the command is missing", false},
         {"* * * * * root\n", "a user and a command", true},
         {"61 * * * * x\n", "tab:1: 61 * * * *: column 1", false},
-        {"0 0 31 2 * x\n", "no date matches", false},
         {"@fortnightly x\n", "@fortnightly", false},
         {"* * * * * %in\n", "the command is empty", false},
         {"SHELL=bash\n", "SHELL: must be an absolute path", false},
         {"CHRONOS_X=1\n", "are reserved", false},
         {"* * * * * a\x01\n", "control character", false},
-        {"# chronos: n\n* * * * * a\n* * * * * b\n", "tab:3: n: an earlier entry has the same name",
-         false},
+        {"# chronos: n\n* * * * * a\n# chronos: n\n* * * * * b\n",
+         "tab:4: n: an earlier entry has the same name", false},
     };
 
     (void) state;

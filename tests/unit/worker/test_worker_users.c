@@ -184,7 +184,7 @@ static void test_default_user(void **state) {
     node_begin(&n, &p, more);
     node_assign_shell(&n, "j1", "id -un; echo $USER; umask");
     assert_string_equal(complete(&n, "j1")->tail, "nobody\nnobody\n0022\n");
-    expect_refused(&n, "j2", "root", "allows nobody");
+    expect_refused(&n, "j2", "root", "allows no other user");
     assign_as(&n, "j3", "nobody", "/root", "pwd");
     assert_int_equal(node_wait_report(&n, "j3")->reason, BY_START); /* as that user, not as root */
     node_finish(&n, &p);
