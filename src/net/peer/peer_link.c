@@ -7,6 +7,8 @@
  * Thread: the loop's. */
 #include "net/peer/peer_net_impl.h"
 
+#include "platform/os/resolver.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -190,54 +192,35 @@ static const struct sockaddr *choose_address(const struct addrinfo *res, unsigne
     return res->ai_addr;
 }
 
-static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res) {
-    struct peer_link *l = CONTAINER_OF(req, struct peer_link, resolve);
-    struct peer_net *n = l->net;
+static void on_resolved(void *arg, struct addrinfo *found, const char *why) {
+    struct peer_link *l = arg;
+    unsigned at = 0;
 
-    if (l->state == PEER_LINK_RESOLVING) {
-        unsigned at = 0;
-        bool readdress = !find_addr(&l->addrs, &l->addr, &at); /* set to others meanwhile */
-
-        if (readdress || status < 0 || !res) {
-            if (!readdress && !l->quiet)
-                log_warn(n->o.log, "cannot resolve peer host name",
-                         "node=%llu host=%s reason=\"%s\"", (unsigned long long) l->node_id,
-                         l->addr.host, status < 0 ? uv_strerror(status) : "no address");
-            l->quiet = l->quiet || !readdress;
-            if (!readdress) {
-                note_error(l, status < 0 ? uv_strerror(status) : "no address");
-                try_other(l);
-            }
-            wait_next(l);
-        } else {
-            start_connect(l, choose_address(res, l->round));
-        }
+    l->resolver = NULL;
+    if (!find_addr(&l->addrs, &l->addr, &at)) { /* The peer's addresses changed meanwhile. */
+        wait_next(l);
+    } else if (found) {
+        start_connect(l, choose_address(found, l->round));
+    } else {
+        if (!l->quiet)
+            log_warn(l->net->o.log, "cannot resolve peer host name",
+                     "node=%llu host=%s reason=\"%s\"", (unsigned long long) l->node_id,
+                     l->addr.host, why);
+        l->quiet = true;
+        note_error(l, why);
+        try_other(l);
+        wait_next(l);
     }
-    uv_freeaddrinfo(res);
-    link_unref(l);
-    peer_net_unref(n);
+    if (found)
+        freeaddrinfo(found);
 }
 
 /* Names are resolved anew at each connect: the address behind a name may move. */
 static void start_resolve(struct peer_link *l) {
-    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    char port[8];
-    size_t len = sizeof(port);
-    uint16_t p = l->addr.port;
-    int r;
-
-    port[--len] = '\0';
-    do
-        port[--len] = (char) ('0' + p % 10);
-    while ((p /= 10) > 0);
-    r = uv_getaddrinfo(l->net->loop, &l->resolve, on_resolved, l->addr.host, port + len, &hints);
-    if (r < 0) {
+    if (resolver_start(l->net->loop, l->addr.host, l->addr.port, on_resolved, l, &l->resolver) < 0)
         peer_link_arm(l, l->net->o.backoff_max_ms);
-        return;
-    }
-    l->refs++;
-    peer_net_ref(l->net);
-    set_state(l, PEER_LINK_RESOLVING);
+    else
+        set_state(l, PEER_LINK_RESOLVING);
 }
 
 static void dial(struct peer_link *l) {
@@ -468,7 +451,7 @@ void peer_link_close(struct peer_link *l) {
         l->main = NULL; /* it may be gone before our handles are */
     }
     if (l->state == PEER_LINK_RESOLVING)
-        (void) uv_cancel((uv_req_t *) &l->resolve);
+        resolver_cancel(l->resolver);
     set_state(l, PEER_LINK_CLOSED);
     if (l->conn)
         peer_conn_close(l->conn);

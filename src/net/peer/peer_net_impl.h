@@ -173,9 +173,9 @@ struct peer_link {
     unsigned round;      /* how often all of them have failed */
     struct address addr; /* the one in use; may have left addrs while it is being resolved */
     enum peer_link_state state;
-    unsigned refs; /* timer, resolver, connection; 0 frees the struct */
+    unsigned refs; /* timer, connection; 0 frees the struct */
     uv_timer_t timer;
-    uv_getaddrinfo_t resolve;
+    struct resolver *resolver; /* in state RESOLVING */
     uv_connect_t connect;
     struct peer_conn *conn; /* CONNECTING to CLOSING; owned by itself */
     uint64_t backoff_ms;    /* upper bound of the next wait */

@@ -6,6 +6,7 @@
 #include "net/rpc/rpc_channel.h"
 
 #include "net/rpc/rpc_wire.h"
+#include "platform/os/resolver.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -51,7 +52,7 @@ static void fail_if_in_a_hurry(struct rpc_channel *ch, struct rpc_stream *s) {
 
 static void drop_addresses(struct rpc_channel *ch) {
     if (ch->found)
-        uv_freeaddrinfo(ch->found);
+        freeaddrinfo(ch->found);
     ch->found = ch->next = NULL;
 }
 
@@ -123,29 +124,12 @@ static void try_next(struct rpc_channel *ch, const char *why) {
     channel_fail(ch, why);
 }
 
-static void channel_unref(struct rpc_channel *ch) {
-    ASSERT(ch->refs > 0);
-    if (--ch->refs > 0)
-        return;
-    buf_done(&ch->metadata);
-    free(ch);
-}
+static void on_resolved(void *arg, struct addrinfo *found, const char *why) {
+    struct rpc_channel *ch = arg;
 
-static void on_resolved(uv_getaddrinfo_t *r, int status, struct addrinfo *found) {
-    struct rpc_channel *ch = r->data;
-
-    if (ch->closed) {
-        if (found)
-            uv_freeaddrinfo(found);
-        channel_unref(ch);
-        return;
-    }
-    ch->refs--; /* the timer still holds a reference */
+    ch->resolver = NULL;
     ch->found = ch->next = found;
-    if (status < 0)
-        channel_fail(ch, uv_strerror(status));
-    else
-        try_next(ch, "the host name has no address");
+    try_next(ch, why);
     h2_hub_deliver(ch->client->hub);
 }
 
@@ -162,8 +146,6 @@ static int dial_number(struct rpc_channel *ch) {
 }
 
 static void channel_connect(struct rpc_channel *ch) {
-    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-    char port[8];
     int r = dial_number(ch);
 
     channel_set_state(ch, RPC_CHANNEL_RESOLVING);
@@ -174,14 +156,10 @@ static void channel_connect(struct rpc_channel *ch) {
     } else if (r > 0) {
         channel_fail(ch, strerror(r));
     } else {
-        (void) snprintf(port, sizeof(port), "%u", ch->addr.port);
-        ch->resolve.data = ch;
-        r = uv_getaddrinfo(ch->client->hub->loop, &ch->resolve, on_resolved, ch->addr.host, port,
-                           &hints);
+        r = resolver_start(ch->client->hub->loop, ch->addr.host, ch->addr.port, on_resolved, ch,
+                           &ch->resolver);
         if (r < 0)
             channel_fail(ch, uv_strerror(r));
-        else
-            ch->refs++;
     }
 }
 
@@ -300,7 +278,6 @@ int rpc_channel_new(struct rpc_client *c, const char *address, size_t message_by
     list_append(&c->channels, &ch->of_client);
     (void) uv_timer_init(c->hub->loop, &ch->timer);
     ch->timer.data = ch;
-    ch->refs = 1;
     *ret = ch;
     return 0;
 }
@@ -324,7 +301,10 @@ int rpc_channel_set_metadata(struct rpc_channel *ch, const struct rpc_metadata *
 }
 
 static void on_timer_closed(uv_handle_t *h) {
-    channel_unref(h->data);
+    struct rpc_channel *ch = h->data;
+
+    buf_done(&ch->metadata);
+    free(ch);
 }
 
 static void abandon_all(struct list *calls) {
@@ -350,7 +330,7 @@ struct rpc_channel *rpc_channel_free(struct rpc_channel *ch) {
     }
     drop_addresses(ch);
     if (ch->state == RPC_CHANNEL_RESOLVING)
-        (void) uv_cancel((uv_req_t *) &ch->resolve); /* on_resolved is called either way */
+        resolver_cancel(ch->resolver);
     uv_close((uv_handle_t *) &ch->timer, on_timer_closed);
     return NULL;
 }

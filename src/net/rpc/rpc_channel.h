@@ -47,14 +47,13 @@ struct rpc_channel {
     struct list waiting; /* calls without a connection */
     struct list running;
     enum rpc_channel_state state;
-    struct h2_conn *conn; /* set in CONNECTING and READY */
-    uv_timer_t timer;     /* the connect timeout, or the end of the backoff */
-    uv_getaddrinfo_t resolve;
-    struct addrinfo *found; /* the resolved addresses; freed with uv_freeaddrinfo() */
-    struct addrinfo *next;  /* the next address to try */
+    struct h2_conn *conn;      /* set in CONNECTING and READY */
+    uv_timer_t timer;          /* the connect timeout, or the end of the backoff */
+    struct resolver *resolver; /* in state RESOLVING */
+    struct addrinfo *found;    /* the resolved addresses; freed with freeaddrinfo() */
+    struct addrinfo *next;     /* the next address to try */
     uint64_t backoff_ms;
     struct rng rng;
-    unsigned refs; /* held by the timer and by a running resolver; freed at 0 */
     bool closed;
     char why[160]; /* why the last connection or connection attempt failed */
 };

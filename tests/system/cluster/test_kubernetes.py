@@ -40,15 +40,19 @@ OBJECTS = {o["kind"]: o for name in ("nodes", "workers") for o in
 
 
 class Dns:
-    """Answers queries for A records from self.records. Other names do not exist."""
+    """Answers queries for A records from self.records. Other names do not exist.
+
+    While self.dropped is a list, queries get no response and are appended to it.
+    """
 
     def __init__(self, directory):
         self.records = {}
+        self.dropped = None
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind((hosts.TEST_ADDRESS, 53))
         conf = pathlib.Path(directory, "resolv.conf")
         conf.write_text(f"nameserver {hosts.TEST_ADDRESS}\nsearch {ZONE} svc.cluster.local cluster.local\n"
-                        "options ndots:5\n", encoding="utf-8")
+                        "options ndots:5 timeout:30\n", encoding="utf-8")
         subprocess.run(["mount", "--bind", conf, "/etc/resolv.conf"], check=True)
         threading.Thread(target=self.serve, daemon=True).start()
 
@@ -59,6 +63,9 @@ class Dns:
             while query[at]:
                 labels.append(query[at + 1:at + 1 + query[at]].decode())
                 at += 1 + query[at]
+            if (dropped := self.dropped) is not None:
+                dropped.append(labels[0])
+                continue
             found = self.records.get(".".join(labels))
             answers = found if found and query[at + 1:at + 3] == b"\0\1" else []
             reply = query[:2] + struct.pack(">5H", 0x8580 if found else 0x8583, 1, len(answers), 0, 0)
@@ -256,6 +263,18 @@ def test_restart_with_new_addresses(c, w):
             "UNAUTHENTICATED" in w.cli("job", "list", token=w.read("admin-token"))[2])
 
 
+def test_lost_queries(c, w):
+    """The C library repeats a query only after 30 s here. Nothing may wait for that."""
+    w.dns.dropped = []
+    code, _, err = cli("status", "--timeout", "1s", address="unanswered:7400", seconds=25)
+    c.check("a command keeps its timeout", code == 4 and "unanswered" in w.dns.dropped, (code, err))
+    w.restart(signal.SIGTERM, [n.address for n in w.nodes])
+    c.require("lookups are repeated", checks.wait_for(
+        lambda: all(w.dns.dropped.count(n.name) > 12 for n in w.nodes), 20), w.dns.dropped)
+    w.dns.dropped = None
+    c.require("the cluster recovers when DNS responds again", w.is_ready())
+
+
 def test_lost_volume(c, w):
     node = w.nodes[1]
     w.stop([node], signal.SIGKILL)
@@ -285,5 +304,5 @@ def test_new_ca(c, w):
 if __name__ == "__main__":
     world = World()
     checks.run(*checks.bind(world, test_first_start, test_restart_with_exchanged_addresses,
-                            test_restart_with_new_addresses, test_lost_volume, test_new_ca),
+                            test_restart_with_new_addresses, test_lost_queries, test_lost_volume, test_new_ca),
                on_failure=world.show_logs)
