@@ -2,6 +2,8 @@
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
 import { ApiError, messageOf } from './api';
 
+const RETRY_MS = 2000;
+
 export interface Loaded<T> {
   data?: T;
   error?: ApiError;
@@ -26,19 +28,23 @@ export function useLoad<T>(key: string, load: () => Promise<T>, everyMs: number)
     };
     const run = async (): Promise<void> => {
       const began = performance.now();
+      let isUnreachable = false;
       setBusy(true);
       try {
         const data = await latest.current();
         if (!isGone) setState({ key, data });
       } catch (e) {
         const error = e instanceof ApiError ? e : new ApiError(400, messageOf(e));
+        isUnreachable = error.status === 0 || error.status >= 502;
         // What was there stays in sight beside the error.
         if (!isGone) setState((old) => (old.key === key ? { ...old, error } : { key, error }));
       }
       if (isGone) return;
       setBusy(false);
       // What takes a node long, such as a search through all schedules, it is asked for less often.
-      if (everyMs > 0) timer = window.setTimeout(again, Math.max(everyMs, 10 * (performance.now() - began)));
+      // A proxy that waits for a node before it fails must not delay the next try in that way.
+      if (isUnreachable) timer = window.setTimeout(again, RETRY_MS);
+      else if (everyMs > 0) timer = window.setTimeout(again, Math.max(everyMs, 10 * (performance.now() - began)));
     };
     void run();
     return () => {

@@ -41,6 +41,13 @@ async function use(page, url) {
   await page.getByRole('button', { name: 'Cancel' }).click();
   await page.getByRole('button', { name: 'Cancel job' }).click();
   await page.getByRole('status').getByText('cancelled').first().waitFor();
+  if (isFaulty) { // A proxy that takes 3 s to fail must not delay the next try by 30 s.
+    const failSlowly = (route) => setTimeout(() => route.fulfill({ status: 502, body: '' }), 3000);
+    await page.route('**/v1/GetJob', failSlowly, { times: 1 });
+    await page.reload();
+    await page.getByText('The proxy cannot reach a node').waitFor();
+    await page.getByText('The proxy cannot reach a node').waitFor({ state: 'hidden' });
+  }
   await page.getByRole('button', { name: 'Log out' }).click();
   await page.getByRole('heading', { name: 'Log in' }).waitFor();
   await page.reload();
