@@ -111,7 +111,10 @@ ok "the watchdog has it started anew" within 120 another
 ok "the same processes run" the_same
 
 echo "== removed"
-ok "remove" dpkg -r chronos
+mkdir -p /etc/cron.d && echo '#chronos# * * * * * root true' >/etc/cron.d/migrated
+ok "remove" sh -c 'dpkg -r chronos 2>/tmp/removal'
+ok "it warns about migrated entries" grep -q 'sed .*/etc/cron.d/migrated' /tmp/removal
+rm /etc/cron.d/migrated
 ok "the services are gone" no pgrep -x chronos
 ok "the data is there" test -s /var/lib/chronos/meta
 ok "the configuration, too" test -s /etc/chronos/chronos.yaml

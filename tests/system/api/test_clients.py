@@ -148,8 +148,8 @@ def test_errors(nodes, pb):
     js, j = pb["job_service_pb2"], pb["job_pb2"]
     code = grpc.StatusCode
     submit = nodes[0].job
-    bad = j.JobSpec(shell="true", env={"LD_PRELOAD": "x"})
-    expect_error(code.INVALID_ARGUMENT, 'spec.env["LD_PRELOAD"]', submit, "SubmitJob",
+    bad = j.JobSpec(shell="true", env={"CHRONOS_JOB_ID": "x"})
+    expect_error(code.INVALID_ARGUMENT, 'spec.env["CHRONOS_JOB_ID"]', submit, "SubmitJob",
                  js.SubmitJobRequest(spec=bad))
     bad = j.JobSpec(command=j.Command(argv=["a", "b\0c"]))
     e = expect_error(code.INVALID_ARGUMENT, "spec.command.argv[1]", submit, "SubmitJob",

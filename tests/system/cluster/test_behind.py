@@ -40,6 +40,7 @@ NEWER = [
     ("POST", "/v1/tokens", {"name": "t", "role": "ROLE_VIEWER"}),
 ]
 TOO_NEW = "upgrade them first"
+INITIALIZING = "still initializing"
 
 
 def ask(node, requests, while_frozen=None):
@@ -79,7 +80,7 @@ def test_level(c, cluster):
     (status, text), = ask(late, [("POST", "/v1/schedules", schedule("old"))])
     c.require("a schedule of level 1", status < 300, text)
     for (_, path, _), (status, text) in zip(NEWER, ask(late, NEWER)):
-        c.check(f"level 1 refuses {path}", TOO_NEW in text, (status, text))
+        c.check(f"level 1 asks to retry {path}", status == 503 and INITIALIZING in text, (status, text))
     c.require("the leader knows the follower's version", checks.wait_for(
         lambda: cluster.member(late.id).client_address and cluster.member(late.id).version, 10))
 
