@@ -21,11 +21,11 @@ FROM $BASE
 COPY --from=build /libraries /tmp/
 RUN apt-get update -q && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends \
-        ca-certificates curl tini tzdata $(cat /tmp/libraries) && \
+        ca-certificates curl tini tzdata tzdata-legacy $(cat /tmp/libraries) && \
     rm -rf /tmp/libraries /var/lib/apt/lists/* /var/cache/apt/* && \
     groupadd --gid 7400 chronos && \
     useradd --uid 7400 --gid chronos --home-dir /data --no-create-home chronos && \
-    install -d -o chronos -g chronos /data /etc/chronos/credentials
+    install -d -o chronos -g root -m 775 /data /etc/chronos/credentials
 COPY --from=build /src/build/release/chronos /usr/local/bin/
 COPY packaging/container/entrypoint.sh /usr/local/bin/chronos-entrypoint
 COPY packaging/container/single-node.yaml /etc/chronos/

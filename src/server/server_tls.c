@@ -147,7 +147,8 @@ void server_tls_reload(struct server *s) {
     if (tls_context_reload(s->tls, &why) == 0 &&
         (!s->peers_in || (tls_context_reload(s->peers_in, &why) == 0 &&
                           tls_context_reload(s->peers_out, &why) == 0)))
-        log_info(&s->log, "certificates reloaded", "tls.cert=\"%s\"", s->config.tls.cert);
+        log_info(&s->log, "certificates reloaded", "tls.cert=\"%s\" tls.public_cert=\"%s\"",
+                 s->config.tls.cert, s->config.tls.public_cert ? s->config.tls.public_cert : "");
     else
         log_error(&s->log, "cannot reload the certificates; keeping the previous ones",
                   "reason=\"%s\"", why.s);

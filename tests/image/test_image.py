@@ -89,6 +89,18 @@ def test_single(c):
         run("podman", "volume", "rm", NAME)
 
 
+def test_other_user(c):
+    try:
+        start_single("--user", "12345:0", "--read-only")
+        c.check("a job runs under an arbitrary uid", checks.wait_for(lambda: "12345" in inside(
+            "chronos", "job", "submit", "--follow", "--", "id", "-u"), 30, 0.5), run("podman", "logs", NAME))
+        preview = inside("chronos", "schedule", "preview", "--cron", "0 3 * * *", "--tz", "US/Eastern")
+        c.check("the older names of time zones exist", "03:00:00" in preview, preview)
+    finally:
+        run("podman", "rm", "-f", "-t", "0", NAME)
+        run("podman", "volume", "rm", NAME)
+
+
 def test_compose(c):
     service = processes.start(["podman", "system", "service", "--time=0", f"unix://{WORK}/podman.sock"])
     os.environ.update(DOCKER_HOST=f"unix://{WORK}/podman.sock", COMPOSE_PROJECT_NAME=NAME,
@@ -132,4 +144,4 @@ def test_compose(c):
 
 if __name__ == "__main__":
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    checks.run(test_single, test_compose)
+    checks.run(test_single, test_other_user, test_compose)

@@ -102,6 +102,13 @@ def parameter_name(schema: Schema, route: Route, path: str) -> str:
     return field.name.removesuffix("s") if field.repeated else field.name
 
 
+def documented_path(schema: Schema, route: Route) -> str:
+    path = route.path
+    for name in route.parameters:
+        path = path.replace(f"{{{name}}}", f"{{{parameter_name(schema, route, name)}}}")
+    return path
+
+
 def find_field(schema: Schema, message: Message, path: str) -> tuple[Message, Field]:
     """Returns the field at a path such as spec.name, and the message that contains it."""
     name, _, rest = path.partition(".")
@@ -251,9 +258,7 @@ class Document:
         paths: dict[str, Json] = collections.defaultdict(dict)
         shapes: dict[str, str] = {}
         for route in self.routes:
-            path = route.path
-            for name in route.parameters:
-                path = path.replace(f"{{{name}}}", f"{{{parameter_name(self.schema, route, name)}}}")
+            path = documented_path(self.schema, route)
             if shapes.setdefault(re.sub(r"\{.*?\}", "{}", path), path) != path:
                 route.method.fail(f"@http {route.path}: another route has this path with other parameter names")
             paths[path][route.verb.lower()] = self.operation(route)

@@ -16,6 +16,7 @@ from typing import Iterable, Iterator
 
 from limits import Limits, Quantity
 from methods import retry_class, role, routes
+from openapi import documented_path
 from schema import PUBLIC, ROOT, Field, Message, Schema, write_if_changed
 from setting_notes import NOTES
 from spec_options import SpecField, spec_fields
@@ -251,7 +252,7 @@ def routes_page(schema: Schema) -> str:
     repeat = {"read": "yes", "repeatable": "yes", "keyed": "with a key", "targeted": "with a target", "once": "no"}
     parts = []
     for service, group in itertools.groupby(routes(schema), lambda route: route.method.service):
-        rows = ((code(f"{r.verb} {r.path}"), code(r.method.name), role(r.method),
+        rows = ((code(f"{r.verb} {documented_path(schema, r)}"), code(r.method.name), role(r.method),
                  "no" if r.method.tag("scope") == "cluster" else "yes", repeat[retry_class(r.method)], r.method.level,
                  prose(r.method.text.partition(". ")[0].removesuffix(".") + ".")) for r in group)
         parts += [f"## {service.name}", prose(service.text),

@@ -355,7 +355,8 @@ static int open_dir(const char *dir, int *ret_fd, struct errtext *reterr) {
     int r = make_dirs(dir);
 
     if (r < 0) {
-        errtext_set(reterr, "cannot create data directory %s: %s", dir, err_name(r));
+        errtext_set(reterr, "cannot create data directory %s as uid %u: %s", dir,
+                    (unsigned) geteuid(), err_name(r));
         return r;
     }
     *ret_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

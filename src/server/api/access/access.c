@@ -22,7 +22,9 @@
 #define ASK_MS 3000
 #define HEADER "authorization"
 #define SCHEME "Bearer "
-#define TOKEN_REQUIRED "this cluster requires a token; run \"chronos login\" or set CHRONOS_TOKEN"
+#define TOKEN_REQUIRED                                                                             \
+    "this cluster requires a token; run \"chronos login\", set CHRONOS_TOKEN, or send it in the "  \
+    "header Authorization or X-Chronos-Token"
 
 struct access {
     struct token_hasher *hasher; /* owned */

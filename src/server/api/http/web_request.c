@@ -300,6 +300,8 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
                       "must have at most 50,000 objects and arrays and 1,048,576 values; send "
                       "several smaller requests");
     r->fields = json_loadb((const char *) body.data, body.len, JSON_REJECT_DUPLICATES, &e);
+    if (!r->fields && json_error_code(&e) == json_error_null_character)
+        return refuse(r, 400, "request body", "must not contain the NUL character (\\u0000)");
     if (!r->fields) {
         errtext_set(r->why, "request body: is not valid JSON: line %d, column %d: %s", e.line,
                     e.column, e.text);
