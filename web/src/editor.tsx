@@ -2,6 +2,7 @@
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { askToRun } from './acts';
 import { ApiError, call, caller, freshKey, may, mayUseShell, messageOf } from './api';
+import { Restored, useDraft } from './draft';
 import { errorsOf, type Field, idOf, labelOf, messageFrom, ofJob, ofSchedule, shownText, type Texts, textsOf } from './fields';
 import { focusError, FormDialog, type FormState, Inputs, Problem } from './form';
 import { useLoad } from './load';
@@ -112,11 +113,12 @@ async function check(texts: Texts): Promise<Checked> {
 }
 
 function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }) {
-  const [base, setBase] = useState(stored); // the version that a save replaces
-  const [texts, setTexts] = useState(initial);
-  const [source, setSource] = useState<string>(); // the text of the YAML tab, while it is shown
-  const [sourceError, setSourceError] = useState('');
-  const [checked, setChecked] = useState<Checked>({ errors: {} });
+  const draft = useDraft<{ base: Schedule | undefined; texts: Texts; source: string | undefined; sourceError: string }>();
+  const [base, setBase] = useState(draft.restored?.base ?? stored); // the version that a save replaces
+  const [texts, setTexts] = useState(draft.restored?.texts ?? initial);
+  const [source, setSource] = useState(draft.restored?.source); // the text of the YAML tab, while it is shown
+  const [sourceError, setSourceError] = useState(draft.restored?.sourceError ?? '');
+  const [checked, setChecked] = useState<Checked>();
   const [rejected, setRejected] = useState<Texts>({}); // errors of the last attempt to save
   const [isReviewing, setReviewing] = useState(false);
   const [conflict, setConflict] = useState<Texts>(); // the definition before a concurrent edit
@@ -126,17 +128,15 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
   const spec = parsed.message as unknown as ScheduleSpec;
   const before = base ? textsOf(ofSchedule, base.spec) : {};
   const after = textsOf(ofSchedule, spec);
-  const errors = { ...checked.errors, ...rejected };
+  const errors = { ...checked?.errors, ...rejected };
+  if (texts !== initial || sourceError) draft.keep({ base, texts, source, sourceError });
 
   useEffect(() => {
     let isStale = false;
     const timer = setTimeout(() => void check(texts).then((c) => { if (!isStale) setChecked(c); }), PREVIEW_DELAY_MS);
-    const warn = (event: Event): void => { if (texts !== initial) event.preventDefault(); };
-    addEventListener('beforeunload', warn);
     return () => {
       isStale = true;
       clearTimeout(timer);
-      removeEventListener('beforeunload', warn);
     };
   }, [texts]);
 
@@ -189,6 +189,7 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
       reject({ name: `The schedule was not renamed, but any other changes were saved. ${messageOf(e)}` });
       return;
     }
+    draft.drop();
     location.hash = link('schedules', spec.name);
     tell([`${spec.name} was ${base ? 'saved' : 'created'}.`, ...warnings].join(' '), { isError: warnings.length > 0 });
   };
@@ -207,11 +208,13 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
       setSourceError(messageOf(e));
     }
   };
-  const inWords = checked.preview ? `Runs ${checked.preview.description}` : '';
+  const inWords = checked?.preview ? `Runs ${checked.preview.description}` : '';
+  const noPreview = isEmpty(errors) ? 'Enter a cron expression to see the next runs.' : 'Correct the errors to see the next runs.';
   const yamlErrors = sourceError || Object.entries(errors).map(([id, text]) => (id ? `${id}: ${text}` : text)).join('\n');
 
   return (
     <>
+      {draft.restored && <Restored />}
       {base && <Managed spec={base.spec} />}
       <form
         class="beside editor"
@@ -241,11 +244,11 @@ function ScheduleForm({ initial, stored }: { initial: Texts; stored?: Schedule }
           <Problem text={source === undefined ? errors[''] : yamlErrors} />
         </div>
         <aside aria-label="Preview">
-          <p class="why" role="status">{plain(inWords) || 'Enter a valid cron expression to see the next runs.'}</p>
-          {checked.preview && checked.preview.instants.length > 0 && <Instants title="Next runs" instants={checked.preview.instants} timeZone={after['time_zone'] ?? 'UTC'} />}
+          <p class="why" role="status">{checked ? plain(inWords) || noPreview : 'Checking...'}</p>
+          {checked?.preview && checked.preview.instants.length > 0 && <Instants title="Next runs" instants={checked.preview.instants} timeZone={after['time_zone'] ?? 'UTC'} />}
           <div class="acts">
             <button type="submit" class="main">Review and save</button>
-            <a class="button" href={base ? link('schedules', base.spec.name) : '#/'}>Discard</a>
+            <a class="button" href={base ? link('schedules', base.spec.name) : '#/'} onClick={draft.drop}>Discard</a>
           </div>
         </aside>
       </form>
@@ -298,7 +301,10 @@ export function EditSchedule({ name, isCopy }: { name: string; isCopy: boolean }
 /* ---- jobs --------------------------------------------------------------------------------------- */
 
 function JobForm({ initial }: { initial: Texts }) {
-  const [texts, setTexts] = useState(initial);
+  const draft = useDraft<Texts>();
+  const [texts, setTexts] = useState(draft.restored ?? initial);
+  const [unedited] = useState(initial);
+  if (texts !== unedited) draft.keep(texts);
   const [errors, setErrors] = useState<Texts>({});
   // If a response is lost and the user submits the same form again, no second job is created.
   const key = useMemo(freshKey, [texts]);
@@ -308,6 +314,7 @@ function JobForm({ initial }: { initial: Texts }) {
     const spec = parsed.message['job'] as JobSpec;
     if (!isEmpty(found) || !(await askToRun('Submit this job?', spec))) return found;
     const { job_id, job_ids, existing } = await call('SubmitJob', { spec, idempotency_key: key });
+    draft.drop();
     location.hash = link('jobs', job_id);
     tell(existing ? `Job ${job_id} already exists.` : job_ids.length > 1 ? `Created jobs ${job_ids.join(', ')}.` : `Created job ${job_id}.`);
     return {};
@@ -320,11 +327,12 @@ function JobForm({ initial }: { initial: Texts }) {
         void submit().catch((e: unknown) => errorsOf(ofJob, e, (path) => path.replace(/^spec/, 'job'))).then(setErrors).then(focusError);
       }}
     >
+      {draft.restored && <Restored />}
       <Sections fields={ofJob} form={{ texts, errors, set: (id, text) => { setTexts((old) => ({ ...old, [id]: text })); setErrors({}); } }} />
       <Problem text={errors['']} />
       <div class="acts">
         <button type="submit" class="main">Submit</button>
-        <a class="button" href="#/jobs">Discard</a>
+        <a class="button" href="#/jobs" onClick={draft.drop}>Discard</a>
       </div>
     </form>
   );

@@ -9,6 +9,7 @@ import { bytesText } from './words';
 const SHOWN_BYTES = 1024 * 1024;
 const SHOWN_CHARACTERS = 2 * SHOWN_BYTES;
 const SHOWN_RUNS = 30000;
+const SHOWN_LINES = 10000; // The browser needs seconds to lay out 1 MiB of short lines.
 const MATCHES_MAX = 1000;
 const SEARCH_DELAY_MS = 150;
 
@@ -25,6 +26,8 @@ interface Props {
 function nodeOf({ text, style }: Run): Node {
   return style ? Object.assign(document.createElement('span'), { className: style, textContent: text }) : new Text(text);
 }
+
+const countLines = (text: string): number => text.split('\n').length - 1;
 
 /* Returns the occurrences of a text, ignoring case. A match can span several colours. */
 function findRanges(pre: HTMLElement, query: string): Range[] {
@@ -62,6 +65,8 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
     const decode = ansiDecoder();
     let characters = 0;
     let nodes = 0;
+    let lines = 0;
+    let frame = 0;
     let isCut = start > 0;
     let total = start;
     box.current?.replaceChildren();
@@ -73,20 +78,34 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
       (part, data) => {
         const pre = box.current;
         if (!pre) return;
-        // If the user has scrolled up or is searching, the position does not change.
-        const isAtEnd = !latest.current.query && pre.scrollHeight - pre.scrollTop - pre.clientHeight < 40;
+        // Reading or setting the scroll position forces a layout, so it is done once for each frame and not for each part.
+        if (!frame) {
+          // If the user has scrolled up or is searching, the position does not change.
+          const isAtEnd = !latest.current.query && pre.scrollHeight - pre.scrollTop - pre.clientHeight < 40;
+          frame = requestAnimationFrame(() => {
+            frame = 0;
+            if (isAtEnd) pre.scrollTop = pre.scrollHeight;
+          });
+        }
         for (const run of decode(utf8.decode(data, { stream: !part.end }), part.end)) {
           pre.append(nodeOf(run));
           characters += run.text.length;
+          lines += countLines(run.text);
           nodes++;
         }
         total += data.length;
-        for (; (characters > SHOWN_CHARACTERS || nodes > SHOWN_RUNS) && nodes > 1; nodes--) {
-          characters -= pre.firstChild?.textContent?.length ?? 0;
-          pre.firstChild?.remove();
+        while (pre.firstChild && (lines > SHOWN_LINES || ((characters > SHOWN_CHARACTERS || nodes > SHOWN_RUNS) && nodes > 1))) {
+          const text = pre.firstChild.textContent ?? '';
+          const kept = lines > SHOWN_LINES ? text.split('\n').slice(lines - SHOWN_LINES).join('\n') : '';
+          characters -= text.length - kept.length;
+          lines -= countLines(text) - countLines(kept);
           isCut = true;
+          if (kept) pre.firstChild.textContent = kept;
+          else {
+            pre.firstChild.remove();
+            nodes--;
+          }
         }
-        if (isAtEnd) pre.scrollTop = pre.scrollHeight;
         setSeen({ bytes: total, isCut, isTail: part.tail_only, hasEnded: part.end });
         if (part.end) latest.current.onEnd();
       },

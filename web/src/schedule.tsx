@@ -64,7 +64,7 @@ function Checkbox({ label, value, set }: { label: string; value: boolean; set: (
   );
 }
 
-function Backfill({ name, onClose }: { name: string; onClose: () => void }) {
+function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; onClose: () => void }) {
   const [from, setFrom] = useState(inputTime(Date.now() - 24 * HOUR_MS));
   const [until, setUntil] = useState(inputTime(Date.now()));
   const [only_missed, setOnlyMissed] = useState(false);
@@ -73,6 +73,8 @@ function Backfill({ name, onClose }: { name: string; onClose: () => void }) {
   const idempotency_key = useMemo(freshKey, [key]);
   const request = () => ({ name, from_ms: parseTime(from), until_ms: parseTime(until), only_missed, ignore_overlap });
   const count = useLoad(key, async () => (await call('BackfillSchedule', { ...request(), dry_run: true })).ticks, 0);
+  // All ticks of a backfill are due at once, so they overlap each other.
+  const losesTicks = (count.data ?? 0) > 1 && !ignore_overlap && overlap !== 'OVERLAP_POLICY_ALLOW' && overlap !== 'OVERLAP_POLICY_BUFFER_ALL';
   const submit = async (): Promise<void> => {
     if (!count.data) throw new Error('Choose a range that has ticks to run.');
     const { outcomes } = await call('BackfillSchedule', { ...request(), idempotency_key });
@@ -81,7 +83,7 @@ function Backfill({ name, onClose }: { name: string; onClose: () => void }) {
     onClose();
   };
   return (
-    <FormDialog title={`Backfill ${name}`} label={count.data ? `Run ${countText(count.data, 'tick')}` : 'Run'} submit={submit} onClose={onClose}>
+    <FormDialog title={`Backfill ${name}`} label={losesTicks ? 'Run anyway' : count.data ? `Run ${countText(count.data, 'tick')}` : 'Run'} submit={submit} onClose={onClose}>
       <label>From ({zone.value})<input type="datetime-local" required value={from} onInput={(e) => { setFrom(e.currentTarget.value); }} /></label>
       <label>Until ({zone.value})<input type="datetime-local" required value={until} onInput={(e) => { setUntil(e.currentTarget.value); }} /></label>
       <Checkbox label="Only ticks that did not run" value={only_missed} set={setOnlyMissed} />
@@ -89,6 +91,12 @@ function Backfill({ name, onClose }: { name: string; onClose: () => void }) {
       <p class={count.error ? 'why bad' : 'why'} role="status">
         {count.error ? plain(count.error.message.replace(/^(from|until)_ms/, '$1')) : count.data === undefined ? 'Counting...' : `This range has ${countText(count.data, 'tick')} to run.`}
       </p>
+      {losesTicks && (
+        <p class="why warn" role="alert">
+          The schedule's overlap policy skips or cancels overlapping runs, so as few as one of these ticks will complete. To run all of
+          them, select "Run concurrently". To run them one at a time, first change the overlap policy to "buffer all".
+        </p>
+      )}
     </FormDialog>
   );
 }
@@ -137,7 +145,7 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
       <a class="button" href={link('schedules', name, 'edit')}>Edit</a>
       <a class="button" href={link('schedules', name, 'copy')}>Copy</a>
       <button type="button" class="danger" onClick={() => { open('delete'); }}>Delete</button>
-      {dialog === 'backfill' && <Backfill name={name} onClose={close} />}
+      {dialog === 'backfill' && <Backfill spec={s.spec} onClose={close} />}
       {dialog === 'delete' && <Delete s={s} onClose={close} />}
       {dialog === 'run' && (
         <OtherValuesDialog
@@ -363,7 +371,7 @@ export function SchedulePage({ name }: { name: string }) {
               )}
               {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
             </p>
-            {s.spec.description && <p>{plain(s.spec.description)}</p>}
+            {s.spec.description && <p class="lines">{plain(s.spec.description, false)}</p>}
             {why && <Explanation of={why} isBad={isFailing(s)} />}
             {isUnwell(s) && !isFailing(s) && <p class="why bad">{plain(unwellText(s))}</p>}
             {!isFailing(s) && <LastError s={s} />}

@@ -316,6 +316,68 @@ async function submitAndReadLogs() {
   assert.match(readFileSync(await download.path(), 'utf8'), /\[32mgreen[^]*try 1/);
 }
 
+async function backfillWarns() {
+  await create('skipper', { cron: ['0 12 * * *'], description: 'first\nsecond' });
+  await open('schedules/skipper');
+  assert.equal(await text('first second').innerText(), 'first\nsecond');
+  await button('Backfill').click();
+  await dialog.getByLabel('From').fill('2024-03-01T17:30');
+  await dialog.getByLabel('Until').fill('2024-03-04T17:30');
+  await see(dialog.getByRole('alert').getByText('overlap policy skips'));
+  await see(button('Run anyway'));
+  await dialog.getByLabel('Run concurrently').check();
+  await confirm('Run 3 ticks');
+  await see(text('3 runs started'));
+  await api('PauseSchedule', { name: 'skipper' });
+}
+
+async function manyLines() {
+  const { job_id } = await api('SubmitJob', { spec: { shell: 'seq 1 100000' } });
+  await open(`jobs/${job_id}`);
+  await see(output.getByText('100000'));
+  await see(text('Only the end of the output is shown'));
+  assert.equal(await output.textContent(), Array.from({ length: 10000 }, (_, i) => `${90001 + i}\n`).join(''));
+  await page.waitForFunction((pre) => pre.scrollHeight - pre.scrollTop - pre.clientHeight < 2, await output.elementHandle());
+}
+
+async function draftsSurvive() {
+  const restored = text('your unsaved changes');
+  await create('drafted');
+  await open('schedules/drafted');
+  await link('Edit').click();
+  await field('Name').fill('not valid');
+  await see(text('Correct the errors to see the next runs'));
+  await field('Name').fill('drafted');
+  await field('Description').fill('unsaved');
+  await page.goBack();
+  await see(button('Run now'));
+  // A restored draft still detects a change that was made in the meantime.
+  await chronos('schedule', 'update', 'drafted', '--tz', 'Europe/Berlin');
+  await page.goForward();
+  await see(restored);
+  await button('Review and save').click();
+  await confirm('Save');
+  await see(dialog.getByText('Nothing was saved'));
+  await confirm('Save');
+  await see(text('drafted was saved'));
+  const { description, time_zone } = await specOf('drafted');
+  assert.deepEqual([description, time_zone], ['unsaved', 'Europe/Berlin']);
+  await link('Edit').click();
+  await see(field('Description'));
+  assert.equal(await restored.count(), 0);
+
+  await open('submit');
+  await field('Timeout').fill('77s');
+  await open('jobs');
+  await link('Submit a job').click();
+  await see(restored);
+  assert.equal(await field('Timeout').inputValue(), '77s');
+  await link('Discard').click();
+  await link('Submit a job').click();
+  assert.equal(await field('Timeout').inputValue(), '');
+  await api('DeleteSchedule', { name: 'drafted' });
+}
+
 async function bulk() {
   const submit = async (queue) => (await api('SubmitJob', { spec: { noop: {}, queue, delay_ms: 3600000, labels: { batch: hostile[1] } } })).job_id;
   const ids = [await submit('bulk'), await submit('bulk'), await submit('bulk'), await submit('other')];
@@ -590,6 +652,26 @@ async function onlyLooks() {
   await see(button('Run now'));
 }
 
+async function sessionEnds() {
+  const other = (await chronos('token', 'create', 'sam', '--role', 'submitter')).trim();
+  await open('schedules/backup/edit');
+  await field('Description').fill('unsaved');
+  await page.context().clearCookies(); // The next preview or status request fails.
+  await field('Token').fill(process.env.CHRONOS_TOKEN);
+  await page.keyboard.press('Enter');
+  assert.equal(await field('Description').inputValue(), 'unsaved');
+  await button('Log out').click();
+  await field('Token').fill(other);
+  await page.keyboard.press('Enter');
+  assert.equal(await field('Description').inputValue(), '', 'another user does not see the draft');
+  const bottom = (locator) => locator.evaluate((element) => {
+    const range = element.ownerDocument.createRange();
+    range.selectNodeContents(element);
+    return Math.round(range.getBoundingClientRect().bottom);
+  });
+  assert.equal(await bottom(text('sam, submitter')), await bottom(button('Log out')), 'the footer is aligned');
+}
+
 /* The files come compressed, are kept by the browser until they change, and may do nothing but their work. */
 async function files() {
   const first = await fetch(`${base}/`);
@@ -614,6 +696,9 @@ try {
   await step('a schedule shows its definition, source and dependencies', schedulePage);
   await step('a manual run asks first, and a range is backfilled', runAndBackfill);
   await step('a job is submitted, and its coloured output is searched', submitAndReadLogs);
+  await step('a backfill warns if the overlap policy skips ticks', backfillWarns);
+  await step('output with many lines is cut to its end', manyLines);
+  await step('unsaved changes survive Back, until they are saved or discarded', draftsSurvive);
   await step('jobs and schedules are changed in bulk', bulk);
   await step('the timeline finds a quiet hour', timeline);
   await step('workers, queues, notifiers and tokens are administered', administration);
@@ -622,6 +707,7 @@ try {
   await step('markup in any input stays text', hostileInputs);
   await step('the job list has pages and a filter', paging);
   await step('who has a token logs in, and a viewer only looks', onlyLooks);
+  await step('unsaved changes survive the end of a session', sessionEnds);
 } catch (error) {
   console.log(`FAILED  ${error.stack}\nat ${page.url()}\n${complaints.join('\n')}`);
   console.log((await page.locator('body').innerText()).slice(0, 3000));
