@@ -43,8 +43,9 @@ async function use(page, url) {
   await page.getByRole('status').getByText('cancelled').first().waitFor();
   if (isFaulty) { // A proxy that takes 3 s to fail must not delay the next try by 30 s.
     const failSlowly = (route) => setTimeout(() => route.fulfill({ status: 502, body: '' }), 3000);
+    await page.goto('about:blank');
     await page.route('**/v1/GetJob', failSlowly, { times: 1 });
-    await page.reload();
+    await page.goto(`${url}#/jobs/${job}`);
     await page.getByText('The proxy cannot reach a node').waitFor();
     await page.getByText('The proxy cannot reach a node').waitFor({ state: 'hidden' });
   }
