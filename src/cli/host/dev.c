@@ -235,10 +235,21 @@ static void print_ready(const struct dev *d, uint64_t leader_id) {
         "  chronos job submit --follow --shell 'for i in 1 2 3; do date; sleep 1; done'\n"
         "  chronos job list\n"
         "  chronos status\n"
-        "  kill -9 %d        # kill the leader; no acknowledged job is lost\n\n"
+        "  kill -9 %d        # kill %s; no acknowledged job is lost\n\n"
         "Press Ctrl-C to stop the cluster.\n",
-        d->nodes[leader_id >= 1 && leader_id <= d->o->nodes ? leader_id - 1 : 0].pid);
+        d->nodes[leader_id >= 1 && leader_id <= d->o->nodes ? leader_id - 1 : 0].pid,
+        leader_id ? "the leader" : "a node");
     (void) fflush(stdout);
+}
+
+/* @leader_id is 0 if the leader is unknown. */
+static void announce(struct dev *d, uint64_t leader_id) {
+    set_state(d, DEV_READY);
+    if (d->o->json)
+        print_ready_json(d);
+    else
+        print_ready(d, leader_id);
+    (void) uv_timer_stop(&d->poll); /* until stop() */
 }
 
 static void on_status(void *arg, const struct rpc_result *res) {
@@ -246,19 +257,18 @@ static void on_status(void *arg, const struct rpc_result *res) {
     Chronos__V1__GetClusterStatusResponse *s;
 
     d->asking = false;
+    if (d->state == DEV_STARTING && res->code == RPC_UNAUTHENTICATED) {
+        fputs("chronos dev: authentication is on, so the leader and the workers were not checked\n",
+              stderr);
+        announce(d, 0);
+    }
     if (d->state != DEV_STARTING || res->code != RPC_OK)
         return;
     s = chronos__v1__get_cluster_status_response__unpack(NULL, res->reply.len, res->reply.data);
     if (!s)
         return; /* asked again with the next tick; the deadline bounds it */
-    if (is_ready(d, s)) {
-        set_state(d, DEV_READY);
-        if (d->o->json)
-            print_ready_json(d);
-        else
-            print_ready(d, s->leader_id);
-        (void) uv_timer_stop(&d->poll); /* until stop() */
-    }
+    if (is_ready(d, s))
+        announce(d, s->leader_id);
     chronos__v1__get_cluster_status_response__free_unpacked(s, NULL);
 }
 

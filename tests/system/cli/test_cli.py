@@ -126,6 +126,10 @@ def test_dev_data(c):
               dev.lines or dev.end()[2])
     job = dev.json("job", "get", job_id)
     c.equal("data: the job is there", job.get("output_text"), "kept\n")
+    c.require("data: authentication is enabled", dev.cli("auth", "enable", env={"HOME": directory})[0] == 0)
+    dev.end()
+    dev = Dev("--data", directory)
+    c.equal("data: it restarts with authentication", dev.lines[-1:], [{"ready": True}])
     dev.end()
 
 
