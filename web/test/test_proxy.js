@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { chronos, openBrowser } from './browser.js';
 
 const [directory, ...urls] = process.argv.slice(2);
@@ -42,7 +43,7 @@ async function use(page, url) {
   await page.getByRole('button', { name: 'Cancel job' }).click();
   await page.getByRole('status').getByText('cancelled').first().waitFor();
   if (isFaulty) { // A proxy that takes 3 s to fail must not delay the next try by 30 s.
-    const failSlowly = (route) => setTimeout(() => route.fulfill({ status: 502, body: '' }), 3000);
+    const failSlowly = (route) => sleep(3000).then(() => route.fulfill({ status: 502, body: '' }));
     await page.goto('about:blank');
     await page.route('**/v1/GetJob', failSlowly, { times: 1 });
     await page.goto(`${url}#/jobs/${job}`);
