@@ -319,6 +319,7 @@ struct world {
     uint64_t crash_one_in;   /* events: the node of one is killed right after it; 0 = none */
     uint64_t tail_until;     /* a long tail is being overtaken: no other partition until then */
     bool rolling;            /* the first members begin with an older program */
+    uint32_t first_level;    /* with rolling: the feature level of that program */
     uint32_t mono_ppm_max;   /* no two monotonic clocks differ by more than twice that */
     int64_t wall_base_ms;    /* of the wall clocks that are right, when the world begins */
     unsigned schedules;      /* names in use; 0 = there are none */

@@ -18,6 +18,7 @@ void faults_process_draw(struct world *w) {
     if (rng_chance(&w->rng, CRASH_WORLDS_PERMILLE))
         w->crash_one_in = rng_range(&w->rng, 100, 3000);
     w->rolling = rng_chance(&w->rng, ROLLING_WORLDS_PERMILLE);
+    w->first_level = FSM_FEATURE_LEVEL_MAX - (uint32_t) rng_range(&w->rng, 1, 2);
 }
 
 /* ---- crashes --------------------------------------------------------------------------------- */
@@ -209,7 +210,7 @@ uint32_t faults_feature_max(struct sim_node *n) {
     if (!w->rolling || n->fresh || n->wiped)
         return n->feature_max = newest;
     if (n->life <= 1) {
-        n->feature_max = newest - 1;
+        n->feature_max = w->first_level;
     } else if (sim_faultless(w) || rng_chance(&w->rng, UPGRADE_PERMILLE)) {
         if (n->feature_max != newest)
             sim_count(w, SIM_STAT_NODES_UPGRADED);

@@ -27,6 +27,7 @@ BIN = os.environ.get("CHRONOS_BIN") or (
     str(ROOT / "build/release/chronos"))
 BIN = str(pathlib.Path(BIN).resolve())
 READY_S = 10
+FEATURE_LEVEL = 5  # The newest level that the program supports.
 
 _directories = []
 _reserved = []  # files that are locked
@@ -274,7 +275,7 @@ class Cluster:
             self.print_logs()
             raise Abort("the cluster did not become ready")
         # What came with the newest level is refused until every member has told that it knows it.
-        wait_for(lambda: all(s and s.feature_level >= 4 for s in map(Node.status, self.nodes)), READY_S)
+        wait_for(lambda: all(s and s.feature_level >= FEATURE_LEVEL for s in map(Node.status, self.nodes)), READY_S)
 
     @property
     def addresses(self):
