@@ -446,6 +446,9 @@ uint64_t faults_paused_ns(const struct sim_node *n);
 bool faults_leads_beside(const struct world *w, const struct sim_node *n);
 /* The newest level that the program knows which starts now. */
 uint32_t faults_feature_max(struct sim_node *n);
+/* Upgrades @n and returns true if it runs an older program, and the cluster was formed without it.
+ */
+bool faults_upgrade_late_founder(struct sim_node *n);
 
 /* faults_disk.c */
 void faults_disk_start(struct world *w);

@@ -96,6 +96,7 @@ static const char *const names[] = {
     [SIM_STAT_LONG_TAILS] = "leaders cut off with a long tail",
     [SIM_STAT_LEADERS_RESUMED] = "leaders that went on after a pause",
     [SIM_STAT_LEADERS_RESUMED_LATE] = "of them those who had a successor",
+    [SIM_STAT_FOUNDED_INCOMPLETE] = "new clusters that did not wait for a member",
     [SIM_STAT_NODES_UPGRADED] = "nodes upgraded",
     [SIM_STAT_LEVELS_RAISED] = "feature levels raised",
     [SIM_STAT_LEADER_CRASHES_TAIL] = "leader crashes with a tail",

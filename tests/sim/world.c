@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define LATE_FOUNDER_ONE_IN 23 /* in these worlds, the third node starts after the others */
+#define LATE_FOUNDER_NS (3 * NS_PER_S)
 #define TWINS_PERMILLE 150 /* of worlds with three workers or more: two hosts have one id */
 #define SAME_INSTANT_MAX 100000
 #define ARENA_MAX (16UL * 1024 * 1024)
@@ -342,7 +344,10 @@ static void build(struct world *w) {
         if (!sim_node_make(w, i))
             return;
     for (unsigned i = 0; i < w->nodes_count && !w->failed; i++)
-        (void) sim_node_start(&w->nodes[i]);
+        if (i == 2 && w->o.seed % LATE_FOUNDER_ONE_IN == 1)
+            sim_push(w, LATE_FOUNDER_NS, SIM_NODE_RESTART, i, 0, w->nodes[i].life, NULL);
+        else
+            (void) sim_node_start(&w->nodes[i]);
     for (unsigned i = 0; i < w->workers_count; i++) {
         struct sim_worker *wk = &w->workers[i];
 

@@ -242,7 +242,7 @@ static void changed(struct replica *r) {
 static void applied(struct replica *r, const struct fsm_output *out) {
     if (out->kind != BODY(SET_SECRET) && out->kind != BODY(SET_SECRET_KEY) &&
         out->kind != BODY(RESEAL) && out->kind != BODY(SET_NOTIFIER) &&
-        out->kind != BODY(SET_FEATURE_LEVEL))
+        out->kind != BODY(SET_FEATURE_LEVEL) && out->kind != BODY(SET_FIRST_LEVEL))
         return;
     /* A rejected command is not proposed again before the periodic check. */
     for (size_t i = 0; i < out->results_count; i++)

@@ -80,7 +80,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
     if (!replica_is_leader(r))
         return;
     if (out->retention_changed || out->kind == BODY(STEP_CLOCK) ||
-        out->kind == BODY(SET_FEATURE_LEVEL))
+        out->kind == BODY(SET_FEATURE_LEVEL) || out->kind == BODY(SET_FIRST_LEVEL))
         led(r);
     else if (out->events_count > 0 && fsm_retention_is_over(replica_fsm(r)))
         t->next_at = mono_min(t->next_at, mono_add_ms(replica_turn_at(r), OVER_MS));

@@ -106,6 +106,7 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
     session_drain_tell(s);
     send_assignments_held(s);
     arena_clear(&s->arena);
+    s->early_hello = NULL;
     s->hello_held = s->hello_kill = NULL;
     s->hello_held_count = s->hello_kill_count = 0;
 }
@@ -288,11 +289,68 @@ static bool read_work(struct worker_session *s, const Chronos__V1__WorkerHello *
     return s->state != SESSION_ENDED;
 }
 
-void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+static void propose_registration(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
     struct worker_work work;
     struct bytes *command = NULL;
     int rc;
 
+    if (id_in_use(s)) {
+        log_warn(replica_env(s->replica)->log, "rejected a worker with a duplicate id", "worker=%s",
+                 s->worker_id);
+        worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
+        return;
+    }
+    if (!read_work(s, h, &work))
+        return;
+    s->runs_tasks = h->n_tasks > 0;
+    if (s->runs_tasks)
+        s->level = MAX(s->level, (uint32_t) FSM_TASKS_LEVEL);
+    end_other_sessions(s);
+    rc = register_encode(s, h, &work, &command);
+    if (rc == 0) {
+        s->proposals_in_flight++;
+        /* If the registration were applied twice, its list of held attempts would lack the jobs
+         * assigned in between, and they would be reassigned while they run. The proposal is
+         * therefore retried automatically only if the worker numbers its hello messages, which lets
+         * the state machine detect the duplicate. */
+        rc = replica_propose(s->replica, command,
+                             REPLICA_INTERNAL | (h->hello != 0 ? REPLICA_RETRY_SAFE : 0),
+                             MONO_NEVER, hello_done, s);
+        if (rc != 0)
+            s->proposals_in_flight--;
+    }
+    if (rc != 0)
+        worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
+}
+
+static void formed(void *arg, enum replica_status status, uint64_t index) {
+    struct worker_session *s = arg;
+
+    (void) index;
+    s->proposals_in_flight--;
+    if (s->detached || s->state != SESSION_REGISTERING)
+        worker_session_unref(s);
+    else if (status == REPLICA_OK)
+        propose_registration(s, s->early_hello);
+    else
+        worker_session_end(s, CODE_UNAVAILABLE, "the cluster has not formed yet; try again");
+}
+
+/* Keeps a copy of @h until the new cluster has raised its feature level. At level 1, the
+ * registration would omit the worker's capabilities, and its first jobs would get weaker rules. */
+static void await_formation(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    uint8_t *packed = arena_alloc(&s->arena, chronos__v1__worker_hello__get_packed_size(h));
+
+    if (packed)
+        s->early_hello = chronos__v1__worker_hello__unpack(
+            arena_pb(&s->arena), chronos__v1__worker_hello__pack(h, packed), packed);
+    if (s->early_hello && replica_read(s->replica, MONO_NEVER, formed, s) == 0)
+        s->proposals_in_flight++;
+    else
+        worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
+}
+
+void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
     if (s->state != SESSION_NEW) {
         worker_session_end(s, CODE_FAILED_PRECONDITION,
                            "hello must be the first message and must be sent only once");
@@ -324,32 +382,9 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
         worker_session_end(s, CODE_INTERNAL, "out of memory");
         return;
     }
-    if (id_in_use(s)) {
-        log_warn(replica_env(s->replica)->log, "rejected a worker with a duplicate id", "worker=%s",
-                 s->worker_id);
-        worker_session_end(s, CODE_ALREADY_EXISTS, SESSION_ID_TAKEN);
-        return;
-    }
-    if (!read_work(s, h, &work))
-        return;
-    s->runs_tasks = h->n_tasks > 0;
-    if (s->runs_tasks)
-        s->level = MAX(s->level, (uint32_t) FSM_TASKS_LEVEL);
-    end_other_sessions(s);
-    rc = register_encode(s, h, &work, &command);
-    if (rc == 0) {
-        worker_session_set_state(s, SESSION_REGISTERING);
-        s->proposals_in_flight++;
-        /* If the registration were applied twice, its list of held attempts would lack the jobs
-         * assigned in between, and they would be reassigned while they run. The proposal is
-         * therefore retried automatically only if the worker numbers its hello messages, which lets
-         * the state machine detect the duplicate. */
-        rc = replica_propose(s->replica, command,
-                             REPLICA_INTERNAL | (h->hello != 0 ? REPLICA_RETRY_SAFE : 0),
-                             MONO_NEVER, hello_done, s);
-        if (rc != 0)
-            s->proposals_in_flight--;
-    }
-    if (rc != 0)
-        worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
+    worker_session_set_state(s, SESSION_REGISTERING);
+    if (replica_is_forming(s->replica))
+        await_formation(s, h);
+    else
+        propose_registration(s, h);
 }

@@ -65,7 +65,8 @@ struct worker_session {
     bool runs_tasks;                  /* it is an application worker */
     bool told_drain;                  /* what the worker was last told of an operator's drain */
     int64_t told_drain_until_ms;
-    struct arena arena; /* hello until welcome, then one flush of assignments */
+    struct arena arena;                    /* hello until welcome, then one flush of assignments */
+    Chronos__V1__WorkerHello *early_hello; /* in the arena, while the cluster is forming */
     Chronos__V1__AttemptRef **hello_held, **hello_kill;
     size_t hello_held_count, hello_kill_count;
     uint64_t *assign; /* owned: job numbers to deliver at the end of the turn */

@@ -171,6 +171,7 @@ static int check_set_notifier(const union record_item *o, struct slice item,
     return record_decode(&record_shape_notifier, o->set_notifier.notifier, &n, &c->offset);
 }
 
+#define check_set_first_level check_set_feature_level
 static int check_set_feature_level(const union record_item *o, struct slice item,
                                    struct command_check *c) {
     (void) item;

@@ -39,6 +39,7 @@
 #define FSM_CRON_LEVEL 4        /* @reboot, the output event, and renaming schedules */
 #define FSM_ISOLATION_LEVEL 4   /* one worker or schedule cannot stop the others (ADR-0058) */
 #define FSM_TASKS_LEVEL 4       /* tasks, application workers and results (ADR-0066) */
+#define FSM_FOUNDING_LEVEL 5    /* a new cluster need not wait for all members (ADR-0080) */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)

@@ -76,6 +76,7 @@ struct membership {
     uint64_t strangers_term; /* of this leader, when its peers were looked at again */
     bool facts_changed;      /* look whether the state machine's facts are right */
     bool feature_in_flight;  /* SetFeatureLevel proposed */
+    struct mono found_at;    /* a new cluster stops waiting for its missing members then */
     struct mono peers_at;    /* a peer that is no member is dropped then */
     struct mono leader_at;   /* when a leader was last known, or this node opened */
 };
@@ -168,5 +169,5 @@ struct mono peers_deadline(const struct replica *r);
 /* The newest level that this node's program knows. */
 uint32_t features_max(const struct replica *r);
 void features_run(struct replica *r);
-/* 0, or ERR_VERSION: not all members know this command yet. */
-int features_check(struct replica *r, struct slice command);
+/* Returns 0, or ERR_VERSION if @command must wait for a higher feature level. */
+int features_check(struct replica *r, struct slice command, unsigned flags);

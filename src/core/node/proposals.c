@@ -156,7 +156,8 @@ int replica_propose(struct replica *r, struct bytes *command, unsigned flags, st
         bytes_unref(command);
         return ERR_LIMIT;
     }
-    rc = replica_is_quarantined(r) ? REPLICA_DIVERGED : features_check(r, bytes_slice(command));
+    rc = replica_is_quarantined(r) ? REPLICA_DIVERGED
+                                   : features_check(r, bytes_slice(command), flags);
     if (rc != 0) {
         bytes_unref(command);
         return rc;

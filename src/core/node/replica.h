@@ -171,6 +171,9 @@ struct fsm *replica_fsm(const struct replica *r);
 /* Returns true if the feature level is below this node's, and no member is known to hold it back.
  * The level then rises as soon as all members have reported their versions. */
 bool replica_level_is_pending(const struct replica *r);
+/* Returns true while a new cluster is about to leave feature level 1. A client's proposal then
+ * fails with ERR_VERSION, and a read barrier waits until the level has been raised. */
+bool replica_is_forming(const struct replica *r);
 uint64_t replica_applied(const struct replica *r);
 uint64_t replica_leader(const struct replica *r); /* node id; 0 unknown */
 /* Returns true if this node is the leader, has applied the first entry of its term and is not

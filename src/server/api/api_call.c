@@ -93,7 +93,9 @@ static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
     if (!api_resume(call))
         return;
     if (status != REPLICA_OK) {
-        api_fail_status(call, STATUS_READ, status);
+        const bool held = status == REPLICA_NO_LEADER && replica_is_forming(call->api->replica);
+
+        api_fail_status(call, held ? call->served->method->access : STATUS_READ, status);
         return;
     }
     access_confirm(call->api, call->started);

@@ -138,6 +138,14 @@ static bool was_accepted(const struct job_model *m, uint64_t index) {
 }
 
 /* One more entry. */
+/* Work may run under the rules of feature level 1 only in a cluster that has older members. */
+static void check_formed(struct world *w, const Chronos__Internal__V1__LogCommand *c) {
+    if (w->checker.model->jobs->level == 1 && !w->rolling &&
+        (c->body_case == SIM_BODY(SUBMIT_JOB) || c->body_case == SIM_BODY(PUT_SCHEDULE) ||
+         c->body_case == SIM_BODY(REGISTER_WORKER)))
+        sim_fail(w, "a new cluster accepts work before it has raised its feature level");
+}
+
 static void advance(struct world *w) {
     struct checker_model *c = w->checker.model;
     uint64_t index = c->jobs->index + 1;
@@ -161,6 +169,8 @@ static void advance(struct world *w) {
                 arena_pb(&c->arena), b->len - ENTRY_HEAD_BYTES, b->data + ENTRY_HEAD_BYTES);
         if (b && !command)
             sim_fail(w, "entry %llu: malformed command", (unsigned long long) index);
+        if (command)
+            check_formed(w, command);
         w->checker.schedules->term = term;
         w->checker.schedules->origin = command ? get_le64(b->data + 8) >> ORIGIN_ID_SHIFT : 0;
         ok = job_model_apply(c->jobs, index, command);

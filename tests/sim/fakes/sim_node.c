@@ -304,7 +304,7 @@ static void node_failed(struct sim_node *n, int rc, const struct errtext *why) {
         sim_count(w, SIM_STAT_ENDS_WITHOUT_ROOM);
     else if (sim_disk_fault_hit(n->disk) && !crashed)
         note_disk_error(w, why->s);
-    else if (!crashed)
+    else if (!crashed && !(rc == ERR_VERSION && faults_upgrade_late_founder(n)))
         sim_fail(w, "node %u stopped: %s", n->slot + 1, why->s);
     sim_node_crash(n, true);
     sim_push(w, rng_range(&w->rng, NS_PER_MS, 2 * NS_PER_S), SIM_NODE_RESTART, n->slot, 0, n->life,

@@ -218,3 +218,12 @@ uint32_t faults_feature_max(struct sim_node *n) {
     }
     return n->feature_max;
 }
+
+bool faults_upgrade_late_founder(struct sim_node *n) {
+    const struct fsm_node *own = fsm_node_find(replica_fsm(n->replica), n->slot + 1);
+
+    if (n->feature_max == FSM_FEATURE_LEVEL_MAX || (own && own->feature_max > 0))
+        return false;
+    n->feature_max = FSM_FEATURE_LEVEL_MAX;
+    return true;
+}

@@ -144,13 +144,17 @@ static void set_node(struct job_model *m, const Chronos__Internal__V1__SetNode *
     n->feature_max = x->feature_max;
 }
 
-/* It counts when every member knows it. */
-static void set_level(struct job_model *m, const Chronos__Internal__V1__SetFeatureLevel *x) {
+/* Raises the level if every member supports it. For the first level of a new cluster, members that
+ * have never reported do not count. */
+static void set_level(struct job_model *m, const Chronos__Internal__V1__SetFeatureLevel *x,
+                      bool is_first) {
     uint32_t level = x->level;
 
     for (size_t i = 0; i < m->nodes_count; i++)
-        if (m->nodes[i].member && m->nodes[i].feature_max < level)
+        if (m->nodes[i].member && m->nodes[i].feature_max < level &&
+            !(is_first && m->level == 1 && m->nodes[i].feature_max == 0))
             return;
+    m->stats[SIM_STAT_FOUNDED_INCOMPLETE] += is_first && m->level == 1;
     if (m->level < 2 && level >= 2)
         jm_begin_rules(m, x);
     if (m->level < 4 && level >= 4)
@@ -270,7 +274,10 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
         set_node(m, c->set_node);
         break;
     case BODY(SET_FEATURE_LEVEL):
-        set_level(m, c->set_feature_level);
+        set_level(m, c->set_feature_level, /* is_first= */ false);
+        break;
+    case BODY(SET_FIRST_LEVEL):
+        set_level(m, c->set_first_level, /* is_first= */ true);
         break;
     case BODY(SET_ACCESS):
         answer(m, jm_set_access(m, c->set_access));

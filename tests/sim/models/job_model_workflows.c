@@ -156,6 +156,12 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
         if (!j || jm_step_is_bad(j) || g->steps[i].after & dirty)
             dirty |= BIT(i);
         g->steps[i].seq = j && !(dirty & BIT(i)) && j->state == JM_STATE(COMPLETED) ? j->seq : 0;
+        if (g->steps[i].seq == 0)
+            continue;
+        /* If a later rerun repeats a reused step, it repeats the job that was reused. */
+        g->steps[i].spec = j->step->spec;
+        g->steps[i].max_attempts = j->step->max_attempts;
+        g->steps[i].queue_hash = j->step->queue_hash;
     }
     return dirty != 0;
 }

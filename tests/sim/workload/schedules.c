@@ -377,7 +377,7 @@ static bool draft_any(struct draft *d) {
         return draft_old_plan(d);
     if (rng_chance(&w->rng, 30))
         return draft_stale_alarm(d);
-    if (!sim_has(w, SIM_PIPELINES) && rng_chance(&w->rng, 80))
+    if (!sim_has(w, SIM_PIPELINES) && rng_chance(&w->rng, 150))
         return draft_rename(d);
     if (dice < 40)
         return sim_has(w, SIM_PIPELINES) ? draft_run(d) : draft_create(d);

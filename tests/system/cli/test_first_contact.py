@@ -1,40 +1,40 @@
 #!/usr/bin/python3
 """The commands that a new user tries first, on a cluster that has only just started.
 
-A cluster whose third member has not started stays at feature level 1, which holds its first moments open. It must ask
-for a retry and not for an upgrade. The other parts test `schedule trigger --follow`, `job logs --tail` and
+A cluster whose third member has not started stays at feature level 1 for two seconds. A job that is submitted then
+must get the rules of the newest level. The other parts test `schedule trigger --follow`, `job logs --tail` and
 `schedule delete --label`.
 """
 import http.client
 import json
 import pathlib
-import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
 import checks  # noqa: E402
 import processes  # noqa: E402
-from cluster import BIN, Cluster, cli  # noqa: E402
+from cluster import BIN, FEATURE_LEVEL, Cluster, cli  # noqa: E402
+
+TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
 def test_first_moments(c, w):
     first = w.nodes[0]
     for node in w.nodes[:2]:
         node.start()
-    c.require("two nodes serve", cli("job", "list", address=first.address)[0] == 0)
-    for words in (("job", "submit", "--call-timeout", "500ms", "--user", "ann", "--", "true"),
-                  ("token", "create", "ann", "--role", "admin", "--timeout", "500ms")):
-        code, _, err = cli(*words, address=first.address)
-        c.check(f"{words[0]} {words[1]} is to be retried", code == 4 and "still initializing" in err, (code, err))
-    web = http.client.HTTPConnection(first.address, timeout=10)
-    web.request("POST", "/v1/jobs", json.dumps({"spec": {"shell": "true", "user": "ann"}}),
+    c.require("the first node listens", checks.wait_for(first.status, 10))
+    web = http.client.HTTPConnection(first.address, timeout=30)
+    web.request("POST", "/v1/jobs", json.dumps({"spec": {"shell": "sleep 600", "max_attempts": 1}, "traceparent": TRACE}),
                 {"content-type": "application/json"})
-    c.equal("over HTTP, too", web.getresponse().status, 503)
-    waiting = processes.start([BIN, "job", "submit", "-a", first.address, "--user", "ann", "--", "true"],
-                              stdout=subprocess.DEVNULL)
+    response = web.getresponse()
+    body = json.load(response)
+    c.require("the first job waits until two of three nodes have formed the cluster", response.status < 300, body)
+    c.equal("at the newest feature level", first.status().feature_level, FEATURE_LEVEL)
+    job = json.loads(cli("job", "get", body["job_id"], "-o", "json", address=first.address)[1])
+    c.equal("and under its rules", job.get("traceparent"), TRACE)
+    cli("job", "cancel", body["job_id"], address=first.address)
     w.nodes[2].start()
-    c.equal("a command succeeds once all nodes have started", waiting.wait(30), 0)
     w.wait_ready()
 
 

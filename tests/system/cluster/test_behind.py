@@ -40,7 +40,6 @@ NEWER = [
     ("POST", "/v1/tokens", {"name": "t", "role": "ROLE_VIEWER"}),
 ]
 TOO_NEW = "upgrade them first"
-INITIALIZING = "still initializing"
 
 
 def ask(node, requests, while_frozen=None):
@@ -72,22 +71,17 @@ def follower(cluster):
 
 
 def test_level(c, cluster):
-    """The level stays at 1 until the third member has told which one it knows."""
+    """The follower is frozen while the leader still waits for the third member, at level 1."""
     for n in cluster.nodes[:2]:
         start(n)
-    c.require("two of three nodes make a cluster", cluster.wait_ready())
     leader, late = follower(cluster)
-    (status, text), = ask(late, [("POST", "/v1/schedules", schedule("old"))])
-    c.require("a schedule of level 1", status < 300, text)
-    for (_, path, _), (status, text) in zip(NEWER, ask(late, NEWER)):
-        c.check(f"level 1 asks to retry {path}", status == 503 and INITIALIZING in text, (status, text))
     c.require("the leader knows the follower's version", checks.wait_for(
         lambda: cluster.member(late.id).client_address and cluster.member(late.id).version, 10))
 
     def raise_level():
         start(cluster.nodes[2])
-        c.require("the level rises", checks.wait_for(
-            lambda: (s := leader.status()) and s.feature_level >= 4, 30))
+        (status, text), = ask(leader, [("POST", "/v1/schedules", schedule("old"))])
+        c.require("the level rises", status < 300, text)
     for (_, path, _), (status, text) in zip(NEWER, ask(late, NEWER, raise_level)):
         c.check(f"now {path} is known", TOO_NEW not in text and status in (200, 201, 404), (status, text))
 

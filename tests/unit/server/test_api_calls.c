@@ -164,15 +164,17 @@ static void test_pages(void **state) {
  * health says so. The client's deadline is the shorter one and travels with its call, so the text
  * is read from a call whose deadline is later than the commit timeout of nothing: see status tests.
  */
-static void test_no_leader(void **state) {
-    struct world *w = world_new(3, 1000, 4);
+static void check_no_leader(uint32_t feature_level_max, int rejected) {
+    struct world *w = world_open(&(struct world_options){.members = 3,
+                                                         .watch_events = 1000,
+                                                         .proposals = 4,
+                                                         .feature_level_max = feature_level_max});
     struct answer pending[8], a;
     Chronos__V1__SubmitJobRequest req;
     Chronos__V1__JobSpec spec;
     Chronos__V1__Noop noop;
     int full = 0;
 
-    (void) state;
     assert_int_equal(health(w), 2);
     get(w, "j11", CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE, 5000, &a);
     assert_int_equal(a.code, RPC_NOT_FOUND);
@@ -191,10 +193,16 @@ static void test_no_leader(void **state) {
                                 "500 ms); safe to retry");
         }
     }
-    assert_int_equal(full, 4);
+    assert_int_equal(full, rejected);
     get(w, "j11", CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, 300, &a);
     assert_true(a.code == RPC_UNAVAILABLE || a.code == RPC_DEADLINE_EXCEEDED);
     world_free(w);
+}
+
+static void test_no_leader(void **state) {
+    (void) state;
+    check_no_leader(FSM_FOUNDING_LEVEL - 1, /* rejected= */ 4);
+    check_no_leader(FSM_FEATURE_LEVEL_MAX, /* rejected= */ 0); /* the calls wait for a barrier */
 }
 
 /* Goal: clients that give up while their proposals, reads and watches wait leave nothing behind. */

@@ -10,6 +10,9 @@
 int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item, struct slice raw,
                             struct fsm_result *res) {
     const struct item_set_feature_level *s = item;
+    const bool founds =
+        f->output.kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_FIRST_LEVEL &&
+        f->feature_level == 1 && s->level >= FSM_FOUNDING_LEVEL;
 
     (void) raw;
     ASSERT(f->feature_level > 0);
@@ -18,7 +21,7 @@ int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item, st
         return 0;
     }
     for (const struct fsm_node *n = f->nodes_first; n; n = n->next) {
-        if (n->removed || n->feature_max >= s->level)
+        if (n->removed || n->feature_max >= s->level || (founds && n->feature_max == 0))
             continue;
         refuse(res, n->bound ? "level: a member runs a version that does not support it"
                              : "level: a member has not yet reported the levels that it supports");

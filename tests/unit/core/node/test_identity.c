@@ -385,6 +385,39 @@ static bool all_at_two(struct node_world *c, void *arg) {
     return true;
 }
 
+/* Goal: a new cluster accepts no work at level 1, and does not wait long for a missing member. If
+ * that member runs an older program, it stops instead of applying entries under older rules. */
+static void test_missing_founder(void **state) {
+    struct node_world *c = malloc(sizeof(*c));
+    struct answer submit, read = {.world = c};
+    unsigned leader;
+
+    (void) state;
+    assert_non_null(c);
+    cluster_init(c);
+    cluster_bootstrap(c, 3);
+    node_world_stop(c, 2);
+    leader = node_world_lead(c);
+    assert_int_equal(node_world_submit(c, leader, "", 0, MONO_NEVER, &submit), ERR_VERSION);
+    assert_int_equal(replica_read(c->nodes[leader].replica, MONO_NEVER, answer_read, &read), 0);
+    node_world_run(c, 500);
+    assert_int_equal(read.count, 0);
+    node_world_run(c, 2500);
+    assert_int_equal(read.count, 1);
+    assert_int_equal(read.status, REPLICA_OK);
+    assert_int_equal(fsm_feature_level(replica_fsm(c->nodes[leader].replica)),
+                     FSM_FEATURE_LEVEL_MAX);
+    c->options.fsm.feature_level_max = FSM_FOUNDING_LEVEL - 1;
+    cluster_restart(c, 2);
+    node_world_run(c, 3000);
+    assert_int_equal(c->nodes[2].failed, ERR_VERSION);
+    c->options.fsm.feature_level_max = FSM_FEATURE_LEVEL_MAX;
+    cluster_restart(c, 2);
+    node_world_run(c, 3000);
+    assert_levels(c, FSM_FEATURE_LEVEL_MAX);
+    cluster_free(c);
+}
+
 /* Goal: a rolling upgrade raises the cluster's level when the last member's program knows the new
  * one and not before; an older program then neither starts on such a state nor joins, and says why;
  * the others go on. Method: the newest level that a program knows is an option; three nodes are
@@ -554,6 +587,7 @@ int main(void) {
         cmocka_unit_test(test_drain_leader),
         cmocka_unit_test(test_drain_worker),
         cmocka_unit_test(test_feature_table),
+        cmocka_unit_test(test_missing_founder),
         cmocka_unit_test(test_upgrade),
         cmocka_unit_test(test_status),
         cmocka_unit_test(test_dead_member),

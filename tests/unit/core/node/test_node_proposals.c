@@ -42,6 +42,8 @@ static void test_channel_full_and_no_leader(void **state) {
     (void) state;
     node_world_init(&w, 3);
     w.options.pending_proposals_max = 4;
+    w.options.fsm.feature_level_max =
+        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
     node_world_open(&w);
     for (unsigned i = 0; i < 3; i++)
         for (unsigned k = 0; k < 3; k++)
@@ -367,6 +369,8 @@ static void test_stopping(void **state) {
 
     (void) state;
     node_world_init(&w, 3);
+    w.options.fsm.feature_level_max =
+        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
     node_world_open(&w);
     assert_int_equal(node_world_submit(&w, 0, "", 0, MONO_NEVER, &a), 0);
     node_world_close(&w);

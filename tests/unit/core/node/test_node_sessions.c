@@ -103,6 +103,8 @@ static void test_one_id_on_two_hosts(void **state) {
 
     (void) state;
     node_world_init(&w, 3);
+    w.options.fsm.feature_level_max =
+        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
     node_world_open(&w);
     node_world_cut_off(&w, 2, true);
     leader = node_world_lead(&w);
@@ -239,7 +241,11 @@ static void test_late_hello_at_a_new_node(void **state) {
     unsigned leader, at, other;
 
     (void) state;
-    leader = node_world_begin(&w, 3);
+    node_world_init(&w, 3);
+    w.options.fsm.feature_level_max =
+        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
+    node_world_open(&w);
+    leader = node_world_lead(&w);
     at = (leader + 1) % 3;
     other = (leader + 2) % 3;
     node_world_cut_off(&w, at, true);
