@@ -191,7 +191,7 @@ void table_print_within(const struct table *t, size_t columns, FILE *out) {
     for (size_t row = 0; row <= t->cells_count / t->columns_count; row++)
         print_row(t, row, widths, colour, out);
     if (left_out > 0)
-        fprintf(out, "(widen the terminal or use a pipe to see %.*s)\n", (int) left_out, t->spare);
+        fprintf(out, "(widen the terminal or use a pipe for %.*s)\n", (int) left_out, t->spare);
 }
 
 void table_print(const struct table *t, FILE *out) {

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LATE_FOUNDER_ONE_IN 23 /* in these worlds, the third node starts after the others */
-#define LATE_FOUNDER_NS (3 * NS_PER_S)
+#define LATE_FOUNDER_ONE_IN 17 /* in these worlds, the third node starts after the others */
+#define LATE_FOUNDER_NS (5 * NS_PER_S)
 #define TWINS_PERMILLE 150 /* of worlds with three workers or more: two hosts have one id */
 #define SAME_INSTANT_MAX 100000
 #define ARENA_MAX (16UL * 1024 * 1024)

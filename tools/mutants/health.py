@@ -31,7 +31,7 @@ MUTANTS = [
      "        from_ms = o->tick_s * 1000 - f->clock_steps_ms +", "        from_ms = o->tick_s * 1000 +",
      {"says": PROMISES, "sim": ["--scenario", "wrong-clocks"], "else": ["test_fsm_promises"]}),
     ("promise-line-of-a-waiting-tick-is-joined", "src/core/fsm/schedules/schedule_history.c",
-     " || rec.alone)", ")",
+     " || rec.alone ||", " ||",
      {"says": "test_waiting_tick_keeps_its_line", "by": ["test_fsm_promises"]}),
     ("promise-lost-with-the-line-of-a-waiting-tick", "src/core/fsm/schedules/promises.c",
      "if (r == 0 && ordinal != waited_in)", "if (r == 0 && ordinal < waited_in)",

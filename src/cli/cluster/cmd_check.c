@@ -37,6 +37,8 @@ struct check {
      * valid only if `whole` is true, which means that the cluster status was fetched. */
     bool whole;
     uint64_t schedules, broken, late, missed;
+    int64_t last_success_ms; /* of the schedule that was checked last */
+    char last_success[48];   /* the same as a clause, or "" if none was checked */
     uint64_t nodes, nodes_alive, workers, workers_alive, pending, running;
 };
 
@@ -95,19 +97,26 @@ static enum status status_of(Chronos__V1__HealthReason reason) {
 }
 
 static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const char *about) {
-    char result[SCHEDULE_RUN_TEXT_BYTES], failures[SCHEDULE_FAILURES_BYTES], late[256];
+    char result[SCHEDULE_RUN_TEXT_BYTES], failures[SCHEDULE_FAILURES_BYTES], late[256], when[32];
+    const char *success = schedule_last_success_text(s, when);
 
+    c->last_success_ms = schedule_last_success_ms(s);
+    (void) snprintf(c->last_success, sizeof(c->last_success), "; last success: %s", success);
     if (schedule_is_stalled(s)) {
         c->broken++;
-        add(c, status_of(schedule_health(s)), about, "%s%s%s", schedule_failures_text(s, failures),
-            s->waiting_reason[0] ? "; " : "", s->waiting_reason);
+        add(c, status_of(schedule_health(s)), about, "%s%s%s%s",
+            schedule_failures_text(s, failures), s->waiting_reason[0] ? "; " : "",
+            s->waiting_reason, c->last_success);
     } else if (schedule_is_broken(s)) {
         c->broken++;
-        add(c, status_of(HEALTH_REASON(FAILED)), about, "%s%s%s%s%s",
+        add(c, status_of(HEALTH_REASON(FAILED)), about, "%s%s%s%s%s%s",
             schedule_failures_text(s, failures), s->last_run ? ": " : "",
             s->last_run ? schedule_run_text(s->last_run, result, sizeof(result)) : "",
             s->last_run && s->last_run->last_line[0] ? ": " : "",
-            s->last_run ? s->last_run->last_line : "");
+            s->last_run ? s->last_run->last_line : "", c->last_success);
+    } else if (schedule_health(s) == HEALTH_REASON(NO_SUCCESS)) {
+        add(c, status_of(HEALTH_REASON(NO_SUCCESS)), about, "%s%s%s%s", s->health->message,
+            s->waiting_reason[0] ? "; " : "", s->waiting_reason, c->last_success);
     }
     for (size_t i = 0; i < s->n_late_runs; i++) {
         bool only_long = schedule_run_is_only_long(s->late_runs[i]);
@@ -258,7 +267,8 @@ static void print_numbers(const struct check *c) {
 
 static void print_text(const struct check *c, const struct problem *first) {
     if (!first)
-        printf("CHRONOS OK: %" PRIu64 " schedule%s", c->schedules, c->schedules == 1 ? "" : "s");
+        printf("CHRONOS OK: %" PRIu64 " schedule%s", c->schedules,
+               c->schedules == 1 ? c->last_success : "s");
     else
         printf("CHRONOS %s: %s: %s", status_names[first->status], first->about, first->text);
     if (c->count > 1)
@@ -270,6 +280,7 @@ static void print_text(const struct check *c, const struct problem *first) {
 }
 
 static void print_json(const struct check *c, enum status status) {
+    const bool is_one = c->schedules == 1 && c->last_success[0];
     json_t *problems = must_have(json_array());
 
     ASSERT(c->problems || c->count == 0);
@@ -277,10 +288,11 @@ static void print_json(const struct check *c, enum status status) {
         cli_json_add(problems,
                      json_pack("{s:s, s:s, s:s}", "status", status_names[c->problems[i].status],
                                "about", c->problems[i].about, "text", c->problems[i].text));
-    cli_print_json(json_pack("{s:s, s:i, s:o, s:I, s:I, s:I, s:I}", "status", status_names[status],
-                             "code", (int) status, "problems", problems, "schedules",
-                             (json_int_t) c->schedules, "broken", (json_int_t) c->broken, "late",
-                             (json_int_t) c->late, "missed", (json_int_t) c->missed));
+    cli_print_json(json_pack(
+        "{s:s, s:i, s:o, s:I, s:I, s:I, s:I, s:o*}", "status", status_names[status], "code",
+        (int) status, "problems", problems, "schedules", (json_int_t) c->schedules, "broken",
+        (json_int_t) c->broken, "late", (json_int_t) c->late, "missed", (json_int_t) c->missed,
+        "last_success_ms", is_one ? json_integer(c->last_success_ms) : NULL));
 }
 
 static int run(void *values, char **rest, size_t rest_count) {

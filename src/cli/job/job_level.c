@@ -21,6 +21,15 @@ int job_level_require(struct client *c, const char *what, uint32_t level, const 
     return cli_fail(what, &e);
 }
 
+static bool find_newer_in_steps(const Chronos__V1__ScheduleSpec *s, uint32_t level,
+                                struct errtext *ret_path) {
+    for (size_t i = 0; i < s->n_steps; i++)
+        if (field_rules_find_newer(&rules_step, &s->steps[i]->base, level, ret_path) ||
+            (s->steps[i]->job && field_rules_find_newer_in_job(s->steps[i]->job, level, ret_path)))
+            return true;
+    return false;
+}
+
 /* Returns true, with *reterr filled, if @schedule or @job uses a field that needs a feature level
  * above @level. Either may be NULL. */
 static bool find_newer(const Chronos__V1__ScheduleSpec *schedule, const Chronos__V1__JobSpec *job,
@@ -31,6 +40,8 @@ static bool find_newer(const Chronos__V1__ScheduleSpec *schedule, const Chronos_
     /* The generated rules omit the steps, which are validated separately. */
     if (schedule && schedule->n_steps > 0 && level < SCHEMA_SCHEDULE_SPEC_STEPS_LEVEL) {
         errtext_set(&path, "steps");
+    } else if (schedule && find_newer_in_steps(schedule, level, &path)) {
+        owner = "step";
     } else if (!schedule ||
                !field_rules_find_newer(&rules_schedule_spec, &schedule->base, level, &path)) {
         if (!job || !field_rules_find_newer_in_job(job, level, &path))

@@ -90,6 +90,10 @@ const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]);
 const char *schedule_late_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
 /* Which promises were broken: ", began late, took long"; "" = none. @p may be NULL. */
 const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]);
+/* Returns when a run of @s last completed, or 0 if no success is known. */
+int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s);
+/* Returns that time as text, or "none". */
+const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]);
 /* What `get` says of its runs. */
 void schedule_print_runs(const Chronos__V1__Schedule *s, int columns);
 

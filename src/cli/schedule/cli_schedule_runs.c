@@ -129,12 +129,26 @@ static void print_recent(const Chronos__V1__Schedule *s, int columns) {
     text_field(columns, "Recent runs", text);
 }
 
+int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s) {
+    int64_t at_ms = s->last_success_ms;
+
+    for (size_t i = 0; at_ms == 0 && i < s->n_recent_runs; i++) /* an older node does not set it */
+        at_ms = s->recent_runs[i]->state == STATE(COMPLETED) ? s->recent_runs[i]->ended_at_ms : 0;
+    return at_ms;
+}
+
+const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]) {
+    return schedule_last_success_ms(s) != 0 ? text_time(schedule_last_success_ms(s), out) : "none";
+}
+
 void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
     char text[320], result[SCHEDULE_RUN_TEXT_BYTES], when[32], took[32];
     const Chronos__V1__RunOutcome *r = s->last_run;
 
     if (schedule_is_broken(s))
         text_field(columns, "Failing", schedule_failures_text(s, text));
+    else if (schedule_health(s) == HEALTH_REASON(NO_SUCCESS))
+        text_field(columns, "Warning", s->health->message);
     text_field(columns, "Waiting", s->waiting_reason);
     if (s->missed > 0) {
         (void) snprintf(text, sizeof(text), "%" PRIu64 " tick%s since the last successful run",
@@ -144,6 +158,7 @@ void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
     for (size_t i = 0; i < s->n_late_runs; i++)
         text_field(columns, i == 0 ? "Late" : "",
                    schedule_late_text(s->late_runs[i], text, sizeof(text)));
+    text_field(columns, "Last success", schedule_last_success_text(s, when));
     if (!r)
         return;
     (void) snprintf(text, sizeof(text), "%s: %s%s%s, job %.32s", text_time(r->ended_at_ms, when),

@@ -275,9 +275,10 @@ static void print_steps(const Chronos__V1__ScheduleSpec *spec) {
         const Chronos__V1__Step *step = spec->steps[i];
         char rule[RUN_RULE_BYTES], command[256], text[1024];
 
-        (void) snprintf(text, sizeof(text), "%s%s: %s", step->name,
-                        run_rule_text(step->after, step->n_after, step->when, rule),
-                        cli_job_command_text(step->job, command, sizeof(command)));
+        (void) snprintf(
+            text, sizeof(text), "%s%s: %s", step->name,
+            run_rule_text(step->after, step->n_after, step->when, step->run_if_cancelled, rule),
+            cli_job_command_text(step->job, command, sizeof(command)));
         text_field(LABEL_COLUMNS, i == 0 ? "Steps" : "", text);
     }
 }

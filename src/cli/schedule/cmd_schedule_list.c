@@ -4,6 +4,7 @@
 #include "cli/job/job_host.h"
 #include "cli/job/job_level.h"
 #include "cli/must.h"
+#include "lib/domain/health.h"
 
 #include "base/map.h"
 
@@ -46,21 +47,28 @@ struct listing {
 static const struct table_column list_columns[] = {
     {"NAME", TABLE_LEFT, false},     {"STATE", TABLE_LEFT, false},
     {"NEXT RUN", TABLE_LEFT, false}, {"LAST RUN", TABLE_RIGHT, false},
-    {"TOOK", TABLE_RIGHT, false},    {"RESULT", TABLE_LEFT, true},
-    {"HOST", TABLE_LEFT, false},     {"COMMAND", TABLE_LEFT, true},
+    {"TOOK", TABLE_RIGHT, false},    {"LAST SUCCESS", TABLE_RIGHT, false},
+    {"RESULT", TABLE_LEFT, true},    {"HOST", TABLE_LEFT, false},
+    {"COMMAND", TABLE_LEFT, true},
 };
+
+static void add_age(const struct listing *l, struct table *t, int64_t at_ms) {
+    char ago[32];
+
+    if (at_ms != 0)
+        table_add(t, NULL, "%s ago", text_elapsed(MAX(l->now_ms - at_ms, (int64_t) 0), ago));
+    else
+        table_add(t, NULL, "-");
+}
 
 /* The last run: when it ended, how long it took, what came of it and what it said last. */
 static void add_run(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
     const Chronos__V1__RunOutcome *r = s->last_run;
-    char ago[32], took[32], result[SCHEDULE_RUN_TEXT_BYTES], job[40] = "";
+    char took[32], result[SCHEDULE_RUN_TEXT_BYTES], job[40] = "";
 
-    if (r)
-        table_add(t, NULL, "%s ago",
-                  text_elapsed(MAX(l->now_ms - r->ended_at_ms, (int64_t) 0), ago));
-    else
-        table_add(t, NULL, "-");
+    add_age(l, t, r ? r->ended_at_ms : 0);
     table_add(t, NULL, "%s", schedule_took_text(r, took));
+    add_age(l, t, schedule_last_success_ms(s));
     if (r && (r->worker_id[0] || r->step[0])) /* this job is one of several */
         (void) snprintf(job, sizeof(job), " (%.32s)", r->job_id);
     if (schedule_is_stalled(s))
@@ -101,6 +109,8 @@ static void add_row(const struct listing *l, struct table *t, const Chronos__V1_
         table_add(t, "31", "failing");
     else if (active && s->n_late_runs > 0)
         table_add(t, "31", "late");
+    else if (active && schedule_health(s) == HEALTH_REASON(NO_SUCCESS))
+        table_add(t, "33", "warning");
     else if (active && s->waiting_reason[0] != '\0' && s->running_jobs == 0)
         table_add(t, "33", "waiting");
     else
@@ -200,7 +210,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     table_init(&l.table, list_columns, ARRAY_LEN(list_columns));
-    l.table.spare = "TOOK,LAST RUN,COMMAND,HOST";
+    l.table.spare = "TOOK,LAST RUN,COMMAND,HOST,LAST SUCCESS";
     if (l.v->common.output == CLI_JSON)
         l.schedules = must_have(json_array());
     arena_init(&l.names, SCHEDULE_ARENA_BYTES);

@@ -17,6 +17,9 @@ const struct schedule_field schedule_step_fields[] = {
      .kind = SCHEDULE_CHOICE,
      .offset = offsetof(Chronos__V1__Step, when),
      .choices = schedule_dependency_rule_names},
+    {.key = "run_if_cancelled",
+     .kind = SCHEDULE_BOOL,
+     .offset = offsetof(Chronos__V1__Step, run_if_cancelled)},
 };
 
 const size_t schedule_step_fields_count = ARRAY_LEN(schedule_step_fields);

@@ -352,6 +352,10 @@ static int read_step(const struct reader *r, const yaml_node_t *n, Chronos__V1__
         step->n_after == 0)
         return refuse(r, value_of(r, n, "when"), "when",
                       "requires after; name the steps to which the rule applies");
+    if (step->run_if_cancelled &&
+        step->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS)
+        return refuse(r, value_of(r, n, "run_if_cancelled"), "run_if_cancelled",
+                      "requires when: all_done or when: any_failed");
     return runs_something(step->job) ? 0 : refuse(r, n, step->name, NOTHING_TO_RUN);
 }
 

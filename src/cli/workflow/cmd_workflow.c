@@ -96,7 +96,7 @@ void workflow_warn_if_run(struct client *c, const char *id) {
     if (step && jobs > 1)
         cli_error(
             "warning: --after %s waits only for the step %s, not for the whole run; "
-            "\"chronos workflow get %s\" lists the jobs of the other steps",
+            "use --after-run %s for that",
             id, step, id);
 }
 
@@ -257,6 +257,11 @@ static int run_cancel(void *values, char **rest, size_t rest_count) {
            cli_job_state_is_terminal(old->run->state)   ? " (had already finished)"
            : cli_job_state_is_terminal(res->run->state) ? ""
                                                         : " (being cancelled)");
+    for (size_t i = 0; i < res->run->n_steps; i++)
+        if (res->run->steps[i]->run_if_cancelled &&
+            !cli_job_state_is_terminal(res->run->steps[i]->state))
+            cli_error("step %s still runs; to stop it too: chronos job cancel %s",
+                      res->run->steps[i]->name, res->run->steps[i]->job_id);
     return EXIT_CODE_OK;
 }
 
@@ -265,8 +270,8 @@ static const struct arg_command cmd_cancel = {
     .summary = "cancel all unfinished steps of a run",
     .positional = "RUN|SCHEDULE",
     .details =
-        "No further step starts, not even one with the rule all_done or any_failed. The command\n"
-        "does not wait for running steps to exit; \"chronos workflow follow\" does.",
+        "Only steps with run_if_cancelled still run; \"chronos job cancel\" stops those too. The\n"
+        "command does not wait for running steps to exit; \"chronos workflow follow\" does.",
     .examples = "  chronos workflow cancel nightly",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_min = 1,
@@ -274,12 +279,12 @@ static const struct arg_command cmd_cancel = {
     .run = run_cancel,
 };
 
-static const struct arg_command *const children[] = {&cmd_get, &cmd_follow, &cmd_rerun, &cmd_cancel,
-                                                     NULL};
+static const struct arg_command *const children[] = {&cmd_workflow_list, &cmd_get,    &cmd_follow,
+                                                     &cmd_rerun,         &cmd_cancel, NULL};
 
 const struct arg_command cmd_workflow = {
     .name = "workflow",
-    .summary = "inspect, rerun and cancel the runs of workflows",
+    .summary = "list, inspect, rerun and cancel the runs of workflows",
     .details =
         "A workflow is a schedule with steps. Define it with \"chronos schedule apply\", and "
         "start\n"

@@ -13,6 +13,7 @@
 #define DEPTH_MAX 5
 #define NAMES_BYTES 32 /* further upstream steps are only counted */
 #define DETAILS_BYTES 1024
+#define RESULT_BYTES 200
 #define FAILURES_SHOWN 5
 #define FRAME_COLUMNS_MIN 72 /* at this width, the table never continues a row on another line */
 #define FRAME_OTHER_ROWS 4   /* the summary, the titles, the note on omitted steps and the cursor */
@@ -35,7 +36,7 @@ static void print_line(FILE *out, const char *fmt, ...) {
 /* ---- one step -------------------------------------------------------------------------------- */
 
 const char *run_rule_text(char *const *after, size_t count, Chronos__V1__DependencyRule when,
-                          char out[RUN_RULE_BYTES]) {
+                          bool if_cancelled, char out[RUN_RULE_BYTES]) {
     bool has_rule = when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE ||
                     when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED;
     char names[128] = "";
@@ -48,8 +49,10 @@ const char *run_rule_text(char *const *after, size_t count, Chronos__V1__Depende
         (void) snprintf(names + len, sizeof(names) - len, " and %zu more", count - i);
     out[0] = '\0';
     if (count > 0 || has_rule)
-        (void) snprintf(out, RUN_RULE_BYTES, " (%s%s%s)", names, count > 0 && has_rule ? "; " : "",
-                        has_rule ? schedule_dependency_rule_names[when] : "");
+        (void) snprintf(out, RUN_RULE_BYTES, " (%s%s%s%s)", names,
+                        count > 0 && has_rule ? "; " : "",
+                        has_rule ? schedule_dependency_rule_names[when] : "",
+                        if_cancelled ? ", even if cancelled" : "");
     return out;
 }
 
@@ -166,7 +169,8 @@ static void add_row(const struct tree *t, size_t i, int64_t age_ms, struct table
     for (size_t depth = 1; depth <= t->depth[i]; depth++)
         len += (size_t) snprintf(prefix + len, sizeof(prefix) - len, "%s", branch_at(t, i, depth));
     table_add(table, NULL, "%s%s%s", prefix, s->name,
-              run_rule_text(s->after, t->depth[i] > 0 ? 0 : s->n_after, s->when, rule));
+              run_rule_text(s->after, t->depth[i] > 0 ? 0 : s->n_after, s->when,
+                            s->run_if_cancelled, rule));
     table_add(table, is_skipped(s) ? "2" : cli_job_state_colour(s->state), "%s", state_text(s));
     table_add(table, NULL, "%s", took_text(s, age_ms, took));
     table_add(table, NULL, "%s", s->job_id);
@@ -191,23 +195,29 @@ static void print_tree(const struct tree *t, size_t first, size_t count, int64_t
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
-/* Prints a line such as "Run j11 of nightly: Failed after 2.1s (1 completed, 1 failed)". */
-static void print_summary(const Chronos__V1__Run *run, int64_t age_ms, FILE *out) {
+const char *run_counts_text(const Chronos__V1__Run *run, char counts[RUN_COUNTS_BYTES]) {
     static const char *const kinds[] = {"reused",  "completed", "failed", "cancelled",
                                         "skipped", "running",   "pending"};
-    bool finished = cli_job_state_is_terminal(run->state);
-    char counts[160] = "", took[32] = "";
     size_t len = 0;
 
+    counts[0] = '\0';
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++) {
         size_t n = 0;
 
         for (size_t i = 0; i < run->n_steps; i++)
             n += strcasecmp(state_text(run->steps[i]), kinds[k]) == 0;
         if (n > 0)
-            len += (size_t) snprintf(counts + len, sizeof(counts) - len, "%s%zu %s",
+            len += (size_t) snprintf(counts + len, RUN_COUNTS_BYTES - len, "%s%zu %s",
                                      len > 0 ? ", " : "", n, kinds[k]);
     }
+    return counts;
+}
+
+/* Prints a line such as "Run j11 of nightly: Failed after 2.1s (1 completed, 1 failed)". */
+static void print_summary(const Chronos__V1__Run *run, int64_t age_ms, FILE *out) {
+    bool finished = cli_job_state_is_terminal(run->state);
+    char counts[RUN_COUNTS_BYTES], took[32] = "";
+
     if (run->started_at_ms > 0)
         (void) text_elapsed(run->duration_ms + (finished ? 0 : age_ms), took);
     print_line(out, "Run %s of %s: %s%s%s (%s)", run->id, run->schedule,
@@ -215,7 +225,7 @@ static void print_summary(const Chronos__V1__Run *run, int64_t age_ms, FILE *out
                !took[0]   ? ""
                : finished ? " after "
                           : " for ",
-               took, counts);
+               took, run_counts_text(run, counts));
 }
 
 static void print_failures(const Chronos__V1__Run *run, FILE *out) {
@@ -237,6 +247,28 @@ static void print_failures(const Chronos__V1__Run *run, FILE *out) {
     }
     if (count > FAILURES_SHOWN)
         print_line(out, "Other failed steps: %zu", count - FAILURES_SHOWN);
+}
+
+static void print_results(const Chronos__V1__Run *run, FILE *out) {
+    bool first = true;
+
+    for (size_t i = 0; i < run->n_steps; i++) {
+        const Chronos__V1__RunStep *s = run->steps[i];
+        const bool whole = !s->result_omitted && strlen(s->result) < RESULT_BYTES;
+        char result[RESULT_BYTES];
+
+        if (!s->result[0] && !s->result_omitted)
+            continue;
+        if (first)
+            fputc('\n', out);
+        first = false;
+        if (whole)
+            print_line(out, "Result of %s: %s", s->name, s->result);
+        else
+            print_line(out, "Result of %s: %s%s(see chronos job get %s -o json)", s->name,
+                       text_shorten(s->result, result, sizeof(result)), s->result[0] ? " " : "",
+                       s->job_id);
+    }
 }
 
 /* Prints the next command for a run that has been rerun or did not complete. */
@@ -269,6 +301,7 @@ void run_view_print(const Chronos__V1__Run *run, FILE *out) {
                    text_shorten(run->params[i]->value, value, sizeof(value)));
     fputc('\n', out);
     print_tree(&t, 0, run->n_steps, 0, text_terminal_columns(out), out);
+    print_results(run, out);
     if (run->state != STATE(COMPLETED) || run->rerun_as[0])
         fputc('\n', out);
     print_failures(run, out);

@@ -11,12 +11,12 @@
 
 #include <stdio.h>
 
-#define RUN_RULE_BYTES 160
+#define RUN_RULE_BYTES 192
 
 /* Returns a text such as " (after a, b; all_done)", or "" for no names and the default rule. A long
  * list of names is abbreviated. The text is not escaped. */
 const char *run_rule_text(char *const *after, size_t count, Chronos__V1__DependencyRule when,
-                          char out[RUN_RULE_BYTES]);
+                          bool if_cancelled, char out[RUN_RULE_BYTES]);
 
 /* Prints the whole run: its properties, its steps and its outcome. */
 void run_view_print(const Chronos__V1__Run *run, FILE *out);
@@ -30,3 +30,7 @@ void run_view_print_change(const Chronos__V1__Run *run, const Chronos__V1__RunSt
  * the number of lines, which is less than @rows if that is at least 5. */
 size_t run_view_print_frame(const Chronos__V1__Run *run, int64_t age_ms, size_t rows,
                             size_t columns, FILE *out);
+
+#define RUN_COUNTS_BYTES 160
+/* Returns the number of steps in each state, such as "1 completed, 1 failed". */
+const char *run_counts_text(const Chronos__V1__Run *run, char counts[RUN_COUNTS_BYTES]);

@@ -1,5 +1,6 @@
 #include "core/controllers/inputs.h"
 
+#include "core/controllers/upstream_failures.h"
 #include "lib/codec/json_write.h"
 #include "lib/domain/job_id.h"
 
@@ -130,6 +131,13 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
 
 int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
                  struct inputs *ret) {
-    ret->json = ret->error = (char *) (uintptr_t) protobuf_c_empty_string;
-    return rec->after.len > 0 ? build(f, rec, arena, ret) : 0;
+    int r;
+
+    ret->json = ret->failures = ret->error = (char *) (uintptr_t) protobuf_c_empty_string;
+    if (rec->after.len == 0)
+        return 0;
+    r = build(f, rec, arena, ret);
+    return r == 0 && rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS
+               ? upstream_failures_build(f, rec, arena, &ret->failures)
+               : r;
 }

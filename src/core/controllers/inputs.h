@@ -1,8 +1,8 @@
-/* Builds a job's inputs from the results of its upstream jobs.
+/* Builds a job's inputs from the results and the failures of its upstream jobs.
  *
  * The inputs are not stored. They are derived from the records each time an attempt is sent, and
  * are the same on every node and at every time: a result never changes, retention keeps the
- * upstream jobs of an unfinished job, and a job that completed after the attempt was assigned is
+ * upstream jobs of an unfinished job, and a job that finished after the attempt was assigned is
  * left out. Thread: the loop. */
 #pragma once
 
@@ -11,10 +11,12 @@
 
 #define INPUTS_BYTES_MAX ((size_t) 1024 * 1024)
 
-/* Both strings are empty if the job has no upstream jobs. Otherwise exactly one is set. */
+/* All strings are empty if the job has no upstream jobs. Otherwise either `json` or `error` is set.
+ */
 struct inputs {
     char *json;
-    char *error; /* why the attempt must fail */
+    char *failures; /* Assignment.upstream_failures */
+    char *error;    /* why the attempt must fail */
 };
 
 /* Builds the inputs for the current attempt of the running job @rec in @arena. Returns 0 or a

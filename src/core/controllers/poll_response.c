@@ -100,6 +100,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
         return poll_propose_not_started(p, a->attempt, inputs.error);
     }
     a->inputs = inputs.json;
+    a->upstream_failures = inputs.failures;
     a->task = text_of(arena, task.name);
     a->input = text_of(arena, task.input);
     a->queue = text_of(arena, rec.queue);
@@ -120,7 +121,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, size_t *bytes
         (rec.step.len > 0 && add_step(&rec, arena, a) < 0))
         return -ENOMEM;
     p->response.assignments[p->response.n_assignments++] = a;
-    *bytes += task.input.len + strlen(inputs.json) + rec.params.len;
+    *bytes += task.input.len + strlen(inputs.json) + strlen(inputs.failures) + rec.params.len;
     return 0;
 }
 

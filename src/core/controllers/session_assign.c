@@ -16,7 +16,8 @@
 #include <string.h>
 
 /* A message ends with the assignment that reaches this size. An assignment has at most 1 MiB of
- * spec, 1 MiB of inputs and 512 KiB of secrets, so a message stays below a worker's limit of 4 MiB.
+ * spec, 1.5 MiB of inputs and failures, and 512 KiB of secrets, so a message stays below a worker's
+ * limit of 4 MiB.
  */
 #define ASSIGN_BYTES ((size_t) 1024 * 1024)
 
@@ -139,6 +140,7 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
         (rec.step.len > 0 && add_step(&rec, &s->arena, a) < 0))
         return NULL;
     a->inputs = binary_of(slice_of_text(inputs.json));
+    a->upstream_failures = binary_of(slice_of_text(inputs.failures));
     a->inputs_error = inputs.error;
     return a->schedule_id ? a : NULL;
 }

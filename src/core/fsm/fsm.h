@@ -40,6 +40,8 @@
 #define FSM_ISOLATION_LEVEL 4   /* one worker or schedule cannot stop the others (ADR-0058) */
 #define FSM_TASKS_LEVEL 4       /* tasks, application workers and results (ADR-0066) */
 #define FSM_FOUNDING_LEVEL 5    /* a new cluster need not wait for all members (ADR-0080) */
+#define FSM_WHOLE_RUN_LEVEL 5   /* runs of workflows are treated as a whole (ADR-0081) */
+#define FSM_BACKSTOP_LEVEL 5    /* no feature excuses failures indefinitely (ADR-0082) */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
@@ -402,10 +404,17 @@ enum fsm_suitability fsm_suitability_of(const struct fsm *f, const struct fsm_jo
 bool fsm_is_suitable(enum fsm_suitability rule, const struct fsm_worker *w,
                      const struct fsm_job *j);
 
-/* How many of the jobs that @seq follows have not ended, and the first of them. 0: it waits for
- * none.
- */
+/* Returns the number of unfinished jobs that @seq waits for, and stores the first in *ret_first.
+ * Indirect upstream steps count only when the direct ones have finished. */
 size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first);
+/* The jobs of all steps of a workflow's run, including the reused ones, in dependency order. */
+struct fsm_run_jobs {
+    uint64_t seqs[FSM_AFTER_MAX];
+    size_t count; /* 0 if the job is not a step */
+    uint64_t rerun_as;
+};
+/* Reads the run that created the job @seq. Returns 0, FSM_READ_NOT_FOUND or a negative error. */
+int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) _must_check_;
 /* Returns true if the job specification @spec has a unique key. */
 bool fsm_spec_is_unique(struct slice spec);
 /* Returns true if a waiting job depends on @seq or, from feature level 4 on, any unfinished job. */

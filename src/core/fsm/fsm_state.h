@@ -75,7 +75,7 @@ struct after {
     size_t untold_count, untold_cap;
     uint64_t *ended; /* upstream jobs that finished in this command, in order */
     size_t ended_count, ended_cap;
-    struct u64map finished; /* cache for one command: seq -> bool, true if the job completed */
+    struct u64map finished; /* cache for one command: seq -> enum after_outcome */
     size_t room;            /* number of dependents that this command may still process */
 };
 

@@ -367,7 +367,8 @@ bool field_rules_encoded_job_is_newer(struct slice spec, uint32_t level) {
         if (level < LOADER_VARIABLES_LEVEL && is_loader_variable(&f))
             return true;
         for (const struct field_rule *x = rules->fields; x < rules->fields + rules->count; x++)
-            if (x->level > level && rules->descriptor->fields[x->index].id == f.number)
+            if (x->level > level && !x->submit_only &&
+                rules->descriptor->fields[x->index].id == f.number)
                 return true;
     }
     return false;

@@ -86,7 +86,8 @@ bool field_rules_find_newer(const struct message_rules *rules, const ProtobufCMe
 /* Like field_rules_find_newer(), but also finds the values that are newer than their field. */
 bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t level,
                                    struct errtext *ret_path);
-/* Returns true if the encoded JobSpec @spec has a top-level field of a level above @level. */
+/* Returns true if the encoded JobSpec @spec has a top-level field of a level above @level that
+ * concerns workers. A field with @submit_only does not. */
 bool field_rules_encoded_job_is_newer(struct slice spec, uint32_t level);
 
 /* Returns the name of a field of @spec that is set and annotated with @submit_only, or NULL. */

@@ -11,6 +11,8 @@ Chronos__V1__HealthReason health_reason(const struct health_facts *x) {
         return HEALTH_REASON(FAILED);
     if (x->late)
         return HEALTH_REASON(LATE);
+    if (x->no_success)
+        return HEALTH_REASON(NO_SUCCESS);
     if (x->too_long)
         return HEALTH_REASON(LONG);
     return x->missed ? HEALTH_REASON(MISSED) : HEALTH_REASON(NONE);
@@ -19,8 +21,10 @@ Chronos__V1__HealthReason health_reason(const struct health_facts *x) {
 Chronos__V1__HealthStatus health_status(Chronos__V1__HealthReason reason) {
     if (reason == HEALTH_REASON(NONE))
         return STATUS(OK);
-    return reason == HEALTH_REASON(LONG) || reason == HEALTH_REASON(MISSED) ? STATUS(WARNING)
-                                                                            : STATUS(CRITICAL);
+    return reason == HEALTH_REASON(LONG) || reason == HEALTH_REASON(MISSED) ||
+                   reason == HEALTH_REASON(NO_SUCCESS)
+               ? STATUS(WARNING)
+               : STATUS(CRITICAL);
 }
 
 const char *health_text(Chronos__V1__HealthReason reason) {
@@ -49,6 +53,8 @@ const char *health_text(Chronos__V1__HealthReason reason) {
         return "a run is taking longer than expected";
     case HEALTH_REASON(MISSED):
         return "ticks were missed";
+    case HEALTH_REASON(NO_SUCCESS):
+        return "no run has succeeded for several ticks";
     case HEALTH_REASON(NONE):
     case _CHRONOS__V1__HEALTH_REASON_IS_INT_SIZE:
         break;

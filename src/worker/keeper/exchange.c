@@ -33,12 +33,13 @@ static int grant(const struct keeper_plan *p, int fd, mode_t container_mode) {
     return p->other_user && fchown(fd, p->user.uid, p->user.gid) < 0 ? -errno : 0;
 }
 
-static int write_inputs(const struct keeper_plan *p, int dir_fd) {
-    int fd = openat(dir_fd, EXCHANGE_INPUTS_FILE, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400), r;
+static int write_input(const struct keeper_plan *p, int dir_fd, const char *file,
+                       const char *json) {
+    int fd = openat(dir_fd, file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400), r;
 
     if (fd < 0)
         return -errno;
-    r = files_write_all(fd, p->inputs, strlen(p->inputs));
+    r = files_write_all(fd, json, strlen(json));
     if (r == 0)
         r = files_write_all(fd, "\n", 1);
     if (r == 0)
@@ -62,7 +63,9 @@ int exchange_prepare(const struct keeper_plan *p) {
     fd = open_directory(p);
     if (fd < 0)
         return -errno;
-    r = p->inputs[0] ? write_inputs(p, fd) : 0;
+    r = p->inputs[0] ? write_input(p, fd, EXCHANGE_INPUTS_FILE, p->inputs) : 0;
+    if (r == 0 && p->failures[0])
+        r = write_input(p, fd, EXCHANGE_FAILURES_FILE, p->failures);
     if (r == 0)
         r = grant(p, fd, 0777);
     (void) close(fd);
@@ -180,8 +183,10 @@ bool exchange_remove(const struct keeper_plan *p) {
     if (fd < 0)
         return errno == ENOENT;
     (void) unlinkat(fd, EXCHANGE_RESULT_FILE, 0);
-    if (!is_private_directory(p))
+    if (!is_private_directory(p)) {
         (void) unlinkat(fd, EXCHANGE_INPUTS_FILE, 0);
+        (void) unlinkat(fd, EXCHANGE_FAILURES_FILE, 0);
+    }
     gone = is_private_directory(p) || rmdir(p->exchange) == 0;
     (void) close(fd); /* after rmdir(), as in remove_directory() */
     return gone;

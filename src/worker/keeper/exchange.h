@@ -18,6 +18,7 @@
 #define EXCHANGE_DIRECTORY_SUFFIX ".exchange"
 #define EXCHANGE_CONTAINER_DIRECTORY "/run/chronos"
 #define EXCHANGE_INPUTS_FILE "inputs.json"
+#define EXCHANGE_FAILURES_FILE "upstream-failures.json"
 #define EXCHANGE_RESULT_FILE ".chronos-result"
 
 struct keeper;

@@ -66,8 +66,8 @@ int plan_write(const struct keeper_plan *p, int *ret_fd) {
                      .gid = p->user.gid,
                      .groups = (uint32_t) p->user.groups_count};
     const size_t groups_bytes = p->user.groups_count * sizeof(gid_t);
-    const char *names[] = {p->key,      p->output, p->cwd,      p->exchange, p->inputs,
-                           p->env_file, p->cgroup, p->pam_user, NULL};
+    const char *names[] = {p->key,      p->output,   p->cwd,    p->exchange, p->inputs,
+                           p->failures, p->env_file, p->cgroup, p->pam_user, NULL};
     const struct keeper_container *c = &p->container;
     const char *container[] = {c->name, c->image, c->user, NULL};
     size_t bytes = sizeof(h) + groups_bytes + p->secrets.len;
@@ -157,6 +157,7 @@ static int parse(char *all, size_t bytes, const char **pointers, struct keeper_p
     ret->cwd = next(&at, end);
     ret->exchange = next(&at, end);
     ret->inputs = next(&at, end);
+    ret->failures = next(&at, end);
     ret->env_file = next(&at, end);
     ret->cgroup = next(&at, end);
     ret->pam_user = next(&at, end);

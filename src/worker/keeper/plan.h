@@ -31,6 +31,7 @@ struct keeper_plan {
     bool own_cwd;         /* the keeper creates `cwd` and removes it afterwards */
     const char *exchange; /* absolute; the directory of the inputs and the result (exchange.h) */
     const char *inputs;   /* a JSON object, or "" if the job has no dependencies */
+    const char *failures; /* Assignment.upstream_failures; only with inputs */
     const char *env_file; /* an absolute path, or "" if there is none */
     const char *cgroup;   /* absolute, or ""; the keeper creates and removes it */
     struct cgroup_limits limits;

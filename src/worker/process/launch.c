@@ -85,6 +85,8 @@ static void set_workflow(struct env_list *e, const struct launch *l,
     set_path(e, l, a->spec, "CHRONOS_RESULT", EXCHANGE_RESULT_FILE);
     if (l->inputs[0] != '\0')
         set_path(e, l, a->spec, "CHRONOS_INPUTS", EXCHANGE_INPUTS_FILE);
+    if (l->failures[0] != '\0')
+        set_path(e, l, a->spec, "CHRONOS_UPSTREAM_FAILURES", EXCHANGE_FAILURES_FILE);
     if (a->step[0] != '\0') {
         env_set(e, "CHRONOS_STEP", a->step);
         env_set(e, "CHRONOS_RUN_ID", a->run_id);
@@ -232,7 +234,8 @@ static int set_exchange(struct launch *l, const struct launch_base *base, const 
         l->exchange =
             arena_printf(&l->arena, "%s/%s" EXCHANGE_DIRECTORY_SUFFIX, base->work_path, name);
     l->inputs = arena_strdup(&l->arena, a->inputs);
-    return l->exchange && l->inputs ? 0 : -ENOMEM;
+    l->failures = arena_strdup(&l->arena, a->upstream_failures);
+    return l->exchange && l->inputs && l->failures ? 0 : -ENOMEM;
 }
 
 static void set_limits(struct launch *l, const struct launch_base *base,

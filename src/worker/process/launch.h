@@ -34,14 +34,14 @@ struct launch {
     bool pam;          /* open a PAM session for that user */
     bool cwd_optional; /* start in / if cwd cannot be entered */
     bool leave_running;
-    const char *env_file;        /* absolute; "" = none */
-    const char *cgroup;          /* absolute; "" = none */
-    struct cgroup_limits limits; /* of the group */
-    const char *cwd;             /* absolute */
-    const char *exchange;        /* absolute; see worker/keeper/exchange.h */
-    const char *inputs;          /* JSON, or "" */
-    struct slice secrets;        /* see worker/keeper/secrets.h */
-    const char *secrets_path;    /* the directory of the secret files, or NULL */
+    const char *env_file;          /* absolute; "" = none */
+    const char *cgroup;            /* absolute; "" = none */
+    struct cgroup_limits limits;   /* of the group */
+    const char *cwd;               /* absolute */
+    const char *exchange;          /* absolute; see worker/keeper/exchange.h */
+    const char *inputs, *failures; /* JSON, or "" */
+    struct slice secrets;          /* see worker/keeper/secrets.h */
+    const char *secrets_path;      /* the directory of the secret files, or NULL */
     bool own_cwd; /* cwd is the attempt's private directory, to be made and removed */
     struct keeper_container container; /* set by the container executor, as is `argv` */
     uint64_t run_timeout_ms;           /* LAUNCH_NO_TIMEOUT: none */

@@ -435,6 +435,7 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
                                .own_cwd = l->own_cwd,
                                .exchange = l->exchange,
                                .inputs = l->inputs,
+                               .failures = l->failures,
                                .env_file = l->env_file,
                                .cgroup = l->cgroup,
                                .limits = l->limits,

@@ -118,7 +118,7 @@ const char *checker_step_difference(struct world *w, const struct jm_job *j,
 /* The fields that Assignment and TaskAssignment have in common. */
 struct checker_inputs {
     uint64_t token;
-    const char *inputs, *step, *run_id;
+    const char *inputs, *failures, *step, *run_id;
     size_t params_count;
     char *param_key, *param_value; /* of the first parameter */
 };
@@ -126,6 +126,7 @@ struct checker_inputs {
 #define CHECKER_INPUTS_OF(a)                                                                       \
     (&(struct checker_inputs){.token = (a)->attempt->fencing_token,                                \
                               .inputs = (a)->inputs,                                               \
+                              .failures = (a)->upstream_failures,                                  \
                               .step = (a)->step,                                                   \
                               .run_id = (a)->run_id,                                               \
                               .params_count = (a)->n_params,                                       \
@@ -136,6 +137,8 @@ void checker_inputs_received(struct world *w, uint64_t seq, const struct checker
 
 /* ---- checker_tasks.c -------------------- */
 
+/* Checks an attempt that has received no kill, after a response at @index. */
+void checker_task_not_killed(struct world *w, uint64_t seq, uint64_t token, uint64_t index);
 void checker_task_started(struct world *w, const char *worker, uint64_t seq,
                           const Chronos__V1__TaskAssignment *a);
 /* @index is that of the response. */

@@ -292,6 +292,8 @@ static void check_line(struct schedule_model *m, struct sim_node *n, struct mode
                  (int) t->cause, (unsigned long long) t->job_seq, (long long) l->tick_s,
                  (long long) l->last_tick_s, (unsigned long long) l->count, l->reason, l->cause,
                  (unsigned long long) l->job_seq);
+    else if (t->trigger != l->trigger)
+        differs(w, n, s, "the trigger", t->trigger, l->trigger);
     else if (t->skipped_workers != l->skipped_workers)
         differs(w, n, s, "skipped workers", t->skipped_workers, l->skipped_workers);
     else if (t->workflow != (run != NULL))

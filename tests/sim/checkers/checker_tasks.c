@@ -1,5 +1,6 @@
 /* Checks the responses to polls against the job model: each attempt is delivered exactly once, to
- * the worker that it was assigned to, and a kill is never sent without cause. Single-threaded. */
+ * the worker that it was assigned to. Every cancellation is delivered, and no kill is sent without
+ * cause. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include <inttypes.h>
@@ -45,6 +46,16 @@ void checker_task_killed(struct world *w, uint64_t seq, uint64_t token, bool can
     if (m && (index < token || (cancelled ? !runs || !v->cancel : runs)))
         sim_fail(w, "job %" PRIu64 " with token %" PRIu64 " is killed without cause at %" PRIu64,
                  seq, token, index);
+}
+
+void checker_task_not_killed(struct world *w, uint64_t seq, uint64_t token, uint64_t index) {
+    const struct job_model *m = model_with(w, index);
+    const struct jm_version *v = m ? job_model_at(m, seq, index) : NULL;
+
+    if (v && v->state == JM_STATE(RUNNING) && v->token == token && v->cancel)
+        sim_fail(w,
+                 "job %" PRIu64 " has not received its cancellation after a response at %" PRIu64,
+                 seq, index);
 }
 
 void checker_tasks_delivered(struct world *w, const char *worker, uint64_t index) {

@@ -7,6 +7,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+
 /* ---- records --------------------------------------------------------------------------------- */
 
 static bool same_step(const struct jm_step *x, const Chronos__Internal__V1__RunStepRecord *r) {
@@ -15,7 +17,7 @@ static bool same_step(const struct jm_step *x, const Chronos__Internal__V1__RunS
     for (size_t i = 0; i < r->after.len; i++)
         after |= 1U << r->after.data[i] % JM_STEPS_MAX;
     return strcmp(r->name, x->name) == 0 && r->job_seq == x->seq && after == x->after &&
-           (int) r->when == x->when;
+           (int) r->when == x->when && (r->run_if_cancelled != 0) == x->if_cancelled;
 }
 
 static bool same_graph(struct world *w, const struct jm_run *run, ProtobufCBinaryData encoded) {
@@ -42,6 +44,8 @@ const char *checker_step_difference(struct world *w, const struct jm_job *j,
     if (strcmp(r->step, run ? j->step->name : "") != 0 || r->run_first != (run ? run->first : 0) ||
         r->run_jobs != (run ? run->jobs : 0))
         return "the step or run";
+    if ((r->run_if_cancelled != 0) != (run && j->step->if_cancelled))
+        return "run_if_cancelled";
     if ((int) r->skipped != j->skipped)
         return "the reason for skipping";
     if (jm_params_hash(r->params) != (run ? run->params_hash : 0))
@@ -103,6 +107,8 @@ static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, 
         const uint64_t key = key_of(m, j, up);
         size_t k = 0;
 
+        if (up->state == JM_STATE(COMPLETED) && up->ended_index > token)
+            sim_count(w, SIM_STAT_INPUTS_TOO_LATE);
         if (up->state != JM_STATE(COMPLETED) || up->ended_index > token)
             continue;
         while (k < count && members[k].key != key)
@@ -116,6 +122,74 @@ static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, 
                                                    : SIM_STAT_INPUTS_OF_STEPS);
     }
     return found == count;
+}
+
+/* Adds the upstream jobs of @of to @all, and continues with those that are steps of the run of @j.
+ */
+/* NOLINTNEXTLINE(misc-no-recursion): the graph has no cycle */
+static void gather(const struct job_model *m, const struct jm_job *j, const struct jm_job *of,
+                   struct jm_leaders *all) {
+    for (size_t i = 0; of->leaders && i < of->leaders->count; i++) {
+        const struct jm_job *up = job_model_find(m, of->leaders->seqs[i]);
+        size_t k = 0;
+
+        while (k < all->count && all->seqs[k] != up->seq)
+            k++;
+        if (k < all->count)
+            continue;
+        all->seqs[all->count++] = up->seq;
+        if (j->run && up->run == j->run)
+            gather(m, j, up, all);
+    }
+}
+
+/* Returns true if @text lists exactly the upstream jobs that had failed, or had been cancelled, at
+ * the assignment. */
+static bool has_failures(struct world *w, const struct jm_job *j, uint64_t token,
+                         const char *text) {
+    const struct job_model *m = w->checker.model->jobs;
+    struct jm_leaders all = {0};
+    size_t listed = 0;
+
+    if (!j->leaders || j->leaders->when == RULE(ALL_SUCCESS))
+        return text[0] == '\0';
+    for (const char *p = text; (p = strstr(p, "\"job_id\"")); p++)
+        listed++;
+    gather(m, j, j, &all);
+    for (size_t i = 0; i < all.count; i++) {
+        const struct jm_job *up = job_model_find(m, all.seqs[i]);
+        char id[JOB_ID_BYTES_MAX], part[96];
+
+        if (up->state <= JM_STATE(COMPLETED) || up->skipped || up->ended_index > token)
+            continue;
+        job_id_format(up->seq, id);
+        (void) snprintf(part, sizeof(part), "\"job_id\":\"%s\",\"state\":\"JOB_STATE_%s\"", id,
+                        up->state == JM_STATE(FAILED) ? "FAILED" : "CANCELLED");
+        if (!strstr(text, part))
+            return false;
+        listed--;
+        sim_count(w, SIM_STAT_UPSTREAM_FAILURES);
+    }
+    return text[0] == '[' && listed == 0;
+}
+
+/* Only a step with the rule any_failed may start while a step upstream of it, direct or not, is
+ * unfinished. A job that depends on a run may not start while any of its steps is. */
+static void check_upstream_finished(struct world *w, const struct jm_job *j, uint64_t token) {
+    const struct job_model *m = w->checker.model->jobs;
+    const bool in_run = j->run && j->run->whole && j->step->when != RULE(ANY_FAILED);
+    const uint32_t before = in_run ? jm_steps_before(j->run, j->step) : 0;
+    const size_t count = in_run ? j->run->count : j->leaders ? j->leaders->run_jobs : 0;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct jm_job *up =
+            job_model_find(m, in_run ? j->run->steps[i].seq : j->leaders->seqs[i]);
+
+        if ((!in_run || before >> i & 1) &&
+            (up->state < JM_STATE(COMPLETED) || up->ended_index > token))
+            sim_fail(w, "job %" PRIu64 " starts before its upstream step %" PRIu64 " has finished",
+                     j->seq, up->seq);
+    }
 }
 
 /* Returns jm_run.params_hash for the parameters of an assignment. */
@@ -150,4 +224,8 @@ void checker_inputs_received(struct world *w, uint64_t seq, const struct checker
     if (!has_inputs(w, j, a->token, a->inputs))
         sim_fail(w, "job %" PRIu64 " with token %" PRIu64 " receives the wrong inputs: %s", seq,
                  a->token, a->inputs);
+    if (!has_failures(w, j, a->token, a->failures))
+        sim_fail(w, "job %" PRIu64 " with token %" PRIu64 " receives the wrong failures: %s", seq,
+                 a->token, a->failures);
+    check_upstream_finished(w, j, a->token);
 }

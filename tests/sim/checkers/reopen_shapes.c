@@ -245,7 +245,7 @@ COMPARER(follower_leaders, struct after_follower) {
 #define SHAPE_TYPE struct after_follower
 SHAPE(follower_shape,
     SAME(open), SAME(when), SAME(is_step), SAME(upstream_not_needed), SAME(upstream_failed),
-    SAME(count), CUSTOM(leaders, follower_leaders));
+    SAME(after_run), SAME(direct), SAME(count), CUSTOM(leaders, follower_leaders));
 #undef SHAPE_TYPE
 
 COMPARER(leader_outcome, struct after_leader) {
@@ -584,7 +584,7 @@ SHAPE(work_shape,
     /* Set by schedule_load(), or scratch. */
     LOCAL(entry), LOCAL(rec), LOCAL(open), LOCAL(open_count), LOCAL(open_cap), LOCAL(waits),
     LOCAL(waits_count), LOCAL(waits_cap), LOCAL(ran), LOCAL(ran_count), LOCAL(packed),
-    LOCAL(ran_packed), LOCAL(hosts));
+    LOCAL(ran_packed), LOCAL(hosts), LOCAL(trigger));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct schedules_pause

@@ -123,6 +123,9 @@ static void check_step(struct world *w, struct slice body, const struct jm_messa
         (x->event != FSM_NOTICE_BROKEN && x->event != FSM_NOTICE_FIXED &&
          x->event != FSM_NOTICE_FINISHED))
         return;
+    /* A stall names an open job, whose run the same entry may go on to cancel. */
+    if (x->event == FSM_NOTICE_BROKEN && find(body, "\"stall_reason\": "))
+        return;
     j = job_model_find(m, seq);
     if (!j || !j->run || j->run->state == 0 || j->run->last->ended_index != x->index)
         return;

@@ -90,6 +90,7 @@ static void take_kill(struct sim_poller *p, const Chronos__V1__NodeKill *k, uint
     if (!t)
         return;
     checker_task_killed(p->world, t->seq, t->token, k->cancelled, index);
+    t->told_to_stop = true;
     if (!k->cancelled)
         forget(p, t);
     else if (t->outcome == 0 && t->obeys_cancel)
@@ -110,6 +111,9 @@ static void take_response(struct sim_poller *p, const Chronos__V1__PollTasksResp
         start(p, m->assignments[i]);
     for (size_t i = 0; i < m->n_kill; i++)
         take_kill(p, m->kill[i], m->index);
+    for (const struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++)
+        if (!t->told_to_stop)
+            checker_task_not_killed(p->world, t->seq, t->token, m->index);
     checker_tasks_delivered(p->world, p->id, m->index);
 }
 
@@ -131,13 +135,23 @@ static void receive(struct sim_poller *p, struct bytes **slot,
              chronos__v1__poll_tasks_response__unpack(arena_pb(&p->world->arena), b->len, b->data));
 }
 
+/* Returns true if @m assigns a failure handler, whose other upstream jobs may still be running. */
+static bool assigns_handler(const Chronos__V1__PollTasksResponse *m) {
+    for (size_t i = 0; i < m->n_assignments; i++)
+        if (strlen(m->assignments[i]->upstream_failures) > strlen("[]"))
+            return true;
+    return false;
+}
+
 /* Stores the response @m in *@slot for the next wakeup, unless it gets lost. */
 static void deliver(struct sim_poller *p, const Chronos__V1__PollTasksResponse *m,
                     struct bytes **slot) {
     struct world *w = p->world;
 
     wake_in(p, rng_range(&w->rng, 10 * NS_PER_US, (m ? 3 : 100) * NS_PER_MS));
-    if (m && has_fault(p, 80))
+    if (m && assigns_handler(m) && has_fault(p, 600)) /* it is sent again much later */
+        p->frozen_until = w->now_ns + rng_range(&w->rng, w->lease_ns / 8, w->lease_ns / 2);
+    else if (m && has_fault(p, 80))
         sim_count(w, SIM_STAT_POLLS_LOST);
     else if (m)
         *slot = pack(&m->base);

@@ -17,7 +17,7 @@ struct sim_task {
     uint64_t seq, token;
     uint32_t attempt;
     uint64_t ends_at;
-    bool obeys_cancel;
+    bool obeys_cancel, told_to_stop;
     int outcome; /* AttemptOutcome; 0 while the handler runs */
 };
 

@@ -235,6 +235,7 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
             sim_fail(w, "worker %s got an assignment without a job id", wk->id);
             return;
         }
+        checker_inputs_received(w, seq, CHECKER_INPUTS_OF(list->assignments[i]));
         if (attempt_find(wk, seq, ref->fencing_token))
             continue;
         if (lease_check(&wk->lease, sim_clock_worker(wk)) != LEASE_FINE) {
@@ -243,7 +244,6 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
         }
         check_wanted(wk, seq, ref->fencing_token);
         sim_secrets_received(w, list->assignments[i]);
-        checker_inputs_received(w, seq, CHECKER_INPUTS_OF(list->assignments[i]));
         checker_started(w, wk, seq, ref->attempt, ref->fencing_token);
         a = calloc(1, sizeof(*a));
         ASSERT(a);

@@ -24,6 +24,9 @@
 #define JM_ADMISSION_LEVEL 4 /* retries obey all admission rules, and keys can be scoped */
 #define JM_ISOLATION_LEVEL 4 /* overlap per worker, slot limits, and pinned jobs that fail */
 #define JM_WORKFLOW_LEVEL 4  /* workflows, and upstream jobs stay until their dependents finish */
+#define JM_WHOLE_RUN_LEVEL                                                                         \
+    5                       /* indirect upstream steps, after_run, and triggers as separate ticks */
+#define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 
 struct schedule_model;
 
@@ -54,11 +57,18 @@ struct jm_wants {
     bool container;           /* only a worker that has enabled containers may get the job */
 };
 
+#define JM_AFTER_RUN_MAX 2 /* that the generator names */
+
 /* The jobs that another one follows. */
 struct jm_leaders {
     uint64_t seqs[FSM_AFTER_MAX];
     size_t count;
-    int when; /* Chronos__V1__DependencyRule */
+    int when;                        /* Chronos__V1__DependencyRule */
+    uint64_t runs[JM_AFTER_RUN_MAX]; /* JobSpec.after_run */
+    size_t runs_count;
+    size_t run_jobs;    /* this many of seqs belong to those runs */
+    uint64_t run_first; /* of a step */
+    uint32_t indirect;  /* one bit for each job from run_first on that the step only waits for */
 };
 
 /* A job as it was from @index on. */
@@ -97,6 +107,7 @@ struct jm_step {
     char name[8];
     uint32_t after; /* one bit for the position of each upstream step */
     int when;
+    bool if_cancelled;
     struct jm_spec spec;
     uint32_t max_attempts;
     uint64_t queue_hash;
@@ -120,6 +131,7 @@ struct jm_run {
     int state;                 /* 0 while it is open */
     const struct jm_job *last; /* the job that finished it */
     uint64_t bytes;
+    bool whole;   /* it was created at JM_WHOLE_RUN_LEVEL or later */
     size_t count; /* includes the reused steps */
     struct jm_step steps[];
 };
@@ -134,6 +146,13 @@ struct jm_rule {
     unsigned when; /* JM_EVENT() bits; bit 0 is "none" */
     uint32_t after;
     int64_t remind_ms;
+};
+
+/* The rules of a schedule, one for each of its queues. */
+#define JM_AUDIENCE_MAX 8
+struct jm_audience {
+    struct jm_rule rules[JM_AUDIENCE_MAX];
+    size_t count;
 };
 
 struct jm_message {
@@ -254,6 +273,7 @@ struct jm_job {
     uint64_t offered_at; /* its newest attempt came of an offer: since which index it had waited */
     unsigned failures;
     unsigned excused;        /* failures that used no retry, because the circuit was open */
+    unsigned excused_before; /* those of them below JM_BACKSTOP_LEVEL */
     int64_t attempt_ends_ms; /* of a running task: when the cluster ends the attempt */
     uint64_t result_hash;    /* 0 if it has no result */
     int64_t starts_ms;       /* PENDING, but not before; 0 = it is ready */
@@ -551,6 +571,9 @@ struct jm_result jm_read_leaders(const struct job_model *m, ProtobufCBinaryData 
 bool jm_is_hopeless(const struct job_model *m, const struct jm_leaders *l);
 /* Adds the job @seq to @l. Returns FSM_OK or the code of the rejection. */
 int jm_add_leader(const struct job_model *m, struct jm_leaders *l, uint64_t seq);
+/* Adds the steps of the run that created the job @seq, or of its @newest rerun, to @l. */
+struct jm_result jm_add_run(const struct job_model *m, struct jm_leaders *l, uint64_t seq,
+                            bool newest);
 /* The new job @j follows @l; and then, when it may have to end at once. */
 void jm_follow(struct job_model *m, struct jm_job *j, const struct jm_leaders *l);
 void jm_follow_judge(struct job_model *m, struct jm_job *j);
@@ -571,6 +594,8 @@ bool jm_graph_has_secrets(struct job_model *m, const struct jm_graph *g);
  * exhausted. */
 struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
                              const struct jm_job *template, uint64_t params_hash);
+/* Returns one bit for each step that is directly or indirectly upstream of @x. */
+uint32_t jm_steps_before(const struct jm_run *run, const struct jm_step *x);
 void jm_step_ended(struct job_model *m, const struct jm_job *j);
 /* Returns true if the finished step @j counts as failed for the rules of later steps. */
 bool jm_step_is_bad(const struct jm_job *j);
@@ -700,8 +725,13 @@ struct jm_rule jm_rule_of(const Chronos__V1__NotifyRule *x);
 struct jm_rule jm_rule_read(ProtobufCBinaryData encoded);
 /* Completes @own from the rules of the queue and the cluster, and from the defaults. */
 struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash);
+/* Returns true if @rule asks for failures and does not name "none" as its recipient. */
+bool jm_rule_reports_failures(const struct jm_rule *rule);
 /* Expects one message, for the first of the JM_EVENT() bits in @events that @rule asks for. */
 void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject);
+/* Does the same for each rule of @a and its element of @events. No notifier gets an event twice. */
+void jm_notify_audience(struct job_model *m, const struct jm_audience *a, const unsigned *events,
+                        uint64_t subject);
 /* Returns true if @rule asks for @event and has a recipient. */
 bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int event);
 /* Allows the current entry to cause messages for @event, if @rule asks for them. */

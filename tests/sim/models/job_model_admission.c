@@ -186,7 +186,11 @@ static void check_sorted(struct job_model *m, const struct jm_job *old,
 
 /* Fills in the upstream jobs of the retry of @old. Returns false if the retry is rejected. */
 static bool find_upstream(struct job_model *m, const struct jm_job *old, struct jm_leaders *ret) {
-    for (size_t i = 0; old->leaders && i < old->leaders->count; i++) {
+    for (size_t i = 0; old->leaders && i < old->leaders->runs_count; i++)
+        if (jm_add_run(m, ret, old->leaders->runs[i], /* newest= */ true).code != FSM_OK)
+            return false;
+    for (size_t i = old->leaders ? old->leaders->run_jobs : 0;
+         old->leaders && i < old->leaders->count; i++) {
         const struct jm_job *upstream = jm_newest_retry(m, old->leaders->seqs[i]);
         const struct jm_result *tried;
 
@@ -250,6 +254,7 @@ static struct jm_result create_retry(struct job_model *m, struct jm_job *old,
     if (j->open_run)
         model_retry_opened(m->schedules, j);
     m->stats[SIM_STAT_RETRIES_CREATED]++;
+    m->stats[SIM_STAT_AFTER_RUN_RETRIED] += leaders.runs_count > 0;
     m->stats[SIM_STAT_RETRIES_AWAIT_UPSTREAM] += j->follows;
     m->stats[SIM_STAT_RETRIES_BELOW_LEVEL_4] += m->level < JM_ADMISSION_LEVEL;
     old->retried_as = j->seq;

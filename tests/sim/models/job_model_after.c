@@ -18,6 +18,11 @@ static bool is_open(const struct jm_job *j) {
     return j->state < (int) JM_STATE(COMPLETED) || j->untold;
 }
 
+static bool is_indirect(const struct jm_leaders *l, uint64_t seq) {
+    return seq >= l->run_first && seq - l->run_first < JM_STEPS_MAX &&
+           l->indirect >> (seq - l->run_first) & 1;
+}
+
 /* Only a step distinguishes an upstream step that was not needed from one that was cancelled, and
  * only a step waits for all upstream jobs before it is skipped. */
 static enum verdict verdict_of(const struct job_model *m, const struct jm_leaders *l,
@@ -29,11 +34,15 @@ static enum verdict verdict_of(const struct job_model *m, const struct jm_leader
 
         if (is_open(j))
             open++;
-        else if (is_step && j->skipped == JM_SKIP(NOT_NEEDED))
-            not_needed++;
+        else if ((is_step || l->runs_count > 0) && j->skipped == JM_SKIP(NOT_NEEDED))
+            not_needed += is_step;
         else if (j->state != (int) JM_STATE(COMPLETED))
             failed++;
     }
+    for (uint64_t seq = l->run_first; l->indirect && seq < l->run_first + JM_STEPS_MAX; seq++)
+        open += is_indirect(l, seq) && is_open(job_model_find(m, seq));
+    if (l->runs_count > 0 && open > 0)
+        return WAITS;
     switch (l->when) {
     case RULE(ANY_FAILED):
         return failed > 0 ? STARTS : open > 0 ? WAITS : NOT_NEEDED;
@@ -57,11 +66,15 @@ static bool names(const struct jm_leaders *l, uint64_t seq) {
     return false;
 }
 
+static bool awaits(const struct jm_job *j, uint64_t seq) {
+    return names(j->leaders, seq) || is_indirect(j->leaders, seq);
+}
+
 static size_t followers_of(const struct job_model *m, uint64_t seq) {
     size_t count = 0;
 
     for (const struct jm_job *j = m->following; j; j = j->follow_next)
-        count += names(j->leaders, seq);
+        count += awaits(j, seq);
     return count;
 }
 
@@ -106,13 +119,35 @@ int jm_add_leader(const struct job_model *m, struct jm_leaders *l, uint64_t seq)
     return FSM_OK;
 }
 
+struct jm_result jm_add_run(const struct job_model *m, struct jm_leaders *l, uint64_t seq,
+                            bool newest) {
+    const struct jm_job *j = job_model_find(m, seq);
+    struct jm_result res = {.code = FSM_OK, .seq = seq};
+
+    ASSERT(l->runs_count < JM_AFTER_RUN_MAX);
+    l->runs[l->runs_count++] = seq;
+    while (j && !j->removed && j->run && newest && j->run->rerun_as != 0)
+        j = job_model_find(m, j->run->rerun_as);
+    if (!j || j->removed || !j->run) {
+        res.code = j && !j->removed ? FSM_REFUSED : FSM_NOT_FOUND;
+        return res;
+    }
+    for (size_t i = 0; i < j->run->count && res.code == FSM_OK; i++) {
+        res.seq = j->run->steps[i].seq;
+        res.code = jm_add_leader(m, l, res.seq);
+    }
+    l->run_jobs = l->count;
+    return res;
+}
+
 struct jm_result jm_read_leaders(const struct job_model *m, ProtobufCBinaryData spec,
                                  struct jm_leaders *ret) {
     Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, spec.len, spec.data);
     struct jm_result res = {.code = FSM_OK};
 
-    ret->count = 0;
-    ret->when = s ? (int) s->when : 0;
+    *ret = (struct jm_leaders){.when = s ? (int) s->when : 0};
+    for (size_t i = 0; s && i < s->n_after_run && res.code == FSM_OK; i++)
+        res = jm_add_run(m, ret, leaders_of(m, s->after_run[i]).seq, /* newest= */ false);
     for (size_t i = 0; s && m->level >= 2 && i < s->n_after && res.code == FSM_OK; i++) {
         struct jm_result named = leaders_of(m, s->after[i]);
 
@@ -145,6 +180,7 @@ static void decide(struct job_model *m, struct jm_job *j) {
         j->rule_met = true;
         jm_release(m, j);
         m->stats[SIM_STAT_FOLLOWERS_RELEASED]++;
+        m->stats[SIM_STAT_AFTER_RUN_RELEASED] += j->leaders->runs_count > 0;
         m->stats[SIM_STAT_STEPS_AFTER_FAILURE] += j->run && j->leaders->when == RULE(ANY_FAILED);
     } else if (v != WAITS) {
         if (j->run) {
@@ -223,8 +259,11 @@ void jm_follow_tell(struct job_model *m) {
         leader->untold = false;
         for (struct jm_job *j = m->following; j; j = next) {
             next = j->follow_next;
-            if (names(j->leaders, leader->seq))
-                decide(m, j);
+            if (!awaits(j, leader->seq))
+                continue;
+            decide(m, j);
+            m->stats[SIM_STAT_STEPS_AFTER_INDIRECT] +=
+                j->rule_met && is_indirect(j->leaders, leader->seq);
         }
     }
     m->told_count = 0;

@@ -78,6 +78,10 @@ struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64
     return inherit(inherit(q ? inherit(own, q->notify) : own, m->notify), standard);
 }
 
+bool jm_rule_reports_failures(const struct jm_rule *rule) {
+    return rule->when & JM_EVENT(BROKEN) && !(rule->to & NOBODY);
+}
+
 /* Returns one bit for each notifier that gets the messages of @rule. */
 static unsigned recipients(const struct job_model *m, const struct jm_rule *rule) {
     unsigned active = 0, general = 0;
@@ -129,6 +133,25 @@ static void notify(struct job_model *m, const struct jm_rule *rule, unsigned eve
 
 void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject) {
     notify(m, rule, events, subject, JM_EVENT(BROKEN) | JM_EVENT(FIXED));
+}
+
+void jm_notify_audience(struct job_model *m, const struct jm_audience *a, const unsigned *events,
+                        uint64_t subject) {
+    unsigned sent[JM_NOTIFIERS] = {0};
+
+    for (size_t k = 0; k < a->count; k++) {
+        const unsigned wanted = events[k] & a->rules[k].when, event = wanted & -wanted;
+
+        for (unsigned i = 0; i < JM_NOTIFIERS && event != 0; i++) {
+            if (!(recipients(m, &a->rules[k]) & 1U << i) || sent[i] & event)
+                continue;
+            sent[i] |= event;
+            expect(m, &m->notifiers[i], __builtin_ctz(event), subject,
+                   event & (JM_EVENT(BROKEN) | JM_EVENT(FIXED)));
+            m->stats[SIM_STAT_NOTICES_BY_NAME] += a->rules[k].to >> i & 1;
+            m->stats[SIM_STAT_NOTICES_BY_LATER_QUEUE] += k > 0;
+        }
+    }
 }
 
 bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int event) {

@@ -9,6 +9,7 @@
 #define REASON_IS(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define DUE_MAX 256 /* timers processed per entry */
 #define AGAIN_LATER 75
+#define EXCUSED_MAX 100
 #define REPORT_MARGIN_MS 5000 /* for the report of a task that had to stop */
 
 static bool is_live(const struct jm_job *j) {
@@ -91,12 +92,23 @@ static int64_t wait_of(const struct jm_job *j) {
     return ms + ms * tenth / 10000;
 }
 
+/* Returns true if the open circuit of @j excuses a failure, which may have @opened it. */
+static bool is_excused(struct job_model *m, const struct jm_job *j, bool opened) {
+    const unsigned excused = j->excused - j->excused_before;
+
+    if (m->level < JM_BACKSTOP_LEVEL)
+        return true;
+    m->stats[SIM_STAT_CIRCUITS_OPENED_AGAIN] += opened && excused > 0;
+    return opened ? excused == 0 : excused < EXCUSED_MAX || j->spec.times.total_ms > 0;
+}
+
 /* J15: the number of tries is bounded, and only failures of the command itself are retried. */
 bool jm_again(struct job_model *m, struct jm_job *j, int reason,
               const Chronos__Internal__V1__UpdateJobStatus *x) {
     int32_t exit_code = x->exit_code;
     bool final = exit_code != AGAIN_LATER && exit_code > 0 && exit_code < 256 &&
                  (j->spec.times.final[exit_code / 64] >> exit_code % 64 & 1);
+    const bool was_open = jm_circuit_open(m, j);
     bool excused;
     int64_t at_ms;
 
@@ -108,8 +120,9 @@ bool jm_again(struct job_model *m, struct jm_job *j, int reason,
         jm_circuit_note(m, j, /* failed= */ !final);
     if (j->spec.times.tries == 0)
         return false;
-    excused = !j->cancel && !final && jm_circuit_open(m, j);
+    excused = !j->cancel && !final && jm_circuit_open(m, j) && is_excused(m, j, !was_open);
     j->excused += excused;
+    j->excused_before += excused && m->level < JM_BACKSTOP_LEVEL;
     j->failures += !excused;
     if (j->cancel || final || j->failures >= j->spec.times.tries)
         return false;

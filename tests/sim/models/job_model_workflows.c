@@ -36,6 +36,7 @@ static bool append(struct jm_graph *g, const Chronos__V1__Step *x) {
     *step =
         (struct jm_step){.after = after,
                          .when = (int) x->when,
+                         .if_cancelled = x->run_if_cancelled,
                          .spec = jm_spec_read((ProtobufCBinaryData){
                              .data = encoded, .len = chronos__v1__job_spec__pack(x->job, encoded)}),
                          .max_attempts = x->job->max_attempts,
@@ -69,6 +70,36 @@ bool jm_graph_has_secrets(struct job_model *m, const struct jm_graph *g) {
 
 /* ---- runs ------------------------------------------------------------------------------------ */
 
+/* NOLINTNEXTLINE(misc-no-recursion): the graph has no cycle */
+static void mark_before(const struct jm_run *run, const struct jm_step *x, uint32_t *marked) {
+    for (size_t k = 0; k < run->count; k++)
+        if (x->after & ~*marked & BIT(k)) {
+            *marked |= BIT(k);
+            mark_before(run, &run->steps[k], marked);
+        }
+}
+
+uint32_t jm_steps_before(const struct jm_run *run, const struct jm_step *x) {
+    uint32_t marked = 0;
+
+    mark_before(run, x, &marked);
+    return marked;
+}
+
+static struct jm_leaders leaders_of(const struct jm_run *run, const struct jm_step *x) {
+    const bool waits_for_all =
+        run->whole && x->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED;
+    const uint32_t before = waits_for_all ? jm_steps_before(run, x) : 0;
+    struct jm_leaders l = {.when = x->when, .run_first = run->first};
+
+    for (size_t k = 0; k < run->count; k++)
+        if (x->after & BIT(k))
+            l.seqs[l.count++] = run->steps[k].seq;
+        else if (before & BIT(k) && run->steps[k].seq >= run->first)
+            l.indirect |= BIT(run->steps[k].seq - run->first);
+    return l;
+}
+
 struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
                              const struct jm_job *template, uint64_t params_hash) {
     struct jm_run *run = malloc(sizeof(*run) + g->count * sizeof(run->steps[0]));
@@ -78,18 +109,18 @@ struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
         m->no_memory = true;
         return NULL;
     }
-    *run = (struct jm_run){
-        .next = m->runs, .first = m->next_seq, .params_hash = params_hash, .count = g->count};
+    *run = (struct jm_run){.next = m->runs,
+                           .first = m->next_seq,
+                           .params_hash = params_hash,
+                           .whole = m->level >= JM_WHOLE_RUN_LEVEL,
+                           .count = g->count};
     memcpy(run->steps, g->steps, g->count * sizeof(run->steps[0]));
     m->runs = job.run = run;
     for (struct jm_step *x = run->steps; x < run->steps + run->count; x++) {
-        struct jm_leaders upstream = {.when = x->when};
+        const struct jm_leaders upstream = leaders_of(run, x);
 
         if (x->seq != 0)
             continue;
-        for (size_t k = 0; k < run->count; k++)
-            if (x->after & BIT(k))
-                upstream.seqs[upstream.count++] = run->steps[k].seq;
         x->seq = m->next_seq;
         job.step = x;
         job.spec = x->spec;

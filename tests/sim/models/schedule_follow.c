@@ -132,10 +132,11 @@ static enum model_verdict verdict_of(const struct model_schedule *s, const struc
     return s->when == RULE(ALL_DONE) && ran > 0 ? MODEL_RUNS : MODEL_NEVER;
 }
 
-static struct model_line line_of(struct schedule_model *m, int64_t tick_s, uint64_t after,
-                                 uint64_t job_seq, int reason) {
-    return (struct model_line){.tick_s = tick_s,
-                               .last_tick_s = tick_s,
+static struct model_line line_of(struct schedule_model *m, const struct model_open *tick,
+                                 uint64_t after, uint64_t job_seq, int reason) {
+    return (struct model_line){.tick_s = tick->tick_s,
+                               .last_tick_s = tick->tick_s,
+                               .trigger = tick->trigger,
                                .count = 1,
                                .reason = reason,
                                .cause = TICK_REASON(NOT_FOLLOWED),
@@ -145,11 +146,11 @@ static struct model_line line_of(struct schedule_model *m, int64_t tick_s, uint6
 
 static void settle_tick(struct schedule_model *m, struct model_schedule *s,
                         const struct model_open *o, const struct model_news *n) {
-    struct model_line l = line_of(m, o->tick_s, o->by, o->job_seq, TICK_REASON(NOT_FOLLOWED));
+    struct model_line l = line_of(m, o, o->by, o->job_seq, TICK_REASON(NOT_FOLLOWED));
 
     if (verdict_of(s, o) == MODEL_RUNS) {
         sim_count(m->world, SIM_STAT_TICKS_FOLLOWED);
-        model_decide(m, s, o->tick_s, TICK_REASON(FOLLOWED), false);
+        model_decide(m, s, o->tick_s, o->trigger, TICK_REASON(FOLLOWED), false);
         return;
     }
     sim_count(m->world, SIM_STAT_TICKS_NOT_FOLLOWED);
@@ -178,8 +179,7 @@ static void reconsider(struct schedule_model *m, struct model_schedule *s,
     struct model_open o = {.tick_s = n->tick_s};
     bool revised = n->revised;
 
-    if (m->level < JM_ADMISSION_LEVEL || !n->ends || n->job_seq == 0 ||
-        !model_awaits_rerun(s, n->tick_s))
+    if (m->level < JM_ADMISSION_LEVEL || !n->ends || n->job_seq == 0 || !model_awaits_rerun(s, n))
         return;
     for (size_t i = 0; i < s->before_count; i++) {
         bool other_revised = false;
@@ -187,15 +187,14 @@ static void reconsider(struct schedule_model *m, struct model_schedule *s,
         if (s->before[i] == n->seq)
             o.was[i] = n->completed ? MODEL_GOOD : MODEL_BAD;
         else
-            o.was[i] =
-                model_outcome(m, schedule_model_find(m, s->before[i]), n->tick_s, &other_revised);
+            o.was[i] = model_outcome(m, schedule_model_find(m, s->before[i]), n, &other_revised);
         revised = revised || other_revised;
     }
     if (!revised || verdict_of(s, &o) != MODEL_RUNS)
         return;
     sim_count(m->world, s->before_count > 1 ? SIM_STAT_RERUNS_OF_FAN_INS : SIM_STAT_RERUNS);
     m->revising = true;
-    model_decide(m, s, n->tick_s, TICK_REASON(FOLLOWED), false);
+    model_decide(m, s, n->tick_s, n->trigger, TICK_REASON(FOLLOWED), false);
     m->revising = false;
 }
 
@@ -217,8 +216,8 @@ static void withdraw(struct schedule_model *m, struct model_schedule *s,
 
 static void hear_one(struct schedule_model *m, struct model_schedule *s,
                      const struct model_news *n) {
-    struct model_open o = {.tick_s = n->tick_s, .by = n->seq};
-    struct model_line l = line_of(m, n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
+    struct model_open o = {.tick_s = n->tick_s, .trigger = n->trigger, .by = n->seq};
+    struct model_line l = line_of(m, &o, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
 
     if (n->revised) {
         reconsider(m, s, n);
@@ -242,9 +241,9 @@ static void drop(struct model_schedule *s, size_t i) {
     memmove(s->ticks + i, s->ticks + i + 1, (s->ticks_count - i) * sizeof(s->ticks[0]));
 }
 
-static struct model_open *open_at(struct model_schedule *s, int64_t tick_s) {
+static struct model_open *open_at(struct model_schedule *s, const struct model_news *n) {
     for (size_t i = 0; i < s->ticks_count; i++)
-        if (s->ticks[i].tick_s == tick_s)
+        if (s->ticks[i].tick_s == n->tick_s && s->ticks[i].trigger == n->trigger)
             return &s->ticks[i];
     return NULL;
 }
@@ -263,22 +262,24 @@ static void open_tick(struct schedule_model *m, struct model_schedule *s,
                       const struct model_news *n) {
     size_t at = 0;
 
-    if (open_at(s, n->tick_s) ||
+    if (open_at(s, n) ||
         (by_clock(n->cause) && s->gap_from_s <= n->tick_s && n->tick_s <= s->gap_to_s))
         return;
-    while (at < s->ticks_count && s->ticks[at].tick_s < n->tick_s)
+    while (at < s->ticks_count &&
+           (s->ticks[at].tick_s < n->tick_s ||
+            (s->ticks[at].tick_s == n->tick_s && s->ticks[at].trigger < n->trigger)))
         at++;
     memmove(s->ticks + at + 1, s->ticks + at, (s->ticks_count - at) * sizeof(s->ticks[0]));
     s->ticks_count++;
     s->ticks[at] =
         (struct model_open){.tick_s = n->tick_s,
+                            .trigger = n->trigger,
                             .by = s->before[0],
                             .held = !by_clock(n->cause) && n->cause != TICK_REASON(TRIGGER)};
     if (s->ticks_count <= FSM_SCHEDULE_OPEN_TICKS_MAX)
         return;
     sim_count(m->world, SIM_STAT_TICKS_NOT_FOLLOWED);
-    model_add_line(m, s,
-                   line_of(m, s->ticks[0].tick_s, missing(s, &s->ticks[0]), 0, TICK_REASON(CAP)));
+    model_add_line(m, s, line_of(m, &s->ticks[0], missing(s, &s->ticks[0]), 0, TICK_REASON(CAP)));
     drop(s, 0);
 }
 
@@ -287,7 +288,8 @@ static void open_tick(struct schedule_model *m, struct model_schedule *s,
 static void close_span(struct schedule_model *m, struct model_schedule *s, size_t which,
                        const struct model_news *n) {
     bool known = n->tick_s <= s->gap_to_s && s->gap_from_s <= n->last_tick_s;
-    struct model_line l = line_of(m, n->tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
+    struct model_line l =
+        line_of(m, &(struct model_open){.tick_s = n->tick_s}, n->seq, 0, TICK_REASON(NOT_FOLLOWED));
 
     for (size_t i = 0; i < s->ticks_count;) {
         struct model_open o = s->ticks[i];
@@ -299,7 +301,7 @@ static void close_span(struct schedule_model *m, struct model_schedule *s, size_
         }
         drop(s, i);
         if (known)
-            model_add_line(m, s, line_of(m, o.tick_s, n->seq, 0, TICK_REASON(NOT_FOLLOWED)));
+            model_add_line(m, s, line_of(m, &o, n->seq, 0, TICK_REASON(NOT_FOLLOWED)));
     }
     l.last_tick_s = n->last_tick_s;
     l.count = n->count;
@@ -312,7 +314,7 @@ static void close_span(struct schedule_model *m, struct model_schedule *s, size_
 static void hear_several(struct schedule_model *m, struct model_schedule *s,
                          const struct model_news *n) {
     size_t which = place_among(s, n->seq);
-    struct model_open *o = open_at(s, n->tick_s);
+    struct model_open *o = open_at(s, n);
 
     if (!o && (n->revised || !n->begins)) {
         reconsider(m, s, n);
@@ -335,7 +337,7 @@ static void hear_several(struct schedule_model *m, struct model_schedule *s,
     }
     if (n->begins)
         open_tick(m, s, n);
-    o = open_at(s, n->tick_s);
+    o = open_at(s, n);
     if (!o)
         return;
     if (n->begins && o->was[which] == MODEL_NOT_YET)
@@ -354,8 +356,7 @@ static void hear_several(struct schedule_model *m, struct model_schedule *s,
 
 void model_follow_drop(struct schedule_model *m, struct model_schedule *s) {
     for (size_t i = 0; i < s->ticks_count; i++)
-        model_add_line(m, s,
-                       line_of(m, s->ticks[i].tick_s, s->ticks[i].by, 0, TICK_REASON(DELETED)));
+        model_add_line(m, s, line_of(m, &s->ticks[i], s->ticks[i].by, 0, TICK_REASON(DELETED)));
     s->ticks_count = 0;
     s->gap_from_s = s->gap_to_s = 0;
 }

@@ -27,8 +27,36 @@ static void recount(struct model_schedule *s) {
 
 /* ---- notifications --------------------------------------------------------------------------- */
 
-static struct jm_rule rule_of(const struct schedule_model *m, const struct model_schedule *s) {
-    return jm_rule_for(m->job_model, s->notify, s->queue_hash);
+struct jm_audience model_audience(const struct schedule_model *m, const struct model_schedule *s) {
+    const bool by_steps = s->graph.count > 0 && m->level >= JM_WHOLE_RUN_LEVEL;
+    struct jm_audience a = {.count = by_steps ? s->step_queues_count : 1};
+    uint32_t lowest = 0;
+
+    for (size_t i = 0; i < a.count; i++) {
+        a.rules[i] =
+            jm_rule_for(m->job_model, s->notify, by_steps ? s->step_queues[i] : s->queue_hash);
+        if (jm_rule_reports_failures(&a.rules[i]) && (lowest == 0 || a.rules[i].after < lowest))
+            lowest = a.rules[i].after;
+    }
+    for (size_t i = 0; i < a.count && lowest > 0; i++)
+        a.rules[i].after = lowest;
+    return a;
+}
+
+void model_permit(struct schedule_model *m, const struct model_schedule *s, int event) {
+    const struct jm_audience a = model_audience(m, s);
+
+    for (size_t i = 0; i < a.count; i++)
+        jm_notify_permit(m->job_model, &a.rules[i], event, jm_text_hash(s->name));
+}
+
+static void notify_all(struct schedule_model *m, const struct model_schedule *s, unsigned event) {
+    const struct jm_audience a = model_audience(m, s);
+    unsigned events[JM_AUDIENCE_MAX];
+
+    for (size_t i = 0; i < a.count; i++)
+        events[i] = event;
+    jm_notify_audience(m->job_model, &a, events, jm_text_hash(s->name));
 }
 
 /* Returns true if the newest run is the first one to fail in a new period of @remind_ms. */
@@ -49,49 +77,58 @@ static bool is_to_report(const struct schedule_model *m, const struct model_sche
 }
 
 void model_health_report(struct schedule_model *m, struct model_schedule *s) {
-    const struct jm_rule rule = rule_of(m, s);
+    struct jm_audience a;
 
-    if (m->level < MODEL_STALL_LEVEL || s->stall.possible || !is_to_report(m, s, &rule, false))
+    if (m->level < MODEL_STALL_LEVEL || s->stall.possible || s->failures == 0)
         return;
-    jm_notify(m->job_model, &rule, JM_EVENT(BROKEN), jm_text_hash(s->name));
-    sim_count(m->world, SIM_STAT_REPORTS_DEFERRED);
-    s->reported = true;
+    a = model_audience(m, s);
+    for (size_t i = 0; i < a.count; i++) {
+        if (!is_to_report(m, s, &a.rules[i], false))
+            continue;
+        notify_all(m, s, JM_EVENT(BROKEN));
+        sim_count(m->world, SIM_STAT_REPORTS_DEFERRED);
+        s->reported = true;
+    }
 }
 
 /* Records the notifications expected after a run has finished, or a retry has completed one.
  * @failures is the previous number of consecutive failures. */
 static void notify_run(struct schedule_model *m, struct model_schedule *s, uint64_t failures) {
-    const struct jm_rule rule = rule_of(m, s);
+    const struct jm_audience a = model_audience(m, s);
     const bool tracks = m->level >= MODEL_STALL_LEVEL, failed = s->failures == failures + 1;
     const bool is_last = s->pause_on_failure || (s->max_runs > 0 && s->runs_counted >= s->max_runs);
-    const bool first = tracks ? is_to_report(m, s, &rule, is_last) : s->failures == rule.after;
-    const bool reported = tracks ? s->reported : s->failures > rule.after;
-    unsigned events = JM_EVENT(FINISHED);
+    unsigned events[JM_AUDIENCE_MAX];
+    bool reports = false;
 
     if (tracks && s->stall.possible) {
-        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_FINISHED, jm_text_hash(s->name));
+        model_permit(m, s, FSM_NOTICE_FINISHED);
         return;
     }
-    if (failed && (first || (reported && is_reminder(s, rule.remind_ms))))
-        events |= JM_EVENT(BROKEN);
-    if (s->failures == 0 && (failures >= rule.after || s->reported))
-        events |= JM_EVENT(FIXED);
-    jm_notify(m->job_model, &rule, events, jm_text_hash(s->name));
-    s->reported = tracks && s->failures > 0 && (s->reported || (failed && first));
+    for (size_t i = 0; i < a.count; i++) {
+        const struct jm_rule *rule = &a.rules[i];
+        const bool first = tracks ? is_to_report(m, s, rule, is_last) : s->failures == rule->after;
+        const bool reported = tracks ? s->reported : s->failures > rule->after;
+
+        events[i] = JM_EVENT(FINISHED);
+        if (failed && (first || (reported && is_reminder(s, rule->remind_ms))))
+            events[i] |= JM_EVENT(BROKEN);
+        if (s->failures == 0 && (failures >= rule->after || s->reported))
+            events[i] |= JM_EVENT(FIXED);
+        reports = reports || (failed && first);
+    }
+    jm_notify_audience(m->job_model, &a, events, jm_text_hash(s->name));
+    s->reported = tracks && s->failures > 0 && (s->reported || reports);
     s->stall.possible = !tracks && s->failures > 0;
 }
 
 /* The model knows whether a deadline was missed, but not which entry detects it. */
 void model_health_permit(struct schedule_model *m) {
     for (struct model_schedule *s = m->first; s; s = s->next) {
-        struct jm_rule rule;
-
         model_stall_permit(m, s);
         if (!sim_has(m->world, SIM_NOTIFICATIONS))
             continue;
-        rule = rule_of(m, s);
-        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_LATE, jm_text_hash(s->name));
-        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_LONG, jm_text_hash(s->name));
+        model_permit(m, s, FSM_NOTICE_LATE);
+        model_permit(m, s, FSM_NOTICE_LONG);
     }
 }
 
@@ -114,6 +151,7 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
         recount(s);
     }
     notify_run(m, s, failures);
+    model_backstop_run(m, s, run.state);
     /* Ticks that were buffered before the upgrade are expected from the end of the next run. */
     if (m->level >= MODEL_STALL_LEVEL && s->stall.first_ms == 0)
         s->stall.first_ms = m->now_ms - m->steps_ms;
@@ -180,6 +218,7 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
         s->missed = i == 0 ? 0 : s->missed;
         recount(s);
         notify_run(m, s, failures);
+        model_backstop_run(m, s, S_COMPLETED);
         model_stall_may_end(m, s);
     }
     s->news = true;
@@ -204,13 +243,10 @@ void model_health_line(struct schedule_model *m, struct model_schedule *s,
         return;
     s->missed = withdrawn ? s->missed - MIN(s->missed, l->count) : s->missed + l->count;
     s->news = true;
-    if (withdrawn) {
+    if (withdrawn)
         model_stall_may_end(m, s);
-    } else if (m->level < MODEL_STALL_LEVEL || s->missed == l->count) {
-        const struct jm_rule rule = rule_of(m, s);
-
-        jm_notify(m->job_model, &rule, JM_EVENT(MISSED), jm_text_hash(s->name));
-    }
+    else if (m->level < MODEL_STALL_LEVEL || s->missed == l->count)
+        notify_all(m, s, JM_EVENT(MISSED));
 }
 
 /* ---- comparison with the nodes --------------------------------------------------------------- */
@@ -248,6 +284,7 @@ void checker_health(struct schedule_model *m, struct sim_node *n, struct model_s
         sim_fail(w, "node %u: schedule %s cannot be read: %d", n->slot + 1, s->name, rc);
         return;
     }
+    checker_backstop(m, n, s, rec);
     count = fsm_schedule_runs(rec, runs);
     for (size_t i = 0; i < count; i++)
         if (runs[i].state == S_COMPLETED && runs[i].began_ms > 0)

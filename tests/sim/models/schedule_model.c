@@ -93,6 +93,20 @@ static void define_retention(struct schedule_model *m, const struct model_schedu
                                 .changed_index = m->index};
 }
 
+static void define_queues(struct model_schedule *s, const Chronos__V1__ScheduleSpec *spec) {
+    s->step_queues_count = 0;
+    for (size_t i = 0; i < s->graph.count; i++) {
+        const uint64_t queue = jm_text_hash(spec->steps[i]->job->queue);
+        size_t k = 0;
+
+        while (k < s->step_queues_count && s->step_queues[k] != queue)
+            k++;
+        ASSERT(k < JM_AUDIENCE_MAX);
+        s->step_queues[k] = queue;
+        s->step_queues_count = MAX(s->step_queues_count, k + 1);
+    }
+}
+
 static void define(struct schedule_model *m, struct model_schedule *s,
                    const Chronos__Internal__V1__PutSchedule *p, const struct model_before *b) {
     Chronos__V1__ScheduleSpec *spec = spec_of(m, p);
@@ -115,6 +129,7 @@ static void define(struct schedule_model *m, struct model_schedule *s,
     m->world->no_memory = m->world->no_memory || !s->job;
     if (!p->workflow || !jm_graph_read(spec, &s->graph))
         s->graph.count = 0;
+    define_queues(s, spec);
     s->max_attempts = p->max_attempts;
     s->queue_hash = jm_text_hash(p->queue);
     s->overlap = (int) p->overlap;
@@ -388,7 +403,7 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
         if (last_s == t->tick_s && model_has_run(s, t->tick_s))
             model_skip_range(m, s, t->tick_s, last_s, 1, TICK_REASON(RAN_BEFORE));
         else if (t->reason < TICK_REASON(WINDOW))
-            model_decide(m, s, t->tick_s, (int) t->reason, false);
+            model_decide(m, s, t->tick_s, 0, (int) t->reason, false);
         else
             model_skip_range(m, s, t->tick_s, last_s, t->count ? t->count : 1, (int) t->reason);
         s->watermark_s = last_s;
@@ -408,7 +423,7 @@ void schedule_model_boot(struct schedule_model *m,
             tick_s <= s->watermark_s)
             continue;
         model_touch(m, &s->pause);
-        model_decide(m, s, tick_s, TICK_REASON(BOOT), false);
+        model_decide(m, s, tick_s, 0, TICK_REASON(BOOT), false);
         s->watermark_s = tick_s;
         s->boot_id = x->boot_id;
         sim_count(m->world, SIM_STAT_BOOT_TICKS);
@@ -446,6 +461,8 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
                                    .scope = r->name,
                                    .of_schedule = true,
                                    .request = r->request_hash};
+    const uint64_t trigger =
+        r->reason == TICK_REASON(TRIGGER) && m->level >= JM_WHOLE_RUN_LEVEL ? m->index : 0;
     struct model_schedule *s = model_by_name(m, r->name);
     struct jm_result known;
 
@@ -464,9 +481,9 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     m->own_job = r->job.len > 0 ? &r->job : NULL;
     m->params_hash = jm_params_hash(r->params);
     for (size_t i = 0; i < r->n_tick_s; i++)
-        model_decide(m, s, r->tick_s[i], (int) r->reason, r->ignore_overlap);
+        model_decide(m, s, r->tick_s[i], trigger, (int) r->reason, r->ignore_overlap);
     if (r->n_tick_s == 0)
-        model_decide(m, s, m->now_ms / 1000, (int) r->reason, r->ignore_overlap);
+        model_decide(m, s, m->now_ms / 1000, trigger, (int) r->reason, r->ignore_overlap);
     m->own_job = NULL;
     m->params_hash = 0;
     jm_key_keep(m->job_model, &use, &(struct jm_result){.schedule_seq = s->seq});

@@ -72,6 +72,7 @@ int64_t rule_central_europe_offset(int64_t at_s);
 
 struct model_line { /* of the history */
     int64_t tick_s, last_tick_s;
+    uint64_t trigger; /* the entry of the trigger that created the tick, here or upstream, or 0 */
     uint64_t count;
     bool fired, waiting;
     int reason, cause;
@@ -99,7 +100,7 @@ struct model_promises {
 
 struct model_wait {
     int64_t tick_s;
-    uint64_t ordinal;
+    uint64_t trigger, ordinal;
     int cause;
     int64_t start_by_ms, finish_by_ms; /* as in its line, which may go before it runs */
     bool delayed;
@@ -124,6 +125,7 @@ enum model_verdict { MODEL_WAITS, MODEL_RUNS, MODEL_NEVER };
 
 struct model_open {
     int64_t tick_s;
+    uint64_t trigger;
     bool held;       /* until all have it */
     bool ran_before; /* an upstream run had finished before its rerun started */
     enum model_was was[MODEL_BEFORE_MAX];
@@ -138,7 +140,7 @@ struct model_before {
 
 /* To be told to those that follow @seq. */
 struct model_news {
-    uint64_t seq, job_seq, count;
+    uint64_t seq, job_seq, count, trigger;
     int64_t tick_s, last_tick_s;
     int cause;
     bool begins, ends, completed, joined, withdrawn;
@@ -166,6 +168,12 @@ struct model_stall {
     int64_t longest_ms;       /* of all completed runs */
 };
 
+/* The due ticks since the last success (schedule_backstop.c). */
+struct model_backstop {
+    uint64_t certain, possible; /* the bounds of their number */
+    int64_t success_ms;         /* 0 if there was none at JM_BACKSTOP_LEVEL */
+};
+
 #define MODEL_LINES 128
 
 struct model_schedule {
@@ -182,6 +190,8 @@ struct model_schedule {
     struct jm_graph graph; /* empty unless it is a workflow */
     uint32_t max_attempts;
     uint64_t queue_hash;
+    uint64_t step_queues[JM_AUDIENCE_MAX]; /* the distinct queues of a workflow */
+    size_t step_queues_count;
     bool pause_on_failure;
     uint64_t max_runs;
     uint64_t boot_worker, boot_id; /* with @reboot: a hash of the worker's id, and its last boot */
@@ -214,13 +224,14 @@ struct model_schedule {
     int64_t broken_since_ms;
     bool reported; /* a notification about the current failure has been sent */
     struct model_stall stall;
+    struct model_backstop backstop;
     bool news; /* of these, not compared yet */
     uint64_t first_ordinal, next_ordinal;
     struct model_line lines[MODEL_LINES]; /* by ordinal */
 };
 
 struct model_job {
-    uint64_t seq, schedule_seq, generation;
+    uint64_t seq, schedule_seq, generation, trigger;
     int64_t tick_s;
     int reason;
     uint64_t first;     /* job of its tick */
@@ -255,6 +266,7 @@ struct schedule_model {
     uint64_t origin;                    /* id of the node that proposed that entry */
     const ProtobufCBinaryData *own_job; /* while a trigger with its own JobSpec is decided */
     uint64_t params_hash;               /* while a trigger with parameters is decided */
+    uint64_t trigger;                   /* of the tick that is being decided */
     bool revising;                      /* while a skipped tick is decided again */
     struct model_news *news;            /* owned */
     size_t news_count, news_cap;
@@ -278,8 +290,8 @@ bool model_paused(const struct schedule_model *m, const struct model_schedule *s
 bool model_finished(const struct model_schedule *s);
 
 /* schedule_run.c: what becomes of a tick, and of the runs. */
-void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
-                  bool ignore_overlap);
+void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                  uint64_t trigger, int cause, bool ignore_overlap);
 void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
                       int64_t last_s, uint64_t count, int reason);
 /* Starts the steps @g as a rerun of the run whose first job is @old. Returns NULL if memory is
@@ -321,10 +333,10 @@ void model_retries_cancel_waiting(struct schedule_model *m, struct model_schedul
 struct model_line *model_line_of_run(struct model_schedule *s, uint64_t first);
 /* Returns true if the current generation of @s skipped the tick because of its upstream schedules,
  * and has not run it since. */
-bool model_awaits_rerun(struct model_schedule *s, int64_t tick_s);
+bool model_awaits_rerun(struct model_schedule *s, const struct model_news *tick);
 /* Returns the current outcome of a tick, or MODEL_NOT_YET if it is unknown. */
-enum model_was model_outcome(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
-                             bool *ret_revised);
+enum model_was model_outcome(struct schedule_model *m, struct model_schedule *s,
+                             const struct model_news *tick, bool *ret_revised);
 /* schedule_ahead.c: what a clock that was ahead leaves, and how it is put right. */
 void model_ran(struct schedule_model *m, struct model_schedule *s, int64_t tick_s);
 void model_ran_not(struct model_schedule *s, int64_t tick_s);
@@ -347,6 +359,17 @@ void checker_health(struct schedule_model *m, struct sim_node *n, struct model_s
 /* Expects the notification about a failure if a rule has begun to ask for it. */
 void model_health_report(struct schedule_model *m, struct model_schedule *s);
 bool model_is_missed(int reason);
+struct jm_audience model_audience(const struct schedule_model *m, const struct model_schedule *s);
+/* Allows the current entry to send @event about @s to the recipients of the rules that ask for it.
+ */
+void model_permit(struct schedule_model *m, const struct model_schedule *s, int event);
+/* schedule_backstop.c: due ticks without a success. */
+void model_backstop_line(struct schedule_model *m, struct model_schedule *s,
+                         const struct model_line *l);
+/* A run has finished in @state, or a retry has completed one. */
+void model_backstop_run(struct schedule_model *m, struct model_schedule *s, int state);
+void checker_backstop(struct schedule_model *m, struct sim_node *n, const struct model_schedule *s,
+                      const Chronos__Internal__V1__ScheduleRecord *rec);
 /* schedule_stall.c: runs that do not happen. */
 void model_stall_line(struct schedule_model *m, struct model_schedule *s,
                       const struct model_line *l);

@@ -91,21 +91,23 @@ struct model_line *model_line_of_run(struct model_schedule *s, uint64_t first) {
 
 /* Returns the newest line in which the tick ran or waits to run, or else the newest line that
  * covers it. Returns NULL if the history does not have the tick. */
-static const struct model_line *line_of_tick(struct model_schedule *s, int64_t tick_s) {
+static const struct model_line *line_of_tick(struct model_schedule *s,
+                                             const struct model_news *tick) {
     const struct model_line *found = NULL;
 
     for (uint64_t i = s->first_ordinal; i < s->next_ordinal; i++) {
         const struct model_line *l = model_line_at(s, i);
 
-        if (l->tick_s <= tick_s && tick_s <= l->last_tick_s &&
-            l->reason != TICK_REASON(WITHDRAWN) && (l->fired || !found || !found->fired))
+        if (l->tick_s <= tick->tick_s && tick->tick_s <= l->last_tick_s &&
+            l->trigger == tick->trigger && l->reason != TICK_REASON(WITHDRAWN) &&
+            (l->fired || !found || !found->fired))
             found = l;
     }
     return found;
 }
 
-bool model_awaits_rerun(struct model_schedule *s, int64_t tick_s) {
-    const struct model_line *l = line_of_tick(s, tick_s);
+bool model_awaits_rerun(struct model_schedule *s, const struct model_news *tick) {
+    const struct model_line *l = line_of_tick(s, tick);
 
     return l && l->reason == TICK_REASON(NOT_FOLLOWED) && l->generation == s->generation;
 }
@@ -118,9 +120,9 @@ static bool is_known(const struct schedule_model *m, const struct model_schedule
            (!s->on_each && !run->on_each && jm_newest_retry(m->job_model, run->seq));
 }
 
-enum model_was model_outcome(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
-                             bool *ret_revised) {
-    const struct model_line *l = line_of_tick(s, tick_s);
+enum model_was model_outcome(struct schedule_model *m, struct model_schedule *s,
+                             const struct model_news *tick, bool *ret_revised) {
+    const struct model_line *l = line_of_tick(s, tick);
     const struct model_job *run;
 
     if (!l)
@@ -163,6 +165,7 @@ void model_retry_completed(struct schedule_model *m, struct model_schedule *s,
                                              .cause = TICK_REASON(FOLLOWED),
                                              .tick_s = run->tick_s,
                                              .last_tick_s = run->tick_s,
+                                             .trigger = run->trigger,
                                              .count = 1,
                                              .job_seq = retry->seq});
 }

@@ -127,7 +127,8 @@ static bool joins(const struct model_line *last, const struct model_line *l) {
     return !l->fired && !model_is_manual(l->cause) && !last->fired && last->reason == l->reason &&
            last->cause == l->cause && last->job_seq == l->job_seq &&
            last->generation == l->generation && last->last_tick_s < l->tick_s &&
-           last->after == l->after && !l->apart && last->promises == l->promises && !last->alone;
+           last->trigger == l->trigger && last->after == l->after && !l->apart &&
+           last->promises == l->promises && !last->alone;
 }
 
 static uint64_t add_line(struct schedule_model *m, struct model_schedule *s, struct model_line l) {
@@ -168,6 +169,7 @@ static void tell(struct schedule_model *m, const struct model_schedule *s,
                                                  .cause = l->cause,
                                                  .tick_s = l->tick_s,
                                                  .last_tick_s = l->last_tick_s,
+                                                 .trigger = l->trigger,
                                                  .count = l->count});
 }
 
@@ -176,6 +178,7 @@ uint64_t model_add_line(struct schedule_model *m, struct model_schedule *s, stru
 
     model_health_line(m, s, &l, false);
     model_stall_line(m, s, &l);
+    model_backstop_line(m, s, &l);
     tell(m, s, &l, ordinal < next, false);
     return ordinal;
 }
@@ -204,8 +207,9 @@ static void complete_line(struct schedule_model *m, struct model_schedule *s, ui
     *model_line_at(s, ordinal) = l;
 }
 
-static struct model_line line_of(int64_t tick_s, int cause, int reason) {
+static struct model_line line_of(int64_t tick_s, uint64_t trigger, int cause, int reason) {
     return (struct model_line){.tick_s = tick_s,
+                               .trigger = trigger,
                                .last_tick_s = tick_s,
                                .count = 1,
                                .cause = cause,
@@ -215,7 +219,7 @@ static struct model_line line_of(int64_t tick_s, int cause, int reason) {
 
 static void skip(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
                  int reason) {
-    struct model_line l = line_of(tick_s, cause, reason);
+    struct model_line l = line_of(tick_s, m->trigger, cause, reason);
 
     if (reason == TICK_REASON(OVERLAP))
         l.job_seq = s->open[0];
@@ -224,7 +228,7 @@ static void skip(struct schedule_model *m, struct model_schedule *s, int64_t tic
 
 void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
                       int64_t last_s, uint64_t count, int reason) {
-    struct model_line l = line_of(first_s, reason, reason);
+    struct model_line l = line_of(first_s, 0, reason, reason);
 
     l.last_tick_s = last_s;
     l.count = count;
@@ -268,6 +272,7 @@ static uint64_t open_run(struct schedule_model *m, struct model_schedule *s,
                                 .schedule_seq = s->seq,
                                 .generation = s->generation,
                                 .tick_s = l->tick_s,
+                                .trigger = l->trigger,
                                 .reason = l->reason,
                                 .first = r.seq,
                                 .left = r.more + 1,
@@ -294,7 +299,9 @@ static struct jm_run *create_steps(struct schedule_model *m, struct model_schedu
 
 struct jm_run *model_start_rerun(struct schedule_model *m, struct model_schedule *s,
                                  const struct jm_job *old, const struct jm_graph *g) {
-    struct model_line l = line_of(old->tick_s, TICK_REASON(RERUN), TICK_REASON(RERUN));
+    const struct model_job *repeated = u64map_get(&m->jobs, old->seq);
+    struct model_line l =
+        line_of(old->tick_s, repeated->trigger, TICK_REASON(RERUN), TICK_REASON(RERUN));
     struct jm_run *run = create_steps(m, s, &l, g, old->run->params_hash);
 
     if (!run)
@@ -341,7 +348,7 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, s
 /* J9: beside an open run only when the policy, or who asked, says so. */
 static void start(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
                   bool beside, bool per_host) {
-    struct model_line l = line_of(tick_s, cause, cause);
+    struct model_line l = line_of(tick_s, m->trigger, cause, cause);
 
     if (s->open_count > 0 && !beside)
         sim_fail(m->world, "schedule %s: two runs are open at %llu", s->name,
@@ -361,7 +368,7 @@ static void start(struct schedule_model *m, struct model_schedule *s, int64_t ti
 }
 
 static void hold(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause) {
-    struct model_line l = line_of(tick_s, cause, TICK_REASON(BUFFERED));
+    struct model_line l = line_of(tick_s, m->trigger, cause, TICK_REASON(BUFFERED));
 
     l.waiting = true;
     l.job_seq = s->open[0];
@@ -372,6 +379,7 @@ static void hold(struct schedule_model *m, struct model_schedule *s, int64_t tic
         return;
     model_promise_line(m, s, &l);
     s->waits[s->waits_count++] = (struct model_wait){.tick_s = tick_s,
+                                                     .trigger = l.trigger,
                                                      .cause = cause,
                                                      .ordinal = model_add_line(m, s, l),
                                                      .start_by_ms = l.start_by_ms,
@@ -389,7 +397,7 @@ static struct model_wait take_wait(struct model_schedule *s) {
 
 static void drop_wait(struct schedule_model *m, struct model_schedule *s,
                       const struct model_wait *x, int reason) {
-    struct model_line l = line_of(x->tick_s, x->cause, reason);
+    struct model_line l = line_of(x->tick_s, x->trigger, x->cause, reason);
 
     if (reason == TICK_REASON(OVERLAP))
         l.job_seq = s->open[0];
@@ -408,7 +416,7 @@ void model_drop_waits(struct schedule_model *m, struct model_schedule *s, int re
 
 static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     struct model_wait x = take_wait(s);
-    struct model_line l = line_of(x.tick_s, x.cause, TICK_REASON(BUFFERED));
+    struct model_line l = line_of(x.tick_s, x.trigger, x.cause, TICK_REASON(BUFFERED));
 
     if (!model_is_manual(x.cause) && s->max_runs > 0 && s->runs_counted >= s->max_runs) {
         drop_wait(m, s, &x, TICK_REASON(EXPIRED));
@@ -481,15 +489,20 @@ static void tell_end(struct schedule_model *m, struct model_schedule *s, const s
                                              .cause = j->reason,
                                              .tick_s = j->tick_s,
                                              .last_tick_s = j->tick_s,
+                                             .trigger = j->trigger,
                                              .count = 1,
                                              .job_seq = completed ? j->seq : first->bad});
 }
 
 void model_cancel_runs(struct schedule_model *m, struct model_schedule *s, bool kill) {
     for (size_t i = 0; i < s->open_count;) {
+        const struct jm_job *j = job_model_find(m->job_model, s->open[i]);
         size_t before = s->open_count;
 
-        jm_cancel_run(m->job_model, s->open[i], kill);
+        if (j->run && j->step->if_cancelled && !kill)
+            sim_count(m->world, SIM_STAT_STEPS_SPARED);
+        else
+            jm_cancel_run(m->job_model, j->seq, kill);
         i += s->open_count == before; /* a running job stays open until its worker reports */
     }
 }
@@ -517,10 +530,11 @@ static void decide_per_host(struct schedule_model *m, struct model_schedule *s, 
     start(m, s, tick_s, cause, true, true);
 }
 
-void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
-                  bool ignore_overlap) {
+void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                  uint64_t trigger, int cause, bool ignore_overlap) {
     int64_t at_ms = cause == TICK_REASON(FOLLOWED) ? m->now_ms : tick_s * 1000;
 
+    m->trigger = trigger;
     if (!model_is_manual(cause) && model_paused(m, s, at_ms)) {
         skip(m, s, tick_s, cause, TICK_REASON(PAUSED));
         return;

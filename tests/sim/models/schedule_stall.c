@@ -88,8 +88,16 @@ static void remember_streak(struct schedule_model *m, const struct model_schedul
         m->world->no_memory = true;
 }
 
+static bool has_reminders(const struct schedule_model *m, const struct model_schedule *s) {
+    const struct jm_audience a = model_audience(m, s);
+
+    for (size_t i = 0; i < a.count; i++)
+        if (a.rules[i].remind_ms > 0)
+            return true;
+    return false;
+}
+
 void model_stall_permit(struct schedule_model *m, struct model_schedule *s) {
-    const struct jm_rule rule = jm_rule_for(m->job_model, s->notify, s->queue_hash);
     struct model_stall *x = &s->stall;
 
     if (m->level < MODEL_STALL_LEVEL)
@@ -102,19 +110,17 @@ void model_stall_permit(struct schedule_model *m, struct model_schedule *s) {
                   (x->first_ms != 0 && now_of(m) - x->first_ms >= GRACE_MS);
     if (!x->possible || !sim_has(m->world, SIM_NOTIFICATIONS))
         return;
-    jm_notify_permit(m->job_model, &rule, FSM_NOTICE_BROKEN, jm_text_hash(s->name));
-    remember_streak(m, s, rule.remind_ms > 0 ? ANY_STREAK : x->streak);
+    model_permit(m, s, FSM_NOTICE_BROKEN);
+    remember_streak(m, s, has_reminders(m, s) ? ANY_STREAK : x->streak);
 }
 
 void model_stall_may_end(struct schedule_model *m, struct model_schedule *s) {
-    const struct jm_rule rule = jm_rule_for(m->job_model, s->notify, s->queue_hash);
-
     model_stall_excuse(s);
     for (struct model_schedule *d = m->first; d; d = d->next)
         if (d->before_count == 1 && d->before[0] == s->seq)
             model_stall_excuse(d);
     if (s->stall.possible)
-        jm_notify_permit(m->job_model, &rule, FSM_NOTICE_FIXED, jm_text_hash(s->name));
+        model_permit(m, s, FSM_NOTICE_FIXED);
     s->stall.streak = 0;
     model_stall_permit(m, s);
 }
@@ -136,7 +142,7 @@ static bool has_limited_queue(const struct schedule_model *m, const struct model
     for (size_t i = 0; m->job_model->queues && s->graph.count > 0 && i < s->open_count; i++)
         if (is_limited(m, job_model_find(m->job_model, s->open[i])->queue_hash))
             return true;
-    return is_limited(m, s->queue_hash);
+    return (s->graph.count == 0 || m->level < JM_WHOLE_RUN_LEVEL) && is_limited(m, s->queue_hash);
 }
 
 void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
@@ -157,13 +163,13 @@ void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
 /* Checks that a failure which a rule asks for is marked as reported. */
 static void check_reported(struct schedule_model *m, struct sim_node *n, struct model_schedule *s,
                            const struct fsm_schedule *v) {
-    const struct jm_rule rule = jm_rule_for(m->job_model, s->notify, s->queue_hash);
+    const struct jm_audience a = model_audience(m, s);
 
-    if (v->unreported && !m->job_model->notify_unknown &&
-        jm_notify_wanted(m->job_model, &rule, FSM_NOTICE_BROKEN) &&
-        s->failures + v->stalled >= rule.after)
-        sim_fail(m->world, "node %u: schedule %s is failing, and no notification is sent",
-                 n->slot + 1, s->name);
+    for (size_t i = 0; i < a.count && v->unreported && !m->job_model->notify_unknown; i++)
+        if (jm_notify_wanted(m->job_model, &a.rules[i], FSM_NOTICE_BROKEN) &&
+            s->failures + v->stalled >= a.rules[i].after)
+            sim_fail(m->world, "node %u: schedule %s is failing, and no notification is sent",
+                     n->slot + 1, s->name);
 }
 
 void checker_stall(struct schedule_model *m, struct sim_node *n, struct model_schedule *s,

@@ -156,6 +156,49 @@ static void draw_dependencies(struct draft *d) {
     }
 }
 
+/* A task that starts at once, because one upstream job has failed, while the others are running. */
+static void draw_failure_handler(struct draft *d) {
+    const struct job_model *m = d->world->checker.model->jobs;
+    bool has_failed = false;
+
+    if (d->spec.payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
+        return;
+    d->spec.after = sim_alloc(d->world, UPSTREAM_WINDOW * sizeof(char *));
+    d->spec.n_after = 0;
+    d->spec.when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED;
+    for (uint64_t seq = m->next_seq - 1; seq > 0 && m->next_seq - seq <= UPSTREAM_WINDOW; seq--) {
+        const struct jm_job *j = job_model_find(m, seq);
+        char id[JOB_ID_BYTES_MAX];
+
+        if (!j || j->state == JM_STATE(COMPLETED) || (j->state > JM_STATE(COMPLETED) && has_failed))
+            continue;
+        has_failed = has_failed || j->state > JM_STATE(COMPLETED);
+        job_id_format(seq, id);
+        d->spec.after[d->spec.n_after++] = sim_format(d->world, "%s", id);
+    }
+}
+
+/* Names recent runs of workflows by any of their jobs, or occasionally a job that is not a step. */
+static void draw_after_run(struct draft *d) {
+    const struct job_model *m = d->world->checker.model->jobs;
+
+    d->spec.after_run = sim_alloc(d->world, JM_AFTER_RUN_MAX * sizeof(char *));
+    for (const struct jm_run *run = m->runs; run && d->spec.n_after_run < JM_AFTER_RUN_MAX;
+         run = run->next) {
+        char id[JOB_ID_BYTES_MAX];
+
+        if (!rng_chance(d->rng, 500))
+            continue;
+        job_id_format(rng_chance(d->rng, 50) ? m->next_seq - 1
+                                             : run->first + rng_below(d->rng, run->jobs),
+                      id);
+        d->spec.after_run[d->spec.n_after_run++] = sim_format(d->world, "%s", id);
+        d->spec.when = (Chronos__V1__DependencyRule) between(d, 0, 2);
+        if (rng_chance(d->rng, 700))
+            return;
+    }
+}
+
 /* ---- placement ------------------------------------------------------------------------------- */
 
 /* Some of these match no worker, so the job waits forever. */
@@ -303,6 +346,8 @@ static const struct {
     {SIM_QUEUE_LIMITS, NOT_BULK, 150, draw_head_start},
     {SIM_BATCHES, SIM_JOB_IN_BATCH, 600, draw_unique},
     {SIM_DEPENDENCIES, SUBMITS, 400, draw_dependencies},
+    {SIM_DEPENDENCIES, SUBMITS, 250, draw_failure_handler},
+    {SIM_DEPENDENCIES, SIM_JOB_IN_BATCH, 250, draw_after_run},
     {SIM_LABELS, SUBMITS, 100, draw_each},
     {SIM_LABELS, SIM_JOB_OF_SCHEDULE, 350, draw_each},
     {SIM_LABELS, SUBMITS, 200, draw_require},

@@ -37,7 +37,7 @@ static void draw_expressions(struct world *w, Chronos__V1__ScheduleSpec *spec) {
         spec->cron[0] = sim_text(rng_chance(rng, 700) ? "@every 1s" : "@every 2s");
     if (spec->n_cron == 1 && rng_chance(rng, sim_has(w, SIM_WORKFLOWS) ? 120 : 40))
         spec->cron[0] = sim_text("@manual");
-    else if (spec->n_cron == 1 && !sim_has(w, SIM_PIPELINES) && rng_chance(rng, 150))
+    else if (spec->n_cron == 1 && !sim_has(w, SIM_PIPELINES) && rng_chance(rng, 250))
         spec->cron[0] = sim_text("@reboot");
     spec->n_exclude = rng_chance(rng, 100);
     spec->exclude = sim_alloc(w, sizeof(char *));

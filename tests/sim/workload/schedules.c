@@ -192,7 +192,7 @@ static bool draft_edit(struct draft *d) {
     return true;
 }
 
-/* The new name is often taken. */
+/* The new name is often taken. One name is reached only by a rename. */
 static bool draft_rename(struct draft *d) {
     const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
     struct world *w = d->world;
@@ -202,7 +202,7 @@ static bool draft_rename(struct draft *d) {
 
     if (!spec || sim_level(d->node) < FSM_CRON_LEVEL || w->records_history)
         return false;
-    spec->name = sim_format(w, "s%u", (unsigned) rng_below(&w->rng, w->schedules));
+    spec->name = sim_format(w, "s%u", (unsigned) rng_below(&w->rng, w->schedules + 1));
     put = put_of(d, spec);
     if (!put)
         return false;

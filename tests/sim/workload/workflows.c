@@ -53,6 +53,8 @@ void sim_steps_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
                 x->after[x->n_after++] = spec->steps[k]->name;
         if (x->n_after > 0 && rng_chance(rng, 600))
             x->when = (Chronos__V1__DependencyRule) rng_below(rng, 3);
+        x->run_if_cancelled =
+            x->when != 0 && sim_level(n) >= JM_WHOLE_RUN_LEVEL && rng_chance(rng, 400);
     }
     shuffle(rng, spec->steps, spec->n_steps);
     spec->job = NULL;
@@ -141,15 +143,17 @@ static void rerun(struct sim_node *n, const struct jm_run *run) {
     sim_propose(n, &command, REPLICA_RETRY_SAFE);
 }
 
-/* Cancels all unfinished jobs of @run as CancelRun does, or only one job. */
+/* Cancels the unfinished jobs of @run as CancelRun does, or only one job. */
 static void cancel(struct sim_node *n, const struct jm_run *run) {
     Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
     Chronos__Internal__V1__CancelJobItem *items[JM_STEPS_MAX];
     struct world *w = n->world;
+    const bool only_one = rng_chance(&w->rng, 500);
 
     for (uint64_t seq = run->first; seq < run->first + run->jobs; seq++) {
-        if (!fsm_job_find(replica_fsm(n->replica), seq))
+        if (!fsm_job_find(replica_fsm(n->replica), seq) ||
+            (!only_one && job_model_find(w->checker.model->jobs, seq)->step->if_cancelled))
             continue;
         items[body.n_items] = sim_new(w, &chronos__internal__v1__cancel_job_item__descriptor);
         items[body.n_items++]->job_seq = seq;
@@ -157,7 +161,7 @@ static void cancel(struct sim_node *n, const struct jm_run *run) {
     if (body.n_items == 0)
         return;
     body.items = items;
-    if (rng_chance(&w->rng, 500)) {
+    if (only_one) {
         body.items += rng_below(&w->rng, body.n_items);
         body.n_items = 1;
     }

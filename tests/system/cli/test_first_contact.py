@@ -25,7 +25,8 @@ def test_first_moments(c, w):
         node.start()
     c.require("the first node listens", checks.wait_for(first.status, 10))
     web = http.client.HTTPConnection(first.address, timeout=30)
-    web.request("POST", "/v1/jobs", json.dumps({"spec": {"shell": "sleep 600", "max_attempts": 1}, "traceparent": TRACE}),
+    web.request("POST", "/v1/jobs",
+                json.dumps({"spec": {"shell": "sleep 600", "max_attempts": 1}, "traceparent": TRACE}),
                 {"content-type": "application/json"})
     response = web.getresponse()
     body = json.load(response)

@@ -31,7 +31,7 @@ schedules:
     steps:
       - {name: dump, job: {shell: ./dump}}
       - {name: verify, after: [dump], job: {shell: ./verify}}
-      - {name: cleanup, after: [verify], when: all_done, job: {shell: ./cleanup}}
+      - {name: cleanup, after: [verify], when: all_done, run_if_cancelled: true, job: {shell: ./cleanup}}
 """
 UNCHANGED = "0 to create, 0 to change, 0 to delete"
 
@@ -128,6 +128,7 @@ def test_files(c, w):
             ("a cycle", "name: dump,", "name: dump, after: cleanup,",
              "input:5: step dump: after: the steps form a cycle"),
             ("an unknown name", "[verify]", "[verfy]", "input:7: step cleanup: after: the workflow has no step named"),
+            ("a cleanup without a rule", "when: all_done, ", "", "input:7: run_if_cancelled: requires when"),
             ("a node's error", "./verify", "./verify, queue: 'a b'",
              "input:6: nightly: step verify: spec.steps[1].job.queue"),
             ("an escape in a name", "name: cleanup", 'name: "x\\e[2J"',
@@ -149,7 +150,10 @@ def test_files(c, w):
         c.equal(f"list {option} looks at the steps",
                 must(w, "schedule", "list", option, value).splitlines()[1].split()[0], want)
     out = must(w, "schedule", "get", "nightly")
-    c.check("get shows the steps", "cleanup (after verify; all_done): ./cleanup" in out and "noop" not in out, out)
+    c.check("get shows the steps",
+            "cleanup (after verify; all_done, even if cancelled): ./cleanup" in out and "noop" not in out, out)
+    c.check("a change of run_if_cancelled is shown",
+            "run_if_cancelled" in apply(w, NIGHTLY.replace("run_if_cancelled: true, ", ""))[1])
     c.check("the agenda names the steps", "3 steps" in must(w, "schedule", "preview", "nightly", "--day"))
     crontab = pathlib.Path(w.directory, "crontab")
     crontab.write_text("# chronos: nightly\n0 2 * * * true\n")
@@ -222,6 +226,38 @@ def test_cancel(c, w):
         must(w, "workflow", "cancel", name)
 
 
+def test_no_success(c, w):
+    """The last three runs of test_cancel were cancelled."""
+    checks.wait_for(lambda: w.cli("check", "j1z")[0] == 1, 10)
+    for args, pattern in ((("check", "j1z"), "WARNING.*no run has succeeded.*last success: none"),
+                          (("schedule", "list", "--search", "j1z"), r"j1z +warning"),
+                          (("schedule", "get", "j1z"), r"Warning +no run has succeeded.*\n(.*\n)*Last success +none"),
+                          (("why", "--schedule", "j1z"), "no run has succeeded(.|\n)*No successful run"),
+                          (("check", "diamond"), r"OK: 1 schedule; last success: \d"),
+                          (("check", "diamond", "-o", "json"), r'"last_success_ms": ?[1-9]'),
+                          (("schedule", "list", "--search", "diamond"), r"LAST SUCCESS.*\n.* ago .* ago "),
+                          (("schedule", "get", "diamond"), r"Last success +\d"),
+                          (("why", "diamond"), r"The last success was at \d")):
+        out = w.cli(*args)[1]
+        c.check(f"{' '.join(args)} shows the last success", re.search(pattern, out), out)
+
+
+def test_list_and_results(c, w):
+    define(w, "results", step("small", 'echo \'{"rows": 3}\' > "$CHRONOS_RESULT"'),
+           step("large", 'printf \'"%0500d"\' 0 > "$CHRONOS_RESULT"'))
+    must(w, "schedule", "trigger", "results", "--follow")
+    run, out = get(w, "results"), must(w, "workflow", "get", "results")
+    c.check("a run shows its results, and abbreviates a long one", 'Result of small: {"rows":3}\n' in out
+            and re.search(rf"Result of large: \"0+\S* \(see chronos job get {run['steps'][1]['job_id']}", out), out)
+    c.equal("as JSON", run["steps"][0]["result"], {"rows": 3})
+    code, out, err = w.cli("workflow", "list", "-n", "1")
+    c.check("list shows the newest run", code == 0 and "More runs match" in err
+            and re.fullmatch(rf"RUN .*\n{run['id']} +results +Completed .* 2 completed\n", out), out + err)
+    failed = json.loads(must(w, "workflow", "list", "diamond", "--state", "failed", "-o", "json"))["runs"]
+    c.equal("list filters by workflow and state", [(r["schedule"], r["state"]) for r in failed],
+            [("diamond", "JOB_STATE_FAILED")])
+
+
 def test_error_message(c, w):
     define(w, "garbled", step("a", 'echo text > "$CHRONOS_RESULT"'))
     out = w.cli("schedule", "trigger", "garbled", "--follow")[1]
@@ -239,7 +275,14 @@ def test_waiting_run(c, w):
     c.check("--after with the id of a run warns", code == 0 and "only for the step first" in err, err)
     code, _, err = w.cli("job", "submit", "--after", get(w, run)["steps"][1]["job_id"], "--", "true")
     c.equal("--after with another step does not", (code, err), (0, ""))
-    must(w, "workflow", "cancel", run)
+    job = must(w, "job", "submit", "--after-run", run, "--", "true").strip()
+    second = get(w, run)["steps"][1]["job_id"]
+    c.check("--after-run waits for the later step", second in must(w, "why", job), must(w, "why", job))
+    for value, want, words in (("held", 2, "workflow list"), (job, 1, "not a step"), ("j3999", 3, "j3999")):
+        code, _, err = w.cli("job", "submit", "--after-run", value, "--", "true")
+        c.check(f"--after-run {value} is rejected", code == want and words in err, (code, err))
+    must(w, "queue", "resume", "held")
+    c.check("the job runs after the whole run", wait_for(lambda: "Completed" in must(w, "job", "get", job), 20))
 
 
 def test_terminal(c, w):
@@ -299,5 +342,6 @@ def test_tokens(c, w):
 
 if __name__ == "__main__":
     cluster = Cluster(3)
-    checks.run(*checks.bind(cluster, test_files, test_failure_and_rerun, test_cancel, test_error_message,
-                            test_waiting_run, test_terminal, test_failover, test_tokens), on_failure=cluster.print_logs)
+    checks.run(*checks.bind(cluster, test_files, test_failure_and_rerun, test_cancel, test_no_success,
+                            test_list_and_results, test_error_message, test_waiting_run, test_terminal, test_failover,
+                            test_tokens), on_failure=cluster.print_logs)

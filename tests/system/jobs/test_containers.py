@@ -409,6 +409,9 @@ def test_inputs_and_results(c, w):
         c.equal(f"any user of a container reads inputs and writes a result {user}", (job.output_tail, job.result),
                 (b"1000\n", '{"up":[1]}'))
     job = w.run("--shell", f"busybox ln -s {w.write('host.json', '1')} $CHRONOS_RESULT")
+    handler = w.run("--after", job.id, "--when", "any_failed", "--shell", "cat $CHRONOS_UPSTREAM_FAILURES")
+    c.check("a failure handler reads the upstream failures", f'"job_id":"{job.id}"'.encode() in handler.output_tail,
+            handler)
     c.check("a link to a file of the host is rejected", "symbolic link" in job.failure_message, job)
     c.check("the files are removed", checks.wait_for(lambda: not list(w.dir.glob("box/work/*")), 5))
 

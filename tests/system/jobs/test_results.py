@@ -228,6 +228,29 @@ def test_chain(c, w):
     check("a workflow", last, ["$(monday)", "a", run_id], params, run_id)
 
 
+def test_upstream_failures(c, w):
+    handlers = {"command": {"shell": 'cat "$CHRONOS_UPSTREAM_FAILURES" > "$CHRONOS_RESULT"'},
+                "http": {"http": {"url": w.url, "send_inputs": True}}, "task": {"task": {"name": "t"}}}
+    w.call("CreateSchedule", spec={"name": "handled", "cron": ["@manual"], "steps": [
+        {"name": "dump", "job": {"shell": "echo 'disk \"a\" is full'; exit 3"}},
+        {"name": "upload", "after": ["dump"], "job": {"noop": {}}},
+        *({"name": name, "after": ["upload"], "when": "DEPENDENCY_RULE_ANY_FAILED", "job": job}
+          for name, job in handlers.items())]})
+    run_id = w.call("TriggerSchedule", name="handled")["outcome"]["run_id"]
+    with TaskWorker(w.node.address, ["t"]) as worker:
+        task = worker.finish("COMPLETED")
+    command, request = (json.loads(w.end(s["job_id"]).result or "0")
+                        for s in w.call("GetRun", id=run_id)["run"]["steps"][2:4])
+    expected = [{"name": "dump", "job_id": run_id, "state": "JOB_STATE_FAILED", "exit_code": 3, "term_signal": 0,
+                 "failure_reason": "FAILURE_REASON_EXIT_CODE", "failure_message": "", "last_line": 'disk "a" is full'}]
+    c.equal("each kind of handler learns of the failed step, and not of the skipped one",
+            [command, request["body"]["upstream_failures"], task["upstream_failures"]], [expected] * 3)
+    upstream = w.run("true").id
+    jobs = [w.run('cat "${CHRONOS_UPSTREAM_FAILURES-/dev/null}"', after=[upstream], when=f"DEPENDENCY_RULE_{rule}")
+            for rule in ("ALL_DONE", "ALL_SUCCESS")]
+    c.equal("without a failure, the list is empty or absent", [job.output_tail for job in jobs], [b"[]\n", b""])
+
+
 def test_older_worker(c, w):
     upstream = w.run("true").id
     old = Ghost(w.node.client, "old", slots=2)
@@ -303,8 +326,8 @@ def test_cleanup(c, w):
 def main():
     world = World()
     checks.run(*checks.bind(world, test_valid_results, test_invalid_results, test_keys, test_other_user,
-                            test_large_inputs, test_chain, test_older_worker, test_worker_restart, test_failover,
-                            test_cleanup),
+                            test_large_inputs, test_chain, test_upstream_failures, test_older_worker,
+                            test_worker_restart, test_failover, test_cleanup),
                on_failure=lambda: print((world.dir / "log").read_text()[-2000:]))
 
 

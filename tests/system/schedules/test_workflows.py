@@ -43,8 +43,8 @@ def rejected(c, what, code, words, action):
                 f"{rpc.code_of(e)}: {e.details()}")
 
 
-def step(name, job=None, after=(), when=0):
-    return S.Step(name=name, job=job or rpc.noop(), after=after, when=when)
+def step(name, job=None, after=(), when=0, **fields):
+    return S.Step(name=name, job=job or rpc.noop(), after=after, when=when, **fields)
 
 
 def workflow(name, *steps, **fields):
@@ -139,6 +139,9 @@ def test_bad_definitions(c, w):
             ("spec.steps[1].after: the workflow has no step named z", workflow("x", a, step("b", after=["z"]))),
             ("spec.steps[0].after: the steps form a cycle", workflow("x", step("a", after=["a"]))),
             ("spec.steps[0].when: requires after", workflow("x", step("a", when=ALL_DONE))),
+            ("spec.steps[1].run_if_cancelled: requires when",
+             workflow("x", a, step("b", after=["a"], run_if_cancelled=True))),
+            ("spec.steps[0].job.after_run: cannot be set", workflow("x", step("a", rpc.noop(after_run=["j11"])))),
             ("spec.steps[1].job: is missing", workflow("x", a, S.Step(name="b"))),
             ("spec.steps[1].job.shell: must not be empty", workflow("x", a, step("b", rpc.shell(" ")))),
             ("spec.steps[0].job.run_on", workflow("x", step("a", each))),
@@ -329,6 +332,59 @@ def test_cancel(c, w):
     c.equal("cancelling one step lets the cleanup run", (run.state, states(run)["cleanup"]), (CANCELLED, "COMPLETED"))
 
 
+def test_cleanup(c, w):
+    w.create("tidy", step("dump", w.held("never")), step("upload", after=["dump"]),
+             step("cleanup", w.job(), ["upload"], ALL_DONE, run_if_cancelled=True))
+    run = w.running(w.trigger("tidy"), "dump")
+    w.client.cancel(named(run, "upload").job_id)
+    cleanup = named(w.run(run.id), "cleanup")
+    c.equal("a cleanup waits for an indirect upstream step", (cleanup.state, cleanup.message),
+            (PENDING, "waiting for dump"))
+    c.check("why names that step", "dump" in w.why(job_id=cleanup.job_id).text, w.why(job_id=cleanup.job_id).text)
+    w("CancelRun", id=run.id)
+    run = w.finished(run.id)
+    c.equal("it runs after a cancellation", (run.state, states(run)["cleanup"]), (CANCELLED, "COMPLETED"))
+    c.check("when the upstream step has exited", named(run, "cleanup").started_at_ms >= named(run, "dump").ended_at_ms)
+
+
+def test_queues_of_steps(c, w):
+    """This uses the notifiers of test_nightly."""
+    w.cli("queue", "set", "quiet", "--notify-to", "none")
+    for queue in ("billing", "archive"):
+        w.cli("queue", "set", queue, "--notify-to", "hook")
+    w.create("queues", step("a", rpc.noop(queue="quiet")), step("b", rpc.noop(queue="archive"), ["a"]),
+             step("c", w.job("test -e paid", queue="billing"), ["b"]))
+    run = w.finished(w.trigger("queues"))
+    w.touch("paid")
+    w.finished(w("RerunWorkflow", id=run.id).run.id)
+    checks.wait_for(lambda: len(w.webhooks("queues")) >= 2, 30)
+    sent = w.webhooks("queues")
+    c.equal("the queues of all steps notify, and a recipient gets each event once", [b["type"] for b in sent],
+            ["schedule.broken", "schedule.fixed"])
+    c.equal("a failure names the queue of its step", sent[0]["data"]["queue"], "billing")
+    c.equal("the last success", [bool(b["data"].get("last_success")) for b in sent], [False, True])
+
+    w.cli("queue", "pause", "stopped")
+    w.create("expired", step("a", rpc.noop(queue="stopped", queue_timeout_ms=50)),
+             step("alert", after=["a"], when=ANY_FAILED))
+    run = w.finished(w.trigger("expired"))
+    c.equal("a run that never started is a missed tick",
+            [t.run_id for t in w("ListTicks", name="expired", only_missed=True).ticks], [run.id])
+
+
+def test_list(c, w):
+    w.create("listed", step("a", w.job('test -z "$FAIL" && echo 7 > "$CHRONOS_RESULT"')), step("b", after=["a"]))
+    runs = [w.finished(w.trigger("listed", env={"FAIL": fail})) for fail in ("", "yes", "")]
+    c.equal("a run has the results of its steps", [s.result for s in runs[0].steps], ["7", ""])
+    first = w("ListRuns", schedule="listed", page_size=2)
+    second = w("ListRuns", schedule="listed", page_size=2, page_token=first.next_page_token)
+    c.equal("the pages", [[r.id for r in page.runs] for page in (first, second)],
+            [[runs[2].id, runs[1].id], [runs[0].id]])
+    c.equal("a list omits results", (first.runs[0].steps[0].result, first.runs[0].steps[0].result_omitted), ("", True))
+    c.equal("by state", [r.id for r in w("ListRuns", schedule="listed", state=FAILED).runs], [runs[1].id])
+    c.check("of all workflows", {"listed", "nightly"} <= {r.schedule for r in w("ListRuns", page_size=1000).runs})
+
+
 def test_overlap(c, w):
     for name, policy in (("skip", S.OVERLAP_POLICY_SKIP), ("buffer", S.OVERLAP_POLICY_BUFFER_ONE),
                          ("replace", S.OVERLAP_POLICY_CANCEL_OTHER), ("allow", S.OVERLAP_POLICY_ALLOW)):
@@ -475,6 +531,11 @@ def test_tokens(c, w):
                  lambda m=method: call(own, m, id=hidden))
     rejected(c, "depending on the hidden step", "NOT_FOUND", "there is no job",
              lambda: own.submit(rpc.noop(queue="own", after=[hidden])))
+    rejected(c, "depending on the run", DENIED, "outside the scope",
+             lambda: own.submit(rpc.noop(queue="own", after_run=[run.id])))
+    c.check("a token for both queues may", both.submit(rpc.noop(queue="own", after_run=[run.id])).job_id)
+    c.equal("a list has only the runs in scope", [[r.id for r in call(x, "ListRuns").runs] for x in (own, both)],
+            [[], [run.id]])
     rejected(c, "reading its output", "NOT_FOUND", "there is no job", lambda: own.logs(hidden))
     c.equal("the visible jobs", sorted(j.step for j in own.list(schedule="mixed")), ["a", "c"])
     c.check("why hides the other step", "step b" not in call(own, "Explain", job_id=named(run, "c").job_id).text)
@@ -501,12 +562,35 @@ def test_tokens(c, w):
     w("UpdateSchedule", spec=workflow("mixed", spec.steps[0], step("b", rpc.noop(queue="third"), ["a"])))
     rejected(c, "rerunning a workflow that has moved", DENIED, "outside the scope",
              lambda: call(both, "RerunWorkflow", id=run.id, current_definition=True))
+    check_retry_after_move(c, w, token)
+
+
+def retry(client, job_id):
+    return client.call("JobService", "RetryJobs", rpc.service_pb.RetryJobsRequest(job_ids=[job_id]),
+                       rpc.service_pb.RetryJobsResponse, 10).results[0]
+
+
+def check_retry_after_move(c, w, token):
+    """A retry counts as a run of the job's schedule, so it needs the schedule as it is now."""
+    for how, scope in (("rename", ("--schedules", "team-*")), ("move", ("--queue", "own"))):
+        client = token(how, *scope, "--allow", "shell")
+        spec = S.ScheduleSpec(name=f"team-{how}", cron=["@manual"], job=rpc.shell("false", queue="own"))
+        w("CreateSchedule", spec=spec)
+        allowed, denied = (w("TriggerSchedule", name=spec.name, ignore_overlap=True).outcome.job_id for _ in range(2))
+        checks.wait_for(lambda s=spec: w.get(s.name).consecutive_failures == 2, 30)
+        c.check(f"a retry before the {how}", retry(client, allowed).job_id)
+        if how == "rename":
+            w("RenameSchedule", name=spec.name, new_name="ops")
+        else:
+            spec.job.queue = "other"
+            w("UpdateSchedule", spec=spec)
+        result = retry(client, denied)
+        c.check(f"a retry after the {how} is denied", not result.job_id and "outside the scope" in str(result), result)
 
 
 if __name__ == "__main__":
     world = World()
     checks.run(*checks.bind(world, test_bad_definitions, test_definition, test_bad_requests, test_nightly, test_rules,
-                            test_waiting,
-                            test_cancel, test_overlap, test_parameters, test_rerun_definitions, test_large,
-                            test_failover,
-                            test_retention, test_tokens))
+                            test_waiting, test_cancel, test_cleanup, test_queues_of_steps, test_list, test_overlap,
+                            test_parameters, test_rerun_definitions, test_large, test_failover, test_retention,
+                            test_tokens))

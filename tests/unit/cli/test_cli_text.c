@@ -311,7 +311,7 @@ static void test_narrow_table(void **state) {
                         "NAME              TEXT\n"
                         "abcdefghijklmnop  a text th...\n"
                         "qrst              \n"
-                        "(widen the terminal or use a pipe to see N)\n");
+                        "(widen the terminal or use a pipe for N)\n");
     free(text);
     table_done(&t);
 }

@@ -176,7 +176,7 @@ static void test_long_rule(void **state) {
         after[i] = TEXT("shard-00");
     assert_string_equal(run_rule_text(after, ARRAY_LEN(after),
                                       CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED,
-                                      text),
+                                      false, text),
                         " (after shard-00, shard-00, shard-00 and 97 more; any_failed)");
 }
 

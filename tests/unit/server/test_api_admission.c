@@ -125,7 +125,7 @@ static void test_retry_of_a_run(void **state) {
 
     put_user_schedule(f, "CreateSchedule", "nightly", "'command': {'argv': ['one']}");
     run = cancelled_run(f, "nightly", "");
-    assert_rejected(retry(&other_schedules, run), RPC_PERMISSION_DENIED, "\"user\"");
+    assert_rejected(retry(&other_schedules, run), RPC_PERMISSION_DENIED, "outside the scope");
     r = retry(&f->teams[0], run);
     assert_retried(f, r, run);
     run = cancel(f, text_at(r, "job_id"));

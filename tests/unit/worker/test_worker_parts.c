@@ -125,6 +125,7 @@ static void test_plan(void **state) {
     struct keeper_plan p = {.key = "j1-2-3",
                             .exchange = "/w/j1-2.exchange",
                             .inputs = "{}",
+                            .failures = "[]",
                             .output = "j1-2",
                             .cwd = "/x",
                             .own_cwd = true,

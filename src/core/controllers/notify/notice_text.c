@@ -69,12 +69,16 @@ static int write_details(const struct draft *d, struct buf *b) {
         r = write_line(b, "command", d->command);
     if (r == 0 && x->tick_s > 0)
         r = write_line(b, "tick", civil_print(x->tick_s, "Z", at));
+    if (r == 0 && x->last_success_ms != 0)
+        r = write_line(b, "last success",
+                       x->last_success_ms > 0 ? civil_print(x->last_success_ms / 1000, "Z", at)
+                                              : "none");
     if (r == 0 && x->job_seq > 0) {
         job_id_format(x->job_seq, id);
         r = buf_printf(b, "%s: %s, ", notice_is_rollup(x) ? "first job" : "job", id);
         if (r == 0 && x->attempt > 0)
             r = buf_printf(b, "attempt %" PRIu32 ", ", x->attempt);
-        if (r == 0 && x->step[0]) /* x->queue is the workflow's, and may not be the step's */
+        if (r == 0 && x->step[0])
             r = buf_printf(b, "step %s\ndetails: chronos workflow get %s\n", x->step,
                            d->words.run_id);
         else if (r == 0)

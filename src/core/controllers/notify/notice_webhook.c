@@ -113,6 +113,8 @@ static int put_schedule(struct buf *b, const notice *x) {
                                   : "");
     if (r == 0)
         r = put_number(b, "consecutive_failures", (int64_t) x->failures);
+    if (r == 0)
+        r = put_instant(b, "last_success", x->last_success_ms / 1000);
     return r == 0 ? put_instant(b, "broken_since", x->broken_since_ms / 1000) : r;
 }
 

@@ -32,7 +32,8 @@ static char *why_of(const notice *x, struct arena *a) {
     const char *message = x->message, *sep = message[0] ? ": " : "";
 
     if (x->stall != 0 &&
-        (x->event == (int32_t) FSM_NOTICE_BROKEN || x->event == (int32_t) FSM_NOTICE_STILL))
+        (x->event == (int32_t) FSM_NOTICE_BROKEN || x->event == (int32_t) FSM_NOTICE_MISSED ||
+         x->event == (int32_t) FSM_NOTICE_STILL))
         return arena_printf(a, "%s%s%s", health_text((Chronos__V1__HealthReason) x->stall), sep,
                             message);
     if (x->count > 0)
@@ -77,7 +78,7 @@ static const char *what_happened(const notice *x) {
     case FSM_NOTICE_FIXED:
         return "has recovered";
     case FSM_NOTICE_MISSED:
-        return "did not run";
+        return x->stall != 0 ? "needs attention" : "did not run";
     case FSM_NOTICE_LATE:
         return "is late";
     case FSM_NOTICE_LONG:

@@ -4,7 +4,9 @@
  * A dependent job is held until its rule is met: all of its upstream jobs have completed, all have
  * finished, or one has failed. If the rule can no longer be met, the job is cancelled, and the
  * reason is stored in its record. A step of a workflow is marked as skipped instead, but only when
- * all of its upstream steps have finished.
+ * all of its upstream steps have finished. It also waits for its indirect upstream steps, because a
+ * step in between can finish early. A job that depends on a whole run has all its steps as upstream
+ * jobs, and waits for all of them under every rule.
  *
  * The graph is kept in memory and rebuilt from the records of the dependents. A job has at most
  * FSM_FOLLOWERS_MAX dependents, and one command processes at most that many. If a command exceeds
@@ -83,6 +85,17 @@ static int next_leader(struct wire_reader *ids, uint64_t *ret) {
     return job_id_parse(id, ret) == 0 ? 0 : ERR_CORRUPT;
 }
 
+/* Like next_leader(), but continues with the indirect upstream steps of @rec. *@i counts those. */
+static int next_awaited(const struct record_job *rec, struct wire_reader *ids, size_t *i,
+                        uint64_t *ret) {
+    int r = next_leader(ids, ret);
+
+    if (r != 1 || *i == rec->after_indirect.len)
+        return r;
+    *ret = rec->run_first + rec->after_indirect.data[(*i)++];
+    return 0;
+}
+
 /* ---- reading dependencies from a spec -------------------------------------------------------- */
 
 /* Returns the number of the job that @text refers to, or 0 if it is invalid. @text is a job id
@@ -119,12 +132,12 @@ static bool is_open(const struct fsm *f, uint64_t seq) {
     return seqmap_get(&f->jobs, seq) || (l && l->untold);
 }
 
-/* Sets *ret to true if the finished job @seq completed successfully. The result is cached for the
+/* Stores the outcome of the finished job @seq in *ret. The result is cached for the
  * current command, because a record may be 1 MiB long and a batch may refer to it 1,000 times.
  * Returns 0, STORE_NOT_FOUND or a negative error. */
-static int read_completed(struct fsm *f, struct apply *a, uint64_t seq, bool *ret) {
-    static const bool values[] = {false, true};
-    const bool *known = u64map_get(&f->after.finished, seq);
+static int read_outcome(struct fsm *f, struct apply *a, uint64_t seq, enum after_outcome *ret) {
+    static const enum after_outcome values[] = {AFTER_COMPLETED, AFTER_FAILED, AFTER_NOT_NEEDED};
+    const enum after_outcome *known = u64map_get(&f->after.finished, seq);
     struct record_job rec;
     int r;
 
@@ -135,7 +148,7 @@ static int read_completed(struct fsm *f, struct apply *a, uint64_t seq, bool *re
     r = jobs_read_ended(f, a, seq, &rec);
     if (r != 0)
         return r;
-    *ret = completed(rec.state);
+    *ret = outcome_of(&rec);
     return u64map_put(&f->after.finished, seq, (void *) (uintptr_t) &values[*ret]);
 }
 
@@ -144,7 +157,7 @@ static int read_completed(struct fsm *f, struct apply *a, uint64_t seq, bool *re
 static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t seq,
                struct fsm_result *res) {
     const struct after_leader *l = u64map_get(&f->after.leaders, seq);
-    bool ok = false;
+    enum after_outcome outcome = AFTER_FAILED;
     int r;
 
     for (size_t i = 0; i < w->count; i++)
@@ -152,7 +165,10 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
             return 0;
     if (w->count == FSM_AFTER_MAX || (l && l->count + w->followers > FSM_FOLLOWERS_MAX)) {
         res->job_seq = seq;
-        refuse(res, w->count == FSM_AFTER_MAX
+        refuse(res, w->count == FSM_AFTER_MAX && w->after_run
+                        ? "spec.after_run: a job can depend on at most 100 jobs, counting each "
+                          "step of a run"
+                    : w->count == FSM_AFTER_MAX
                         ? STORED_TEXT(f, "spec.after: at most 100 jobs can be named",
                                       "spec.after: a job can depend on at most 100 jobs")
                         : STORED_TEXT(f, "spec.after: at most 1,000 jobs can wait for one",
@@ -164,7 +180,7 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
         w->open++;
         return 0;
     }
-    r = seq > 0 ? read_completed(f, a, seq, &ok) : STORE_NOT_FOUND;
+    r = seq > 0 ? read_outcome(f, a, seq, &outcome) : STORE_NOT_FOUND;
     if (r < 0)
         return r;
     if (r == STORE_NOT_FOUND) {
@@ -173,9 +189,41 @@ static int add(struct fsm *f, struct apply *a, struct after_wants *w, uint64_t s
         return 0;
     }
     w->leaders[w->count++] = seq;
-    if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) && !ok)
+    if (w->decided == 0 && w->when != (int32_t) RULE(ALL_DONE) &&
+        (w->after_run ? outcome == AFTER_FAILED : outcome != AFTER_COMPLETED))
         w->decided = seq;
     return 0;
+}
+
+/* Adds the steps of the runs that @spec names. With @newest, a run stands for its newest rerun. */
+static int add_runs(struct fsm *f, struct apply *a, struct slice spec, bool newest,
+                    struct after_wants *w, struct fsm_result *res) {
+    struct wire_reader fields = wire_reader_of(spec);
+    struct wire_field field;
+    int r = 0;
+
+    while (r == 0 && res->code == FSM_OK && wire_next(&fields, &field) == 0) {
+        struct fsm_run_jobs run;
+        uint64_t more;
+
+        if (field.number != FIELD_JOB_SPEC_AFTER_RUN)
+            continue;
+        w->after_run = true;
+        res->job_seq = run.rerun_as = leader_of(f, field.bytes, res, &more);
+        do
+            r = fsm_read_run_jobs(f, run.rerun_as, &run);
+        while (r == 0 && newest && run.rerun_as > 0);
+        if (r != 0) {
+            res->code = FSM_NOT_FOUND;
+            return MIN(r, 0);
+        }
+        if (run.count == 0)
+            refuse(res, "spec.after_run: the job is not a step of a workflow; use after (--after)");
+        for (size_t i = 0; r == 0 && res->code == FSM_OK && i < run.count; i++)
+            r = add(f, a, w, run.seqs[i], res);
+    }
+    w->run_jobs = w->count;
+    return r;
 }
 
 int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followers,
@@ -189,9 +237,14 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
     ret->count = 0;
     /* Specs come from validated requests. Treat an undecodable one as having no dependencies. */
     if (f->feature_level < 2 || record_decode(&record_shape_job_spec, spec, &head, &at) < 0 ||
-        head.after.len == 0)
+        head.after.len + head.after_run.len == 0)
         return 0;
     *ret = (struct after_wants){.when = head.when, .followers = followers};
+    r = f->feature_level >= FSM_WHOLE_RUN_LEVEL
+            ? add_runs(f, a, spec, /* newest= */ false, ret, res)
+            : 0;
+    if (r < 0)
+        return r;
     while ((r = wire_next(&fields, &field)) == 0 && res->code == FSM_OK) {
         uint64_t more, seq;
 
@@ -208,12 +261,16 @@ int after_read(struct fsm *f, struct apply *a, struct slice spec, size_t followe
 
 /* Returns true if the dependency rule of @w is already met, so that the job need not wait. */
 static bool is_met(const struct after_wants *w) {
+    if (w->after_run && w->open > 0)
+        return false;
     if (w->when == (int32_t) RULE(ANY_FAILED))
         return w->decided > 0;
     return w->open == 0 && w->decided == 0;
 }
 
 static bool is_hopeless(const struct after_wants *w) {
+    if (w->after_run && w->open > 0)
+        return false;
     if (w->when == (int32_t) RULE(ANY_FAILED))
         return w->open == 0 && w->decided == 0;
     return w->when == (int32_t) RULE(ALL_SUCCESS) && w->decided > 0;
@@ -222,11 +279,18 @@ static bool is_hopeless(const struct after_wants *w) {
 int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
                 struct after_wants *ret, struct fsm_result *res) {
     struct wire_reader ids = wire_reader_of(old->after);
-    uint64_t seq;
+    uint64_t seq = res->job_seq;
     int r = 0;
 
     *ret = (struct after_wants){.when = old->after_when, .followers = 1};
-    while (res->code == FSM_OK && (r = next_leader(&ids, &seq)) == 0) {
+    if (old->after_run_jobs > 0)
+        r = add_runs(f, a, old->spec, /* newest= */ true, ret, res);
+    res->job_seq = seq; /* a rejection is about the retried job, not about the run */
+    if (res->code == FSM_NOT_FOUND)
+        refuse(res, "a run that it depends on has been removed; submit it as a new job");
+    for (uint32_t i = 0; r == 0 && i < old->after_run_jobs; i++)
+        r = next_leader(&ids, &seq);
+    while (r == 0 && res->code == FSM_OK && (r = next_leader(&ids, &seq)) == 0) {
         const struct fsm_result *asked;
         Chronos__V1__JobState state;
 
@@ -250,14 +314,18 @@ int after_retry(struct fsm *f, struct apply *a, const struct record_job *old,
         }
         if (r < 0)
             return r;
+        r = 0; /* a removed upstream job that had met the rule is left out */
     }
     if (res->code != FSM_OK || r < 0)
         return MIN(r, 0);
     if (ret->count > 0 && is_hopeless(ret))
-        refuse(res, ret->when == (int32_t) RULE(ANY_FAILED)
-                        ? "it runs only after a failure, but all jobs that it depends on completed"
-                        : "a job that it depends on did not complete; retry that job first, or "
-                          "both in one command");
+        refuse(res,
+               ret->when == (int32_t) RULE(ANY_FAILED)
+                   ? "it runs only after a failure, but all jobs that it depends on completed"
+               : ret->after_run
+                   ? "a run or job that it depends on did not complete; rerun or retry that first"
+                   : "a job that it depends on did not complete; retry that job first, or "
+                     "both in one command");
     return 0;
 }
 
@@ -277,6 +345,8 @@ int after_begin(struct fsm *f, const struct after_wants *w, struct record_job *r
     rec->after = slice_of(packed, (size_t) (p - packed));
     rec->after_when = w->when;
     rec->after_met = is_met(w);
+    rec->after_run_jobs = (uint32_t) w->run_jobs;
+    rec->upstream_failed = w->after_run ? w->decided : 0;
     return 0;
 }
 
@@ -310,7 +380,9 @@ static void drop_leader(struct fsm *f, uint64_t seq) {
 
 int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
     struct wire_reader ids = wire_reader_of(rec->after);
-    struct after_follower *x = calloc(1, sizeof(*x) + rec->after.len * sizeof(x->leaders[0]));
+    const size_t most = rec->after.len + rec->after_indirect.len;
+    struct after_follower *x = calloc(1, sizeof(*x) + most * sizeof(x->leaders[0]));
+    size_t indirect = 0;
     uint64_t leader;
     int r;
 
@@ -320,9 +392,10 @@ int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
     }
     x->when = rec->after_when;
     x->is_step = rec->step.len > 0;
+    x->after_run = rec->after_run_jobs > 0;
     x->upstream_not_needed = rec->upstream_not_needed;
     x->upstream_failed = rec->upstream_failed;
-    while ((r = next_leader(&ids, &leader)) == 0) {
+    while ((r = next_awaited(rec, &ids, &indirect, &leader)) == 0) {
         struct after_leader *l = u64map_get(&f->after.leaders, leader);
 
         if (leader == 0 || leader >= seq)
@@ -332,6 +405,7 @@ int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
         if (!l || push(&l->followers, &l->count, &l->cap, seq) < 0)
             return -ENOMEM;
         x->leaders[x->count++] = leader;
+        x->direct += indirect == 0;
         x->open += is_open(f, leader);
     }
     return r < 0 ? ERR_CORRUPT : 0;
@@ -383,7 +457,7 @@ uint64_t after_first_untold(const struct fsm *f) {
 bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *rec) {
     const struct after_follower *x = u64map_get(&f->after.followers, seq);
     struct wire_reader ids = wire_reader_of(rec->after);
-    size_t open = 0, i = 0;
+    size_t open = 0, i = 0, indirect = 0;
     uint64_t leader;
 
     if (!(jobs_holds(rec) & FSM_HOLD_AFTER))
@@ -391,7 +465,7 @@ bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *r
     if (!x || x->when != rec->after_when || x->upstream_not_needed != rec->upstream_not_needed ||
         x->upstream_failed != rec->upstream_failed)
         return false;
-    for (; next_leader(&ids, &leader) == 0; i++) {
+    for (; next_awaited(rec, &ids, &indirect, &leader) == 0; i++) {
         const struct after_leader *l = u64map_get(&f->after.leaders, leader);
         bool linked = false;
 
@@ -406,11 +480,13 @@ bool after_matches(const struct fsm *f, uint64_t seq, const struct record_job *r
 
 size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first) {
     const struct after_follower *x = u64map_get(&f->after.followers, seq);
+    size_t open = 0;
 
     *ret_first = 0;
-    for (size_t i = 0; x && i < x->count && *ret_first == 0; i++)
-        *ret_first = is_open(f, x->leaders[i]) ? x->leaders[i] : 0;
-    return x ? x->open : 0;
+    for (size_t i = 0; x && i < x->count && !(i == x->direct && open > 0); i++)
+        if (is_open(f, x->leaders[i]) && open++ == 0)
+            *ret_first = x->leaders[i];
+    return open;
 }
 
 bool fsm_after_needs(const struct fsm *f, uint64_t seq) {
@@ -538,11 +614,11 @@ int jobs_skip_if_not_needed(struct fsm *f, struct apply *a, uint64_t seq) {
     return x && x->open == 0 ? skip_not_needed(f, a, seqmap_get(&f->jobs, seq), x->when) : 0;
 }
 
-/* Records that the step cannot start, because its upstream step @leader did not complete. It waits
- * for its other upstream steps nevertheless. Otherwise, a cleanup step after it would run while
+/* Records that the upstream job @leader did not complete. The job waits for its other upstream jobs
+ * nevertheless. Otherwise, a cleanup step after it would run while
  * they are still running, and the reason for skipping it would depend on their order. */
-static int note_cannot_start(struct fsm *f, struct apply *a, const struct fsm_job *j,
-                             struct after_follower *x, uint64_t leader, bool failed) {
+static int note_not_completed(struct fsm *f, struct apply *a, const struct fsm_job *j,
+                              struct after_follower *x, uint64_t leader, bool failed) {
     struct overlay_entry *e;
     struct record_job rec;
     int r = jobs_load(f, a, j, &rec, &e);
@@ -552,6 +628,27 @@ static int note_cannot_start(struct fsm *f, struct apply *a, const struct fsm_jo
     else
         rec.upstream_not_needed = x->upstream_not_needed = true;
     return r < 0 ? r : jobs_put_unfinished(f, &rec, e);
+}
+
+static bool is_direct(const struct after_follower *x, uint64_t leader) {
+    for (size_t i = 0; i < x->direct; i++)
+        if (x->leaders[i] == leader)
+            return true;
+    return false;
+}
+
+/* Like tell_one(), for a job that depends on a whole run. */
+static int tell_after_run(struct fsm *f, struct apply *a, struct fsm_job *j,
+                          struct after_follower *x, uint64_t leader, enum after_outcome outcome) {
+    int r = 0;
+
+    if (outcome == AFTER_FAILED && x->upstream_failed == 0 && x->when != (int32_t) RULE(ALL_DONE))
+        r = note_not_completed(f, a, j, x, leader, /* failed= */ true);
+    if (r < 0 || x->open > 0)
+        return r;
+    if ((x->upstream_failed > 0) == (x->when == (int32_t) RULE(ANY_FAILED)))
+        return release(f, a, j);
+    return cancel(f, a, j, x->when, x->upstream_failed > 0 ? x->upstream_failed : leader);
 }
 
 static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leader,
@@ -565,6 +662,10 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
         return 0; /* another upstream job already released or cancelled it */
     ASSERT(j && x->open > 0);
     x->open--;
+    if (x->after_run)
+        return tell_after_run(f, a, j, x, leader, outcome);
+    if (!is_direct(x, leader))
+        outcome = AFTER_COMPLETED;
     failed = x->is_step ? outcome == AFTER_FAILED : outcome != AFTER_COMPLETED;
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && failed && !x->is_step)
         return cancel(f, a, j, x->when, leader);
@@ -572,7 +673,7 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
         return release(f, a, j);
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && outcome != AFTER_COMPLETED &&
         x->upstream_failed == 0)
-        r = note_cannot_start(f, a, j, x, leader, failed);
+        r = note_not_completed(f, a, j, x, leader, failed);
     if (r < 0 || x->open > 0)
         return r;
     if (x->upstream_failed > 0)

@@ -15,8 +15,10 @@ struct after_follower {
     size_t open; /* upstream jobs whose outcome has not been processed yet */
     int32_t when;
     bool is_step;
+    bool after_run;           /* it depends on a whole run */
     bool upstream_not_needed; /* as in JobRecord */
     uint64_t upstream_failed; /* as in JobRecord */
+    size_t direct;            /* the leaders from this position on are JobRecord.after_indirect */
     size_t count;
     uint64_t leaders[];
 };
@@ -32,6 +34,8 @@ struct after_leader {
 struct after_wants {
     uint64_t leaders[FSM_AFTER_MAX];
     size_t count;
+    size_t run_jobs; /* as JobRecord.after_run_jobs */
+    bool after_run;
     size_t followers; /* number of new jobs that will have these dependencies */
     int32_t when;     /* Chronos__V1__DependencyRule */
     size_t open;      /* number of unfinished upstream jobs */

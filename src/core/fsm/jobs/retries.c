@@ -5,8 +5,8 @@
  * delay. Attempts that were lost with their worker are limited separately, by max_attempts. The
  * delay grows exponentially up to a maximum. A jitter of up to 10% keeps jobs that failed together
  * from being retried together. The jitter is derived from the job and attempt numbers, so every
- * node computes the same time. While the job's circuit is open, a failure is not counted, and the
- * circuit delays the next attempt instead of the policy. Thread: the loop. */
+ * node computes the same time. While the job's circuit is open, a failure is usually excused: it is
+ * not counted, and the circuit delays the next attempt instead of the policy. Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
 #include "base/rand.h"
@@ -15,6 +15,7 @@
 #include "chronos/generated/schema_limits.h"
 
 #define EXIT_AGAIN_LATER 75 /* EX_TEMPFAIL of sysexits.h */
+#define EXCUSED_MAX 100     /* failures of a job that has no total timeout */
 #define SPREAD 10000        /* the jitter is computed in ten-thousandths of the delay */
 
 /* Reads the retry policy from @spec and applies its defaults. Returns false if there is none. */
@@ -81,6 +82,19 @@ int retries_note_circuit(struct fsm *f, struct apply *a, struct fsm_job *j,
                              !(policy_of(rec->spec, &p) && is_final(&p, rec, report->exit_code)));
 }
 
+/* Returns true if the open circuit of @j excuses its failure. A job that opens the circuit again
+ * after it was excused is probably the cause. The limit ends a job that is alone in its lane. */
+static bool is_excused(const struct fsm *f, const struct apply *a, const struct fsm_job *j,
+                       const struct record_job *rec) {
+    const struct fsm_circuit *c = j->lane->circuit;
+
+    if (!fsm_circuit_open(j->lane) || f->feature_level < FSM_BACKSTOP_LEVEL)
+        return fsm_circuit_open(j->lane);
+    if (c->opened_index == a->index && c->by_age.tie == j->seq)
+        return rec->excused_failures == 0;
+    return rec->excused_failures < EXCUSED_MAX || rec->end_by_ms > 0;
+}
+
 enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_t seq,
                              const struct item_update *report, struct record_job *rec,
                              enum job_event event) {
@@ -98,8 +112,9 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
         return event;
     last =
         rec->cancel_requested || is_final(&p, rec, report->exit_code) || (advised && report->final);
-    excused = !last && fsm_circuit_open(fsm_job_find(f, seq)->lane);
+    excused = !last && is_excused(f, a, fsm_job_find(f, seq), rec);
     rec->failures += !excused;
+    rec->excused_failures += excused && f->feature_level >= FSM_BACKSTOP_LEVEL;
     if (last || rec->failures > p.times)
         return event;
     if (excused && report->retry_after_ms <= 0)

@@ -19,8 +19,44 @@ int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const
         after.leaders[i] = upstream[i];
         after.open += seqmap_get(&f->jobs, upstream[i]) != NULL;
     }
+    for (size_t i = 0; i < x->job.after_indirect.len; i++)
+        after.open +=
+            seqmap_get(&f->jobs, x->job.run_first + x->job.after_indirect.data[i]) != NULL;
     step.after = &after;
     return admission_create(f, a, &step, res);
+}
+
+static int read_job(struct fsm *f, uint64_t seq, struct record_job *ret) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice value;
+    size_t at;
+    int r = store_read(f, record_job_key(seq, key), &value);
+
+    if (r != 0)
+        return r < 0 ? r : FSM_READ_NOT_FOUND;
+    return record_decode(&record_shape_job, value, ret, &at) < 0 ? ERR_CORRUPT : 0;
+}
+
+int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) {
+    struct record_run_step step;
+    struct wire_reader steps;
+    struct wire_field field;
+    struct record_job rec;
+    size_t at;
+    int r = read_job(f, seq, &rec);
+
+    if (r == 0 && rec.run_first > 0 && rec.run_first != seq)
+        r = read_job(f, rec.run_first, &rec);
+    if (r != 0)
+        return r;
+    *ret = (struct fsm_run_jobs){.rerun_as = rec.rerun_as};
+    for (steps = wire_reader_of(rec.run_steps); wire_next(&steps, &field) == 0;) {
+        if (ret->count == FSM_AFTER_MAX ||
+            record_decode(&record_shape_run_step, field.bytes, &step, &at) < 0)
+            return ERR_CORRUPT;
+        ret->seqs[ret->count++] = step.job_seq;
+    }
+    return 0;
 }
 
 static bool has_unfinished_job(const struct fsm *f, uint64_t first, uint32_t count) {

@@ -407,14 +407,27 @@ int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct
     return r < 0 ? r : add_to(f, a, n);
 }
 
+static bool is_recipient(const struct fsm *f, const struct notify_rule *const *rules, size_t count,
+                         int32_t event, const struct fsm_notifier *n) {
+    for (size_t i = 0; i < count; i++)
+        if (event == (int32_t) FSM_NOTICE_OUTPUT ? notify_rule_sends_output(f, rules[i], n)
+                                                 : notify_rule_selects(f, rules[i], n))
+            return true;
+    return false;
+}
+
 int notices_queue_by_rule(struct fsm *f, struct apply *a, const struct notify_rule *rule,
                           struct record_notice *x) {
+    return notices_queue_by_rules(f, a, &rule, 1, x);
+}
+
+int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_rule *const *rules,
+                           size_t count, struct record_notice *x) {
     int r = encode(f, a, *x);
     bool any = false;
 
     for (struct fsm_notifier *n = f->notify.first; r == 0 && n; n = n->following)
-        if (x->event == (int32_t) FSM_NOTICE_OUTPUT ? notify_rule_sends_output(f, rule, n)
-                                                    : notify_rule_selects(f, rule, n)) {
+        if (is_recipient(f, rules, count, x->event, n)) {
             any = true;
             r = add_to(f, a, n);
         }

@@ -34,7 +34,6 @@ static inline uint64_t notices_waiting(const struct record_notifier *rec) {
 bool notify_rule_read(struct slice rule, struct notify_rule *ret) _must_check_;
 void notify_rule_inherit(struct notify_rule *r, const struct notify_rule *from);
 void notify_rule_finish(struct notify_rule *r);
-bool notify_rule_names(const struct notify_rule *r, const char *notifier);
 /* Returns true if the rule @r sends to the notifier @n. If the rule names no enabled notifier, it
  * sends to every enabled notifier that does not have only_named set. */
 bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,

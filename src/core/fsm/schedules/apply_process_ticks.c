@@ -113,7 +113,7 @@ static int process(struct fsm *f, struct apply *a, const struct item_ticks *s, s
 
             r = history_add(f, a, &o, NULL);
         } else if (t.reason < (int32_t) REASON_NOT_RUN_FIRST) {
-            r = schedule_decide(f, a, t.tick_s, t.reason, false);
+            r = schedule_decide(f, a, t.tick_s, /* trigger= */ 0, t.reason, false);
         } else {
             struct outcome o = {.tick_s = t.tick_s,
                                 .last_tick_s = t.last_tick_s,

@@ -90,7 +90,10 @@ static const char *unacceptable(const struct fsm *f, const struct apply *a,
 
 static int decide(struct fsm *f, struct apply *a, const struct item_run_schedule *s,
                   int64_t tick_s) {
-    return schedule_decide(f, a, tick_s, s->reason, s->ignore_overlap);
+    const bool own =
+        s->reason == (int32_t) REASON(TRIGGER) && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
+
+    return schedule_decide(f, a, tick_s, own ? a->index : 0, s->reason, s->ignore_overlap);
 }
 
 /* Rejects a run with its own job or parameters if the schedule has changed since the request was

@@ -2,12 +2,16 @@
  *
  * From feature level 4 on, the schedule's record tracks whether its current failure has been
  * reported. The failure is reported once, as soon as a notification rule asks for it and has a
- * recipient. The recovery is also reported once. Thread: the loop. */
+ * recipient. The recovery is also reported once.
+ *
+ * A workflow has one rule for each queue of its steps, and notifies the recipients of all of them.
+ * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/notify/notify_shared.h"
 #include "core/fsm/store.h"
+#include "lib/domain/step_graph.h"
 
 #include <errno.h>
 
@@ -46,7 +50,11 @@ static int tell_job(struct fsm *f, struct apply *a, struct record_notice *x) {
     x->job_name = named.name;
     x->step = rec.step;
     x->run_first = rec.run_first;
+    if (rec.step.len > 0 && f->feature_level >= FSM_WHOLE_RUN_LEVEL)
+        x->queue = rec.queue;
     r = copy(f, &x->step);
+    if (r == 0)
+        r = copy(f, &x->queue);
     if (r == 0)
         r = copy(f, &x->message);
     if (r == 0)
@@ -80,6 +88,8 @@ static unsigned other_events(const struct fsm *f, const struct health_change *c)
     /* From feature level 4 on, only the first missed tick since the last success is reported. */
     if (c->kind == HEALTH_MISSED)
         return f->feature_level < FSM_STALL_LEVEL || f->work->rec.missed == 0 ? BIT(MISSED) : 0;
+    if (c->kind == HEALTH_NO_SUCCESS)
+        return BIT(MISSED);
     if (c->kind == HEALTH_LATE || c->kind == HEALTH_LONG)
         return c->kind == HEALTH_LATE ? BIT(LATE) : BIT(LONG);
     return has_finished_run(c) ? BIT(FINISHED) : 0;
@@ -151,6 +161,10 @@ static int describe(struct fsm *f, struct apply *a, const struct health_change *
         recovers ? w->rec.broken_since_ms : c->broken_since_ms, w->rec.stalled_since_ms);
     if (recovers || c->kind == HEALTH_STALL)
         x->stall = recovers ? w->rec.stall : (int32_t) c->stall;
+    if (c->kind == HEALTH_NO_SUCCESS)
+        x->stall = HEALTH_REASON(NO_SUCCESS);
+    if (f->feature_level >= FSM_BACKSTOP_LEVEL)
+        x->last_success_ms = w->rec.last_success_ms != 0 ? w->rec.last_success_ms : -1;
     if (c->tick) {
         x->tick_s = c->tick->tick_s;
         x->last_tick_s = c->tick->last_tick_s;
@@ -170,26 +184,77 @@ static int describe(struct fsm *f, struct apply *a, const struct health_change *
     return c->run && c->kind != HEALTH_LATE && c->kind != HEALTH_LONG ? tell_job(f, a, x) : 0;
 }
 
+/* The rules of the loaded schedule, one for each of its queues. */
+struct rules {
+    struct notify_rule items[STEP_GRAPH_MAX];
+    size_t count;
+};
+
+static int read_rules(struct fsm *f, struct apply *a, struct rules *ret) {
+    const struct record_schedule *rec = &f->work->rec;
+    const bool has_steps = rec->workflow && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
+    struct slice own = schedule_spec_of(rec->spec).notify, queues[STEP_GRAPH_MAX] = {rec->queue};
+    struct wire_reader fields = wire_reader_of(rec->spec);
+    uint32_t after = UINT32_MAX;
+    struct record_step step;
+    int r = 0;
+
+    ret->count = has_steps ? 0 : 1;
+    while (has_steps && record_next_step(&fields, &step, NULL) == 0) {
+        size_t i = 0;
+
+        queues[ret->count] = record_spec_queue(step.job);
+        while (!slice_equal(queues[i], queues[ret->count]))
+            i++;
+        ret->count += i == ret->count;
+    }
+    /* The API validates schedule specs, but the state machine must tolerate any bytes. */
+    for (size_t i = 0; r == 0 && i < ret->count; i++) {
+        r = notices_rule(f, a, queues[i], fsm_notify_rule_ok(own) ? own : (struct slice){0},
+                         &ret->items[i]);
+        if (r == 0 && (ret->items[i].when & BIT(BROKEN)) &&
+            !notify_rule_names(&ret->items[i], "none"))
+            after = MIN(after, ret->items[i].after);
+    }
+    /* A failure is reported only once, so all rules get the lowest threshold. */
+    for (size_t i = 0; after != UINT32_MAX && i < ret->count; i++)
+        ret->items[i].after = after;
+    return r;
+}
+
+/* Sends @event to the recipients of the rules that report @c as that event. Returns 1 if there is a
+ * recipient, 0 if not, or a negative error. */
+static int send_event(struct fsm *f, struct apply *a, const struct health_change *c,
+                      const struct rules *rules, int32_t event) {
+    struct record_notice x = {
+        .event = event, .schedule = f->work->rec.name, .queue = f->work->rec.queue};
+    const struct notify_rule *wanting[STEP_GRAPH_MAX];
+    size_t count = 0;
+    int r;
+
+    for (size_t i = 0; i < rules->count; i++)
+        if (event_of(f, &rules->items[i], c) == event &&
+            !notify_rule_names(&rules->items[i], "none"))
+            wanting[count++] = &rules->items[i];
+    r = count > 0 ? describe(f, a, c, &x) : 0;
+    x.output = fsm_notice_last_lines(x.output);
+    return r == 0 && count > 0 ? notices_queue_by_rules(f, a, wanting, count, &x) : r;
+}
+
 int notices_health(struct fsm *f, struct apply *a, const struct health_change *c) {
     struct record_schedule *rec = &f->work->rec;
-    struct record_notice x = {.schedule = rec->name, .queue = rec->queue};
     bool reported = rec->report == REPORT_SENT;
     int r = 0;
 
     if (f->notify.first) {
-        struct slice own = schedule_spec_of(rec->spec).notify;
-        struct notify_rule rule;
+        struct rules rules;
 
-        /* The API validates schedule specs, but the state machine must tolerate any bytes. */
-        r = notices_rule(f, a, rec->queue, fsm_notify_rule_ok(own) ? own : (struct slice){0},
-                         &rule);
-        if (r < 0)
-            return r;
-        x.event = event_of(f, &rule, c);
-        r = x.event != 0 ? describe(f, a, c, &x) : 0;
-        if (r == 0)
-            r = notices_send(f, a, &rule, &x);
-        reported = was_reported(rec, &rule) || (r > 0 && x.event == FSM_NOTICE_BROKEN);
+        r = read_rules(f, a, &rules);
+        reported = r == 0 && was_reported(rec, &rules.items[0]);
+        for (int32_t event = FSM_NOTICE_BROKEN; r >= 0 && event <= FSM_NOTICE_STILL; event++) {
+            r = send_event(f, a, c, &rules, event);
+            reported = reported || (r > 0 && event == FSM_NOTICE_BROKEN);
+        }
     }
     if (f->feature_level >= FSM_STALL_LEVEL)
         rec->report = !is_failing(c) ? REPORT_NONE : reported ? REPORT_SENT : REPORT_PENDING;

@@ -25,7 +25,7 @@ static int decide(struct fsm *f, struct apply *a, const void *arg) {
     if (!slice_equal(rec->boot_worker, x->worker_id) || rec->boot_id == x->boot_id ||
         tick_s <= rec->watermark_s)
         return 0;
-    r = schedule_decide(f, a, tick_s, REASON(BOOT), /* ignore_overlap= */ false);
+    r = schedule_decide(f, a, tick_s, /* trigger= */ 0, REASON(BOOT), /* ignore_overlap= */ false);
     rec->watermark_s = tick_s;
     rec->boot_id = x->boot_id;
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);

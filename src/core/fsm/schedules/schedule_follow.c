@@ -15,7 +15,8 @@
  * range is recorded as skipped, and the other upstream schedules can no longer open ticks in it.
  * The number of open ticks is limited; on overflow, the oldest is recorded as not run.
  *
- * A tick that no upstream schedule ran is never run, regardless of the rule.
+ * Each trigger is a tick of its own, even if it shares its second with another
+ * (TickRecord.trigger). A tick that no upstream schedule ran is never run, regardless of the rule.
  *
  * If a manual retry completes a failed run, its tick is evaluated again by every dependent schedule
  * that skipped it, and then by their dependents. Thread: the loop. */
@@ -32,10 +33,11 @@
 #define VARINT_BYTES_MAX 10
 #define BITS_MAX ((1U << FSM_SCHEDULE_AFTER_MAX) - 1)
 
-STATIC_ASSERT(FSM_SCHEDULE_AFTER_MAX <= 16, "four bits say which of them decides");
+STATIC_ASSERT(FSM_SCHEDULE_AFTER_MAX == 16, "four bits say which of them decides");
 
 struct open_tick {
     int64_t tick_s;
+    uint64_t trigger;
     bool held; /* kept until all upstream schedules have reported it */
     bool ran;  /* at least one upstream run has finished */
     size_t by; /* index of the upstream schedule whose outcome decides it */
@@ -55,6 +57,10 @@ enum verdict { WAIT, RUN, NEVER };
 
 /* ---- record encoding ------------------------------------------------------------------------- */
 
+static bool is_before(const struct open_tick *x, int64_t tick_s, uint64_t trigger) {
+    return x->tick_s != tick_s ? x->tick_s < tick_s : x->trigger < trigger;
+}
+
 static bool read_open(struct slice packed, struct open_ticks *ret) {
     struct wire_reader numbers = wire_reader_of(packed);
     uint64_t n[NUMBERS];
@@ -65,13 +71,14 @@ static bool read_open(struct slice packed, struct open_ticks *ret) {
         for (size_t i = 1; i < NUMBERS && r == 0; i++)
             r = wire_next_varint(&numbers, &n[i]);
         if (r != 0 || ret->count == FSM_SCHEDULE_OPEN_TICKS_MAX || n[0] > INT64_MAX ||
-            n[1] >> 2 >= FSM_SCHEDULE_AFTER_MAX || (n[2] | n[3] | n[4]) > BITS_MAX ||
-            (ret->count > 0 && (int64_t) n[0] <= ret->items[ret->count - 1].tick_s))
+            (n[2] | n[3] | n[4]) > BITS_MAX ||
+            (ret->count > 0 && !is_before(&ret->items[ret->count - 1], (int64_t) n[0], n[1] >> 6)))
             return false;
         ret->items[ret->count++] = (struct open_tick){.tick_s = (int64_t) n[0],
                                                       .held = n[1] & 1,
                                                       .ran = n[1] >> 1 & 1,
-                                                      .by = n[1] >> 2,
+                                                      .by = n[1] >> 2 & 15,
+                                                      .trigger = n[1] >> 6,
                                                       .had = (uint32_t) n[2],
                                                       .over = (uint32_t) n[3],
                                                       .bad = (uint32_t) n[4],
@@ -90,7 +97,8 @@ static int pack_open(struct fsm *f, const struct open_ticks *o) {
         const struct open_tick *x = &o->items[i];
 
         p = wire_put_varint(p, (uint64_t) x->tick_s);
-        p = wire_put_varint(p, (uint64_t) x->held | (uint64_t) x->ran << 1 | x->by << 2);
+        p = wire_put_varint(p, (uint64_t) x->held | (uint64_t) x->ran << 1 | x->by << 2 |
+                                   x->trigger << 6);
         p = wire_put_varint(p, x->had);
         p = wire_put_varint(p, x->over);
         p = wire_put_varint(p, x->bad);
@@ -145,20 +153,21 @@ int follow_tell(struct fsm *f, const struct outcome *o, bool joined, bool again)
                                          .cause = o->cause,
                                          .tick_s = o->tick_s,
                                          .last_tick_s = o->last_tick_s,
+                                         .trigger = o->trigger,
                                          .count = o->count});
 }
 
 /* Finds the history entry of the run that contains the job @job_seq, in the loaded schedule
- * (f->work). @tick_s alone does not identify the run, because a backfill can run a tick more than
- * once. Returns 0, STORE_NOT_FOUND or a negative error. */
-static int find_run(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t job_seq,
+ * (f->work). The tick of @rec alone does not identify the run, because a backfill can run a tick
+ * more than once. Returns 0, STORE_NOT_FOUND or a negative error. */
+static int find_run(struct fsm *f, struct apply *a, const struct record_job *rec, uint64_t job_seq,
                     struct record_tick *ret, uint64_t *ret_ordinal) {
     struct record_schedule older = f->work->rec;
     struct record_tick line;
 
     *ret = (struct record_tick){0};
     while (ret->job_seq != job_seq) {
-        int r = history_find(f, a, &older, tick_s, &line, &older.next_ordinal);
+        int r = history_find(f, a, &older, rec->tick_s, rec->trigger, &line, &older.next_ordinal);
 
         if (r < 0)
             return r;
@@ -181,7 +190,7 @@ int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     if (!is_followed(f, rec->schedule_seq))
         return 0;
     if (f->feature_level >= FSM_ADMISSION_LEVEL)
-        r = find_run(f, a, rec->tick_s, end->first, &line, &ordinal);
+        r = find_run(f, a, rec, end->first, &line, &ordinal);
     if (r < 0)
         return r;
     return note(f, (struct follow_event){.seq = rec->schedule_seq,
@@ -191,6 +200,7 @@ int follow_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
                                          .cause = rec->tick_reason,
                                          .tick_s = rec->tick_s,
                                          .last_tick_s = rec->tick_s,
+                                         .trigger = rec->trigger,
                                          .count = 1,
                                          .job_seq = end->job_seq});
 }
@@ -203,7 +213,7 @@ int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *
 
     if (!is_followed(f, f->work->rec.seq))
         return 0;
-    r = find_run(f, a, rec->tick_s, rec->again_job, &line, &ordinal);
+    r = find_run(f, a, rec, rec->again_job, &line, &ordinal);
     if (r != 0 || (line.on_each && health_run_state(&f->work->rec, line.job_seq) == S_NONE))
         return MIN(r, 0);
     r = history_mark_rerun(f, a, ordinal);
@@ -216,6 +226,7 @@ int follow_run_retried(struct fsm *f, struct apply *a, const struct record_job *
                                          .cause = REASON(FOLLOWED),
                                          .tick_s = rec->tick_s,
                                          .last_tick_s = rec->tick_s,
+                                         .trigger = rec->trigger,
                                          .count = 1,
                                          .job_seq = job_seq});
 }
@@ -279,6 +290,8 @@ static int not_run(struct fsm *f, struct apply *a, struct outcome o, uint64_t by
         o.cause = REASON(NOT_FOLLOWED);
     if (r == 0)
         r = stall_tick_held_up(f, a, &o, by);
+    if (r == 0)
+        r = backstop_tick_held_up(f, a, &o, by);
     return r < 0 ? r : history_add(f, a, &o, NULL);
 }
 
@@ -286,6 +299,7 @@ static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enu
                   const struct schedule_links *l, const struct follow_event *e) {
     struct outcome o = {.tick_s = x->tick_s,
                         .last_tick_s = x->tick_s,
+                        .trigger = x->trigger,
                         .count = 1,
                         .cause = e->cause,
                         .job_seq = x->job_seq,
@@ -295,7 +309,7 @@ static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enu
         return not_run(f, a, o, l->before[x->by]);
     if (a->created_bytes == 0 ||
         a->created_bytes + f->work->view->job_bytes <= FSM_CREATED_BYTES_MAX)
-        return schedule_decide(f, a, x->tick_s, REASON(FOLLOWED), false);
+        return schedule_decide(f, a, x->tick_s, x->trigger, REASON(FOLLOWED), false);
     o.reason = REASON(CAP);
     o.job_seq = 0;
     return not_run(f, a, o, l->before[x->by]);
@@ -306,7 +320,7 @@ static int decide(struct fsm *f, struct apply *a, const struct open_tick *x, enu
  * rule now holds. */
 static int reconsider(struct fsm *f, struct apply *a, const struct schedule_links *l,
                       const struct follow_event *e, int32_t when) {
-    struct open_tick x = {.tick_s = e->tick_s};
+    struct open_tick x = {.tick_s = e->tick_s, .trigger = e->trigger};
     struct record_tick line;
     bool rerun = false;
     uint64_t ordinal;
@@ -314,7 +328,7 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
 
     if (!e->ends || e->job_seq == 0 || f->feature_level < FSM_ADMISSION_LEVEL)
         return 0;
-    r = history_find(f, a, &f->work->rec, e->tick_s, &line, &ordinal);
+    r = history_find(f, a, &f->work->rec, e->tick_s, e->trigger, &line, &ordinal);
     if (r != 0 || line.reason != (int32_t) REASON(NOT_FOLLOWED) ||
         line.generation != f->work->rec.generation)
         return MIN(r, 0);
@@ -323,7 +337,7 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
             .over = true, .ran = true, .completed = e->completed, .rerun = e->rerun};
 
         if (l->before[i] != e->seq)
-            r = rerun_outcome(f, a, l->before[i], e->tick_s, &o);
+            r = rerun_outcome(f, a, l->before[i], e->tick_s, e->trigger, &o);
         if (r != 0)
             return MIN(r, 0);
         x.had |= 1U << i;
@@ -344,7 +358,7 @@ static int reconsider(struct fsm *f, struct apply *a, const struct schedule_link
 
 static int after_one(struct fsm *f, struct apply *a, const struct schedule_links *l,
                      const struct follow_event *e, int32_t when) {
-    struct open_tick x = {.tick_s = e->tick_s, .had = 1};
+    struct open_tick x = {.tick_s = e->tick_s, .trigger = e->trigger, .had = 1};
 
     if (e->rerun)
         return reconsider(f, a, l, e, when);
@@ -368,17 +382,17 @@ static void take_out(struct open_ticks *o, size_t i) {
     memmove(o->items + i, o->items + i + 1, (o->count - i) * sizeof(o->items[0]));
 }
 
-/* Returns the index of the first open tick at or after @tick_s. */
-static size_t place_of(const struct open_ticks *o, int64_t tick_s) {
+/* Returns the index of the first open tick at or after that of @e. */
+static size_t place_of(const struct open_ticks *o, const struct follow_event *e) {
     size_t i = 0;
 
-    while (i < o->count && o->items[i].tick_s < tick_s)
+    while (i < o->count && is_before(&o->items[i], e->tick_s, e->trigger))
         i++;
     return i;
 }
 
-static bool has(const struct open_ticks *o, size_t i, int64_t tick_s) {
-    return i < o->count && o->items[i].tick_s == tick_s;
+static bool has(const struct open_ticks *o, size_t i, const struct follow_event *e) {
+    return i < o->count && o->items[i].tick_s == e->tick_s && o->items[i].trigger == e->trigger;
 }
 
 /* Returns true if a tick was caused by the clock, and not by a manual run or an upstream
@@ -406,10 +420,12 @@ static uint32_t pass(struct open_ticks *o, uint32_t bit, int64_t tick_s) {
     return unshared;
 }
 
-static int skip_one(struct fsm *f, struct apply *a, int64_t tick_s, int32_t reason, uint64_t by) {
+static int skip_one(struct fsm *f, struct apply *a, const struct open_tick *x, int32_t reason,
+                    uint64_t by) {
     return not_run(f, a,
-                   (struct outcome){.tick_s = tick_s,
-                                    .last_tick_s = tick_s,
+                   (struct outcome){.tick_s = x->tick_s,
+                                    .last_tick_s = x->tick_s,
+                                    .trigger = x->trigger,
                                     .count = 1,
                                     .cause = REASON(NOT_FOLLOWED),
                                     .reason = reason},
@@ -425,9 +441,9 @@ static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint
     bool known = e->tick_s <= rec->gap_last_s && e->last_tick_s >= rec->gap_first_s;
     int r = 0;
 
-    for (size_t i = place_of(o, e->tick_s);
+    for (size_t i = place_of(o, e);
          r == 0 && i < o->count && o->items[i].tick_s <= e->last_tick_s;) {
-        int64_t tick_s = o->items[i].tick_s;
+        const struct open_tick x = o->items[i];
 
         if (o->items[i].held || (o->items[i].had & bit)) {
             i++;
@@ -435,7 +451,7 @@ static int close_span(struct fsm *f, struct apply *a, struct open_ticks *o, uint
         }
         take_out(o, i);
         if (known)
-            r = skip_one(f, a, tick_s, 0, e->seq);
+            r = skip_one(f, a, &x, 0, e->seq);
     }
     if (r == 0 && !known)
         r = not_run(f, a,
@@ -460,22 +476,24 @@ static int drop_oldest(struct fsm *f, struct apply *a, const struct schedule_lin
     while (which + 1 < l->before_count && !(open & 1U << which))
         which++;
     take_out(o, 0);
-    return skip_one(f, a, x.tick_s, REASON(CAP), l->before[which]);
+    return skip_one(f, a, &x, REASON(CAP), l->before[which]);
 }
 
 /* Adds the tick of the event @e to the open ticks @o, unless it is already there. */
 static int begin(struct fsm *f, struct apply *a, const struct schedule_links *l,
                  struct open_ticks *o, const struct follow_event *e) {
     const struct record_schedule *rec = &f->work->rec;
-    size_t i = place_of(o, e->tick_s);
+    size_t i = place_of(o, e);
 
-    if (has(o, i, e->tick_s))
+    if (has(o, i, e))
         return 0;
     if (by_clock(e->cause) && e->tick_s >= rec->gap_first_s && e->tick_s <= rec->gap_last_s)
         return 0; /* already recorded as part of a skipped range */
     memmove(o->items + i + 1, o->items + i, (o->count - i) * sizeof(o->items[0]));
-    o->items[i] = (struct open_tick){
-        .tick_s = e->tick_s, .held = !by_clock(e->cause) && e->cause != (int32_t) REASON(TRIGGER)};
+    o->items[i] =
+        (struct open_tick){.tick_s = e->tick_s,
+                           .trigger = e->trigger,
+                           .held = !by_clock(e->cause) && e->cause != (int32_t) REASON(TRIGGER)};
     if (++o->count <= FSM_SCHEDULE_OPEN_TICKS_MAX)
         return 0;
     return drop_oldest(f, a, l, o);
@@ -492,8 +510,8 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
         which++;
     if (!read_open(f->work->rec.open_ticks, &o))
         return ERR_CORRUPT;
-    i = place_of(&o, e->tick_s);
-    if (!has(&o, i, e->tick_s) && (e->rerun || !e->begins))
+    i = place_of(&o, e);
+    if (!has(&o, i, e) && (e->rerun || !e->begins))
         return reconsider(f, a, l, e, when);
     if (e->rerun) { /* the earlier outcome of this upstream schedule no longer counts */
         o.items[i].over &= ~(1U << which);
@@ -505,8 +523,8 @@ static int after_several(struct fsm *f, struct apply *a, const struct schedule_l
         r = close_span(f, a, &o, 1U << which, e);
     else if (r == 0 && e->begins)
         r = begin(f, a, l, &o, e);
-    i = place_of(&o, e->tick_s);
-    if (r == 0 && e->count == 1 && has(&o, i, e->tick_s)) {
+    i = place_of(&o, e);
+    if (r == 0 && e->count == 1 && has(&o, i, e)) {
         o.items[i].had |= e->begins ? 1U << which : 0;
         if (e->ends && (o.items[i].had & ~o.items[i].over & 1U << which))
             take_end(&o.items[i], which, e);
@@ -533,7 +551,7 @@ int follow_drop_open(struct fsm *f, struct apply *a) {
     if (!read_open(f->work->rec.open_ticks, &o))
         return ERR_CORRUPT;
     for (size_t i = 0; r == 0 && i < o.count; i++)
-        r = skip_one(f, a, o.items[i].tick_s, REASON(DELETED), l->before[o.items[i].by]);
+        r = skip_one(f, a, &o.items[i], REASON(DELETED), l->before[o.items[i].by]);
     f->work->rec.open_ticks = (struct slice){0};
     f->work->rec.gap_first_s = f->work->rec.gap_last_s = 0;
     f->work->rec.unshared = f->work->rec.unshared_rounds = 0;

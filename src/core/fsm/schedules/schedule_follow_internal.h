@@ -31,6 +31,7 @@ struct follow_event {
     bool rerun; /* the tick runs, or has ended, a second time (schedule_rerun.c) */
     int32_t cause;
     int64_t tick_s, last_tick_s;
+    uint64_t trigger; /* as in TickRecord */
     uint64_t count;
     uint64_t job_seq; /* 0 if the tick was not run */
 };

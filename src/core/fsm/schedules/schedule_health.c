@@ -2,9 +2,9 @@
  *
  * A schedule starts failing ("broken") when a run fails after all of its attempts, or when a due
  * run is overdue ("stalled"; see schedule_stall.c). It stops failing when a run completes.
- * Cancelled runs do not affect health. Manual runs count like any other. A manual retry is not a
- * separate run: if it completes, the original run counts as completed, as if it had never failed.
- * Deleting a schedule deletes its health.
+ * Cancelled runs cause only a warning (schedule_backstop.c). Manual runs count like any other. A
+ * manual retry is not a separate run: if it completes, the original run counts as completed, as if
+ * it had never failed. Deleting a schedule deletes its health.
  *
  * Health is tracked from feature level 3 on; runs that finished earlier are unknown. Thread: the
  * loop. */
@@ -105,6 +105,7 @@ void health_view(struct fsm_schedule *s, const struct record_schedule *rec) {
         .stall = (Chronos__V1__HealthReason) rec->stall,
         .failed = rec->consecutive_failures > 0,
         .late = fsm_promise(broken, PROMISE_START) || fsm_promise(broken, PROMISE_FINISH),
+        .no_success = backstop_is_reached(rec) && !rec->paused,
         .too_long = fsm_promise(broken, PROMISE_LENGTH),
         .missed = rec->missed > 0,
     };
@@ -127,6 +128,39 @@ int64_t health_longest_ms(const struct record_schedule *rec) {
         if (x->state == S_COMPLETED && x->began_ms != 0)
             longest_ms = MAX(longest_ms, x->ended_ms - x->began_ms);
     return longest_ms;
+}
+
+size_t health_cancelled_runs(const struct record_schedule *rec) {
+    struct runs runs;
+    size_t count = 0;
+
+    if (!read_runs(rec->runs, &runs))
+        return 0;
+    while (count < runs.count && runs.items[runs.count - 1 - count].state == S_CANCELLED)
+        count++;
+    return count;
+}
+
+static int64_t success_ms(const struct fsm_run *runs, size_t count) {
+    int64_t ms = 0;
+
+    for (size_t i = 0; i < count; i++)
+        if (runs[i].state == S_COMPLETED)
+            ms = MAX(ms, runs[i].ended_ms);
+    return ms;
+}
+
+int64_t health_stored_success_ms(const struct record_schedule *rec) {
+    struct runs runs;
+
+    return read_runs(rec->runs, &runs) ? success_ms(runs.items, runs.count) : 0;
+}
+
+int64_t fsm_schedule_last_success_ms(const Chronos__Internal__V1__ScheduleRecord *rec) {
+    struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
+    const size_t count = fsm_schedule_runs(rec, runs);
+
+    return rec->last_success_ms != 0 ? rec->last_success_ms : success_ms(runs, count);
 }
 
 int64_t health_usual_ms(const struct record_schedule *rec) {
@@ -359,7 +393,11 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     c.at_ms = a->now_ms;
     c.before_ms = health_last_failed(f, /* skip= */ 1, &failed) ? failed.ended_ms : 0;
     c.stall = stall_run_ended(f, a, &run, /* is_retry= */ false);
-    return r < 0 ? r : schedule_health_set(f, a, &c);
+    if (run.state == S_COMPLETED)
+        backstop_run_completed(f, a);
+    if (r == 0)
+        r = schedule_health_set(f, a, &c);
+    return r == 0 && run.state == S_CANCELLED ? backstop_run_cancelled(f, a) : r;
 }
 
 /* ---- manual retries -------------------------------------------------------------------------- */
@@ -402,6 +440,7 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
     run->began_ms = rec->began_ms == 0 ? 0 : MIN(rec->began_ms + f->clock_steps_ms, a->now_ms);
     run->ended_ms = a->now_ms;
     take_facts(run, rec);
+    backstop_run_completed(f, a);
     if (newest)
         r = keep_line(f, rec);
     count_failures(runs, at, &c);

@@ -50,6 +50,8 @@ size_t fsm_schedule_late(const Chronos__Internal__V1__ScheduleRecord *rec, struc
  * has several jobs. Otherwise returns 0. */
 uint64_t fsm_schedule_open_run_jobs(const Chronos__Internal__V1__ScheduleRecord *rec,
                                     uint64_t first);
+/* Returns when a run of @rec last completed, or 0 if no success is known. */
+int64_t fsm_schedule_last_success_ms(const Chronos__Internal__V1__ScheduleRecord *rec);
 /* Returns the median duration of the completed runs, or 0 if too few have completed. */
 int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count);
 /* Returns the last non-blank line of @output, truncated to FSM_SCHEDULE_LINE_BYTES_MAX. The result
@@ -60,9 +62,8 @@ struct slice fsm_last_line(struct slice output);
  * the first line of @message, because the end of an error page or a stack trace explains nothing.
  * Otherwise it is the last line of @output. */
 struct slice fsm_run_line(int32_t reason, struct slice message, struct slice output);
-/* Iterates, in no particular order, over the schedules that are failing or have an alarm, missed
- * ticks or late runs. Start with *pos = 0. Returns NULL at the end. The result is valid until the
- * next apply. */
+/* Iterates, in no particular order, over the schedules that are not healthy. Start with *pos = 0.
+ * Returns NULL at the end. The result is valid until the next apply. */
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos);
 uint64_t fsm_schedules_unwell(const struct fsm *f); /* returns their count */
 

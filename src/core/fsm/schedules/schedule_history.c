@@ -69,6 +69,7 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
     return (struct record_tick){
         .tick_s = o->tick_s,
         .last_tick_s = o->last_tick_s,
+        .trigger = o->trigger,
         .count = o->count,
         .fired = o->fired,
         .waiting = o->waiting,
@@ -100,7 +101,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
     if (rec.fired || rec.reason != o->reason || rec.cause != o->cause ||
         rec.job_seq != o->job_seq || rec.generation != f->work->rec.generation ||
         rec.last_tick_s >= o->tick_s || o->apart || !slice_equal(rec.after, o->after) ||
-        rec.promises != promises_not_run(f, o) || rec.alone)
+        rec.promises != promises_not_run(f, o) || rec.alone || rec.trigger != o->trigger)
         return 1;
     rec.last_tick_s = o->last_tick_s;
     rec.count += o->count;
@@ -166,6 +167,8 @@ int history_add(struct fsm *f, struct apply *a, const struct outcome *o, uint64_
         r = health_not_run(f, a, o);
     if (r == 0)
         r = stall_tick_decided(f, a, o);
+    if (r == 0)
+        r = backstop_tick_decided(f, a, o);
     return r < 0 ? r : follow_tell(f, o, joined, /* again= */ false);
 }
 
@@ -274,7 +277,7 @@ int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) {
 }
 
 int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
-                 struct record_tick *ret, uint64_t *ret_ordinal) {
+                 uint64_t trigger, struct record_tick *ret, uint64_t *ret_ordinal) {
     int found = STORE_NOT_FOUND;
 
     for (uint64_t i = s->next_ordinal; i > s->first_ordinal; i--) {
@@ -288,7 +291,7 @@ int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s
             return r;
         if (r > 0 || record_decode(&record_shape_tick, value, &line, &at) < 0)
             return corrupt(a, s->seq, i - 1, r > 0 ? "missing from the store" : "malformed");
-        if (tick_s < line.tick_s || tick_s > line.last_tick_s ||
+        if (tick_s < line.tick_s || tick_s > line.last_tick_s || line.trigger != trigger ||
             line.reason == (int32_t) REASON(WITHDRAWN) || (found == 0 && !line.fired))
             continue;
         line.after = line.skipped_worker_ids = (struct slice){0};

@@ -24,6 +24,7 @@ struct workflow;
 
 struct schedule_wait {
     int64_t tick_s;
+    uint64_t trigger; /* as in TickRecord */
     uint64_t ordinal;
     int32_t cause; /* Chronos__V1__TickReason, as it was proposed */
 };
@@ -46,6 +47,7 @@ struct schedule_work {
     struct fsm_schedule *view; /* NULL if no schedule is loaded */
     struct overlay_entry *entry;
     struct record_schedule rec; /* slices into the entry, the command or the arena */
+    uint64_t trigger;           /* TickRecord.trigger of the tick that is being decided */
     bool rerun;                 /* the tick that is being decided is a rerun (schedule_rerun.c) */
     bool replacing;             /* the overlap policy is cancelling the open runs */
     struct slice once;          /* overrides rec.job for the run being started, unless empty */
@@ -176,6 +178,7 @@ void ran_remove(struct schedule_work *w, int64_t tick_s);
 struct outcome {
     int64_t tick_s;
     int64_t last_tick_s;
+    uint64_t trigger; /* as in TickRecord */
     uint64_t count;
     int32_t cause;
     int32_t reason;
@@ -204,11 +207,11 @@ int history_unfollow(struct fsm *f, struct apply *a, struct slice name,
                      int64_t after_s) _must_check_;
 /* Stores the deadline outcomes @promises in the line @ordinal, if that line is still stored. */
 int history_note(struct fsm *f, struct apply *a, uint64_t ordinal, unsigned promises) _must_check_;
-/* Reads the line that decided @tick_s of the schedule @s: the newest one that ran it, or else the
- * newest one that covers it. The strings are not set in *ret. Returns 0, STORE_NOT_FOUND or a
- * negative error. */
+/* Reads the line that decided the tick @tick_s and @trigger of the schedule @s: the newest one that
+ * ran it, or else the newest one that covers it. The strings are not set in *ret. Returns 0,
+ * STORE_NOT_FOUND or a negative error. */
 int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s, int64_t tick_s,
-                 struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
+                 uint64_t trigger, struct record_tick *ret, uint64_t *ret_ordinal) _must_check_;
 /* Sets `rerun` in the line @ordinal of f->work. */
 int history_mark_rerun(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
 /* Stores the job that determined the outcome of the run @end in its line, if that line is still
@@ -253,14 +256,15 @@ void hosts_reset(struct schedule_work *w);
 /* ---- schedule_health.c: the health of f->work -------------------- */
 
 enum health_kind {
-    HEALTH_FAILED,    /* a run failed; the first failure marks the schedule as failing */
-    HEALTH_FIXED,     /* a run completed, so the schedule has recovered */
-    HEALTH_ENDED,     /* a run completed or was cancelled, and the health is unchanged */
-    HEALTH_MISSED,    /* ticks that should have run did not */
-    HEALTH_LATE,      /* a run missed its start or finish deadline */
-    HEALTH_LONG,      /* a run is taking too long */
-    HEALTH_WITHDRAWN, /* missed ticks lie in the future again, because the clock was ahead */
-    HEALTH_STALL,     /* a stall has begun, changed or ended, or has lasted for another tick */
+    HEALTH_FAILED,     /* a run failed; the first failure marks the schedule as failing */
+    HEALTH_FIXED,      /* a run completed, so the schedule has recovered */
+    HEALTH_ENDED,      /* a run completed or was cancelled, and the health is unchanged */
+    HEALTH_MISSED,     /* ticks that should have run did not */
+    HEALTH_LATE,       /* a run missed its start or finish deadline */
+    HEALTH_LONG,       /* a run is taking too long */
+    HEALTH_WITHDRAWN,  /* missed ticks lie in the future again, because the clock was ahead */
+    HEALTH_NO_SUCCESS, /* several due ticks have passed without a success (schedule_backstop.c) */
+    HEALTH_STALL,      /* a stall has begun, changed or ended, or has lasted for another tick */
 };
 
 enum health_report { REPORT_NONE, REPORT_PENDING, REPORT_SENT }; /* ScheduleRecord.report */
@@ -308,6 +312,10 @@ int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *li
                     const struct outcome *o) _must_check_;
 /* See fsm_schedule_usual_ms(). */
 int64_t health_usual_ms(const struct record_schedule *rec);
+/* Returns the number of the newest stored runs that were all cancelled. */
+size_t health_cancelled_runs(const struct record_schedule *rec);
+/* Returns when the newest stored run that completed did so, or 0. */
+int64_t health_stored_success_ms(const struct record_schedule *rec);
 /* Returns the duration of the longest stored run that completed, or 0. */
 int64_t health_longest_ms(const struct record_schedule *rec);
 /* Returns true if the TickReason @reason means that a tick was missed. */
@@ -360,16 +368,35 @@ int stall_ticks_unshared(struct fsm *f, struct apply *a, uint32_t upstreams) _mu
 /* Checks the expectation if that is due, and sets the time of the next check. */
 int stall_review(struct fsm *f, struct apply *a) _must_check_;
 
+/* Returns true if a tick with the outcome @o was due, as opposed to paused or withdrawn. */
+bool stall_tick_was_due(const struct outcome *o);
+/* Returns how long a run of @rec may normally take. */
+int64_t stall_normal_run_ms(const struct record_schedule *rec);
+
+/* ---- schedule_backstop.c: due ticks of f->work without a success -------------------- */
+
+/* Returns true if @rec has had no success for several due ticks. */
+bool backstop_is_reached(const struct record_schedule *rec);
+/* Counts a tick that has been added to the history. */
+int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *o) _must_check_;
+/* Counts the tick @o, which is skipped because of the upstream schedule @by. */
+int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *o,
+                          uint64_t by) _must_check_;
+/* Notes that a run has completed, or that one was cancelled. */
+void backstop_run_completed(struct fsm *f, const struct apply *a);
+int backstop_run_cancelled(struct fsm *f, struct apply *a) _must_check_;
+
 /* ---- schedule_run.c: deciding the ticks of f->work -------------------- */
 
 /* Decides whether a tick that is eligible to run is started, buffered or skipped. */
-int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
+int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) _must_check_;
 /* Starts the buffered ticks that may run now. */
 int schedule_settle(struct fsm *f, struct apply *a) _must_check_;
 /* Drops all buffered ticks, and records them as not run for @reason. */
 int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) _must_check_;
-/* Asks all open runs to stop. If @kill is true, they are killed at once. */
+/* Asks all open runs to stop. If @kill is true, they are killed at once. Otherwise the steps with
+ * run_if_cancelled are left to run. */
 int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) _must_check_;
 /* Returns true if the schedule, all schedules or all work were paused at @at_ms. */
 bool schedule_paused_at(const struct fsm *f, const struct record_schedule *rec, int64_t at_ms);
@@ -405,7 +432,7 @@ struct tick_outcome {
     bool rerun;
 };
 /* Returns 0, STORE_NOT_FOUND if the schedule @seq has no such tick in its history, or an error. */
-int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
+int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s, uint64_t trigger,
                   struct tick_outcome *ret) _must_check_;
 
 /* ---- fsm_check_schedules.c -------------------- */

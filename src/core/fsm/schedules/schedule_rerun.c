@@ -38,7 +38,7 @@ static int read_run_state(struct fsm *f, struct apply *a, uint64_t first,
     return r;
 }
 
-int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
+int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s, uint64_t trigger,
                   struct tick_outcome *ret) {
     Chronos__V1__JobState state;
     struct record_schedule s;
@@ -47,7 +47,7 @@ int rerun_outcome(struct fsm *f, struct apply *a, uint64_t seq, int64_t tick_s,
     int r = read_upstream(f, seq, &s);
 
     if (r == 0)
-        r = history_find(f, a, &s, tick_s, &line, &ordinal);
+        r = history_find(f, a, &s, tick_s, trigger, &line, &ordinal);
     if (r != 0)
         return r;
     *ret = (struct tick_outcome){.over = !line.fired, .rerun = line.rerun};

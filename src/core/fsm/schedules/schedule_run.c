@@ -35,10 +35,11 @@ static bool used_up(const struct schedule_work *w) {
     return used >= w->rec.max_runs;
 }
 
-static struct outcome outcome_of(int64_t tick_s, int32_t cause, int32_t reason) {
+static struct outcome outcome_of(int64_t tick_s, uint64_t trigger, int32_t cause, int32_t reason) {
     return (struct outcome){
         .tick_s = tick_s,
         .last_tick_s = tick_s,
+        .trigger = trigger,
         .count = 1,
         .cause = cause,
         .reason = reason,
@@ -47,7 +48,7 @@ static struct outcome outcome_of(int64_t tick_s, int32_t cause, int32_t reason) 
 }
 
 static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, int32_t reason) {
-    struct outcome o = outcome_of(tick_s, cause, reason);
+    struct outcome o = outcome_of(tick_s, f->work->trigger, cause, reason);
 
     ASSERT(!o.fired);
     if (reason == (int32_t) REASON(OVERLAP)) {
@@ -70,6 +71,7 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
                                   .schedule_seq = w->rec.seq,
                                   .schedule_generation = w->rec.generation,
                                   .tick_s = o->tick_s,
+                                  .trigger = o->trigger,
                                   .tick_reason = reason,
                                   .beside = beside},
                           .on_each = w->rec.on_each,
@@ -110,7 +112,7 @@ static void note_ran(struct fsm *f, int64_t tick_s, int32_t cause) {
 
 static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, bool may_beside,
                  const struct host_plan *plan) {
-    struct outcome o = outcome_of(tick_s, cause, cause);
+    struct outcome o = outcome_of(tick_s, f->work->trigger, cause, cause);
     uint64_t ordinal;
     int r;
 
@@ -126,8 +128,8 @@ static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, 
 }
 
 static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
-    struct outcome o = outcome_of(tick_s, cause, REASON(BUFFERED));
-    struct schedule_wait wait = {.tick_s = tick_s, .cause = cause};
+    struct outcome o = outcome_of(tick_s, f->work->trigger, cause, REASON(BUFFERED));
+    struct schedule_wait wait = {.tick_s = tick_s, .trigger = o.trigger, .cause = cause};
     int r;
 
     ASSERT(f->work->open_count > 0);
@@ -151,7 +153,7 @@ static struct schedule_wait take_wait(struct schedule_work *w) {
 
 static int drop_wait(struct fsm *f, struct apply *a, const struct schedule_wait *wait,
                      int32_t reason) {
-    struct outcome o = outcome_of(wait->tick_s, wait->cause, reason);
+    struct outcome o = outcome_of(wait->tick_s, wait->trigger, wait->cause, reason);
     int r = promises_dropped(f, a, wait->ordinal);
 
     ASSERT(!o.fired);
@@ -177,7 +179,7 @@ int schedule_drop_waits(struct fsm *f, struct apply *a, int32_t reason) {
 static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
                       const struct host_plan *plan) {
     struct schedule_wait wait = take_wait(f->work);
-    struct outcome o = outcome_of(wait.tick_s, wait.cause, REASON(BUFFERED));
+    struct outcome o = outcome_of(wait.tick_s, wait.trigger, wait.cause, REASON(BUFFERED));
     uint64_t ordinal;
     int r;
 
@@ -237,10 +239,14 @@ int schedule_cancel_runs(struct fsm *f, struct apply *a, bool kill) {
     for (size_t i = 0; i < w->open_count;) {
         struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
         uint64_t seq = w->open[i];
+        struct overlay_entry *e;
+        struct record_job rec;
         int r;
 
         ASSERT(j);
-        r = jobs_cancel(f, a, j, kill);
+        r = jobs_load(f, a, j, &rec, &e);
+        if (r == 0 && (kill || !rec.run_if_cancelled))
+            r = jobs_cancel(f, a, j, kill);
         if (r < 0)
             return r;
         if (i < w->open_count && w->open[i] == seq)
@@ -312,7 +318,7 @@ static int hold_rerun(struct fsm *f, struct apply *a, int64_t tick_s, int32_t ca
     return r < 0 ? r : schedule_settle(f, a);
 }
 
-int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause,
+int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) {
     struct schedule_work *w = f->work;
     /* What follows others runs when they have ended, whenever that is. */
@@ -323,6 +329,7 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, int32_t caus
     ASSERT(w->view);
     ASSERT(cause < (int32_t) REASON_NOT_RUN_FIRST);
     ASSERT(w->rec.overlap >= 0 && w->rec.overlap <= (int32_t) OVERLAP(ALLOW));
+    w->trigger = trigger;
     if (!schedules_by_hand(cause)) {
         if (schedule_paused_at(f, &w->rec, at_ms))
             return skip(f, a, tick_s, cause, REASON(PAUSED));

@@ -92,7 +92,7 @@ static int count_tick(struct fsm *f, struct apply *a, int64_t tick_s) {
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-static bool was_meant_to_run(const struct outcome *o) {
+bool stall_tick_was_due(const struct outcome *o) {
     return o->fired || o->reason == (int32_t) REASON(OVERLAP) || health_is_missed(o->reason);
 }
 
@@ -100,7 +100,7 @@ int stall_tick_decided(struct fsm *f, struct apply *a, const struct outcome *o) 
     bool manual = schedules_by_hand(o->cause);
     int r;
 
-    if (!is_enabled(f) || !was_meant_to_run(o) || (manual && !o->fired))
+    if (!is_enabled(f) || !stall_tick_was_due(o) || (manual && !o->fired))
         return 0;
     expect(f, a);
     if (manual)
@@ -251,15 +251,21 @@ struct check {
     struct record_schedule_spec spec;
 };
 
-/* Returns true if the oldest open job waits for its queue's rate limit, which always lets it start
- * eventually. */
+/* Returns true if the oldest open job, or any step, waits for its queue's rate limit. That is
+ * acceptable until the backstop is reached. */
 static bool is_rate_limited(const struct fsm *f, const struct apply *a) {
-    const struct fsm_job *j =
-        f->work->open_count > 0 ? seqmap_get(&f->jobs, f->work->open[0]) : NULL;
+    const struct schedule_work *w = f->work;
+    const bool steps = w->rec.workflow && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
     int64_t until_ms;
 
-    return j && j->state == S_PENDING && j->holds == 0 &&
-           fsm_queue_waits(f, j, a->now_ms, &until_ms) == FSM_QUEUE_RATE;
+    for (size_t i = 0; i < w->open_count && (i == 0 || steps); i++) {
+        const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
+
+        if (j && j->state == S_PENDING && j->holds == 0 &&
+            fsm_queue_waits(f, j, a->now_ms, &until_ms) == FSM_QUEUE_RATE)
+            return !backstop_is_reached(&w->rec);
+    }
+    return false;
 }
 
 static bool has_concurrency_limit(const struct fsm_queue *q, int64_t now_ms) {
@@ -267,8 +273,8 @@ static bool has_concurrency_limit(const struct fsm_queue *q, int64_t now_ms) {
     return q->limits.max_running > 0 || q->limits.max_running_per_key > 0;
 }
 
-/* Returns true if @holds for the schedule's queue, or for the queue of a step that waits to start.
- */
+/* Returns true if @holds for the schedule's queue or, in a workflow, for the queue of a step that
+ * waits to start. */
 static bool any_queue(const struct fsm *f, bool (*holds)(const struct fsm_queue *, int64_t),
                       int64_t now_ms) {
     const struct schedule_work *w = f->work;
@@ -280,7 +286,7 @@ static bool any_queue(const struct fsm *f, bool (*holds)(const struct fsm_queue 
         if (j && j->state == S_PENDING && j->holds == 0 && holds(j->lane->queue, now_ms))
             return true;
     }
-    return q && holds(q, now_ms);
+    return q && holds(q, now_ms) && (!w->rec.workflow || f->feature_level < FSM_WHOLE_RUN_LEVEL);
 }
 
 static bool is_paused(const struct fsm *f, const struct apply *a, int64_t since_ms) {
@@ -313,19 +319,24 @@ static int check_job(struct fsm *f, const struct check *c, const struct fsm_job 
     r = store_read(f, record_job_key(j->seq, key), &value);
     if (r != 0 || record_decode(&record_shape_job, value, &rec, &at) < 0)
         return r < 0 ? r : ERR_CORRUPT;
-    if (rec.failures + rec.lost_attempts >= FAILED_ATTEMPTS)
+    if (rec.failures + rec.excused_failures + rec.lost_attempts >= FAILED_ATTEMPTS)
         *ret = HEALTH_REASON(RETRYING);
     return 0;
+}
+
+int64_t stall_normal_run_ms(const struct record_schedule *rec) {
+    const struct record_schedule_spec spec = schedule_spec_of(rec->spec);
+
+    return MAX(MAX(GRACE_MS_MIN, 2 * health_longest_ms(rec)),
+               MAX(spec.finish_within_ms, spec.longer_than_ms));
 }
 
 /* Returns how long ticks may pass without a completed run. Runs that usually outlast the interval
  * are normal. So is a wait for a concurrency limit, unless a hanging job makes it endless. */
 static int64_t allowed_ms(const struct fsm *f, const struct check *c) {
-    const struct record_schedule *rec = &f->work->rec;
     bool limited = any_queue(f, has_concurrency_limit, /* now_ms= */ 0);
 
-    return MAX(MAX(MAX(c->grace_ms, limited ? GRACE_MS_MAX : 0), 2 * health_longest_ms(rec)),
-               MAX(c->spec.finish_within_ms, c->spec.longer_than_ms));
+    return MAX(MAX(c->grace_ms, limited ? GRACE_MS_MAX : 0), stall_normal_run_ms(&f->work->rec));
 }
 
 static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__HealthReason *ret) {

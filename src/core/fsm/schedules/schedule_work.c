@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define BUFFERED_BYTES_MAX 64 /* three numbers with their tags */
+#define BUFFERED_BYTES_MAX 64 /* four numbers with their tags */
 #define VARINT_BYTES_MAX 10
 
 void schedule_work_done(struct schedule_work *w) {
@@ -65,8 +65,10 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
         if (w->waits_count == FSM_SCHEDULE_BUFFERED_MAX ||
             record_decode(&record_shape_buffered, field.bytes, &b, &at) < 0)
             return false;
-        *ret_r = schedule_add_wait(
-            w, (struct schedule_wait){.tick_s = b.tick_s, .ordinal = b.ordinal, .cause = b.reason});
+        *ret_r = schedule_add_wait(w, (struct schedule_wait){.tick_s = b.tick_s,
+                                                             .trigger = b.trigger,
+                                                             .ordinal = b.ordinal,
+                                                             .cause = b.reason});
     }
     return r >= 0;
 }
@@ -128,6 +130,8 @@ int schedule_load(struct fsm *f, struct apply *a, struct fsm_schedule *s) {
         return corrupt(a, s->seq, "differs from the state in memory");
     w->view = s;
     end_pause(f, &w->rec, a->now_ms);
+    if (w->rec.last_success_ms == 0 && f->feature_level >= FSM_BACKSTOP_LEVEL)
+        w->rec.last_success_ms = health_stored_success_ms(&w->rec); /* from an older level */
     return 0;
 }
 
@@ -176,6 +180,7 @@ static int put_waits(struct fsm *f, const struct schedule_work *w) {
     p = f->encode.data + f->encode.len;
     for (size_t i = 0; i < w->waits_count; i++) {
         struct record_buffered b = {.tick_s = w->waits[i].tick_s,
+                                    .trigger = w->waits[i].trigger,
                                     .ordinal = w->waits[i].ordinal,
                                     .reason = w->waits[i].cause};
         uint8_t one[BUFFERED_BYTES_MAX];

@@ -28,7 +28,8 @@ static bool add_step(struct workflow *w, const struct record_step *s) {
         record_decode(&record_shape_job_spec, s->job, &job, &at) < 0 ||
         job.queue.len > FSM_QUEUE_BYTES_MAX || !step_graph_add(&w->graph, s->name))
         return false;
-    w->steps[w->graph.count - 1] = (struct workflow_step){.job = s->job, .when = s->when};
+    w->steps[w->graph.count - 1] = (struct workflow_step){
+        .job = s->job, .when = s->when, .run_if_cancelled = s->run_if_cancelled};
     return true;
 }
 
@@ -123,6 +124,26 @@ static size_t upstream_of(const struct workflow *w, size_t n, uint8_t ret[STEP_G
     return count;
 }
 
+/* Stores JobRecord.after_indirect for the @n-th step in @ret, and returns its length. */
+static size_t indirect_upstream_of(const struct workflow *w, size_t n, const uint64_t *seqs,
+                                   uint64_t first, uint8_t ret[STEP_GRAPH_MAX]) {
+    bool reached[STEP_GRAPH_MAX] = {0};
+    size_t count = 0;
+
+    reached[n] = true;
+    for (size_t i = n; i > 0; i--)
+        for (size_t k = 0; reached[i] && k < i; k++)
+            reached[k] = reached[k] || w->graph.after[w->order[i]][w->order[k]];
+    for (size_t k = 0; k < n; k++)
+        if (reached[k] && !w->graph.after[w->order[n]][w->order[k]] && seqs[k] >= first)
+            ret[count++] = (uint8_t) (seqs[k] - first);
+    return count;
+}
+
+static bool runs_if_cancelled(const struct fsm *f, const struct workflow_step *step) {
+    return step->run_if_cancelled && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
+}
+
 /* Encodes a RunSteps into the arena. @seqs has the job of each step, in dependency order. */
 static int encode_steps(struct fsm *f, const struct workflow *w, const uint64_t *seqs,
                         struct slice *ret) {
@@ -136,7 +157,9 @@ static int encode_steps(struct fsm *f, const struct workflow *w, const uint64_t 
         const struct record_run_step step = {.name = w->graph.names[w->order[n]],
                                              .job_seq = seqs[n],
                                              .after = slice_of(after, upstream_of(w, n, after)),
-                                             .when = w->steps[w->order[n]].when};
+                                             .when = w->steps[w->order[n]].when,
+                                             .run_if_cancelled =
+                                                 runs_if_cancelled(f, &w->steps[w->order[n]])};
         const uint8_t *end =
             wire_encode(record_shape_run_step.table, record_shape_run_step.len, &step, one);
 
@@ -152,7 +175,7 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     const struct workflow_step *step = &w->steps[w->order[n]];
     struct fsm_result res = {.code = FSM_OK};
     uint64_t upstream[STEP_GRAPH_MAX];
-    uint8_t after[STEP_GRAPH_MAX];
+    uint8_t after[STEP_GRAPH_MAX], indirect[STEP_GRAPH_MAX];
     size_t count = upstream_of(w, n, after), at;
     struct record_job_spec spec;
     int r = record_decode(&record_shape_job_spec, step->job, &spec, &at);
@@ -165,8 +188,14 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     x->job.spec = step->job;
     x->job.queue = record_spec_queue(step->job);
     x->job.max_attempts = spec.max_attempts;
+    x->job.run_if_cancelled = runs_if_cancelled(f, step);
+    if (f->feature_level >= FSM_WHOLE_RUN_LEVEL &&
+        step->when != (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED)
+        x->job.after_indirect =
+            slice_of(indirect, indirect_upstream_of(w, n, seqs, x->job.run_first, indirect));
     a->created_bytes += STEP_BYTES + x->job.params.len;
     r = steps_admit(f, a, x, upstream, count, step->when, &res);
+    x->job.after_indirect = (struct slice){0};
     ASSERT(r < 0 || (res.code == FSM_OK && res.job_seq == seqs[n]));
     return r;
 }

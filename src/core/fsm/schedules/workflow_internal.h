@@ -9,7 +9,8 @@ struct admission;
 struct workflow_step {
     struct slice job; /* the encoded JobSpec */
     int32_t when;     /* Chronos__V1__DependencyRule */
-    uint64_t reused;  /* the completed job of an earlier run, or 0 if the step gets a new job */
+    bool run_if_cancelled;
+    uint64_t reused; /* the completed job of an earlier run, or 0 if the step gets a new job */
 };
 
 /* The steps of a run that is about to be created. All slices are borrowed. */

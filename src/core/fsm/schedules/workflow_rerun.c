@@ -19,6 +19,7 @@ struct old_run {
     bool failed[STEP_GRAPH_MAX];
     struct slice params;
     int64_t tick_s;
+    uint64_t trigger;
 };
 
 /* Copies @s into the arena, because the next read of the store overwrites it. */
@@ -51,6 +52,7 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
     w->steps[i] =
         (struct workflow_step){.job = rec.spec,
                                .when = step.when,
+                               .run_if_cancelled = step.run_if_cancelled,
                                .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
     old->failed[i] = rec.state != (int32_t) S_COMPLETED && rec.skipped != STEP_SKIP(NOT_NEEDED);
     return detach(f, &w->steps[i].job);
@@ -63,7 +65,8 @@ static int read_run(struct fsm *f, struct apply *a, const struct record_job *fir
     struct wire_field field;
     int r = detach(f, &steps);
 
-    *ret = (struct old_run){.params = first->params, .tick_s = first->tick_s};
+    *ret = (struct old_run){
+        .params = first->params, .tick_s = first->tick_s, .trigger = first->trigger};
     if (r == 0)
         r = detach(f, &ret->params);
     fields = wire_reader_of(steps);
@@ -150,7 +153,7 @@ static int start(struct fsm *f, struct apply *a, const struct old_run *old,
     w->rerun = true;
     w->rerun_steps = steps;
     w->params = old->params;
-    r = schedule_decide(f, a, old->tick_s, REASON(RERUN), /* ignore_overlap= */ true);
+    r = schedule_decide(f, a, old->tick_s, old->trigger, REASON(RERUN), /* ignore_overlap= */ true);
     w->rerun = false;
     w->rerun_steps = NULL;
     w->params = (struct slice){0};

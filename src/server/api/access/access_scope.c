@@ -293,32 +293,62 @@ static enum access_verdict check_rights(struct api_call *call, const Chronos__V1
     return ACCESS_NO;
 }
 
-/* Returns true if @t could create the job @rec by triggering its schedule. If the schedule runs on
+/* Returns true if triggering the schedule @s would create the job @rec. If the schedule runs on
  * each worker, the job's specification is the schedule's with a host appended, so only the prefix
  * is compared. */
-static bool could_trigger(struct fsm *f, const struct fsm_token *t, const struct record_job *rec,
-                          struct arena *arena) {
-    uint64_t seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
-    Chronos__Internal__V1__ScheduleRecord *s;
-
-    return seq > 0 && fsm_read_schedule(f, seq, arena, &s) == 0 && access_sees_schedule(t, s) &&
-           (s->on_each ? rec->spec.len >= s->job.len : rec->spec.len == s->job.len) &&
+static bool is_job_of(const Chronos__Internal__V1__ScheduleRecord *s,
+                      const struct record_job *rec) {
+    return (s->on_each ? rec->spec.len >= s->job.len : rec->spec.len == s->job.len) &&
            memcmp(rec->spec.data, s->job.data, s->job.len) == 0;
 }
 
+/* Returns 0 if @t may see every step of the runs that @spec depends on, and of their reruns, whose
+ * results a retry would receive. Otherwise returns like look_job(), with the run in *ret_seq. */
+static int look_runs(struct api *a, const struct fsm_token *t, const Chronos__V1__JobSpec *spec,
+                     uint64_t *ret_seq) {
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && access_is_scoped(t) && i < spec->n_after_run; i++) {
+        struct fsm_run_jobs run = {0};
+
+        if (job_id_parse(spec->after_run[i], ret_seq) != 0)
+            continue; /* the handler reports a malformed id */
+        r = look_job(a, t, *ret_seq);
+        for (uint64_t seq = *ret_seq; r == 0 && seq > 0; seq = run.rerun_as) {
+            r = fsm_read_run_jobs(replica_fsm(a->replica), seq, &run);
+            for (size_t k = 0; r == 0 && k < run.count; k++)
+                r = look_job(a, t, run.seqs[k]) == 0 ? 0 : RUN_VIEW_OUT_OF_SCOPE;
+        }
+    }
+    return r;
+}
+
+/* A retry counts as a run of the job's schedule and can start its dependent schedules, so the
+ * schedule must be in scope under its current name and queues. */
 int access_may_retry(struct api_call *call, const struct record_job *rec, struct arena *arena,
                      struct errtext *ret_why) {
     const struct fsm_token *t = access_token(call);
+    uint64_t seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
+    Chronos__Internal__V1__ScheduleRecord *s = NULL;
     const Chronos__V1__JobSpec *spec;
+    int r;
 
     if (!t || t->role == FSM_ROLE_ADMIN)
         return 1;
     spec = chronos__v1__job_spec__unpack(arena_pb(arena), rec->spec.len, rec->spec.data);
     if (!spec)
         return -ENOMEM;
+    r = seq > 0 ? fsm_read_schedule(replica_fsm(call->api->replica), seq, arena, &s)
+                : look_runs(call->api, t, spec, &seq);
+    if (r < 0)
+        return r;
+    if (r == RUN_VIEW_OUT_OF_SCOPE || (s && !access_sees_schedule(t, s))) {
+        errtext_set(ret_why, "%s is outside the scope of the token %s; use a token that covers it",
+                    s ? "the job's schedule" : "a run that the job depends on", t->name);
+        return 0;
+    }
     return allows_kind(t, spec, "spec", ret_why) &&
-           (may_define(t, spec, "spec", ret_why) ||
-            could_trigger(replica_fsm(call->api->replica), t, rec, arena));
+           (may_define(t, spec, "spec", ret_why) || (s && is_job_of(s, rec)));
 }
 
 /* Checks that the token may run @spec, the stored job that @field describes. If @redefines, the
@@ -359,7 +389,19 @@ static enum access_verdict check_queue(struct api_call *call, const char *queue,
     return ACCESS_NO;
 }
 
+/* Returns the verdict for the result @r of reading the run of the job @seq. */
+static enum access_verdict run_verdict(struct api_call *call, uint64_t seq, int r) {
+    if (r == 0)
+        return ACCESS_YES;
+    if (is_too_early(call, r))
+        return ACCESS_ASK;
+    run_view_fail(call, seq, r);
+    return ACCESS_NO;
+}
+
 static enum access_verdict check_job(struct api_call *call, const Chronos__V1__JobSpec *spec) {
+    uint64_t seq = 0;
+    int r;
     enum access_verdict v;
 
     if (!spec)
@@ -370,13 +412,14 @@ static enum access_verdict check_job(struct api_call *call, const Chronos__V1__J
     v = check_queue(call, spec->queue[0] != '\0' ? spec->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT,
                     "spec.queue");
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++) {
-        uint64_t seq;
-
         if (validate_job_place(spec->after[i]) == VALIDATE_NO_PLACE &&
             job_id_parse(spec->after[i], &seq) == 0)
             v = job_verdict(call, seq);
     }
-    return v;
+    if (v != ACCESS_YES)
+        return v;
+    r = look_runs(call->api, access_token(call), spec, &seq);
+    return run_verdict(call, seq, r);
 }
 
 /* Checks @job, which is the field @field of a definition of the schedule @name. */
@@ -635,17 +678,10 @@ enum access_verdict scope_queue(struct api_call *call, const ProtobufCMessage *r
 /* Checks the job that the request names. The handler checks the other steps of its run. */
 static enum access_verdict check_run_id(struct api_call *call, const ProtobufCMessage *request) {
     uint64_t seq;
-    int r;
 
     if (!access_is_scoped(access_token(call)) || job_id_parse(text_of(request, "id"), &seq) != 0)
         return ACCESS_YES;
-    r = look_job(call->api, access_token(call), seq);
-    if (r == 0)
-        return ACCESS_YES;
-    if (is_too_early(call, r))
-        return ACCESS_ASK;
-    run_view_fail(call, seq, r);
-    return ACCESS_NO;
+    return run_verdict(call, seq, look_job(call->api, access_token(call), seq));
 }
 
 enum access_verdict scope_run(struct api_call *call, const ProtobufCMessage *request) {

@@ -139,6 +139,8 @@ int redact_job(struct api_call *call, struct record_job *rec, struct arena *aren
     r = redact_id_field(call, &rec->after, FIELD_FOLLOWED_JOBS_IDS, arena);
     if (r == 0)
         r = redact_id_field(call, &rec->spec, FIELD_JOB_SPEC_AFTER, arena);
+    if (r == 0)
+        r = redact_id_field(call, &rec->spec, FIELD_JOB_SPEC_AFTER_RUN, arena);
     /* The message of a cancelled job names the upstream job that caused the cancellation. */
     if (r == 0 && rec->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED &&
         rec->failure_message.len > 0)

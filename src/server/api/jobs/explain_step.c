@@ -52,9 +52,9 @@ static uint64_t find_holder(const struct fsm *f, const struct run_record *run, u
         const Chronos__Internal__V1__RunStepRecord *step = run->steps[i];
         const struct fsm_job *j = fsm_job_find(f, step->job_seq);
 
-        if (!j || (below != 0 && step->job_seq != below && !awaited[i]))
+        if (below != 0 && step->job_seq != below && !awaited[i])
             continue;
-        if (j->holds & FSM_HOLD_AFTER) {
+        if (!j || (j->holds & FSM_HOLD_AFTER)) {
             for (size_t k = 0; k < step->after.len; k++)
                 awaited[step->after.data[k]] = true;
         } else if (explain_is_running(j)) {

@@ -5,6 +5,8 @@
 #include "server/api/metrics/metrics.h"
 
 #include "server/api/api_impl.h"
+#include "server/api/message_check.h"
+#include "core/fsm/record.h"
 #include "core/node/duty.h"
 
 #include <stdio.h>
@@ -41,12 +43,25 @@ static void take_last_success(const Chronos__Internal__V1__ScheduleRecord *rec,
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     size_t count = fsm_schedule_runs(rec, runs);
 
-    for (const struct fsm_run *x = runs; x < runs + count; x++) {
-        if (x->state != CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED ||
-            x->ended_ms < out->success_ms)
-            continue;
-        out->success_ms = x->ended_ms;
-        out->duration_ms = x->began_ms != 0 ? x->ended_ms - x->began_ms : 0;
+    out->success_ms = fsm_schedule_last_success_ms(rec);
+    out->duration_ms = -1; /* unless the run is still among the stored ones */
+    for (const struct fsm_run *x = runs; x < runs + count; x++)
+        if (x->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED &&
+            x->ended_ms == out->success_ms)
+            out->duration_ms = x->began_ms != 0 ? x->ended_ms - x->began_ms : 0;
+}
+
+static void add_queues_of(const struct fsm *f, struct metrics_schedules *all,
+                          const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena) {
+    struct wire_reader fields = wire_reader_of(slice_of(rec->spec.data, rec->spec.len));
+    struct record_step step;
+
+    add_queue(f, all, rec->queue);
+    while (rec->workflow && record_next_step(&fields, &step, NULL) == 0) {
+        const char *queue = message_text(record_spec_queue(step.job), arena);
+
+        if (queue)
+            add_queue(f, all, queue);
     }
 }
 
@@ -66,7 +81,7 @@ void metrics_schedules_read(struct api *a, struct metrics_schedules *all) {
             break; /* keep the rest of the page; chronos_schedules_omitted shows the loss */
         (void) snprintf(out->name, sizeof(out->name), "%s", rec->name);
         take_last_success(rec, out);
-        add_queue(f, all, rec->queue);
+        add_queues_of(f, all, rec, &arena);
         all->count++;
     }
     arena_done(&arena);
@@ -83,7 +98,7 @@ void metrics_schedules_write(struct api *a, const struct metrics_schedules *all,
         metrics_ms(t, METRICS_LABELS("schedule", s->name), s->success_ms);
     metrics_begin(t, "chronos_schedule_last_success_duration_seconds");
     for (const struct metrics_schedule *s = all->items; s < end; s++)
-        if (s->success_ms != 0)
+        if (s->duration_ms >= 0)
             metrics_ms(t, METRICS_LABELS("schedule", s->name), s->duration_ms);
     metrics_begin(t, "chronos_schedules_omitted");
     metrics_value(t, NULL, fsm_schedules_count(replica_fsm(a->replica)) - all->count);

@@ -94,18 +94,18 @@ const struct metric metrics_table[] = {
      "1 while all schedules (schedules) or all work in the cluster (work) is paused."},
     {"chronos_schedules_unwell", "", "gauge", METRIC_LEADER,
      "Unhealthy schedules, which \"chronos check\" reports: those that are failing or late, have "
-     "an alarm, or have missed ticks."},
+     "an alarm, have missed ticks, or have had no success for several ticks."},
     {"chronos_schedule_broken_since_timestamp_seconds", "schedule", "gauge", METRIC_LEADER,
      "Time since which the schedule has been failing. It is absent otherwise."},
     {"chronos_schedule_late", "schedule", "gauge", METRIC_LEADER,
      "1 while a run of the schedule is past its start or finish deadline or takes too long, and "
      "absent otherwise."},
     {"chronos_schedule_last_success_timestamp_seconds", "schedule", "gauge", METRIC_LEADER,
-     "Time at which the schedule's last successful run finished, or 0 if none of its last 20 runs "
-     "succeeded. Only the 1,000 oldest schedules are reported."},
+     "Time at which the schedule's last successful run finished, or 0 if there is none. "
+     "Only the 1,000 oldest schedules are reported."},
     {"chronos_schedule_last_success_duration_seconds", "schedule", "gauge", METRIC_LEADER,
-     "Duration of the schedule's last successful run, including retries. It is absent if there "
-     "was none."},
+     "Duration of the schedule's last successful run, including retries. It is absent if none "
+     "of the last 20 runs succeeded."},
     {"chronos_schedules_omitted", "", "gauge", METRIC_LEADER,
      "Schedules that have no last-success series because of the limit of 1,000."},
     {"chronos_workers", "state", "gauge", METRIC_LEADER,

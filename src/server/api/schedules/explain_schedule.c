@@ -148,7 +148,8 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
     if (schedule_rpc_waiting_reason(x->call, rec->open_runs[0], &waiting) == 0 && waiting)
         explain_detail(x, "Job %s", waiting);
     if (rec->n_open_runs > 1)
-        explain_detail(x, "In total, %zu runs are unfinished", rec->n_open_runs);
+        explain_detail(x, "In total, %zu %s are unfinished", rec->n_open_runs,
+                       rec->on_each ? "jobs" : "runs");
 }
 
 /* Returns a clause that can follow "was skipped because". */
@@ -257,6 +258,16 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
                        line);
 }
 
+static void add_last_success(struct explanation *x,
+                             const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const int64_t at_ms = fsm_schedule_last_success_ms(rec);
+
+    if (at_ms != 0)
+        explain_detail(x, "The last success was at %s", explain_time(x, at_ms));
+    else if (rec->fired + rec->skipped > 0)
+        explain_detail(x, "No successful run is recorded");
+}
+
 static void add_authors(struct explanation *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
     if (rec->created_by[0] != '\0')
         explain_detail(x, "The schedule was created by %s at %s", rec->created_by,
@@ -310,6 +321,7 @@ bool explain_schedule(struct explanation *x, const char *name) {
                        rec->n_buffered == 1 ? " is" : "s are");
     add_last_tick(x, rec);
     add_last_run(x, rec);
+    add_last_success(x, rec);
     add_authors(x, rec);
     if (rec->n_open_runs > 0)
         explain_suggest(x, "To check the unfinished run", "chronos why %s",

@@ -29,7 +29,7 @@ static Chronos__V1__Run *read_run(struct api_call *call, struct run_record *ret)
     int r = run_view_read(call->api, call->seq, ret);
 
     if (r == 0)
-        r = run_view_build(call, ret, &run);
+        r = run_view_build(call, ret, /* with_results= */ true, &run);
     if (r != 0)
         run_view_fail(call, call->seq, r);
     return run;
@@ -279,7 +279,7 @@ static void cancel(struct api_call *call, void *request) {
     for (size_t i = record.count; i > 0; i--) {
         Chronos__Internal__V1__CancelJobItem *item = &items[body.n_items];
 
-        if (convert_is_terminal(run->steps[i - 1]->state))
+        if (convert_is_terminal(run->steps[i - 1]->state) || run->steps[i - 1]->run_if_cancelled)
             continue;
         chronos__internal__v1__cancel_job_item__init(item);
         item->job_seq = record.steps[i - 1]->job_seq;

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
+#define RESULTS_BYTES_MAX ((size_t) 1024 * 1024) /* gRPC clients accept 4 MiB by default */
 
 /* ---- the record ------------------------------------------------------------------------------ */
 
@@ -78,6 +79,7 @@ struct building {
     struct arena job_arena; /* holds one job at a time, because each can have more than 1 MiB */
     const struct run_record *run;
     int64_t now_ms;
+    size_t results_bytes; /* the size that further results may have */
 };
 
 static char *text_of(struct building *b, struct slice text) {
@@ -99,30 +101,26 @@ static int64_t elapsed_ms(const struct building *b, int64_t started_ms, int64_t 
                            : MAX((ended_ms > 0 ? ended_ms : b->now_ms) - started_ms, (int64_t) 0);
 }
 
-static const char *upstream_message(struct building *b,
-                                    const Chronos__Internal__V1__RunStepRecord *step) {
-    const char *first = "";
-    size_t open = 0;
+static const char *upstream_message(struct building *b, uint64_t seq) {
+    const char *name = "";
+    uint64_t first;
+    size_t open = fsm_after_open(b->fsm, seq, &first);
 
-    for (size_t k = 0; k < step->after.len; k++) {
-        const Chronos__Internal__V1__RunStepRecord *up = b->run->steps[step->after.data[k]];
-
-        if (fsm_job_find(b->fsm, up->job_seq) && open++ == 0)
-            first = up->name;
-    }
+    for (size_t i = 0; i < b->run->count; i++)
+        if (b->run->steps[i]->job_seq == first)
+            name = b->run->steps[i]->name;
     if (open > 1)
-        return explain_text(&b->x, "waiting for %s and %zu more", first, open - 1);
-    return open > 0 ? explain_text(&b->x, "waiting for %s", first) : "";
+        return explain_text(&b->x, "waiting for %s and %zu more", name, open - 1);
+    return open > 0 ? explain_text(&b->x, "waiting for %s", name) : "";
 }
 
-/* Stores in *ret why the unfinished job @j of @step is not running. Returns 0 or an error. */
-static int waiting_message(struct building *b, const Chronos__Internal__V1__RunStepRecord *step,
-                           const struct fsm_job *j, const char **ret) {
+/* Stores in *ret why the unfinished job @j is not running. Returns 0 or an error. */
+static int waiting_message(struct building *b, const struct fsm_job *j, const char **ret) {
     Chronos__Internal__V1__JobRecord *rec;
     int r;
 
     if (j->holds & FSM_HOLD_AFTER) {
-        *ret = upstream_message(b, step);
+        *ret = upstream_message(b, j->seq);
         return 0;
     }
     r = fsm_read_job(b->fsm, j->seq, &b->job_arena, &rec);
@@ -166,6 +164,12 @@ static void copy_state(struct building *b, const struct record_job *job, bool fi
     out->failure_reason = (Chronos__V1__FailureReason) job->failure_reason;
     out->exit_code = job->exit_code;
     out->term_signal = job->term_signal;
+    out->run_if_cancelled = job->run_if_cancelled;
+    out->result_omitted = job->result.len > b->results_bytes;
+    if (!out->result_omitted) {
+        out->result = text_of(b, job->result);
+        b->results_bytes -= job->result.len;
+    }
     if (finished)
         out->last_line =
             text_of(b, fsm_run_line(job->failure_reason, job->failure_message, job->output_tail));
@@ -198,7 +202,7 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
     if (!j)
         message = finished_message(b, &job);
     else if (!explain_is_running(j))
-        r = waiting_message(b, step, j, &message);
+        r = waiting_message(b, j, &message);
     out->message = (char *) (uintptr_t) message; /* packing only reads it */
     return r;
 }
@@ -275,12 +279,14 @@ static int build_run(struct building *b, Chronos__V1__Run *out) {
     return b->x.out_of_memory ? -ENOMEM : build_params(b, out);
 }
 
-int run_view_build(struct api_call *call, const struct run_record *run, Chronos__V1__Run **ret) {
+int run_view_build(struct api_call *call, const struct run_record *run, bool with_results,
+                   Chronos__V1__Run **ret) {
     struct api *a = call->api;
     struct building b = {.x = {.call = call},
                          .fsm = replica_fsm(a->replica),
                          .arena = &a->scratch,
                          .run = run,
+                         .results_bytes = with_results ? RESULTS_BYTES_MAX : 0,
                          .now_ms = replica_wall(a->replica).ms};
     Chronos__V1__Run *out = arena_alloc(&a->scratch, sizeof(*out));
     int r;

@@ -26,7 +26,7 @@ int run_view_read(struct api *a, uint64_t seq, struct run_record *ret) _must_che
 
 /* Builds the message for @run in the scratch arena. Returns 0, RUN_VIEW_OUT_OF_SCOPE or a negative
  * error. */
-int run_view_build(struct api_call *call, const struct run_record *run,
+int run_view_build(struct api_call *call, const struct run_record *run, bool with_results,
                    Chronos__V1__Run **ret) _must_check_;
 
 /* Fails @call with the nonzero result @r of these functions. @seq is the job in the request. */

@@ -10,6 +10,7 @@
  * schedule_rpc_recent.c  which ticks were not run of late
  * schedule_rpc_after.c   those that follow others, in words
  * run_rpc.c              GetRun, RerunWorkflow and CancelRun
+ * run_list.c             ListRuns
  * explain_schedule.c     one line about a schedule
  * Thread: the loop's. */
 #pragma once

@@ -120,9 +120,14 @@ static int view_late(struct api *a, const Chronos__Internal__V1__ScheduleRecord 
         return -ENOMEM;
     for (; out->n_late_runs < n; out->n_late_runs++) {
         struct fsm_run *run = &late[out->n_late_runs];
-        const struct fsm_job *j = fsm_job_find(replica_fsm(a->replica), run->job_seq);
 
-        run->state = j ? j->state : CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING;
+        run->state = STATE(PENDING); /* until any of its jobs has started or finished */
+        for (uint32_t i = 0; run->job_seq > 0 && i < MAX(run->jobs, 1U); i++) {
+            const struct fsm_job *j = fsm_job_find(replica_fsm(a->replica), run->job_seq + i);
+
+            if (!j || j->state == STATE(RUNNING))
+                run->state = STATE(RUNNING);
+        }
         out->late_runs[out->n_late_runs] = of_run(run, (struct slice){0}, arena);
         if (!out->late_runs[out->n_late_runs])
             return -ENOMEM;
@@ -139,6 +144,7 @@ int schedule_rpc_view_runs(struct api *a, const Chronos__Internal__V1__ScheduleR
     out->consecutive_failures = rec->consecutive_failures;
     out->broken_since_ms = rec->broken_since_ms;
     out->missed = rec->missed;
+    out->last_success_ms = fsm_schedule_last_success_ms(rec);
     out->usual_duration_ms = fsm_schedule_usual_ms(runs, n);
     if (view_late(a, rec, arena, out) < 0)
         return -ENOMEM;

@@ -5,10 +5,10 @@
 #define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define NARROW_STEPS_MAX 2000 /* for each record; see timetable_next() */
 
-/* A trigger's time is not a tick of the schedule, even if it coincides with one. The rerun of a
- * workflow repeats either a trigger or a tick that has run, so it decides no tick either. */
+/* Returns true if @l is about a trigger, here or upstream. Its time is not a tick of the schedule,
+ * even if it coincides with one. */
 static bool is_trigger(const Chronos__Internal__V1__TickRecord *l) {
-    return l->cause == TICK_REASON(TRIGGER) || l->cause == TICK_REASON(RERUN);
+    return l->cause == TICK_REASON(TRIGGER) || l->trigger != 0;
 }
 
 static bool has_run(const struct tick_history *h, size_t i) {
@@ -17,26 +17,40 @@ static bool has_run(const struct tick_history *h, size_t i) {
     return (l->fired && !h->expired[i]) || l->reason == TICK_REASON(RAN_BEFORE);
 }
 
-/* Sets *ret to true if the only job of the tick @l reached its queue timeout before it ever
- * started, and has not been retried. Returns 0 or a negative error. */
+/* Sets *ret to true if the run of the tick @l reached a queue timeout before any of its jobs
+ * started, and has not been retried or rerun. Steps that only react to that failure do not count.
+ * Returns 0 or a negative error. */
 static int read_expired(struct fsm *f, const Chronos__Internal__V1__TickRecord *l, bool *ret) {
-    struct record_job job;
+    struct record_job first = {0}, job;
     struct arena arena;
-    int r;
+    int r = 0;
 
     *ret = false;
-    if (!l->fired || l->waiting || l->on_each || l->workflow || l->job_seq == 0)
+    if (!l->fired || l->waiting || l->job_seq == 0 || l->cause == TICK_REASON(RERUN))
         return 0;
     arena_init(&arena, SCHEDULES_JOB_ARENA_BYTES);
-    r = fsm_read_job_flat(f, l->job_seq, &arena, &job);
-    *ret = r == 0 && job.attempt == 0 && job.retried_as == 0 &&
-           job.failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
+    for (uint64_t seq = l->job_seq; seq == l->job_seq || l->on_each || l->workflow; seq++) {
+        arena_clear(&arena);
+        r = fsm_read_job_flat(f, seq, &arena, &job);
+        if (r == 0 && seq == l->job_seq)
+            first = job;
+        if (r != 0 || job.schedule_seq != first.schedule_seq || job.run != first.run)
+            break;
+        if (job.after.len > 0)
+            continue;
+        *ret = job.attempt == 0 && job.retried_as == 0 && job.rerun_as == 0 &&
+               job.failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
+        if (!*ret)
+            break;
+    }
     arena_done(&arena);
     return MIN(r, 0);
 }
 
-static bool covers(const Chronos__Internal__V1__TickRecord *l, int64_t tick_s) {
-    return !is_trigger(l) && tick_s >= l->tick_s && tick_s <= l->last_tick_s;
+/* Returns true if @l decides the tick. A rerun repeats a tick that has run, so it decides none. */
+static bool covers(const Chronos__Internal__V1__TickRecord *l, int64_t tick_s, uint64_t trigger) {
+    return l->cause != TICK_REASON(RERUN) && l->trigger == trigger &&
+           is_trigger(l) == (trigger != 0) && tick_s >= l->tick_s && tick_s <= l->last_tick_s;
 }
 
 int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
@@ -61,7 +75,8 @@ int tick_history_read(struct api_call *call, const Chronos__Internal__V1__Schedu
             schedule_rpc_fail_read(call, "the schedule's history", r < 0 ? r : ERR_CORRUPT);
             return 1;
         }
-        if (!is_trigger(h.lines[i]) && h.lines[i]->cause != TICK_REASON(BACKFILL))
+        if (!is_trigger(h.lines[i]) && h.lines[i]->cause != TICK_REASON(BACKFILL) &&
+            h.lines[i]->cause != TICK_REASON(RERUN))
             h.begin_s = MIN(h.begin_s, h.lines[i]->tick_s);
     }
     *ret = h;
@@ -70,18 +85,18 @@ int tick_history_read(struct api_call *call, const Chronos__Internal__V1__Schedu
 
 /* Returns the index of the record that determines the outcome of a tick: the newest one that ran
  * it, or else the newest one that covers it. Returns h->count if there is none. */
-static size_t deciding_record(const struct tick_history *h, int64_t tick_s) {
+static size_t deciding_record(const struct tick_history *h, int64_t tick_s, uint64_t trigger) {
     size_t found = h->count;
 
     for (size_t i = 0; i < h->count; i++)
-        if (covers(h->lines[i], tick_s) &&
+        if (covers(h->lines[i], tick_s, trigger) &&
             (found == h->count || has_run(h, i) || !has_run(h, found)))
             found = i;
     return found;
 }
 
 bool tick_history_was_missed(const struct tick_history *h, int64_t tick_s) {
-    size_t i = deciding_record(h, tick_s);
+    size_t i = deciding_record(h, tick_s, 0);
 
     return i < h->count && !has_run(h, i);
 }
@@ -96,7 +111,7 @@ static void narrow(const struct tick_history *h, size_t i, const struct timetabl
 
     while (at.at_s < line->last_tick_s && steps < NARROW_STEPS_MAX) {
         at = timetable_next(t, at.at_s, &steps);
-        if (!at.is_tick || deciding_record(h, at.at_s) != i)
+        if (!at.is_tick || deciding_record(h, at.at_s, 0) != i)
             continue;
         first_s = count++ == 0 ? at.at_s : first_s;
         last_s = at.at_s;
@@ -111,16 +126,16 @@ bool tick_history_keep_missed(const struct tick_history *h, size_t i, const stru
                               Chronos__Internal__V1__TickRecord *line) {
     uint64_t decided_elsewhere = 0;
 
-    if (has_run(h, i) || is_trigger(line))
+    if (has_run(h, i) || (is_trigger(line) && line->trigger == 0))
         return !has_run(h, i);
     if (line->count == 1)
-        return deciding_record(h, line->tick_s) == i;
+        return deciding_record(h, line->tick_s, line->trigger) == i;
     /* A backfill or a rerun writes one record for each tick. */
     for (size_t k = 0; k < h->count; k++) {
         const Chronos__Internal__V1__TickRecord *other = h->lines[k];
 
-        decided_elsewhere += other->count == 1 && covers(line, other->tick_s) &&
-                             deciding_record(h, other->tick_s) == k;
+        decided_elsewhere += other->count == 1 && covers(line, other->tick_s, 0) &&
+                             deciding_record(h, other->tick_s, 0) == k;
     }
     if (decided_elsewhere >= line->count)
         return false;

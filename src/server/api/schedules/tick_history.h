@@ -9,7 +9,7 @@
 /* The retained records of a schedule, oldest first. */
 struct tick_history {
     Chronos__Internal__V1__TickRecord **lines; /* lines[0] has the schedule's first_ordinal */
-    bool *expired; /* for each line: its job reached the queue timeout without starting */
+    bool *expired; /* for each line: its run reached a queue timeout without starting */
     size_t count;
     int64_t begin_s; /* the outcomes of earlier ticks are unknown */
 };

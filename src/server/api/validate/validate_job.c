@@ -263,8 +263,13 @@ size_t validate_job_place(const char *text) {
 static int check_after(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     uint64_t seq;
 
-    if (s->when != 0 && s->n_after == 0)
-        return bad(reterr, "when", "requires after, the list of upstream jobs");
+    if (s->when != 0 && s->n_after + s->n_after_run == 0)
+        return bad(reterr, "when", "requires after, the list of upstream jobs, or after_run");
+    for (size_t i = 0; i < s->n_after_run; i++)
+        if (job_id_parse(s->after_run[i], &seq) != 0)
+            return bad(
+                reterr, "after_run",
+                "must contain the ids of runs, such as j1h; \"chronos workflow list\" shows them");
     for (size_t i = 0; i < s->n_after; i++) {
         if (job_id_parse(s->after[i], &seq) == 0 ||
             validate_job_place(s->after[i]) != VALIDATE_NO_PLACE)

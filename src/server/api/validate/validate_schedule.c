@@ -212,6 +212,10 @@ int validate_schedule_level(const Chronos__V1__ScheduleSpec *s, uint32_t level,
     if (field_rules_find_newer(&rules_schedule_spec, &s->base, level, &path))
         return bad(reterr, path.s, "is " VALIDATE_TOO_NEW);
     for (size_t i = 0; i < s->n_steps; i++) {
+        if (field_rules_find_newer(&rules_step, &s->steps[i]->base, level, &path)) {
+            errtext_set(reterr, "spec.steps[%zu].%.200s: is " VALIDATE_TOO_NEW, i, path.s);
+            return VALIDATE_BAD;
+        }
         if (field_rules_find_newer_in_job(s->steps[i]->job, level, &path)) {
             errtext_set(reterr, "spec.steps[%zu].job.%.200s: is " VALIDATE_TOO_NEW, i, path.s);
             return VALIDATE_BAD;
@@ -334,6 +338,10 @@ static int check_step(const Chronos__V1__ScheduleSpec *s, size_t i, struct arena
         return VALIDATE_BAD;
     if (step->when != 0 && step->n_after == 0)
         problem = "when: requires after, the list of upstream steps";
+    else if (step->run_if_cancelled && step->when == 0)
+        problem =
+            "run_if_cancelled: requires when to be all_done or any_failed, because the upstream "
+            "steps of a cancelled run do not complete";
     else if (step->job && step->job->n_after > 0)
         problem = "job.after: cannot be set in the job of a step; set after on the step itself";
     else if (step->job && step->job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)

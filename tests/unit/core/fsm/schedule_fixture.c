@@ -19,9 +19,14 @@ static uint8_t *put_steps(const struct put_args *p, uint8_t *out) {
     for (const char *s = p->steps; s && *s; s += *s == ' ') {
         uint8_t step[512], *end = wire_put_bytes(step, FIELD_STEP_NAME, slice_of(s++, 1));
 
+        if (*s == '+') {
+            *end++ = FIELD_STEP_RUN_IF_CANCELLED << 3;
+            *end++ = 1;
+        }
         if (*s && *s != ' ') {
             *end++ = FIELD_STEP_WHEN << 3;
-            *end++ = (uint8_t) (strchr(rules, *s++) - rules);
+            *end++ = (uint8_t) (strchr(rules, *s == '+' ? '*' : *s) - rules);
+            s++;
         }
         for (; *s && *s != ' '; s++)
             end = wire_put_bytes(end, FIELD_STEP_AFTER, slice_of(s, 1));

@@ -604,6 +604,40 @@ static void test_probes(void **state) {
     done(&x);
 }
 
+/* Fails @seq until it is final, and returns the number of its attempts. With @others, another job
+ * closes the circuit after each failure. */
+static unsigned attempts_until_final(struct fixture *x, uint64_t seq, bool others) {
+    unsigned attempts = 0;
+
+    for (; fsm_job_find(x->f, seq); attempts++) {
+        assert_true(attempts < 200);
+        x->now_ms += 400000; /* past any cooldown or retry delay */
+        assert_int_equal(fixture_do(x, cmd_due(x->now_ms)), FSM_OK);
+        assert_int_equal(fixture_assign(x, seq, "w1", 7), FSM_OK);
+        fail_attempt(x, seq);
+        if (others) {
+            uint64_t other = submit(x, (struct job){0});
+
+            x->now_ms += 1000;
+            assert_int_equal(fixture_assign(x, other, "w1", 7), FSM_OK);
+            end(x, other);
+        }
+    }
+    return attempts;
+}
+
+/* Goal: a job that always fails uses up its three tries, although the breaker excuses failures. */
+static void test_excuses_are_bounded(void **state) {
+    struct fixture x;
+
+    (void) state;
+    begin_with_breaker(&x, 1);
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_BACKSTOP_LEVEL, x.now_ms)), FSM_OK);
+    assert_int_equal(attempts_until_final(&x, submit(&x, (struct job){.retry = true}), true), 4);
+    assert_int_equal(attempts_until_final(&x, submit(&x, (struct job){.retry = true}), false), 103);
+    done(&x);
+}
+
 /* Goal: failures are counted although their jobs are gone, for a bounded number of keys. */
 static void test_circuits_are_bounded(void **state) {
     const struct fsm_lane *listed[2];
@@ -633,13 +667,21 @@ static void test_circuits_are_bounded(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_offers),      cmocka_unit_test(test_head_start),
-        cmocka_unit_test(test_fair),        cmocka_unit_test(test_max_running),
-        cmocka_unit_test(test_per_key),     cmocka_unit_test(test_rate),
-        cmocka_unit_test(test_wakes),       cmocka_unit_test(test_pause),
-        cmocka_unit_test(test_max_pending), cmocka_unit_test(test_settings),
-        cmocka_unit_test(test_unique),      cmocka_unit_test(test_against_all),
-        cmocka_unit_test(test_probes),      cmocka_unit_test(test_circuits_are_bounded),
+        cmocka_unit_test(test_offers),
+        cmocka_unit_test(test_head_start),
+        cmocka_unit_test(test_fair),
+        cmocka_unit_test(test_max_running),
+        cmocka_unit_test(test_per_key),
+        cmocka_unit_test(test_rate),
+        cmocka_unit_test(test_wakes),
+        cmocka_unit_test(test_pause),
+        cmocka_unit_test(test_max_pending),
+        cmocka_unit_test(test_settings),
+        cmocka_unit_test(test_unique),
+        cmocka_unit_test(test_against_all),
+        cmocka_unit_test(test_probes),
+        cmocka_unit_test(test_excuses_are_bounded),
+        cmocka_unit_test(test_circuits_are_bounded),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -188,6 +188,8 @@ static int reads_scenario(void *arg) {
     arena_init(&arena, 1UL << 20);
     rc = fsm_read_job_flat(r->x.f, 1, &arena, &(struct record_job){0});
     if (rc == 0)
+        rc = fsm_read_run_jobs(r->x.f, 1, &(struct fsm_run_jobs){0});
+    if (rc == 0)
         rc = fsm_read_job(r->x.f, 1, &arena, &job);
     if (rc == 0)
         rc = fsm_read_worker(r->x.f, "w1", &arena, &worker);

@@ -531,6 +531,125 @@ static void test_multiple_has_a_floor(void **state) {
     assert_health(s, LONG);
 }
 
+/* ---- the backstop ---------------------------------------------------------------------------- */
+
+static int with_backstop(void **state) {
+    (void) set_up(state);
+    apply(cmd_set_feature_level(FSM_BACKSTOP_LEVEL, x.now_ms));
+    return 0;
+}
+
+static int64_t last_success_ms(uint64_t schedule) {
+    struct arena arena;
+    int64_t ms;
+
+    arena_init(&arena, 1 << 20);
+    ms = fsm_schedule_last_success_ms(steps_record(&x, schedule, &arena));
+    arena_done(&arena);
+    return ms;
+}
+
+/* Goal: the warning is sent once, and the last success outlives the list of recent runs. */
+static void test_cancelled_runs(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+    int64_t success_ms;
+
+    (void) state;
+    run(tick_in(s, DAY), SUCCESS);
+    success_ms = x.now_ms;
+    apply(cmd_set_feature_level(FSM_BACKSTOP_LEVEL, x.now_ms));
+    set_rule(0, 0, "missed");
+    for (int i = 1; i <= FSM_SCHEDULE_RUNS_MAX + 1; i++) {
+        apply(cmd_cancel(tick_in(s, DAY), x.now_ms));
+        assert_int_equal(fsm_schedule_by_seq(x.f, s)->health == HEALTH_REASON(NO_SUCCESS), i >= 3);
+    }
+    assert_int_equal(last_success_ms(s), success_ms);
+    assert_int_equal(steps_pause(&x, "s", true, 0), FSM_OK);
+    assert_health(s, NONE);
+    assert_int_equal(steps_pause(&x, "s", false, 0), FSM_OK);
+    assert_health(s, NO_SUCCESS);
+    run(tick_in(s, DAY), SUCCESS);
+    assert_health(s, NONE);
+    assert_int_equal(last_success_ms(s), x.now_ms);
+    assert_string_equal(sent("s"), "M");
+}
+
+static void test_paused_upstream_is_a_warning(void **state) {
+    uint64_t a = steps_put(&x, &(struct put_args){.name = "a"});
+    uint64_t b = steps_put(&x, &(struct put_args){.name = "b", .after = {"a"}});
+    uint64_t c = steps_put(&x, &(struct put_args){.name = "c", .after = {"b"}});
+    uint64_t handler = steps_put(
+        &x, &(struct put_args){.name = "handler", .after = {"a"}, .when = RULE(ANY_FAILED)});
+
+    (void) state;
+    assert_int_equal(steps_pause(&x, "a", true, 0), FSM_OK);
+    for (int i = 0; i < 4; i++) {
+        assert_health(b, NONE);
+        (void) tick_in(a, DAY);
+    }
+    assert_health(a, NONE);
+    assert_health(b, NO_SUCCESS);
+    assert_health(c, NO_SUCCESS);
+    assert_health(handler, NONE);
+}
+
+static void test_limits_excuse_only_a_few_ticks(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    apply(cmd_pause_queue("default", x.now_ms));
+    for (int i = 0; i < 4; i++) {
+        assert_health(s, NONE);
+        (void) tick_in(s, HOUR);
+    }
+    assert_health(s, NO_SUCCESS);
+}
+
+static void test_rate_limit_becomes_a_failure(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    limit_queue(0, HOUR * 1000);
+    run(tick_in(s, MINUTE), SUCCESS);
+    for (int i = 0; i < 59; i++)
+        (void) tick_in(s, MINUTE);
+    assert_string_equal(sent("s"), "F");
+}
+
+static void test_excused_attempts_are_failures(void **state) {
+    static const char with_retry[] = "\xa2\x01\x02\x08\x01"; /* one retry */
+    Chronos__Internal__V1__SetQueue breaker = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .job = with_retry}), job;
+
+    (void) state;
+    breaker.name = pb_text("default");
+    breaker.fields = 1U << 20;
+    breaker.breaker_failures = 1;
+    breaker.breaker_cooldown_ms = 1000;
+    apply(COMMAND(SET_QUEUE, breaker, x.now_ms));
+    job = tick_in(s, DAY);
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(fixture_update(&x, job, steps_run_job(&x, job), O(FAILED)), FSM_OK);
+        pass(5 * MINUTE);
+    }
+    assert_health(s, RETRYING);
+}
+
+/* Goal: the backstop accepts ticks that pass while a run takes its usual time. */
+static void test_usual_overlap_is_healthy(void **state) {
+    uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
+
+    (void) state;
+    for (int round = 0; round < 3; round++) {
+        uint64_t job = start(tick_in(s, MINUTE));
+
+        for (int i = 0; i < 10; i++)
+            (void) tick_in(s, MINUTE);
+        assert_int_equal(fsm_schedule_by_seq(x.f, s)->health != HEALTH_REASON(NONE), round == 0);
+        steps_end_job(&x, job, SUCCESS);
+    }
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void) {
@@ -559,6 +678,16 @@ int main(void) {
         TEST(test_threshold_and_reminders_of_a_stall),
         TEST(test_missed_ticks_are_reported_once),
         TEST(test_multiple_has_a_floor),
+        TEST(test_cancelled_runs),
+        cmocka_unit_test_setup_teardown(test_excused_attempts_are_failures, with_backstop,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_paused_upstream_is_a_warning, with_backstop,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_limits_excuse_only_a_few_ticks, with_backstop,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_rate_limit_becomes_a_failure, with_backstop,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_usual_overlap_is_healthy, with_backstop, tear_down),
     };
 
     return cmocka_run_group_tests_name("fsm stall", tests, NULL, NULL);

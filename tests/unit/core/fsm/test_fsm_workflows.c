@@ -379,6 +379,140 @@ static void test_run_is_removed_as_a_whole(void **state) {
         assert_null(job(seq));
 }
 
+/* ---- a run as a whole ------------------------------------------------------------------------ */
+
+#define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
+
+static void raise_level(void) {
+    assert_int_equal(fixture_do(&x, cmd_set_feature_level(FSM_WHOLE_RUN_LEVEL, x.now_ms)), FSM_OK);
+}
+
+static void cancel(uint64_t seq) {
+    assert_int_equal(fixture_do(&x, cmd_cancel(seq, x.now_ms)), FSM_OK);
+    reopen();
+}
+
+/* Goal: a step waits for its indirect upstream steps, but only from feature level 5 on. */
+static void test_cleanup_waits_behind_a_cancelled_step(void **state) {
+    uint64_t old = start((struct put_args){.steps = "a b<a c*b h!b", .overlap = P_(ALLOW)}), run;
+
+    (void) state;
+    raise_level();
+    run = steps_tick(&x, schedule, 1002)->job_seq;
+    cancel(step(old, 'b'));
+    assert_string_equal(states(old), "ar bC cr hr");
+    cancel(step(run, 'b'));
+    assert_string_equal(states(run), "ar bC cw hr");
+    finish(run, "aF");
+    assert_string_equal(states(run), "aF bC cr hr");
+}
+
+/* Goal: the outcome of an indirect upstream step does not count. */
+static void test_step_after_a_handler_waits_for_its_upstream(void **state) {
+    uint64_t run;
+
+    (void) state;
+    raise_level();
+    run = start((struct put_args){.steps = "a b h!ab z<h"});
+    finish(run, "aFh+");
+    assert_string_equal(states(run), "aF br h+ zw");
+    finish(run, "bF");
+    assert_string_equal(states(run), "aF bF h+ zr");
+}
+
+static void test_cleanup_survives_all_but_termination(void **state) {
+    struct put_args p = {.name = "flow", .steps = "a c*a k+c", .overlap = P_(CANCEL_OTHER)};
+    uint64_t run;
+
+    (void) state;
+    raise_level();
+    run = start(p);
+    steps_assert_waits(steps_tick(&x, schedule, 1002), 1002, run);
+    assert_string_equal(states(run), "aC cC kr");
+    finish(run, "k+");
+    assert_int_equal(job(run)->run_summary->state, S(CANCELLED));
+    p.replace = true;
+    p.overlap = P_(TERMINATE_OTHER);
+    assert_int_equal(fixture_do(&x, cmd_put_schedule(&p, x.now_ms)), FSM_OK);
+    (void) steps_tick(&x, schedule, 1003);
+    assert_string_equal(states(run + 3), "aC cC kC");
+    assert_int_equal(fixture_do(&x, cmd_delete_schedule("flow", 0, true, x.now_ms)), FSM_OK);
+    assert_string_equal(states(run + 6), "aC cC kr");
+}
+
+static struct bytes *cmd_after_run(uint64_t run, Chronos__V1__DependencyRule when) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    char id[JOB_ID_BYTES_MAX], *runs[] = {id};
+
+    job_id_format(run, id);
+    spec.after_run = runs;
+    spec.n_after_run = 1;
+    spec.when = when;
+    return cmd_submit_spec(&spec, 1, x.now_ms);
+}
+
+static uint64_t created_by(struct bytes *command) {
+    assert_int_equal(fixture_do(&x, command), FSM_OK);
+    return x.out->results[0].job_seq;
+}
+
+static void test_after_run(void **state) {
+    uint64_t run, success, done, failure, second;
+
+    (void) state;
+    raise_level();
+    run = start((struct put_args){.steps = "a b h!a"});
+    success = created_by(cmd_after_run(run + 1, RULE(ALL_SUCCESS)));
+    done = created_by(cmd_after_run(run, RULE(ALL_DONE)));
+    assert_refused(cmd_after_run(done, RULE(ALL_DONE)), "not a step");
+    assert_int_equal(fixture_do(&x, cmd_after_run(999, RULE(ALL_DONE))), FSM_NOT_FOUND);
+    finish(run, "bF");
+    failure = created_by(cmd_after_run(run, RULE(ANY_FAILED)));
+    for (uint64_t seq = success; seq <= failure; seq++)
+        assert_true(job(seq)->state == S(PENDING) && !job(seq)->after_met);
+    finish(run, "a+");
+    assert_int_equal(job(success)->state, S(CANCELLED));
+    assert_true(job(done)->after_met && job(failure)->after_met);
+
+    assert_refused(cmd_retry(success, x.now_ms), "rerun");
+    assert_int_equal(x.out->results[0].job_seq, success);
+    second = rerun(run, false, "");
+    success = created_by(cmd_retry(success, x.now_ms));
+    failure = created_by(cmd_after_run(second, RULE(ANY_FAILED)));
+    finish(second, "b+");
+    assert_string_equal(states(second), "a= b+ hN");
+    assert_true(job(success)->after_met);
+    assert_int_equal(job(failure)->state, S(CANCELLED));
+}
+
+static uint64_t trigger(const char *name) {
+    assert_int_equal(
+        fixture_do(&x, cmd_run_schedule(name, R_(TRIGGER), NULL, 0, true, NULL, NULL, x.now_ms)),
+        FSM_OK);
+    return x.out->ticks[0].job_seq;
+}
+
+/* Goal: a tick of the clock and two triggers in its second are three ticks for a dependent. */
+static void test_runs_in_the_same_second(void **state) {
+    uint64_t runs[3], next;
+
+    (void) state;
+    raise_level();
+    runs[0] = start((struct put_args){.steps = "a"});
+    next =
+        steps_put(&x, &(struct put_args){.name = "next", .after = {"flow"}, .overlap = P_(ALLOW)});
+    runs[1] = trigger("flow");
+    runs[2] = trigger("flow");
+    finish(runs[0], "aF");
+    finish(runs[1], "a+");
+    finish(runs[2], "aF");
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(steps_record(&x, next, &arena)->fired, i + 1);
+        finish(rerun(runs[2 * i], false, ""), "a+");
+    }
+    assert_int_equal(steps_record(&x, next, &arena)->fired, 3);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -394,6 +528,11 @@ int main(void) {
         TEST(test_secrets_of_steps),
         TEST(test_retry_of_a_step_and_its_dependent),
         TEST(test_run_is_removed_as_a_whole),
+        TEST(test_cleanup_waits_behind_a_cancelled_step),
+        TEST(test_step_after_a_handler_waits_for_its_upstream),
+        TEST(test_cleanup_survives_all_but_termination),
+        TEST(test_after_run),
+        TEST(test_runs_in_the_same_second),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

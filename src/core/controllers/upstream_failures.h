@@ -1,0 +1,12 @@
+/* Lists the upstream jobs of a job that failed or were cancelled. Like the inputs (inputs.h), the
+ * list is derived from the records, and is the same whenever an attempt is sent. Thread: the loop.
+ */
+#pragma once
+
+#include "core/fsm/fsm.h"
+#include "core/fsm/record.h"
+
+/* Builds Assignment.upstream_failures for the current attempt of the running job @rec in @arena.
+ * Returns 0 or a negative error. */
+int upstream_failures_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                            char **ret) _must_check_;

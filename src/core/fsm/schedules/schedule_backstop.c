@@ -1,0 +1,89 @@
+/* The backstop of health: a schedule without a success for several due ticks is not healthy
+ * (ADR-0082).
+ *
+ * schedule_stall.c looks for causes and accepts deliberate ones. This file counts only outcomes, so
+ * no limit, breaker, cancellation or pause of something else can hide a schedule. The only due
+ * ticks that it ignores are those that pass while a run takes its normal time. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#define TICKS_MAX 4 /* three that have passed, and the one that is now due */
+#define CANCELLED_RUNS_MAX 3
+
+bool backstop_is_reached(const struct record_schedule *rec) {
+    return rec->unsuccessful_ticks >= TICKS_MAX;
+}
+
+static int raise_to(struct fsm *f, struct apply *a, uint64_t ticks) {
+    const struct health_change c = health_unchanged(f, HEALTH_NO_SUCCESS);
+    struct record_schedule *rec = &f->work->rec;
+    const bool was_reached = backstop_is_reached(rec);
+
+    rec->unsuccessful_ticks = MAX(rec->unsuccessful_ticks, ticks);
+    if (was_reached || !backstop_is_reached(rec) || rec->consecutive_failures > 0 ||
+        rec->stall != 0)
+        return 0;
+    return notices_health(f, a, &c);
+}
+
+/* Returns true if the schedule is expected to run the tick @o. */
+static bool is_expected(const struct fsm *f, const struct apply *a, const struct outcome *o) {
+    return f->feature_level >= FSM_BACKSTOP_LEVEL && !schedules_by_hand(o->cause) &&
+           o->trigger == 0 && f->work->view->runs_left > 0 &&
+           !schedule_paused_at(f, &f->work->rec, a->now_ms) &&
+           !schedule_paused_at(f, &f->work->rec, o->last_tick_s * 1000);
+}
+
+int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *o) {
+    const struct schedule_work *w = f->work;
+    const struct fsm_job *j = w->open_count > 0 ? seqmap_get(&f->jobs, w->open[0]) : NULL;
+    struct overlay_entry *e;
+    struct record_job oldest;
+    int r;
+
+    if (!is_expected(f, a, o) || !stall_tick_was_due(o))
+        return 0;
+    if (j && !(o->fired && j->seq == o->job_seq) && health_cancelled_runs(&w->rec) == 0) {
+        r = jobs_load(f, a, j, &oldest, &e);
+        if (r < 0 || age_ms(f, a, oldest.created_at_ms, oldest.created_steps_ms) <
+                         stall_normal_run_ms(&w->rec))
+            return r;
+    }
+    return raise_to(f, a, w->rec.unsuccessful_ticks + 1);
+}
+
+int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t by) {
+    const struct record_schedule *rec = &f->work->rec;
+    struct record_schedule upstream;
+    bool counts;
+    int r;
+
+    if (o->reason != (int32_t) REASON(NOT_FOLLOWED) || !is_expected(f, a, o) ||
+        schedule_spec_of(rec->spec).when ==
+            (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED)
+        return 0;
+    r = schedules_peek(f, by, &upstream);
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    /* The count follows that of the upstream schedule, which ignores the ticks that it need not
+     * run. Several upstream schedules can take turns, so each of their runs can also count. */
+    counts = upstream.unsuccessful_ticks > rec->unsuccessful_ticks ||
+             schedule_paused_at(f, &upstream, o->last_tick_s * 1000) ||
+             (links_of(f, rec->seq)->before_count > 1 && upstream.unsuccessful_ticks > 0 &&
+              upstream.expected_ticks <= 2);
+    return counts ? raise_to(f, a, rec->unsuccessful_ticks + 1) : 0;
+}
+
+void backstop_run_completed(struct fsm *f, const struct apply *a) {
+    if (f->feature_level < FSM_BACKSTOP_LEVEL)
+        return;
+    f->work->rec.unsuccessful_ticks = 0;
+    f->work->rec.last_success_ms = a->now_ms;
+}
+
+/* This also covers schedules that have only manual runs, and thus no due ticks. */
+int backstop_run_cancelled(struct fsm *f, struct apply *a) {
+    if (f->feature_level < FSM_BACKSTOP_LEVEL ||
+        health_cancelled_runs(&f->work->rec) < CANCELLED_RUNS_MAX)
+        return 0;
+    return raise_to(f, a, TICKS_MAX);
+}
