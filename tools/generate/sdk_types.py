@@ -8,7 +8,8 @@ from schema import NOTICE, PUBLIC, Field, Message, Schema
 from typescript import comment, member
 
 ROOTS = ("GetJobResponse", "CancelJobResponse", "ListJobsRequest", "ListJobsResponse", "ScheduleResponse",
-         "TriggerScheduleRequest", "TriggerScheduleResponse", "RerunWorkflowRequest", "RunResponse")
+         "TriggerScheduleRequest", "TriggerScheduleResponse", "RerunWorkflowRequest", "RunResponse",
+         "UpstreamFailure")
 PRELUDE = """/** The form of a message in a request, where every field is optional. */
 export type Input<T> = T extends (infer Item)[]
   ? readonly Input<Item>[]

@@ -2,7 +2,7 @@
 from ._app import App, Task
 from ._client import AsyncClient, AsyncJob, AsyncRun, Client, Job, Run
 from ._errors import ApiError, BatchError, ChronosError, JobCancelled, JobFailed, Unavailable, WaitTimeout
-from ._handler import Context, Final, RetryAfter, Snooze, Stopped, context
+from ._handler import Context, Final, RetryAfter, Snooze, Stopped, UpstreamFailure, context
 from ._jobs import JobInfo, JobRequest, Options, Progress, Retry
 from ._runs import RunInfo, Step, StepInfo
 from ._version import __version__
@@ -10,6 +10,6 @@ from ._version import __version__
 __all__ = [
     "ApiError", "App", "AsyncClient", "AsyncJob", "AsyncRun", "BatchError", "ChronosError", "Client", "Context",
     "Final", "Job", "JobCancelled", "JobFailed", "JobInfo", "JobRequest", "Options", "Progress", "Retry", "RetryAfter",
-    "Run", "RunInfo", "Snooze", "Step", "StepInfo", "Stopped", "Task", "Unavailable", "WaitTimeout", "__version__",
-    "context",
+    "Run", "RunInfo", "Snooze", "Step", "StepInfo", "Stopped", "Task", "Unavailable", "UpstreamFailure", "WaitTimeout",
+    "__version__", "context",
 ]

@@ -74,8 +74,9 @@ def _scheduled_spec(job: JobRequest[Any]) -> dict[str, Any]:
 def _step_fields(step: Step) -> dict[str, Any]:
     if not isinstance(step, Step):
         raise TypeError(f"expected a Step, but got {type(step).__name__}; use Step(name, task.request(...))")
-    return {"name": step.name, "job": _scheduled_spec(step.job), "after": _strings(step.after),
-            "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
+    fields = {"name": step.name, "job": _scheduled_spec(step.job), "after": _strings(step.after),
+              "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
+    return {**fields, "run_if_cancelled": True} if step.run_if_cancelled else fields  # Older nodes reject the field.
 
 
 def _strings(value: str | Sequence[str]) -> list[str]:

@@ -166,7 +166,7 @@ class Run:
         return Run(self._client, self._client._run(call).id)
 
     def cancel(self) -> RunInfo:
-        """Cancels all unfinished steps."""
+        """Cancels all unfinished steps, except those with run_if_cancelled."""
         return self._client._run(self._client._calls.run("CancelRun", self.id))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 import traceback
 from collections.abc import Callable
 from contextvars import ContextVar
+from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any, Union
 
@@ -43,6 +44,27 @@ class Stopped(BaseException):
 
     Like KeyboardInterrupt, it is not caught by `except Exception`.
     """
+
+
+@dataclass(frozen=True)
+class UpstreamFailure:
+    """An upstream job that failed or was cancelled."""
+
+    name: str  # The name of the step, or else of the job.
+    job_id: str = ""
+    state: str = "failed"  # This is "failed" or "cancelled".
+    failure_reason: str | None = None  # As in JobInfo.
+    exit_code: int = 0
+    term_signal: int = 0
+    failure_message: str = ""
+    last_line: str = ""  # The last line of output, or the error of a task or HTTP job.
+
+
+def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
+    state = item["state"].removeprefix("JOB_STATE_").lower()
+    reason = (item["failure_reason"] or "").removeprefix("FAILURE_REASON_").lower() if state == "failed" else None
+    return UpstreamFailure(item["name"], item["job_id"], state, reason, item["exit_code"], item["term_signal"],
+                           item["failure_message"], item["last_line"])
 
 
 class Context:
@@ -99,6 +121,11 @@ class Context:
     def inputs(self) -> dict[str, Any]:
         """The results of the job's completed dependencies, by step name, job name or job id."""
         return dict(self._assignment.get("inputs") or {})
+
+    @property
+    def upstream_failures(self) -> list[UpstreamFailure]:
+        """The upstream jobs that failed or were cancelled, if the job's rule is "all_done" or "any_failed"."""
+        return [_upstream_failure(item) for item in self._assignment.get("upstream_failures") or ()]
 
     @property
     def params(self) -> dict[str, str]:

@@ -59,6 +59,7 @@ class Options(TypedDict, total=False):
     labels: Mapping[str, str]
     require: str
     after: Sequence[str]
+    after_run: Sequence[str]
     when: Literal["all_success", "all_done", "any_failed"]
     env: Mapping[str, str]
     secrets: Mapping[str, str]
@@ -108,10 +109,11 @@ def convert(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, str]]
             spec["run_at_ms"] = to_ms(value.timestamp())
         elif name == "unique":
             spec[name] = {"key": value}
-        elif name == "after":
+        elif name in ("after", "after_run"):
             spec[name] = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else [value]
             if not all(isinstance(job, str) for job in spec[name]):
-                raise TypeError("after must contain job ids, as in after=[job.id]")
+                what = "job" if name == "after" else "run"
+                raise TypeError(f"{name} must contain {what} ids, as in {name}=[{what}.id]")
         elif name == "when":
             spec[name] = "DEPENDENCY_RULE_" + value.upper()
         elif name in ("labels", "env", "secrets"):

@@ -16,17 +16,20 @@ class Step:
     job: JobRequest[Any]
     after: Sequence[str] = ()
     when: Literal["all_success", "all_done", "any_failed"] = "all_success"
+    run_if_cancelled: bool = False  # The step also runs after the run was cancelled.
 
 
 @dataclass(frozen=True)
 class StepInfo:
-    """The state of one step. A skipped step is "cancelled". `client.job(job_id)` has its result and output."""
+    """The state of one step. A skipped step is "cancelled". `client.job(job_id)` has its output."""
 
     job_id: str
     state: State
     skipped: bool
     reused: bool  # The step completed in an earlier run.
     message: str  # Why the step is waiting, has failed or was skipped.
+    result: Any = None  # Beyond 1 MiB for the whole run, only `client.job(job_id)` has it, and result_omitted is true.
+    result_omitted: bool = False
 
 
 @dataclass(frozen=True)
@@ -50,6 +53,7 @@ def _state(item: dict[str, Any]) -> Any:
 
 
 def parse_run(run: dict[str, Any]) -> RunInfo:
-    steps = {s["name"]: StepInfo(s["job_id"], _state(s), s["skipped"] != "STEP_SKIP_NONE", s["reused"], s["message"])
+    steps = {s["name"]: StepInfo(s["job_id"], _state(s), s["skipped"] != "STEP_SKIP_NONE", s["reused"], s["message"],
+                                 s.get("result"), s.get("result_omitted", False))
              for s in run["steps"]}
     return RunInfo(run["id"], run["schedule"], _state(run), steps, run["params"], run)

@@ -11,7 +11,7 @@ from typing import Any, TypeVar, cast
 from ._app import App
 from ._calls import Call, Calls
 from ._errors import ApiError
-from ._handler import Context, Final, arguments, current, returned
+from ._handler import Context, Final, UpstreamFailure, arguments, current, returned
 from ._jobs import JobRequest, Progress, to_json
 
 __all__ = ["capture", "run", "run_async"]
@@ -44,24 +44,26 @@ def _result(value: object) -> Any:
 
 def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
         progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
-        params: Mapping[str, str] | None = None, step: str = "", run_id: str = "") -> R:
+        params: Mapping[str, str] | None = None, step: str = "", run_id: str = "",
+        upstream_failures: Sequence[UpstreamFailure] = ()) -> R:
     """Runs one attempt of a task in this thread, and returns its result.
 
     The input and the result pass through JSON, as on a worker. The handler's exceptions propagate, and an
     invalid result raises Final. Progress reports are appended to `progress`. The other arguments set the context.
     """
     with _attempt(app, request, attempt, failures, progress, inputs=dict(inputs or {}), params=dict(params or {}),
-                  step=step, run_id=run_id) as call:
+                  step=step, run_id=run_id, upstream_failures=[vars(item) for item in upstream_failures]) as call:
         value = call()
         return cast(R, _result(asyncio.run(value) if inspect.iscoroutine(value) else value))
 
 
 async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
                     progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
-                    params: Mapping[str, str] | None = None, step: str = "", run_id: str = "") -> R:
+                    params: Mapping[str, str] | None = None, step: str = "", run_id: str = "",
+                    upstream_failures: Sequence[UpstreamFailure] = ()) -> R:
     """Does the same as run() on the running event loop."""
     with _attempt(app, request, attempt, failures, progress, inputs=dict(inputs or {}), params=dict(params or {}),
-                  step=step, run_id=run_id) as call:
+                  step=step, run_id=run_id, upstream_failures=[vars(item) for item in upstream_failures]) as call:
         value = call()
         return cast(R, _result(await value if inspect.iscoroutine(value) else value))
 

@@ -1,4 +1,5 @@
 // The types that a handler sees.
+import type { UpstreamFailure } from './schema';
 
 /** Information about the running attempt. */
 export interface Context {
@@ -17,6 +18,8 @@ export interface Context {
   readonly tickMs: number;
   /** The results of the job's completed dependencies, by step name, job name or job id. */
   readonly inputs: Readonly<Record<string, unknown>>;
+  /** The upstream jobs that failed or were cancelled, if the job's rule is ALL_DONE or ANY_FAILED. */
+  readonly upstreamFailures: readonly UpstreamFailure[];
   /** The parameters of the workflow's run. */
   readonly params: Readonly<Record<string, string>>;
   /** The job's step, or "" if the job is not part of a workflow. */

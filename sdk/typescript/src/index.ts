@@ -19,5 +19,6 @@ export { ChronosError, Final, JobCancelled, JobFailed, RetryAfter, Snooze, Stopp
 export type { StopCause } from './errors';
 export type { RerunOptions, Run } from './run';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';
+export type { UpstreamFailure } from './schema';
 export type { ConnectionOptions, TlsOptions } from './settings';
 export type { Worker, WorkerOptions } from './worker';

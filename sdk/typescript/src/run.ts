@@ -32,7 +32,7 @@ export class Run {
     return new Run(this.#client, (await this.#client.runCall('RerunWorkflow', { ...options, id: this.id })).id);
   }
 
-  /** Cancels all unfinished steps. */
+  /** Cancels all unfinished steps, except those with `runIfCancelled`. */
   cancel(): Promise<api.Run> {
     return this.#client.runCall('CancelRun', { id: this.id });
   }

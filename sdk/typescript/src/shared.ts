@@ -28,6 +28,7 @@ export interface Assignment {
   traceparent: string;
   tracestate: string;
   inputs: Record<string, unknown> | null;
+  upstream_failures?: unknown[] | null;
   params: Record<string, string>;
   step: string;
   run_id: string;

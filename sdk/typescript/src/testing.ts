@@ -27,6 +27,7 @@ export async function run<Result>(app: App, job: JobRequest<Result>, options: Ru
     queue: job.queue ?? 'default',
     schedule: '',
     tickMs: 0,
+    upstreamFailures: [],
     params: {},
     step: '',
     runId: '',

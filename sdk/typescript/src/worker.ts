@@ -7,6 +7,7 @@ import { inspect } from 'node:util';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
 import type { Context, Handler, Outcome } from './context';
 import { ChronosError, type StopCause, Stopped } from './errors';
+import { camelCase } from './json';
 import { encodeProgress, encodeResult, outcomeOfError } from './outcome';
 import { checkOptions } from './settings';
 import { type Assignment, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
@@ -58,6 +59,7 @@ class Attempt implements Context {
   readonly schedule: string;
   readonly tickMs: number;
   readonly inputs: Record<string, unknown>;
+  readonly upstreamFailures: Context['upstreamFailures'];
   readonly params: Record<string, string>;
   readonly step: string;
   readonly runId: string;
@@ -81,6 +83,7 @@ class Attempt implements Context {
     this.schedule = assignment.schedule;
     this.tickMs = assignment.tick_ms;
     this.inputs = assignment.inputs ?? {};
+    this.upstreamFailures = camelCase(assignment.upstream_failures ?? []) as Context['upstreamFailures'];
     this.params = assignment.params;
     this.step = assignment.step;
     this.runId = assignment.run_id;

@@ -446,6 +446,7 @@ def workflows(c, s):
     c.equal("a run completes", (run["state"], run["params"], run["skipped"]), ("completed", params, ["alert"]))
     expected = {"inputs": {"make_it": value}, "params": params, "step": "use", "run_id": second}
     c.equal("a step receives its inputs and parameters", s.result(run["jobs"]["use"]), expected)
+    c.equal("a run has the results of its steps", run["results"], {"make_it": value, "use": expected, "alert": None})
     third = s.client.call("rerun", id=second, **{"from": ["use"]})
     again = wait(third)
     c.equal("a rerun reuses the earlier step", (again["jobs"]["make_it"], s.result(again["jobs"]["use"])),
@@ -457,6 +458,21 @@ def workflows(c, s):
                                                            "job": s.job("add", {"a": 1, "b": 2})}])
     c.equal("inputs of nearly 1 MiB are delivered", wait(s.client.call("trigger", name="flow", params={}))["state"],
             "completed")
+    s.client.call("workflow", name="flow", steps=[
+        {"name": "load", "job": s.job("final")},
+        {"name": "stuck", "job": s.job("no-such-task")},
+        {"name": "tidy", "after": ["load", "stuck"], "when": "all_done", "run_if_cancelled": True,
+         "job": s.job("failures")}])
+    failed = s.client.call("trigger", name="flow", params={})
+    handler = s.submit("failures", after_run=[failed], when="any_failed")
+    s.client.error("result", id=failed, timeout_ms=60000)
+    s.client.call("cancel_run", id=failed)
+    run = wait(failed)
+    c.equal("a cleanup step survives a cancellation, and learns of the upstream failures",
+            [item[:4] for item in run["results"]["tidy"]],
+            [["load", run["jobs"]["load"], "failed", "error"], ["stuck", run["jobs"]["stuck"], "cancelled", ""]])
+    c.check("a failure has its error", "no such user" in run["results"]["tidy"][0][4])
+    c.equal("a job after the run learns the same", s.result(handler), run["results"]["tidy"])
     s.world.api.schedule("DeleteSchedule", name="flow")
 
 

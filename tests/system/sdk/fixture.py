@@ -62,6 +62,12 @@ def step():
     return {name: getattr(sdk.context(), name) for name in ("inputs", "params", "step", "run_id")}
 
 
+@handler
+def failures():
+    return [[item.name, item.job_id, item.state, item.failure_reason or "", item.last_line]
+            for item in sdk.context().upstream_failures]
+
+
 async def hold_async(path):
     try:
         while not released(path):
@@ -132,7 +138,8 @@ def extra():
 
 
 def request(job):
-    options = {name: job[name] for name in ("queue", "idempotency_key", "traceparent", "tracestate") if name in job}
+    names = "queue", "idempotency_key", "traceparent", "tracestate", "after_run", "when"
+    options = {name: job[name] for name in names if name in job}
     options.update({name: job[f"{name}_ms"] / 1000 for name in ("timeout", "kill_grace") if f"{name}_ms" in job})
     if "retry" in job:
         options["retry"] = sdk.Retry(job["retry"], delay=job.get("retry_delay_ms", 10000) / 1000)
@@ -153,6 +160,7 @@ async def perform_on_run(run, op, fields):
         return None
     info = await value_of(run.wait(fields["timeout_ms"] / 1000) if op == "wait_run" else run.info())
     return {"state": info.state, "params": info.params, "jobs": {name: s.job_id for name, s in info.steps.items()},
+            "results": {name: s.result for name, s in info.steps.items()},
             "skipped": [name for name, s in info.steps.items() if s.skipped]}
 
 

@@ -18,6 +18,9 @@ async function worker(config) {
     context: (_, { jobId, attempt, fencingToken, queue, task, schedule, traceparent, tracestate }) => (
       { job_id: jobId, attempt, fencing_token: fencingToken, queue, task, schedule, traceparent, tracestate }),
     step: (_, { inputs, params, step, runId }) => ({ inputs, params, step, run_id: runId }),
+    failures: (_, { upstreamFailures }) => upstreamFailures.map((x) => [x.name, x.jobId,
+      x.state.replace('JOB_STATE_', '').toLowerCase(),
+      x.failureReason.replace(/FAILURE_REASON_(UNSPECIFIED)?/, '').toLowerCase(), x.lastLine]),
     async hold({ path }, context) {
       context.progress(0.25, 'holding');
       try {
@@ -64,6 +67,8 @@ function request(job) {
     idempotencyKey: job.idempotency_key,
     traceparent: job.traceparent,
     tracestate: job.tracestate,
+    afterRun: job.after_run,
+    when: job.when && `DEPENDENCY_RULE_${job.when.toUpperCase()}`,
   };
 }
 
@@ -72,6 +77,7 @@ function describeRun({ state, params, steps }) {
     state: state.replace('JOB_STATE_', '').toLowerCase(),
     params,
     jobs: Object.fromEntries(steps.map(({ name, jobId }) => [name, jobId])),
+    results: Object.fromEntries(steps.map(({ name, result }) => [name, result ?? null])),
     skipped: steps.filter(({ skipped }) => skipped !== 'STEP_SKIP_NONE').map(({ name }) => name),
   };
 }
@@ -98,8 +104,8 @@ async function serve() {
     },
     schedule: async ({ name, cron, job }) => void (await client.schedule(name, cron, request(job))),
     async workflow({ name, steps }) {
-      await client.schedule(name, '@manual', steps.map(({ job, when, ...step }) => (
-        { ...step, job: request(job), when: when && `DEPENDENCY_RULE_${when.toUpperCase()}` })));
+      await client.schedule(name, '@manual', steps.map(({ job, when, run_if_cancelled: runIfCancelled, ...step }) => (
+        { ...step, runIfCancelled, job: request(job), when: when && `DEPENDENCY_RULE_${when.toUpperCase()}` })));
     },
     trigger: async ({ name, params }) => (await client.trigger(name, params)).id,
     get_run: async ({ id }) => describeRun(await client.run(id).info()),
