@@ -75,7 +75,7 @@ function created(id: string): string {
 
 /* Submits a job without its start time and dependencies, and returns its page. */
 export async function submit(spec: JobSpec): Promise<string> {
-  const now = { ...spec, run_at_ms: 0, delay_ms: 0, after: [] };
+  const now = { ...spec, run_at_ms: 0, delay_ms: 0, after: [], after_run: [], when: 'DEPENDENCY_RULE_ALL_SUCCESS' as const };
   const { job_id } = await call('SubmitJob', { spec: now, idempotency_key: freshKey() });
   return created(job_id);
 }

@@ -38,6 +38,7 @@ export const ofSchedule = [...ofWorkflow, ...ofOwnJob];
 export const ofStep: Field[] = [
   { ...name, label: 'Step name' },
   ...scheduleFields.filter((f) => f.key === 'when').map((f) => ({ ...f, label: 'Run when', help: 'Required result of the upstream steps. If it can no longer be met, the step is skipped.' })),
+  { ...base, key: 'run_if_cancelled', path: ['run_if_cancelled'], kind: 'BOOL', help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.' },
   ...ofOwnJob,
 ];
 export const stepAfter: Field = { ...base, key: 'after', path: ['after'], kind: 'TEXTS', help: '', label: 'After steps' };
@@ -76,6 +77,7 @@ const labels: Texts = {
   'job.retry': 'Retries',
   'job.cpus': 'CPUs',
   'job.after': 'Run after jobs',
+  'job.after_run': 'Run after runs',
   'job.when': 'Upstream result',
 };
 

@@ -13,10 +13,17 @@ import { capitalized, commandText, countText, elapsedText, hasEnded, jobState, p
 const REFRESH_MS = 1000;
 const IDLE_REFRESH_MS = 10000;
 
+/* Returns true if a step upstream of @step, direct or not, is unfinished. The steps of a run are in dependency order. */
+function hasOpenUpstream(step: RunStep, run: Run): boolean {
+  const upstream = new Set(step.after);
+  for (const s of [...run.steps].reverse()) if (upstream.has(s.name)) s.after.forEach((name) => upstream.add(name));
+  return run.steps.some((s) => upstream.has(s.name) && !hasEnded(s.state));
+}
+
 function stepState(step: RunStep, run: Run): [string, Tone] {
   if (step.reused) return ['Reused', 'ok'];
   if (step.skipped !== 'STEP_SKIP_NONE') return [step.skipped === 'STEP_SKIP_NOT_NEEDED' ? 'Not needed' : 'Skipped', 'quiet'];
-  const isBlocked = step.attempt === 0 && run.steps.some((s) => step.after.includes(s.name) && !hasEnded(s.state));
+  const isBlocked = step.attempt === 0 && hasOpenUpstream(step, run);
   return step.state === 'JOB_STATE_PENDING' && isBlocked ? ['Waiting', 'quiet'] : jobState(step.state);
 }
 
@@ -88,7 +95,7 @@ function StepPanel({ step }: { step: RunStep }) {
         <h2>Step {step.name}</h2>
         <a href={link('jobs', step.job_id)}>Job {step.job_id}</a>
       </div>
-      {step.after.length > 0 && <p class="quiet after">After {step.after.join(', ')}{rule && ` (${rule})`}</p>}
+      {step.after.length > 0 && <p class="quiet after">After {step.after.join(', ')}{rule && ` (${rule}${step.run_if_cancelled ? ', even if cancelled' : ''})`}</p>}
       <Shown of={loaded}>
         {(job) => (
           <>
@@ -108,7 +115,10 @@ function StepPanel({ step }: { step: RunStep }) {
 function Buttons({ run, step, reload }: { run: Run; step: string; reload: () => void }) {
   const [rerunFrom, setRerunFrom] = useState('');
   const cancel = async (): Promise<void> => {
-    const text = 'Running steps are terminated. No other step starts, not even one that would run after a failure.';
+    const spared = run.steps.filter((s) => s.run_if_cancelled && !hasEnded(s.state)).map((s) => s.name);
+    const text = spared.length > 0
+      ? `All steps are cancelled, except those that also run after a cancellation: ${spared.join(', ')}.`
+      : 'Running steps are terminated. No other step starts, not even one that would run after a failure.';
     if (!(await ask({ title: `Cancel run ${run.id}?`, text, label: 'Cancel run', isDanger: true }))) return;
     const { state } = (await call('CancelRun', { id: run.id })).run;
     tell(`Run ${run.id} ${state === 'JOB_STATE_CANCELLED' ? 'was cancelled' : hasEnded(state) ? 'has finished' : 'is being cancelled'}.`);

@@ -14,6 +14,7 @@ import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { link } from './route';
 import { NewestRun } from './run';
+import { LastSuccess } from './schedules';
 import { placeText } from './status';
 import type { JobSpec, PreviewInstant, Schedule, ScheduleSpec, TickOutcome } from './types';
 import { Act, Empty, Facts, Heading, Shown, State, tell, Time } from './ui';
@@ -322,7 +323,7 @@ function Definition({ s }: { s: Schedule }) {
             <details key={step.name} id={`step-${step.name}`}>
               <summary class="runs">{step.name} <code class="quiet">{plain(commandText(step.job).slice(0, 200))}</code></summary>
               {commandBlock(step.job)}
-              <Facts isWide rows={[['After steps', step.after.join(', ')], ['Run when', ruleText(step.when)], ...placeRows(step.job), ...settingRows(ofOwnJob, step)]} />
+              <Facts isWide rows={[['After steps', step.after.join(', ')], ['Run when', ruleText(step.when)], ['Run if cancelled', step.run_if_cancelled && 'yes'], ...placeRows(step.job), ...settingRows(ofOwnJob, step)]} />
             </details>
           ))}
         </div>
@@ -394,6 +395,7 @@ export function SchedulePage({ name }: { name: string }) {
                   next run <Time ms={s.next_run_ms} />
                 </span>
               )}
+              <LastSuccess s={s} />
               {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
             </p>
             {s.spec.description && <p class="lines">{plain(s.spec.description, false)}</p>}

@@ -20,7 +20,7 @@ const SCANNED_PER_CALL = 250;
 const REFRESH_MS = 5000;
 
 /* The states of scheduleState that each kind of problem includes. */
-const problems: Record<string, string[] | undefined> = { broken: ['failing', 'alarm'], waiting: ['waiting'], late: ['late', 'missed'] };
+const problems: Record<string, string[] | undefined> = { broken: ['failing', 'alarm'], waiting: ['waiting'], late: ['late', 'missed', 'no success'] };
 
 export const scheduleStates: [string, string][] = [
   ['unwell', 'Needs attention'],
@@ -148,6 +148,10 @@ function NextRun({ s }: { s: Schedule }) {
   return s.next_run_ms > 0 && s.next_run_ms <= now.value ? <>now</> : <Time ms={s.next_run_ms} />;
 }
 
+export function LastSuccess({ s }: { s: Schedule }) {
+  return <span class="quiet">{s.last_success_ms > 0 ? <>last success <Time ms={s.last_success_ms} /></> : 'no success yet'}</span>;
+}
+
 /* What is wrong, and what the last run said last. */
 function Why({ s }: { s: Schedule }) {
   const run = s.last_run;
@@ -184,6 +188,7 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
       </td>
       <td class="at-last two">
         <LastRun s={s} />
+        {(s.last_run ? s.last_run.state !== 'JOB_STATE_COMPLETED' || s.open_job_ids.length > 0 : isUnwell(s)) && <LastSuccess s={s} />}
       </td>
       <td class="at-next" data-label="next run">
         <NextRun s={s} />

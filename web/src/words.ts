@@ -210,6 +210,7 @@ const problems: Partial<Record<HealthReason, string>> = {
   HEALTH_REASON_LATE: 'late',
   HEALTH_REASON_LONG: 'late',
   HEALTH_REASON_MISSED: 'missed',
+  HEALTH_REASON_NO_SUCCESS: 'no success',
 };
 
 const healthReason = (s: Schedule): HealthReason => s.health?.reason ?? 'HEALTH_REASON_NONE';
@@ -236,6 +237,7 @@ export function unwellText(s: Schedule): string {
     return `Failing since ${timeText(s.health.failing_since_ms)}: ${withLocalTimes(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (n === 1) return `The last run failed at ${timeText(s.broken_since_ms)}`;
   if (n > 1) return `${String(n)} runs failed in a row since ${timeText(s.broken_since_ms)}`;
+  if (s.health?.reason === 'HEALTH_REASON_NO_SUCCESS') return `${capitalized(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;
   if (s.missed > 0) return `${String(s.missed)} ${s.missed === 1 ? 'tick' : 'ticks'} missed since the last successful run`;
   return '';

@@ -46,7 +46,8 @@ export function toYaml(texts: Texts): string {
   };
   const steps = stepIds(texts).map((id) => {
     const [part, after] = [partOf(texts, id), afterOf(texts, id)];
-    return { name: part['name'], after: after.length > 0 ? after : undefined, when: part['when'], job: keysOf(ofOwnJob, part) };
+    const own = keysOf(ofStep.filter((f) => !ofOwnJob.includes(f)), part);
+    return { name: part['name'], after: after.length > 0 ? after : undefined, ...own, job: keysOf(ofOwnJob, part) };
   });
   const schedule = { ...keysOf(ofWorkflow, texts), ...(steps.length > 0 ? { steps } : { job: keysOf(ofOwnJob, texts) }) };
   return yaml.dump({ schedules: [schedule] }, { schema, lineWidth: -1, quotingType: '"', noCompatMode: true })

@@ -159,16 +159,26 @@ async function rerun() {
 }
 
 async function cancel() {
-  await workflow('slow', [{ name: 'work', job: { shell: waitFor('never') } }, { name: 'tidy', after: ['work'], when: 'DEPENDENCY_RULE_ALL_DONE', job: noop }]);
+  await workflow('slow', [{ name: 'work', job: { shell: waitFor('never') } }, { name: 'tidy', after: ['work'], when: 'DEPENDENCY_RULE_ALL_DONE', job: noop },
+    { name: 'unlock', after: ['tidy'], when: 'DEPENDENCY_RULE_ALL_DONE', run_if_cancelled: true, job: noop }]);
   await open('schedules/slow');
+  await see(text('no success yet'));
   await button('Run now').click();
   await see(dialog.getByText('work: until'));
   await confirm('Run');
   await node('work', 'Running').click();
   await button('Cancel run').click();
+  await see(dialog.getByText(/after a cancellation: unlock/));
   await confirm('Cancel run');
-  await seeStates({ work: 'Cancelled', tidy: 'Cancelled' });
+  await seeStates({ work: 'Cancelled', tidy: 'Cancelled', unlock: 'Completed' });
   await see(button(/^Rerun$/));
+  for (let i = 0; i < 2; i++) {
+    await api('TriggerSchedule', { name: 'slow', ignore_overlap: true });
+    await api('CancelRun', { id: (await newest('slow')).id });
+  }
+  await open('?state=late');
+  await see(text(/^No run has succeeded for several ticks/));
+  await see(text('no success yet'));
 }
 
 async function largeGraphs() {
@@ -277,7 +287,7 @@ async function yamlLosesNothing() {
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~'];
   await api('SetSecret', { name: 'key', value: 'whsec_c2VjcmV0IHZhbHVl', queues: ['*'] });
   await workflow('awkward', [
-    { name: '007', after: ['null'], when: 'DEPENDENCY_RULE_ANY_FAILED', job: { command: { argv: ['echo', ...values] }, env: { A: 'c\nd' }, secrets: { K: 'key' }, retry: { times: 3 }, labels: { team: 'b' } } },
+    { name: '007', after: ['null'], when: 'DEPENDENCY_RULE_ANY_FAILED', run_if_cancelled: true, job: { command: { argv: ['echo', ...values] }, env: { A: 'c\nd' }, secrets: { K: 'key' }, retry: { times: 3 }, labels: { team: 'b' } } },
     { name: 'null', job: { task: { name: 'a', input: { zip: '007', list: [1, null, '$&'] } }, queue: 'tasks', run_timeout_ms: -1 } },
     { name: 'true', after: ['007', 'null'], job: { task: { name: 'b', input: 'text' } } },
     { name: 'a.b', job: { http: { url: 'https://example.com/', headers: { A: 'b' }, send_inputs: true, sign_with: 'key' } } },
