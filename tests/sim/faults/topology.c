@@ -545,6 +545,7 @@ static const struct entry entries[] = {
 #define OWN_FIRST 13
 #define OWN_LAST 18      /* later ones are played by --scenario only, and change no seed's story */
 #define OWN_PERMILLE 130 /* of ordinary worlds */
+#define WORKLOAD_PERMILLE 100 /* besides those, because most faults of features show only there */
 
 /* 0: none. */
 static unsigned draw_own(const struct world *w) {
@@ -552,7 +553,9 @@ static unsigned draw_own(const struct world *w) {
     bool some = rng_chance(&rng, OWN_PERMILLE);
     size_t i = rng_range(&rng, OWN_FIRST, OWN_LAST);
 
-    return some ? (unsigned) i + 1 : 0;
+    if (some)
+        return (unsigned) i + 1;
+    return rng_chance(&rng, WORKLOAD_PERMILLE) ? sim_topology_find("workload") : 0;
 }
 
 const struct sim_topology *sim_topology_at(unsigned i) {
