@@ -303,6 +303,7 @@ def handwritten(b):
     yield "UpdateSchedule", "largest workflow", {"spec": {"name": flow, "cron": ["@manual"], "steps": steps}}
     yield "TriggerSchedule", "largest workflow", trigger
     yield "GetRun", "largest", run()
+    yield "ListRuns", "largest", {"page_size": 1000}
     yield "CancelRun", "largest", run
     yield "RerunWorkflow", "largest", lambda: {**run("CancelRun"), "ignore_overlap": True}
     for _ in range(8):

@@ -43,8 +43,8 @@ def check_jobs():
 
 
 def check_trace():
-    first = sim("--seed", "7", "--events", "500", "--trace")
-    second = sim("--seed", "7", "--events", "500", "--trace")
+    first = sim("--seed", "7", "--nodes", "3", "--events", "500", "--trace")
+    second = sim("--seed", "7", "--nodes", "3", "--events", "500", "--trace")
     expect(first[0] == 0 and re.search(r"(?m)^trace hash [0-9a-f]{16}$", first[1]), "a trace ends with its hash",
            first[1])
     expect(without_time(first[1]) == without_time(second[1]), "one seed, one trace")

@@ -105,7 +105,7 @@ async function workflows() {
   await call("GetLastRun", 404, { path });
   path.id = (await call("TriggerSchedule", 200, { path, body: { env: { DAY: "monday" } } })).outcome.run_id;
   await call("RerunWorkflow", 409, { path });
-  for (const id of ["GetRun", "GetLastRun", "CancelRun", "RerunWorkflow"]) await call(id, 200, { path });
+  for (const id of ["GetRun", "GetLastRun", "ListRuns", "CancelRun", "RerunWorkflow"]) await call(id, 200, { path });
   await call("DeleteSchedule", 200, { path, query: "?cancel_open_runs=true" });
 }
 
