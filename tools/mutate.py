@@ -90,7 +90,9 @@ def files_of(commit):
     for top in COPIED:
         full = os.path.join(ROOT, top)
         walk = os.walk(full) if os.path.isdir(full) else [(ROOT, [], [top])]
-        for folder, _, names in walk:
+        for folder, subfolders, names in walk:
+            if "node_modules" in subfolders:  # Another test may be installing it.
+                subfolders.remove("node_modules")
             for name in names:
                 path = os.path.join(folder, name)
                 with open(path, "rb") as f:
