@@ -109,7 +109,8 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
         r = audit_command(f, a, &v);
     if (r == 0)
         r = audit_purge(f, a);
-    if (r == 0 && (v.kind == BODY(SET_NOTIFIER) || v.kind == BODY(SET_QUEUE)))
+    if (r == 0 && (v.kind == BODY(SET_NOTIFIER) || v.kind == BODY(SET_QUEUE) ||
+                   (v.kind == BODY(SET_FEATURE_LEVEL) && f->feature_level >= FSM_WHOLE_RUN_LEVEL)))
         r = schedules_rules_changed(f, a);
     if (r == 0)
         r = settle(f, a);

@@ -28,7 +28,7 @@ static void recount(struct model_schedule *s) {
 /* ---- notifications --------------------------------------------------------------------------- */
 
 struct jm_audience model_audience(const struct schedule_model *m, const struct model_schedule *s) {
-    const bool by_steps = s->graph.count > 0 && m->level >= JM_WHOLE_RUN_LEVEL;
+    const bool by_steps = s->graph.count > 0 && m->job_model->level >= JM_WHOLE_RUN_LEVEL;
     struct jm_audience a = {.count = by_steps ? s->step_queues_count : 1};
     uint32_t lowest = 0;
 

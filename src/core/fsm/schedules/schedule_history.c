@@ -308,6 +308,7 @@ int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s
 static int withdraw(struct fsm *f, struct apply *a, struct record_tick *rec, uint64_t ordinal,
                     struct overlay_entry *e) {
     const struct outcome o = {.tick_s = rec->tick_s,
+                              .trigger = rec->trigger,
                               .last_tick_s = rec->last_tick_s,
                               .count = rec->count,
                               .cause = REASON(WITHDRAWN),
