@@ -281,11 +281,12 @@ struct world {
     unsigned late_node;
     struct sim_call *calls_first, *calls_last;
     /* faults */
-    bool healing;      /* the liveness phase: no new faults */
-    bool calm;         /* a scenario is played: no faults but its own */
-    bool busy;         /* and clients ask as often as ever, not a tenth of it */
-    bool idle;         /* and clients ask for nothing */
-    unsigned topology; /* 1 + its place in the table; 0 = none */
+    uint64_t healed_seq; /* the first job that was created in the liveness phase */
+    bool healing;        /* the liveness phase: no new faults */
+    bool calm;           /* a scenario is played: no faults but its own */
+    bool busy;           /* and clients ask as often as ever, not a tenth of it */
+    bool idle;           /* and clients ask for nothing */
+    unsigned topology;   /* 1 + its place in the table; 0 = none */
     /* Bit sets of node ids: voters that were ever asked to go, nodes that were to be voters. */
     uint64_t ids_may_leave, ids_may_come;
     uint32_t loss_permille, dup_permille, slow_permille;
@@ -580,8 +581,8 @@ void checker_duties_final(struct world *w);
 /* @k has the labels that @j asks for. */
 bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j);
 /* Job @seq waits for what may never come; and all that wait do. */
-bool checker_in_vain(const struct fsm *f, uint64_t seq);
-bool checker_all_in_vain(const struct fsm *f);
+bool checker_in_vain(const struct world *w, const struct fsm *f, uint64_t seq);
+bool checker_all_in_vain(const struct world *w, const struct fsm *f);
 /* A job that no worker may have waits for its time to run out. */
 bool checker_any_times_out(const struct fsm *f);
 

@@ -333,7 +333,7 @@ static int each_job(void *arg, uint64_t seq, const struct record_job *rec) {
     /* Only the models judge runs, retries and the jobs of batches. */
     if (rec->retry_of != 0 || !sim_op_number_of(rec->spec, &number)) {
         if (rec->state < S_COMPLETED && !waits_for_rate(w, seq) &&
-            !checker_in_vain(replica_fsm(w->nodes[scan->node].replica), seq))
+            !checker_in_vain(w, replica_fsm(w->nodes[scan->node].replica), seq))
             sim_fail(w, "node %u: job %llu of schedule %llu never ended, state %d", scan->node + 1,
                      (unsigned long long) seq, (unsigned long long) rec->schedule_seq,
                      (int) rec->state);
@@ -350,7 +350,7 @@ static int each_job(void *arg, uint64_t seq, const struct record_job *rec) {
         sim_fail(w, "node %u: op %u made more than one job (keyed=%d)", scan->node + 1, number,
                  (int) op->keyed);
     else if (rec->state < S_COMPLETED &&
-             !checker_in_vain(replica_fsm(w->nodes[scan->node].replica), seq))
+             !checker_in_vain(w, replica_fsm(w->nodes[scan->node].replica), seq))
         sim_fail(w, "node %u: job %llu never ended, state %d attempt %u", scan->node + 1,
                  (unsigned long long) seq, (int) rec->state, rec->attempt);
     else if (rec->lost_attempts > op->item.max_attempts) /* J15 */

@@ -33,7 +33,8 @@ static bool nobody_may_have(const struct fsm *f, const struct fsm_job *j) {
     if (fsm_job_task(j).len > 0)
         return slice_is(fsm_job_task(j), "unknown") ||
                (fsm_requires(j, text) && !jm_labels_hold(text, SIM_POLLER_LABELS, "app"));
-    if (!fsm_is_picky(j) && !needs(j, "container") && !needs(j, "http") && !needs(j, "secrets"))
+    if (!fsm_is_picky(j) && !needs(j, "container") && !needs(j, "http") && !needs(j, "secrets") &&
+        !needs(j, "workflows"))
         return false;
     for (const struct fsm_worker *k = fsm_worker_first(f); k; k = k->next)
         if (!k->apart && checker_may_have(k, j))
@@ -41,13 +42,16 @@ static bool nobody_may_have(const struct fsm *f, const struct fsm_job *j) {
     return true;
 }
 
-bool checker_in_vain(const struct fsm *f, uint64_t seq) {
+bool checker_in_vain(const struct world *w, const struct fsm *f, uint64_t seq) {
     const struct fsm_job *j = fsm_job_find(f, seq);
     uint64_t first;
 
-    if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING ||
-        j->due_pos > 0) /* it has a pending timer */
+    if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
         return false;
+    /* A pending timer must fire, but a schedule can always have a newer run with a timer. */
+    if (j->due_pos > 0)
+        return j->schedule_seq != 0 && seq >= w->healed_seq && j->holds == 0 &&
+               nobody_may_have(f, j);
     if (j->holds == FSM_HOLD_OVERLAP) /* the open run that blocks it is examined as well */
         return true;
     if (j->holds == FSM_HOLD_AFTER) /* its upstream job is examined as well */
@@ -55,7 +59,7 @@ bool checker_in_vain(const struct fsm *f, uint64_t seq) {
     return j->holds == 0 && nobody_may_have(f, j);
 }
 
-bool checker_all_in_vain(const struct fsm *f) {
+bool checker_all_in_vain(const struct world *w, const struct fsm *f) {
     uint64_t left = fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING);
 
     for (uint64_t seq = fsm_next_seq(f); left > 0 && seq > 0; seq--) {
@@ -63,7 +67,7 @@ bool checker_all_in_vain(const struct fsm *f) {
 
         if (!j)
             continue;
-        if (!checker_in_vain(f, seq))
+        if (!checker_in_vain(w, f, seq))
             return false;
         left--;
     }

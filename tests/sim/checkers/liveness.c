@@ -1,6 +1,7 @@
 /* The end of a world: what is broken is healed - all of it, or a quorum while the rest stays broken
  * for good - and from then on progress is required.
  * Judged is who was healed and belongs to the cluster. Thread: one. */
+#include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
 #include <string.h>
@@ -222,6 +223,7 @@ void liveness_end_faults(struct world *w) {
 void liveness_heal(struct world *w) {
     sim_trace(w, "healing after %llu events", (unsigned long long) w->result->events);
     w->healing = true;
+    w->healed_seq = w->checker.model->jobs->next_seq;
     liveness_end_faults(w);
     if (!w->failed && rng_chance(&w->rng, CORE_PERMILLE))
         break_for_good(w);
@@ -294,7 +296,7 @@ static bool settled(struct world *w) {
             return false;
         f = replica_fsm(n->replica);
         if (fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING) > 0 ||
-            !checker_all_in_vain(f) || !sim_pollers_settled(w, f) || !sim_notices_settled(n))
+            !checker_all_in_vain(w, f) || !sim_pollers_settled(w, f) || !sim_notices_settled(n))
             return false;
         if (applied != UINT64_MAX && replica_applied(n->replica) != applied)
             return false;
