@@ -325,7 +325,8 @@ static bool draw_faults(struct sim_poller *p) {
         p->frozen_until = w->now_ns + rng_range(&w->rng, w->lease_ns / 2, 2 * w->lease_ns);
     if (has_fault(p, FAULT_PERMILLE))
         p->slots = (uint32_t) rng_range(&w->rng, 1, 5);
-    p->leaving = p->leaving || (p->draining && !p->poll && rng_chance(&w->rng, 300));
+    p->leaving =
+        p->leaving || (p->draining && !p->poll && (rng_chance(&w->rng, 300) || w->healing));
     p->draining = p->draining || (p->cursor[0] && has_fault(p, FAULT_PERMILLE));
     if (p->old_request && has_fault(p, FAULT_PERMILLE))
         call(p,
