@@ -28,7 +28,7 @@ FILES = {
     "usr/share/fish/vendor_completions.d/chronos.fish": 0o644,
     "usr/share/doc/chronos/examples/chronos.yaml": 0o644,
 }
-LIBRARIES = {"libssl3", "libuv1", "librocksdb7.8", "libcurl4", "tzdata"}
+LIBRARIES = {"libssl3", "libuv1", "libcurl4", "tzdata"}
 
 
 def run(*argv, **options):

@@ -41,7 +41,7 @@ ip link set net0 up
 ip link set net1 up
 
 echo "== documentation"
-for file in docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml copyright.glibc; do
+for file in docs/operations/membership.md examples/prometheus/alerts.yml examples/prometheus/scrape.yml copyright.libc6; do
     ok "$file is installed" test -s "/usr/share/doc/chronos/$file"
 done
 for notice in 'Fedor Indutny' 'Jason Miller' 'LGPL-2.1'; do

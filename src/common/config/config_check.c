@@ -624,10 +624,8 @@ static int check_proxy(struct config *c, struct errtext *reterr) {
     if (!c->notify.proxy && (c->notify.no_proxy || c->notify.proxy_resolves))
         return refuse(c, "notify.proxy", reterr,
                       "is missing; notify.no_proxy and notify.proxy_resolves require it");
-    if (c->notify.proxy && !sender_proxy_is_valid(c->notify.proxy))
-        return refuse(c, "notify.proxy", reterr,
-                      "must be an http:// or https:// URL with a port, for example "
-                      "http://proxy.example.com:3128");
+    if (c->notify.proxy && !sender_proxy_is_valid(c->notify.proxy, &why))
+        return refuse(c, "notify.proxy", reterr, why.s);
     if (sender_guard_init(&ranges, c->notify.no_proxy, &why) != 0)
         return refuse(c, "notify.no_proxy", reterr, why.s);
     return 0;

@@ -1,9 +1,9 @@
 #include "net/outbound/requests.h"
 
 #include "base/map.h"
+#include "net/outbound/libcurl.h"
 #include "platform/os/clock.h"
 
-#include <curl/curl.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,10 +17,11 @@
 
 /* Setting an option fails only if memory is exhausted. */
 #define SET(t, option, value)                                                                      \
-    ((t)->broken |= curl_easy_setopt((t)->easy, option, value) != CURLE_OK)
+    ((t)->broken |= (t)->all->curl.easy_setopt((t)->easy, option, value) != CURLE_OK)
 
 struct requests {
     struct requests_options o;
+    struct libcurl curl;
     CURLM *multi;
     int epoll_fd, watched_fd;
     struct mono timer;       /* when libcurl must be called, or MONO_NEVER */
@@ -106,21 +107,21 @@ static void finish(struct transfer *t, const struct request_result *result) {
 
     (void) u64map_del(&all->transfers, t->id);
     if (t->easy)
-        (void) curl_multi_remove_handle(all->multi, t->easy);
-    curl_easy_cleanup(t->easy);
-    curl_slist_free_all(t->headers);
+        (void) all->curl.multi_remove_handle(all->multi, t->easy);
+    all->curl.easy_cleanup(t->easy);
+    all->curl.slist_free_all(t->headers);
     all->o.on_end(all->o.arg, t->id, result);
     free(t);
 }
 
 static void finish_with(struct transfer *t, CURLcode rc) {
     struct request_result result = {.end = REQUEST_FAILED};
-    const char *why = t->error[0] ? t->error : curl_easy_strerror(rc);
+    const char *why = t->error[0] ? t->error : t->all->curl.easy_strerror(rc);
     curl_off_t wait_s = 0;
     long status = 0;
 
-    (void) curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
-    (void) curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
+    (void) t->all->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
+    (void) t->all->curl.easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
     result.status = status >= 200 ? (uint32_t) status : 0;
     result.retry_after_s = MAX(wait_s, 0);
     if (t->header_bytes > HEADER_BYTES_MAX) {
@@ -138,7 +139,7 @@ static void finish_with(struct transfer *t, CURLcode rc) {
 }
 
 static void add_header(struct transfer *t, const char *line) {
-    struct curl_slist *longer = curl_slist_append(t->headers, line);
+    struct curl_slist *longer = t->all->curl.slist_append(t->headers, line);
 
     t->broken |= !longer;
     t->headers = longer ? longer : t->headers;
@@ -182,7 +183,7 @@ static void set_transport(struct transfer *t, const struct request *r) {
     SET(t, CURLOPT_WRITEFUNCTION, on_body);
     SET(t, CURLOPT_WRITEDATA, t);
     /* Without a CA directory, libcurl parses the CA file once instead of for each connection. */
-    (void) curl_easy_setopt(t->easy, CURLOPT_CAPATH, (const char *) NULL);
+    (void) t->all->curl.easy_setopt(t->easy, CURLOPT_CAPATH, (const char *) NULL);
     if (t->all->o.ca_file)
         SET(t, CURLOPT_CAINFO, t->all->o.ca_file);
 }
@@ -195,14 +196,16 @@ void requests_start(struct requests *all, const struct request *r) {
         all->o.on_end(all->o.arg, r->id, &no_memory);
         return;
     }
-    *t = (struct transfer){
-        .all = all, .id = r->id, .easy = curl_easy_init(), .body_bytes_max = r->response_bytes_max};
+    *t = (struct transfer){.all = all,
+                           .id = r->id,
+                           .easy = all->curl.easy_init(),
+                           .body_bytes_max = r->response_bytes_max};
     if (t->easy) {
         set_transport(t, r);
         set_message(t, r);
     }
     if (!t->easy || t->broken || u64map_put(&all->transfers, t->id, t) < 0 ||
-        curl_multi_add_handle(all->multi, t->easy) != CURLM_OK)
+        all->curl.multi_add_handle(all->multi, t->easy) != CURLM_OK)
         finish(t, &no_memory);
 }
 
@@ -215,27 +218,32 @@ void requests_cancel(struct requests *all, uint64_t id) {
 
 /* ---- the loop -------------------------------------------------------------------------------- */
 
-int requests_new(const struct requests_options *o, struct requests **ret) {
+int requests_new(const struct requests_options *o, struct requests **ret, struct errtext *reterr) {
     struct requests *all;
-    int fd = epoll_create1(EPOLL_CLOEXEC);
+    struct libcurl curl;
+    int fd = epoll_create1(EPOLL_CLOEXEC), r = fd < 0 ? -errno : libcurl_load(&curl, reterr);
 
-    if (fd < 0)
-        return -errno;
-    all = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? malloc(sizeof(*all)) : NULL;
+    if (r < 0)
+        return r;
+    all = malloc(sizeof(*all));
     if (!all)
         return -ENOMEM;
-    *all = (struct requests){
-        .o = *o, .multi = curl_multi_init(), .epoll_fd = fd, .watched_fd = -1, .timer = MONO_NEVER};
+    *all = (struct requests){.o = *o,
+                             .curl = curl,
+                             .multi = curl.multi_init(),
+                             .epoll_fd = fd,
+                             .watched_fd = -1,
+                             .timer = MONO_NEVER};
     if (!all->multi) {
         free(all);
         return -ENOMEM;
     }
     u64map_init(&all->transfers);
-    (void) curl_multi_setopt(all->multi, CURLMOPT_SOCKETFUNCTION, on_socket);
-    (void) curl_multi_setopt(all->multi, CURLMOPT_SOCKETDATA, all);
-    (void) curl_multi_setopt(all->multi, CURLMOPT_TIMERFUNCTION, on_timer);
-    (void) curl_multi_setopt(all->multi, CURLMOPT_TIMERDATA, all);
-    (void) curl_multi_setopt(all->multi, CURLMOPT_MAXCONNECTS, IDLE_CONNECTIONS_MAX);
+    (void) all->curl.multi_setopt(all->multi, CURLMOPT_SOCKETFUNCTION, on_socket);
+    (void) all->curl.multi_setopt(all->multi, CURLMOPT_SOCKETDATA, all);
+    (void) all->curl.multi_setopt(all->multi, CURLMOPT_TIMERFUNCTION, on_timer);
+    (void) all->curl.multi_setopt(all->multi, CURLMOPT_TIMERDATA, all);
+    (void) all->curl.multi_setopt(all->multi, CURLMOPT_MAXCONNECTS, IDLE_CONNECTIONS_MAX);
     *ret = all;
     return 0;
 }
@@ -266,12 +274,12 @@ static int advance(struct requests *all, curl_socket_t fd, uint32_t events) {
     const CURLMsg *m;
     int count;
 
-    if (curl_multi_socket_action(all->multi, fd, action, &count) != CURLM_OK)
+    if (all->curl.multi_socket_action(all->multi, fd, action, &count) != CURLM_OK)
         return -EIO;
-    while ((m = curl_multi_info_read(all->multi, &count))) {
+    while ((m = all->curl.multi_info_read(all->multi, &count))) {
         char *t = NULL;
 
-        (void) curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &t);
+        (void) all->curl.easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &t);
         finish_with((struct transfer *) (void *) t, m->data.result);
     }
     return 0;

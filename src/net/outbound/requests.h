@@ -46,8 +46,10 @@ struct requests_options {
 
 struct requests;
 
-/* Returns 0, -ENOMEM or -errno. The object lasts until the process exits. */
-int requests_new(const struct requests_options *o, struct requests **ret) _must_check_;
+/* Returns 0, -ENOMEM or -errno, and sets @reterr if libcurl cannot be loaded. The object lasts
+ * until the process exits. */
+int requests_new(const struct requests_options *o, struct requests **ret,
+                 struct errtext *reterr) _must_check_;
 /* Starts a copy of @r. */
 void requests_start(struct requests *all, const struct request *r);
 /* Aborts the request @id, unless it has ended. */

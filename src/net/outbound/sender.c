@@ -7,12 +7,12 @@
  * Thread: the loop, except for thread_main(). */
 #include "net/outbound/sender.h"
 
+#include "net/outbound/libcurl.h"
 #include "net/outbound/sender_transfer.h"
 #include "platform/os/wake.h"
 
 #include "base/arena.h"
 
-#include <curl/curl.h>
 #include <errno.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -37,7 +37,6 @@ struct sender {
     struct sender_settings settings; /* its strings are in the arena */
     struct arena arena;
     struct delivery *deliveries; /* each has a thread that has not been joined */
-    bool curl_ready;
 };
 
 static void delivery_free(struct delivery *d) {
@@ -119,8 +118,7 @@ static int env_send(void *ctx, const struct env_message *m, env_sent_fn done, vo
     int r;
 
     ASSERT(m->url || m->to);
-    s->curl_ready = s->curl_ready || curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
-    d = s->curl_ready ? delivery_new(s, m) : NULL;
+    d = delivery_new(s, m);
     if (!d)
         return -ENOMEM;
     d->done = done;
@@ -140,15 +138,24 @@ struct env_sender sender_env(struct sender *s) {
         .send = env_send, .ctx = s, .has_mail_server = s->settings.o.smtp != NULL};
 }
 
-bool sender_proxy_is_valid(const char *url) {
-    CURLU *parsed = curl_url();
+bool sender_proxy_is_valid(const char *url, struct errtext *reterr) {
+    struct libcurl curl;
     char *port = NULL;
-    bool ok = parsed && (strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0) &&
-              curl_url_set(parsed, CURLUPART_URL, url, 0) == CURLUE_OK &&
-              curl_url_get(parsed, CURLUPART_PORT, &port, 0) == CURLUE_OK;
+    CURLU *parsed;
+    bool ok;
 
-    curl_free(port);
-    curl_url_cleanup(parsed);
+    if (libcurl_load(&curl, reterr) < 0)
+        return false;
+    parsed = curl.url();
+    ok = parsed && (strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0) &&
+         curl.url_set(parsed, CURLUPART_URL, url, 0) == CURLUE_OK &&
+         curl.url_get(parsed, CURLUPART_PORT, &port, 0) == CURLUE_OK;
+    curl.free(port);
+    curl.url_cleanup(parsed);
+    if (!ok)
+        errtext_set(reterr,
+                    "must be an http:// or https:// URL with a port, for example "
+                    "http://proxy.example.com:3128");
     return ok;
 }
 

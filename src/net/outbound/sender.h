@@ -27,8 +27,8 @@ struct sender_options {
 
 struct sender;
 
-/* Returns true if @url has the form http[s]://[USER:PASSWORD@]HOST:PORT. */
-bool sender_proxy_is_valid(const char *url);
+/* Returns true if @url has the form http[s]://[USER:PASSWORD@]HOST:PORT. Otherwise sets @reterr. */
+bool sender_proxy_is_valid(const char *url, struct errtext *reterr);
 /* Creates a sender and copies @o. Returns 0, ERR_CONFIG with a message, -ENOMEM or -errno. */
 int sender_new(uv_loop_t *loop, const struct sender_options *o, struct sender **ret,
                struct errtext *reterr) _must_check_;

@@ -1,6 +1,7 @@
 /* See sender_transfer.h. ADR-0060 explains the timeouts, the TLS policy and the use of a proxy. */
 #include "net/outbound/sender_transfer.h"
 
+#include "net/outbound/libcurl.h"
 #include "net/outbound/sender_mail.h"
 #include "net/outbound/sender_reply.h"
 #include "platform/crypto/sender_sign.h"
@@ -9,7 +10,6 @@
 #include "base/url.h"
 
 #include <arpa/inet.h>
-#include <curl/curl.h>
 #include <inttypes.h>
 #include <netinet/tcp.h>
 #include <stdarg.h>
@@ -37,13 +37,14 @@
 #define SYN_RETRIES 2
 
 /* Setting an option fails only if memory is exhausted, and the transfer then fails too. */
-#define SET(t, option, value) ((void) curl_easy_setopt((t)->easy, option, value))
+#define SET(t, option, value) ((void) (t)->curl.easy_setopt((t)->easy, option, value))
 
 struct transfer {
     const struct sender_settings *settings;
     const struct env_message *m;
     struct sender_interrupt *interrupt;
     struct env_sent *result;
+    struct libcurl curl;
     CURL *easy;
     struct arena arena;
     struct curl_slist *resolve, *list; /* list has the HTTP headers or the mail recipient */
@@ -79,7 +80,7 @@ static void quote(struct transfer *t, struct slice text, const char *secret) {
 }
 
 static void quote_error(struct transfer *t, CURLcode rc, const char *secret) {
-    const char *error = t->error[0] ? t->error : curl_easy_strerror(rc);
+    const char *error = t->error[0] ? t->error : t->curl.easy_strerror(rc);
 
     quote(t, slice_of(error, strlen(error)), secret);
 }
@@ -201,7 +202,7 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg) {
 
 static bool add_header(struct transfer *t, const char *name, const char *value) {
     char *text = arena_printf(&t->arena, "%s: %s", name, value);
-    struct curl_slist *longer = text ? curl_slist_append(t->list, text) : NULL;
+    struct curl_slist *longer = text ? t->curl.slist_append(t->list, text) : NULL;
 
     if (!longer)
         return false;
@@ -233,7 +234,7 @@ static bool set_body(struct transfer *t) {
 static long info(const struct transfer *t, CURLINFO which) {
     long value = 0;
 
-    (void) curl_easy_getinfo(t->easy, which, &value);
+    (void) t->curl.easy_getinfo(t->easy, which, &value);
     return value;
 }
 
@@ -256,18 +257,18 @@ static CURLcode perform_proxied(struct transfer *t) {
     if (o->ca_file)
         SET(t, CURLOPT_PROXY_CAINFO, o->ca_file);
     if (o->proxy_resolves)
-        return curl_easy_perform(t->easy);
+        return t->curl.easy_perform(t->easy);
     SET(t, CURLOPT_HTTPPROXYTUNNEL, 1L);
     for (size_t i = 0; i < t->proxied_count; i++) {
         char *rule = arena_printf(&t->arena, "::%s:", t->proxied[i]);
-        struct curl_slist *connect_to = rule ? curl_slist_append(NULL, rule) : NULL;
+        struct curl_slist *connect_to = rule ? t->curl.slist_append(NULL, rule) : NULL;
 
         if (!connect_to)
             return CURLE_OUT_OF_MEMORY;
         SET(t, CURLOPT_CONNECT_TO, connect_to);
-        rc = curl_easy_perform(t->easy);
+        rc = t->curl.easy_perform(t->easy);
         SET(t, CURLOPT_CONNECT_TO, (struct curl_slist *) NULL);
-        curl_slist_free_all(connect_to);
+        t->curl.slist_free_all(connect_to);
         if (info(t, CURLINFO_HTTP_CONNECTCODE) / 100 == 2)
             break; /* the receiver was reached, and may have the request */
     }
@@ -301,7 +302,7 @@ static void judge_http(struct transfer *t, CURLcode rc) {
     } else if (sender_reply_http(status) == ENV_SENT_OK) {
         t->result->code = ENV_SENT_OK; /* even if the body of the response was incomplete */
     } else if (status >= 300) {
-        (void) curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
+        (void) t->curl.easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
         t->result->retry_after_ms = MIN(MAX(wait_s, 0), RETRY_AFTER_S_MAX) * 1000;
         report(t, sender_reply_http(status), "%s returned HTTP %ld%s", site, status,
                status == 410  ? ": the endpoint no longer accepts notifications"
@@ -334,7 +335,7 @@ static bool send_http(struct transfer *t) {
     SET(t, CURLOPT_USERAGENT, agent);
     /* With a proxy, this attempt only collects the addresses, unless one is in notify.no_proxy. */
     t->guarded = true;
-    rc = curl_easy_perform(t->easy);
+    rc = t->curl.easy_perform(t->easy);
     if (needs_proxy(t, rc))
         rc = perform_proxied(t);
     judge_http(t, rc);
@@ -402,7 +403,7 @@ static bool send_mail(struct transfer *t) {
     char *to = arena_printf(&t->arena, "<%s>", t->m->to);
     bool has_password = o->smtp_user || strchr(o->smtp, '@'); /* the URL can contain one */
 
-    t->list = to ? curl_slist_append(NULL, to) : NULL;
+    t->list = to ? t->curl.slist_append(NULL, to) : NULL;
     if (!from || !t->list || sender_mail_write(t->m, o->mail_from, &t->mail) < 0)
         return false;
     SET(t, CURLOPT_URL, o->smtp);
@@ -428,7 +429,7 @@ static bool send_mail(struct transfer *t) {
     SET(t, CURLOPT_DEBUGFUNCTION, on_dialog);
     SET(t, CURLOPT_DEBUGDATA, t);
     SET(t, CURLOPT_VERBOSE, 1L); /* enables the debug function; nothing is printed */
-    judge_smtp(t, curl_easy_perform(t->easy), has_password);
+    judge_smtp(t, t->curl.easy_perform(t->easy), has_password);
     return true;
 }
 
@@ -438,8 +439,8 @@ static bool send_mail(struct transfer *t) {
 static bool send_message(struct transfer *t) {
     const struct sender_options *o = &t->settings->o;
 
-    t->easy = curl_easy_init();
-    t->resolve = o->resolve ? curl_slist_append(NULL, o->resolve) : NULL;
+    t->easy = t->curl.easy_init();
+    t->resolve = o->resolve ? t->curl.slist_append(NULL, o->resolve) : NULL;
     if (!t->easy || (o->resolve && !t->resolve))
         return false;
     SET(t, CURLOPT_RESOLVE, t->resolve);
@@ -465,8 +466,13 @@ static bool send_message(struct transfer *t) {
 void sender_transfer(const struct sender_settings *settings, const struct env_message *m,
                      struct sender_interrupt *interrupt, struct env_sent *ret) {
     struct transfer t = {.settings = settings, .m = m, .interrupt = interrupt, .result = ret};
+    struct errtext why;
 
     *ret = (struct env_sent){0};
+    if (libcurl_load(&t.curl, &why) < 0) {
+        report(&t, ENV_SENT_FAILED, "%s", why.s);
+        return;
+    }
     arena_init(&t.arena, SENDER_MESSAGE_BYTES_MAX);
     buf_init(&t.mail, SENDER_MESSAGE_BYTES_MAX);
     if (m->to[0] && !settings->o.smtp)
@@ -474,9 +480,9 @@ void sender_transfer(const struct sender_settings *settings, const struct env_me
                "this node has no mail server: set notify.smtp and notify.mail_from");
     else if (!send_message(&t))
         report(&t, ENV_SENT_FAILED, "out of memory");
-    curl_easy_cleanup(t.easy);
-    curl_slist_free_all(t.list);
-    curl_slist_free_all(t.resolve);
+    t.curl.easy_cleanup(t.easy);
+    t.curl.slist_free_all(t.list);
+    t.curl.slist_free_all(t.resolve);
     buf_done(&t.mail);
     arena_done(&t.arena);
 }

@@ -3,8 +3,10 @@
  * What it is not: a cache or a transaction layer. */
 #include "platform/rocks/rocks_db.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -274,6 +276,18 @@ static int check_room(const char *dir, struct errtext *reterr) {
     return -ENOSPC;
 }
 
+/* Removes the files that failed writes of the OPTIONS file have left; see INFO_LOG_OPTIONS. */
+static void remove_options_files(const char *dir) {
+    DIR *d = opendir(dir);
+
+    if (!d)
+        return;
+    for (const struct dirent *e; (e = readdir(d));)
+        if (fnmatch("OPTIONS-*.dbtmp", e->d_name, 0) == 0)
+            (void) unlinkat(dirfd(d), e->d_name, 0);
+    (void) closedir(d);
+}
+
 /* LZ4 where the library has it, none otherwise. */
 int rocks_config_open(struct rocks_config *c, const char *dir, enum rocks_open how, rocksdb_t **ret,
                       struct errtext *reterr) {
@@ -289,6 +303,8 @@ int rocks_config_open(struct rocks_config *c, const char *dir, enum rocks_open h
         rocksdb_options_set_compression(c->options, compressions[i]);
         db = open_once(c, dir, how, &err);
         if (!err) {
+            if (how != ROCKS_READ_ONLY)
+                remove_options_files(dir);
             *ret = db;
             return 0;
         }

@@ -161,7 +161,7 @@ _Noreturn void http_helper_main(const char *allow, const char *ca_file) {
     struct helper h = {0};
     struct requests_options o = {.on_body = on_body, .on_end = on_end, .arg = &h};
     const char *step = "read worker.http_ca";
-    struct errtext why;
+    struct errtext why = {""};
     char ca_copy[32];
     int r;
 
@@ -177,12 +177,13 @@ _Noreturn void http_helper_main(const char *allow, const char *ca_file) {
     if (r == 0) {
         step = "continue";
         r = sender_guard_init(&o.guard, allow, &why) != 0 ? ERR_CONFIG
-                                                          : requests_new(&o, &h.requests);
+                                                          : requests_new(&o, &h.requests, &why);
     }
     if (r == 0)
         r = serve(&h);
     if (r != -EPIPE)
-        (void) fprintf(stderr, "chronos-http: cannot %s: %s\n", step, err_name(r));
+        (void) fprintf(stderr, "chronos-http: cannot %s: %s\n", step,
+                       why.s[0] ? why.s : err_name(r));
     /* Threads may still be resolving names, so the libraries must not be shut down. */
     _exit(r == -EPIPE ? 0 : 1);
 }

@@ -122,9 +122,11 @@ def test_idle(c):
     w = Cluster(3)
     kib = [processes.rss_kib(node.pid) for node in w.nodes]
     c.check("an idle node needs less than 32 MiB", 0 < min(kib) and max(kib) < 32 * 1024, kib)
-    c.check("an idle worker needs less than 32 MiB", checks.wait_for(
-        lambda: w.nodes[0].worker_pid and processes.rss_kib(w.nodes[0].worker_pid) < 32 * 1024, 5),
+    c.check("an idle worker needs less than 12 MiB", checks.wait_for(
+        lambda: w.nodes[0].worker_pid and processes.rss_kib(w.nodes[0].worker_pid) < 12 * 1024, 5),
         w.nodes[0].worker_pid and processes.rss_kib(w.nodes[0].worker_pid))
+    for name, pid in (("node", w.nodes[0].pid), ("worker", w.nodes[0].worker_pid)):
+        c.check(f"an idle {name} has not loaded libcurl", "libcurl" not in pathlib.Path(f"/proc/{pid}/maps").read_text())
     w.stop()
 
 

@@ -5,6 +5,7 @@
 #include "platform/rocks/kv_rocks.h"
 
 #include <errno.h>
+#include <glob.h>
 #include <signal.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -406,6 +407,23 @@ static void test_speed(void **state) {
     os_test_rmdir(dir);
 }
 
+/* Goal: opening a store leaves no temporary file, however often it is opened. */
+static void test_no_temporary_files(void **state) {
+    char dir[64], pattern[96];
+    struct kv *kv = NULL;
+    glob_t found;
+
+    (void) state;
+    os_test_dir(dir);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(kv_rocks_open(dir, &kv, NULL), 0);
+        kv->ops->close(kv);
+    }
+    (void) snprintf(pattern, sizeof(pattern), "%s/*/*tmp", dir);
+    assert_int_equal(glob(pattern, 0, NULL, &found), GLOB_NOMATCH);
+    os_test_rmdir(dir);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failed_flush), /* these two first: they fork, and RocksDB has */
@@ -415,6 +433,7 @@ int main(void) {
         cmocka_unit_test(test_close_does_not_flush),
         cmocka_unit_test(test_corruption),
         cmocka_unit_test(test_removed),
+        cmocka_unit_test(test_no_temporary_files),
         cmocka_unit_test(test_speed),
     };
 
