@@ -32,6 +32,8 @@ struct kv_ops {
      * kept: the next write, write_behind or iter_open tries it again first, and returns its error
      * without doing anything else. */
     int (*write_behind)(struct kv *kv, const struct kv_op *ops, size_t n);
+    /* Returns true while the next write or iter_open would wait for write_behind. May be NULL. */
+    bool (*is_busy)(struct kv *kv);
     /* May run on another thread, beside reads and writes; covers what was written before the call.
      */
     int (*flush)(struct kv *kv);

@@ -3,6 +3,7 @@
 #include "common/client/login.h"
 #include "cli/must.h"
 #include "base/hex.h"
+#include "lib/domain/batch_key.h"
 
 #include "chronos/v1/access_service.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -79,7 +80,7 @@ int cli_fail_keyed(const char *what, const struct client_error *e, const char *k
     int r = cli_fail(what, e);
 
     if (e->is_unclear)
-        fprintf(stderr, "To repeat it safely: --idempotency-key %s\n", key);
+        fprintf(stderr, "To repeat it safely within 15 minutes: --idempotency-key '%s'\n", key);
     return r;
 }
 
@@ -208,13 +209,14 @@ int cli_query(const struct cli_common *common, const char *what, const ProtobufC
 }
 
 const char *cli_key(const char *given, char out[CLI_KEY_BYTES]) {
-    uint8_t raw[(CLI_KEY_BYTES - 1) / 2];
+    uint8_t raw[(CLI_KEY_BYTES - sizeof(KEY_AUTOMATIC_PREFIX)) / 2];
 
     if (given)
         return given;
     if (getrandom(raw, sizeof(raw), 0) != (ssize_t) sizeof(raw))
         must_do(-errno);
-    return hex_encode(raw, sizeof(raw), out);
+    (void) hex_encode(raw, sizeof(raw), stpcpy(out, KEY_AUTOMATIC_PREFIX));
+    return out;
 }
 
 char *cli_page_token(const char *next) {

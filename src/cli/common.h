@@ -104,8 +104,9 @@ int cli_request(const struct cli_common *common, const char *what, const Protobu
 int cli_query(const struct cli_common *common, const char *what, const ProtobufCMessage *request,
               void (*print)(const void *reply)) _must_check_;
 
-#define CLI_KEY_BYTES 33
-/* The idempotency key of a call: @given, or when it is NULL 128 random bits, written to @out. */
+#define CLI_KEY_BYTES 39
+/* The idempotency key of a call: @given, or if it is NULL an automatic key with 128 random bits,
+ * written to @out. */
 const char *cli_key(const char *given, char out[CLI_KEY_BYTES]);
 
 /* The token of a list's next page, owned by the caller (free); NULL = there is none. */

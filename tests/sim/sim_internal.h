@@ -330,8 +330,9 @@ struct world {
     bool all_features;
     bool plants_nodes; /* the scenario adds node records to the states of some nodes */
     bool records_history;
-    bool no_history;     /* the scenario makes calls that a history does not record */
-    uint64_t batch_keys; /* keyed items of batches so far */
+    bool no_history;       /* the scenario makes calls that a history does not record */
+    bool keys_are_dropped; /* so early that only the model can judge a repeated request */
+    uint64_t batch_keys;   /* keyed items of batches so far */
     struct sim_receiver receivers[SIM_NOTIFIERS];
     uint64_t notifier_changes, join_tokens; /* counters for unique addresses and secrets */
     struct checker checker;

@@ -56,6 +56,8 @@ static const char *const names[] = {
     [SIM_STAT_UNIQUE_CONFLICTS] = "submits whose unique key was held",
     [SIM_STAT_UNIQUE_IN_OTHER_SCOPE] = "unique keys held only in another scope",
     [SIM_STAT_SCOPED_KEYS] = "scoped idempotency keys",
+    [SIM_STAT_AUTOMATIC_KEYS_EXPIRED] = "automatic keys used again after they expired",
+    [SIM_STAT_BATCH_KEYS_FOUND] = "keys found in the record of a batch",
     [SIM_STAT_QUEUES_FULL] = "submits rejected by max_pending",
     [SIM_STAT_RETRIES_CREATED] = "manual retries",
     [SIM_STAT_RETRIES_BELOW_LEVEL_4] = "manual retries below feature level 4",
@@ -168,6 +170,8 @@ static const char *const names[] = {
     [SIM_STAT_PLAYED_QUICK_RESTART] = "scenarios quick-restart",
     [SIM_STAT_PLAYED_DIVERGENCE] = "scenarios divergence",
     [SIM_STAT_PLAYED_STALL] = "scenarios stall",
+    [SIM_STAT_PLAYED_STEADY] = "scenarios steady",
+    [SIM_STAT_KEYS_DISPLACED] = "keys dropped from a full table",
     [SIM_STAT_DIVERGENCES] = "divergences planted",
     [SIM_STAT_DIVERGENCES_UNDECIDED] = "divergences without a majority",
     [SIM_STAT_QUARANTINED_LEADERS] = "leaders quarantined",
@@ -385,6 +389,8 @@ static const struct {
     {SIM_STAT_WORKFLOW_RERUNS_REMOVED, SIM_STAT_INFORMATIVE}, /* a manual run stays for a day */
     /* These are common only with --scenario stall. */
     {SIM_STAT_PLAYED_STALL, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_PLAYED_STEADY, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_KEYS_DISPLACED, SIM_STAT_INFORMATIVE},
     {SIM_STAT_OVERDUE, SIM_STAT_INFORMATIVE},
     {SIM_STAT_DEPENDENTS_OVERDUE, SIM_STAT_INFORMATIVE},
     {SIM_STAT_STALL_NOTICES, SIM_STAT_INFORMATIVE},

@@ -64,7 +64,7 @@ export async function call<M extends keyof Methods>(method: M, request: Methods[
 
 /* What is done once, whatever becomes of the connection. */
 export const freshKey = (): string =>
-  Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, '0')).join('');
+  `~auto:${Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, '0')).join('')}`;
 
 export async function login(token: string): Promise<void> {
   await post('v1/login', { token });

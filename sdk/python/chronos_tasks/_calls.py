@@ -149,8 +149,9 @@ class Calls:
         for request in requests:
             _check_request(request)
         trace = self._trace_context()
-        prefix = _new_key()
-        keys = [r.fields.get("idempotency_key") or f"{prefix}{i}" for i, r in enumerate(requests)]
+        prefix = _new_key()  # The cluster stores the keys that differ only after the slash in one record.
+        keys = [r.fields.get("idempotency_key") or f"{prefix}{i // BATCH_JOBS}/{i % BATCH_JOBS}"
+                for i, r in enumerate(requests)]
         fields = (r.fields if "traceparent" in r.fields else trace for r in requests)
         return [to_json({**f, "spec": r.spec, "idempotency_key": k}) for r, f, k in zip(requests, fields, keys)], keys
 

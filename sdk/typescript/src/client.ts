@@ -1,5 +1,4 @@
 // The client: submits, reads, awaits and cancels jobs, declares schedules, and starts workflows.
-import { randomBytes } from 'node:crypto';
 import { ChronosError, JobCancelled, JobFailed, WaitTimeout } from './errors';
 import { camelCase, encode, query } from './json';
 import { Run } from './run';
@@ -186,9 +185,6 @@ export class Client {
   readonly #trace: ClientOptions['trace'];
   readonly #blocked: (() => void)[] = [];
   readonly #sleepers = new Set<() => void>();
-  /** A key that starts with "~auto:" does not exempt its job from retention. */
-  readonly #keyPrefix = `~auto:${randomBytes(12).toString('base64url')}`;
-  #keys = 0;
   #requests = 0;
   #waitingRequests = 0;
 
@@ -236,7 +232,7 @@ export class Client {
     if (!this.#mayWait()) {
       found = this.#handle(await this.#submit(submit, usesPositions(job))).id;
     } else {
-      found = await this.#waiting('POST', '/v1/jobs', submit, deadline, signal);
+      found = await this.#waiting('POST', '/v1/jobs', this.#submitter.request(submit), deadline, signal);
     }
     if (typeof found === 'string' || !isFinished(found)) {
       found = await this.#wait(typeof found === 'string' ? found : found.id, deadline, signal);
@@ -293,7 +289,7 @@ export class Client {
     const spec = { ...options, name, cron: [cron].flat(), ...work };
     let response: api.ScheduleResponse;
     try {
-      response = await this.#json('POST', '/v1/schedules', { spec, idempotencyKey: this.#newKey() });
+      response = await this.#json('POST', '/v1/schedules', { spec, idempotencyKey: this.#submitter.newKey() });
     } catch (error) {
       if (!(error instanceof ChronosError && error.code === 'ALREADY_EXISTS')) throw error;
       response = await this.#json('POST', '/v1/UpdateSchedule', { spec });
@@ -314,7 +310,7 @@ export class Client {
   /** Starts a run of a workflow. Throws FAILED_PRECONDITION if the overlap policy skips or buffers it. */
   async trigger(name: string, params: Record<string, string> = {}, options: TriggerOptions = {}): Promise<Run> {
     checkOptions('a trigger', options, ['ignoreOverlap', 'idempotencyKey']);
-    const idempotencyKey = options.idempotencyKey?.length ? options.idempotencyKey : this.#newKey();
+    const idempotencyKey = options.idempotencyKey?.length ? options.idempotencyKey : this.#submitter.newKey();
     const request = { ...options, name, env: params, idempotencyKey };
     const { outcome } = await this.#json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);
     if (outcome.waiting) {
@@ -358,10 +354,6 @@ export class Client {
     this.#transport.close();
   }
 
-  #newKey(): string {
-    return `${this.#keyPrefix}${(this.#keys++).toString(36)}`;
-  }
-
   #traceFields(traceparent: string | undefined, tracestate: string | undefined): string {
     let trace: TraceContext | undefined = { traceparent, tracestate };
     if (!trace.traceparent) trace = this.#trace?.();
@@ -377,15 +369,15 @@ export class Client {
     if (typeof (idempotencyKey ?? '') !== 'string') {
       throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
     }
-    const key = JSON.stringify(idempotencyKey?.length ? idempotencyKey : this.#newKey());
-    const trace = this.#traceFields(traceparent, tracestate);
-    return `{"spec":${encode(specOf(spec), 'the job')}${trace},"idempotency_key":${key}}`;
+    const key = idempotencyKey?.length ? `"idempotency_key":${JSON.stringify(idempotencyKey)},` : '';
+    return `${key}"spec":${encode(specOf(spec), 'the job')}${this.#traceFields(traceparent, tracestate)}`;
   }
 
   /** Sends one submit. If `alone` is true, it must not share a request, where positions would name unrelated jobs. */
   async #submit(submit: string, alone: boolean): Promise<Submitted> {
-    if (this.intercept) return { job_id: this.intercept(submit), existing: false };
-    return alone ? (JSON.parse(await this.#send('POST', '/v1/jobs', submit)) as Accepted) : this.#submitter.one(submit);
+    if (this.intercept) return { job_id: this.intercept(this.#submitter.request(submit)), existing: false };
+    if (!alone) return this.#submitter.one(submit);
+    return JSON.parse(await this.#send('POST', '/v1/jobs', this.#submitter.request(submit))) as Accepted;
   }
 
   #handle<Result>(result: Submitted): Job<Result> {

@@ -1,4 +1,6 @@
-// Sends submits in batches. A submit is the JSON text of a SubmitJobRequest with an idempotency key.
+// Sends submits in batches. A submit is the JSON text of a SubmitJobRequest's fields, without braces. If it has an
+// idempotency key, that is its first field.
+import { randomBytes } from 'node:crypto';
 import { ChronosError } from './errors';
 
 export interface Accepted {
@@ -38,9 +40,21 @@ function batchEnd(submits: readonly string[], start: number): number {
 export class Submitter {
   private readonly waiting: string[] = [];
   private readonly callbacks: ((result: Submitted) => void)[] = [];
+  /** A key that starts with "~auto:" expires early, and does not exempt its job from retention. */
+  private readonly keyPrefix = `~auto:${randomBytes(12).toString('base64url')}`;
+  private keys = 0;
   private senders = 0;
 
   constructor(private readonly post: Post) {}
+
+  newKey(): string {
+    return `${this.keyPrefix}${(this.keys++).toString(36)}`;
+  }
+
+  /** Returns the request for a submit that is sent on its own. It gets the key `key` unless it has one. */
+  request(submit: string, key = this.newKey()): string {
+    return submit.startsWith('"idempotency_key"') ? `{${submit}}` : `{"idempotency_key":"${key}",${submit}}`;
+  }
 
   /** Submits one job. Concurrent calls share requests. */
   one(submit: string): Promise<Submitted> {
@@ -73,17 +87,24 @@ export class Submitter {
    * Sends one request. If the node rejects the request as a whole and `maySplit` is true, each half is sent on its own,
    * so that an invalid job does not affect the others.
    */
-  async batch(submits: readonly string[], maySplit: boolean): Promise<Submitted[]> {
+  batch(submits: readonly string[], maySplit: boolean): Promise<Submitted[]> {
+    // The cluster stores the keys that differ only after the slash in one record.
+    const key = this.newKey();
+    const requests = submits.map((submit, i) => this.request(submit, `${key}/${i}`));
+    return this.send(requests, maySplit);
+  }
+
+  private async send(requests: readonly string[], maySplit: boolean): Promise<Submitted[]> {
     try {
-      if (submits.length === 1) return [JSON.parse(await this.post('/v1/jobs', submits.join())) as Accepted];
-      const text = await this.post('/v1/jobs/batch', `{"jobs":[${submits.join()}]}`);
+      if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join())) as Accepted];
+      const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`);
       const { results } = JSON.parse(text) as BatchResponse;
       return results.map((each) => (each.code ? new ChronosError(CODES[each.code] ?? 'UNKNOWN', each.message) : each));
     } catch (cause) {
       const error = cause instanceof ChronosError ? cause : new ChronosError('UNKNOWN', String(cause));
-      if (!maySplit || submits.length === 1 || ![400, 403, 413].includes(error.status)) return submits.map(() => error);
-      const half = submits.length >> 1;
-      return [...(await this.batch(submits.slice(0, half), true)), ...(await this.batch(submits.slice(half), true))];
+      const half = requests.length >> 1;
+      if (!maySplit || half === 0 || ![400, 403, 413].includes(error.status)) return requests.map(() => error);
+      return [...(await this.send(requests.slice(0, half), true)), ...(await this.send(requests.slice(half), true))];
     }
   }
 

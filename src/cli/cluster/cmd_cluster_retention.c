@@ -11,7 +11,7 @@
 
 struct retention_values {
     struct cli_common common;
-    const char *ended, *failed, *runs, *last_runs, *max_jobs, *max_size;
+    const char *ended, *failed, *runs, *last_runs, *max_jobs, *max_size, *max_keys;
 };
 
 /* One retention option. In the request, -1 means no limit and 0 means unchanged. */
@@ -62,6 +62,8 @@ static void print_rules(const Chronos__V1__Retention *t) {
     print_count("Maximum finished jobs", t->max_jobs);
     printf("%-24s %s\n", "Maximum total size",
            t->max_bytes > 0 ? units_print_size((uint64_t) t->max_bytes, text) : "none");
+    if (t->max_keys > 0) /* an older node does not report it */
+        print_count("Maximum idempotency keys", t->max_keys);
 }
 
 static void print_status(const void *m) {
@@ -95,6 +97,7 @@ static int run_retention(void *values, char **rest, size_t rest_count) {
         {"last-runs", v->last_runs, units_parse_uint, &t.last_runs},
         {"max-jobs", v->max_jobs, units_parse_uint, &t.max_jobs},
         {"max-size", v->max_size, units_parse_size, &t.max_bytes},
+        {"max-keys", v->max_keys, units_parse_uint, &t.max_keys},
     };
     bool any = false;
     int r;
@@ -113,6 +116,8 @@ static int run_retention(void *values, char **rest, size_t rest_count) {
     r = cli_request(&v->common, "cluster retention", &req.base, &res);
     if (r == 0 && v->common.output == CLI_TABLE && res->retention)
         print_rules(res->retention);
+    if (r == 0 && t.max_keys != 0 && (!res->retention || res->retention->max_keys == 0))
+        return cli_error("--max-keys was ignored, because the node is too old; upgrade all nodes");
     return r;
 }
 
@@ -128,6 +133,8 @@ static const struct arg_option retention_options[] = {
     RULE("max-jobs", "N", "maximum number of finished jobs; the oldest are removed first",
          max_jobs),
     RULE("max-size", "SIZE", "maximum total size of finished jobs, such as 10GiB", max_size),
+    RULE("max-keys", "N", "maximum number of idempotency keys; each needs memory on every node",
+         max_keys),
     CLI_COMMON_OPTIONS,
 };
 

@@ -16,6 +16,7 @@ const struct replica_duty *const duties_all[] = {
     &indexing_duty,
     &unmatched_duty,
     &retention_duty,
+    &keys_full_duty,
     &heartbeat_duty,
     &rollups_duty,
     &notices_duty,

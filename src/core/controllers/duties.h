@@ -21,6 +21,7 @@ extern const struct replica_duty polls_duty;
 extern const struct replica_duty progress_duty;
 extern const struct replica_duty logs_duty;
 extern const struct replica_duty retention_duty;
+extern const struct replica_duty keys_full_duty;
 extern const struct replica_duty backups_duty;
 extern const struct replica_duty certificates_duty;
 extern const struct replica_duty indexing_duty;

@@ -1,56 +1,70 @@
-/* Removes finished jobs whose retention period has expired.
+/* Removes finished jobs that the retention rules no longer keep (ADR-0077).
  *
- * The leader scans a few jobs at a time, with pauses, and proposes RemoveJobs. The final decision
- * is made when that entry is applied. To avoid rereading millions of jobs, job numbers are divided
- * into ranges, each with the earliest time at which one of its jobs can be removed. A job is thus
- * read when it first becomes old enough, and again whenever its range is due. A new leader starts
- * with a single range and splits it while scanning. It does not read the newest jobs, which are too
- * young to be removed. Thread: the loop. */
+ * The leader scans jobs and proposes RemoveJobs. The final decision is made when that entry is
+ * applied. To avoid rereading millions of jobs, it keeps the stored jobs in ranges, each with the
+ * conditions under which one of its jobs can become removable. A new leader starts with a single
+ * range and splits it while scanning.
+ *
+ * Scanning and removing cost credit. Each finished job earns more than its own removal costs, so
+ * removal keeps up with any load, and takes a fixed share of it. Time earns the credit for catching
+ * up. Thread: the loop. */
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
+#include "core/node/alarm_names.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #define RANGES_MAX 4096
-#define RANGE_JOBS 1024 /* jobs per range at first; doubles each time RANGES_MAX is reached */
-#define PAUSE_MS 20     /* pause between scans, which limits their CPU use */
-#define LOOK_AGAIN_MS (3600 * 1000LL)
-/* The interval between batches of removals while a count or size limit is exceeded. */
-#define OVER_MS 1000
+#define PROPOSALS_MAX 16
+/* Examining a job costs one unit of credit. */
+#define REMOVAL_COST INT64_C(8)
+#define SCAN_COST 32
+#define CREDIT_PER_FINISHED_JOB (2 * REMOVAL_COST)
+#define CREDIT_PER_MS (25 * REMOVAL_COST)
+#define CREDIT_FOR_SCAN (FSM_OLD_JOBS_MAX * REMOVAL_COST) /* time earns no more than this */
+#define CREDIT_MAX (PROPOSALS_MAX * CREDIT_FOR_SCAN)
+/* Removals are collected for this long, unless they fill an entry sooner. */
+#define PAUSE_MS 500
+#define RETRY_MS 1000
+#define SLEEP_MS_MAX (3600 * 1000LL) /* the cluster time may change in the meantime */
+/* Each job that a sweep examines in vain postpones the next sweep by this much. */
+#define SWEEP_MS_PER_JOB 2
+#define ALARM_AFTER_MS 120000
+/* A limit that cannot be met raises an alarm if it is exceeded by a tenth, and by this much. */
+#define ALARM_JOBS 10000
+#define ALARM_BYTES ((uint64_t) 64 << 20)
 
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
 struct range {
-    uint64_t first_seq; /* the range ends where the next one starts */
-    int64_t due_ms;     /* cluster time at which to scan the range again */
+    uint64_t first, last;     /* job numbers; the last range ends at UINT64_MAX */
+    uint64_t jobs;            /* an estimate, for choosing the ranges to merge */
+    struct fsm_removable due; /* due.newer is an absolute value of retention.finished */
+    bool swept;               /* it is due only because of due.newer */
+};
+
+/* A RemoveJobs entry that is not applied yet. */
+struct removal {
+    struct replica *replica; /* NULL if the slot is free */
+    uint64_t first, last;
+    struct fsm_excess size;
 };
 
 struct retention {
-    /* Sorted by first_seq. The first range starts at job 1, and the last has no upper bound. */
-    struct range ranges[RANGES_MAX];
-    size_t count; /* 0 before initialization */
-    size_t range_jobs;
-    /* Time of the next scan, or MONO_NEVER if there is nothing to do until a log entry is
-     * applied. */
-    struct mono next_at;
-
-    /* The scan in progress, if `looking` is true. `at` is the index of the range being scanned. */
-    bool looking;
-    size_t at;
-    uint64_t from_seq;
-    size_t looked_at;
-    int64_t due_ms;
-
-    /* While a count or size limit is exceeded, ranges are scanned from the start, whether or not
-     * they are due. If all remaining jobs must be kept, the scan is repeated after an hour. */
-    size_t over_at;
-    struct mono over_next_at;
-
-    bool proposing;
-    /* One job of the pending RemoveJobs proposal. It identifies the range that contains all of the
-     * proposal's jobs. */
-    uint64_t proposed_seq;
+    struct range ranges[RANGES_MAX]; /* sorted and disjoint; they contain every stored job */
+    size_t count;
+    struct fsm_excess finished; /* in this term */
+    uint64_t stored_bytes;      /* of all finished jobs, after the last entry */
+    int64_t credit;
+    struct mono paid_at;  /* time has earned its credit up to here */
+    struct mono next_at;  /* MONO_NEVER if there is nothing to do until an entry is applied */
+    struct mono sweep_at; /* the ranges that wait for newer jobs are not examined before this */
+    struct mono behind_since, over_since, removed_at;
+    char alarm[320];
+    struct removal removals[PROPOSALS_MAX]; /* they can outlast the leadership */
 };
 
 static struct retention *retention_of(const struct replica *r) {
@@ -60,11 +74,11 @@ static struct retention *retention_of(const struct replica *r) {
 static int begin(struct replica *r) {
     struct retention *t = retention_of(r);
 
-    /* Keep `proposing` and the fields after it, because a proposal may still be in flight. */
-    memset(t, 0, offsetof(struct retention, proposing));
-    t->ranges[0] = (struct range){.first_seq = 1, .due_ms = INT64_MIN};
-    t->count = 1;
-    t->range_jobs = RANGE_JOBS;
+    memset(t->ranges, 0, t->count * sizeof(t->ranges[0]));
+    memset(&t->count, 0, offsetof(struct retention, removals) - offsetof(struct retention, count));
+    t->ranges[t->count++] =
+        (struct range){.first = 1, .last = UINT64_MAX, .due = FSM_REMOVABLE_NOW};
+    t->behind_since = t->over_since = MONO_NEVER;
     return 0;
 }
 
@@ -74,121 +88,156 @@ static void led(struct replica *r) {
     replica_want_turn(r);
 }
 
+/* ---- ranges ---------------------------------------------------------------------------------- */
+
+/* Returns the position of the first range that ends at or after the job @seq. */
+static size_t find(const struct retention *t, uint64_t seq) {
+    size_t low = 0, high = t->count - 1;
+
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+
+        if (t->ranges[middle].last < seq)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static void erase(struct retention *t, size_t i) {
+    memmove(t->ranges + i, t->ranges + i + 1, (--t->count - i) * sizeof(t->ranges[0]));
+    t->ranges[t->count] = (struct range){0};
+}
+
+static void absorb(struct range *x, const struct range *other) {
+    x->first = MIN(x->first, other->first);
+    x->last = MAX(x->last, other->last);
+    x->jobs += other->jobs;
+    fsm_removable_merge(&x->due, &other->due);
+}
+
+static void merge_smallest(struct retention *t) {
+    size_t best = 0;
+
+    for (size_t i = 1; i + 2 < t->count; i++)
+        if (t->ranges[i].jobs + t->ranges[i + 1].jobs <
+            t->ranges[best].jobs + t->ranges[best + 1].jobs)
+            best = i;
+    absorb(&t->ranges[best], &t->ranges[best + 1]);
+    erase(t, best + 1);
+}
+
+/* Adds @x, which may overlap other ranges. */
+static void insert(struct retention *t, struct range x) {
+    size_t i = find(t, x.first);
+
+    while (i + 1 < t->count && t->ranges[i].first <= x.last) {
+        absorb(&x, &t->ranges[i]);
+        erase(t, i);
+    }
+    if (t->ranges[i].first <= x.last) {
+        absorb(&t->ranges[i], &x);
+    } else if (i > 0 && x.last - t->ranges[i - 1].first < FSM_OLD_JOBS_MAX) {
+        absorb(&t->ranges[i - 1], &x);
+    } else {
+        memmove(t->ranges + i + 1, t->ranges + i, (t->count++ - i) * sizeof(t->ranges[0]));
+        t->ranges[i] = x;
+    }
+    if (t->count == RANGES_MAX)
+        merge_smallest(t);
+}
+
+static int64_t due_ms(const struct range *x, bool over) {
+    return over ? MIN(x->due.at_ms, x->due.if_over_ms) : x->due.at_ms;
+}
+
+static bool has_newer(const struct retention *t, const struct range *x) {
+    return x->due.newer.jobs <= t->finished.jobs || x->due.newer.bytes <= t->finished.bytes;
+}
+
+/* Makes the ranges due that may have enough newer jobs by now. The counter includes the jobs of all
+ * queues and schedules, so that is often not the case. */
+static void sweep(struct retention *t, struct mono now) {
+    for (size_t i = 0; mono_reached(now, t->sweep_at) && i < t->count; i++) {
+        if (has_newer(t, &t->ranges[i])) {
+            t->ranges[i].due = FSM_REMOVABLE_NOW;
+            t->ranges[i].swept = true;
+        }
+    }
+    if (mono_reached(now, t->sweep_at))
+        t->sweep_at = mono_add_ms(now, PAUSE_MS);
+}
+
+/* Marks the ranges of the jobs that @out has finished, and returns the number of those jobs. */
+static uint64_t note_finished(struct replica *r, const struct fsm_output *out) {
+    struct fsm_removable due =
+        FSM_REMOVABLE_AT(fsm_retention_earliest_ms(replica_fsm(r)), out->now_ms);
+    struct retention *t = retention_of(r);
+    struct range *x = t->ranges;
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < out->events_count; i++) {
+        const struct fsm_event *e = &out->events[i];
+
+        if (e->to <= CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+            continue;
+        if (e->job_seq < x->first || e->job_seq > x->last)
+            x = &t->ranges[find(t, e->job_seq)];
+        fsm_removable_merge(&x->due, &due);
+        count++;
+    }
+    return count;
+}
+
 static void applied(struct replica *r, const struct fsm_output *out) {
     struct retention *t = retention_of(r);
+    struct fsm_retention totals;
+    uint64_t count;
 
     if (!replica_is_leader(r))
         return;
     if (out->retention_changed || out->kind == BODY(STEP_CLOCK) ||
         out->kind == BODY(SET_FEATURE_LEVEL) || out->kind == BODY(SET_FIRST_LEVEL))
         led(r);
-    else if (out->events_count > 0 && fsm_retention_is_over(replica_fsm(r)))
-        t->next_at = mono_min(t->next_at, mono_add_ms(replica_turn_at(r), OVER_MS));
-}
-
-/* ---- ranges ---------------------------------------------------------------------------------- */
-
-static uint64_t end_of(const struct retention *t, size_t i) {
-    return i + 1 < t->count ? t->ranges[i + 1].first_seq : UINT64_MAX;
-}
-
-/* Halves the number of ranges by merging adjacent pairs. */
-static void merge(struct retention *t) {
-    ASSERT(t->count == RANGES_MAX);
-    for (size_t i = 0; i < RANGES_MAX / 2; i++)
-        t->ranges[i] =
-            (struct range){.first_seq = t->ranges[2 * i].first_seq,
-                           .due_ms = MIN(t->ranges[2 * i].due_ms, t->ranges[2 * i + 1].due_ms)};
-    t->count = RANGES_MAX / 2;
-    t->range_jobs *= 2;
-}
-
-/* Closes the last range, which has reached its maximum size, and starts a new one at @next_seq. */
-static void split(struct retention *t, uint64_t next_seq) {
-    t->ranges[t->at].due_ms = t->due_ms;
-    if (t->count == RANGES_MAX)
-        merge(t);
-    t->ranges[t->count++] = (struct range){.first_seq = next_seq, .due_ms = INT64_MIN};
-    t->looking = false;
-}
-
-static void finish(struct retention *t) {
-    t->ranges[t->at].due_ms = t->due_ms;
-    t->looking = false;
-    if (t->looked_at > 0 || t->at == 0 || t->at + 1 == t->count)
-        return;
-    /* The range is empty, so merge it into the previous one. */
-    memmove(t->ranges + t->at, t->ranges + t->at + 1,
-            (t->count - t->at - 1) * sizeof(t->ranges[0]));
-    t->count--;
-    t->over_at -= t->over_at > t->at;
-}
-
-static bool start(struct retention *t, size_t i) {
-    if (i >= t->count)
-        return false;
-    t->looking = true;
-    t->at = i;
-    t->from_seq = t->ranges[i].first_seq;
-    t->looked_at = 0;
-    t->due_ms = INT64_MAX;
-    return true;
-}
-
-/* Starts scanning the first range that is due. If none is, returns false and stores the earliest
- * due time in *ret_ms. */
-static bool pick_due(struct retention *t, int64_t now_ms, int64_t *ret_ms) {
-    size_t i = 0;
-
-    *ret_ms = INT64_MAX;
-    for (; i < t->count && t->ranges[i].due_ms > now_ms; i++)
-        *ret_ms = MIN(*ret_ms, t->ranges[i].due_ms);
-    return start(t, i);
-}
-
-/* Starts scanning the next range, whether or not it is due, because a count or size limit is
- * exceeded. Returns false if all ranges have been scanned. */
-static bool pick_over(struct replica *r) {
-    struct retention *t = retention_of(r);
-
-    if (start(t, t->over_at)) {
-        t->over_at++;
-        return true;
-    }
-    t->over_at = 0;
-    t->over_next_at = mono_add_ms(replica_turn_at(r), LOOK_AGAIN_MS);
-    return false;
+    /* The last runs of a deleted schedule no longer wait for newer ones. */
+    for (size_t i = 0; out->kind == BODY(DELETE_SCHEDULE) && i < t->count; i++)
+        if (t->ranges[i].due.newer.jobs != UINT64_MAX)
+            t->ranges[i].due.newer.jobs = 0;
+    count = note_finished(r, out);
+    fsm_retention(replica_fsm(r), &totals);
+    t->finished.jobs += count;
+    t->finished.bytes += totals.bytes - MIN(totals.bytes, t->stored_bytes);
+    t->stored_bytes = totals.bytes;
+    t->credit = MIN(t->credit + (int64_t) count * CREDIT_PER_FINISHED_JOB, CREDIT_MAX);
+    if (count > 0 || out->kind == BODY(DELETE_SCHEDULE))
+        t->next_at =
+            mono_min(t->next_at, mono_add_ms(replica_turn_at(r),
+                                             t->credit >= 3 * CREDIT_FOR_SCAN ? 0 : PAUSE_MS));
 }
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
-/* Schedules another scan of the range of the last proposal, because some of its jobs were not
- * removed. */
-static void look_again(struct retention *t, int64_t due_ms) {
-    size_t i = 0;
-
-    while (end_of(t, i) <= t->proposed_seq)
-        i++;
-    t->ranges[i].due_ms = MIN(t->ranges[i].due_ms, due_ms);
-    if (t->looking && t->at == i)
-        t->due_ms = MIN(t->due_ms, due_ms);
-}
-
 static void done(void *arg, const struct replica_proposed *res) {
-    struct replica *r = arg;
+    struct removal *x = arg;
+    struct replica *r = x->replica;
     struct retention *t = retention_of(r);
     bool all = res->status == REPLICA_OK;
 
     for (size_t i = 0; all && i < res->output->results_count; i++)
         all = res->output->results[i].code == FSM_OK;
-    t->proposing = false;
-    if (!all && t->count > 0)
-        look_again(t, replica_wall(r).ms + LOOK_AGAIN_MS);
-    t->proposed_seq = 0;
-    replica_want_turn(r);
+    if (!all && replica_is_leader(r) && res->status != REPLICA_STOPPING) {
+        int64_t again_ms = replica_wall(r).ms + RETRY_MS;
+
+        insert(t, (struct range){.first = x->first,
+                                 .last = x->last,
+                                 .due = FSM_REMOVABLE_AT(again_ms, again_ms)});
+        t->next_at = mono_min(t->next_at, mono_add_ms(replica_turn_at(r), RETRY_MS));
+    }
+    *x = (struct removal){0};
 }
 
-static int propose(struct replica *r, const struct fsm_old_jobs *o) {
+static int propose(struct replica *r, const struct fsm_old_jobs *o, struct removal *x) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RemoveJobs body = CHRONOS__INTERNAL__V1__REMOVE_JOBS__INIT;
     Chronos__Internal__V1__RemoveJobsItem items[FSM_OLD_JOBS_MAX], *pointers[FSM_OLD_JOBS_MAX];
@@ -196,79 +245,183 @@ static int propose(struct replica *r, const struct fsm_old_jobs *o) {
     int rc;
 
     for (size_t i = 0; i < o->count; i++) {
-        chronos__internal__v1__remove_jobs_item__init(&items[i]);
+        items[i] =
+            (Chronos__Internal__V1__RemoveJobsItem) CHRONOS__INTERNAL__V1__REMOVE_JOBS_ITEM__INIT;
         items[i].job_seq = o->seqs[i];
         pointers[i] = &items[i];
     }
     body.n_items = o->count;
     body.items = pointers;
-    cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REMOVE_JOBS;
+    cmd.body_case = BODY(REMOVE_JOBS);
     cmd.remove_jobs = &body;
     rc = command_encode(&cmd, &command);
-    return rc != 0 ? rc
-                   : replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER,
-                                     done, r);
+    if (rc == 0)
+        rc = replica_propose(r, command, REPLICA_INTERNAL | REPLICA_OWN_TERM, MONO_NEVER, done, x);
+    if (rc == 0)
+        *x = (struct removal){
+            .replica = r, .first = o->seqs[0], .last = o->seqs[o->count - 1], .size = o->size};
+    return rc;
 }
 
-/* Scans the next few jobs of the current range. Returns false if the store cannot be read or the
- * proposal fails; the caller retries later. */
-static bool look(struct replica *r, int64_t now_ms) {
+/* Returns the excess over the cluster's limits that remains after the proposed removals. */
+static struct fsm_excess excess_of(struct replica *r) {
+    struct fsm_excess e = fsm_retention_excess(replica_fsm(r));
+
+    for (size_t i = 0; i < PROPOSALS_MAX; i++)
+        fsm_excess_reduce(&e, &retention_of(r)->removals[i].size);
+    return e;
+}
+
+/* Returns a free slot for the removals from @x, or NULL if an earlier removal must be applied
+ * first. */
+static struct removal *slot_for(struct retention *t, const struct range *x) {
+    struct removal *free_slot = NULL;
+
+    for (struct removal *s = t->removals; s < t->removals + PROPOSALS_MAX; s++) {
+        if (!s->replica)
+            free_slot = s;
+        else if (s->first <= x->last && x->first <= s->last)
+            return NULL;
+    }
+    return free_slot;
+}
+
+/* Scans the start of range @i, and replaces it by the jobs that remain. Returns false if the store
+ * cannot be read or the proposal fails. */
+static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t now_ms,
+                 struct removal *slot) {
     struct retention *t = retention_of(r);
+    struct range *x = &t->ranges[i];
     struct fsm_old_jobs o;
 
-    if (fsm_look_for_old(replica_fsm(r), t->from_seq, end_of(t, t->at), now_ms, &o) < 0)
+    if (fsm_look_for_old(replica_fsm(r), x->first, x->last, excess, now_ms, &o) < 0 ||
+        (o.count > 0 && propose(r, &o, slot) != 0))
         return false;
-    if (o.count > 0 && propose(r, &o) != 0)
-        return false;
-    t->proposing = o.count > 0;
-    t->proposed_seq = o.count > 0 ? o.seqs[0] : 0;
-    t->looked_at += o.looked_at;
-    t->due_ms = MIN(t->due_ms, o.due_ms);
-    if (o.next_seq == 0 || o.next_seq >= end_of(t, t->at))
-        finish(t);
-    else if (t->at + 1 == t->count && t->looked_at >= t->range_jobs)
-        split(t, o.next_seq);
-    else
-        t->from_seq = o.next_seq;
+    t->credit -= SCAN_COST + (int64_t) o.looked_at + (int64_t) o.size.jobs * REMOVAL_COST;
+    if (o.count > 0)
+        t->removed_at = replica_turn_at(r);
+    if (x->swept && o.count == 0)
+        t->sweep_at = mono_add_ms(t->sweep_at, o.looked_at * SWEEP_MS_PER_JOB);
+    x->first = o.next_seq;
+    x->jobs -= MIN(x->jobs, o.looked_at);
+    x->due = o.next_due;
+    if (x->first > x->last)
+        erase(t, i);
+    if (o.kept == 0)
+        return true;
+    if (o.kept_due.newer.jobs != UINT64_MAX)
+        o.kept_due.newer.jobs += t->finished.jobs;
+    if (o.kept_due.newer.bytes != UINT64_MAX)
+        o.kept_due.newer.bytes += t->finished.bytes;
+    insert(t, (struct range){
+                  .first = o.kept_first, .last = o.kept_last, .jobs = o.kept, .due = o.kept_due});
     return true;
 }
+
+/* Scans the ranges that are due, oldest first. Returns true if none is left. In both cases,
+ * *ret_wait_ms is the time until there is more to do. */
+static bool catch_up(struct replica *r, int64_t now_ms, int64_t *ret_wait_ms) {
+    struct retention *t = retention_of(r);
+
+    for (;;) {
+        struct fsm_excess excess = excess_of(r);
+        bool over = excess.jobs > 0 || excess.bytes > 0, sweeps = false;
+        int64_t next_ms = now_ms + SLEEP_MS_MAX;
+        struct removal *slot;
+        size_t i = 0;
+
+        for (; i < t->count && due_ms(&t->ranges[i], over) > now_ms; i++) {
+            next_ms = MIN(next_ms, due_ms(&t->ranges[i], over));
+            sweeps = sweeps || has_newer(t, &t->ranges[i]);
+        }
+        if (sweeps)
+            next_ms =
+                MIN(next_ms,
+                    now_ms + (int64_t) (mono_diff_ns(t->sweep_at, replica_turn_at(r)) / NS_PER_MS));
+        *ret_wait_ms = MAX(next_ms - now_ms, PAUSE_MS);
+        if (i == t->count)
+            return true;
+        slot = slot_for(t, &t->ranges[i]);
+        *ret_wait_ms = 2 + MAX(-t->credit, 0) / CREDIT_PER_MS;
+        if (!slot || t->credit < 0 || fsm_store_is_busy(replica_fsm(r)))
+            return false;
+        *ret_wait_ms = RETRY_MS;
+        if (!scan(r, i, excess, now_ms, slot))
+            return false;
+    }
+}
+
+/* ---- the alarm ------------------------------------------------------------------------------- */
+
+/* Keeps *@since at the time from which a condition has held. Returns true if that is long ago. */
+static bool lasts(struct mono *since, bool holds, struct mono now) {
+    *since = holds ? mono_min(*since, now) : MONO_NEVER;
+    return holds && mono_reached(now, mono_add_ms(*since, ALARM_AFTER_MS));
+}
+
+static void update_alarm(struct replica *r, bool caught_up) {
+    struct retention *t = retention_of(r);
+    struct mono now = replica_turn_at(r);
+    struct fsm_excess e = excess_of(r);
+    struct fsm_retention rules;
+    bool too_many, too_large;
+
+    fsm_retention(replica_fsm(r), &rules);
+    too_many = e.jobs > MAX((uint64_t) rules.max_jobs / 10, (uint64_t) ALARM_JOBS);
+    too_large = e.bytes > MAX((uint64_t) rules.max_bytes / 10, ALARM_BYTES);
+    t->alarm[0] = '\0';
+    if (lasts(&t->over_since, too_many || too_large, now))
+        (void) snprintf(t->alarm, sizeof(t->alarm),
+                        ALARM_RETENTION
+                        ": finished jobs exceed the limit by %" PRIu64
+                        " %s, because "
+                        "the others must be kept, for example for their idempotency keys; raise "
+                        "the limit with \"chronos cluster retention\", or use fewer keys",
+                        too_many ? e.jobs : e.bytes >> 20, too_many ? "jobs" : "MiB");
+    /* A new leader may need long to read a large store, although there is nothing to remove. */
+    if (lasts(&t->behind_since, !caught_up, now) &&
+        !mono_reached(now, mono_add_ms(t->removed_at, ALARM_AFTER_MS)))
+        (void) snprintf(t->alarm, sizeof(t->alarm),
+                        ALARM_RETENTION
+                        ": the removal of finished jobs has been behind for %" PRIu64
+                        " minutes; unless a rule was just tightened, check the load and the disks",
+                        (uint64_t) (mono_diff_ns(now, t->behind_since) / (60 * NS_PER_S)));
+}
+
+static const char *alarm_of(const struct replica *r) {
+    return retention_of(r)->alarm;
+}
+
+/* ---- the controller -------------------------------------------------------------------------- */
 
 static void turn(struct replica *r) {
     struct retention *t = retention_of(r);
     const struct fsm *f = replica_fsm(r);
     struct mono now = replica_turn_at(r);
-    int64_t now_ms, due_ms = INT64_MAX;
-    bool over;
+    int64_t wait_ms = PAUSE_MS, earned;
 
-    if (!replica_leads(r) || t->proposing || !mono_reached(now, t->next_at))
+    if (!replica_leads(r) || !mono_reached(now, t->next_at))
         return;
     if (fsm_feature_level(f) < 2 || !fsm_retention_is_on(f)) {
         t->next_at = MONO_NEVER;
         return;
     }
-    t->next_at = mono_add_ms(now, PAUSE_MS);
-    if (replica_wall_steps(r))
-        return;
-    now_ms = replica_wall(r).ms;
-    over = fsm_retention_is_over(f) && mono_reached(now, t->over_next_at);
-    if (t->looking || (over && pick_over(r)) || pick_due(t, now_ms, &due_ms)) {
-        if (!look(r, now_ms))
-            t->next_at = mono_add_ms(now, OVER_MS);
-        return;
-    }
-    /* Limit the sleep, because the cluster time may change in the meantime. */
-    t->next_at =
-        mono_add_ms(now, due_ms < now_ms + LOOK_AGAIN_MS ? (uint64_t) MAX(due_ms - now_ms, PAUSE_MS)
-                                                         : LOOK_AGAIN_MS);
+    earned = (int64_t) (mono_diff_ns(now, t->paid_at) / (NS_PER_MS / CREDIT_PER_MS));
+    t->credit = MAX(t->credit, MIN(t->credit + earned, CREDIT_FOR_SCAN));
+    t->paid_at = now;
+    sweep(t, now);
+    if (!replica_wall_steps(r))
+        update_alarm(r, catch_up(r, replica_wall(r).ms, &wait_ms));
+    if (t->behind_since.ns == MONO_NEVER.ns) /* unused credit is not saved up */
+        t->credit = MIN(t->credit, CREDIT_FOR_SCAN);
+    if (t->over_since.ns != MONO_NEVER.ns)
+        wait_ms = MIN(wait_ms, ALARM_AFTER_MS / 10);
+    t->next_at = mono_add_ms(now, (uint64_t) wait_ms);
 }
 
 static struct mono deadline(const struct replica *r) {
-    const struct retention *t = retention_of(r);
-
-    return replica_leads(r) && !t->proposing ? t->next_at : MONO_NEVER;
+    return replica_leads(r) ? retention_of(r)->next_at : MONO_NEVER;
 }
-
-/* ---- status ---------------------------------------------------------------------------------- */
 
 static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
     struct fsm_retention t;
@@ -284,6 +437,7 @@ static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterSt
     s->retention->last_runs = t.last_runs;
     s->retention->max_jobs = t.max_jobs;
     s->retention->max_bytes = t.max_bytes;
+    s->retention->max_keys = t.max_keys;
     s->ended_bytes = t.bytes;
     s->jobs_removed = t.removed;
     return true;
@@ -295,4 +449,6 @@ const struct replica_duty retention_duty = {.state_bytes = sizeof(struct retenti
                                             .deadline = deadline,
                                             .applied = applied,
                                             .led = led,
+                                            .jumped = led,
+                                            .alarm = alarm_of,
                                             .status = status};

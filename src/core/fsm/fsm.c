@@ -4,6 +4,7 @@
 #include "core/fsm/cluster/cluster_internal.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"
@@ -26,7 +27,7 @@ struct fsm *fsm_free(struct fsm *f) {
     if (!f)
         return NULL;
     overlay_done(&f->overlay);
-    idem_done(&f->keys);
+    keys_free_all(f);
     jobs_free_all(f);
     requirements_free_all(f);
     queues_free_all(f);

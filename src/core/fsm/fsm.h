@@ -42,6 +42,7 @@
 #define FSM_FOUNDING_LEVEL 5    /* a new cluster need not wait for all members (ADR-0080) */
 #define FSM_WHOLE_RUN_LEVEL 5   /* runs of workflows are treated as a whole (ADR-0081) */
 #define FSM_BACKSTOP_LEVEL 5    /* no feature excuses failures indefinitely (ADR-0082) */
+#define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
@@ -49,6 +50,8 @@
 #define FSM_RETRY_AFTER_MS_MAX (365LL * 24 * 3600 * 1000)
 #define FSM_TASK_MARGIN_MS 5000LL /* time for the report of a task that has reached its limit */
 #define FSM_IDEMPOTENCY_KEEP_MS (24LL * 3600 * 1000)
+#define FSM_AUTOMATIC_KEEP_MS (15LL * 60 * 1000)
+#define FSM_AUTOMATIC_NEWEST 10000 /* automatic keys that last as long as a user's key */
 #define FSM_IDEMPOTENCY_KEY_BYTES_MAX 128
 #define FSM_WORKER_ID_BYTES_MAX 64
 #define FSM_WORKER_NAME_BYTES_MAX (FSM_WORKER_ID_BYTES_MAX + 21) /* with "~" and a number */
@@ -294,12 +297,14 @@ struct fsm_output {
 /* ---- life -------------------- */
 
 struct fsm_options {
-    size_t overlay_bytes_max; /* fsm_wants_write_back() above it; default 8 MiB */
-    size_t idempotency_max;   /* keys remembered at most (oldest go first); default 1,000,000.
-                                 Part of the state: it must be the same on all nodes */
-    size_t audit_max;         /* records of the audit trail; default FSM_AUDIT_RECORDS_MAX. Part of
-                                 the state as well */
-    size_t notices_max;       /* default and maximum FSM_NOTICES_MAX; also part of the state */
+    size_t overlay_bytes_max;  /* fsm_wants_write_back() above it; default 8 MiB */
+    size_t idempotency_max;    /* keys remembered at most (oldest go first); default 1,000,000.
+                                  Part of the state: it must be the same on all nodes */
+    int64_t automatic_keep_ms; /* default FSM_AUTOMATIC_KEEP_MS; also part of the state */
+    size_t automatic_newest;   /* default FSM_AUTOMATIC_NEWEST; likewise */
+    size_t audit_max;          /* records of the audit trail; default FSM_AUDIT_RECORDS_MAX. Part of
+                                  the state as well */
+    size_t notices_max;        /* default and maximum FSM_NOTICES_MAX; also part of the state */
     uint32_t feature_level_max; /* default FSM_FEATURE_LEVEL_MAX; tests of an upgrade raise it */
 };
 
@@ -340,6 +345,8 @@ int fsm_write_back(struct fsm *f) _must_check_;
 /* The same without waiting for the store (write_behind in base/kv.h). A flush of the store needs
  * fsm_write_back() first. */
 int fsm_write_behind(struct fsm *f) _must_check_;
+/* Returns true while a write-back or a scan would wait for the last fsm_write_behind(). */
+bool fsm_store_is_busy(const struct fsm *f);
 /* The applied index contained in the last write-back. */
 uint64_t fsm_written_index(const struct fsm *f);
 
@@ -460,6 +467,15 @@ uint64_t fsm_jobs_count(const struct fsm *f, Chronos__V1__JobState state);
 uint64_t fsm_next_seq(const struct fsm *f);
 /* Records of jobs and idempotency keys: nearly all there are. For showing progress. */
 uint64_t fsm_records_count(const struct fsm *f);
+
+/* The table of the users' idempotency keys, or that of the automatic ones. Below FSM_KEYS_LEVEL,
+ * both are the same. */
+struct fsm_keys {
+    uint64_t count, max;
+    int64_t
+        oldest_ms; /* when the oldest key was stored, by the current clock; 0 if there is none */
+};
+void fsm_keys(const struct fsm *f, bool automatic, struct fsm_keys *ret);
 
 enum { FSM_READ_NOT_FOUND = 1 };
 /* The record of any job, unpacked into @arena. 0, FSM_READ_NOT_FOUND, ERR_CORRUPT, -ENOMEM, kv. */

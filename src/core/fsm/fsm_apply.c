@@ -3,6 +3,7 @@
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/workers/workers_internal.h"
@@ -12,7 +13,6 @@
 #include <stdlib.h>
 
 #define BODY(x) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##x
-#define PURGE_PER_COMMAND 16 /* expired keys dropped with any command */
 #define LONG_SILENCE_MS (2 * FSM_RETENTION_UNSURE_MS)
 
 static int results_reserve(struct fsm *f, size_t n) {
@@ -102,9 +102,11 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
     u64map_done(&f->retried);
     r = results_reserve(f, v.items_count);
     if (r == 0 && v.kind != BODY(STEP_CLOCK)) /* what is how old is known after it */
-        r = keys_purge(f, a, 0, PURGE_PER_COMMAND);
+        r = keys_purge(f, a);
     if (r == 0)
         r = apply_items(f, a, &v);
+    if (r == 0)
+        r = key_batch_close(f, a);
     if (r == 0)
         r = audit_command(f, a, &v);
     if (r == 0)

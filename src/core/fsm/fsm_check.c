@@ -9,6 +9,7 @@
 #include "core/fsm/cluster/cluster_internal.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/secrets/secrets_internal.h"
@@ -261,7 +262,6 @@ static void check_nodes(struct fsm *f) {
 
 /* What a remembered key names is there: else its client would be sent to a job that is not. */
 static void check_keys(struct fsm *f) {
-    int64_t steady_ms = f->last_now_ms - f->clock_steps_ms;
     uint8_t bytes[RECORD_JOB_KEY_BYTES];
     struct kv_iter *it;
     int r = f->kv->ops->iter_open(f->kv, &it);
@@ -278,8 +278,7 @@ static void check_keys(struct fsm *f) {
             continue; /* it is looked at when it is written back */
         r = record_decode(&record_shape_key, it->ops->value(it), &rec, &at);
         ASSERT(r == 0);
-        if (rec.schedule_seq > 0 || rec.automatic ||
-            steady_ms - (rec.created_at_ms - rec.clock_steps_ms) >= FSM_IDEMPOTENCY_KEEP_MS)
+        if (rec.schedule_seq > 0 || rec.automatic || keys_expired(f, &rec))
             continue;
         for (uint64_t i = 0; i <= rec.more_jobs; i++) {
             uint64_t seq = rec.names_seq > 0 ? rec.names_seq : rec.job_seq + i;
@@ -300,7 +299,9 @@ void fsm_check_invariants(struct fsm *f) {
     ASSERT(c.digest == f->digest);
     ASSERT(memcmp(c.counts, f->counts, sizeof(c.counts)) == 0);
     ASSERT(c.keys == f->keys_count);
-    ASSERT(c.keys <= f->options.idempotency_max);
+    ASSERT(c.keys == f->keys.tables[0].count + f->keys.tables[1].count);
+    ASSERT((f->feature_level < FSM_KEYS_LEVEL ? c.keys : f->keys.tables[1].count) <=
+           f->options.idempotency_max);
     ASSERT(c.workers == f->workers.count);
     ASSERT(c.nodes == f->nodes_count);
     ASSERT(c.queues == f->queues_kept_count);

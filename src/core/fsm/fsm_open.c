@@ -9,6 +9,7 @@
 #include "core/fsm/cluster/cluster_internal.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/notify/notices_internal.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/secrets/secrets_internal.h"
@@ -21,7 +22,6 @@
 #include <stdlib.h>
 
 #define OVERLAY_BYTES_MAX_DEFAULT (8UL * 1024 * 1024)
-#define IDEMPOTENCY_MAX_DEFAULT 1000000UL
 /* No cluster comes there, and counting on from beyond would come back to 0. */
 #define COUNT_MAX (UINT64_MAX / 2)
 
@@ -443,9 +443,8 @@ static int scan_prefix(struct loader *l, struct slice from,
 /* ---- idempotency keys: sorted by job into the queue's order -------------------- */
 
 struct key_ref {
-    uint64_t job_seq;
-    int64_t created_at_ms;
-    struct slice key; /* in f->arena */
+    struct idem_front entry; /* its key is in f->arena */
+    bool automatic;
 };
 
 struct key_refs {
@@ -456,7 +455,7 @@ struct key_refs {
 static int compare_refs(const void *a, const void *b) {
     const struct key_ref *x = a, *y = b;
 
-    return (x->job_seq > y->job_seq) - (x->job_seq < y->job_seq);
+    return (x->entry.job_seq > y->entry.job_seq) - (x->entry.job_seq < y->entry.job_seq);
 }
 
 static int collect_key(struct loader *l, struct key_refs *refs, struct slice key,
@@ -474,9 +473,11 @@ static int collect_key(struct loader *l, struct key_refs *refs, struct slice key
     if (!copy)
         return -ENOMEM;
     refs->refs[refs->count++] = (struct key_ref){
-        .job_seq = rec.job_seq,
-        .created_at_ms = rec.created_at_ms - rec.clock_steps_ms,
-        .key = slice_of(copy, key.len - 1),
+        .entry = {.created_at_ms = rec.created_at_ms - rec.clock_steps_ms,
+                  .job_seq = rec.job_seq,
+                  .number = rec.number,
+                  .key = slice_of(copy, key.len - 1)},
+        .automatic = rec.automatic,
     };
     return 0;
 }
@@ -507,9 +508,7 @@ static int load_keys(struct loader *l) {
     if (r == 0 && refs.count > 0)
         qsort(refs.refs, refs.count, sizeof(*refs.refs), compare_refs);
     for (size_t i = 0; r == 0 && i < refs.count; i++)
-        r = idem_push(&l->f->keys, refs.refs[i].created_at_ms, refs.refs[i].job_seq,
-                      refs.refs[i].key);
-    l->f->keys_count = refs.count;
+        r = keys_enter(l->f, refs.refs[i].automatic, &refs.refs[i].entry);
     free(refs.refs);
     arena_clear(&l->f->arena);
     return r;
@@ -585,7 +584,11 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     if (!f->options.overlay_bytes_max)
         f->options.overlay_bytes_max = OVERLAY_BYTES_MAX_DEFAULT;
     if (!f->options.idempotency_max)
-        f->options.idempotency_max = IDEMPOTENCY_MAX_DEFAULT;
+        f->options.idempotency_max = SCHEMA_RETENTION_MAX_KEYS_INITIAL;
+    if (!f->options.automatic_keep_ms)
+        f->options.automatic_keep_ms = FSM_AUTOMATIC_KEEP_MS;
+    if (!f->options.automatic_newest)
+        f->options.automatic_newest = FSM_AUTOMATIC_NEWEST;
     if (!f->options.notices_max)
         f->options.notices_max = FSM_NOTICES_MAX;
     if (!f->options.audit_max)
@@ -605,7 +608,7 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     tally_begin(f);
     bytesmap_init(&f->tokens.by_id);
     bytesmap_init(&f->secrets.by_name);
-    idem_init(&f->keys);
+    buf_init(&f->keys.batch.members, FSM_RECORD_BYTES_MAX);
     arena_init(&f->arena, SIZE_MAX / 2); /* bounded by the size of a command */
     buf_init(&f->read, FSM_RECORD_BYTES_MAX);
     buf_init(&f->weighed, FSM_RECORD_BYTES_MAX);

@@ -18,6 +18,7 @@
 
 #include "base/map.h"
 #include "base/seqmap.h"
+#include "lib/domain/batch_key.h"
 
 #include "chronos/internal/v1/raft.pb-c.h"
 
@@ -87,6 +88,27 @@ struct retention {
     uint64_t keyed_index;
     uint64_t removed;
     uint64_t removed_seq;
+};
+
+/* The idempotency keys of one kind (jobs/keys.c). */
+struct key_table {
+    struct idem order;
+    uint64_t count;       /* of records */
+    uint64_t last_number; /* of the newest record, or 0 */
+};
+
+/* The batch whose keys the current command is using (jobs/key_batch.c). */
+struct key_batch {
+    uint8_t name[RECORD_NAME_BYTES_MAX];
+    size_t name_len; /* 0 if no batch is open */
+    struct buf members;
+    size_t stored_bytes;                     /* the part of `members` that the record has */
+    uint16_t element_of[BATCH_KEY_JOBS_MAX]; /* by position; 1-based, and 0 if there is none */
+};
+
+struct keys {
+    struct key_table tables[2]; /* the users' keys, and the automatic keys */
+    struct key_batch batch;
 };
 
 /* The access tokens, and whether authentication is on (tokens.c). */
@@ -217,7 +239,7 @@ struct fsm {
     struct tokens tokens;
     struct notify notify;
     struct secrets secrets;
-    struct idem keys;
+    struct keys keys;
     uint64_t keys_count;               /* number of idempotency key records ("k") */
     struct u64map schedules;           /* seq -> struct fsm_schedule */
     uint64_t schedules_paused;         /* number of individually paused schedules */
@@ -257,6 +279,7 @@ struct apply {
     struct slice who;   /* the caller's name or, if it has none, its host */
     struct slice maker; /* the submitter to record in new jobs */
     bool asked_before;  /* the command repeats an earlier request and is not audited */
+    bool keeps_runs;    /* the command has a key that keeps its runs from being removed */
     uint32_t notices;   /* number of this entry's events that have caused notifications */
 };
 

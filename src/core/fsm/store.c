@@ -383,6 +383,10 @@ int fsm_write_behind(struct fsm *f) {
     return write_back(f, true);
 }
 
+bool fsm_store_is_busy(const struct fsm *f) {
+    return f->kv->ops->is_busy && f->kv->ops->is_busy(f->kv);
+}
+
 bool fsm_wants_write_back(const struct fsm *f) {
     ASSERT(f);
     ASSERT(f->written_index <= f->applied_index);

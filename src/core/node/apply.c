@@ -10,12 +10,15 @@
 /* Of entries. Less is applied in microseconds, and what it causes can share the turn's commit. */
 #define LONG_BYTES 1024
 #define WEIGHT_PER_TURN (2 * TICKER_ITEMS_MAX)
+#define REMOVALS_PER_WEIGHT 4
 #define BYTES_PER_WEIGHT 4096 /* so a turn ends after about 2 MiB of large entries */
 
 /* A backlog of many schedules is applied in slices as well: what changed one, and the jobs that it
  * made, take longer than other entries. */
 static void weigh(struct replica *r, const struct fsm_output *out) {
     r->apply_weight += out->schedules_count;
+    if (out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REMOVE_JOBS)
+        r->apply_weight += out->results_count / REMOVALS_PER_WEIGHT;
     for (size_t i = 0; i < out->ticks_count; i++)
         r->apply_weight += out->ticks[i].fired ? TICKER_JOB_ITEMS - 1 : 0;
 }

@@ -4,6 +4,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,8 +24,9 @@ struct kv_behind {
      * ops[i], or 0. */
     uint32_t *earlier;
     pthread_t writer;
-    bool writing; /* the writer thread has not been joined */
-    int result;   /* owned by the writer thread until it is joined */
+    bool writing;     /* the writer thread has not been joined */
+    atomic_bool busy; /* it has not finished either */
+    int result;       /* owned by the writer thread until it is joined */
 };
 
 struct kv_behind *kv_behind_new(kv_behind_write_fn *write, void *ctx) {
@@ -42,6 +44,10 @@ static void join(struct kv_behind *b) {
     if (b->writing)
         (void) pthread_join(b->writer, NULL);
     b->writing = false;
+}
+
+bool kv_behind_is_busy(const struct kv_behind *b) {
+    return b->writing && atomic_load(&b->busy);
 }
 
 void kv_behind_drop(struct kv_behind *b) {
@@ -109,6 +115,7 @@ static void *writer_main(void *arg) {
     /* SCHED_BATCH keeps the thread's CPU share, but stops it from preempting the loop on wakeup. */
     (void) pthread_setschedparam(pthread_self(), SCHED_BATCH, &(struct sched_param){0});
     b->result = b->write(b->ctx, b->ops, b->count);
+    atomic_store(&b->busy, false);
     return NULL;
 }
 
@@ -119,6 +126,7 @@ static bool start_writer(struct kv_behind *b) {
 
     (void) sigfillset(&all);
     (void) pthread_sigmask(SIG_SETMASK, &all, &old); /* only the loop handles signals */
+    atomic_store(&b->busy, true);
     b->writing = pthread_create(&b->writer, NULL, writer_main, b) == 0;
     (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
     return b->writing;

@@ -27,6 +27,8 @@ int kv_behind_write(struct kv_behind *b, const struct kv_op *ops, size_t n) _mus
 /* Waits for the batch, and retries it if it failed. Returns 0 once the store has it, or an error
  * from `write`. */
 int kv_behind_settle(struct kv_behind *b) _must_check_;
+/* Returns true while kv_behind_settle() would wait. */
+bool kv_behind_is_busy(const struct kv_behind *b);
 /* Waits for the batch and discards it even if it failed. Use it before replacing the store. */
 void kv_behind_drop(struct kv_behind *b);
 /* Returns the batch's last operation on @key, or NULL. The pointer is valid until the next call to

@@ -287,6 +287,10 @@ static int op_write_behind(struct kv *kv, const struct kv_op *ops, size_t n) {
     return k->dir.read_only ? -EROFS : remember(k, ops, n, kv_behind_write(k->behind, ops, n));
 }
 
+static bool op_is_busy(struct kv *kv) {
+    return kv_behind_is_busy(rocks_of(kv)->behind);
+}
+
 static int op_flush(struct kv *kv) {
     struct kv_rocks *k = rocks_of(kv);
     struct store *s = store_ref(k);
@@ -571,6 +575,7 @@ static const struct kv_ops rocks_ops = {
     .get = op_get,
     .write = op_write,
     .write_behind = op_write_behind,
+    .is_busy = op_is_busy,
     .flush = op_flush,
     .verify = op_verify,
     .iter_open = op_iter_open,

@@ -41,7 +41,7 @@ struct checker_model *checker_model_new(struct world *w) {
     arena_init(&c->arena, ARENA_BYTES);
     history_init(&c->history);
     c->recording = w->records_history;
-    c->jobs = job_model_new(w->node_options.fsm.idempotency_max);
+    c->jobs = job_model_new(&w->node_options.fsm);
     if (!c->jobs)
         return checker_model_free(c);
     c->jobs->weigh = sim_has(w, SIM_RETENTION) && sim_has(w, SIM_SIZE_LIMITS) ? weigh : NULL;

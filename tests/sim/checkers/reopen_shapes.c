@@ -648,14 +648,27 @@ COMPARER(key_order, struct idem) {
     bool more = idem_next(b, &rebuilt, &y);
 
     while (more && idem_next(a, &live, &x))
-        if (x.job_seq == y.job_seq && x.created_at_ms == y.created_at_ms &&
+        if (x.job_seq == y.job_seq && x.number == y.number && x.created_at_ms == y.created_at_ms &&
             same_bytes(x.key.data, x.key.len, y.key.data, y.key.len))
             more = idem_next(b, &rebuilt, &y);
-    return !more && b->count == c->live->keys_count;
+    return !more;
 }
 
 #define SHAPE_TYPE struct idem
-SHAPE(keys_shape, CUSTOM(first, key_order), LOCAL(last), LOCAL(count));
+SHAPE(key_order_shape, CUSTOM(first, key_order), LOCAL(last), LOCAL(count));
+#undef SHAPE_TYPE
+
+#define SHAPE_TYPE struct key_table
+SHAPE(key_table_shape, STRUCT(order, key_order_shape), SAME(count), SAME(last_number));
+#undef SHAPE_TYPE
+
+COMPARER(key_tables, struct keys) {
+    return shape_equal(c, &key_table_shape, &a->tables[0], &b->tables[0]) &&
+           shape_equal(c, &key_table_shape, &a->tables[1], &b->tables[1]);
+}
+
+#define SHAPE_TYPE struct keys
+SHAPE(keys_shape, CUSTOM(tables, key_tables), LOCAL(batch)); /* it is closed after each command */
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct job_index

@@ -297,7 +297,7 @@ static void submit_new(struct sim_client *cl, struct sim_node *n) {
     struct world *w = cl->world;
 
     if (w->ops_count < SIM_OPS_MAX)
-        submit(cl, n, op_new(w, n, rng_chance(&w->rng, 600)), false);
+        submit(cl, n, op_new(w, n, rng_chance(&w->rng, 600) && !w->keys_are_dropped), false);
 }
 
 /* A key that is older than 24 hours names nothing any more: another request may have it. */

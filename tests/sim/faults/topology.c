@@ -538,6 +538,12 @@ static const struct entry entries[] = {
      topology_stall,
      topology_stall_draw,
      SIM_STAT_PLAYED_STALL},
+    {{"steady",
+      "a lasting load while the tables of keys, notifications and audit records are full"},
+     {1, 3},
+     topology_steady,
+     topology_steady_draw,
+     SIM_STAT_PLAYED_STEADY},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is

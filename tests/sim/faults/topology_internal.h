@@ -37,6 +37,8 @@ void topology_crowd_draw(struct world *w);
 void topology_workload(struct world *w);
 void topology_stall_draw(struct world *w);
 void topology_stall(struct world *w);
+void topology_steady_draw(struct world *w);
+void topology_steady(struct world *w);
 void topology_workload_draw(struct world *w);
 
 /* topology_restore.c */

@@ -132,3 +132,44 @@ void topology_stall(struct world *w) {
     }
     w->idle = false;
 }
+
+/* Every bounded table gets a limit that a few seconds of work reach. */
+void topology_steady_draw(struct world *w) {
+    struct fsm_options *o = &w->node_options.fsm;
+
+    topology_workload_draw(w);
+    w->all_features = false;
+    w->features = 1U << SIM_BATCHES | 1U << SIM_RETENTION | 1U << SIM_TASKS | 1U << SIM_TOKENS |
+                  1U << SIM_NOTIFICATIONS;
+    w->client_gap_ns = 60 * NS_PER_MS;
+    w->keys_are_dropped = true;
+    o->idempotency_max = rng_range(&w->rng, 2, 12);
+    o->audit_max = rng_range(&w->rng, 2, 12);
+}
+
+/* Returns the oldest job that the leader may remove now, or 0. */
+static uint64_t oldest_removable(struct world *w) {
+    struct fsm_old_jobs old = {.next_seq = 1, .next_due = FSM_REMOVABLE_NOW};
+    const struct sim_node *n = topology_leader(w);
+    struct fsm *f = n ? replica_fsm(n->replica) : NULL;
+
+    while (f && old.count == 0 && old.next_due.at_ms == INT64_MIN)
+        if (fsm_look_for_old(f, old.next_seq, UINT64_MAX, fsm_retention_excess(f),
+                             fsm_last_now_ms(f), &old) < 0)
+            return 0;
+    return old.count > 0 ? old.seqs[0] : 0;
+}
+
+/* J81: a job that the rules no longer keep is removed within seconds, under any load. */
+void topology_steady(struct world *w) {
+    topology_workload(w);
+    for (unsigned i = 0; i < ROUNDS && !w->failed; i++) {
+        uint64_t seq;
+
+        w->idle = i > 0; /* the rules no longer change, and the load ends */
+        seq = oldest_removable(w);
+        topology_wait(w, SETTLE_TIMEOUTS);
+        if (w->idle && seq != 0 && oldest_removable(w) == seq)
+            sim_fail(w, "retention has not removed job %llu", (unsigned long long) seq);
+    }
+}

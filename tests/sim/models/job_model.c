@@ -14,7 +14,7 @@
 #define DAY_MS (24LL * 3600 * 1000)
 #define DRAIN_MS_MAX (7 * DAY_MS)
 
-struct job_model *job_model_new(size_t keys_max) {
+struct job_model *job_model_new(const struct fsm_options *key_rules) {
     struct job_model *m = calloc(1, sizeof(*m));
 
     if (!m)
@@ -22,7 +22,7 @@ struct job_model *job_model_new(size_t keys_max) {
     m->next_seq = m->oldest_live = 1;
     m->level = 1;
     m->followers_room = FSM_FOLLOWERS_MAX;
-    m->keys_max = keys_max;
+    m->key_rules = *key_rules;
     return m;
 }
 
@@ -55,19 +55,13 @@ struct job_model *job_model_free(struct job_model *m) {
     jm_free_queues(m);
     jm_free_notifiers(m);
     u64map_done(&m->replaced_values);
-    while (m->keys_first) {
-        struct jm_key *k = m->keys_first;
-
-        m->keys_first = k->next;
-        free(k);
-    }
+    jm_free_keys(m);
     while (m->runs) {
         struct jm_run *run = m->runs;
 
         m->runs = run->next;
         free(run);
     }
-    u64map_done(&m->keys);
     u64map_done(&m->jobs);
     u64map_done(&m->definitions);
     u64map_done(&m->reports);

@@ -23,6 +23,7 @@
 #define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 #define JM_ADMISSION_LEVEL 4 /* retries obey all admission rules, and keys can be scoped */
 #define JM_ISOLATION_LEVEL 4 /* overlap per worker, slot limits, and pinned jobs that fail */
+#define JM_KEYS_LEVEL 5      /* automatic keys have their own limit, and a batch has one key */
 #define JM_WORKFLOW_LEVEL 4  /* workflows, and upstream jobs stay until their dependents finish */
 #define JM_WHOLE_RUN_LEVEL                                                                         \
     5                       /* indirect upstream steps, after_run, and triggers as separate ticks */
@@ -373,7 +374,7 @@ struct jm_definition {
 
 /* How long ended jobs stay: 0 and -1 = for ever. */
 struct jm_rules {
-    int64_t ended_ms, failed_ms, runs_ms, last_runs, max_jobs, max_bytes;
+    int64_t ended_ms, failed_ms, runs_ms, last_runs, max_jobs, max_bytes, max_keys;
     int64_t unsure_ms;    /* ages count a day later; 0: always */
     uint64_t level_index; /* jobs up to here do not tell whether they have keys */
 };
@@ -386,7 +387,11 @@ struct jm_token {
 };
 
 struct jm_key {
-    struct jm_key *next; /* in the order of their making */
+    struct jm_key *prev, *next; /* in the order of their making */
+    struct jm_key *sibling;     /* owned: the key of another job of the same batch */
+    long position;              /* in that batch */
+    uint64_t number;            /* counts the automatic keys */
+    bool before_upgrade;        /* it was stored below JM_KEYS_LEVEL */
     uint64_t name_hash, request_hash;
     uint64_t seq, more;    /* the jobs that it names, or */
     uint64_t schedule_seq; /* the schedule */
@@ -408,7 +413,8 @@ struct job_model {
     int64_t now_ms;
     uint64_t next_seq;
     uint64_t ended_count;
-    size_t keys_max;
+    struct fsm_options key_rules; /* only the limits of idempotency keys are read */
+    uint64_t automatic_keys_made;
     uint64_t counts[JM_STATE(CANCELLED) + 1];
     struct u64map jobs;               /* struct jm_job, owned */
     struct jm_job *live, *live_last;  /* unfinished, by number */
@@ -449,8 +455,8 @@ struct job_model {
     /* Returns the size of a finished job, which depends on texts that the model does not know. */
     uint64_t (*weigh)(void *arg, uint64_t seq);
     void *weigh_arg;
-    uint64_t ended_bytes; /* of the finished jobs that have not been removed */
-    size_t keys_count;
+    uint64_t ended_bytes;      /* of the finished jobs that have not been removed */
+    size_t keys_count[2];      /* the users' keys and the automatic ones */
     struct u64map definitions; /* struct jm_definition, owned, by schedule */
     struct u64map reports;     /* job_model_report_key() -> which answers it had */
     struct jm_output *outputs; /* owned, by index */
@@ -466,8 +472,8 @@ struct job_model {
     char wrong[256]; /* what the log does that nobody may do; "" = nothing */
 };
 
-/* @keys_max: idempotency keys remembered at most. NULL: memory. */
-struct job_model *job_model_new(size_t keys_max);
+/* Returns NULL if out of memory. */
+struct job_model *job_model_new(const struct fsm_options *key_rules);
 struct job_model *job_model_free(struct job_model *m);
 
 /* Entry @index, which must be the next. @c: its command, NULL for entries without one. False when
@@ -508,6 +514,7 @@ bool jm_caller_is_scoped(const struct job_model *m);
 /* Returns the result that a remembered key dictates, or FSM_OK if the request is new. */
 struct jm_result jm_key_check(struct job_model *m, const struct jm_key_use *use);
 /* Returns true if @key does not keep its job from being removed. */
+void jm_free_keys(struct job_model *m);
 bool jm_key_is_automatic(const struct job_model *m, const char *key);
 /* Remembers @r as the result of the request, if it has a key. */
 void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct jm_result *r);

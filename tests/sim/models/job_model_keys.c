@@ -1,46 +1,107 @@
 /* The model of idempotency keys (docs/guarantees.md, "Idempotency keys"). */
 #include "sim/models/job_model.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #define DAY_MS (24LL * 3600 * 1000)
+#define NO_POSITION (-1L)
 
 bool jm_caller_is_scoped(const struct job_model *m) {
     return m->level >= JM_ADMISSION_LEVEL && m->command->caller && m->command->caller->scoped;
 }
 
-static uint64_t name_of(const struct jm_key_use *use, bool scoped) {
-    const uint64_t parts[] = {jm_text_hash(use->key), jm_text_hash(use->scope), use->of_schedule};
+bool jm_key_is_automatic(const struct job_model *m, const char *key) {
+    return m->level >= FSM_TASKS_LEVEL && strncmp(key, "~auto:", strlen("~auto:")) == 0;
+}
 
-    return scoped ? job_model_hash(parts, sizeof(parts)) : parts[0];
+/* Returns the position in its batch of the job that has the key @use, or NO_POSITION. */
+static long position_of(const struct job_model *m, const struct jm_key_use *use) {
+    bool automatic = jm_key_is_automatic(m, use->key);
+    const char *last = strrchr(use->key, automatic ? '/' : '-');
+    long position = last ? strtol(last + 1, NULL, 10) : NO_POSITION;
+    char text[24];
+
+    (void) snprintf(text, sizeof(text), "%ld", position);
+    if (m->level < JM_KEYS_LEVEL || use->of_schedule || !last || position < 0 || position > 999 ||
+        strcmp(last + 1, text) != 0)
+        return NO_POSITION;
+    return automatic || (strncmp(use->key, "batch-", 6) == 0 && last - use->key == 6 + 32)
+               ? position
+               : NO_POSITION;
+}
+
+static uint64_t name_of(const struct jm_key_use *use, bool scoped, bool of_batch) {
+    size_t len = strlen(use->key);
+    uint64_t parts[] = {0, of_batch, scoped ? jm_text_hash(use->scope) : 0,
+                        scoped ? 1U + use->of_schedule : 0};
+
+    while (of_batch && use->key[len - 1] >= '0' && use->key[len - 1] <= '9')
+        len--;
+    parts[0] = job_model_hash(use->key, len);
+    return job_model_hash(parts, sizeof(parts));
 }
 
 static uint64_t request_of(const struct jm_key_use *use) {
     return job_model_hash(use->request.data, use->request.len);
 }
 
-static void drop_oldest(struct job_model *m) {
-    struct jm_key *k = m->keys_first;
+static bool is_expired(const struct job_model *m, const struct jm_key *k) {
+    int64_t age_ms = m->now_ms - k->created_ms;
 
-    m->keys_first = k->next;
-    if (!m->keys_first)
-        m->keys_last = NULL;
-    m->keys_count--;
+    return age_ms >= DAY_MS ||
+           (m->level >= JM_KEYS_LEVEL && k->automatic && age_ms >= m->key_rules.automatic_keep_ms &&
+            m->automatic_keys_made - k->number >= m->key_rules.automatic_newest);
+}
+
+static void drop(struct job_model *m, struct jm_key *k) {
+    *(k->prev ? &k->prev->next : &m->keys_first) = k->next;
+    *(k->next ? &k->next->prev : &m->keys_last) = k->prev;
+    m->keys_count[k->automatic]--;
     (void) u64map_del(&m->keys, k->name_hash);
-    free(k);
+    for (struct jm_key *next; k; k = next) {
+        next = k->sibling;
+        free(k);
+    }
+}
+
+void jm_free_keys(struct job_model *m) {
+    while (m->keys_first)
+        drop(m, m->keys_first);
+    u64map_done(&m->keys);
+}
+
+static struct jm_key *get(struct job_model *m, uint64_t name) {
+    struct jm_key *k = u64map_get(&m->keys, name);
+
+    if (!k || !is_expired(m, k))
+        return k;
+    m->stats[SIM_STAT_AUTOMATIC_KEYS_EXPIRED] += m->now_ms - k->created_ms < DAY_MS;
+    drop(m, k);
+    return NULL;
+}
+
+static const struct jm_key *find_single(struct job_model *m, const struct jm_key_use *use) {
+    const struct jm_key *global = get(m, name_of(use, false, false)), *own;
+
+    if (!jm_caller_is_scoped(m))
+        return global;
+    own = get(m, name_of(use, true, false));
+    /* A request that is repeated across the upgrade must find its first result (ADR-0049). */
+    return !own && global && global->request_hash == request_of(use) ? global : own;
 }
 
 static const struct jm_key *find(struct job_model *m, const struct jm_key_use *use) {
-    const struct jm_key *own, *global;
+    const struct jm_key *k = find_single(m, use);
+    long position = position_of(m, use);
 
-    while (m->keys_first && m->now_ms - m->keys_first->created_ms >= DAY_MS)
-        drop_oldest(m);
-    global = u64map_get(&m->keys, name_of(use, false));
-    if (!jm_caller_is_scoped(m))
-        return global;
-    own = u64map_get(&m->keys, name_of(use, true));
-    /* A request that is repeated across the upgrade must find its first result (ADR-0049). */
-    return !own && global && global->request_hash == request_of(use) ? global : own;
+    if (position == NO_POSITION || (k && k->before_upgrade))
+        return k;
+    k = get(m, name_of(use, jm_caller_is_scoped(m), true));
+    while (k && k->position != position)
+        k = k->sibling;
+    m->stats[SIM_STAT_BATCH_KEYS_FOUND] += k != NULL;
+    return k;
 }
 
 struct jm_result jm_key_check(struct job_model *m, const struct jm_key_use *use) {
@@ -56,23 +117,38 @@ struct jm_result jm_key_check(struct job_model *m, const struct jm_key_use *use)
                               .schedule_seq = k->schedule_seq};
 }
 
-bool jm_key_is_automatic(const struct job_model *m, const char *key) {
-    return m->level >= FSM_TASKS_LEVEL && strncmp(key, "~auto:", strlen("~auto:")) == 0;
+static bool is_full(const struct job_model *m, bool automatic) {
+    if (m->level < JM_KEYS_LEVEL)
+        return m->keys_count[0] + m->keys_count[1] >= m->key_rules.idempotency_max;
+    return m->keys_count[automatic] >= (!automatic && m->rules.max_keys > 0
+                                            ? (size_t) m->rules.max_keys
+                                            : m->key_rules.idempotency_max);
+}
+
+/* J80: from level 5 on, a key displaces only keys of its own kind. */
+static void make_space(struct job_model *m, bool automatic) {
+    for (struct jm_key *k = m->keys_first, *next; k && is_full(m, automatic); k = next) {
+        next = k->next;
+        if (m->level >= JM_KEYS_LEVEL && k->automatic != automatic)
+            continue;
+        m->stats[SIM_STAT_KEYS_DISPLACED] += !is_expired(m, k);
+        drop(m, k);
+    }
 }
 
 void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct jm_result *r) {
-    uint64_t name = name_of(use, jm_caller_is_scoped(m));
-    struct jm_key *k;
+    long position = position_of(m, use);
+    uint64_t name = name_of(use, jm_caller_is_scoped(m), position != NO_POSITION);
+    struct jm_key *k, *batch;
 
     if (!use->key[0])
         return;
     if (use->of_schedule || r->unique_held)
         m->next_seq++; /* a key that creates no job of its own uses up a job number */
     m->stats[SIM_STAT_SCOPED_KEYS] += jm_caller_is_scoped(m);
-    while (m->keys_first && m->keys_count >= m->keys_max)
-        drop_oldest(m);
+    batch = get(m, name);
     k = malloc(sizeof(*k));
-    if (!k || u64map_put(&m->keys, name, k) < 0) {
+    if (!k || (!batch && u64map_put(&m->keys, name, k) < 0)) {
         free(k);
         m->no_memory = true;
         return;
@@ -82,9 +158,21 @@ void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct
                          .seq = r->seq,
                          .more = r->more,
                          .schedule_seq = r->schedule_seq,
-                         .automatic = jm_key_is_automatic(m, use->key),
+                         .position = position,
+                         .automatic = jm_key_is_automatic(m, use->key) &&
+                                      (!use->of_schedule || m->level >= JM_KEYS_LEVEL),
+                         .before_upgrade = m->level < JM_KEYS_LEVEL,
                          .created_ms = m->now_ms};
+    if (batch) {
+        k->sibling = batch->sibling;
+        batch->sibling = k;
+        return;
+    }
+    make_space(m, k->automatic);
+    if (k->automatic && !k->before_upgrade)
+        k->number = ++m->automatic_keys_made;
+    k->prev = m->keys_last;
     *(m->keys_last ? &m->keys_last->next : &m->keys_first) = k;
     m->keys_last = k;
-    m->keys_count++;
+    m->keys_count[k->automatic]++;
 }

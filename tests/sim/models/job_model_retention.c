@@ -4,7 +4,6 @@
 #include "sim/models/job_model.h"
 
 #define DAY_MS (24LL * 3600 * 1000)
-#define REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 
 /* Returns the current time minus the sum of clock steps. */
 static int64_t true_ms(const struct job_model *m) {
@@ -29,6 +28,8 @@ struct jm_result jm_set_rules(struct job_model *m, const Chronos__Internal__V1__
     for (size_t i = 0; i < ARRAY_LEN(given); i++)
         if (given[i] != 0)
             *rules[i] = given[i];
+    if (x->max_keys != 0 && m->level >= JM_KEYS_LEVEL)
+        m->rules.max_keys = x->max_keys;
     m->stats[SIM_STAT_RULES_SET]++;
     return (struct jm_result){.code = FSM_OK};
 }
@@ -56,14 +57,9 @@ static const struct jm_job *last_of(const struct jm_job *j) {
 
 /* Returns true if an unexpired idempotency key may refer to @j. */
 static bool may_have_key(const struct job_model *m, const struct jm_job *j) {
-    bool by_hand =
-        j->tick_reason == (int) REASON(TRIGGER) || j->tick_reason == (int) REASON(BACKFILL) ||
-        j->tick_reason == (int) REASON(RERUN) || j->tick_reason == (int) REASON(BUFFERED);
-
     if (j->keyed_ms != 0 && true_ms(m) - j->keyed_ms < DAY_MS)
         return true;
-    return (by_hand || j->created_index <= m->rules.level_index) &&
-           true_ms(m) - j->made_ms < DAY_MS;
+    return j->created_index <= m->rules.level_index && true_ms(m) - j->made_ms < DAY_MS;
 }
 
 /* Counts the jobs newer than @j: the runs of its schedule, or the jobs of its queue that finished
@@ -152,11 +148,12 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
 
 /* J2: a job must exist while an unexpired key refers to it, unless the key is automatic. */
 static void check_keys(struct job_model *m, const struct jm_job *j) {
-    for (const struct jm_key *k = m->keys_first; k; k = k->next)
-        if (k->seq != 0 && !k->automatic && j->seq >= k->seq && j->seq - k->seq <= k->more &&
-            m->now_ms - k->created_ms < DAY_MS)
-            jm_wrong(m, "job %llu is removed, and a key still names it",
-                     (unsigned long long) j->seq);
+    for (const struct jm_key *key = m->keys_first; key; key = key->next)
+        for (const struct jm_key *k = key; k && !k->automatic; k = k->sibling)
+            if (k->seq != 0 && j->seq >= k->seq && j->seq - k->seq <= k->more &&
+                m->now_ms - key->created_ms < DAY_MS)
+                jm_wrong(m, "job %llu is removed, and a key still names it",
+                         (unsigned long long) j->seq);
 }
 
 /* Returns true if the step @j stands for its run, which has finished and has no existing rerun. */

@@ -478,6 +478,7 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     if (check_own_job(s, r) != FSM_OK)
         return check_own_job(s, r);
     model_touch(m, &s->pause);
+    m->has_users_key = use.key[0] && !jm_key_is_automatic(m->job_model, use.key);
     m->own_job = r->job.len > 0 ? &r->job : NULL;
     m->params_hash = jm_params_hash(r->params);
     for (size_t i = 0; i < r->n_tick_s; i++)
@@ -485,6 +486,7 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     if (r->n_tick_s == 0)
         model_decide(m, s, m->now_ms / 1000, trigger, (int) r->reason, r->ignore_overlap);
     m->own_job = NULL;
+    m->has_users_key = false;
     m->params_hash = 0;
     jm_key_keep(m->job_model, &use, &(struct jm_result){.schedule_seq = s->seq});
     return FSM_OK;

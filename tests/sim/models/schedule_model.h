@@ -75,6 +75,7 @@ struct model_line { /* of the history */
     uint64_t trigger; /* the entry of the trigger that created the tick, here or upstream, or 0 */
     uint64_t count;
     bool fired, waiting;
+    bool keyed; /* as in its model_wait */
     int reason, cause;
     uint64_t job_seq;
     int64_t decided_at_ms;
@@ -104,6 +105,7 @@ struct model_wait {
     int cause;
     int64_t start_by_ms, finish_by_ms; /* as in its line, which may go before it runs */
     bool delayed;
+    bool keyed; /* retention keeps its run for a day */
 };
 
 struct model_pause {
@@ -265,10 +267,11 @@ struct schedule_model {
     uint64_t ticks_term;                /* of the last plan */
     uint64_t origin;                    /* id of the node that proposed that entry */
     const ProtobufCBinaryData *own_job; /* while a trigger with its own JobSpec is decided */
-    uint64_t params_hash;               /* while a trigger with parameters is decided */
-    uint64_t trigger;                   /* of the tick that is being decided */
-    bool revising;                      /* while a skipped tick is decided again */
-    struct model_news *news;            /* owned */
+    bool has_users_key;      /* while a trigger or a backfill with such a key is decided */
+    uint64_t params_hash;    /* while a trigger with parameters is decided */
+    uint64_t trigger;        /* of the tick that is being decided */
+    bool revising;           /* while a skipped tick is decided again */
+    struct model_news *news; /* owned */
     size_t news_count, news_cap;
     uint64_t streaks;             /* the newest model_stall.streak */
     struct u64map streak_at;      /* by jm_message_key(): the streak that an entry may report */

@@ -283,12 +283,27 @@ static uint64_t open_run(struct schedule_model *m, struct model_schedule *s,
     return r.seq;
 }
 
+/* Returns true if retention must keep a run that is requested now, for the reason @cause. */
+static bool is_keyed(const struct schedule_model *m, int cause) {
+    return cause == TICK_REASON(RERUN) ||
+           (model_is_manual(cause) && (m->has_users_key || m->job_model->level < JM_KEYS_LEVEL));
+}
+
+static int64_t keyed_ms(const struct schedule_model *m, const struct model_line *l) {
+    const struct job_model *jobs = m->job_model;
+    bool keyed = l->reason == TICK_REASON(BUFFERED) ? l->keyed || jobs->level < JM_KEYS_LEVEL
+                                                    : is_keyed(m, l->reason);
+
+    return keyed && jobs->level >= 2 ? jobs->now_ms - jobs->steps_ms : 0;
+}
+
 static struct jm_run *create_steps(struct schedule_model *m, struct model_schedule *s,
                                    const struct model_line *l, const struct jm_graph *g,
                                    uint64_t params_hash) {
     const struct jm_job template = {.schedule_seq = s->seq,
                                     .generation = s->generation,
                                     .tick_s = l->tick_s,
+                                    .keyed_ms = keyed_ms(m, l),
                                     .tick_reason = l->reason};
     struct jm_run *run = jm_run_create(m->job_model, g, &template, params_hash);
 
@@ -328,6 +343,7 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, s
                                     .schedule_seq = s->seq,
                                     .generation = s->generation,
                                     .tick_s = l->tick_s,
+                                    .keyed_ms = keyed_ms(m, l),
                                     .tick_reason = l->reason,
                                     .per_host = per_host};
     struct jm_result r;
@@ -378,13 +394,15 @@ static void hold(struct schedule_model *m, struct model_schedule *s, int64_t tic
     if (m->world->no_memory)
         return;
     model_promise_line(m, s, &l);
-    s->waits[s->waits_count++] = (struct model_wait){.tick_s = tick_s,
-                                                     .trigger = l.trigger,
-                                                     .cause = cause,
-                                                     .ordinal = model_add_line(m, s, l),
-                                                     .start_by_ms = l.start_by_ms,
-                                                     .finish_by_ms = l.finish_by_ms,
-                                                     .delayed = l.delayed};
+    s->waits[s->waits_count++] =
+        (struct model_wait){.tick_s = tick_s,
+                            .trigger = l.trigger,
+                            .cause = cause,
+                            .keyed = m->job_model->level >= JM_KEYS_LEVEL && is_keyed(m, cause),
+                            .ordinal = model_add_line(m, s, l),
+                            .start_by_ms = l.start_by_ms,
+                            .finish_by_ms = l.finish_by_ms,
+                            .delayed = l.delayed};
 }
 
 static struct model_wait take_wait(struct model_schedule *s) {
@@ -426,6 +444,7 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
         drop_wait(m, s, &x, TICK_REASON(PAUSED));
         return;
     }
+    l.keyed = x.keyed;
     l.job_seq = create_run(m, s, &l, model_is_per_host(m, s));
     s->fired++;
     s->runs_counted += !model_is_manual(x.cause);

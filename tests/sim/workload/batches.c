@@ -7,11 +7,24 @@
 #define ITEMS_MAX 4
 #define KEY_WINDOW 4 /* the newest idempotency keys, which are still in use */
 #define REQUESTS_PER_KEY 3
+#define BATCH_KEYS 4
 
-/* The specification follows from the key and a small number, so a request is often repeated. */
+/* Returns the text of the key with the number @key. A third of the keys belong to batches. */
+static char *key_text(struct world *w, uint64_t key) {
+    unsigned long long batch = key / BATCH_KEYS, position = key % BATCH_KEYS;
+
+    if (batch % 3 != 0)
+        return sim_format(w, "%sb-%llu", key % 2 == 0 ? "~auto:" : "", (unsigned long long) key);
+    return batch % 2 == 0 ? sim_format(w, "~auto:%llu/%llu", batch, position)
+                          : sim_format(w, "batch-%032llx-%llu", batch, position);
+}
+
+/* The specification follows from the key and a small number, so a request is often repeated. Now
+ * and then, the key is one of an earlier request, which may have expired. */
 static Chronos__Internal__V1__SubmitJobItem *draw_keyed(struct sim_node *n, size_t position) {
     struct world *w = n->world;
-    uint64_t key = w->batch_keys++ / 2 + rng_below(&w->rng, KEY_WINDOW);
+    uint64_t newest = w->batch_keys++ / 2 + rng_below(&w->rng, KEY_WINDOW);
+    uint64_t key = rng_chance(&w->rng, 200) ? rng_below(&w->rng, newest + 1) : newest;
     const uint64_t request[] = {w->o.seed, key, rng_below(&w->rng, REQUESTS_PER_KEY)};
     struct rng rng = rng_seed(job_model_hash(request, sizeof(request)));
     Chronos__Internal__V1__SubmitJobItem *item =
@@ -19,8 +32,7 @@ static Chronos__Internal__V1__SubmitJobItem *draw_keyed(struct sim_node *n, size
     uint64_t *hash = sim_alloc(w, sizeof(*hash));
 
     *hash = job_model_hash(item->spec.data, item->spec.len);
-    item->idempotency_key =
-        sim_format(w, "%sb-%llu", key % 2 == 0 ? "~auto:" : "", (unsigned long long) key);
+    item->idempotency_key = key_text(w, key);
     item->request_hash = (ProtobufCBinaryData){.data = (uint8_t *) hash, .len = sizeof(*hash)};
     return item;
 }

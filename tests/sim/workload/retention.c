@@ -16,6 +16,10 @@ static void set_cluster_rules(struct sim_node *n) {
     body.max_jobs = rng_chance(rng, 600) ? -1 : (int64_t) rng_range(rng, 1, 30);
     if (sim_has(n->world, SIM_SIZE_LIMITS))
         body.max_bytes = rng_chance(rng, 600) ? -1 : (int64_t) rng_range(rng, 1, 20000);
+    /* The limit only rises, because the model does not know how quickly a lower one takes effect.
+     */
+    if (sim_level(n) >= FSM_KEYS_LEVEL && rng_chance(rng, 300))
+        body.max_keys = (int64_t) n->world->node_options.fsm.idempotency_max + 3;
     command.body_case = SIM_BODY(SET_RETENTION);
     command.set_retention = &body;
     sim_propose(n, &command, 0);

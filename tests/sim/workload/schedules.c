@@ -56,7 +56,8 @@ static void draw_key(struct draft *d, char kind, char **ret_key, ProtobufCBinary
         number = (unsigned) rng_below(&w->rng, number);
     else
         w->schedule_keys++;
-    *ret_key = sim_format(w, "%c-%u", kind, number);
+    *ret_key = sim_format(w, "%s%c-%u", sim_has(w, SIM_BATCHES) && number % 3 == 0 ? "~auto:" : "",
+                          kind, number);
     request = sim_format(w, "%s%s", *ret_key, rng_chance(&w->rng, 50) ? "'" : "");
     *ret_request = binary(slice_of(request, strlen(request)));
     if (sim_has(w, SIM_BATCHES) && rng_chance(&w->rng, 500))

@@ -76,6 +76,10 @@ void sim_workload_draw(struct world *w) {
             w->features |= 1U << i;
     if (sim_has(w, SIM_NOTIFICATIONS))
         sim_notifiers_draw(w);
+    if (sim_has(w, SIM_BATCHES)) { /* most worlds last only seconds */
+        w->node_options.fsm.automatic_keep_ms = (int64_t) rng_range(&w->rng, 100, 3000);
+        w->node_options.fsm.automatic_newest = rng_range(&w->rng, 1, 6);
+    }
     if (sim_has(w, SIM_PIPELINES)) {
         w->schedules = 5;
         w->schedule_permille = 400;

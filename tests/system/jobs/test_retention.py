@@ -92,6 +92,28 @@ def test_jobs(c, w):
     w.client.cancel(waits)
 
 
+def test_keys(c, w):
+    c.equal("the limit of keys has a default", w.client.status().retention.max_keys, 1000000)
+    code, _, err = w.command("cluster", "retention", "--max-keys", "10")
+    c.check("a limit that is too low is rejected", code == 2 and "1,000" in err, (code, err))
+    code, out, err = w.command("cluster", "retention", "--max-keys", "1000")
+    c.require("the limit is set", code == 0 and "1000" in out.replace(",", ""), out + err)
+    first = w.client.submit_many([rpc.noop()] * 1000, key="import-1").results
+    again = w.client.submit_many([rpc.noop()] * 1000, key="import-1").results
+    c.equal("a batch with a key can be repeated", [(r.job_id, r.existing) for r in again],
+            [(r.job_id, True) for r in first])
+    c.check("the batch counts as one key", w.client.submit(rpc.noop(), key="a-key").existing)
+    for future in [w.client.submit_future(rpc.noop(), key=f"order-{n}") for n in range(1000)]:
+        future.result()
+
+    def alarms():
+        return [a for a in w.client.status().alarms if "keys_full" in a]
+
+    c.check("a full table raises an alarm", checks.wait_for(alarms, 30) and "instead of 24 hours" in alarms()[0])
+    w.command("cluster", "retention", "--max-keys", "5000")
+    c.check("a higher limit clears it", checks.wait_for(lambda: not alarms(), 30))
+
+
 def test_failover(c, w):
     plain = w.done()
     leader = w.cluster.leader()
@@ -124,7 +146,6 @@ def test_queue(c, w):
     c.require("a queue has a rule", code == 0 and "max jobs kept    2" in out, out + err)
     other = w.done()
     jobs = [w.done(queue="scratch") for _ in range(5)]
-    w.command("queue", "set", "scratch", "--keep-jobs-max", "2")  # else it is looked at within a minute
     c.check("the last that ended stay", checks.wait_for(lambda: w.is_gone(jobs[2]), 30))
     c.equal("and no others", [bool(w.is_gone(j)) for j in jobs + [other]], [True] * 3 + [False] * 3)
     code, out, err = w.command("queue", "set", "scratch", "--keep-jobs-max", "none", "--remove-after", "1s")
@@ -152,5 +173,5 @@ def test_worker(c, w):
 
 if __name__ == "__main__":
     world = World()
-    checks.run(*checks.bind(world, test_default, test_jobs, test_failover, test_runs, test_queue,
+    checks.run(*checks.bind(world, test_default, test_jobs, test_keys, test_failover, test_runs, test_queue,
                             test_worker))

@@ -102,8 +102,8 @@ class Client:
         return method.future(service_pb.SubmitJobRequest(spec=spec, idempotency_key=key),
                              timeout=timeout, metadata=self.metadata)
 
-    def submit_many(self, specs, timeout=10):
-        return self._job("SubmitJobs", timeout,
+    def submit_many(self, specs, timeout=10, key=""):
+        return self._job("SubmitJobs", timeout, idempotency_key=key,
                          jobs=[service_pb.SubmitJobRequest(spec=s) for s in specs])
 
     def get(self, job_id, stale=False, timeout=10):

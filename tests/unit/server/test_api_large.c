@@ -535,7 +535,7 @@ static void test_dependency_is_read_once(void **state) {
     expect(w, "GET /v1/jobs?page_size=1", "", "", "200", "JOB_STATE_CANCELLED");
 }
 
-/* Goal: a new idempotency key costs one read of the store. */
+/* Goal: the key of a batch costs one read of the store, not one for each job. */
 static void test_key_is_read_once(void **state) {
     _cleanup_(freep) char *body = repeat("{\"jobs\":[", "{\"spec\":{\"noop\":{}}}", 100, "]}");
     struct world *w = *state;
@@ -546,7 +546,7 @@ static void test_key_is_read_once(void **state) {
     w->kv->ops = &ops;
     expect(w, "POST /v1/jobs/batch", "Idempotency-Key: k\r\n", body, "200", "\"code\":0");
     w->kv->ops = real_ops;
-    assert_in_range(store_reads, 100, 110);
+    assert_in_range(store_reads, 1, 10);
 }
 
 static bool has_watch(void *arg) {

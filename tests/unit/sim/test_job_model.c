@@ -372,7 +372,7 @@ static void pair_init(struct pair *p, uint64_t seed) {
     *p = (struct pair){.rng = rng_seed(seed)};
     fixture_init(&p->x, &o);
     arena_init(&p->arena, 1 << 24);
-    p->m = job_model_new(KEYS_MAX);
+    p->m = job_model_new(&o);
     assert_non_null(p->m);
     config_both(p);
 }

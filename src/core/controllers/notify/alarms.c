@@ -128,7 +128,8 @@ static bool is_named(const char *alarm, const char *name) {
 static bool is_of_cluster(const char *alarm) {
     return is_named(alarm, ALARM_BACKUP_FAILED) || is_named(alarm, ALARM_BACKUP_OVERDUE) ||
            is_named(alarm, ALARM_NO_WORKER) || is_named(alarm, ALARM_HEARTBEAT) ||
-           is_named(alarm, ALARM_NOTIFY_LOST);
+           is_named(alarm, ALARM_NOTIFY_LOST) || is_named(alarm, ALARM_KEYS_FULL) ||
+           is_named(alarm, ALARM_RETENTION);
 }
 
 static void observe_node(struct look *k, const Chronos__V1__NodeStatus *n) {

@@ -53,7 +53,7 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
                       struct fsm_result *res) {
     const struct item_remove *s = item;
     struct weighed_job j;
-    int64_t due_ms;
+    struct fsm_removable due;
     uint64_t end;
     int r;
 
@@ -67,10 +67,10 @@ int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct s
         res->code = FSM_NOT_FOUND;
     if (r != 0)
         return MIN(r, 0);
-    r = retention_due(f, s->job_seq, &j.rec, a->now_ms, &due_ms);
+    r = retention_due(f, s->job_seq, &j.rec, a->now_ms, &due);
     if (r < 0)
         return r;
-    if (due_ms > a->now_ms - f->clock_steps_ms) {
+    if (!retention_allows(&due, fsm_retention_excess(f), a->now_ms - f->clock_steps_ms)) {
         refuse(res, "the job's retention period has not expired");
         return 0;
     }

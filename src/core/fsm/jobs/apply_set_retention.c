@@ -24,6 +24,8 @@ int apply_set_retention(struct fsm *f, struct apply *a, const void *item, struct
     take(&t->last_runs, s->last_runs, res);
     take(&t->max_jobs, s->max_jobs, res);
     take(&t->max_bytes, s->max_bytes, res);
+    if (f->feature_level >= FSM_KEYS_LEVEL)
+        take(&t->max_keys, s->max_keys, res);
     f->output.retention_changed = res->changed;
     return 0;
 }

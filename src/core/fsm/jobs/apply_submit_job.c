@@ -5,18 +5,10 @@
  * ALREADY_EXISTS; remembered 24 h, bounded; holds across failover": a client whose submit has an
  * unknown outcome repeats it with its key and gets at most one job. */
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/jobs/keys_internal.h"
 #include "lib/domain/trace_context.h"
 
 #define REQUEST_HASH_BYTES_MAX 64
-
-/* Returns true if @key keeps its job from being removed. The key that a client library generates
- * only guards its own retries, and would otherwise suspend retention for all its jobs. */
-static bool keeps_job(const struct fsm *f, struct slice key) {
-    static const char automatic[] = "~auto:";
-
-    return key.len > 0 && (f->feature_level < FSM_TASKS_LEVEL || key.len < strlen(automatic) ||
-                           memcmp(key.data, automatic, strlen(automatic)) != 0);
-}
 
 /* Stores the key, so that a repeated submit gets the same answer even after the job has ended. */
 static int remember(struct fsm *f, struct apply *a, const struct item_submit *s,
@@ -24,7 +16,7 @@ static int remember(struct fsm *f, struct apply *a, const struct item_submit *s,
     struct record_key key = {.request_hash = s->request_hash,
                              .job_seq = res->job_seq,
                              .more_jobs = res->more_jobs,
-                             .automatic = !keeps_job(f, name->key),
+                             .automatic = !keys_keep_jobs(f, name->key),
                              .created_at_ms = a->now_ms};
 
     if (res->unique_held) {
@@ -35,7 +27,7 @@ static int remember(struct fsm *f, struct apply *a, const struct item_submit *s,
         key.names_seq = res->job_seq;
         key.job_seq = f->next_seq++; /* keys are ordered by this number */
     }
-    return keys_remember(f, a, name, &key);
+    return key_batch_remember(f, a, name, &key);
 }
 
 /* What its key says: true when that is the answer. */
@@ -65,7 +57,7 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
         x.job.traceparent = s->traceparent;
         x.job.tracestate = s->tracestate;
     }
-    if (keeps_job(f, name->key))
+    if (keys_keep_jobs(f, name->key))
         retention_note_key(f, a, &x.job);
     r = admission_create(f, a, &x, res);
     if (r < 0 || name->key.len == 0 || (res->code != FSM_OK && res->code != FSM_EXISTING))
@@ -89,6 +81,6 @@ int apply_submit_job(struct fsm *f, struct apply *a, const void *item, struct sl
         res->code = FSM_REFUSED;
         return 0;
     }
-    r = keys_check(f, a, &name, s->request_hash, &key, &res->code);
+    r = key_batch_check(f, a, &name, s->request_hash, &key, &res->code);
     return r < 0 || is_known(&key, res) ? r : submit(f, a, s, &name, res);
 }

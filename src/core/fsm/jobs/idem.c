@@ -8,7 +8,7 @@
 #include <string.h>
 
 #define CHUNK_BYTES 8192UL
-#define ENTRY_HEAD_BYTES 17UL /* time, sequence number, key length */
+#define ENTRY_HEAD_BYTES 25UL /* time, sequence number, number, key length */
 STATIC_ASSERT(RECORD_NAME_BYTES_MAX <= UINT8_MAX, "the key's length is one byte");
 STATIC_ASSERT(CHUNK_BYTES >= ENTRY_HEAD_BYTES + RECORD_NAME_BYTES_MAX, "any entry fits a chunk");
 
@@ -29,7 +29,8 @@ void idem_done(struct idem *q) {
     idem_init(q);
 }
 
-int idem_push(struct idem *q, int64_t created_at_ms, uint64_t job_seq, struct slice key) {
+int idem_push(struct idem *q, const struct idem_front *entry) {
+    const struct slice key = entry->key;
     struct idem_chunk *c = q->last;
     size_t bytes = ENTRY_HEAD_BYTES + key.len;
     uint8_t *p;
@@ -49,9 +50,10 @@ int idem_push(struct idem *q, int64_t created_at_ms, uint64_t job_seq, struct sl
         q->last = c;
     }
     p = c->data + c->tail;
-    put_le64(p, (uint64_t) created_at_ms);
-    put_le64(p + 8, job_seq);
-    p[16] = (uint8_t) key.len;
+    put_le64(p, (uint64_t) entry->created_at_ms);
+    put_le64(p + 8, entry->job_seq);
+    put_le64(p + 16, entry->number);
+    p[24] = (uint8_t) key.len;
     memcpy(p + ENTRY_HEAD_BYTES, key.data, key.len);
     c->tail += bytes;
     q->count++;
@@ -72,11 +74,12 @@ bool idem_next(const struct idem *q, struct idem_cursor *cursor, struct idem_fro
     }
     ASSERT(c->tail - at > ENTRY_HEAD_BYTES);
     p = c->data + at;
-    *cursor = (struct idem_cursor){.chunk = c, .at = at + ENTRY_HEAD_BYTES + p[16]};
+    *cursor = (struct idem_cursor){.chunk = c, .at = at + ENTRY_HEAD_BYTES + p[24]};
     *ret = (struct idem_front){
         .created_at_ms = (int64_t) get_le64(p),
         .job_seq = get_le64(p + 8),
-        .key = slice_of(p + ENTRY_HEAD_BYTES, p[16]),
+        .number = get_le64(p + 16),
+        .key = slice_of(p + ENTRY_HEAD_BYTES, p[24]),
     };
     return true;
 }
@@ -87,7 +90,7 @@ void idem_pop(struct idem *q) {
     ASSERT(c);
     ASSERT(c->head < c->tail);
     q->count--;
-    c->head += ENTRY_HEAD_BYTES + c->data[c->head + 16];
+    c->head += ENTRY_HEAD_BYTES + c->data[c->head + 24];
     if (c->head < c->tail)
         return;
     if (c->next) {

@@ -4,7 +4,7 @@
  * job, key), rebuilt from the records by fsm_open. An entry whose record was replaced meanwhile
  * (the key expired and was used again) is stale and is dropped without effect, so that a queue that
  * was rebuilt and one that was not lead to the same records.
- * Memory: 17 bytes and the key for each key remembered.
+ * Memory: 25 bytes and the key for each key remembered.
  * Thread: the loop. */
 #pragma once
 
@@ -20,6 +20,7 @@ struct idem {
 struct idem_front {
     int64_t created_at_ms; /* less the steps of the clock until then, so that it never decreases */
     uint64_t job_seq;
+    uint64_t number;  /* IdempotencyRecord.number */
     struct slice key; /* borrowed until idem_pop or idem_push */
 };
 
@@ -28,8 +29,7 @@ static inline void idem_init(struct idem *q) {
 }
 void idem_done(struct idem *q);
 /* Times must not decrease from push to push. 0 or -ENOMEM. */
-int idem_push(struct idem *q, int64_t created_at_ms, uint64_t job_seq,
-              struct slice key) _must_check_;
+int idem_push(struct idem *q, const struct idem_front *entry) _must_check_;
 /* A position in the queue. Zero is the front. */
 struct idem_cursor {
     const struct idem_chunk *chunk;

@@ -150,8 +150,7 @@ void each_end(struct each *e);
 
 /* ---- retention.c, retention_state.c -------------------- */
 
-#define RETENTION_LOOK_AGAIN_MS (3600LL * 1000)
-#define RETENTION_DIGEST_BYTES 88
+#define RETENTION_DIGEST_BYTES 96
 /* Writes the retention state at @p for the digest, unless it is all zero. Returns the new end. */
 uint8_t *retention_digest(const struct fsm *f, uint8_t *p);
 /* Copies @t to @ret. Returns false if all fields are zero. */
@@ -169,17 +168,19 @@ void retention_note_run(const struct fsm *f, struct record_schedule *s, struct r
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
                        struct record_job *rec) _must_check_;
 bool retention_rules_ok(const struct record_retention *r);
+/* Returns the minimum age at which a rule, other than the cluster's count and size limits, can
+ * remove a job. */
+int64_t retention_shortest_stay_ms(const struct fsm *f);
 /* Computes when the finished job @seq may be removed, minus the sum of clock steps. A time that is
- * not in the future means now, and INT64_MAX means that no rule removes the job. Returns 0,
- * ERR_CORRUPT or another negative error. */
+ * not in the future means now. Returns 0, ERR_CORRUPT or another negative error. */
 int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int64_t now_ms,
-                  int64_t *ret_due_ms) _must_check_;
-
-/* ---- keys.c: idempotency -------------------- */
-
-/* Deletes up to @budget idempotency keys that have expired, or that must be evicted to make space
- * for @wanted new ones. */
-int keys_purge(struct fsm *f, struct apply *a, uint64_t wanted, unsigned budget) _must_check_;
+                  struct fsm_removable *ret) _must_check_;
+/* Returns true if @due allows a removal at the steady time @steady_ms. */
+static inline bool retention_allows(const struct fsm_removable *due, struct fsm_excess excess,
+                                    int64_t steady_ms) {
+    return due->at_ms <= steady_ms ||
+           ((excess.jobs > 0 || excess.bytes > 0) && due->if_over_ms <= steady_ms);
+}
 
 /* ---- the steps of workflows -------------------- */
 

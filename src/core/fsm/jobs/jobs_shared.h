@@ -163,9 +163,14 @@ struct slice keys_stored_name(const struct fsm *f, const struct key_name *k, boo
                               uint8_t out[RECORD_NAME_BYTES_MAX]);
 /* Stores an idempotency key. @rec->created_at_ms must be the current time, and @rec->job_seq must
  * be greater than that of every earlier key. */
-int keys_remember(struct fsm *f, const struct apply *a, const struct key_name *k,
+int keys_remember(struct fsm *f, struct apply *a, const struct key_name *k,
                   struct record_key *rec) _must_check_;
 /* Looks up the key of a command that creates something. *ret_code is FSM_OK if the key is unused
  * or absent. Otherwise it is FSM_EXISTING or FSM_KEY_CONFLICT, and *ret is the key's record. */
 int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct slice request_hash,
                struct record_key *ret, enum fsm_code *ret_code) _must_check_;
+/* Returns true if @key keeps its jobs from being removed. An automatic key only guards a client's
+ * own retries, and would otherwise suspend retention for all its jobs. */
+bool keys_keep_jobs(const struct fsm *f, struct slice key);
+/* Returns true if the key @rec has expired at the time of the last entry. */
+bool keys_expired(const struct fsm *f, const struct record_key *rec);

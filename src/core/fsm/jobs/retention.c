@@ -18,10 +18,8 @@
 
 #define NOW INT64_MIN
 #define NEVER INT64_MAX
-/* Bounds on the delay before rechecking a job that can be removed only after enough newer jobs
- * exist. */
-#define LOOK_AGAIN_MS_MIN (60UL * 1000)
-#define LOOK_AGAIN_MS_MAX (24UL * 3600 * 1000)
+/* The delay before rechecking a job that another job still needs. */
+#define LOOK_AGAIN_MS (3600LL * 1000)
 
 void retention_begin(struct fsm *f) {
     f->retention.rules = (struct record_retention){
@@ -92,7 +90,7 @@ int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
 
 bool retention_rules_ok(const struct record_retention *r) {
     return r->ended_ms >= -1 && r->failed_ms >= -1 && r->runs_ms >= -1 && r->last_runs >= -1 &&
-           r->max_jobs >= -1 && r->max_bytes >= -1;
+           r->max_jobs >= -1 && r->max_bytes >= -1 && r->max_keys >= -1;
 }
 
 /* Updates f->shortest_stay_ms for a retention rule of a schedule or queue. The rule removes jobs
@@ -121,12 +119,26 @@ static uint64_t ended_count(const struct fsm *f) {
     return f->counts[S_COMPLETED] + f->counts[S_FAILED] + f->counts[S_CANCELLED];
 }
 
-bool fsm_retention_is_over(const struct fsm *f) {
-    const struct record_retention *t = &f->retention.rules;
+static uint64_t above(uint64_t value, int64_t limit) {
+    return limit > 0 && value > (uint64_t) limit ? value - (uint64_t) limit : 0;
+}
 
-    ASSERT(f);
-    return (t->max_jobs > 0 && ended_count(f) > (uint64_t) t->max_jobs) ||
-           (t->max_bytes > 0 && f->retention.bytes > (uint64_t) t->max_bytes);
+struct fsm_excess fsm_retention_excess(const struct fsm *f) {
+    return (struct fsm_excess){.jobs = above(ended_count(f), f->retention.rules.max_jobs),
+                               .bytes = above(f->retention.bytes, f->retention.rules.max_bytes)};
+}
+
+int64_t retention_shortest_stay_ms(const struct fsm *f) {
+    const struct record_retention *t = &f->retention.rules;
+    int64_t ms = f->shortest_stay_ms;
+
+    ms = MIN(ms, t->ended_ms > 0 ? t->ended_ms : NEVER);
+    ms = MIN(ms, t->failed_ms > 0 ? t->failed_ms : NEVER);
+    return MIN(ms, t->runs_ms > 0 ? t->runs_ms : NEVER);
+}
+
+int64_t fsm_retention_earliest_ms(const struct fsm *f) {
+    return retention_later(f->last_now_ms, retention_shortest_stay_ms(f));
 }
 
 /* Returns when a job that finished at @ended_ms exceeds the age limit @age_ms, or NEVER. */
@@ -151,40 +163,37 @@ struct standing {
     uint64_t max, bytes_max;
 };
 
-/* Estimates when a job that finished at @ended_ms and has @newer newer jobs will have @wanted of
- * them, assuming that jobs keep arriving at the same rate. */
-static int64_t until_newer(int64_t now_ms, int64_t ended_ms, uint64_t newer, uint64_t wanted) {
-    uint64_t each_ms = (uint64_t) MAX(now_ms - ended_ms, 1) / (newer + 1);
-    uint64_t left = MIN(wanted - newer, LOOK_AGAIN_MS_MAX);
-
-    return now_ms + (int64_t) MIN(MAX(MIN(each_ms, LOOK_AGAIN_MS_MAX) * left, LOOK_AGAIN_MS_MIN),
-                                  LOOK_AGAIN_MS_MAX);
-}
-
-/* Returns when the job may be removed, or should be rechecked, under the count and size limits of
- * its schedule or queue. */
-static int64_t by_own(const struct standing *s, uint64_t bytes, int64_t ended_ms, int64_t now_ms) {
-    int64_t due = NEVER;
-
+/* Returns true if the count and size limits of its schedule or queue remove a job of @bytes.
+ * Otherwise sets what must finish first. */
+static bool by_own(const struct standing *s, uint64_t bytes, struct fsm_excess *ret_missing) {
+    if ((s->max > 0 || s->bytes_max > 0) && s->newer < s->own_last) {
+        ret_missing->jobs = s->own_last - s->newer;
+        return false;
+    }
     if ((s->max > 0 && s->newer >= s->max) ||
         (s->bytes_max > 0 && s->newer_bytes > 0 && s->newer_bytes + bytes > s->bytes_max))
-        due = NOW;
-    else if (s->bytes_max > 0) /* recheck when the job is twice as old */
-        due = until_newer(now_ms, ended_ms, 0, 1);
-    if (s->max > s->newer)
-        due = MIN(due, until_newer(now_ms, ended_ms, s->newer, s->max));
-    return due != NEVER && s->newer < s->own_last
-               ? MAX(due, until_newer(now_ms, ended_ms, s->newer, s->own_last))
-               : due;
+        return true;
+    if (s->max > 0)
+        ret_missing->jobs = s->max - s->newer;
+    if (s->bytes_max > 0)
+        ret_missing->bytes = 1 + s->bytes_max - MIN(s->bytes_max, s->newer_bytes + bytes);
+    return false;
 }
 
-static int64_t by_standing(const struct fsm *f, const struct standing *s, uint64_t bytes,
-                           int64_t ended_ms, int64_t now_ms) {
-    int64_t due = fsm_retention_is_over(f) ? NOW : by_age(f, ended_ms, s->age_ms);
+static struct fsm_removable by_standing(const struct fsm *f, const struct standing *s,
+                                        uint64_t bytes, int64_t ended_ms, int64_t now_ms) {
+    const struct record_retention *all = &f->retention.rules;
+    struct fsm_removable due = FSM_REMOVABLE_AT(by_age(f, ended_ms, s->age_ms), NOW);
 
-    if (due != NEVER && s->newer < s->last)
-        due = MAX(due, until_newer(now_ms, ended_ms, s->newer, s->last));
-    return MIN(due, by_own(s, bytes, ended_ms, now_ms));
+    if (by_own(s, bytes, &due.newer))
+        return FSM_REMOVABLE_NOW;
+    if (s->newer < s->last) {
+        if (due.at_ms <= now_ms || all->max_jobs > 0 || all->max_bytes > 0)
+            due.newer.jobs = MIN(due.newer.jobs, s->last - s->newer);
+        due.at_ms = due.at_ms <= now_ms ? NEVER : due.at_ms;
+        due.if_over_ms = NEVER;
+    }
+    return due;
 }
 
 /* Returns the position of the run @rec among the runs of schedule @s. A run from an older release
@@ -258,8 +267,8 @@ static int is_needed(struct fsm *f, uint64_t seq, const struct record_job *rec, 
 
 /* Like retention_due(), for a job that finished at the steady time @ended_ms. */
 static int due_of(struct fsm *f, uint64_t seq, const struct record_job *rec, int64_t ended_ms,
-                  int64_t now_ms, int64_t *ret_due_ms) {
-    int64_t steady = steady_ms(f, now_ms), keyed_ms = keyed_until(f, rec), due;
+                  int64_t now_ms, struct fsm_removable *ret) {
+    int64_t steady = steady_ms(f, now_ms), kept_ms = keyed_until(f, rec);
     struct standing x = {.age_ms = f->retention.rules.runs_ms};
     struct record_schedule s;
     int r = STORE_NOT_FOUND;
@@ -273,28 +282,34 @@ static int due_of(struct fsm *f, uint64_t seq, const struct record_job *rec, int
         x = among_runs(f, &s, rec);
     else if (rec->schedule_seq == 0)
         x = among_ended(f, rec);
-    due = by_standing(f, &x, rec->bytes, ended_ms, steady);
-    due = MAX(due, keyed_ms);
+    *ret = by_standing(f, &x, rec->bytes, ended_ms, steady);
     r = is_needed(f, seq, rec, &needed);
-    *ret_due_ms = needed ? MAX(due, steady + RETENTION_LOOK_AGAIN_MS) : due;
+    if (needed && kept_ms <= steady) {
+        kept_ms = steady + LOOK_AGAIN_MS;
+        ret->newer.jobs = 1;
+    }
+    ret->at_ms = MAX(ret->at_ms, kept_ms);
+    ret->if_over_ms = MAX(ret->if_over_ms, kept_ms);
     return r;
 }
 
 int retention_due(struct fsm *f, uint64_t seq, const struct record_job *rec, int64_t now_ms,
-                  int64_t *ret_due_ms) {
+                  struct fsm_removable *ret) {
     struct record_run_summary summary;
     struct record_job run;
 
     ASSERT(job_state_is_terminal((Chronos__V1__JobState) rec->state));
     if (rec->run_first == 0)
-        return due_of(f, seq, rec, rec->finished_at_ms - rec->ended_steps_ms, now_ms, ret_due_ms);
-    *ret_due_ms = NEVER;
+        return due_of(f, seq, rec, rec->finished_at_ms - rec->ended_steps_ms, now_ms, ret);
+    *ret = FSM_REMOVABLE_NEVER;
+    if (rec->run_first == seq) /* the end of any other step may finish the run */
+        ret->newer.jobs = 1;
     if (!steps_summary(rec, &summary))
         return 0;
     run = *rec;
     run.bytes = summary.bytes;
     run.run_bytes = summary.run_bytes;
-    return due_of(f, seq, &run, summary.ended_ms, now_ms, ret_due_ms);
+    return due_of(f, seq, &run, summary.ended_ms, now_ms, ret);
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */
@@ -310,17 +325,15 @@ void fsm_retention(const struct fsm *f, struct fsm_retention *ret) {
         .last_runs = t->last_runs,
         .max_jobs = t->max_jobs,
         .max_bytes = t->max_bytes,
+        .max_keys = t->max_keys > 0 ? t->max_keys : (int64_t) f->options.idempotency_max,
         .bytes = f->retention.bytes,
         .removed = f->retention.removed,
     };
 }
 
 bool fsm_retention_is_on(const struct fsm *f) {
-    const struct record_retention *t = &f->retention.rules;
-
-    ASSERT(f);
-    return t->ended_ms > 0 || t->failed_ms > 0 || t->runs_ms > 0 || t->max_jobs > 0 ||
-           t->max_bytes > 0 || f->shortest_stay_ms < INT64_MAX;
+    return retention_shortest_stay_ms(f) < NEVER || f->retention.rules.max_jobs > 0 ||
+           f->retention.rules.max_bytes > 0;
 }
 
 bool fsm_was_removed(const struct fsm *f, uint64_t seq) {

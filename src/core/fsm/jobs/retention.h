@@ -32,35 +32,67 @@ struct fsm_retention {
     int64_t last_runs;
     int64_t max_jobs;
     int64_t max_bytes;
+    int64_t max_keys; /* always positive */
     uint64_t bytes;   /* total size of the finished jobs */
     uint64_t removed; /* total number of jobs removed */
 };
 void fsm_retention(const struct fsm *f, struct fsm_retention *ret);
 /* Returns true if any rule can remove jobs. */
 bool fsm_retention_is_on(const struct fsm *f);
-/* Returns true if the finished jobs exceed the count or size limit. The oldest are then removed
- * regardless of age. */
-bool fsm_retention_is_over(const struct fsm *f);
+/* Returns the earliest time at which a rule, other than the cluster's count and size limits, can
+ * remove a job that has finished in the last entry. */
+int64_t fsm_retention_earliest_ms(const struct fsm *f);
+
+/* A number of finished jobs, and their size. */
+struct fsm_excess {
+    uint64_t jobs, bytes;
+};
+/* Returns by how much the finished jobs exceed the cluster's limits. While they exceed either, the
+ * oldest are removed regardless of age. */
+struct fsm_excess fsm_retention_excess(const struct fsm *f);
+static inline void fsm_excess_reduce(struct fsm_excess *e, const struct fsm_excess *by) {
+    e->jobs -= MIN(e->jobs, by->jobs);
+    e->bytes -= MIN(e->bytes, by->bytes);
+}
+
 /* Given a job number @seq that has no record, returns true if the job once existed and was removed.
  * A restore skips some numbers, so the result can also be true for a number that was never used. */
 bool fsm_was_removed(const struct fsm *f, uint64_t seq);
 
-#define FSM_OLD_JOBS_MAX 128
+/* When a job can become removable. The maximum of each type means never. */
+struct fsm_removable {
+    int64_t at_ms;
+    int64_t if_over_ms;      /* while there is an excess */
+    struct fsm_excess newer; /* or once at least this many more jobs, or bytes, have finished */
+};
+#define FSM_REMOVABLE_AT(at_ms, if_over_ms)                                                        \
+    ((struct fsm_removable){at_ms, if_over_ms, {UINT64_MAX, UINT64_MAX}})
+#define FSM_REMOVABLE_NOW FSM_REMOVABLE_AT(INT64_MIN, INT64_MIN)
+#define FSM_REMOVABLE_NEVER FSM_REMOVABLE_AT(INT64_MAX, INT64_MAX)
+static inline void fsm_removable_merge(struct fsm_removable *x, const struct fsm_removable *other) {
+    x->at_ms = MIN(x->at_ms, other->at_ms);
+    x->if_over_ms = MIN(x->if_over_ms, other->if_over_ms);
+    x->newer.jobs = MIN(x->newer.jobs, other->newer.jobs);
+    x->newer.bytes = MIN(x->newer.bytes, other->newer.bytes);
+}
 
-/* The result of examining a range of jobs. */
+#define FSM_OLD_JOBS_MAX 1000
+
+/* The result of examining a range of jobs. Times are by the current clock. */
 struct fsm_old_jobs {
     uint64_t seqs[FSM_OLD_JOBS_MAX]; /* jobs that may be removed now */
     size_t count;
+    struct fsm_excess size; /* of those jobs, and of the other steps of their runs */
     size_t looked_at;
-    /* The earliest time, by the current clock, at which an examined job that is not in `seqs`
-     * becomes removable. It is INT64_MAX if no current rule removes any of those jobs. */
-    int64_t due_ms;
-    /* The job number at which to continue the scan. It is 0 if the scan is complete, because all
-     * later jobs are too young to remove; due_ms then accounts for those jobs too. */
+    /* The other examined jobs. kept_due ignores those that have not finished. */
+    uint64_t kept, kept_first, kept_last;
+    struct fsm_removable kept_due;
+    /* The jobs from this number on were not examined, or do not exist yet. */
     uint64_t next_seq;
+    struct fsm_removable next_due;
 };
 
-/* Examines a limited number of jobs in the range [@from_seq, @end_seq). Returns 0 or a store
- * error. */
-int fsm_look_for_old(struct fsm *f, uint64_t from_seq, uint64_t end_seq, int64_t now_ms,
-                     struct fsm_old_jobs *ret) _must_check_;
+/* Examines a limited number of the jobs from @first to @last, and selects no more than it takes to
+ * remove @excess, plus those that another rule removes. Returns 0 or a store error. */
+int fsm_look_for_old(struct fsm *f, uint64_t first, uint64_t last, struct fsm_excess excess,
+                     int64_t now_ms, struct fsm_old_jobs *ret) _must_check_;

@@ -6,52 +6,60 @@
 #include "core/fsm/store.h"
 
 #define LOOK_BYTES_MAX (1024UL * 1024) /* record bytes per call; the last record may exceed it */
-/* The minimum delay before rechecking unfinished jobs and jobs that do not exist yet. */
-#define SOON_MS (10LL * 1000)
 
-/* Returns the minimum age at which any rule can remove a job, or 0 if there is no minimum. */
-static int64_t shortest_stay_ms(const struct fsm *f) {
-    const struct record_retention *t = &f->retention.rules;
-    int64_t ms = f->shortest_stay_ms;
+/* The state of one call. */
+struct look {
+    struct fsm_excess excess;
+    int64_t now_ms;
+    uint64_t removed_end; /* the jobs before this number are removed with their run */
+    struct fsm_old_jobs *o;
+};
 
-    if (fsm_retention_is_over(f))
-        return 0;
-    ms = MIN(ms, t->ended_ms > 0 ? t->ended_ms : INT64_MAX);
-    ms = MIN(ms, t->failed_ms > 0 ? t->failed_ms : INT64_MAX);
-    return MIN(ms, t->runs_ms > 0 ? t->runs_ms : INT64_MAX);
+static void keep(struct fsm_old_jobs *o, uint64_t seq, const struct fsm_removable *due) {
+    if (o->kept++ == 0)
+        o->kept_first = seq;
+    o->kept_last = seq;
+    fsm_removable_merge(&o->kept_due, due);
+}
+
+static void select_job(struct look *k, uint64_t seq, const struct record_job *rec) {
+    struct fsm_excess size = {.jobs = MAX(rec->run_jobs, 1U), .bytes = rec->bytes};
+    struct record_run_summary summary;
+
+    if (rec->run_first > 0 && steps_summary(rec, &summary))
+        size.bytes = summary.bytes;
+    k->o->seqs[k->o->count++] = seq;
+    k->o->size.jobs += size.jobs;
+    k->o->size.bytes += size.bytes;
+    k->removed_end = seq + size.jobs;
+    fsm_excess_reduce(&k->excess, &size);
 }
 
 /* Examines one job. Returns 0, 1 if this and all later jobs are too young for every rule, or a
  * negative error. */
-static int look_at(struct fsm *f, uint64_t seq, struct slice value, int64_t now_ms,
-                   struct fsm_old_jobs *o) {
-    int64_t steady = now_ms - f->clock_steps_ms, stay = shortest_stay_ms(f), created, due;
+static int look_at(struct fsm *f, uint64_t seq, struct slice value, struct look *k) {
+    int64_t steady = k->now_ms - f->clock_steps_ms, stay = retention_shortest_stay_ms(f), old_ms;
+    struct fsm_removable due = FSM_REMOVABLE_NEVER;
     struct record_job rec;
     size_t at;
-    int r;
+    int r = 0;
 
+    if (seq < k->removed_end)
+        return 0;
     if (record_decode(&record_shape_job, value, &rec, &at) < 0)
         return ERR_CORRUPT;
-    created = rec.created_at_ms - rec.created_steps_ms;
-    if (stay > 0 && retention_later(created, stay) > steady) {
-        o->due_ms = MIN(o->due_ms, retention_later(created, stay));
+    old_ms = retention_later(rec.created_at_ms - rec.created_steps_ms, stay);
+    if (stay > 0 && old_ms > steady && k->excess.jobs == 0 && k->excess.bytes == 0) {
+        k->o->next_due.at_ms = old_ms;
         return 1;
     }
-    if (!job_state_is_terminal((Chronos__V1__JobState) rec.state) ||
-        (rec.run_first == seq && rec.run_summary.len == 0)) {
-        o->due_ms = MIN(o->due_ms, retention_later(steady, MAX(stay, SOON_MS)));
-        return 0;
-    }
-    r = retention_due(f, seq, &rec, now_ms, &due);
-    if (r < 0)
-        return r;
-    if (due > steady) {
-        o->due_ms = MIN(o->due_ms, due);
-        return 0;
-    }
-    o->seqs[o->count++] = seq;
-    o->looked_at += MAX(rec.run_jobs, 1U) - 1; /* bounds the jobs that one command removes */
-    return 0;
+    if (job_state_is_terminal((Chronos__V1__JobState) rec.state))
+        r = retention_due(f, seq, &rec, k->now_ms, &due);
+    if (r == 0 && retention_allows(&due, k->excess, steady))
+        select_job(k, seq, &rec);
+    else
+        keep(k->o, seq, &due);
+    return r;
 }
 
 /* Iterates over jobs by number: first the jobs in the key-value store, then the newer jobs whose
@@ -108,47 +116,54 @@ static void pass(struct cursor *c) {
         c->new_seq++;
 }
 
-static int look(struct fsm *f, struct cursor *c, uint64_t end_seq, int64_t now_ms,
-                struct fsm_old_jobs *o) {
+static int look(struct fsm *f, struct cursor *c, uint64_t last, struct look *k) {
+    struct fsm_old_jobs *o = k->o;
     struct slice value;
     size_t bytes = 0;
-    uint64_t seq;
-    int r = 0;
 
-    for (; r == 0 && at_job(f, c, &seq, &value); pass(c)) {
-        if (seq >= end_seq || o->looked_at >= FSM_OLD_JOBS_MAX || bytes > LOOK_BYTES_MAX) {
-            o->next_seq = seq;
+    /* The cursor does not move past the last job, because many deleted records may follow it. */
+    for (; at_job(f, c, &o->next_seq, &value); pass(c)) {
+        int r;
+
+        if (o->next_seq > last || o->looked_at >= FSM_OLD_JOBS_MAX ||
+            o->size.jobs >= FSM_OLD_JOBS_MAX || bytes > LOOK_BYTES_MAX)
             return 0;
-        }
         o->looked_at++;
         bytes += value.len;
-        r = look_at(f, seq, value, now_ms, o);
+        r = look_at(f, o->next_seq, value, k);
+        if (r != 0 || o->next_seq++ == last)
+            return MIN(r, 0);
     }
-    if (r == 0) /* account for jobs that do not exist yet */
-        o->due_ms = MIN(o->due_ms, retention_later(now_ms - f->clock_steps_ms,
-                                                   MAX(shortest_stay_ms(f), SOON_MS)));
-    return r < 0 ? r : c->it->ops->status(c->it);
+    o->next_seq = last == UINT64_MAX ? f->next_seq : last + 1;
+    o->next_due = FSM_REMOVABLE_NEVER;
+    return c->it->ops->status(c->it);
 }
 
-int fsm_look_for_old(struct fsm *f, uint64_t from_seq, uint64_t end_seq, int64_t now_ms,
-                     struct fsm_old_jobs *ret) {
-    struct cursor c = {.new_seq = MAX(from_seq, f->index.known_seq), .in_store = true};
+static void add_clock_steps(const struct fsm *f, struct fsm_removable *due) {
+    if (due->at_ms != INT64_MAX && due->at_ms != INT64_MIN)
+        due->at_ms = retention_later(due->at_ms, f->clock_steps_ms);
+    if (due->if_over_ms != INT64_MAX && due->if_over_ms != INT64_MIN)
+        due->if_over_ms = retention_later(due->if_over_ms, f->clock_steps_ms);
+}
+
+int fsm_look_for_old(struct fsm *f, uint64_t first, uint64_t last, struct fsm_excess excess,
+                     int64_t now_ms, struct fsm_old_jobs *ret) {
+    struct cursor c = {.new_seq = MAX(first, f->index.known_seq), .in_store = true};
+    struct look k = {.excess = excess, .now_ms = now_ms, .o = ret};
     uint8_t key[RECORD_JOB_KEY_BYTES];
     int r;
 
-    ASSERT(f);
-    ASSERT(from_seq < end_seq);
-    ret->count = ret->looked_at = 0;
-    ret->due_ms = INT64_MAX;
-    ret->next_seq = 0;
+    ASSERT(first <= last);
+    *ret = (struct fsm_old_jobs){.kept_due = FSM_REMOVABLE_NEVER, .next_due = FSM_REMOVABLE_NOW};
     r = store_seen(f, f->kv->ops->iter_open(f->kv, &c.it));
     if (r < 0)
         return r;
-    c.it->ops->seek(c.it, record_job_key(from_seq, key));
-    r = look(f, &c, end_seq, now_ms, ret);
+    c.it->ops->seek(c.it, record_job_key(first, key));
+    r = look(f, &c, last, &k);
     (void) store_seen(f, c.it->ops->status(c.it));
     c.it->ops->close(c.it);
-    if (ret->due_ms != INT64_MAX)
-        ret->due_ms = retention_later(ret->due_ms, f->clock_steps_ms);
+    ret->next_seq = MAX(ret->next_seq, k.removed_end);
+    add_clock_steps(f, &ret->kept_due);
+    add_clock_steps(f, &ret->next_due);
     return r;
 }

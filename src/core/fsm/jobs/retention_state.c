@@ -2,7 +2,7 @@
  * Thread: the loop. */
 #include "core/fsm/jobs/jobs_internal.h"
 
-#define FIELDS 11
+#define FIELDS 12
 
 /* Stores all fields of @t in @ret, in the order of the protobuf message RetentionState. */
 static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
@@ -18,6 +18,7 @@ static void fields_of(const struct retention *t, uint64_t ret[FIELDS]) {
         t->keyed_index,
         t->removed,
         t->removed_seq,
+        (uint64_t) t->rules.max_keys,
     };
 
     memcpy(ret, all, sizeof(all));
@@ -37,7 +38,8 @@ uint8_t *retention_digest(const struct fsm *f, uint8_t *p) {
     fields_of(&f->retention, fields);
     if (!is_any(fields))
         return p;
-    for (size_t i = 0; i < FIELDS; i++, p += 8)
+    /* The last field is newer, and must not change the digest until it is set. */
+    for (size_t i = 0; i < FIELDS - (fields[FIELDS - 1] == 0); i++, p += 8)
         put_le64(p, fields[i]);
     return p;
 }
@@ -52,6 +54,7 @@ bool retention_encode(const struct retention *t, Chronos__Internal__V1__Retentio
     ret->last_runs = t->rules.last_runs;
     ret->max_jobs = t->rules.max_jobs;
     ret->max_bytes = t->rules.max_bytes;
+    ret->max_keys = t->rules.max_keys;
     ret->unsure_ms = t->unsure_ms;
     ret->bytes = t->bytes;
     ret->keyed_index = t->keyed_index;
@@ -73,7 +76,8 @@ bool retention_decode(const Chronos__Internal__V1__StateMeta *m, struct retentio
                   .runs_ms = s->runs_ms,
                   .last_runs = s->last_runs,
                   .max_jobs = s->max_jobs,
-                  .max_bytes = s->max_bytes},
+                  .max_bytes = s->max_bytes,
+                  .max_keys = s->max_keys},
         .unsure_ms = s->unsure_ms,
         .bytes = s->bytes,
         .keyed_index = s->keyed_index,

@@ -143,6 +143,7 @@ static int run(struct fsm *f, struct apply *a, const struct item_run_schedule *s
         f->work->view = NULL;
         return 0;
     }
+    a->keeps_runs = keys_keep_jobs(f, s->idempotency_key);
     f->work->once = s->job;
     f->work->params = s->params;
     res->first_ordinal = rec->next_ordinal;

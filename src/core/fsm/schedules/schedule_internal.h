@@ -27,6 +27,7 @@ struct schedule_wait {
     uint64_t trigger; /* as in TickRecord */
     uint64_t ordinal;
     int32_t cause; /* Chronos__V1__TickReason, as it was proposed */
+    bool keyed;    /* BufferedTick.keyed */
 };
 
 /* A range of consecutive ticks that have all created a job, or will create one. */

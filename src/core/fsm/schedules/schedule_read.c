@@ -102,8 +102,10 @@ int fsm_read_key(struct fsm *f, struct slice key, struct slice scope, struct are
                           (ProtobufCMessage **) (void *) &rec);
     if (r != 0)
         return r;
-    if ((f->last_now_ms - f->clock_steps_ms) - (rec->created_at_ms - rec->clock_steps_ms) >=
-        FSM_IDEMPOTENCY_KEEP_MS)
+    if (keys_expired(f, &(struct record_key){.created_at_ms = rec->created_at_ms,
+                                             .clock_steps_ms = rec->clock_steps_ms,
+                                             .automatic = rec->automatic,
+                                             .number = rec->number}))
         return FSM_READ_NOT_FOUND;
     *ret = rec;
     return 0;

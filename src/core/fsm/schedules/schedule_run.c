@@ -58,9 +58,15 @@ static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, i
     return history_add(f, a, &o, NULL);
 }
 
+/* Returns true if a repeated request must still find the run that @cause starts now. */
+static bool is_keyed(const struct fsm *f, const struct apply *a, int32_t cause) {
+    return schedules_by_hand(cause) &&
+           (f->feature_level < FSM_KEYS_LEVEL || a->keeps_runs || cause == (int32_t) REASON(RERUN));
+}
+
 /* Creates the jobs of the tick @o, and sets o->job_seq to the first of them. It remains 0 if they
  * would be too many. @plan is NULL unless the overlap policy applies to each worker. */
-static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool beside,
+static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool beside, bool keyed,
                       const struct host_plan *plan) {
     struct schedule_work *w = f->work;
     int32_t reason = o->reason;
@@ -84,7 +90,7 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
     ASSERT(w->open_count == 0 || beside);
     if (w->open_count >= FSM_SCHEDULE_OPEN_MAX || (plan && plan->survey.jobs == 0))
         return 0;
-    if (schedules_by_hand(reason) || reason == (int32_t) REASON(BUFFERED)) /* a key may name it */
+    if (keyed)
         retention_note_key(f, a, &x.job);
     r = w->rec.workflow ? workflow_create_run(f, a, &x, &res) : admission_create(f, a, &x, &res);
     if (r < 0 || res.code != FSM_OK)
@@ -116,7 +122,7 @@ static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, 
     uint64_t ordinal;
     int r;
 
-    r = create_run(f, a, &o, may_beside && f->work->open_count > 0, plan);
+    r = create_run(f, a, &o, may_beside && f->work->open_count > 0, is_keyed(f, a, cause), plan);
     if (r < 0)
         return r;
     if (o.job_seq == 0)
@@ -129,7 +135,11 @@ static int start(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, 
 
 static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     struct outcome o = outcome_of(tick_s, f->work->trigger, cause, REASON(BUFFERED));
-    struct schedule_wait wait = {.tick_s = tick_s, .trigger = o.trigger, .cause = cause};
+    struct schedule_wait wait = {.tick_s = tick_s,
+                                 .trigger = o.trigger,
+                                 .cause = cause,
+                                 .keyed =
+                                     f->feature_level >= FSM_KEYS_LEVEL && is_keyed(f, a, cause)};
     int r;
 
     ASSERT(f->work->open_count > 0);
@@ -191,7 +201,8 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
         if (schedule_paused_at(f, rec, a->now_ms))
             return drop_wait(f, a, &wait, REASON(PAUSED));
     }
-    r = create_run(f, a, &o, may_beside && f->work->open_count > 0, plan);
+    r = create_run(f, a, &o, may_beside && f->work->open_count > 0,
+                   wait.keyed || f->feature_level < FSM_KEYS_LEVEL, plan);
     if (r < 0)
         return r;
     if (o.job_seq == 0)

@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define BUFFERED_BYTES_MAX 64 /* four numbers with their tags */
+#define BUFFERED_BYTES_MAX 64 /* four numbers and a flag with their tags */
 #define VARINT_BYTES_MAX 10
 
 void schedule_work_done(struct schedule_work *w) {
@@ -68,7 +68,8 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
         *ret_r = schedule_add_wait(w, (struct schedule_wait){.tick_s = b.tick_s,
                                                              .trigger = b.trigger,
                                                              .ordinal = b.ordinal,
-                                                             .cause = b.reason});
+                                                             .cause = b.reason,
+                                                             .keyed = b.keyed});
     }
     return r >= 0;
 }
@@ -182,7 +183,8 @@ static int put_waits(struct fsm *f, const struct schedule_work *w) {
         struct record_buffered b = {.tick_s = w->waits[i].tick_s,
                                     .trigger = w->waits[i].trigger,
                                     .ordinal = w->waits[i].ordinal,
-                                    .reason = w->waits[i].cause};
+                                    .reason = w->waits[i].cause,
+                                    .keyed = w->waits[i].keyed};
         uint8_t one[BUFFERED_BYTES_MAX];
         uint8_t *end = wire_encode(record_shape_buffered.table, record_shape_buffered.len, &b, one);
 

@@ -22,6 +22,7 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
     rules.last_runs = t.last_runs;
     rules.max_jobs = t.max_jobs;
     rules.max_bytes = t.max_bytes;
+    rules.max_keys = t.max_keys;
     resp.index = res->index;
     resp.changed = result->changed;
     resp.retention = &rules;
@@ -40,6 +41,7 @@ void handle_set_retention(struct api_call *call, void *request) {
     body.last_runs = t->last_runs;
     body.max_jobs = t->max_jobs;
     body.max_bytes = t->max_bytes;
+    body.max_keys = t->max_keys;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_RETENTION;
     cmd.set_retention = &body;
     /* The proposal is not retried, because a duplicate could undo another client's later change. */

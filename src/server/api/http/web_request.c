@@ -6,6 +6,7 @@
 #include "server/api/message_check.h"
 #include "base/units.h"
 #include "lib/codec/json_read.h"
+#include "lib/domain/batch_key.h"
 #include "lib/domain/trace_context.h"
 
 #include "chronos/v1/job_service.pb-c.h"
@@ -16,7 +17,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <xxhash.h>
 
 #define WAIT_MS_MAX (60ULL * 60 * 1000)
 #define NAME_BYTES_MAX 128
@@ -234,13 +234,11 @@ static unsigned read_version(struct reading *r, const char *tag) {
 
 /* Derives a key from @key and the position for each job of a batch that has no key of its own. */
 static unsigned set_batch_keys(struct reading *r, const char *key) {
-    const XXH128_hash_t hash = XXH3_128bits(key, strlen(key));
     const struct json_node *jobs = json_tree_get(r->fields, "jobs");
     const ProtobufCFieldDescriptor *f = json_field(
         json_field(r->type, slice_of_text("jobs"))->descriptor, slice_of_text("idempotency_key"));
-    char text[64];
-    size_t prefix_len = (size_t) snprintf(text, sizeof(text), "batch-%016" PRIx64 "%016" PRIx64 "-",
-                                          hash.high64, hash.low64);
+    char text[BATCH_KEY_BYTES];
+    size_t prefix_len = batch_key_prefix(slice_of_text(key), text);
     unsigned status = 0, i = 0;
 
     for (struct json_node *job = jobs ? jobs->first : NULL; job && status == 0;
@@ -260,8 +258,8 @@ static unsigned set_batch_keys(struct reading *r, const char *key) {
 
 /* Some clients send the header with every request, so a method that has no key ignores it. */
 static unsigned read_idempotency_key(struct reading *r, const char *key) {
-    if (is_method(r, "SubmitJobs") && key[0] != '\0')
-        return set_batch_keys(r, key);
+    if (is_method(r, "SubmitJobs") && !json_tree_get(r->fields, "idempotency_key"))
+        return key[0] != '\0' ? set_batch_keys(r, key) : 0;
     return has_field(r, "idempotency_key") ? set(r, "idempotency_key", key) : 0;
 }
 

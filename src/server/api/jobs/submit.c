@@ -10,6 +10,7 @@
 #include "server/api/access/audit.h"
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/validate/validate_job.h"
+#include "lib/domain/batch_key.h"
 #include "lib/domain/job_id.h"
 #include "lib/codec/wire.h"
 
@@ -205,8 +206,9 @@ struct batch {
     size_t count;
     size_t checked;
     size_t submitted;
-    struct submit_item *items; /* in the scratch arena, until the command is proposed */
-    char *refused[];           /* per item: owned text, NULL = was submitted */
+    char key_prefix[BATCH_KEY_BYTES]; /* "" unless the batch has a key */
+    struct submit_item *items;        /* in the scratch arena, until the command is proposed */
+    char *refused[];                  /* per item: owned text, NULL = was submitted */
 };
 
 static void batch_free(void *data) {
@@ -336,6 +338,10 @@ static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobs
     }
     if (r != 0)
         return r;
+    if (item->key[0] == '\0' && b->key_prefix[0] != '\0')
+        item->key = arena_printf(&call->api->scratch, "%s%zu", b->key_prefix, i);
+    if (!item->key)
+        return -ENOMEM;
     b->submitted++;
     /* If the arena is full, submit_encode() packs the item. */
     packed = arena_alloc(&call->api->scratch, item->spec_bytes);
@@ -386,6 +392,8 @@ void handle_submit_jobs(struct api_call *call, void *request) {
     }
     b->count = req->n_jobs;
     b->items = items;
+    if (req->idempotency_key[0] != '\0')
+        (void) batch_key_prefix(slice_of_text(req->idempotency_key), b->key_prefix);
     call->data = b;
     call->data_free = batch_free;
     batch_continue(call, request);

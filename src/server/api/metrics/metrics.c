@@ -83,10 +83,10 @@ static bool is_raised(const char *const *alarms, size_t count, const char *name)
 static void put_alarms(const struct api *a, struct metrics_text *t) {
     /* These alarms are reported as 0 while they are not raised. */
     static const char *const known[] = {
-        ALARM_DISK_FULL,      "clock_suspect",     "scrub",        "no_worker",
-        ALARM_BACKUP_OVERDUE, ALARM_BACKUP_FAILED, ALARM_DIVERGED, ALARM_NO_MAJORITY,
-        ALARM_REPAIRED,       "certificate",       ALARM_NOTIFY,   ALARM_HEARTBEAT,
-        ALARM_NOTIFY_LOST,    ALARM_SECRET_KEY};
+        ALARM_DISK_FULL,      "clock_suspect",     "scrub",         "no_worker",
+        ALARM_BACKUP_OVERDUE, ALARM_BACKUP_FAILED, ALARM_DIVERGED,  ALARM_NO_MAJORITY,
+        ALARM_REPAIRED,       "certificate",       ALARM_NOTIFY,    ALARM_HEARTBEAT,
+        ALARM_NOTIFY_LOST,    ALARM_SECRET_KEY,    ALARM_KEYS_FULL, ALARM_RETENTION};
     const char *alarms[REPLICA_ALARMS_MAX];
     size_t count = replica_alarms(a->replica, alarms);
 

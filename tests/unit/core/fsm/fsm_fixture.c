@@ -310,6 +310,7 @@ struct bytes *cmd_retention(const Chronos__Internal__V1__SetRetention *rules, in
     body.last_runs = rules->last_runs;
     body.max_jobs = rules->max_jobs;
     body.max_bytes = rules->max_bytes;
+    body.max_keys = rules->max_keys;
     return COMMAND(SET_RETENTION, body, now_ms);
 }
 

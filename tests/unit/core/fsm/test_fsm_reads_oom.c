@@ -80,7 +80,7 @@ static int find(struct fsm *f, struct arena *arena) {
 
 static int look_for_old(struct fsm *f) {
     struct fsm_old_jobs old;
-    int rc = fsm_look_for_old(f, 1, UINT64_MAX, 10000, &old);
+    int rc = fsm_look_for_old(f, 1, UINT64_MAX, fsm_retention_excess(f), 10000, &old);
 
     assert_true(rc < 0 || (old.looked_at > 0 && old.count == 0));
     return rc;
@@ -291,7 +291,9 @@ static int idem_scenario(void *arg) {
     (void) arg;
     idem_init(&q);
     for (uint64_t i = 1; rc == 0 && i <= 3000; i++) {
-        rc = idem_push(&q, (int64_t) i, i, slice_of("a key of some bytes", 19));
+        rc = idem_push(&q, &(struct idem_front){.created_at_ms = (int64_t) i,
+                                                .job_seq = i,
+                                                .key = slice_of("a key of some bytes", 19)});
         pushed += rc == 0;
     }
     while (idem_peek(&q, &front)) { /* what was pushed is all there, in order */

@@ -384,9 +384,9 @@ static void test_bounds(void **state) {
     begin(&x);
     for (size_t i = 0; i < 5; i++)
         seqs[i] = ended_job(&x, SUCCESS, "");
-    assert_false(fsm_retention_is_over(x.f));
+    assert_false(fsm_retention_excess(x.f).jobs > 0);
     set_rules(&x, (Chronos__Internal__V1__SetRetention){.max_jobs = 3});
-    assert_true(fsm_retention_is_over(x.f));
+    assert_true(fsm_retention_excess(x.f).jobs > 0);
     for (size_t i = 0; i < 5; i++)
         assert_int_equal(try_remove(&x, seqs[i]), i < 2 ? FSM_OK : FSM_REFUSED);
     fsm_retention(x.f, &t);
@@ -479,12 +479,14 @@ static void make_jobs(struct fixture *x, struct rng *rng, uint64_t schedule) {
 
 /* All that a look names, over the whole store. Young ones may be passed over by their age alone. */
 static size_t look(struct fixture *x, bool named[2 * JOBS]) {
-    struct fsm_old_jobs o = {.next_seq = 1};
+    struct fsm_old_jobs o = {.next_seq = 1, .next_due.at_ms = INT64_MIN};
     size_t looked_at = 0;
 
     memset(named, 0, 2 * JOBS * sizeof(*named));
-    while (o.next_seq != 0) {
-        assert_int_equal(fsm_look_for_old(x->f, o.next_seq, UINT64_MAX, x->now_ms, &o), 0);
+    while (o.next_due.at_ms <= x->now_ms) {
+        assert_int_equal(fsm_look_for_old(x->f, o.next_seq, UINT64_MAX, fsm_retention_excess(x->f),
+                                          x->now_ms, &o),
+                         0);
         for (size_t i = 0; i < o.count; i++)
             named[o.seqs[i]] = true;
         looked_at += o.looked_at;

@@ -37,7 +37,8 @@ static void test_order(void **state) {
         if (rng_chance(&rng, filling ? 700 : 250)) {
             size_t len = key_of(pushed, key);
 
-            assert_int_equal(idem_push(&q, (int64_t) pushed * 3, pushed + 1, slice_of(key, len)),
+            assert_int_equal(idem_push(&q, &(struct idem_front){(int64_t) pushed * 3, pushed + 1,
+                                                                pushed * 2, slice_of(key, len)}),
                              0);
             pushed++;
             continue;
@@ -48,6 +49,7 @@ static void test_order(void **state) {
             continue;
         }
         assert_int_equal(front.job_seq, popped + 1);
+        assert_int_equal(front.number, popped * 2);
         assert_int_equal(front.created_at_ms, popped * 3);
         assert_int_equal(front.key.len, key_of(popped, key));
         assert_memory_equal(front.key.data, key, front.key.len);

@@ -1,0 +1,83 @@
+/* Raises an alarm while idempotency keys are dropped early, because their table is full.
+ * Thread: the loop. */
+#include "base/units.h"
+#include "core/controllers/duties.h"
+#include "core/node/alarm_names.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define LOOK_EACH_MS 1000
+/* The clients' own retries last 30 seconds by default. */
+#define AUTOMATIC_MS_MIN 60000
+
+struct keys_full {
+    struct mono look_at;
+    char alarm[320]; /* "" if there is no alarm */
+};
+
+static struct keys_full *keys_full_of(const struct replica *r) {
+    return replica_duty_state(r, &keys_full_duty);
+}
+
+static void forget(struct replica *r) {
+    *keys_full_of(r) = (struct keys_full){0};
+}
+
+/* Returns true if the table is full although its oldest key is younger than @wanted_ms. Then
+ * writes that age, which is the effective lifetime of a key, to @age. */
+static bool is_short(struct replica *r, bool automatic, int64_t wanted_ms, uint64_t *ret_max,
+                     char age[UNITS_TEXT_BYTES_MAX]) {
+    struct fsm_keys keys;
+    int64_t age_ms, unit_ms;
+
+    fsm_keys(replica_fsm(r), automatic, &keys);
+    if (keys.count < keys.max)
+        return false;
+    age_ms = MAX(replica_wall(r).ms - keys.oldest_ms, 1000);
+    unit_ms = age_ms < 600000 ? 1000 : 60000;
+    (void) units_print_duration((uint64_t) (age_ms - age_ms % unit_ms), age);
+    *ret_max = keys.max;
+    return age_ms < wanted_ms;
+}
+
+static void turn(struct replica *r) {
+    struct keys_full *k = keys_full_of(r);
+    char age[UNITS_TEXT_BYTES_MAX];
+    uint64_t max = 0;
+
+    if (!replica_leads(r) || !mono_reached(replica_turn_at(r), k->look_at))
+        return;
+    k->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
+    k->alarm[0] = '\0';
+    if (is_short(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
+        (void) snprintf(k->alarm, sizeof(k->alarm),
+                        ALARM_KEYS_FULL
+                        ": idempotency keys last only %s instead of 24 hours, "
+                        "because the limit of %" PRIu64 " keys is reached; %s",
+                        age, max,
+                        fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL
+                            ? "finish the upgrade, after which automatic keys have their own limit"
+                            : "raise it with \"chronos cluster retention --max-keys N\"");
+    else if (is_short(r, /* automatic= */ true, AUTOMATIC_MS_MIN, &max, age))
+        (void) snprintf(k->alarm, sizeof(k->alarm),
+                        ALARM_KEYS_FULL
+                        ": automatic idempotency keys last only %s, so a client's "
+                        "retry can create a second job; submit in batches with a "
+                        "current SDK, which uses one key for each batch",
+                        age);
+}
+
+static struct mono deadline(const struct replica *r) {
+    return replica_leads(r) ? keys_full_of(r)->look_at : MONO_NEVER;
+}
+
+static const char *alarm_of(const struct replica *r) {
+    return keys_full_of(r)->alarm;
+}
+
+const struct replica_duty keys_full_duty = {.state_bytes = sizeof(struct keys_full),
+                                            .turn = turn,
+                                            .deadline = deadline,
+                                            .led = forget,
+                                            .alarm = alarm_of};

@@ -1,0 +1,37 @@
+/* Declarations that keys.c and key_batch.c share with the files that load and check the state.
+ * Thread: the loop. */
+#pragma once
+
+#include "core/fsm/jobs/jobs_shared.h"
+
+enum { KEYS_NOT_FOUND = 1 };
+
+/* ---- keys.c ---- */
+
+/* Reads the unexpired key that is stored as @name. Returns 0, KEYS_NOT_FOUND or a negative error.
+ * *ret is valid until that record changes. */
+int keys_find(struct fsm *f, struct apply *a, struct slice name,
+              struct record_key *ret) _must_check_;
+/* Stores a new key as @name, and drops the oldest key of its kind if the table is full. */
+int keys_add(struct fsm *f, struct apply *a, struct slice name,
+             struct record_key *rec) _must_check_;
+/* Replaces the record of the existing key @name, without changing its age. */
+int keys_rewrite(struct fsm *f, struct slice name, const struct record_key *rec) _must_check_;
+/* Adds a stored key to the tables. The keys must come in the order of their job numbers. Returns 0
+ * or -ENOMEM. */
+int keys_enter(struct fsm *f, bool automatic, const struct idem_front *key) _must_check_;
+/* Deletes some of the keys that have expired. Call it before each command. */
+int keys_purge(struct fsm *f, struct apply *a) _must_check_;
+void keys_free_all(struct fsm *f);
+
+/* ---- key_batch.c ---- */
+
+/* Like keys_check() and keys_remember(), for the key of a submitted job, which may belong to a
+ * batch. */
+int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
+                    struct slice request_hash, struct record_key *ret,
+                    enum fsm_code *ret_code) _must_check_;
+int key_batch_remember(struct fsm *f, struct apply *a, const struct key_name *k,
+                       struct record_key *rec) _must_check_;
+/* Writes the keys that the last batch has collected. Call it after each command. */
+int key_batch_close(struct fsm *f, struct apply *a) _must_check_;

@@ -1,0 +1,20 @@
+/* The forms of idempotency keys that have a special meaning (ADR-0076). Pure.
+ *
+ * A key that starts with "~auto:" is automatic: a client has generated it for its own retries. The
+ * keys "~auto:NAME/N" and "batch-HASH-N" belong to job N of a batch, and share one record. */
+#pragma once
+
+#include "base/bytes.h"
+
+#define KEY_AUTOMATIC_PREFIX "~auto:"
+#define BATCH_KEY_JOBS_MAX 1000
+#define BATCH_KEY_BYTES 64
+
+bool key_is_automatic(struct slice key);
+
+/* Writes the part that the keys of all jobs of the batch with the key @key have in common. A job's
+ * position completes it. Returns its length. */
+size_t batch_key_prefix(struct slice key, char out[BATCH_KEY_BYTES]);
+/* If @key belongs to a job of a batch, returns the length of the common part and sets
+ * *ret_position. Otherwise returns 0. */
+size_t batch_key_split(struct slice key, uint16_t *ret_position);

@@ -1,0 +1,195 @@
+/* The retention controller, and the alarms for retention and idempotency keys.
+ *
+ * Goal: finished jobs are removed at the rate at which they finish, whether it is high or low, and
+ * an alarm reports a rule that is not met. Method: one node in simulated time. Jobs finish by being
+ * cancelled. */
+#include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/node/node_world.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "core/controllers/duties.h"
+
+#define BATCH_MAX 1000
+
+static struct node_world w;
+static struct kv_ops kv_ops;
+static bool store_is_busy;
+
+static bool is_busy(struct kv *kv) {
+    (void) kv;
+    return store_is_busy;
+}
+
+static int setup(void **state) {
+    (void) state;
+    (void) node_world_begin(&w, 1);
+    node_world_run(&w, 2000);
+    kv_ops = *w.nodes[0].kv->ops;
+    kv_ops.is_busy = is_busy;
+    w.nodes[0].kv->ops = &kv_ops;
+    store_is_busy = false;
+    return 0;
+}
+
+static int teardown(void **state) {
+    (void) state;
+    node_world_close(&w);
+    return 0;
+}
+
+static void commit(struct bytes *command) {
+    struct answer a;
+
+    assert_int_equal(node_world_propose(&w, 0, command, 0, MONO_NEVER, &a), 0);
+    node_world_settle(&w);
+    assert_true(a.count == 1 && a.status == REPLICA_OK && a.code == FSM_OK);
+}
+
+/* Submits and cancels @count jobs. If @keyed is true, each has a key that a user has chosen. */
+static void finish_jobs(size_t count, bool keyed) {
+    static Chronos__Internal__V1__SubmitJobItem submits[BATCH_MAX], *submit_list[BATCH_MAX];
+    static Chronos__Internal__V1__CancelJobItem cancels[BATCH_MAX], *cancel_list[BATCH_MAX];
+    static char keys[BATCH_MAX][32];
+    Chronos__Internal__V1__SubmitJob submit = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__CancelJob cancel = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
+    uint64_t first = fsm_next_seq(replica_fsm(w.nodes[0].replica));
+
+    for (size_t i = 0; i < count; i++) {
+        chronos__internal__v1__submit_job_item__init(submit_list[i] = &submits[i]);
+        chronos__internal__v1__cancel_job_item__init(cancel_list[i] = &cancels[i]);
+        cancels[i].job_seq = first + i;
+        (void) snprintf(keys[i], sizeof(keys[i]), "order-%zu", (size_t) (first + i));
+        submits[i].idempotency_key = pb_text(keyed ? keys[i] : "");
+        submits[i].spec = pb_binary("a spec");
+        submits[i].queue = pb_text("default");
+        submits[i].max_attempts = 1;
+    }
+    submit.items = submit_list;
+    cancel.items = cancel_list;
+    submit.n_items = cancel.n_items = count;
+    commit(COMMAND(SUBMIT_JOB, submit, 0));
+    commit(COMMAND(CANCEL_JOB, cancel, 0));
+}
+
+static uint64_t stored(void) {
+    return fsm_jobs_count(replica_fsm(w.nodes[0].replica),
+                          CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
+}
+
+static const char *alarm_of(const struct replica_duty *duty) {
+    return duty->alarm(w.nodes[0].replica);
+}
+
+/* Finishes @per_second jobs per second in 100 batches. Time alone pays for 25,000 per second. */
+static void run_heavy_load(uint64_t per_second, uint64_t stored_max) {
+    for (int i = 0; i < 100; i++) {
+        finish_jobs(BATCH_MAX, false);
+        node_world_run(&w, 1000UL * BATCH_MAX / per_second);
+        assert_in_range(stored(), 0, stored_max);
+    }
+}
+
+static void test_count_under_heavy_load(void **state) {
+    (void) state;
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 1000}, 0));
+    run_heavy_load(200000, 5000);
+}
+
+static void test_age_under_heavy_load(void **state) {
+    const Chronos__Internal__V1__SetRetention rules = {.ended_ms = 1000, .failed_ms = 1000};
+
+    (void) state;
+    commit(cmd_retention(&rules, 0));
+    run_heavy_load(40000, 45000);
+    node_world_run(&w, 4000);
+    assert_int_equal(stored(), 0);
+}
+
+/* The rules of queues and schedules are examined twice a second. */
+static void test_queue_under_heavy_load(void **state) {
+    (void) state;
+    commit(cmd_keep("default", 0, 1000, 0, 0));
+    run_heavy_load(40000, 25000);
+    node_world_run(&w, 4000);
+    assert_int_equal(stored(), 1000);
+}
+
+static void test_count_under_light_load(void **state) {
+    (void) state;
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
+    for (int i = 0; i < 300; i++) {
+        finish_jobs(3, false);
+        node_world_run(&w, 2000);
+        assert_int_equal(stored(), MIN(3 * (i + 1), 100));
+    }
+}
+
+static void test_alarm_for_a_limit_that_cannot_be_met(void **state) {
+    (void) state;
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
+    for (int i = 0; i < 11; i++)
+        finish_jobs(BATCH_MAX, true);
+    node_world_run(&w, 110000);
+    assert_string_equal(alarm_of(&retention_duty), "");
+    node_world_run(&w, 30000);
+    assert_non_null(strstr(alarm_of(&retention_duty), "exceed the limit by 10900 jobs"));
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 20000}, 0));
+    node_world_run(&w, 1000);
+    assert_string_equal(alarm_of(&retention_duty), "");
+}
+
+/* The store accepts removals only for a moment now and then. */
+static void test_alarm_for_falling_behind(void **state) {
+    (void) state;
+    for (int i = 0; i < 9; i++)
+        finish_jobs(BATCH_MAX, false);
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
+    for (int i = 0; i < 3; i++) {
+        assert_string_equal(alarm_of(&retention_duty), "");
+        store_is_busy = false;
+        node_world_run(&w, 5);
+        store_is_busy = true;
+        node_world_run(&w, 45000);
+    }
+    assert_non_null(strstr(alarm_of(&retention_duty), "has been behind for 2 minutes"));
+    store_is_busy = false;
+    node_world_run(&w, 2000);
+    assert_int_equal(stored(), 100);
+    assert_string_equal(alarm_of(&retention_duty), "");
+}
+
+static void test_alarm_for_keys(void **state) {
+    (void) state;
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_keys = 1000}, 0));
+    finish_jobs(999, true);
+    node_world_run(&w, 35000);
+    assert_string_equal(alarm_of(&keys_full_duty), "");
+    finish_jobs(2, true);
+    node_world_run(&w, 1000);
+    assert_non_null(strstr(alarm_of(&keys_full_duty), "keys_full: idempotency keys last only 3"));
+    assert_non_null(strstr(alarm_of(&keys_full_duty), "--max-keys"));
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_keys = 2000}, 0));
+    node_world_run(&w, 1000);
+    assert_string_equal(alarm_of(&keys_full_duty), "");
+}
+
+int main(void) {
+#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        CASE(test_count_under_heavy_load),
+        CASE(test_age_under_heavy_load),
+        CASE(test_queue_under_heavy_load),
+        CASE(test_count_under_light_load),
+        CASE(test_alarm_for_a_limit_that_cannot_be_met),
+        CASE(test_alarm_for_falling_behind),
+        CASE(test_alarm_for_keys),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
