@@ -1,12 +1,13 @@
 /* Loading the state machine from its records.
  *
- * StateMeta tells the applied index and where the first unfinished job is: the millions of ended
- * jobs before it are not read. What is read is checked against the counters of StateMeta; a
- * difference is corruption and the node must not start on it. Thread: the loop. */
+ * Finished jobs are not read (index/unfinished.h). The records that are read are checked against
+ * the counters of StateMeta. A difference is corruption, and the node must not start on it.
+ * Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/cluster/cluster_internal.h"
+#include "core/fsm/index/unfinished.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
@@ -33,6 +34,7 @@ struct loader {
     uint64_t expected_keys;
     uint64_t expected_schedules;
     uint64_t expected[JOB_STATE_COUNT];
+    struct unfinished_builder unfinished; /* used if the store has no current set */
 };
 
 static int corrupt(struct loader *l, const char *what, uint64_t n) {
@@ -440,6 +442,38 @@ static int scan_prefix(struct loader *l, struct slice from,
     return it->ops->status(it);
 }
 
+static int load_member(void *ctx, struct slice key, struct slice value) {
+    return load_job(ctx, key, value);
+}
+
+static int load_and_note_job(struct loader *l, struct slice key, struct slice value) {
+    int r = load_job(l, key, value);
+
+    return r < 0 ? r : unfinished_take(&l->unfinished, key, value);
+}
+
+static int load_jobs(struct loader *l) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    int r;
+
+    if (l->f->index.has_unfinished) {
+        r = unfinished_read(l->f->kv, load_member, l);
+        /* A record at or after the next job number is corruption, which load_job() reports. */
+        return r < 0 ? r : scan_prefix(l, record_job_key(l->f->next_seq, key), load_job);
+    }
+    r = unfinished_replace(&l->unfinished, l->it);
+    return r < 0 ? r : scan_prefix(l, record_job_key(l->first_active_seq, key), load_and_note_job);
+}
+
+/* Stores the set that load_jobs() has built. On a full disk, the next start builds it again. */
+static int store_unfinished(struct loader *l) {
+    struct fsm *f = l->f;
+    int r = unfinished_write(&l->unfinished, f->applied_index, f->kv, f->kv->ops->write);
+
+    f->index.has_unfinished = r == 0;
+    return r == -ENOSPC || r == -EDQUOT ? 0 : r;
+}
+
 /* ---- idempotency keys: sorted by job into the queue's order -------------------- */
 
 struct key_ref {
@@ -515,7 +549,6 @@ static int load_keys(struct loader *l) {
 }
 
 static int load_all(struct loader *l) {
-    uint8_t key[RECORD_JOB_KEY_BYTES];
     struct fsm *f = l->f;
     int r;
 
@@ -547,7 +580,7 @@ static int load_all(struct loader *l) {
     if (r == 0)
         r = scan_prefix(l, slice_of("o", 1), load_notify);
     if (r == 0)
-        r = scan_prefix(l, record_job_key(l->first_active_seq, key), load_job);
+        r = load_jobs(l);
     tally_loaded(f);
     if (r == 0)
         r = scan_prefix(l, slice_of("s", 1), load_schedule);
@@ -566,7 +599,7 @@ static int load_all(struct loader *l) {
         return corrupt(l, "schedules missing; found", f->schedules.count);
     ASSERT(f->counts[S_COMPLETED] == 0);
     memcpy(f->counts, l->expected, sizeof(f->counts));
-    return 0;
+    return f->index.has_unfinished ? 0 : store_unfinished(l);
 }
 
 int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struct errtext *reterr) {
@@ -627,6 +660,7 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
         return r;
     r = load_all(&l);
     l.it->ops->close(l.it);
+    unfinished_done(&l.unfinished);
     /* The store itself stopped it, and says no more than this. */
     if (r < 0 && reterr && !reterr->s[0])
         errtext_set(reterr, "state store: a record cannot be read: %s", err_name(r));

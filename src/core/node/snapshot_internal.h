@@ -2,6 +2,7 @@
  * of node/. Included by replica_internal.h. */
 #pragma once
 
+#include "core/fsm/index/unfinished.h"
 #include "base/buf.h"
 #include "core/node/local_record.h"
 #include "core/node/replica.h"
@@ -185,6 +186,7 @@ struct receive {
     int result;
     struct errtext error;
     struct snapshot_reader reader;
+    struct unfinished_builder unfinished;
     bool complete;
     uint64_t index, index_term; /* of the header */
     struct raft_config config;

@@ -66,6 +66,7 @@ static int take_header(struct receive *x, const struct snapshot_block *b) {
         return rc;
     snapshot_reader_end(&x->reader);
     snapshot_reader_begin(&x->reader);
+    unfinished_done(&x->unfinished);
     x->staged = true;
     return kv->ops->stage_begin(kv);
 }
@@ -88,9 +89,13 @@ static int take_chunk(struct receive *x, const struct snapshot_block *b) {
     rc = snapshot_reader_take(&x->reader, b, &ops, &n, &x->error);
     if (rc == 0 && n > 0)
         rc = kv->ops->stage_write(kv, ops, n);
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        rc = unfinished_take(&x->unfinished, ops[i].key, ops[i].value);
     free(ops);
     if (rc == 0 && x->reader.done) {
-        rc = write_installed(x);
+        rc = unfinished_write(&x->unfinished, x->index, kv, kv->ops->stage_write);
+        if (rc == 0)
+            rc = write_installed(x);
         x->complete = rc == 0;
     }
     return rc;
@@ -177,6 +182,7 @@ static void receive_end(struct receive *x, bool keep_stage) {
     ASSERT(!x->busy);
     drop_queue(x);
     snapshot_reader_end(&x->reader);
+    unfinished_done(&x->unfinished);
     x->active = x->abandoned = x->complete = false;
     if (keep_stage)
         x->staged = false;
@@ -408,4 +414,5 @@ void receive_free(struct replica *r) {
     ASSERT(!x->busy);
     drop_queue(x);
     snapshot_reader_end(&x->reader);
+    unfinished_done(&x->unfinished);
 }

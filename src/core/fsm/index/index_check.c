@@ -1,5 +1,6 @@
 /* Verifies that the job index matches the job records. Used by tests and the simulator. */
 #include "core/fsm/fsm_state.h"
+#include "core/fsm/index/unfinished.h"
 
 static uint64_t members(const struct index_set *s) {
     uint64_t n = 0;
@@ -47,6 +48,37 @@ static void check_member(struct fsm *f, uint64_t term, uint64_t seq) {
     ASSERT(s.word[place / 64] >> (place % 64) & 1);
 }
 
+static int count_unfinished(void *ctx, struct slice key, struct slice value) {
+    struct index_terms t;
+
+    (void) key;
+    index_terms(value, &t);
+    ASSERT(t.unfinished);
+    ++*(uint64_t *) ctx;
+    return 0;
+}
+
+/* Asserts that the set of unfinished jobs contains exactly the records that belong to it. */
+static void check_unfinished(struct fsm *f) {
+    struct kv_iter *it;
+    uint64_t n = 0;
+    int r = unfinished_read(f->kv, count_unfinished, &n);
+
+    ASSERT(r == 0);
+    r = f->kv->ops->iter_open(f->kv, &it);
+    ASSERT(r == 0);
+    for (it->ops->seek(it, slice_of("j", 1)); it->ops->valid(it) && it->ops->key(it).data[0] == 'j';
+         it->ops->next(it)) {
+        struct index_terms t;
+
+        index_terms(it->ops->value(it), &t);
+        n -= t.unfinished;
+    }
+    ASSERT(it->ops->status(it) == 0);
+    ASSERT(n == 0);
+    it->ops->close(it);
+}
+
 /* Asserts that the index contains every term of every job record that it covers, and nothing
  * else. */
 void index_check(struct fsm *f) {
@@ -55,6 +87,8 @@ void index_check(struct fsm *f) {
     uint64_t n = 0;
     int r;
 
+    if (f->index.has_unfinished)
+        check_unfinished(f);
     if (f->index.from_seq == INDEX_NONE)
         return;
     r = f->kv->ops->iter_open(f->kv, &it);

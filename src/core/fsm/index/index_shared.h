@@ -5,7 +5,7 @@
  * the local record, so every release omits them from snapshots. Thread: the loop. */
 #pragma once
 
-#include "core/fsm/index/find.h"
+#include "core/fsm/index/index_set.h"
 
 #include "base/arena.h"
 #include "base/codec.h"
@@ -19,10 +19,13 @@
 #define INDEX_PREFIX "lx"
 #define INDEX_PREFIX_BYTES 2
 #define INDEX_KEY_BYTES 18
+#define UNFINISHED_PREFIX "lu" /* see unfinished.h */
+#define UNFINISHED_KEY_BYTES 10
 /* No job is covered, and the keys of any outdated index must be deleted first. */
 #define INDEX_NONE UINT64_MAX
 
 struct index_terms {
+    bool unfinished; /* see index_is_unfinished() */
     size_t count;
     uint64_t term[INDEX_TERMS_MAX];
 };
@@ -41,8 +44,9 @@ struct index_change;
 struct index_group;
 
 struct job_index {
-    uint64_t from_seq;  /* first job covered; <= 1 if all are, INDEX_NONE if none is */
-    uint64_t known_seq; /* this and all later jobs are not in the kv store yet */
+    uint64_t from_seq;   /* first job covered; <= 1 if all are, INDEX_NONE if none is */
+    uint64_t known_seq;  /* this and all later jobs are not in the kv store yet */
+    bool has_unfinished; /* the stored set of unfinished jobs is up to date */
     /* The batch being built. Empty between calls. */
     struct index_change *changes;
     size_t changes_count, changes_cap;
@@ -61,26 +65,14 @@ uint64_t index_label(struct slice key, struct slice value);
 /* Computes a job's terms from its record. A malformed record has no terms; the error is reported
  * when the record is read. */
 void index_terms(struct slice record, struct index_terms *ret);
+/* Returns true if the job belongs to the set that a start reads (unfinished.h). */
+bool index_is_unfinished(const struct record_job *rec);
 static inline bool index_has(const struct index_terms *t, uint64_t term) {
     for (size_t i = 0; i < t->count; i++)
         if (t->term[i] == term)
             return true;
     return false;
 }
-
-/* ---- index_set.c: a piece of a set -------------------- */
-
-#define INDEX_SET_WORDS (FIND_SET_JOBS / 64)
-#define INDEX_SET_BYTES_MAX (FIND_SET_JOBS / 8)
-
-struct index_set {
-    uint64_t word[INDEX_SET_WORDS];
-};
-
-/* Adds the members encoded in @bytes to @s. Returns false if @bytes is malformed. */
-bool index_set_decode(struct slice bytes, struct index_set *s) _must_check_;
-/* Encodes @s in the shorter format. Returns the length, which is 0 for an empty set. */
-size_t index_set_encode(const struct index_set *s, uint8_t ret[INDEX_SET_BYTES_MAX]);
 
 /* ---- job_index.c -------------------- */
 
@@ -111,4 +103,10 @@ static inline struct slice index_key(uint64_t term, uint64_t piece, uint8_t out[
     put_be64(out + 2, term);
     put_be64(out + 10, piece);
     return slice_of(out, INDEX_KEY_BYTES);
+}
+
+static inline struct slice unfinished_key(uint64_t piece, uint8_t out[INDEX_KEY_BYTES]) {
+    memcpy(out, UNFINISHED_PREFIX, INDEX_PREFIX_BYTES);
+    put_be64(out + 2, piece);
+    return slice_of(out, UNFINISHED_KEY_BYTES);
 }

@@ -1,6 +1,7 @@
 /* Computes the hashed terms under which a job is indexed. Pure. */
 #include "core/fsm/index/index_shared.h"
 
+#include "core/fsm/jobs/job_state.h"
 #include "core/fsm/record.h"
 
 #define XXH_INLINE_ALL
@@ -55,14 +56,20 @@ static void add_labels(struct index_terms *t, struct slice spec) {
     }
 }
 
+bool index_is_unfinished(const struct record_job *rec) {
+    return !job_state_is_terminal((Chronos__V1__JobState) rec->state) || rec->after_untold;
+}
+
 void index_terms(struct slice record, struct index_terms *ret) {
     struct record_job rec;
     uint8_t state;
     size_t at;
 
     ret->count = 0;
+    ret->unfinished = false;
     if (record_decode(&record_shape_job, record, &rec, &at) < 0)
         return;
+    ret->unfinished = index_is_unfinished(&rec);
     state = (uint8_t) rec.state;
     add(ret, index_term(INDEX_STATE, &state, 1));
     add_text(ret, INDEX_QUEUE, rec.queue);

@@ -1,5 +1,6 @@
-/* Maintains the job index (see find.h). The index is updated whenever changed records are written
- * to the store (a "write-back"), and is built in steps for jobs that were stored earlier.
+/* Maintains the job index (find.h) and the set of unfinished jobs (unfinished.h). Both are updated
+ * whenever changed records are written to the store (a "write-back"). The index is built in steps
+ * for jobs that were stored earlier.
  *
  * Invariant, verified by index_check(): for every stored record from `from_seq` on, the stored sets
  * contain exactly its terms. A write-back therefore needs only the record's previously stored
@@ -30,14 +31,16 @@ struct index_change {
     bool add;
 };
 
-/* The pending changes to one piece (FIND_SET_JOBS job numbers) of one term's set of jobs. */
+/* The pending changes to one piece (FIND_SET_JOBS job numbers) of one term's set of jobs, or of the
+ * set of unfinished jobs. */
 struct index_group {
     uint64_t term, piece;
     uint32_t first;
+    bool unfinished; /* if true, `term` is 0 */
 };
 
 void index_init(struct job_index *x) {
-    *x = (struct job_index){.from_seq = 1, .known_seq = 1};
+    *x = (struct job_index){.from_seq = 1, .known_seq = 1, .has_unfinished = true};
     /* The arena needs no limit of its own, because the size of a write-back bounds it. */
     arena_init(&x->arena, SIZE_MAX / 2);
 }
@@ -71,16 +74,17 @@ static int grow(void **items, size_t count, size_t *cap, size_t item_bytes) {
     return *cap * 2 < NO_CHANGE ? array_grow(items, cap, count + 1, item_bytes) : -ENOMEM;
 }
 
-/* Returns the hash table slot for @term and @piece. @term is already a hash, so little further
- * mixing is needed. */
-static size_t slot_of(const struct job_index *x, uint64_t term, uint64_t piece) {
+/* Returns the hash table slot for the piece that @wanted names. Its term is already a hash, so
+ * little further mixing is needed. */
+static size_t slot_of(const struct job_index *x, const struct index_group *wanted) {
     size_t mask = x->slots_count - 1;
-    size_t at = (size_t) ((term ^ piece * 0x9e3779b97f4a7c15UL) >> 20) & mask;
+    size_t at = (size_t) ((wanted->term ^ wanted->piece * 0x9e3779b97f4a7c15UL) >> 20) & mask;
 
     while (x->slots[at] != 0) {
         const struct index_group *g = &x->groups[x->slots[at] - 1];
 
-        if (g->term == term && g->piece == piece)
+        if (g->term == wanted->term && g->piece == wanted->piece &&
+            g->unfinished == wanted->unfinished)
             break;
         at = (at + 1) & mask;
     }
@@ -100,12 +104,16 @@ static int grow_slots(struct job_index *x) {
     x->slots = slots;
     x->slots_count = count;
     for (size_t i = 0; i < x->groups_count; i++)
-        slots[slot_of(x, x->groups[i].term, x->groups[i].piece)] = (uint32_t) i + 1;
+        slots[slot_of(x, &x->groups[i])] = (uint32_t) i + 1;
     return 0;
 }
 
-static int change(struct job_index *x, uint64_t term, uint64_t seq, bool add) {
-    uint64_t piece = seq / FIND_SET_JOBS;
+/* Adds job @seq to the set of *@term, or removes it. NULL selects the set of unfinished jobs. */
+static int change(struct job_index *x, const uint64_t *term, uint64_t seq, bool add) {
+    const struct index_group wanted = {.term = term ? *term : 0,
+                                       .piece = seq / FIND_SET_JOBS,
+                                       .first = NO_CHANGE,
+                                       .unfinished = !term};
     struct index_group *g;
     size_t at;
     int r = grow((void **) &x->changes, x->changes_count, &x->changes_cap, sizeof(*x->changes));
@@ -116,10 +124,9 @@ static int change(struct job_index *x, uint64_t term, uint64_t seq, bool add) {
         r = grow_slots(x);
     if (r < 0)
         return r;
-    at = slot_of(x, term, piece);
+    at = slot_of(x, &wanted);
     if (x->slots[at] == 0) {
-        x->groups[x->groups_count++] =
-            (struct index_group){.term = term, .piece = piece, .first = NO_CHANGE};
+        x->groups[x->groups_count++] = wanted;
         x->slots[at] = (uint32_t) x->groups_count;
     }
     g = &x->groups[x->slots[at] - 1];
@@ -136,10 +143,10 @@ static int change_job(struct job_index *x, uint64_t seq, const struct index_term
 
     for (size_t i = 0; r == 0 && i < was->count; i++)
         if (!index_has(now, was->term[i]))
-            r = change(x, was->term[i], seq, false);
+            r = change(x, &was->term[i], seq, false);
     for (size_t i = 0; r == 0 && i < now->count; i++)
         if (!index_has(was, now->term[i]))
-            r = change(x, now->term[i], seq, true);
+            r = change(x, &now->term[i], seq, true);
     return r;
 }
 
@@ -162,17 +169,21 @@ int index_collect(struct fsm *f) {
     ASSERT(x->groups_count == 0);
     for (const struct overlay_entry *e = f->overlay.first; r == 0 && e; e = e->list_next) {
         struct slice key = overlay_key(e);
-        struct index_terms now;
+        const struct index_terms *was = e->terms ? e->terms : &none, *now = &none;
+        struct index_terms found;
         uint64_t seq;
 
         if (!e->dirty || key.data[0] != 'j')
             continue;
         seq = get_be64(key.data + 1);
-        if (seq < x->from_seq)
-            continue; /* a build step will index it later */
-        if (e->exists)
-            index_terms(overlay_value(e), &now);
-        r = change_job(x, seq, e->terms ? e->terms : &none, e->exists ? &now : &none);
+        if (e->exists) {
+            index_terms(overlay_value(e), &found);
+            now = &found;
+        }
+        if (x->has_unfinished && was->unfinished != now->unfinished)
+            r = change(x, NULL, seq, now->unfinished);
+        if (r == 0 && seq >= x->from_seq) /* otherwise, a build step will index it */
+            r = change_job(x, seq, was, now);
     }
     return r;
 }
@@ -180,7 +191,11 @@ int index_collect(struct fsm *f) {
 /* ---- writing a batch ------------------------------------------------------------------------- */
 
 size_t index_ops_max(const struct fsm *f) {
-    return f->index.groups_count + 1;
+    return f->index.groups_count + 2;
+}
+
+static struct slice key_of(const struct index_group *g, uint8_t out[INDEX_KEY_BYTES]) {
+    return g->unfinished ? unfinished_key(g->piece, out) : index_key(g->term, g->piece, out);
 }
 
 /* Reads into @s the stored set of jobs that the changes in @g apply to. The set is empty if none is
@@ -194,7 +209,7 @@ static int read_set(struct fsm *f, const struct index_group *g, struct index_set
     if (g->piece > (x->known_seq - 1) / FIND_SET_JOBS)
         return 0; /* no job of this piece has been stored yet */
     buf_clear(&f->read);
-    r = store_seen(f, f->kv->ops->get(f->kv, index_key(g->term, g->piece, key), &f->read));
+    r = store_seen(f, f->kv->ops->get(f->kv, key_of(g, key), &f->read));
     if (r != 0)
         return r == KV_NOT_FOUND ? 0 : r;
     return index_set_decode(slice_of(f->read.data, f->read.len), s) ? 0 : ERR_CORRUPT;
@@ -220,9 +235,8 @@ static int write_group(struct fsm *f, const struct index_group *g, struct kv_op 
     if (!copy)
         return -ENOMEM;
     memcpy(copy + INDEX_KEY_BYTES, bytes, len);
-    *ret = (struct kv_op){.key = index_key(g->term, g->piece, copy),
-                          .value = slice_of(copy + INDEX_KEY_BYTES, len),
-                          .del = len == 0};
+    *ret = (struct kv_op){
+        .key = key_of(g, copy), .value = slice_of(copy + INDEX_KEY_BYTES, len), .del = len == 0};
     return 0;
 }
 
@@ -248,6 +262,10 @@ int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
     for (size_t i = 0; r == 0 && i < x->groups_count; i++)
         r = write_group(f, &x->groups[i], &f->ops[(*io_count)++]);
     f->ops[(*io_count)++] = head_op(x, applied_index);
+    if (x->has_unfinished) /* its header is the applied index, which head_op() has encoded */
+        f->ops[(*io_count)++] =
+            (struct kv_op){.key = slice_of(UNFINISHED_PREFIX, INDEX_PREFIX_BYTES),
+                           .value = slice_of(x->head + 1, 8)};
     return r;
 }
 
@@ -270,6 +288,11 @@ int index_load(struct fsm *f) {
 
     x->known_seq = f->next_seq;
     x->from_seq = INDEX_NONE;
+    buf_clear(&f->read);
+    r = f->kv->ops->get(f->kv, slice_of(UNFINISHED_PREFIX, INDEX_PREFIX_BYTES), &f->read);
+    if (r < 0)
+        return r;
+    x->has_unfinished = f->read.len == 8 && get_le64(f->read.data) == f->applied_index;
     buf_clear(&f->read);
     r = f->kv->ops->get(f->kv, slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES), &f->read);
     if (r != 0)

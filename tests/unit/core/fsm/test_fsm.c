@@ -431,7 +431,40 @@ static void test_open_missing(void **state) {
     }
 }
 
-/* Goal: ended jobs are not read when opening; all of them are still readable. */
+/* Goal: a start reads no finished job, even behind an old pending one. If an older release has
+ * written to the store, the next start reads them once. Method: the record of a finished job is
+ * made unreadable, so that a start that reads it fails. */
+static void test_open_skips_finished(void **state) {
+    static const char key[] = "j\0\0\0\0\0\0\0\2";
+    struct kv_op op = {.key = slice_of(key, sizeof(key) - 1), .value = slice_of("\xff", 1)};
+    struct kv_op undo = {.key = op.key};
+    struct buf record = {.max = 4096};
+    struct fixture x;
+
+    (void) state;
+    fixture_world(&x, 1, 3, 1);
+    assert_int_equal(fixture_do(&x, cmd_cancel(2, x.now_ms)), FSM_OK);
+    assert_int_equal(fsm_write_back(x.f), 0);
+    assert_int_equal(x.kv->ops->get(x.kv, op.key, &record), 0);
+    undo.value = slice_of(record.data, record.len);
+    for (int round = 0; round < 2; round++) {
+        x.f = fsm_free(x.f);
+        assert_int_equal(x.kv->ops->write(x.kv, &op, 1), 0);
+        assert_int_equal(fsm_open(x.kv, NULL, &x.f, &x.err), 0);
+        assert_int_equal(fsm_jobs_count(x.f, S(PENDING)), 2);
+        x.f = fsm_free(x.f);
+        put_raw(&x, "lu", "outdated", 8);
+        put_raw(&x, "lustale..!", "\x01\x01", 2);
+        assert_int_equal(fsm_open(x.kv, NULL, &x.f, &x.err), ERR_CORRUPT);
+        assert_int_equal(x.kv->ops->write(x.kv, &undo, 1), 0);
+        assert_int_equal(fsm_open(x.kv, NULL, &x.f, &x.err), 0);
+        fsm_check_invariants(x.f);
+    }
+    buf_done(&record);
+    fixture_done(&x);
+}
+
+/* Goal: finished jobs are still readable after a start. */
 static void test_reopen_after_many(void **state) {
     struct fixture x;
     struct arena arena;
@@ -517,6 +550,7 @@ int main(void) {
         cmocka_unit_test(test_scan),
         cmocka_unit_test(test_open_refuses),
         cmocka_unit_test(test_open_missing),
+        cmocka_unit_test(test_open_skips_finished),
         cmocka_unit_test(test_reopen_after_many),
         cmocka_unit_test(test_report_limits),
     };
