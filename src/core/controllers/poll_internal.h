@@ -1,6 +1,7 @@
 /* Declarations that are private to polls.c and poll_*.c. See polls.h. Thread: the loop. */
 #pragma once
 
+#include "base/order.h"
 #include "core/controllers/duties.h"
 #include "core/controllers/polls.h"
 
@@ -24,7 +25,7 @@ struct poll_attempt {
 };
 
 struct poll {
-    struct poll *prev, *next;
+    struct order_node node; /* in polls.by_time */
     struct replica *replica;
     struct poller *poller; /* NULL unless this is the current poll of its worker */
     struct arena arena;

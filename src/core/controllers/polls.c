@@ -1,7 +1,6 @@
 /* The life cycle of polls. See polls.h. Thread: the loop. */
 #include "core/controllers/poll_internal.h"
 
-#include "base/chain.h"
 #include "base/map.h"
 #include "core/controllers/beats.h"
 
@@ -10,6 +9,7 @@
 #include <string.h>
 
 #define ARENA_BYTES_MAX (64UL * 1024 * 1024)
+#define POLL_OF(n) CONTAINER_OF(n, struct poll, node)
 #define BEAT_AGAIN_MS 100 /* heartbeats to the leader may be lost */
 
 /* A worker that has polled this node recently. */
@@ -21,20 +21,36 @@ struct poller {
 };
 
 struct polls {
-    struct poll *first;      /* the polls that have not ended */
+    /* The polls that have not ended, by the time at which each must be examined. */
+    struct order_tree by_time;
+    uint64_t last_tie;
     struct bytesmap pollers; /* worker id -> struct poller, owned */
     size_t sweep_count;      /* idle pollers are removed when there are this many */
     uint64_t last_beat;
-    struct mono look_at; /* no poll needs to be examined before this time */
 };
 
 static struct polls *polls_of(const struct replica *r) {
     return replica_duty_state(r, &polls_duty);
 }
 
+static void enqueue(struct poll *p) {
+    struct polls *all = polls_of(p->replica);
+
+    p->node.at = p->due ? 0 : (int64_t) MIN(p->look_at.ns, (uint64_t) INT64_MAX);
+    p->node.tie = ++all->last_tie;
+    order_insert(&all->by_time, &p->node);
+}
+
+static void requeue(struct poll *p) {
+    order_remove(&polls_of(p->replica)->by_time, &p->node);
+    enqueue(p);
+}
+
 static void make_due(struct poll *p) {
-    p->due = true;
-    polls_of(p->replica)->look_at = (struct mono){0};
+    if (!p->due) {
+        p->due = true;
+        requeue(p);
+    }
     replica_want_turn(p->replica);
 }
 
@@ -52,7 +68,9 @@ static void sweep_pollers(struct polls *all) {
     size_t pos = 0;
 
     bytesmap_init(&kept);
-    for (const struct poll *p = all->first; p; p = p->next) {
+    for (const struct order_node *n = all->by_time.first; n; n = order_next(n)) {
+        const struct poll *p = POLL_OF(n);
+
         if (p->poller && bytesmap_put(&kept, slice_of_text(p->poller->worker_id), p->poller) < 0) {
             bytesmap_done(&kept);
             return;
@@ -105,7 +123,7 @@ static void free_if_unused(struct poll *p) {
 }
 
 static void end(struct poll *p) {
-    CHAIN_REMOVE(polls_of(p->replica)->first, p);
+    order_remove(&polls_of(p->replica)->by_time, &p->node);
     if (p->poller)
         p->poller->poll = NULL;
     p->o.done = NULL;
@@ -247,23 +265,22 @@ static void advance(struct poll *p) {
         fail(p, r < 0 ? REPLICA_STOPPING : p->failure);
     else if (r > 0)
         respond(p);
+    else
+        requeue(p);
+}
+
+static struct mono deadline(const struct replica *r) {
+    const struct order_node *n = polls_of(r)->by_time.first;
+
+    return n && n->at < INT64_MAX ? (struct mono){(uint64_t) n->at} : MONO_NEVER;
 }
 
 static void turn(struct replica *r) {
     struct polls *all = polls_of(r);
-    struct mono now = replica_turn_at(r);
-    struct poll *next;
+    uint64_t last_tie = all->last_tie; /* a poll that is queued again waits for the next turn */
 
-    if (!mono_reached(now, all->look_at))
-        return;
-    for (struct poll *p = all->first; p; p = next) {
-        next = p->next;
-        if (p->due || mono_reached(now, p->look_at))
-            advance(p);
-    }
-    all->look_at = MONO_NEVER;
-    for (const struct poll *p = all->first; p; p = p->next)
-        all->look_at = mono_min(all->look_at, p->due ? now : p->look_at);
+    while (mono_reached(replica_turn_at(r), deadline(r)) && all->by_time.first->tie <= last_tie)
+        advance(POLL_OF(all->by_time.first));
 }
 
 int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
@@ -278,7 +295,7 @@ int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
     *p = (struct poll){.replica = r, .o = *o, .started = replica_turn_at(r)};
     arena_init(&p->arena, ARENA_BYTES_MAX);
     chronos__v1__poll_tasks_response__init(&p->response);
-    CHAIN_PUSH(polls_of(r)->first, p);
+    enqueue(p);
     /* A worker that gets no confirmation must have time to try another node within its lease. */
     p->give_up_at = mono_min(o->deadline, mono_add_ns(p->started, interval_ns));
     p->wait_until = request->no_wait || request->n_reports > 0 ? p->started : p->give_up_at;
@@ -307,21 +324,25 @@ void poll_cancel(struct poll *p) {
 }
 
 void polls_stop(struct replica *r) {
-    while (polls_of(r)->first)
-        fail(polls_of(r)->first, REPLICA_STOPPING);
+    while (polls_of(r)->by_time.first)
+        fail(POLL_OF(polls_of(r)->by_time.first), REPLICA_STOPPING);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
 static void wake_all(struct replica *r) {
-    for (struct poll *p = polls_of(r)->first; p; p = p->next)
-        make_due(p);
+    struct order_node *next;
+
+    for (struct order_node *n = polls_of(r)->by_time.first; n; n = next) {
+        next = order_next(n); /* make_due() moves a poll to the front */
+        make_due(POLL_OF(n));
+    }
 }
 
 static void on_applied(struct replica *r, const struct fsm_output *out) {
     const char *last = "";
 
-    if (!polls_of(r)->first)
+    if (!polls_of(r)->by_time.first)
         return;
     for (size_t i = 0; i < out->events_count; i++) {
         const struct fsm_event *e = &out->events[i];
@@ -336,12 +357,8 @@ static void on_applied(struct replica *r, const struct fsm_output *out) {
     }
 }
 
-static struct mono deadline(const struct replica *r) {
-    return polls_of(r)->first ? polls_of(r)->look_at : MONO_NEVER;
-}
-
 static void polls_free(struct replica *r) {
-    ASSERT(!polls_of(r)->first);
+    ASSERT(!polls_of(r)->by_time.first);
     sweep_pollers(polls_of(r));
 }
 

@@ -373,6 +373,12 @@ bool fsm_refused_by(const struct fsm_job *j, const struct fsm_worker *w);
 bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j);
 /* Does the same for a job that is not in the state yet. @spec is its encoded JobSpec. */
 bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec);
+/* Returns bytes in @out that two specs share only if the same workers admit both. They differ from
+ * every fsm_requirement_key(). */
+#define FSM_ADMISSION_KEY_BYTES_MAX 512
+struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]);
+/* Returns true if @w has registered with this cluster, and is neither lost nor superseded. */
+bool fsm_worker_is_connected(const struct fsm *f, const struct fsm_worker *w);
 /* Returns what a worker must offer to be given @j, as words such as "task:NAME" or "http" that are
  * separated by spaces. The slice is empty for a plain command. */
 struct slice fsm_job_needs(const struct fsm_job *j);

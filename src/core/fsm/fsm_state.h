@@ -219,8 +219,9 @@ struct fsm {
     struct bytesmap queues;        /* name -> struct fsm_queue, owned */
     struct fsm_queue *queues_kept; /* list of the queues that have a record, sorted by name */
     size_t queues_kept_count;
-    struct order_tree queues_open;  /* fsm_queue.node */
-    struct order_tree earlier_jobs; /* fsm_job.line; see enum fsm_place */
+    struct order_tree queues_open;   /* fsm_queue.node */
+    struct order_tree queues_closed; /* fsm_queue.closed */
+    struct order_tree earlier_jobs;  /* fsm_job.line; see enum fsm_place */
     struct requirements requirements;
     struct circuits circuits;
     uint64_t turns;

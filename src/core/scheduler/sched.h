@@ -36,9 +36,9 @@ struct sched_liveness {
 /* Plan up to @items_max assignments from the current state. Writes *ret_count items into @items
  * (worker_id borrowed from the fsm until its next apply) and, when there are any, *ret_plan: the id
  * under which they are in flight. 0 or -ENOMEM (nothing in flight then).
- * Cost: O(workers + planned * log(waiting)), plus a bounded amount of work on requirements that
- * have no free worker (core/fsm/queues/requirements.h). If SCHED_PLANS_MAX plans are in flight,
- * *ret_count is 0 until one of them is done. */
+ * Cost: O(busy and suitable workers + planned * log(waiting)), plus a bounded amount of work on
+ * requirements that have no free worker (core/fsm/queues/requirements.h). If SCHED_PLANS_MAX plans
+ * are in flight, *ret_count is 0 until one of them is done. */
 int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live,
                Chronos__Internal__V1__AssignJobItem *items, size_t items_max, size_t *ret_count,
                uint64_t *ret_plan) _must_check_;

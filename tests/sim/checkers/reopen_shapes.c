@@ -92,8 +92,7 @@ COMPARER(requirement_groups, struct fsm_requirement) {
 #define SHAPE_TYPE struct fsm_requirement
 SHAPE(requirement_shape,
     SAME(key_bytes), CUSTOM(key, requirement_key), CUSTOM(groups, requirement_groups),
-    LOCAL(node), LOCAL(tree), LOCAL(parked), LOCAL(parked_fair), LOCAL(ready), /* the planner's */
-    LOCAL(matches), LOCAL(matches_count), LOCAL(generation)); /* a cache; see job_group() */
+    LOCAL(node), LOCAL(tree), LOCAL(parked), LOCAL(parked_fair), LOCAL(ready)); /* the planner's */
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct requirements
@@ -193,7 +192,7 @@ SHAPE(queue_shape,
     SAME(jobs), SAME(pending), SAME(running), SAME(kept), STRUCT(limits, limits_shape),
     STRUCT(rate, rate_shape), STRUCT(ended, ended_shape), SAME(open_circuits),
     CUSTOM(tally, queue_tally),
-    LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed_until_ms), LOCAL(open)); /* planner */
+    LOCAL(node), LOCAL(lanes), LOCAL(proposed), LOCAL(closed), LOCAL(open)); /* planner */
 #undef SHAPE_TYPE
 
 /* ---- unique keys and dependencies ------------------------------------------------------------ */
@@ -330,23 +329,8 @@ COMPARER(job_lane, struct fsm_job) {
     return same_text(a->lane->key, b->lane->key) && lane_queue(c, a->lane, b->lane);
 }
 
-/* If the planner considers its matches current, they must be those that it would find now. */
 COMPARER(job_group, struct fsm_job) {
-    const struct fsm_group *home = a->group->home ? a->group->home : a->group;
-    const struct fsm_requirement *x = home->requirement, *y = b->group->requirement;
-    size_t work = 0;
-
-    if (!shape_equal(c, &group_shape, home, b->group))
-        return false;
-    if (!x || x->generation != c->live->requirements.generation)
-        return true;
-    if (fsm_requirement_match(c->rebuilt, b, &work) < 0 || x->matches_count != y->matches_count)
-        return false;
-    for (uint32_t i = 0; i < x->matches_count; i++)
-        if (x->matches[i].worker != y->matches[i].worker ||
-            x->matches[i].preferred != y->matches[i].preferred)
-            return false;
-    return true;
+    return shape_equal(c, &group_shape, a->group->home ? a->group->home : a->group, b->group);
 }
 
 SAME_NAME(job_worker, struct fsm_job, worker, id)
@@ -674,6 +658,7 @@ SHAPE(keys_shape, CUSTOM(tables, key_tables), LOCAL(batch)); /* it is closed aft
 #define SHAPE_TYPE struct job_index
 SHAPE(index_shape,
     SAME(from_seq),
+    LOCAL(has_unfinished), /* false after a start on a full disk */
     LOCAL(known_seq), /* follows the write-backs */
     /* Scratch of one write-back. */
     LOCAL(changes), LOCAL(changes_count), LOCAL(changes_cap), LOCAL(groups), LOCAL(groups_count),
@@ -705,7 +690,7 @@ SHAPE(fsm_shape,
     U64MAP(schedules, schedule_shape), SAME(schedules_paused),
     POINTER(schedule_set, schedule_set_shape), POINTER(work, work_shape),
 
-    LOCAL(queues_open), LOCAL(earlier_jobs), LOCAL(turns), /* the planner's */
+    LOCAL(queues_open), LOCAL(queues_closed), LOCAL(earlier_jobs), LOCAL(turns), /* the planner's */
     LOCAL(tally),                                          /* metrics; see queue_tally() */
     LOCAL(slabs), LOCAL(free_jobs),                        /* the allocator */
     /* This node's store, and the changes that have not reached it. */

@@ -205,8 +205,7 @@ void fsm_able(const struct fsm *f, const struct fsm_job *j, struct fsm_able *ret
     ret->count = 0;
     for (const struct fsm_worker *w = f->workers_first; w && ret->count < ARRAY_LEN(ret->workers);
          w = w->next)
-        if (!w->lost && !w->apart && !w->draining && w->registered_index >= f->begun_index &&
-            fsm_admits(w, j))
+        if (fsm_worker_is_connected(f, w) && !w->draining && fsm_admits(w, j))
             ret->workers[ret->count++] = w;
 }
 

@@ -29,7 +29,7 @@ static bool lane_may(const struct fsm_lane *l) {
 static bool queue_has_capacity(const struct fsm_queue *q) {
     const struct fsm_queue_limits *l = &q->limits;
 
-    return q->closed_until_ms == 0 && !(l->paused && l->paused_until_ms == 0) &&
+    return q->closed.at == 0 && !(l->paused && l->paused_until_ms == 0) &&
            (l->max_running == 0 || q->running + q->proposed < l->max_running);
 }
 
@@ -54,6 +54,12 @@ static void queue_refresh(struct fsm *f, struct fsm_queue *q) {
 
     place(&f->queues_open, &q->node, &q->open, q->lanes.first && queue_has_capacity(q),
           next ? next->at : 0, next ? next->tie : 0);
+}
+
+static void reopen(struct fsm *f, struct fsm_queue *q) {
+    if (q->closed.at != 0)
+        order_remove(&f->queues_closed, &q->closed);
+    q->closed.at = 0;
 }
 
 void lines_refresh_lane(struct fsm *f, struct fsm_lane *l) {
@@ -133,7 +139,7 @@ void lines_refresh_queue(struct fsm *f, struct fsm_queue *q) {
         LANE_OF(q->lanes.first)->open = false;
         order_remove(&q->lanes, q->lanes.first);
     }
-    q->closed_until_ms = 0;
+    reopen(f, q);
     lines_refresh_lane(f, &q->plain);
     while ((x = bytesmap_next(&q->keys, &pos)))
         lines_refresh_lane(f, x->value);
@@ -198,10 +204,10 @@ void fsm_lines_begin(struct fsm *f, int64_t now_ms) {
         lines_end_cooldown(f, COOLING_OF(n));
         lines_refresh_lane(f, COOLING_OF(n)->lane);
     }
-    for (struct fsm_queue *q = f->queues_kept; q; q = q->next) {
-        if (q->closed_until_ms == 0 || q->closed_until_ms > now_ms)
-            continue;
-        q->closed_until_ms = 0;
+    while ((n = f->queues_closed.first) && n->at <= now_ms) {
+        struct fsm_queue *q = CONTAINER_OF(n, struct fsm_queue, closed);
+
+        reopen(f, q);
         queue_refresh(f, q);
     }
 }
@@ -210,21 +216,21 @@ int64_t fsm_lines_wake_ms(const struct fsm *f) {
     const struct order_node *cooling = f->circuits.cooling.first;
     int64_t at_ms = cooling ? cooling->at + f->clock_steps_ms : INT64_MAX;
 
-    for (const struct fsm_queue *q = f->queues_kept; q; q = q->next)
-        if (q->closed_until_ms != 0)
-            at_ms = MIN(at_ms, q->closed_until_ms);
-    return at_ms;
+    return f->queues_closed.first ? MIN(at_ms, f->queues_closed.first->at) : at_ms;
 }
 
 struct fsm_job *fsm_lines_next(struct fsm *f, int64_t now_ms) {
     while (f->queues_open.first) {
         struct fsm_queue *q = QUEUE_OF(f->queues_open.first);
+        int64_t until_ms = 0;
 
         if (start_cooldown(f, LANE_OF(q->lanes.first), now_ms))
             continue;
-        if (queues_open_at(f, q, now_ms, q->proposed, &q->closed_until_ms) == FSM_QUEUE_OPEN)
+        if (queues_open_at(f, q, now_ms, q->proposed, &until_ms) == FSM_QUEUE_OPEN)
             return JOB_OF(lane_next(LANE_OF(q->lanes.first)));
-        ASSERT(q->closed_until_ms > 0);
+        ASSERT(until_ms > 0);
+        q->closed = (struct order_node){.at = until_ms, .tie = ++f->requirements.last_number};
+        order_insert(&f->queues_closed, &q->closed);
         queue_refresh(f, q);
         ASSERT(!q->open);
     }

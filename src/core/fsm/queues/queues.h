@@ -136,9 +136,9 @@ struct fsm_queue {
     struct fsm_queue_limits limits;
     struct fsm_queue_rate rate;
     struct fsm_queue_ended ended;
-    /* If a timed pause or the rate limit has closed the queue, the time at which it reopens.
-     * Otherwise 0. */
-    int64_t closed_until_ms;
+    /* If a timed pause or the rate limit has closed the queue, it is in fsm.queues_closed, and `at`
+     * is the time at which it reopens. Otherwise `at` is 0. */
+    struct order_node closed;
     bool open;
     bool kept; /* the queue has settings, and so a stored record */
 };

@@ -57,7 +57,6 @@ static struct fsm_requirement *limited_requirement_of(struct fsm *f, const struc
 
 static void requirement_free(struct fsm_requirement *q) {
     u64map_done(&q->groups);
-    free(q->matches);
     free(q);
 }
 
@@ -166,35 +165,19 @@ void requirements_free_all(struct fsm *f) {
 
 /* ---- matching -------------------------------------------------------------------------------- */
 
-int fsm_requirement_match(const struct fsm *f, const struct fsm_job *j, size_t *work) {
-    struct fsm_requirement *q = j->group->requirement;
-    enum fsm_suitability rule;
-    struct fsm_match *matches;
-    uint32_t position = 0, count = 0;
+struct slice fsm_requirement_key(const struct fsm_job *j) {
+    const struct fsm_requirement *q = (j->group->home ? j->group->home : j->group)->requirement;
 
-    if (q->generation == f->requirements.generation)
-        return 0;
-    matches = malloc((f->workers.count + 1) * sizeof(*matches));
-    if (!matches)
-        return -ENOMEM;
-    rule = fsm_suitability_of(f, j);
-    for (const struct fsm_worker *w = f->workers_first; w; w = w->next, position++)
-        if (!w->lost && !w->apart && w->registered_index >= f->begun_index &&
-            fsm_is_suitable(rule, w, j))
-            matches[count++] =
-                (struct fsm_match){.worker = position, .preferred = fsm_is_preferred(w, j)};
-    *work += position;
-    free(q->matches);
-    q->matches = count > 0 ? realloc(matches, count * sizeof(*matches)) : NULL;
-    if (!q->matches)
-        free(matches);
-    if (count > 0 && !q->matches) {
-        q->generation = q->matches_count = 0;
-        return -ENOMEM;
-    }
-    q->matches_count = count;
-    q->generation = f->requirements.generation;
-    return 0;
+    /* Unlike the key of a requirement, the name of a queue contains no NUL. */
+    return q ? slice_of(q->key, q->key_bytes) : slice_of_text(j->lane->queue->name);
+}
+
+size_t fsm_requirements_count(const struct fsm *f) {
+    return f->requirements.by_key.count + f->queues.count;
+}
+
+uint64_t fsm_workers_generation(const struct fsm *f) {
+    return f->requirements.generation;
 }
 
 void requirements_workers_changed(struct fsm *f) {
@@ -218,23 +201,22 @@ void requirements_group_unparked(struct fsm_requirement *q) {
         move(q, NULL, 0);
 }
 
-void fsm_requirement_examined(struct fsm *f, struct fsm_requirement *q) {
+void fsm_requirement_examined(struct fsm *f, struct fsm_requirement *q, bool has_workers) {
     struct requirements *all = &f->requirements;
 
-    ASSERT(q->generation == all->generation);
-    if (q->matches_count > 0)
+    if (has_workers)
         move(q, &all->busy, all->sweep);
     else
         move(q, &all->unmatched, (int64_t) all->generation);
 }
 
-void fsm_requirement_park(struct fsm *f, const struct fsm_job *j) {
+void fsm_requirement_park(struct fsm *f, const struct fsm_job *j, bool has_workers) {
     struct fsm_group *g = j->group;
     struct fsm_requirement *q = g->requirement;
 
     ASSERT(j->place == FSM_PLACE_LINE);
     lines_move_group(f, g, g->lane->queue->limits.fair ? &q->parked_fair : &q->parked);
-    fsm_requirement_examined(f, q);
+    fsm_requirement_examined(f, q, has_workers);
 }
 
 void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t most) {

@@ -29,25 +29,19 @@ struct fsm_requirement {
     struct order_tree parked, parked_fair;
     struct u64map groups; /* address of the lane -> struct fsm_group, owned */
     uint64_t ready;       /* jobs in the ready trees of those groups */
-    /* The suitable workers, valid for `generation`. Owned. */
-    struct fsm_match *matches;
-    uint32_t matches_count;
-    uint64_t generation;
     size_t key_bytes;
     uint8_t key[];
 };
 
-struct fsm_match {
-    uint32_t worker; /* its position in the list of fsm_worker_first() */
-    bool preferred;
-};
+/* Returns bytes that two jobs share only if the same workers suit both. They are borrowed from @j's
+ * requirement or queue. */
+struct slice fsm_requirement_key(const struct fsm_job *j);
+size_t fsm_requirements_count(const struct fsm *f);
+/* Returns a number, never 0, that changes whenever different workers may suit a requirement. */
+uint64_t fsm_workers_generation(const struct fsm *f);
 
-/* Fills in the matches of @j's requirement, unless the workers are unchanged since the last call.
- * Adds the number of workers that it examined to *@work. Returns 0 or -ENOMEM. */
-int fsm_requirement_match(const struct fsm *f, const struct fsm_job *j, size_t *work) _must_check_;
-
-/* Parks the group of the ready job @j, whose requirement has current matches. */
-void fsm_requirement_park(struct fsm *f, const struct fsm_job *j);
+/* Parks the group of the ready job @j. @has_workers is true if a connected worker suits it. */
+void fsm_requirement_park(struct fsm *f, const struct fsm_job *j, bool has_workers);
 /* Returns up to @most groups of each parked tree to their lanes. */
 void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t most);
 
@@ -61,8 +55,8 @@ void fsm_requirements_limit_eased(struct fsm *f);
 void fsm_requirements_slot_freed(struct fsm *f);
 /* Returns a parked job whose requirement must be examined, or NULL if there is none. */
 const struct fsm_job *fsm_requirements_next_to_examine(const struct fsm *f);
-/* Records that no suitable worker is free for @q, whose matches are current. */
-void fsm_requirement_examined(struct fsm *f, struct fsm_requirement *q);
+/* Records that no suitable worker is free for @q. @has_workers is as above. */
+void fsm_requirement_examined(struct fsm *f, struct fsm_requirement *q, bool has_workers);
 
 /* Returns the oldest parked job of the first unmatched requirement after *@cursor, and advances the
  * cursor. Returns NULL at the end. Start with a cursor of zero. */

@@ -93,6 +93,22 @@ bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec) {
            meets(w, slice_of(needs, needs_of(&s, spec, /* is_step= */ false, needs)));
 }
 
+struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]) {
+    struct record_job_spec s;
+    struct slice queue;
+    size_t at, len;
+
+    _Static_assert(2 + NEEDS_BYTES_MAX + FSM_QUEUE_BYTES_MAX <= FSM_ADMISSION_KEY_BYTES_MAX, "");
+    if (record_decode(&record_shape_job_spec, spec, &s, &at) < 0)
+        s = (struct record_job_spec){0};
+    queue = text_cut(s.queue, FSM_QUEUE_BYTES_MAX);
+    out[0] = out[1] = '\0'; /* in a requirement's key, the name of a queue follows the first NUL */
+    len = 2 + needs_of(&s, spec, /* is_step= */ false, out + 2) + 1;
+    if (queue.len > 0)
+        memcpy(out + len, queue.data, queue.len);
+    return slice_of(out, len + queue.len);
+}
+
 struct slice fsm_job_task(const struct fsm_job *j) {
     struct slice needs = fsm_job_needs(j);
 

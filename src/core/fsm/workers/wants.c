@@ -194,10 +194,19 @@ bool fsm_can(const struct fsm_worker *w, const struct fsm_job *j) {
     return fsm_fits(w, j);
 }
 
+static bool may_try(const struct fsm_worker *w, const struct fsm_job *j) {
+    return !w->apart && fsm_can(w, j) && !fsm_refused_by(j, w) &&
+           (!j->refusals || !(w->lost || w->draining));
+}
+
 bool fsm_somebody_can(const struct fsm *f, const struct fsm_job *j) {
+    struct slice host = fsm_job_host(j);
+    const struct fsm_worker *only = host.len > 0 ? workers_find(f, host) : NULL;
+
+    if (only && may_try(only, j))
+        return true; /* the usual result for a job that names its worker */
     for (const struct fsm_worker *w = f->workers_first; w; w = w->next)
-        if (!w->apart && fsm_can(w, j) && !fsm_refused_by(j, w) &&
-            (!j->refusals || !(w->lost || w->draining)))
+        if (may_try(w, j))
             return true;
     return false;
 }

@@ -24,12 +24,16 @@ struct fsm_worker *workers_find(const struct fsm *f, struct slice id) {
     return bytesmap_get(&f->workers, id);
 }
 
+bool fsm_worker_is_connected(const struct fsm *f, const struct fsm_worker *w) {
+    return !w->lost && !w->apart && w->registered_index >= f->begun_index;
+}
+
 struct fsm_worker *workers_new(struct fsm *f, struct slice id) {
     struct fsm_worker *w, **at;
 
     ASSERT(id.len > 0);
     ASSERT(id.len <= FSM_WORKER_NAME_BYTES_MAX);
-    requirements_workers_changed(f); /* the positions of the other workers may shift */
+    requirements_workers_changed(f);
     w = calloc(1, sizeof(*w));
     if (!w)
         return NULL;

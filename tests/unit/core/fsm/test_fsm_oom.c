@@ -37,10 +37,8 @@ static int run(struct kv *kv, const struct fsm_script *s) {
             r = sched_plan(sched, f, NULL, items, ARRAY_LEN(items), &n, &plan);
         for (uint64_t seq = 1; r == 0 && seq < fsm_next_seq(f); seq++) {
             const struct fsm_job *j = fsm_job_find(f, seq);
-            size_t work = 0;
 
-            r = j && j->group->requirement ? fsm_requirement_match(f, j, &work) : 0;
-            if (r == 0 && j)
+            if (j)
                 r = sched_expect_completion(sched, f, i + 2, seq, j->fencing_token);
             r = MIN(r, 0);
         }

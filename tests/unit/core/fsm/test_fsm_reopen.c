@@ -125,7 +125,7 @@ static void test_late_abilities(void **state) {
     Chronos__Internal__V1__RegisterWorkerItem item = HELLO_INIT;
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     struct fixture x;
-    size_t work = 0;
+    uint64_t generation;
 
     (void) state;
     start(&x);
@@ -134,10 +134,11 @@ static void test_late_abilities(void **state) {
     run(&x, hello(&x, "w2", item));
     spec.user = pb_text("backup");
     run(&x, cmd_submit_spec(&spec, 1, x.now_ms));
-    assert_int_equal(fsm_requirement_match(x.f, fsm_job_find(x.f, 1), &work), 0);
+    generation = fsm_workers_generation(x.f);
     item.directory = item.start = 1;
     item.abilities = pb_text("user:backup");
     run(&x, hello(&x, "w2", item));
+    assert_int_not_equal(fsm_workers_generation(x.f), generation);
     fixture_done(&x);
 }
 

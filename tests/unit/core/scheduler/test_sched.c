@@ -302,6 +302,32 @@ static void test_many_pending(void **state) {
     assert_int_equal(asked, 2000);
 }
 
+/* Goal: a plan does not examine idle workers, but they still get jobs in turn. */
+static void test_many_idle_workers(void **state) {
+    unsigned asked = 0;
+    const struct sched_liveness live = {.alive = count_asked, .ctx = &asked};
+    char id[16];
+
+    (void) state;
+    for (int i = 0; i < 1000; i++) {
+        (void) snprintf(id, sizeof(id), "w%04d", i);
+        add_worker(id, 4);
+    }
+    add_jobs(1);
+    for (int i = 0; i < 1000; i++) {
+        uint64_t p = 0;
+        size_t n = 0;
+
+        asked = 0;
+        assert_int_equal(sched_plan(s, x.f, &live, items, 10, &n, &p), 0);
+        assert_int_equal(n, 1);
+        assert_in_range(asked, 1, i == 0 ? 1000 : 2);
+        (void) snprintf(id, sizeof(id), "w%04d", i);
+        assert_string_equal(items[0].worker_id, id);
+        sched_plan_done(s, p);
+    }
+}
+
 /* Goal: jobs that may run somewhere wait, and nobody waits behind them. */
 static void test_jobs_above(void **state) {
     struct sched_liveness live = {.jobs_above = 3};
@@ -610,6 +636,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_liveness, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_random, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_many_pending, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_many_idle_workers, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_jobs_above, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_plans_bounded, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_refused, set_up, tear_down),

@@ -1,0 +1,398 @@
+/* See seats.h. Thread: the loop. */
+#include "core/scheduler/seats.h"
+
+#include "base/array.h"
+#include "base/heap.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* After every RECENT_WINDOW assignments, all counts of recent assignments are halved. */
+#define RECENT_WINDOW 1024
+#define SEATS_SLACK 16  /* seats of departed workers that are tolerated before a sweep */
+#define POOLS_SLACK 256 /* likewise, for pools that no unfinished job needs */
+
+/* A member of a pool, with its sort key as of its last examination. */
+struct candidate {
+    struct seat *seat;
+    uint64_t recent;
+    uint32_t load, slots, position;
+    bool preferred;
+};
+
+struct pool {
+    struct slice key; /* points behind `members` */
+    uint64_t round;   /* in which the heap was built */
+    /* The first `heap_count` members are a heap. The others cannot take a job in this round. */
+    size_t heap_count, count;
+    struct candidate members[];
+};
+
+/* ---- seats ----------------------------------------------------------------------------------- */
+
+static void drop_pools(struct seats *s) {
+    struct bytesmap_slot *x;
+    size_t pos = 0;
+
+    while ((x = bytesmap_next(&s->pools, &pos)))
+        free(x->value);
+    bytesmap_done(&s->pools);
+}
+
+void seats_clear(struct seats *s) {
+    while (s->first) {
+        struct seat *t = s->first;
+
+        s->first = t->next;
+        free(t->id);
+        free(t);
+    }
+    drop_pools(s);
+    bytesmap_done(&s->by_id);
+    free(s->connected);
+    *s = (struct seats){0};
+}
+
+struct seat *seats_of(struct seats *s, const char *id) {
+    struct seat *t = bytesmap_get(&s->by_id, slice_of_text(id));
+
+    if (t)
+        return t;
+    t = calloc(1, sizeof(*t));
+    if (!t)
+        return NULL;
+    t->id = strdup(id);
+    if (!t->id || bytesmap_put(&s->by_id, slice_of_text(t->id), t) < 0) {
+        free(t->id);
+        free(t);
+        return NULL;
+    }
+    t->away = true;
+    t->next = s->first;
+    s->first = t;
+    return t;
+}
+
+/* Frees the seats of workers that the state machine has forgotten, so that they do not pile up. */
+static void sweep(struct seats *s, size_t workers) {
+    struct seat **at = &s->first;
+
+    if (s->by_id.count <= 2 * workers + SEATS_SLACK)
+        return;
+    while (*at) {
+        struct seat *t = *at;
+
+        if (t->in_flight > 0 || t->finishing > 0 || fsm_worker_find(s->fsm, t->id)) {
+            at = &t->next;
+            continue;
+        }
+        *at = t->next;
+        (void) bytesmap_del(&s->by_id, slice_of_text(t->id));
+        free(t->id);
+        free(t);
+    }
+}
+
+static uint64_t recent_of(const struct seats *s, const struct seat *t) {
+    uint64_t age = s->assigned / RECENT_WINDOW - t->recent_at;
+
+    ASSERT(t->recent_at <= s->assigned / RECENT_WINDOW);
+    return age < 64 ? t->recent >> age : 0;
+}
+
+static void set_recent(const struct seats *s, struct seat *t, uint64_t recent) {
+    t->recent = recent;
+    t->recent_at = s->assigned / RECENT_WINDOW;
+}
+
+void seats_count(struct seats *s, struct seat *t) {
+    s->assigned++;
+    set_recent(s, t, recent_of(s, t) + 1);
+}
+
+/* Returns the smallest count of recent assignments among the workers that are not away. A worker
+ * that arrives starts with it. With a count of 0, it would get every job of an idle cluster until
+ * it had caught up. */
+static uint64_t least_recent(const struct seats *s) {
+    uint64_t least = UINT64_MAX;
+
+    for (size_t i = 0; i < s->connected_count; i++)
+        if (!s->connected[i]->away)
+            least = MIN(least, recent_of(s, s->connected[i]));
+    return least == UINT64_MAX ? 0 : least;
+}
+
+/* Returns the number of slots that will be occupied when the whole log is applied. A repeated
+ * report makes the result too low; the state machine then rejects the excess assignments. */
+static uint32_t load_of(const struct seat *t) {
+    return t->worker->running - MIN(t->finishing, t->worker->running) + t->in_flight;
+}
+
+static bool takes_work(const struct seats *s, const struct fsm_worker *w) {
+    return !w->draining && (!s->live->alive || s->live->alive(s->live->ctx, w));
+}
+
+static bool is_free(struct seats *s, struct seat *t) {
+    if (load_of(t) >= t->worker->slots)
+        return false;
+    if (t->asked_in != s->round) {
+        bool away = !takes_work(s, t->worker);
+
+        if (t->away && !away)
+            set_recent(s, t, MAX(recent_of(s, t), least_recent(s)));
+        t->away = away;
+        t->asked_in = s->round;
+    }
+    return !t->away;
+}
+
+static void block(struct seats *s, struct seat *t) {
+    if (t->blocked)
+        return;
+    t->blocked = true;
+    t->next_blocked = s->blocked;
+    s->blocked = t;
+}
+
+/* Lists the connected workers again after they have changed. Returns 0 or -ENOMEM. */
+static int connect_all(struct seats *s) {
+    size_t workers = 0;
+    uint64_t least;
+
+    drop_pools(s);
+    s->generation = s->connected_count = s->free_at = 0;
+    s->blocked = NULL;
+    for (struct seat *t = s->first; t; t = t->next) {
+        t->worker = NULL;
+        t->blocked = false;
+    }
+    for (const struct fsm_worker *w = fsm_worker_first(s->fsm); w; w = w->next, workers++) {
+        struct seat *t = seats_of(s, w->id);
+
+        if (!t || ARRAY_RESERVE(s->connected, s->connected_cap, s->connected_count + 1) < 0)
+            return -ENOMEM;
+        if (!fsm_worker_is_connected(s->fsm, w)) {
+            t->away = true;
+            continue;
+        }
+        t->worker = w;
+        t->position = (uint32_t) s->connected_count;
+        s->connected[s->connected_count++] = t;
+    }
+    least = least_recent(s);
+    for (size_t i = 0; i < s->connected_count; i++) {
+        struct seat *t = s->connected[i];
+        bool away = !takes_work(s, t->worker);
+
+        if (t->away && !away)
+            set_recent(s, t, MAX(recent_of(s, t), least));
+        t->away = away;
+        t->asked_in = s->round;
+    }
+    sweep(s, workers);
+    s->generation = fsm_workers_generation(s->fsm);
+    fsm_requirements_slot_freed(s->fsm); /* no seat is blocked any more */
+    return 0;
+}
+
+int seats_begin(struct seats *s, struct fsm *f, const struct sched_liveness *live) {
+    s->fsm = f;
+    s->live = live;
+    s->work = 0;
+    s->round++;
+    if (s->generation != fsm_workers_generation(f))
+        return connect_all(s);
+    if (s->pools.count > 2 * fsm_requirements_count(f) + POOLS_SLACK)
+        drop_pools(s);
+    for (struct seat **at = &s->blocked; *at;) {
+        struct seat *t = *at;
+
+        if (!is_free(s, t)) {
+            at = &t->next_blocked;
+            continue;
+        }
+        *at = t->next_blocked;
+        t->blocked = false;
+        fsm_requirements_slot_freed(f);
+    }
+    return 0;
+}
+
+bool seats_any_free(struct seats *s) {
+    for (size_t i = 0; i < s->connected_count; i++) {
+        if (is_free(s, s->connected[s->free_at]))
+            return true;
+        s->free_at = s->free_at + 1 < s->connected_count ? s->free_at + 1 : 0;
+    }
+    return false;
+}
+
+/* ---- pools ----------------------------------------------------------------------------------- */
+
+/* Preferred first, then fewest running per slot, then fewest running, then fewest recent, then id.
+ */
+static inline bool before(struct candidate a, struct candidate b) {
+    uint64_t x = (uint64_t) a.load * b.slots, y = (uint64_t) b.load * a.slots;
+
+    if (a.preferred != b.preferred)
+        return a.preferred;
+    if (x != y)
+        return x < y;
+    if (a.load != b.load)
+        return a.load < b.load;
+    return a.recent != b.recent ? a.recent < b.recent : a.position < b.position;
+}
+
+static void heap_put(struct pool *p, size_t i, struct candidate c) {
+    p->members[i] = c;
+}
+
+DEFINE_HEAP(heap, struct candidate, before, heap_put);
+
+/* The workers that a pool is for: those that suit the job, or else those that admit the spec. */
+struct wanted {
+    struct slice key;
+    const struct fsm_job *job;
+    struct slice spec;
+};
+
+/* Returns a new pool, or NULL if out of memory. */
+static struct pool *pool_new(struct seats *s, const struct wanted *x) {
+    struct slice host = x->job ? fsm_job_host(x->job) : (struct slice){0};
+    struct seat *only = host.len > 0 ? bytesmap_get(&s->by_id, host) : NULL;
+    struct seat *const *seats = host.len > 0 ? &only : s->connected;
+    size_t n = host.len > 0 ? only && only->worker : s->connected_count;
+    struct pool *p = malloc(sizeof(*p) + n * sizeof(p->members[0]) + x->key.len), *smaller;
+    enum fsm_suitability rule = x->job ? fsm_suitability_of(s->fsm, x->job) : FSM_SUITS_ANY;
+
+    if (!p)
+        return NULL;
+    *p = (struct pool){0};
+    for (size_t i = 0; i < n; i++) {
+        const struct fsm_worker *w = seats[i]->worker;
+
+        if (x->job ? fsm_is_suitable(rule, w, x->job) : fsm_admits_spec(w, x->spec))
+            p->members[p->count++] =
+                (struct candidate){.seat = seats[i],
+                                   .position = seats[i]->position,
+                                   .preferred = x->job && fsm_is_preferred(w, x->job)};
+    }
+    s->work += n;
+    smaller = realloc(p, sizeof(*p) + p->count * sizeof(p->members[0]) + x->key.len);
+    if (!smaller) {
+        free(p);
+        return NULL;
+    }
+    p = smaller;
+    p->key = slice_of(memcpy(p->members + p->count, x->key.data, x->key.len), x->key.len);
+    return p;
+}
+
+static struct candidate examined(const struct seats *s, struct candidate c) {
+    c.load = load_of(c.seat);
+    c.slots = c.seat->worker->slots;
+    c.recent = recent_of(s, c.seat);
+    return c;
+}
+
+/* Moves the member at @i out of the heap. The heap's last member takes its place. */
+static void pass_over(struct seats *s, struct pool *p, size_t i) {
+    struct candidate c = p->members[i];
+
+    block(s, c.seat);
+    p->members[i] = p->members[--p->heap_count];
+    p->members[p->heap_count] = c;
+}
+
+static void build_heap(struct seats *s, struct pool *p) {
+    p->round = s->round;
+    p->heap_count = p->count;
+    for (size_t i = p->count; i-- > 0;) {
+        p->members[i] = examined(s, p->members[i]);
+        if (p->members[i].load >= p->members[i].slots)
+            pass_over(s, p, i);
+    }
+    for (size_t i = p->heap_count / 2; i > 0; i--)
+        heap_down(p, p->members, p->heap_count, i - 1, p->members[i - 1]);
+    s->work += p->count / 16; /* a cached match is much cheaper than a new one */
+}
+
+/* Returns the best free member, or NULL. Other pools may have given jobs to its members, but that
+ * only moves them down. It is therefore enough to examine the top of the heap. */
+static struct seat *best_of(struct seats *s, struct pool *p) {
+    while (p->heap_count > 0) {
+        struct candidate top = p->members[0];
+
+        if (!is_free(s, top.seat))
+            pass_over(s, p, 0);
+        else if (load_of(top.seat) != top.load || recent_of(s, top.seat) > top.recent)
+            p->members[0] = examined(s, top);
+        else
+            return top.seat;
+        if (p->heap_count > 0)
+            heap_down(p, p->members, p->heap_count, 0, p->members[0]);
+    }
+    return NULL;
+}
+
+static bool is_at_limit(const struct seats *s, const struct seat *t, uint64_t schedule_seq) {
+    return schedule_seq > 0 &&
+           fsm_slot_limit_reached(s->fsm, t->worker, schedule_seq,
+                                  fsm_slot_use_count(&t->scheduled, schedule_seq));
+}
+
+/* Returns the best free member that is below the slot limit of @schedule_seq, or NULL. */
+static struct seat *best_below_limit(struct seats *s, struct pool *p, uint64_t schedule_seq) {
+    struct candidate best = {0};
+
+    s->work += p->heap_count / 16;
+    for (size_t i = 0; i < p->heap_count; i++) {
+        struct candidate c = p->members[i];
+
+        if (!is_free(s, c.seat)) {
+            block(s, c.seat);
+            continue;
+        }
+        c = examined(s, c);
+        if ((!best.seat || before(c, best)) && !is_at_limit(s, c.seat, schedule_seq))
+            best = c;
+    }
+    return best.seat;
+}
+
+static int choose(struct seats *s, const struct wanted *x, uint64_t schedule_seq,
+                  struct seats_choice *ret) {
+    struct pool *p = bytesmap_get(&s->pools, x->key);
+
+    if (!p) {
+        p = pool_new(s, x);
+        if (!p || bytesmap_put(&s->pools, p->key, p) < 0) {
+            free(p);
+            return -ENOMEM;
+        }
+    }
+    if (p->round != s->round)
+        build_heap(s, p);
+    s->work++;
+    *ret = (struct seats_choice){.seat = best_of(s, p), .has_workers = p->count > 0};
+    if (ret->seat && is_at_limit(s, ret->seat, schedule_seq)) {
+        ret->limited = true;
+        ret->seat = best_below_limit(s, p, schedule_seq);
+    }
+    return 0;
+}
+
+int seats_choose(struct seats *s, const struct fsm_job *j, uint64_t schedule_seq,
+                 struct seats_choice *ret) {
+    const struct wanted x = {.key = fsm_requirement_key(j), .job = j};
+
+    return choose(s, &x, schedule_seq, ret);
+}
+
+int seats_choose_for_spec(struct seats *s, struct slice spec, struct seats_choice *ret) {
+    char key[FSM_ADMISSION_KEY_BYTES_MAX];
+    const struct wanted x = {.key = fsm_admission_key(spec, key), .spec = spec};
+
+    return choose(s, &x, 0, ret);
+}
