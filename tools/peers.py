@@ -123,7 +123,7 @@ def start_chronos(servers: Servers, options: argparse.Namespace) -> str:
             opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
             with opener.open(f"http://{clients[0]}/v1/cluster") as response:
                 status = json.load(response)
-                return int(status["leader_id"]) if status["feature_level"] >= 4 else 0
+                return int(status["leader_id"]) if status["feature_level"] > 1 and not status["feature_level_pending"] else 0
         return 0
 
     wait_for("Chronos", leader)

@@ -1,7 +1,8 @@
 // Tracks the attempts that a worker holds, enforces their time limits, and produces their reports. Thread: the poller.
 import type { Outcome } from './context';
 import { STOP_MESSAGES, type StopCause } from './errors';
-import type { Assignment, AttemptRef, Progress, Shared, StopRequest, ToMain } from './shared';
+import { type Kill, refOf, refText } from './response';
+import type { Assignment, Progress, Shared, StopRequest, ToMain } from './shared';
 
 export interface Report {
   /** The JSON text of the AttemptRef. */
@@ -10,15 +11,11 @@ export interface Report {
   fields: string;
 }
 
-export interface Kill {
-  attempt: AttemptRef;
-  cancelled: boolean;
-  now: boolean;
-}
-
 interface Held {
   serial: number;
-  assignment: Assignment;
+  /** The JSON text of the assignment, until `assignmentOf` parses it. */
+  assignment: Assignment | string;
+  ref: string;
   receivedAt: number;
   /** The poller noticed the start at this time, or 0. */
   startedAt: number;
@@ -40,8 +37,9 @@ const STOP_FIELDS: Record<StopCause, string> = {
   lost: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
 };
 
-function refText({ job_id, attempt, fencing_token }: AttemptRef): string {
-  return `{"job_id":"${job_id}","attempt":${attempt},"fencing_token":${fencing_token}}`;
+function assignmentOf(held: Held): Assignment {
+  if (typeof held.assignment !== 'string') return held.assignment;
+  return (held.assignment = { ...(JSON.parse(held.assignment) as Assignment), input: null, inputs: null });
 }
 
 function outputFields(outcome: Outcome<string> | undefined): string {
@@ -95,13 +93,14 @@ export class Attempts {
   }
 
   /** Passes the assignments of a poll response to the main thread. */
-  add(assignments: Assignment[], response: string, now: number): void {
+  add(assignments: string[], response: string, now: number): void {
     this.toMain({ type: 'assign', serial: this.nextSerial, response });
     for (const assignment of assignments) {
       const serial = this.nextSerial++;
       this.held.set(serial, {
         serial,
         assignment,
+        ref: refOf(assignment),
         receivedAt: now,
         startedAt: 0,
         progress: undefined,
@@ -113,9 +112,9 @@ export class Attempts {
   }
 
   /** Releases assignments that must not start. */
-  decline(assignments: Assignment[], message: string): void {
+  decline(assignments: string[], message: string): void {
     const fields = `${STOP_FIELDS.shutdown},"message":"${message}"`;
-    for (const { attempt } of assignments) this.reports.push({ ref: refText(attempt), fields });
+    for (const assignment of assignments) this.reports.push({ ref: refOf(assignment), fields });
   }
 
   /** Returns the time at which the oldest attempt that has not started was received, or Infinity. */
@@ -155,8 +154,8 @@ export class Attempts {
   /** Returns the `running` field of a poll, as JSON text without brackets. */
   runningList(): string {
     const items: string[] = [];
-    for (const { assignment, progress, stale } of this.held.values()) {
-      if (!stale) items.push(JSON.stringify({ attempt: assignment.attempt, progress }));
+    for (const { ref, progress, stale } of this.held.values()) {
+      if (!stale) items.push(`{"attempt":${ref}${progress ? `,"progress":${JSON.stringify(progress)}` : ''}}`);
     }
     return items.join();
   }
@@ -167,13 +166,13 @@ export class Attempts {
     let lastKilled = -1;
     this.collect();
     for (const held of this.held.values()) {
-      const kill = byRef.get(refText(held.assignment.attempt));
+      const kill = byRef.get(refText(assignmentOf(held).attempt));
       if (!kill) continue;
       if (!kill.cancelled && !held.stale) {
         held.stale = true;
         this.staleCount++;
       }
-      const graceMs = Math.min(held.assignment.kill_grace_ms, kill.now ? SHORT_GRACE_MS : Infinity);
+      const graceMs = Math.min(assignmentOf(held).kill_grace_ms ?? 0, kill.now ? SHORT_GRACE_MS : Infinity);
       this.stop(held, kill.cancelled ? 'cancelled' : 'lost', now + graceMs);
       lastKilled = held.serial;
     }
@@ -190,7 +189,8 @@ export class Attempts {
     const firstUnstarted = this.shared.firstUnstarted(this.nextSerial);
     for (const held of this.held.values()) {
       if (held.serial >= firstUnstarted) break;
-      const { run_timeout_ms: timeoutMs, kill_grace_ms: graceMs, lost_after_ms: lostAfterMs } = held.assignment;
+      const limits = assignmentOf(held);
+      const { run_timeout_ms: timeoutMs = 0, kill_grace_ms: graceMs = 0, lost_after_ms: lostAfterMs = 0 } = limits;
       held.startedAt ||= now;
       if (timeoutMs > 0 && now - held.startedAt >= timeoutMs) this.stop(held, 'timeout', now + graceMs);
       // The margin lets a cooperative handler stop before another worker can start the next attempt.
@@ -208,7 +208,7 @@ export class Attempts {
   }
 
   private abandon(held: Held, cause: StopCause): void {
-    const { task, attempt } = held.assignment;
+    const { task, attempt } = assignmentOf(held);
     const handler = `the handler of task ${task} (job ${attempt.job_id})`;
     const problem = `${handler} is still running although ${STOP_MESSAGES[cause]}`;
     this.toMain({ type: 'abandon', serial: held.serial });
@@ -224,6 +224,6 @@ export class Attempts {
   private remove(held: Held, fields: string): void {
     this.held.delete(held.serial);
     if (held.stale) this.staleCount--;
-    else this.reports.push({ ref: refText(held.assignment.attempt), fields });
+    else this.reports.push({ ref: held.ref, fields });
   }
 }

@@ -382,7 +382,7 @@ export class Client {
 
   #handle<Result>(result: Submitted): Job<Result> {
     if (result instanceof ChronosError) throw result;
-    return new Job(this, result.job_id, result.existing, result.job_ids);
+    return new Job(this, result.job_id, result.existing ?? false, result.job_ids);
   }
 
   /** Sends a request with retries, and returns the body of the response. */

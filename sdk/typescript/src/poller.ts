@@ -4,21 +4,13 @@
 // At most one poll and one report request are in progress. Reports are sent with the next poll if possible, because its
 // response then brings the jobs for the freed slots.
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { Attempts, type Kill, outcomeFields, type Report } from './attempts';
+import { Attempts, outcomeFields, type Report } from './attempts';
 import { ChronosError, Final } from './errors';
 import { outcomeOfError } from './outcome';
-import { type Assignment, type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
+import { readResponse } from './response';
+import { type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
 import { backoffMs, Transient, Transport } from './transport';
 import { Window } from './window';
-
-interface PollResponse {
-  cursor: string;
-  assignments: Assignment[];
-  kill: Kill[];
-  worker_id: string;
-  heartbeat_interval_ms: number;
-  lease_ms: number;
-}
 
 const TICK_MS = 50;
 /** After new assignments, the next poll is delayed for up to this long, so that it can carry their reports. */
@@ -248,7 +240,7 @@ class Poller {
   }
 
   private accept(text: string, sentAt: number, slots: number): void {
-    const { assignments, kill, ...response } = JSON.parse(text) as PollResponse;
+    const { assignments, kill = [], ...response } = readResponse(text);
     const now = performance.now();
     if (typeof response.cursor !== 'string') throw new Error('the response has no cursor');
     // The first poll only returns a cursor. The second one registers the worker.
@@ -257,8 +249,8 @@ class Poller {
       this.renewedAt = sentAt;
     }
     this.cursor = response.cursor;
-    this.heartbeatMs = response.heartbeat_interval_ms || this.heartbeatMs;
-    this.leaseMs = response.lease_ms || this.leaseMs;
+    this.heartbeatMs = response.heartbeat_interval_ms ?? this.heartbeatMs;
+    this.leaseMs = response.lease_ms ?? this.leaseMs;
 
     if (assignments.length > 0) {
       if (this.drainEnd !== undefined || this.stalled || this.leaving) {

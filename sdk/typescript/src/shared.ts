@@ -14,24 +14,25 @@ export interface AttemptRef {
   fencing_token: number;
 }
 
+/** A response omits the fields that are empty or zero. */
 export interface Assignment {
   attempt: AttemptRef;
   task: string;
   input?: unknown;
   queue: string;
-  run_timeout_ms: number;
-  kill_grace_ms: number;
-  lost_after_ms: number;
-  failures: number;
-  schedule: string;
-  tick_ms: number;
-  traceparent: string;
-  tracestate: string;
-  inputs: Record<string, unknown> | null;
+  run_timeout_ms?: number;
+  kill_grace_ms?: number;
+  lost_after_ms?: number;
+  failures?: number;
+  schedule?: string;
+  tick_ms?: number;
+  traceparent?: string;
+  tracestate?: string;
+  inputs?: Record<string, unknown> | null;
   upstream_failures?: unknown[] | null;
-  params: Record<string, string>;
-  step: string;
-  run_id: string;
+  params?: Record<string, string>;
+  step?: string;
+  run_id?: string;
 }
 
 export interface Progress {

@@ -5,14 +5,14 @@ import { ChronosError } from './errors';
 
 export interface Accepted {
   job_id: string;
-  existing: boolean;
+  existing?: boolean;
   job_ids?: string[];
 }
 
 export type Submitted = Accepted | ChronosError;
 
 interface BatchResponse {
-  results: (Accepted & { code: number; message: string })[];
+  results: (Accepted & { code?: number; message: string })[];
 }
 
 /** Sends a POST request with retries, and returns the body of the response. */

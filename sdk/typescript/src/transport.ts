@@ -116,7 +116,7 @@ export class Transport {
   private current = 0;
 
   constructor({ addresses, token, tls }: Settings) {
-    const headers = token && `Authorization: Bearer ${token}\r\n`;
+    const headers = `Prefer: return=minimal\r\n${token && `Authorization: Bearer ${token}\r\n`}`;
     const context = tls && createSecureContext(tls);
     this.pools = addresses.map((address) => new Pool(address, headers, context));
   }

@@ -76,19 +76,19 @@ class Attempt implements Context {
     this.#link = link;
     this.jobId = assignment.attempt.job_id;
     this.attempt = assignment.attempt.attempt;
-    this.failures = assignment.failures;
+    this.failures = assignment.failures ?? 0;
     this.fencingToken = assignment.attempt.fencing_token;
     this.task = assignment.task;
     this.queue = assignment.queue;
-    this.schedule = assignment.schedule;
-    this.tickMs = assignment.tick_ms;
+    this.schedule = assignment.schedule ?? '';
+    this.tickMs = assignment.tick_ms ?? 0;
     this.inputs = assignment.inputs ?? {};
     this.upstreamFailures = camelCase(assignment.upstream_failures ?? []) as Context['upstreamFailures'];
-    this.params = assignment.params;
-    this.step = assignment.step;
-    this.runId = assignment.run_id;
-    this.traceparent = assignment.traceparent;
-    this.tracestate = assignment.tracestate;
+    this.params = assignment.params ?? {};
+    this.step = assignment.step ?? '';
+    this.runId = assignment.run_id ?? '';
+    this.traceparent = assignment.traceparent ?? '';
+    this.tracestate = assignment.tracestate ?? '';
   }
 
   get signal(): AbortSignal {
@@ -224,7 +224,7 @@ export class Worker {
       const assignment = batch.assignments[batch.next++];
       if (batch.next >= batch.assignments.length) this.#batches.shift();
       if (!assignment || !this.#shared.claim(serial)) continue;
-      const { traceparent, tracestate } = assignment;
+      const { traceparent, tracestate = '' } = assignment;
       if (traceparent) void currentTrace.run({ traceparent, tracestate }, () => this.#run(serial, assignment));
       else void this.#run(serial, assignment);
       // If the handler has already finished, this records its result before the next one can block the thread.

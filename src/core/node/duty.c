@@ -197,7 +197,7 @@ bool replica_is_low(const struct replica *r) {
 }
 
 size_t replica_proposals_count(const struct replica *r) {
-    return r->proposals.by_origin.count;
+    return r->proposals.by_origin.count + r->proposals.combined_count;
 }
 
 bool replica_offer_proposals(struct replica *r) {

@@ -79,6 +79,7 @@ void proposals_free(struct replica *r) {
     struct proposal_list *lists[] = {&ps->internal, &ps->client, &ps->in_flight};
     const struct replica_proposed stopping = {.status = REPLICA_STOPPING};
 
+    combine_flush(r, /* stopping= */ true);
     for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         while (lists[i]->head)
             proposal_answer(r, lists[i]->head, &stopping);
@@ -167,6 +168,11 @@ int replica_propose(struct replica *r, struct bytes *command, unsigned flags, st
         bytes_unref(command);
         return REPLICA_NO_SPACE;
     }
+    /* Under back pressure, each submit counts toward the limit of the channel. */
+    if (flags & REPLICA_COMBINE && !r->failed && !r->proposals.client.head &&
+        r->proposals.combined_count < r->o.pending_proposals_max && raft_leader(r->raft) != 0 &&
+        combine_add(r, command, flags, deadline, done, arg))
+        return 0;
     if (!(flags & REPLICA_INTERNAL) && r->proposals.client.count >= r->o.pending_proposals_max) {
         /* A burst within one turn is no backlog: offer it to raft before refusing. */
         r->now = r->env.clock.mono(r->env.clock.ctx);

@@ -123,6 +123,7 @@ struct replica_proposed {
     enum replica_status status;
     uint64_t index;                  /* REPLICA_OK: of its log entry, which is applied here */
     const struct fsm_output *output; /* REPLICA_OK: borrowed for the callback */
+    size_t item, items; /* with REPLICA_COMBINE: its place among the entry's items; else 0 and 0 */
 };
 
 typedef void (*replica_propose_fn)(void *arg, const struct replica_proposed *res);
@@ -145,6 +146,10 @@ enum replica_propose_flags {
      * The command waits in the channel until that state is known to be current. If authentication
      * is then on, the result is REPLICA_NO_LEADER. */
     REPLICA_ANONYMOUS = 1 << 3,
+    /* The command submits one job, which refers to no other item by its position. It may share its
+     * log entry with other such commands. The output then has only its own result, but the events
+     * of all. */
+    REPLICA_COMBINE = 1 << 4,
 };
 
 /* Propose an encoded LogCommand (core/fsm/command.h command_encode), on any node. Consumes the

@@ -73,6 +73,9 @@ struct proposals {
     uint64_t next_origin;
     size_t forwarded; /* in state FORWARDED */
     bool raft_full;   /* do not try again before something commits */
+    /* For REPLICA_COMBINE: the groups that the next turn proposes, and their members. */
+    struct combined *combined_first, *combined_last;
+    size_t combined_count;
     /* For REPLICA_ANONYMOUS: */
     bool confirming;          /* a read barrier is pending */
     struct mono confirmed_at; /* when the last one succeeded, or 0 */
@@ -341,6 +344,11 @@ size_t duties_alarms(const struct replica *r, const char **ret, size_t max);
 bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
 
 /* proposals.c */
+/* combine.c: takes over a proposal with REPLICA_COMBINE and its reference, or returns false. */
+bool combine_add(struct replica *r, struct bytes *command, unsigned flags, struct mono deadline,
+                 replica_propose_fn done, void *arg) _must_check_;
+/* Proposes the groups, or answers their members if @stopping is true. */
+void combine_flush(struct replica *r, bool stopping);
 int proposals_init(struct replica *r) _must_check_;
 void proposals_free(struct replica *r);
 /* Entry data of @command, borrowed; @origin 0: nobody waits for it. NULL: no memory. */

@@ -12,7 +12,10 @@
 struct writer {
     struct buf *out;
     bool wraps;
-    int error; /* once it is set, the output is meaningless */
+    bool trusts; /* @json fields are known to be valid */
+    bool minimal;
+    unsigned depth; /* of messages */
+    int error;      /* once it is set, the output is meaningless */
 };
 
 /* Returns space for @len more bytes, or NULL after an error. */
@@ -90,7 +93,7 @@ static void put_embedded(struct writer *w, struct slice s) {
 
     if (s.len == 0) {
         put_text(w, "null");
-    } else if (json_problem_deep(s, stack, sizeof(stack), NULL)) {
+    } else if (!w->trusts && json_problem_deep(s, stack, sizeof(stack), NULL)) {
         put_string(w, s);
     } else if (w->wraps) {
         put_base64(w, JSON_WRAPPED_PREFIX, s);
@@ -222,6 +225,7 @@ static void put_map(struct writer *w, const ProtobufCMessageDescriptor *d,
 
 static void put_repeated(struct writer *w, const ProtobufCFieldDescriptor *f, const void *items,
                          size_t count) {
+    bool has_lines = w->minimal && w->depth == 1 && f->type == PROTOBUF_C_TYPE_MESSAGE;
     const char *at = items;
 
     if (json_is_map(f)) {
@@ -231,8 +235,10 @@ static void put_repeated(struct writer *w, const ProtobufCFieldDescriptor *f, co
     put_text(w, "[");
     for (size_t i = 0; i < count; i++) {
         put(w, ",", i > 0);
+        put(w, "\n", has_lines);
         at += put_value(w, f, at);
     }
+    put(w, "\n", has_lines);
     put_text(w, "]");
 }
 
@@ -251,11 +257,25 @@ static void put_key(struct writer *w, const char *name, bool is_first) {
     w->out->len = (size_t) (p - w->out->data);
 }
 
+/* Returns true if a field that is not in a oneof is empty, zero or false. */
+static bool is_default(const ProtobufCFieldDescriptor *f, const void *at, const void *quantifier) {
+    if (f->label == PROTOBUF_C_LABEL_REPEATED)
+        return *(const size_t *) quantifier == 0;
+    if (f->type == PROTOBUF_C_TYPE_STRING)
+        return !*(char *const *) at || **(char *const *) at == '\0';
+    if (f->type == PROTOBUF_C_TYPE_INT64 || f->type == PROTOBUF_C_TYPE_UINT64)
+        return *(const uint64_t *) at == 0;
+    return (f->type == PROTOBUF_C_TYPE_INT32 || f->type == PROTOBUF_C_TYPE_UINT32 ||
+            f->type == PROTOBUF_C_TYPE_BOOL) &&
+           *(const uint32_t *) at == 0;
+}
+
 /* The recursion is bounded, because no message in the schemas contains itself. */
 static void put_message(struct writer *w, const ProtobufCMessage *m) {
     bool is_first = true;
 
     ASSERT(m);
+    w->depth++;
     put_text(w, "{");
     for (unsigned i = 0; i < m->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &m->descriptor->fields[i];
@@ -265,7 +285,8 @@ static void put_message(struct writer *w, const ProtobufCMessage *m) {
 
         if (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF
                 ? *(const uint32_t *) quantifier != f->id
-                : f->type == PROTOBUF_C_TYPE_MESSAGE && !is_repeated && !*(void *const *) at)
+                : (f->type == PROTOBUF_C_TYPE_MESSAGE && !is_repeated && !*(void *const *) at) ||
+                      (w->minimal && is_default(f, at, quantifier)))
             continue;
         put_key(w, f->name, is_first);
         is_first = false;
@@ -280,6 +301,14 @@ static void put_message(struct writer *w, const ProtobufCMessage *m) {
         }
     }
     put_text(w, "}");
+    w->depth--;
+}
+
+int json_write_trusted(struct buf *out, const ProtobufCMessage *m, bool minimal) {
+    struct writer w = {.out = out, .trusts = true, .minimal = minimal};
+
+    put_message(&w, m);
+    return w.error;
 }
 
 int json_write_message(struct buf *out, const ProtobufCMessage *m) {

@@ -21,3 +21,9 @@ int json_write_string(struct buf *out, struct slice text) _must_check_;
  * string contains a NUL. */
 #define JSON_WRAPPED_PREFIX "\"\\u0000"
 int json_write_wrapped(struct buf *out, const ProtobufCMessage *m) _must_check_;
+
+/* Like json_write_message(), for a message whose @json fields come from the replicated state and
+ * are therefore valid. If @minimal is true, it omits empty strings and lists, zeros and false. It
+ * then also starts a new line before each message in a list of @m, and before the end of that list.
+ */
+int json_write_trusted(struct buf *out, const ProtobufCMessage *m, bool minimal) _must_check_;

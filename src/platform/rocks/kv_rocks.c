@@ -7,6 +7,7 @@
  * commit and adopt. Thread: see the header; what is shared is under the mutex. */
 #include "platform/rocks/kv_rocks.h"
 
+#include "platform/rocks/kv_ahead.h"
 #include "platform/rocks/kv_behind.h"
 #include "platform/rocks/kv_dir.h"
 #include "platform/rocks/kv_recent.h"
@@ -39,10 +40,11 @@ struct kv_rocks {
     struct kv_dir dir;
     struct kv_behind *behind; /* owned; on its way into `store` */
     struct kv_recent *recent; /* owned; of `store` */
-    struct store *store;      /* counted */
-    struct store *stage;      /* counted; NULL unless between stage_begin and adopt or drop */
-    bool committed;           /* the stage is what the next open finds */
-    struct store *dead;       /* counted; the reaper's while it runs */
+    struct kv_ahead ahead;
+    struct store *store; /* counted */
+    struct store *stage; /* counted; NULL unless between stage_begin and adopt or drop */
+    bool committed;      /* the stage is what the next open finds */
+    struct store *dead;  /* counted; the reaper's while it runs */
     pthread_t reaper;
     bool reaping; /* the thread is to be joined */
     pthread_mutex_t lock;
@@ -233,8 +235,34 @@ static int store_flush(struct kv_rocks *k, struct store *s) {
 
 /* --- reads and writes ----------------------------------------------------------------------- */
 
+/* Copies the small records from @key up to @end into the cache. If that fails, a later lookup
+ * reports the error. */
+static void read_ahead(struct kv_rocks *k, struct slice key,
+                       const uint8_t end[KV_AHEAD_KEY_BYTES]) {
+    rocksdb_readoptions_t *options = rocksdb_readoptions_create();
+    rocksdb_iterator_t *it;
+
+    /* Without the bound, one step could pass any number of deleted records. */
+    rocksdb_readoptions_set_iterate_upper_bound(options, (const char *) end, KV_AHEAD_KEY_BYTES);
+    it = rocksdb_create_iterator(k->store->db, options);
+    for (rocksdb_iter_seek(it, (const char *) key.data, key.len); rocksdb_iter_valid(it);
+         rocksdb_iter_next(it)) {
+        struct kv_op op = {0};
+
+        op.key.data = (const uint8_t *) rocksdb_iter_key(it, &op.key.len);
+        op.value.data = (const uint8_t *) rocksdb_iter_value(it, &op.value.len);
+        if (op.value.len > KV_RECENT_RECORD_BYTES_MAX)
+            break;
+        if (!kv_behind_find(k->behind, op.key)) /* otherwise, RocksDB may have an older value */
+            kv_recent_note(k->recent, &op);
+    }
+    rocksdb_iter_destroy(it);
+    rocksdb_readoptions_destroy(options);
+}
+
 static int op_get(struct kv *kv, struct slice key, struct buf *out) {
     struct kv_rocks *k = rocks_of(kv);
+    uint8_t end[KV_AHEAD_KEY_BYTES];
     rocksdb_pinnableslice_t *p;
     const struct kv_op *last;
     struct slice recent;
@@ -258,6 +286,9 @@ static int op_get(struct kv *kv, struct slice key, struct buf *out) {
     value = rocksdb_pinnableslice_value(p, &len);
     r = buf_append(out, value, len);
     rocksdb_pinnableslice_destroy(p);
+    if (len <= KV_RECENT_RECORD_BYTES_MAX && kv_ahead_note(&k->ahead, key, end) &&
+        !getenv("NOAHEAD"))
+        read_ahead(k, key, end);
     return r;
 }
 

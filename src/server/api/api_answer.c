@@ -55,6 +55,15 @@ void api_answer(struct api_call *call, const ProtobufCMessage *m) {
     api_reply(call, api_pack(m));
 }
 
+void api_answer_directly(struct api_call *call, const ProtobufCMessage *m) {
+    if (call->web && web_renders_directly(call->web)) {
+        api_call_ended(call, RPC_OK);
+        web_reply_directly(call->web, m);
+    } else {
+        api_answer(call, m);
+    }
+}
+
 void api_reply(struct api_call *call, struct bytes *reply) {
     _cleanup_(bytes_unrefp) struct bytes *b =
         reply ? message_repair(call->served->types->output, reply) : NULL;

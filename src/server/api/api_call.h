@@ -125,6 +125,9 @@ void api_yield(struct api_call *call, void *request, api_handler *then);
 
 /* Sends the response of a unary call. @m must have the method's output type. */
 void api_answer(struct api_call *call, const ProtobufCMessage *m);
+/* Like api_answer(), but renders an HTTP response straight from @m, and honors "Prefer:
+ * return=minimal". It is for the hot methods whose responses need no headers of their own. */
+void api_answer_directly(struct api_call *call, const ProtobufCMessage *m);
 /* Sends an encoded response, and takes over the caller's reference to @reply. If @reply is NULL,
  * fails the call with an out-of-memory error. */
 void api_reply(struct api_call *call, struct bytes *reply);

@@ -301,8 +301,8 @@ void checker_model_answered(struct world *w, const struct replica_proposed *res)
 
         answers_add(w, (struct checker_answer){.index = res->index,
                                                .kind = ANSWER_RESULT,
-                                               .item = i,
-                                               .items = res->output->results_count,
+                                               .item = res->item + i,
+                                               .items = MAX(res->items, res->output->results_count),
                                                .result = {.code = (int) r->code,
                                                           .seq = r->job_seq,
                                                           .more = r->more_jobs,

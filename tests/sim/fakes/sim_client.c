@@ -272,7 +272,8 @@ static void submit(struct sim_client *cl, struct sim_node *n, struct sim_op *op,
     op->tries += !clash;
     cl->in_flight++;
     record_submit(c);
-    if (replica_propose(n->replica, command, op->keyed ? REPLICA_RETRY_SAFE : 0U, deadline,
+    if (replica_propose(n->replica, command,
+                        REPLICA_COMBINE | (op->keyed ? REPLICA_RETRY_SAFE : 0U), deadline,
                         submit_done, c) != 0) {
         cl->in_flight--;
         checker_history_failed(w, c->history);

@@ -68,6 +68,11 @@ unsigned web_request_read(struct web_call *w, const struct http_request *q,
 /* Returns true if rendering @reply as JSON could block the event loop for more than 3 ms. */
 bool web_reply_is_large(const struct web_call *w, const struct bytes *reply);
 void web_reply(struct web_call *w, struct bytes *reply);
+/* Returns true if the request has the header "Prefer: return=minimal" (RFC 7240). */
+bool web_prefers_minimal(const struct web_call *w);
+/* Returns false if the response must be compressed, which may need the background thread. */
+bool web_renders_directly(const struct web_call *w);
+void web_reply_directly(struct web_call *w, const ProtobufCMessage *m);
 /* Writes one message of a stream. Returns the same values as rpc_call_write(). */
 int web_write(struct web_call *w, struct bytes *message);
 void web_finish(struct web_call *w, enum rpc_code code, const char *message,

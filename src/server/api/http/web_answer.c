@@ -386,6 +386,28 @@ bool web_reply_is_large(const struct web_call *w, const struct bytes *reply) {
            (reply->len > INLINE_GZIP_REPLY_BYTES_MAX && accepts_gzip(w));
 }
 
+bool web_prefers_minimal(const struct web_call *w) {
+    const struct http_request q = rpc_call_http(w->rpc);
+    const char *prefer = http_request_header(&q, "prefer");
+
+    return prefer && strcasestr(prefer, "return=minimal");
+}
+
+bool web_renders_directly(const struct web_call *w) {
+    return web_prefers_minimal(w) || !accepts_gzip(w);
+}
+
+void web_reply_directly(struct web_call *w, const ProtobufCMessage *m) {
+    _cleanup_(buf_done) struct buf text = {.max = SIZE_MAX / 2};
+    struct rendered r = {0};
+
+    if (json_write_trusted(&text, m, web_prefers_minimal(w)) == 0 &&
+        buf_append(&text, "\n", 1) == 0)
+        r.body = bytes_copy(text.data, text.len);
+    send_rendered(w, &r);
+    (void) bytes_unref(r.body);
+}
+
 void web_reply(struct web_call *w, struct bytes *reply) {
     struct rendered r;
 

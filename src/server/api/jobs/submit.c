@@ -153,6 +153,9 @@ static void propose(struct api_call *call, const struct submit_item *items, size
         if (items[i].key[0] == '\0')
             flags = 0;
     }
+    if (done == on_job_done && items->spec->n_after == 0 &&
+        items->spec->run_on != CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        flags |= REPLICA_COMBINE;
     r = submit_encode(items, count, audit_submitter(call, submitter),
                       access_is_scoped(access_token(call)), &command);
     if (r == 0)
@@ -261,25 +264,27 @@ static Chronos__V1__SubmitJobResult *batch_result(struct arena *arena, char *ref
     return out->job_ids ? out : NULL;
 }
 
-static struct bytes *batch_encode(struct api *a, const struct batch *b,
-                                  const struct fsm_result *results, uint64_t index) {
+static void batch_answer(struct api_call *call, const struct batch *b,
+                         const struct fsm_result *results, uint64_t index) {
+    struct api *a = call->api;
     Chronos__V1__SubmitJobsResponse resp = CHRONOS__V1__SUBMIT_JOBS_RESPONSE__INIT;
     size_t next = 0;
 
     arena_clear(&a->scratch);
     resp.results = arena_alloc(&a->scratch, b->count * sizeof(*resp.results));
-    if (!resp.results)
-        return NULL;
-    for (size_t i = 0; i < b->count; i++) {
+    for (size_t i = 0; resp.results && i < b->count; i++) {
         const struct fsm_result *res = b->refused[i] ? NULL : &results[next++];
 
         resp.results[i] = batch_result(&a->scratch, b->refused[i], res);
         if (!resp.results[i])
-            return NULL;
+            resp.results = NULL;
     }
     resp.n_results = b->count;
     resp.index = index;
-    return api_pack(&resp.base);
+    if (resp.results)
+        api_answer_directly(call, &resp.base);
+    else
+        api_fail_memory(call);
 }
 
 static void on_jobs_done(struct api_call *call, const struct replica_proposed *res) {
@@ -289,7 +294,7 @@ static void on_jobs_done(struct api_call *call, const struct replica_proposed *r
         api_fail(call, RPC_INTERNAL, "a submit of %zu jobs returned %zu results", b->submitted,
                  res->output->results_count);
     else
-        api_reply(call, batch_encode(call->api, b, res->output->results, res->index));
+        batch_answer(call, b, res->output->results, res->index);
 }
 
 /* Places in the call -> places in the command, which has only what was accepted. 0, or
@@ -370,7 +375,7 @@ static void batch_continue(struct api_call *call, void *request) {
     else if (b->submitted > 0)
         propose(call, b->items, b->submitted, on_jobs_done);
     else /* nothing for the log; the answer reflects what is applied here */
-        api_reply(call, batch_encode(a, b, NULL, replica_applied(a->replica)));
+        batch_answer(call, b, NULL, replica_applied(a->replica));
 }
 
 void handle_submit_jobs(struct api_call *call, void *request) {

@@ -4,6 +4,7 @@
 
 #include "core/controllers/polls.h"
 #include "server/api/access/access.h"
+#include "server/api/http/web.h"
 
 #include <errno.h>
 
@@ -19,17 +20,29 @@ static bool may_respond(struct api_call *call, enum replica_status status, const
     return status == REPLICA_OK;
 }
 
+/* Returns the number of results to send. A minimal response has none unless a report was stale. */
+static size_t results_for(const struct api_call *call, const Chronos__V1__PollTasksResponse *m) {
+    bool wanted = !call->web || !web_prefers_minimal(call->web);
+
+    for (size_t i = 0; !wanted && i < m->n_results; i++)
+        wanted = m->results[i]->stale;
+    return wanted ? m->n_results : 0;
+}
+
 static void polled(void *arg, enum replica_status status, const char *why,
                    const Chronos__V1__PollTasksResponse *response) {
     struct api_call *call = arg;
     const struct fsm_token *t = access_token(call);
+    Chronos__V1__PollTasksResponse sent;
 
     if (!may_respond(call, status, why))
         return;
+    sent = *response;
+    sent.n_results = results_for(call, response);
     if (t && t->revoked_ms != 0)
         api_fail(call, RPC_UNAUTHENTICATED, "the token was revoked during the poll");
     else
-        api_answer(call, &response->base);
+        api_answer_directly(call, &sent.base);
 }
 
 static void reported(void *arg, enum replica_status status, const char *why,
@@ -40,9 +53,9 @@ static void reported(void *arg, enum replica_status status, const char *why,
     if (!may_respond(call, status, why))
         return;
     response.results = polled_response->results;
-    response.n_results = polled_response->n_results;
+    response.n_results = results_for(call, polled_response);
     response.index = polled_response->index;
-    api_answer(call, &response.base);
+    api_answer_directly(call, &response.base);
 }
 
 static void on_gone(struct api_call *call) {
