@@ -1,15 +1,15 @@
 /* A map for millions of sequentially allocated keys.
  *
  * A single hash table of that size stalls its thread for over 100 ms when it doubles, and each new
- * key misses the cache. This map distributes runs of consecutive keys round-robin over many small
- * tables. The tables grow one at a time, and the newest keys stay close together. Zeroed memory is
- * an empty map. The functions behave like those of map.h. */
+ * key misses the cache. This map keeps the values of consecutive keys in pages, which cost 11 bytes
+ * for each key of a dense range. It distributes the pages over many small tables, which grow one at
+ * a time. Zeroed memory is an empty map. The functions behave like those of map.h. */
 #pragma once
 
 #include "base/map.h"
 
 #define SEQMAP_PARTS 256
-#define SEQMAP_RUN_KEYS 256
+#define SEQMAP_PAGE_KEYS 16
 
 struct seqmap {
     struct u64map parts[SEQMAP_PARTS];
@@ -17,7 +17,7 @@ struct seqmap {
 };
 
 struct seqmap_pos {
-    size_t part, slot;
+    size_t part, slot, key;
 };
 
 void seqmap_done(struct seqmap *m);

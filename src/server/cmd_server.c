@@ -134,6 +134,7 @@ static int init_loop(struct server *s) {
         s->signals[i].data = s;
         (void) uv_signal_start(&s->signals[i], on_signal, signums[i]);
     }
+    server_memory_start(s);
     (void) uv_prepare_start(&s->prepare, on_prepare);
     (void) uv_check_start(&s->check, on_check);
     return 0;

@@ -74,6 +74,14 @@ struct server_renewal {
     struct errtext why;
 };
 
+/* See server_memory.c. */
+struct server_memory {
+    uv_timer_t timer;
+    uint64_t changes, flushed_changes; /* at the last look, and at the last flush */
+    uint64_t unfinished_max;           /* since memory was last returned */
+    bool flushed;                      /* memory is returned when the flush has finished */
+};
+
 struct server {
     int argc;
     char **argv;
@@ -87,6 +95,7 @@ struct server {
     uv_timer_t timer; /* the replica's deadline */
     uv_timer_t backup_timer;
     uv_timer_t stop_timer; /* of the transfer, and of the disk's last jobs */
+    struct server_memory memory;
     uv_timer_t waiting_timer;
     unsigned waiting_looks; /* in a row that found this node waiting */
     uv_signal_t signals[3];
@@ -196,3 +205,6 @@ int server_pki_join(struct server *s) _must_check_;
 int server_pki_start(struct server *s) _must_check_;
 /* From now on replace this node's certificate in time. */
 void server_pki_watch(struct server *s);
+
+/* server_memory.c */
+void server_memory_start(struct server *s);

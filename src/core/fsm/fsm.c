@@ -33,6 +33,7 @@ struct fsm *fsm_free(struct fsm *f) {
     queues_free_all(f);
     bytesmap_done(&f->tally.by_name);
     bytesmap_done(&f->unique);
+    u64map_done(&f->claims);
     u64map_done(&f->retried);
     after_free(f);
     workers_free_all(f);
@@ -47,6 +48,7 @@ struct fsm *fsm_free(struct fsm *f) {
     buf_done(&f->read);
     buf_done(&f->weighed);
     buf_done(&f->encode);
+    buf_done(&f->wants);
     buf_done(&f->earlier);
     free(f->ops);
     index_done(&f->index);

@@ -86,15 +86,15 @@
  */
 #define FSM_MEMORY_BASE_BYTES (6UL * 1024 * 1024)
 #define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) ((overlay_bytes_max) + (overlay_bytes_max) / 2)
-#define FSM_MEMORY_JOB_BYTES 208UL
+#define FSM_MEMORY_JOB_BYTES 160UL
 #define FSM_MEMORY_LANE_BYTES 464UL        /* with the longest key; a circuit adds 144 */
-#define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text, and 8 for each suitable worker */
+#define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text */
 #define FSM_MEMORY_DUE_BYTES 32UL
 #define FSM_MEMORY_KEY_BYTES 176UL /* at the longest keys */
 #define FSM_MEMORY_WORKER_BYTES 416UL
 #define FSM_MEMORY_NODE_BYTES 384UL
 #define FSM_MEMORY_SCHEDULE_BYTES 144UL
-#define FSM_MEMORY_REFUSED_BYTES 96UL /* or that wants something of its host */
+#define FSM_MEMORY_REFUSED_BYTES 96UL
 
 /* Join tokens: docs/internals/adr/0037-automatic-certificates.md */
 #define FSM_JOIN_HASH_BYTES 32
@@ -170,33 +170,37 @@ enum {
 
 /* A job that has not ended. Ended jobs exist only as records. */
 struct fsm_job {
-    uint64_t seq;
-    Chronos__V1__JobState state; /* PENDING or RUNNING */
-    uint32_t attempt;
-    uint32_t max_attempts;
-    uint32_t due_pos; /* 1-based place in the heap of due.c; 0 = nothing happens by time alone */
+    union {
+        struct order_node line; /* ready: in its line, or where `place` says. The tie is `seq` */
+        struct {
+            int64_t lost_not_before_ms; /* RUNNING only, when `line` has no links: see patience.c */
+            uint8_t rest_of_line[offsetof(struct order_node, tie) - sizeof(int64_t)];
+            uint64_t seq;
+        };
+    };
     uint64_t fencing_token;
     uint64_t schedule_seq;     /* the schedule whose run it is or retries; 0 if there is none */
     struct fsm_worker *worker; /* RUNNING only */
+    uint32_t attempt;
+    uint32_t due_pos; /* 1-based place in the heap of due.c; 0 = nothing happens by time alone */
+    uint8_t state;    /* Chronos__V1__JobState: PENDING or RUNNING */
     bool cancel_requested;
-    bool kill;                  /* with cancel_requested: at once, no grace (terminate_other) */
-    bool calendar;              /* with due_pos: an instant that stays when the clock is set */
-    uint8_t holds;              /* PENDING: FSM_HOLD_..., as the record says; 0 = ready */
-    uint8_t place;              /* enum fsm_place */
-    int64_t lost_not_before_ms; /* RUNNING only: see patience.c */
+    bool kill;     /* with cancel_requested: at once, no grace (terminate_other) */
+    bool calendar; /* with due_pos: an instant that stays when the clock is set */
+    uint8_t holds; /* PENDING: FSM_HOLD_..., as the record says; 0 = ready */
+    uint8_t place; /* enum fsm_place */
     union {
-        int64_t lost_after_ms; /* RUNNING: likewise */
+        int64_t lost_after_ms; /* RUNNING: see patience.c */
         int64_t ready_ms;      /* ready: since when, less the sum of clock steps */
     };
     struct fsm_refusals *refusals; /* owned; NULL: there are none */
-    char *wants;                   /* owned; NULL: any host will do (wants.c) */
-    struct unique_claim *unique;   /* owned; NULL if it has no unique key (unique.c) */
-    struct fsm_lane *lane;         /* of its queue and key */
-    struct fsm_group *group;       /* in that lane */
-    struct order_node line;        /* ready: in its line, or where `place` says */
+    const char *wants;       /* borrowed from its requirement; NULL: any host will do (wants.c) */
+    struct fsm_lane *lane;   /* of its queue and key */
+    struct fsm_group *group; /* in that lane */
     /* RUNNING: the worker's list. Ready: that of tally.h. */
     struct fsm_job *worker_prev, *worker_next;
 };
+STATIC_ASSERT(sizeof(struct fsm_job) <= 136, "a backlog needs this for each job: see sizing.md");
 
 /* ---- what an apply yields -------------------- */
 

@@ -44,15 +44,14 @@ static void check_job(const struct fsm *f, uint64_t seq, const struct record_job
     ASSERT(j->seq == seq);
     ASSERT((int32_t) j->state == rec->state);
     ASSERT(j->attempt == rec->attempt);
-    ASSERT(j->max_attempts == rec->max_attempts);
     ASSERT(j->fencing_token == rec->fencing_token);
     ASSERT(j->cancel_requested == rec->cancel_requested);
     ASSERT(j->kill == rec->kill);
     ASSERT(j->state != S_RUNNING || j->lost_after_ms == rec->lost_after_ms);
     ASSERT(j->state != S_PENDING || j->holds != 0 || j->ready_ms == tally_ready_ms(rec));
-    ASSERT(j->lost_not_before_ms == rec->lost_not_before_ms);
+    ASSERT((j->state == S_RUNNING ? j->lost_not_before_ms : 0) == rec->lost_not_before_ms);
     ASSERT(j->state == S_RUNNING || rec->lost_after_ms == 0);
-    ASSERT(rec->lost_after_ms > 0 || j->lost_not_before_ms == 0);
+    ASSERT(rec->lost_after_ms > 0 || rec->lost_not_before_ms == 0);
     ASSERT(rec->lost_attempts < rec->max_attempts);
     ASSERT(!(j->cancel_requested && j->state == S_PENDING));
     ASSERT(j->holds == (j->state == S_PENDING ? jobs_holds(rec) : 0));

@@ -330,17 +330,17 @@ static int load_job(struct loader *l, struct slice key, struct slice value) {
     j = jobs_new(f, seq);
     if (!j)
         return -ENOMEM;
-    j->state = (Chronos__V1__JobState) rec.state;
+    j->state = (uint8_t) rec.state;
     j->attempt = rec.attempt;
-    j->max_attempts = rec.max_attempts;
     j->fencing_token = rec.fencing_token;
     j->cancel_requested = rec.cancel_requested;
     j->kill = rec.kill;
-    if (j->state == S_RUNNING)
+    if (j->state == S_RUNNING) {
         j->lost_after_ms = rec.lost_after_ms;
-    else
+        j->lost_not_before_ms = rec.lost_not_before_ms;
+    } else {
         j->ready_ms = tally_ready_ms(&rec);
-    j->lost_not_before_ms = rec.lost_not_before_ms;
+    }
     r = attempts_load(j, &rec);
     if (r < 0)
         return r == ERR_CORRUPT ? corrupt(l, "malformed earlier attempts of job", seq) : r;
@@ -646,6 +646,8 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     buf_init(&f->read, FSM_RECORD_BYTES_MAX);
     buf_init(&f->weighed, FSM_RECORD_BYTES_MAX);
     buf_init(&f->encode, FSM_RECORD_BYTES_MAX);
+    buf_init(&f->wants, FSM_RECORD_BYTES_MAX);
+    buf_init(&f->requirements.key, FSM_RECORD_BYTES_MAX);
     buf_init(&f->earlier, FSM_RECORD_BYTES_MAX);
     buf_init(&f->config, FSM_RECORD_BYTES_MAX);
     buf_init(&f->notify.rule, FSM_RECORD_BYTES_MAX);

@@ -164,6 +164,7 @@ struct requirements {
     uint64_t generation; /* increases when the workers change */
     int64_t sweep;       /* increases when a worker gains a free slot */
     uint64_t last_number;
+    struct buf key; /* scratch space */
 };
 
 /* The circuits of all queues (circuits.c). */
@@ -226,13 +227,12 @@ struct fsm {
     struct circuits circuits;
     uint64_t turns;
     struct bytesmap unique; /* key -> struct unique_key, owned */
+    struct u64map claims;   /* seq -> struct unique_claim, owned, for the jobs with a unique key */
     struct tally tally;
     uint64_t held; /* number of pending jobs that have a hold */
     struct due_heap due;
-    uint64_t oldest_seq;       /* no job before it is unfinished */
-    struct job_slab *slabs;    /* owned */
-    struct fsm_job *free_jobs; /* linked by worker_next */
-    struct bytesmap workers;   /* id -> struct fsm_worker, owned */
+    uint64_t oldest_seq;     /* no job before it is unfinished */
+    struct bytesmap workers; /* id -> struct fsm_worker, owned */
     struct fsm_worker *workers_first;
     bool apart_idle;              /* a worker is disposable; remove it after this command */
     struct fsm_node *nodes_first; /* each inside a struct node (nodes.c), owned */
@@ -256,6 +256,7 @@ struct fsm {
     struct buf weighed;    /* a key and its record, read by store_weigh() */
     struct buf encode;     /* a record being written */
     struct buf earlier;    /* its list of earlier attempts, built by attempts_keep() */
+    struct buf wants;      /* fsm_job.wants of a new job, until it has its requirement */
     struct fsm_result *results;
     size_t results_cap;
     struct fsm_event *events;

@@ -8,7 +8,7 @@
 
 #define BUCKETS_MIN 1024UL
 #define BUCKETS_KEPT_MAX 65536UL /* a table grown by one huge batch is not kept */
-#define VALUE_SLACK_BYTES 64UL   /* what assigning and ending adds to a small record */
+#define VALUE_SLACK_BYTES 112UL  /* what assigning and finishing add to a small record */
 
 void overlay_init(struct overlay *o) {
     ASSERT(o);

@@ -267,6 +267,7 @@ struct replica_view *replica_view_close(struct replica_view *v);
 
 /* Make the state durable and release what the log no longer needs, now (tests, stopping). */
 void replica_snapshot_now(struct replica *r);
+bool replica_snapshot_is_running(const struct replica *r);
 
 /* For an orderly stop, when replica_idle(): the state store is flushed and the log sealed, so that
  * the next start replays nothing and knows that nothing is missing. Blocks. 0 or what failed (the

@@ -166,6 +166,10 @@ void replica_snapshot_now(struct replica *r) {
     }
 }
 
+bool replica_snapshot_is_running(const struct replica *r) {
+    return r->snapshots.flushing;
+}
+
 void snapshots_make_room(struct replica *r) {
     if (mono_reached(r->now, mono_add_ms(r->snapshots.taken_at, AGAIN_MS)))
         replica_snapshot_now(r);

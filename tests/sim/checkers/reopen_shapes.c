@@ -99,7 +99,7 @@ SHAPE(requirement_shape,
 SHAPE(requirements_shape,
     BYTESMAP(by_key, requirement_shape),
     LOCAL(limited), /* the planner's */
-    LOCAL(busy), LOCAL(unmatched), LOCAL(generation), LOCAL(sweep), LOCAL(last_number));
+    LOCAL(busy), LOCAL(unmatched), LOCAL(generation), LOCAL(sweep), LOCAL(last_number), LOCAL(key));
 #undef SHAPE_TYPE
 
 SAME_NAME(group_lane, struct fsm_group, lane, key)
@@ -219,7 +219,7 @@ COMPARER(claim_age, struct unique_claim) {
 static bool is_claim_of_queue(const struct fsm *f, const struct unique_claim *x) {
     const struct fsm_job *j = fsm_job_find(f, x->by_queue.tie);
 
-    return j && j->unique == x && x->by_queue.at == (int64_t) (uintptr_t) j->lane->queue &&
+    return j && u64map_get(&f->claims, j->seq) == x && x->by_queue.at == (int64_t) (uintptr_t) j->lane->queue &&
            order_behind(&x->key->by_queue, x->by_queue.at, j->seq - 1) == &x->by_queue;
 }
 
@@ -322,6 +322,8 @@ COMPARER(job_place, struct fsm_job) {
 }
 
 COMPARER(job_times, struct fsm_job) {
+    if (a->worker && a->lost_not_before_ms != b->lost_not_before_ms)
+        return false;
     return a->holds != 0 || a->ready_ms == b->ready_ms; /* a held job uses neither of the union */
 }
 
@@ -344,13 +346,14 @@ COMPARER(job_links, struct fsm_job) {
 
 #define SHAPE_TYPE struct fsm_job
 SHAPE(job_shape,
-    SAME(seq), SAME(state), SAME(attempt), SAME(max_attempts), SAME(fencing_token),
+    SAME(seq), SAME(state), SAME(attempt), SAME(fencing_token),
     SAME(schedule_seq),
-    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds), SAME(lost_not_before_ms),
+    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds), 
+    CUSTOM(lost_not_before_ms, job_times), LOCAL(rest_of_line),
     CUSTOM(ready_ms, job_times), CUSTOM(lost_after_ms, job_times), CUSTOM(place, job_place),
     CUSTOM(worker, job_worker),
     CUSTOM(due_pos, job_due), POINTER(refusals, refusals_shape), TEXT(wants),
-    POINTER(unique, claim_shape), CUSTOM(lane, job_lane), CUSTOM(group, job_group),
+    CUSTOM(lane, job_lane), CUSTOM(group, job_group),
     STRUCT(line, position_shape), CUSTOM(worker_prev, job_links), CUSTOM(worker_next, job_links));
 #undef SHAPE_TYPE
 
@@ -681,7 +684,7 @@ SHAPE(fsm_shape,
     BYTESMAP(workers, worker_shape), CUSTOM(workers_first, first_worker), SAME(apart_idle),
     CUSTOM(nodes_first, all_nodes), SAME(nodes_count),
     CUSTOM(jobs, all_jobs), SAME(held), SAME(oldest_seq), STRUCT(due, due_shape),
-    STRUCT(after, after_shape), BYTESMAP(unique, unique_key_shape),
+    STRUCT(after, after_shape), BYTESMAP(unique, unique_key_shape), U64MAP(claims, claim_shape),
     BYTESMAP(queues, queue_shape), CUSTOM(queues_kept, first_kept_queue), SAME(queues_kept_count),
     STRUCT(requirements, requirements_shape),
     STRUCT(circuits, circuits_shape), STRUCT(tokens, tokens_shape),
@@ -692,12 +695,11 @@ SHAPE(fsm_shape,
 
     LOCAL(queues_open), LOCAL(queues_closed), LOCAL(earlier_jobs), LOCAL(turns), /* the planner's */
     LOCAL(tally),                                          /* metrics; see queue_tally() */
-    LOCAL(slabs), LOCAL(free_jobs),                        /* the allocator */
     /* This node's store, and the changes that have not reached it. */
     LOCAL(kv), LOCAL(options), LOCAL(failed), LOCAL(store_damaged), LOCAL(overlay),
     LOCAL(written_behind), LOCAL(written_index), LOCAL(ops), LOCAL(ops_cap),
     /* Scratch of one apply. */
-    LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier),
+    LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier), LOCAL(wants),
     LOCAL(results), LOCAL(results_cap), LOCAL(events), LOCAL(events_cap), LOCAL(schedule_events),
     LOCAL(schedule_events_cap), LOCAL(ticks), LOCAL(ticks_cap), LOCAL(output));
 #undef SHAPE_TYPE

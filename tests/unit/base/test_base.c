@@ -317,7 +317,7 @@ static void test_words(void **state) {
 
 /* Every key is found once, no table holds more than its share, and emptied ones are freed. */
 static void test_seqmap(void **state) {
-    enum { ROUNDS = 2, COUNT = ROUNDS * SEQMAP_PARTS * SEQMAP_RUN_KEYS, FIRST = 1000003 };
+    enum { PAGES = 32, COUNT = PAGES * SEQMAP_PARTS * SEQMAP_PAGE_KEYS, FIRST = 1000003 };
     static char seen[COUNT];
     struct seqmap_pos pos = {0};
     struct seqmap m = {0};
@@ -329,7 +329,7 @@ static void test_seqmap(void **state) {
     assert_null(seqmap_del(&m, FIRST - 1));
     assert_int_equal(m.count, COUNT);
     for (size_t i = 0; i < SEQMAP_PARTS; i++)
-        assert_int_equal(m.parts[i].count, ROUNDS * SEQMAP_RUN_KEYS);
+        assert_in_range(m.parts[i].count, PAGES, PAGES + 1);
     while ((value = seqmap_next(&m, &pos)))
         ++*value;
     for (size_t i = 0; i < COUNT; i++) {

@@ -16,6 +16,10 @@
 #include "base/array.h"
 #include "base/heap.h"
 
+#include <stdlib.h>
+
+#define SHRINK_FROM 65536
+
 /* ---- the heap -------------------------------------------------------------------------------- */
 
 static bool before(struct due_item a, struct due_item b) {
@@ -39,6 +43,12 @@ void due_remove(struct fsm *f, struct fsm_job *j) {
     j->due_pos = 0;
     if (i < --h->count)
         heap_sift(h, h->items, h->count, i, h->items[h->count]);
+    if (h->cap > SHRINK_FROM && h->count < h->cap / 4) { /* if that fails, it keeps its size */
+        struct due_item *items = realloc(h->items, h->cap / 2 * sizeof(*items));
+
+        h->items = items ? items : h->items;
+        h->cap = items ? h->cap / 2 : h->cap;
+    }
 }
 
 static int set(struct fsm *f, struct fsm_job *j, int64_t at_ms) {

@@ -38,9 +38,10 @@ static const struct fsm_worker *from(const struct fsm *f, const struct fsm_worke
 
 int each_survey(const struct fsm *f, struct slice spec, const struct each_overlap *overlap,
                 struct each_survey *ret) {
+    _cleanup_(buf_done) struct buf wants = {.max = FSM_RECORD_BYTES_MAX};
     struct fsm_job asks = {0};
     size_t len = 0;
-    int r = wants_load(&asks, spec, /* is_step= */ false);
+    int r = wants_load(&asks, spec, /* is_step= */ false, &wants);
 
     if (r < 0)
         return r;
@@ -55,7 +56,6 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
             len += (size_t) snprintf(ret->skipped_ids + len, sizeof(ret->skipped_ids) - len, "%s ",
                                      w->id);
     }
-    free(asks.wants);
     return 0;
 }
 
@@ -63,8 +63,8 @@ int each_begin(struct fsm *f, struct slice spec, const struct each_overlap *over
                struct each *ret) {
     int r;
 
-    *ret = (struct each){.spec = spec, .overlap = overlap};
-    r = wants_load(&ret->asks, spec, /* is_step= */ false);
+    *ret = (struct each){.spec = spec, .overlap = overlap, .wants.max = FSM_RECORD_BYTES_MAX};
+    r = wants_load(&ret->asks, spec, /* is_step= */ false, &ret->wants);
     if (r < 0)
         return r;
     ret->next = from(f, f->workers_first, ret);
@@ -99,6 +99,6 @@ void each_next(const struct fsm *f, struct each *e, struct record_job *rec) {
 }
 
 void each_end(struct each *e) {
-    free(e->asks.wants);
+    buf_done(&e->wants);
     e->asks.wants = NULL;
 }

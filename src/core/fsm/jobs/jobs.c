@@ -16,40 +16,17 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define SLAB_JOBS 256
-
 static const char lost_message[] = "the worker was lost with the last attempt";
 
-struct job_slab {
-    struct job_slab *next;
-    struct fsm_job jobs[SLAB_JOBS];
-};
-
-static int slab_add(struct fsm *f) {
-    struct job_slab *s = calloc(1, sizeof(*s));
-
-    if (!s)
-        return -ENOMEM;
-    s->next = f->slabs;
-    f->slabs = s;
-    for (size_t i = SLAB_JOBS; i > 0; i--) {
-        s->jobs[i - 1].worker_next = f->free_jobs;
-        f->free_jobs = &s->jobs[i - 1];
-    }
-    return 0;
-}
-
 struct fsm_job *jobs_new(struct fsm *f, uint64_t seq) {
-    struct fsm_job *j;
+    struct fsm_job *j = malloc(sizeof(*j));
 
     ASSERT(seq > 0);
     ASSERT(!seqmap_get(&f->jobs, seq));
-    if (!f->free_jobs && slab_add(f) < 0)
+    if (!j || seqmap_put(&f->jobs, seq, j) < 0) {
+        free(j);
         return NULL;
-    j = f->free_jobs;
-    if (seqmap_put(&f->jobs, seq, j) < 0)
-        return NULL;
-    f->free_jobs = j->worker_next;
+    }
     *j = (struct fsm_job){.seq = seq, .state = S_NONE};
     return j;
 }
@@ -63,9 +40,7 @@ static void job_drop(struct fsm *f, struct fsm_job *j) {
     unique_release(f, j);
     queues_leave(f, j);
     free(j->refusals);
-    free(j->wants);
-    *j = (struct fsm_job){.worker_next = f->free_jobs};
-    f->free_jobs = j;
+    free(j);
 }
 
 void jobs_free_all(struct fsm *f) {
@@ -76,15 +51,8 @@ void jobs_free_all(struct fsm *f) {
     while ((j = seqmap_next(&f->jobs, &pos))) {
         unique_release(f, j);
         free(j->refusals);
-        free(j->wants);
+        free(j);
     }
-    while (f->slabs) {
-        struct job_slab *s = f->slabs;
-
-        f->slabs = s->next;
-        free(s);
-    }
-    f->free_jobs = NULL;
     seqmap_done(&f->jobs);
 }
 
@@ -241,7 +209,7 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
     if (from != S_NONE)
         f->counts[from]--;
     f->counts[to]++;
-    j->state = to;
+    j->state = (uint8_t) to;
     queues_count(f, j, from, to);
     rec->state = (int32_t) to;
     rec->updated_index = a->index;
@@ -249,9 +217,10 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         rec->lost_after_ms = rec->lost_not_before_ms = rec->attempt_until_ms = 0;
     else if (event == JOB_EVENT_CANCEL && worker->tasks)
         rec->attempt_until_ms = patience_task_deadline(f, a, rec);
-    if (to == S_RUNNING)
+    if (to == S_RUNNING) {
         j->lost_after_ms = rec->lost_after_ms;
-    j->lost_not_before_ms = rec->lost_not_before_ms;
+        j->lost_not_before_ms = rec->lost_not_before_ms;
+    }
     tally_moved(f, a, j, rec, event);
     if (to != from)
         due_enter(f, a, rec, from);
@@ -343,7 +312,7 @@ int jobs_read_ended(struct fsm *f, struct apply *a, uint64_t seq, struct record_
 }
 
 int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *rec) {
-    int r = wants_load(j, record_job_options(rec), rec->step.len > 0);
+    int r = wants_load(j, record_job_options(rec), rec->step.len > 0, &f->wants);
 
     j->schedule_seq = rec->schedule_seq > 0 ? rec->schedule_seq : rec->again_schedule;
     if (r == 0)
@@ -397,7 +366,6 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
     rec->created_at_ms = a->now_ms;
     rec->created_index = a->index;
     rec->submitted_by = a->maker;
-    j->max_attempts = rec->max_attempts;
     *ret_seq = seq;
     rec->created_steps_ms = f->clock_steps_ms;
     rec->plain_bytes = wire_bytes_below(rec->spec, RECORD_OPTIONS_FIELD);

@@ -126,6 +126,7 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
 struct each {
     struct slice spec;                  /* as submitted */
     struct fsm_job asks;                /* only its requirements are set */
+    struct buf wants;                   /* holds asks.wants */
     const struct each_overlap *overlap; /* may be NULL */
     const struct fsm_worker *next;      /* NULL if no matching worker remains */
     size_t count;                       /* number of matching workers */

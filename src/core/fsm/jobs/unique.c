@@ -78,12 +78,12 @@ int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
     struct unique_key *key;
     struct record_unique u;
 
-    ASSERT(!j->unique);
     if (!unique_of(spec, &u))
         return 0;
     claim = malloc(sizeof(*claim));
-    key = claim ? key_of(f, u.key) : NULL;
+    key = claim && u64map_put(&f->claims, j->seq, claim) == 0 ? key_of(f, u.key) : NULL;
     if (!key) {
+        (void) u64map_del(&f->claims, j->seq);
         free(claim);
         return -ENOMEM;
     }
@@ -94,18 +94,18 @@ int unique_take(struct fsm *f, struct fsm_job *j, struct slice spec) {
     order_insert(&key->by_queue, &claim->by_queue);
     if (!key->old_holder)
         key->old_holder = j;
-    j->unique = claim;
     return 0;
 }
 
 void unique_release(struct fsm *f, struct fsm_job *j) {
-    struct unique_key *key = j->unique ? j->unique->key : NULL;
+    struct unique_claim *claim = u64map_del(&f->claims, j->seq);
+    struct unique_key *key = claim ? claim->key : NULL;
 
     if (!key)
         return;
-    order_remove(&key->by_age, &j->unique->by_age);
-    order_remove(&key->by_queue, &j->unique->by_queue);
-    free(TAKE_PTR(j->unique));
+    order_remove(&key->by_age, &claim->by_age);
+    order_remove(&key->by_queue, &claim->by_queue);
+    free(claim);
     if (key->old_holder == j)
         key->old_holder = NULL;
     if (key->by_age.first)

@@ -121,7 +121,6 @@ int queues_enter(struct fsm *f, struct fsm_job *j, const struct record_job *rec)
     j->line.at = rec->created_at_ms - rec->created_steps_ms - s.head_start_ms;
     if (rec->probed_ms != 0)
         j->line.at = MAX(j->line.at, rec->probed_ms);
-    j->line.tie = j->seq;
     j->lane->jobs++;
     q->jobs++;
     return requirements_enter(f, j, j->lane);
@@ -138,6 +137,7 @@ void queues_leave(struct fsm *f, struct fsm_job *j) {
     requirements_leave(f, j->group);
     j->lane = NULL;
     j->group = NULL;
+    j->wants = NULL;
     q->jobs--;
     l->jobs--;
     queues_drop_idle_lane(l);

@@ -9,15 +9,19 @@
 
 /* ---- membership ------------------------------------------------------------------------------ */
 
-/* Returns the requirement in @all that has the key of @q, or adds @q. Takes ownership of @q. */
-static struct fsm_requirement *intern(struct fsm *f, struct bytesmap *all,
-                                      struct fsm_requirement *q) {
-    struct fsm_requirement *known = bytesmap_get(all, slice_of(q->key, q->key_bytes));
+/* Returns the requirement in @all that has @key, and adds it if necessary. Returns NULL if out of
+ * memory. */
+static struct fsm_requirement *intern(struct fsm *f, struct bytesmap *all, struct slice key) {
+    struct fsm_requirement *q = bytesmap_get(all, key);
 
-    if (known || bytesmap_put(all, slice_of(q->key, q->key_bytes), q) < 0) {
+    if (q)
+        return q;
+    q = calloc(1, sizeof(*q) + key.len);
+    if (!q || bytesmap_put(all, slice_of(memcpy(q->key, key.data, key.len), key.len), q) < 0) {
         free(q);
-        return known;
+        return NULL;
     }
+    q->key_bytes = key.len;
     q->node.tie = ++f->requirements.last_number;
     return q;
 }
@@ -25,20 +29,16 @@ static struct fsm_requirement *intern(struct fsm *f, struct bytesmap *all,
 /* The key is the job's wants, a NUL, its queue, a NUL, and the workers that could not start it. */
 static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_job *j,
                                               const char *queue) {
-    size_t wants = j->wants ? strlen(j->wants) : 0;
-    size_t refusals = j->refusals ? j->refusals->count * sizeof(j->refusals->who[0]) : 0;
-    size_t name = strlen(queue) + 1;
-    struct fsm_requirement *q = calloc(1, sizeof(*q) + wants + 1 + name + refusals);
+    const char *wants = j->wants ? j->wants : "";
+    struct buf *key = &f->requirements.key;
 
-    if (!q)
+    buf_clear(key);
+    if (buf_append(key, wants, strlen(wants) + 1) < 0 ||
+        buf_append(key, queue, strlen(queue) + 1) < 0 ||
+        (j->refusals &&
+         buf_append(key, j->refusals->who, j->refusals->count * sizeof(j->refusals->who[0])) < 0))
         return NULL;
-    q->key_bytes = wants + 1 + name + refusals;
-    if (wants > 0)
-        memcpy(q->key, j->wants, wants);
-    memcpy(q->key + wants + 1, queue, name);
-    if (refusals > 0)
-        memcpy(q->key + wants + 1 + name, j->refusals->who, refusals);
-    return intern(f, &f->requirements.by_key, q);
+    return intern(f, &f->requirements.by_key, slice_of(key->data, key->len));
 }
 
 /* The key is the address of the job's home group, and its schedule. Jobs without a requirement use
@@ -46,13 +46,8 @@ static struct fsm_requirement *requirement_of(struct fsm *f, const struct fsm_jo
 static struct fsm_requirement *limited_requirement_of(struct fsm *f, const struct fsm_job *j) {
     const uint64_t key[] = {
         j->group->requirement ? (uintptr_t) j->group : (uintptr_t) j->lane->queue, j->schedule_seq};
-    struct fsm_requirement *q = calloc(1, sizeof(*q) + sizeof(key));
 
-    if (!q)
-        return NULL;
-    q->key_bytes = sizeof(key);
-    memcpy(q->key, key, sizeof(key));
-    return intern(f, &f->requirements.limited, q);
+    return intern(f, &f->requirements.limited, slice_of(key, sizeof(key)));
 }
 
 static void requirement_free(struct fsm_requirement *q) {
@@ -93,6 +88,8 @@ static int join(struct fsm *f, struct fsm_job *j, struct fsm_requirement *q, str
     }
     g->jobs++;
     j->group = g;
+    if (j->wants && !home) /* all jobs of the requirement share its copy */
+        j->wants = (const char *) q->key;
     return 0;
 }
 
@@ -161,6 +158,7 @@ static void free_all(struct bytesmap *all) {
 void requirements_free_all(struct fsm *f) {
     free_all(&f->requirements.by_key);
     free_all(&f->requirements.limited);
+    buf_done(&f->requirements.key);
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */

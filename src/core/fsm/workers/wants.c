@@ -35,7 +35,7 @@ static size_t put_words(const struct record_job_spec *w, char *out, size_t room)
         n += (size_t) snprintf(out, room, USER "%.*s ",
                                (int) MIN(w->user.len, (size_t) USER_BYTES_MAX),
                                (const char *) w->user.data);
-    if (!w->limits_optional)
+    if (!w->limits_optional && (w->memory_bytes || w->cpu_milli || w->tasks))
         n += (size_t) snprintf(out + n, room - n, "%s%s%s", w->memory_bytes ? "memory " : "",
                                w->cpu_milli ? "cpus " : "", w->tasks ? "tasks " : "");
     ASSERT(n < room);
@@ -68,7 +68,7 @@ static struct slice only_worker(const struct record_job_spec *w) {
     return w->host;
 }
 
-int wants_load(struct fsm_job *j, struct slice spec, bool is_step) {
+int wants_load(struct fsm_job *j, struct slice spec, bool is_step, struct buf *text) {
     struct record_job_spec w;
     char needs[NEEDS_BYTES_MAX];
     size_t at, n, room, needs_len;
@@ -85,9 +85,10 @@ int wants_load(struct fsm_job *j, struct slice spec, bool is_step) {
         return 0; /* the common case */
     host = only_worker(&w);
     room = WORDS_BYTES_MAX + needs_len + w.require.len + w.prefer.len + w.host.len + host.len;
-    out = malloc(room);
-    if (!out)
+    buf_clear(text);
+    if (buf_reserve(text, room) < 0)
         return -ENOMEM;
+    out = (char *) text->data;
     n = put_words(&w, out, room);
     if (w.require.len + w.prefer.len + w.host.len > 0) {
         out[n] = '\0';
@@ -108,9 +109,8 @@ int wants_load(struct fsm_job *j, struct slice spec, bool is_step) {
         memcpy(out + n + breaks, needs, needs_len + 1);
         n += breaks + needs_len;
     }
-    j->wants = n > 0 ? strdup(out) : NULL;
-    free(out);
-    return n == 0 || j->wants ? 0 : -ENOMEM;
+    j->wants = n > 0 ? out : NULL;
+    return 0;
 }
 
 /* Returns line @number of j->wants without its newline, or an empty slice if there is none. */

@@ -17,8 +17,8 @@ int workers_put_again(struct fsm *f, struct apply *a, const struct fsm_worker *w
 
 /* ---- wants.c -------------------- */
 
-/* Sets the requirements of @j from its spec. Returns 0 or -ENOMEM. */
-int wants_load(struct fsm_job *j, struct slice spec, bool is_step) _must_check_;
+/* Sets the requirements of @j from its spec. They are stored in @text. Returns 0 or -ENOMEM. */
+int wants_load(struct fsm_job *j, struct slice spec, bool is_step, struct buf *text) _must_check_;
 
 /* ---- needs.c -------------------- */
 
