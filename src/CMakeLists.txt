@@ -73,3 +73,6 @@ add_custom_command(OUTPUT ${dashboard_files} COMMAND ${CMAKE_SOURCE_DIR}/web/bui
 add_custom_target(dashboard DEPENDS ${dashboard_files})
 set_source_files_properties(server/api/http/dashboard_files.c PROPERTIES
   COMPILE_DEFINITIONS DASHBOARD_DIRECTORY="${dashboard}" OBJECT_DEPENDS "${dashboard_files}")
+
+# Link-time optimization loses the symbols that these files define in assembly language.
+set_property(SOURCE worker/process/keeper_image.c server/api/http/dashboard_files.c APPEND PROPERTY COMPILE_OPTIONS -fno-lto)

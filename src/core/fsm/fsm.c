@@ -245,22 +245,36 @@ void fsm_digest(const struct fsm *f, uint8_t ret[16]) {
 int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
                  Chronos__Internal__V1__JobRecord **ret) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
+    struct slice spec = {0};
+    int r;
 
     ASSERT(f);
     ASSERT(ret);
-    return store_read_record(f, record_job_key(seq, key),
-                             &chronos__internal__v1__job_record__descriptor, arena,
-                             (ProtobufCMessage **) (void *) ret);
+    r = store_read_record(f, record_job_key(seq, key),
+                          &chronos__internal__v1__job_record__descriptor, arena,
+                          (ProtobufCMessage **) (void *) ret);
+    if (r != 0 || (*ret)->input_bytes == 0)
+        return r;
+    r = large_input_read(f, seq, arena, &spec);
+    (*ret)->spec =
+        (ProtobufCBinaryData){.len = spec.len, .data = (uint8_t *) (uintptr_t) spec.data};
+    return r;
 }
 
-/* The copy outlives the store's next read. */
-static int decode_job(struct slice bytes, struct arena *arena, struct record_job *ret) {
+/* Decodes a copy of @bytes, which outlives the store's next read, and adds a large input. */
+static int decode_job(struct fsm *f, uint64_t seq, struct slice bytes, struct arena *arena,
+                      struct record_job *ret) {
     size_t at;
 
     bytes.data = arena_memdup(arena, bytes.data, bytes.len);
     if (!bytes.data)
         return -ENOMEM;
-    return record_decode(&record_shape_job, bytes, ret, &at) < 0 ? ERR_CORRUPT : 0;
+    if (record_decode(&record_shape_job, bytes, ret, &at) < 0)
+        return ERR_CORRUPT;
+    if (ret->input_bytes == 0)
+        return 0;
+    ret->plain_bytes = 0;
+    return large_input_read(f, seq, arena, &ret->spec);
 }
 
 int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena, struct record_job *ret) {
@@ -270,7 +284,7 @@ int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena, struct r
 
     if (r != 0)
         return r == STORE_NOT_FOUND ? FSM_READ_NOT_FOUND : r;
-    return decode_job(bytes, arena, ret);
+    return decode_job(f, seq, bytes, arena, ret);
 }
 
 int fsm_read_queue(struct fsm *f, const char *name, struct arena *arena,
@@ -307,8 +321,8 @@ static bool at_job(const struct kv_iter *it) {
     return key.len == RECORD_JOB_KEY_BYTES && key.data[0] == 'j';
 }
 
-static int scan(struct kv_iter *it, uint64_t from_seq, bool ascending, struct arena *arena,
-                fsm_job_visitor *each, void *arg) {
+static int scan(struct fsm *f, struct kv_iter *it, uint64_t from_seq, bool ascending,
+                struct arena *arena, fsm_job_visitor *each, void *arg) {
     uint8_t key[RECORD_JOB_KEY_BYTES];
     int r;
 
@@ -323,7 +337,7 @@ static int scan(struct kv_iter *it, uint64_t from_seq, bool ascending, struct ar
         if (seq == 0)
             return ERR_CORRUPT; /* numbers begin at 1 */
         arena_clear(arena);
-        r = decode_job(it->ops->value(it), arena, &rec);
+        r = decode_job(f, seq, it->ops->value(it), arena, &rec);
         if (r < 0)
             return r;
         r = each(arg, seq, &rec);
@@ -346,7 +360,7 @@ int fsm_scan_jobs(struct fsm *f, uint64_t from_seq, bool ascending, struct arena
     r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
     if (r < 0)
         return r;
-    r = scan(it, from_seq, ascending, arena, each, arg);
+    r = scan(f, it, from_seq, ascending, arena, each, arg);
     (void) store_seen(f, it->ops->status(it));
     it->ops->close(it);
     return r;

@@ -43,6 +43,7 @@
 #define FSM_WHOLE_RUN_LEVEL 5   /* runs of workflows are treated as a whole (ADR-0081) */
 #define FSM_BACKSTOP_LEVEL 5    /* no feature excuses failures indefinitely (ADR-0082) */
 #define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
+#define FSM_INPUTS_LEVEL 5      /* a large input has a record of its own */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)

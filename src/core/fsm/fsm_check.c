@@ -17,6 +17,7 @@
 #include "core/fsm/workers/workers_shared.h"
 
 struct recount {
+    uint64_t inputs; /* a checksum that the large inputs and their jobs must cancel out */
     fsm_u128 digest;
     uint64_t counts[JOB_STATE_COUNT];
     uint64_t keys;
@@ -120,8 +121,12 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
         ASSERT(job.state < JOB_STATE_COUNT);
         c->counts[job.state]++;
         c->bytes += job.bytes;
+        c->inputs -=
+            job.input_bytes > 0 ? get_be64(key.data + 1) + job.input_bytes + job.spec.len : 0;
         check_job(f, get_be64(key.data + 1), &job);
         schedules_check_job(f, &c->schedules, &job);
+    } else if (key.data[0] == LARGE_INPUT_KEY) {
+        c->inputs += get_be64(key.data + 1) + value.len;
     } else if (key.data[0] == 'w') {
         r = record_decode(&record_shape_worker, value, &worker, &at);
         ASSERT(r == 0);
@@ -299,6 +304,7 @@ void fsm_check_invariants(struct fsm *f) {
     ASSERT(memcmp(c.counts, f->counts, sizeof(c.counts)) == 0);
     ASSERT(c.keys == f->keys_count);
     ASSERT(c.keys == f->keys.tables[0].count + f->keys.tables[1].count);
+    ASSERT(c.inputs == 0);
     ASSERT((f->feature_level < FSM_KEYS_LEVEL ? c.keys : f->keys.tables[1].count) <=
            f->options.idempotency_max);
     ASSERT(c.workers == f->workers.count);

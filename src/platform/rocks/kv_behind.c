@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BUCKETS 32768
+#define BUCKETS 16384
 
 struct kv_behind {
     kv_behind_write_fn *write;

@@ -11,7 +11,7 @@
 #include "base/kv.h"
 
 /* The maximum size of a copied batch. A larger batch is written synchronously. */
-#define KV_BEHIND_BYTES_MAX ((size_t) 12 * 1024 * 1024)
+#define KV_BEHIND_BYTES_MAX ((size_t) 6 * 1024 * 1024)
 
 struct kv_behind;
 typedef int kv_behind_write_fn(void *ctx, const struct kv_op *ops, size_t n);

@@ -3,11 +3,14 @@
 //     node_load.mjs chronos|bullmq ADDRESSES CONCURRENCY JOBS      prints {"per_s": ...}
 //     node_load.mjs chronos|bullmq ADDRESSES latency JOBS          prints {"p50_us": ..., "p99_us": ...}
 //
-// Each job adds two numbers. An additional quarter of the jobs runs first and is not measured.
+// Each job adds two numbers. An additional quarter of the jobs runs first and is not measured. The variable
+// INPUT_BYTES adds that much text to each input.
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const BATCH_JOBS = 500;
+const pad = process.env.INPUT_BYTES && randomBytes(process.env.INPUT_BYTES / 2).toString('hex');
 
 /** Counts events, and wakes one waiting caller at a given count. */
 class Counter {
@@ -69,7 +72,7 @@ async function throughput(system, jobs) {
     const start = performance.now();
     for (const end = submitted + count; submitted < end; ) {
       const length = Math.min(BATCH_JOBS, end - submitted);
-      await system.submitMany(Array.from({ length }, () => ({ a: submitted++, b: 1 })));
+      await system.submitMany(Array.from({ length }, () => ({ a: submitted++, b: 1, pad })));
     }
     await system.acknowledged(submitted);
     return (count * 1000) / (performance.now() - start);

@@ -44,6 +44,12 @@ static void set_task(struct draft *d, const char *name) {
     d->spec.task = sim_new(d->world, &chronos__v1__task__descriptor);
     d->spec.task->name = sim_text(name);
     d->spec.task->input = sim_text("{\"a\":1}");
+    if (rng_chance(d->rng, 200)) { /* about the size from which it has a record of its own */
+        size_t digits = rng_range(d->rng, 1020, 1030);
+
+        d->spec.task->input = memset(sim_alloc(d->world, digits + 1), '7', digits);
+        d->spec.task->input[digits] = '\0';
+    }
 }
 
 static void draw_task(struct draft *d) {

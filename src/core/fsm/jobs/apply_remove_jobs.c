@@ -45,8 +45,10 @@ static int weigh(struct fsm *f, struct apply *a, uint64_t seq, struct weighed_jo
 }
 
 static int drop(struct fsm *f, uint64_t seq, const struct weighed_job *j) {
+    int r = store_drop(f, slice_of(j->key, sizeof(j->key)), j->value, j->digest);
+
     note_removed(f, seq, &j->rec);
-    return store_drop(f, slice_of(j->key, sizeof(j->key)), j->value, j->digest);
+    return r == 0 && j->rec.input_bytes > 0 ? large_input_drop(f, seq) : r;
 }
 
 int apply_remove_jobs(struct fsm *f, struct apply *a, const void *item, struct slice raw,

@@ -175,3 +175,14 @@ int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct 
 bool keys_keep_jobs(const struct fsm *f, struct slice key);
 /* Returns true if the key @rec has expired at the time of the last entry. */
 bool keys_expired(const struct fsm *f, const struct record_key *rec);
+
+/* ---- large_input.c -------------------- */
+
+#define LARGE_INPUT_KEY 'b'
+
+/* If the new job @seq has a large input, stores its spec and removes the input from @rec. */
+int large_input_store(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_;
+/* These two are for a job whose record has `input_bytes`. The first copies its whole spec. */
+int large_input_read(struct fsm *f, uint64_t seq, struct arena *arena,
+                     struct slice *ret_spec) _must_check_;
+int large_input_drop(struct fsm *f, uint64_t seq) _must_check_;

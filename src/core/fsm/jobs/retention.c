@@ -62,7 +62,7 @@ void retention_note_run(const struct fsm *f, struct record_schedule *s, struct r
 }
 
 static uint64_t weight_of(const struct record_job *rec) {
-    return FSM_RETENTION_JOB_BYTES + rec->spec.len + rec->output_tail.len +
+    return FSM_RETENTION_JOB_BYTES + rec->spec.len + rec->input_bytes + rec->output_tail.len +
            rec->failure_message.len + rec->earlier.len + rec->result.len + rec->params.len +
            rec->run_steps.len;
 }

@@ -146,13 +146,17 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
     } else if (ret->retried_as > 0) {
         res->code = FSM_EXISTING;
         res->job_seq = ret->retried_as;
-    } else if (a->created_bytes > 0 && a->created_bytes + ret->spec.len > FSM_CREATED_BYTES_MAX) {
+    } else if (a->created_bytes > 0 &&
+               a->created_bytes + ret->spec.len + ret->input_bytes > FSM_CREATED_BYTES_MAX) {
         res->code = FSM_PARTIAL;
         /* Exhaust the command's budget, so that no later item is retried before this one. */
         if (f->feature_level >= FSM_ADMISSION_LEVEL)
             a->created_bytes = FSM_CREATED_BYTES_MAX + 1;
     }
-    return res->code == FSM_OK ? detach(f, ret) : 0;
+    r = res->code == FSM_OK ? detach(f, ret) : 0;
+    return r == 0 && res->code == FSM_OK && ret->input_bytes > 0
+               ? large_input_read(f, seq, &f->arena, &ret->spec)
+               : r;
 }
 
 int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,

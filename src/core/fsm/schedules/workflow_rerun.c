@@ -55,7 +55,8 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
                                .run_if_cancelled = step.run_if_cancelled,
                                .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
     old->failed[i] = rec.state != (int32_t) S_COMPLETED && rec.skipped != STEP_SKIP(NOT_NEEDED);
-    return detach(f, &w->steps[i].job);
+    return rec.input_bytes > 0 ? large_input_read(f, step.job_seq, &f->arena, &w->steps[i].job)
+                               : detach(f, &w->steps[i].job);
 }
 
 static int read_run(struct fsm *f, struct apply *a, const struct record_job *first,
