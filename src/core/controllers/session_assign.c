@@ -28,6 +28,7 @@ void worker_session_assign(struct worker_session *s, uint64_t seq) {
         return;
     }
     s->assign[s->assign_count++] = seq;
+    worker_session_make_due(s);
     replica_want_turn(s->replica);
 }
 

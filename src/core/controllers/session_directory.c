@@ -12,8 +12,10 @@ static void told(void *arg, const struct replica_proposed *res) {
     struct worker_session *s = arg;
 
     s->proposals_in_flight--;
-    if (res->status != REPLICA_OK)
-        s->directory_told = false; /* retry in the next event-loop iteration */
+    if (res->status != REPLICA_OK) { /* retry in the next event-loop iteration */
+        s->directory_told = false;
+        worker_session_make_due(s);
+    }
     worker_session_unref(s);
 }
 

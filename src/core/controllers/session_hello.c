@@ -94,7 +94,13 @@ static void hello_done(void *arg, const struct replica_proposed *res) {
         worker_session_end_moved(s, w);
         return;
     }
+    ASSERT(!sessions_find(s->replica, s->worker_id)); /* see end_other_sessions() */
+    if (bytesmap_put(&sessions_of(s->replica)->active, slice_of_text(s->worker_id), s) < 0) {
+        worker_session_end(s, CODE_INTERNAL, "out of memory");
+        return;
+    }
     worker_session_set_state(s, SESSION_ACTIVE);
+    worker_session_make_due(s);
     /* Record that the worker is stopping. On a follower this call does nothing, and the leader
      * learns it from the worker's first heartbeat. */
     if (s->draining)

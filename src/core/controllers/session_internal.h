@@ -12,6 +12,8 @@
 
 #include "chronos/internal/v1/command.pb-c.h"
 #include "chronos/v1/worker_service.pb-c.h"
+#include "base/map.h"
+
 #include "chronos/generated/schema_limits.h"
 
 #define SESSION_ARENA_BYTES_MAX (64UL * 1024 * 1024)
@@ -46,6 +48,8 @@ struct report_batch {
 
 struct worker_session {
     struct worker_session *prev, *next;
+    struct worker_session *next_due;
+    bool due; /* it is in sessions.due */
     struct replica *replica;
     const struct worker_session_ops *ops;
     void *arg;
@@ -78,6 +82,8 @@ struct worker_session {
 
 struct sessions {
     struct worker_session *first; /* all */
+    struct worker_session *due;   /* those that may have something to send or propose */
+    struct bytesmap active;       /* worker id -> its active session */
 };
 
 struct sessions *sessions_of(const struct replica *r);
@@ -87,6 +93,8 @@ void worker_session_end(struct worker_session *s, int code, const char *message)
 void worker_session_end_moved(struct worker_session *s, const struct fsm_worker *w);
 /* The one setter of a session's state. */
 void worker_session_set_state(struct worker_session *s, enum session_state to);
+/* Makes the next turn flush the assignments, reports and directory of @s. */
+void worker_session_make_due(struct worker_session *s);
 void worker_session_unref(struct worker_session *s);
 
 /* session_hello.c */

@@ -36,7 +36,19 @@ void worker_session_set_state(struct worker_session *s, enum session_state to) {
     ASSERT(allowed[s->state][to]);
     log_debug(replica_env(s->replica)->log, "worker session", "worker=%s from=%s to=%s",
               s->worker_id ? s->worker_id : "", state_names[s->state], state_names[to]);
+    if (s->state == SESSION_ACTIVE)
+        (void) bytesmap_del(&sessions_of(s->replica)->active, slice_of_text(s->worker_id));
     s->state = to;
+}
+
+void worker_session_make_due(struct worker_session *s) {
+    struct sessions *all = sessions_of(s->replica);
+
+    if (s->due || s->detached)
+        return;
+    s->due = true;
+    s->next_due = all->due;
+    all->due = s;
 }
 
 void worker_session_end(struct worker_session *s, int code, const char *message) {
@@ -107,16 +119,20 @@ struct worker_session *worker_session_free(struct worker_session *s) {
         logs_session_gone(s->replica, s);
     }
     CHAIN_REMOVE(sessions_of(s->replica)->first, s);
+    for (struct worker_session **at = &sessions_of(s->replica)->due; s->due;
+         at = &(*at)->next_due) {
+        if (*at == s) {
+            *at = s->next_due;
+            break;
+        }
+    }
     s->detached = true;
     worker_session_unref(s);
     return NULL;
 }
 
 struct worker_session *sessions_find(struct replica *r, const char *worker_id) {
-    for (struct worker_session *s = sessions_of(r)->first; s; s = s->next)
-        if (s->state == SESSION_ACTIVE && strcmp(s->worker_id, worker_id) == 0)
-            return s;
-    return NULL;
+    return bytesmap_get(&sessions_of(r)->active, slice_of_text(worker_id));
 }
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
@@ -193,6 +209,7 @@ static void workers_changed(struct replica *r) {
          * is ended later, in sessions_turn(). */
         if (!w) {
             s->forgotten = true;
+            worker_session_make_due(s);
             replica_want_turn(r);
         } else if (w->lost || w->incarnation != s->incarnation ||
                    w->node_id != replica_settings(r)->id) {
@@ -223,15 +240,26 @@ static void sessions_jumped(struct replica *r) {
 }
 
 static void sessions_turn(struct replica *r) {
-    for (struct worker_session *s = sessions_of(r)->first; s; s = s->next) {
-        if (replica_is_quarantined(r))
-            worker_session_end(s, CODE_UNAVAILABLE,
-                               "this node's state has diverged; connect to another node");
+    struct worker_session *next = TAKE_PTR(sessions_of(r)->due);
+
+    for (struct worker_session *s = sessions_of(r)->first; s && replica_is_quarantined(r);
+         s = s->next)
+        worker_session_end(s, CODE_UNAVAILABLE,
+                           "this node's state has diverged; connect to another node");
+    while (next) {
+        struct worker_session *s = next;
+
+        next = s->next_due;
+        s->due = false;
         worker_session_flush(s);
         session_reports_flush(s);
         session_directory_flush(s);
         if (s->forgotten && s->state == SESSION_ACTIVE)
             worker_session_end_moved(s, NULL);
+        if (s->state == SESSION_ACTIVE &&
+            (s->assign_count > 0 || s->batches ||
+             (!s->directory_told && s->directory != 0 && s->hello != 0)))
+            worker_session_make_due(s);
     }
 }
 
@@ -289,6 +317,7 @@ void worker_session_message(struct worker_session *s, struct slice message) {
         on_heartbeat(s, m->heartbeat);
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY_REPORTS:
+        worker_session_make_due(s);
         if (session_reports_add(s, m->reports) < 0)
             worker_session_end(s, CODE_INVALID_ARGUMENT,
                                "reports: are malformed, or too many are unacknowledged");
@@ -313,6 +342,7 @@ void worker_session_writable(struct worker_session *s) {
 /* The owner of each session must free it before the replica is closed. */
 static void sessions_free(struct replica *r) {
     ASSERT(!sessions_of(r)->first);
+    bytesmap_done(&sessions_of(r)->active);
 }
 
 const struct replica_duty sessions_duty = {.state_bytes = sizeof(struct sessions),

@@ -286,7 +286,7 @@ static int op_get(struct kv *kv, struct slice key, struct buf *out) {
     value = rocksdb_pinnableslice_value(p, &len);
     r = buf_append(out, value, len);
     rocksdb_pinnableslice_destroy(p);
-    if (len <= KV_RECENT_RECORD_BYTES_MAX && kv_ahead_note(&k->ahead, key, end) )
+    if (len <= KV_RECENT_RECORD_BYTES_MAX && kv_ahead_note(&k->ahead, key, end))
         read_ahead(k, key, end);
     return r;
 }

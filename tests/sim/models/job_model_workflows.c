@@ -22,7 +22,7 @@ static size_t position_of(const struct jm_graph *g, const char *name) {
 /* Appends @x to @g. Returns false if its name is taken or one of its upstream steps is missing. */
 static bool append(struct jm_graph *g, const Chronos__V1__Step *x) {
     struct jm_step *step = &g->steps[g->count];
-    uint8_t encoded[1024];
+    uint8_t encoded[4096];
     uint32_t after = 0;
 
     for (size_t i = 0; i < x->n_after; i++) {

@@ -153,7 +153,7 @@ static void propose(struct api_call *call, const struct submit_item *items, size
         if (items[i].key[0] == '\0')
             flags = 0;
     }
-    if (done == on_job_done && items->spec->n_after == 0 &&
+    if (count == 1 && items->spec->n_after == 0 &&
         items->spec->run_on != CHRONOS__V1__RUN_ON__RUN_ON_EACH)
         flags |= REPLICA_COMBINE;
     r = submit_encode(items, count, audit_submitter(call, submitter),
