@@ -10,7 +10,8 @@
 #   make check      the tests that a change can affect, 300 seeds, and lint of the changed files
 #                   (compared with main, or with SINCE=COMMIT)
 #   make sim        the simulator: build/release/chronos-sim
-#   make bench      the benchmark (ARGS='--quick'; PEERS=1: compare with etcd and RabbitMQ)
+#   make bench      the benchmark (ARGS='--quick'; ARGS=steady: a lasting load; ARGS=release: compare
+#                   with the previous release; PEERS=1: compare with other systems)
 #   make mutants    plants known bugs one at a time; each must be caught (ONLY=17, ONLY=M12, ONLY=lease)
 #   make soak       the simulator with fresh seeds, until it is stopped or for SECONDS=600
 #                   (PART=schedules: schedules on real processes while leaders are killed)
@@ -95,7 +96,7 @@ test-all:
 bench:
 	@$(INSTALL) test
 	@$(MAKE) --no-print-directory release
-	@$(if $(PEERS),tools/peers.py $(BUILD)/chronos,$(BUILD)/chronos bench) $(ARGS)
+	@OLD='$(OLD)' $(if $(PEERS),tools/peers.py,tools/bench.sh) $(BUILD)/chronos $(ARGS)
 
 mutants:
 	@$(INSTALL) test

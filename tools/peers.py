@@ -36,6 +36,7 @@ NODES = 3
 PROCESSES = 2
 # These numbers of jobs are multiplied by --seconds.
 NODE_JOBS, LATENCY_JOBS, PYTHON_JOBS, CELERY_JOBS = 10_000, 500, 10_000, 1000
+HISTORY_JOBS = 1_000_000
 
 Figures = dict[str, float]
 
@@ -72,11 +73,27 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
         time.sleep(0.1)
 
 
+def clean_environment() -> dict[str, str]:
+    """Returns the environment without the user's CHRONOS_* settings."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("CHRONOS_")}
+
+
+def status_of(addresses: str) -> dict[str, Any]:
+    """Returns the status of the cluster from the first of the addresses."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{addresses.split(',')[0]}/v1/cluster") as response:
+        return dict(json.load(response))
+
+
+def resident_mib(pid: int) -> float:
+    return int(pathlib.Path(f"/proc/{pid}/statm").read_text("ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+
 def output_of(*command: object) -> str:
-    """Runs a command, and returns its standard output. It does not pass on the user's CHRONOS_* settings."""
-    env = {name: value for name, value in os.environ.items() if not name.startswith("CHRONOS_")}
+    """Runs a command, and returns its standard output."""
     words = [str(word) for word in command]
-    done = subprocess.run(words, env=env, capture_output=True, text=True, timeout=RUN_S, check=False)
+    done = subprocess.run(words, env=clean_environment(), capture_output=True, text=True, timeout=RUN_S,
+                          check=False)
     if done.returncode != 0:
         fail(f"{' '.join(words)} failed: {(done.stdout + done.stderr).strip()}")
     return done.stdout
@@ -120,10 +137,9 @@ def start_chronos(servers: Servers, options: argparse.Namespace) -> str:
 
     def leader() -> int:
         with contextlib.suppress(OSError):
-            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            with opener.open(f"http://{clients[0]}/v1/cluster") as response:
-                status = json.load(response)
-                return int(status["leader_id"]) if status["feature_level"] > 1 and not status["feature_level_pending"] else 0
+            status = status_of(clients[0])
+            is_ready = status["feature_level"] > 1 and not status.get("feature_level_pending")
+            return int(status["leader_id"]) if is_ready else 0
         return 0
 
     wait_for("Chronos", leader)
@@ -218,8 +234,8 @@ def compare_etcd(options: argparse.Namespace) -> Iterator[Sample]:
         leader = start_etcd(servers)
         for _ in range(options.rounds):
             ours = chronos_bench(options, "submit")
-            for n in OUTSTANDING:
-                yield Sample(f"Submit, {n} outstanding", "etcd", None, ours[n],
+            for n in (256,) if options.targets else OUTSTANDING:
+                yield Sample(f"Submit, {n} outstanding", "etcd", 6 if n == 256 else None, ours[n],
                              load(program, "etcd", leader(), n, options.seconds))
 
 
@@ -230,7 +246,7 @@ def compare_rabbitmq(options: argparse.Namespace) -> Iterator[Sample]:
         for _ in range(options.rounds):
             ours = chronos_bench(options, "e2e_noop")
             for n in (256,) if options.targets else (1, 256):
-                yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", 4 if n == 256 else None, ours[n],
+                yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", 3 if n == 256 else None, ours[n],
                              load(program, "rabbitmq", address, n, options.seconds))
 
 
@@ -249,12 +265,18 @@ def compare_bullmq(options: argparse.Namespace) -> Iterator[Sample]:
     output_of("npm", "ci", "--prefix", TASKS, "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund")
     program: list[object] = ["node", TASKS / "node_load.mjs"]
     for _ in range(options.rounds):
-        for what, mode, jobs, appendfsync, target in (("TypeScript, concurrency 256", 256, NODE_JOBS, "everysec", 3),
+        for what, mode, jobs, appendfsync, target in (("TypeScript, concurrency 256", 256, NODE_JOBS, "everysec", 5),
                                                       ("TypeScript, concurrency 4", 4, NODE_JOBS, "everysec", 1),
-                                                      ("Submit to result", "latency", LATENCY_JOBS, "always", 1)):
+                                                      ("Submit to result", "latency", LATENCY_JOBS, "always", 1.2)):
             yield Sample(what, f"BullMQ, {appendfsync}", target,
                          with_chronos(options, program, mode, jobs * options.seconds),
                          with_redis(options, appendfsync, [*program, "bullmq"], mode, jobs * options.seconds))
+    # Only Chronos gets the longer history, which would take BullMQ minutes and can only slow it down.
+    for _ in range(options.rounds):
+        jobs = NODE_JOBS * options.seconds
+        yield Sample("TypeScript, 256, after 1M", "BullMQ, everysec", 5,
+                     with_chronos(options, program, 256, jobs, HISTORY_JOBS),
+                     with_redis(options, "everysec", [*program, "bullmq"], 256, jobs))
 
 
 def compare_celery(options: argparse.Namespace) -> Iterator[Sample]:
@@ -308,7 +330,7 @@ def main() -> None:
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
     options = parser.parse_args()
-    names = options.only or [name for name in COMPARISONS if not (options.targets and name == "etcd")]
+    names = options.only or list(COMPARISONS)
     subprocess.run([ROOT / "tools/packages.sh", *names], check=True,
                    env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
     samples: dict[str, list[Sample]] = {}

@@ -1,9 +1,9 @@
 // Measures Chronos' TypeScript SDK or BullMQ for tools/peers.py. One process is both producer and worker.
 //
-//     node_load.mjs chronos|bullmq ADDRESSES CONCURRENCY JOBS      prints {"per_s": ...}
-//     node_load.mjs chronos|bullmq ADDRESSES latency JOBS          prints {"p50_us": ..., "p99_us": ...}
+//     node_load.mjs chronos|bullmq ADDRESSES CONCURRENCY JOBS [WARM_UP_JOBS]   prints {"per_s": ...}
+//     node_load.mjs chronos|bullmq ADDRESSES latency JOBS                      prints {"p50_us": ..., "p99_us": ...}
 //
-// Each job adds two numbers. An additional quarter of the jobs runs first and is not measured. The variable
+// Each job adds two numbers. By default, an additional quarter of the jobs runs first and is not measured. The variable
 // INPUT_BYTES adds that much text to each input.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -35,7 +35,7 @@ async function chronos(address, concurrency) {
   const status = `http://${address.split(',')[0]}/v1/cluster`;
   const completed = async () => (await (await fetch(status)).json()).jobs_completed;
   const before = await completed();
-  await worker.ready;
+  await worker.ready();
   return {
     submitMany: (inputs) => add.submitMany(inputs),
     call: (input) => add.call(input),
@@ -66,7 +66,7 @@ async function bullmq(address, concurrency, needsEvents) {
   };
 }
 
-async function throughput(system, jobs) {
+async function throughput(system, jobs, warmUpJobs) {
   let submitted = 0;
   const run = async (count) => {
     const start = performance.now();
@@ -77,7 +77,7 @@ async function throughput(system, jobs) {
     await system.acknowledged(submitted);
     return (count * 1000) / (performance.now() - start);
   };
-  await run(jobs >> 2);
+  await run(warmUpJobs);
   return { per_s: await run(jobs) };
 }
 
@@ -92,8 +92,8 @@ async function latency(system, jobs) {
   return { p50_us: times[jobs >> 1], p99_us: times[Math.floor(jobs * 0.99)] };
 }
 
-const [name, address, mode, jobs] = process.argv.slice(2);
+const [name, address, mode, jobs, warmUpJobs = jobs >> 2] = process.argv.slice(2);
 const isLatency = mode === 'latency';
 const system = await { chronos, bullmq }[name](address, isLatency ? 4 : Number(mode), isLatency);
-console.log(JSON.stringify(await (isLatency ? latency : throughput)(system, Number(jobs))));
+console.log(JSON.stringify(await (isLatency ? latency : throughput)(system, Number(jobs), Number(warmUpJobs))));
 await system.stop();

@@ -1,0 +1,20 @@
+#!/bin/sh
+# Builds the previous release from the git history, unless that is done, and prints the path of its program.
+# It exits with code 77 if the history does not contain that release.
+set -eu
+cd "$(dirname "$0")/.."
+commit=384bc7a3 # 0.4.0
+directory=$PWD/build/previous-$commit
+
+if [ ! -x "$directory/build/chronos" ]; then
+    if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
+        echo "SKIPPED the git history lacks the previous release ($commit); fetch it, or pass OLD=path/to/chronos" >&2
+        exit 77
+    fi
+    echo "Building the previous release..." >&2
+    mkdir -p "$directory"
+    git archive "$commit" | tar -x -C "$directory"
+    cmake -S "$directory" -B "$directory/build" -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DCHRONOS_TESTS=OFF >/dev/null
+    ninja -C "$directory/build" chronos >"$directory/build.log" || { tail -n 30 "$directory/build.log" >&2; exit 1; }
+fi
+echo "$directory/build/chronos"

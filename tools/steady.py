@@ -1,0 +1,93 @@
+#!/usr/bin/python3
+"""Measures three nodes under a lasting load from the TypeScript SDK. `make bench ARGS=steady` runs it.
+
+Retention removes jobs, and a schedule runs every second. The exit code is 1 if the throughput falls, memory or disk use
+grows, or the leader changes. docs/benchmarks.md describes the method."""
+import argparse
+import contextlib
+import json
+import os
+import pathlib
+import select
+import subprocess
+import sys
+
+import peers
+from peers import Figures
+
+MIB = 1 << 20
+THROUGHPUT_MIN = 0.9
+GROWTH_MAX = 1.15
+
+
+def disk_mib(directory: pathlib.Path) -> float:
+    total = 0
+    for folder, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                total += os.stat(f"{folder}/{name}").st_blocks * 512
+    return total / MIB
+
+
+def measure(servers: peers.Servers, addresses: str, options: argparse.Namespace) -> list[Figures]:
+    """Runs the load and prints each period. Memory and disk are the peaks of any node in that period."""
+    periods: list[Figures] = []
+    memory = disk = 0.0
+    command = ["node", str(peers.TASKS / "node_steady.mjs"), addresses, str(options.periods), str(options.seconds)]
+    print("PERIOD  JOBS PER S  P99 MS  MEMORY MIB  DISK MIB  STORED JOBS  TICKS  LATEST TICK MS  TERM")
+    with subprocess.Popen(command, env=peers.clean_environment(), stdout=subprocess.PIPE, bufsize=0) as load:
+        assert load.stdout
+        while True:
+            memory = max(memory, *(peers.resident_mib(node.pid) for node in servers.processes))
+            disk = max(disk, *(disk_mib(servers.directory / f"n{i}") for i in range(peers.NODES)))
+            if not select.select([load.stdout], [], [], 1)[0]:
+                continue
+            if not (line := load.stdout.readline()):
+                break
+            status = peers.status_of(addresses)
+            p = {**json.loads(line), "memory_mib": memory, "disk_mib": disk, "term": status["term"],
+                 "stored": status["jobs_completed"]}
+            periods.append(p)
+            memory = disk = 0
+            print(f"{len(periods):6}{p['per_s']:12,.0f}{p['p99_ms']:8}{p['memory_mib']:12.0f}{p['disk_mib']:10.0f}"
+                  f"{p['stored']:13,}{p['ticks']:7}{p['late_ms']:16}{p['term']:6}", flush=True)
+    if load.returncode != 0:
+        peers.fail("the load has failed")
+    return periods
+
+
+def judge(periods: list[Figures], term: int) -> bool:
+    """Prints the verdicts. The first period is the warm-up."""
+    half = (len(periods) + 1) // 2
+    throughput = periods[-1]["per_s"] / periods[1]["per_s"]
+    verdicts = [(f"Throughput, last to second period: {throughput:.2f} (at least {THROUGHPUT_MIN})",
+                 throughput >= THROUGHPUT_MIN)]
+    for name, key in (("Memory", "memory_mib"), ("Disk", "disk_mib")):
+        growth = max(p[key] for p in periods[half:]) / max(p[key] for p in periods[:half])
+        verdicts.append((f"{name}, peak of the second half to that of the first: {growth:.2f} (at most {GROWTH_MAX})",
+                         growth <= GROWTH_MAX))
+    verdicts.append((f"Elections: {periods[-1]['term'] - term} (none)", periods[-1]["term"] == term))
+    for text, met in verdicts:
+        print(f"{text}: {'met' if met else 'MISSED'}")
+    return all(met for _, met in verdicts)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
+    parser.add_argument("--periods", type=int, default=10, choices=range(3, 10_000), metavar="N")
+    parser.add_argument("--seconds", type=int, default=60, help="the length of a period")
+    parser.add_argument("--max-jobs", type=int, default=100_000, help="the number of finished jobs to keep")
+    parser.add_argument("--follower", action="store_true", help="connect to a follower, not to the leader")
+    parser.add_argument("--dir", default=".", help="keep the nodes' data below this directory")
+    options = parser.parse_args()
+    peers.output_of(peers.ROOT / "sdk/typescript/build.sh")
+    with peers.Servers(options) as servers:
+        addresses = peers.start_chronos(servers, options)
+        peers.output_of(options.binary, "cluster", "retention", "--address", addresses, "--max-jobs", options.max_jobs)
+        term = peers.status_of(addresses)["term"]
+        return 0 if judge(measure(servers, addresses, options), term) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
