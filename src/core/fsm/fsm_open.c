@@ -641,7 +641,6 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     tally_begin(f);
     bytesmap_init(&f->tokens.by_id);
     bytesmap_init(&f->secrets.by_name);
-    buf_init(&f->keys.batch.members, FSM_RECORD_BYTES_MAX);
     arena_init(&f->arena, SIZE_MAX / 2); /* bounded by the size of a command */
     buf_init(&f->read, FSM_RECORD_BYTES_MAX);
     buf_init(&f->weighed, FSM_RECORD_BYTES_MAX);

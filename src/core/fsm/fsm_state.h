@@ -101,9 +101,13 @@ struct key_table {
 struct key_batch {
     uint8_t name[RECORD_NAME_BYTES_MAX];
     size_t name_len; /* 0 if no batch is open */
-    struct buf members;
-    size_t stored_bytes;                     /* the part of `members` that the record has */
-    uint16_t element_of[BATCH_KEY_JOBS_MAX]; /* by position; 1-based, and 0 if there is none */
+    struct key_member {
+        uint64_t job_seq;
+        uint32_t hash; /* of its request */
+        uint16_t position, more_jobs;
+    } members[BATCH_KEY_JOBS_MAX];
+    size_t count, stored_count;             /* the record has the first `stored_count` members */
+    uint16_t member_at[BATCH_KEY_JOBS_MAX]; /* by position; 1-based, and 0 if there is none */
 };
 
 struct keys {

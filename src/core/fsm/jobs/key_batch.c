@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <xxhash.h>
 
-/* The layout of one element of IdempotencyRecord.members. */
-enum { AT_POSITION = 0, AT_MORE_JOBS = 2, AT_HASH = 4, AT_JOB = 8, MEMBER_BYTES = 16 };
+/* The layout of one run in IdempotencyRecord.members. The hashes of its members follow. */
+enum { AT_POSITION = 0, AT_COUNT = 2, AT_MORE_JOBS = 4, AT_JOB = 6, RUN_BYTES = 14, HASH_BYTES = 4 };
 /* It replaces the separator in the name of the record. No client's key contains it. */
 #define BATCH_MARK '\x01'
 
@@ -24,36 +24,82 @@ static struct slice open_name(const struct key_batch *b) {
     return slice_of(b->name, b->name_len);
 }
 
+/* Returns true if @x has the position and the jobs that come right after those of @before. */
+static bool continues(const struct key_member *before, const struct key_member *x) {
+    return x->position == before->position + 1 && x->more_jobs == before->more_jobs &&
+           x->job_seq == before->job_seq + before->more_jobs + 1;
+}
+
+/* Encodes the members of the open batch in the arena. Returns 0 or -ENOMEM. */
+static int encode(struct fsm *f, struct slice *ret) {
+    const struct key_batch *b = &f->keys.batch;
+    uint8_t *start = arena_alloc(&f->arena, b->count * (RUN_BYTES + HASH_BYTES));
+    uint8_t *p = start, *run = start;
+
+    if (!start)
+        return -ENOMEM;
+    for (const struct key_member *x = b->members; x < b->members + b->count; x++, p += HASH_BYTES) {
+        if (x == b->members || !continues(x - 1, x)) {
+            run = p;
+            put_le16(run + AT_POSITION, x->position);
+            put_le16(run + AT_MORE_JOBS, x->more_jobs);
+            put_le64(run + AT_JOB, x->job_seq);
+            p += RUN_BYTES;
+        }
+        put_le16(run + AT_COUNT, (uint16_t) (x->position - get_le16(run + AT_POSITION) + 1));
+        put_le32(p, x->hash);
+    }
+    *ret = slice_of(start, (size_t) (p - start));
+    return 0;
+}
+
+static int add_member(struct key_batch *b, struct key_member x) {
+    if (x.position >= BATCH_KEY_JOBS_MAX || b->member_at[x.position] != 0)
+        return ERR_CORRUPT;
+    b->members[b->count++] = x;
+    b->member_at[x.position] = (uint16_t) b->count;
+    return 0;
+}
+
+static int decode(struct key_batch *b, struct slice in) {
+    int r = 0;
+
+    while (r == 0 && in.len > 0) {
+        size_t count = in.len >= RUN_BYTES ? get_le16(in.data + AT_COUNT) : 0;
+        size_t bytes = RUN_BYTES + count * HASH_BYTES;
+
+        if (count == 0 || bytes > in.len)
+            return ERR_CORRUPT;
+        for (size_t i = 0; r == 0 && i < count; i++) {
+            uint16_t more_jobs = get_le16(in.data + AT_MORE_JOBS);
+
+            r = add_member(b, (struct key_member){
+                                  .job_seq = get_le64(in.data + AT_JOB) + i * (more_jobs + 1UL),
+                                  .hash = get_le32(in.data + RUN_BYTES + i * HASH_BYTES),
+                                  .position = (uint16_t) (get_le16(in.data + AT_POSITION) + i),
+                                  .more_jobs = more_jobs});
+        }
+        in = slice_of(in.data + bytes, in.len - bytes);
+    }
+    return r;
+}
+
 int key_batch_close(struct fsm *f, struct apply *a) {
     struct key_batch *b = &f->keys.batch;
     struct record_key rec;
     int r = 0;
 
-    if (b->members.len > b->stored_bytes) {
+    if (b->count > b->stored_count) {
         r = keys_find(f, a, open_name(b), &rec);
         ASSERT(r != KEYS_NOT_FOUND);
-        rec.members = slice_of(b->members.data, b->members.len);
+        if (r == 0)
+            r = encode(f, &rec.members);
         if (r == 0)
             r = keys_rewrite(f, open_name(b), &rec);
     }
-    for (size_t i = 0; i < b->members.len; i += MEMBER_BYTES)
-        b->element_of[get_le16(b->members.data + i + AT_POSITION)] = 0;
-    buf_clear(&b->members);
-    b->name_len = b->stored_bytes = 0;
-    return r;
-}
-
-static int add_members(struct key_batch *b, struct slice members) {
-    int r = members.len % MEMBER_BYTES == 0 ? buf_reserve(&b->members, members.len) : ERR_CORRUPT;
-
-    for (size_t i = 0; r == 0 && i < members.len; i += MEMBER_BYTES) {
-        uint16_t position = get_le16(members.data + i + AT_POSITION);
-
-        if (position >= BATCH_KEY_JOBS_MAX || b->element_of[position] != 0)
-            return ERR_CORRUPT;
-        r = buf_append(&b->members, members.data + i, MEMBER_BYTES);
-        b->element_of[position] = (uint16_t) (b->members.len / MEMBER_BYTES);
-    }
+    for (size_t i = 0; i < b->count; i++)
+        b->member_at[b->members[i].position] = 0;
+    b->name_len = b->count = b->stored_count = 0;
     return r;
 }
 
@@ -75,10 +121,10 @@ static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, 
     if (r == 0)
         r = keys_find(f, a, name, &rec);
     if (r == 0)
-        r = add_members(b, rec.members);
+        r = decode(b, rec.members);
     memcpy(b->name, name.data, name.len);
     b->name_len = name.len;
-    b->stored_bytes = b->members.len;
+    b->stored_count = b->count;
     return MIN(r, 0);
 }
 
@@ -101,7 +147,7 @@ int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
     const struct key_batch *b = &f->keys.batch;
     uint16_t position = 0;
     size_t len = split(f, k, &position);
-    const uint8_t *member;
+    const struct key_member *member;
     int r = 0;
 
     if (len == 0) { /* a new key could otherwise drop the record of the open batch */
@@ -116,33 +162,30 @@ int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
     *ret = (struct record_key){0};
     *ret_code = FSM_OK;
     r = open_batch(f, a, k, len);
-    if (r < 0 || b->element_of[position] == 0)
+    if (r < 0 || b->member_at[position] == 0)
         return r;
-    member = b->members.data + (b->element_of[position] - 1UL) * MEMBER_BYTES;
-    ret->job_seq = get_le64(member + AT_JOB);
-    ret->more_jobs = get_le16(member + AT_MORE_JOBS);
-    *ret_code =
-        get_le32(member + AT_HASH) == hash_of(request_hash) ? FSM_EXISTING : FSM_KEY_CONFLICT;
+    member = &b->members[b->member_at[position] - 1];
+    ret->job_seq = member->job_seq;
+    ret->more_jobs = member->more_jobs;
+    *ret_code = member->hash == hash_of(request_hash) ? FSM_EXISTING : FSM_KEY_CONFLICT;
     return 0;
 }
 
 int key_batch_remember(struct fsm *f, struct apply *a, const struct key_name *k,
                        struct record_key *rec) {
     struct key_batch *b = &f->keys.batch;
-    uint8_t member[MEMBER_BYTES];
     uint16_t position = 0;
     int r;
 
     if (split(f, k, &position) == 0)
         return keys_remember(f, a, k, rec);
-    put_le16(member + AT_POSITION, position);
-    put_le16(member + AT_MORE_JOBS, (uint16_t) rec->more_jobs);
-    put_le32(member + AT_HASH, hash_of(rec->request_hash));
-    put_le64(member + AT_JOB, rec->names_seq > 0 ? rec->names_seq : rec->job_seq);
-    r = add_members(b, slice_of(member, sizeof(member)));
-    if (r < 0 || b->stored_bytes > 0)
+    r = add_member(b, (struct key_member){.job_seq = rec->names_seq > 0 ? rec->names_seq : rec->job_seq,
+                                          .hash = hash_of(rec->request_hash),
+                                          .position = position,
+                                          .more_jobs = (uint16_t) rec->more_jobs});
+    if (r < 0 || b->stored_count > 0)
         return r;
-    b->stored_bytes = sizeof(member);
-    rec->members = slice_of(b->members.data, b->members.len);
-    return keys_add(f, a, open_name(b), rec);
+    b->stored_count = 1;
+    r = encode(f, &rec->members);
+    return r < 0 ? r : keys_add(f, a, open_name(b), rec);
 }

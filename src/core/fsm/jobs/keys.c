@@ -110,7 +110,6 @@ static void leave(struct fsm *f, bool automatic) {
 void keys_free_all(struct fsm *f) {
     idem_done(&f->keys.tables[USERS_KEYS].order);
     idem_done(&f->keys.tables[AUTOMATIC_KEYS].order);
-    buf_done(&f->keys.batch.members);
 }
 
 /* Reads the oldest entry of the tables @from, which may be stale. Returns false if there is none.
