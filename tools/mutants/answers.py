@@ -35,7 +35,7 @@ MUTANTS = [
      "    } else if (rec.cancel_requested) {\n        event = JOB_EVENT_LOSE_CANCELLED;\n    } else if",
      "    } else if (rec.cancel_requested && rec.lost_attempts >= rec.max_attempts) {\n        event = JOB_EVENT_LOSE_CANCELLED;\n    } else if"),
     ("answer-key-forgets-old", "src/core/fsm/jobs/keys.c",
-     "    return expired(f, a, ret->created_at_ms, ret->clock_steps_ms) ? KEYS_NOT_FOUND : 0;",
+     "    return keys_expired(f, ret) ? KEYS_NOT_FOUND : 0;",
      "    return a->now_ms - ret->created_at_ms >= 20000 ? KEYS_NOT_FOUND : 0;"),
     ("answer-version-repeats", "src/core/fsm/schedules/apply_put_schedule.c",
      "    rec->version = a->index; /* above each that the name had before, so that none ever repeats */",

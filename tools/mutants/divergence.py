@@ -26,7 +26,7 @@ MUTANTS = [
      " || replica_is_quarantined(r);", ";",
      {"says": "quarantined node . applies entries", "sim": SCENARIO}),
     ("divergence-quarantined-node-serves-workers", "src/core/controllers/worker_session.c",
-     "        if (replica_is_quarantined(r))\n", "        if (false)\n",
+     "s && replica_is_quarantined(r);", "s && false;",
      {"says": "quarantined node . serves worker", "sim": SCENARIO}),
     ("divergence-quarantined-node-serves-reads", "src/core/node/reads.c",
      "    if (replica_is_quarantined(r))\n        return REPLICA_DIVERGED;\n", "",

@@ -26,6 +26,6 @@ MUTANTS: list[tuple[Any, ...]] = [
      "(c->kind == HEALTH_FAILED || c->kind == HEALTH_STALL) &&\n        (count_failures",
      "(c->kind == HEALTH_FAILED || c->run) &&\n        (count_failures", scenario("no notification is sent")),
     ("stall-new-notifier-not-told", "src/core/fsm/fsm_apply.c",
-     "(v.kind == BODY(SET_NOTIFIER) || v.kind == BODY(SET_QUEUE))", "v.kind == BODY(SET_QUEUE)",
+     "(v.kind == BODY(SET_NOTIFIER) || v.kind == BODY(SET_QUEUE) ||", "(v.kind == BODY(SET_QUEUE) ||",
      scenario("no notification is sent|never delivered")),
 ]

@@ -55,8 +55,8 @@ MUTANTS = [
      "        for (size_t i = 0; i < p->items_count; i++) {\n            fsm_lines_give_back(", "        for (size_t i = 0; i < p->items_count && i < 2; i++) {\n            fsm_lines_give_back(",
      {"says": "waiting beside a free worker|test_lost_plan", "else": ["test_sched"]}),
     # Who is first in line is a plan of the leader, which no entry of the log records.
-    ("sched-freed-slot-wakes-no-parked-job", "src/core/scheduler/sched.c",
-     "        c->seat->free_until = 0;\n", "",
+    ("sched-freed-slot-wakes-no-parked-job", "src/core/scheduler/seats.c",
+     "        t->blocked = false;\n        fsm_requirements_slot_freed(f);\n", "        t->blocked = false;\n",
      {"says": "test_busy_host|test_matches|test_fair|test_behind", "by": ["test_placement"]}),
     ("sched-new-worker-wakes-no-unmatched-job", "src/core/fsm/queues/requirements.c",
      "all->unmatched.first->at < (int64_t) all->generation", "all->unmatched.first->at < 0",

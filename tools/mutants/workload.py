@@ -19,9 +19,9 @@ def workload(says: str) -> dict[str, object]:
 MUTANTS = [
     # The scheduler used to give up after it had passed 500 jobs that no free worker could take.
     ("workload-starvation-behind-a-backlog", "src/core/scheduler/sched.c",
-     "j->schedule_seq, *heap_count, &best);\n",
-     "j->schedule_seq, *heap_count, &best);\n"
-     "        if (best.at == NOT_FREE && fsm_ready_count(f) > 500)\n            break;\n",
+     "j, j->schedule_seq, &best);\n",
+     "j, j->schedule_seq, &best);\n"
+     "        if (!best.seat && fsm_ready_count(f) > 500)\n            break;\n",
      {"says": "waiting beside a free worker", "sim": ["--scenario", "backlog"]}),
     ("workload-retry-ignores-unique-key", ADMISSION,
      "x->run_of || is_unchecked(f, x) ? NULL", "x->run_of || x->job.retry_of > 0 ? NULL",

@@ -10,7 +10,14 @@
 #include <xxhash.h>
 
 /* The layout of one run in IdempotencyRecord.members. The hashes of its members follow. */
-enum { AT_POSITION = 0, AT_COUNT = 2, AT_MORE_JOBS = 4, AT_JOB = 6, RUN_BYTES = 14, HASH_BYTES = 4 };
+enum {
+    AT_POSITION = 0,
+    AT_COUNT = 2,
+    AT_MORE_JOBS = 4,
+    AT_JOB = 6,
+    RUN_BYTES = 14,
+    HASH_BYTES = 4
+};
 /* It replaces the separator in the name of the record. No client's key contains it. */
 #define BATCH_MARK '\x01'
 
@@ -179,10 +186,11 @@ int key_batch_remember(struct fsm *f, struct apply *a, const struct key_name *k,
 
     if (split(f, k, &position) == 0)
         return keys_remember(f, a, k, rec);
-    r = add_member(b, (struct key_member){.job_seq = rec->names_seq > 0 ? rec->names_seq : rec->job_seq,
-                                          .hash = hash_of(rec->request_hash),
-                                          .position = position,
-                                          .more_jobs = (uint16_t) rec->more_jobs});
+    r = add_member(
+        b, (struct key_member){.job_seq = rec->names_seq > 0 ? rec->names_seq : rec->job_seq,
+                               .hash = hash_of(rec->request_hash),
+                               .position = position,
+                               .more_jobs = (uint16_t) rec->more_jobs});
     if (r < 0 || b->stored_count > 0)
         return r;
     b->stored_count = 1;

@@ -1,0 +1,37 @@
+"""Bugs in the parts that keep a lasting load cheap: keys, retention, the start, and the paths of a short task."""
+
+KEYS = "src/core/fsm/jobs/keys.c"
+BATCH = "src/core/fsm/jobs/key_batch.c"
+# The model disagrees about a result or about the jobs that exist.
+MODEL = "result|answered|transitions|counts [0-9]+ jobs|idempotency keys|J80"
+
+
+def steady(says: str, *tests: str) -> dict[str, object]:
+    return {"says": says + "|test_", "sim": ["--scenario", "steady"], "else": list(tests)}
+
+
+MUTANTS = [
+    ("sustained-automatic-key-evicts-users", KEYS,
+     "rec->automatic = key_is_automatic(k->key);", "rec->automatic = false;", steady(MODEL, "test_fsm_keys")),
+    ("sustained-newest-automatic-keys-expire", KEYS,
+     "number + f->options.automatic_newest <=", "number <=", steady(MODEL, "test_fsm_keys")),
+    ("sustained-batch-forgets-its-members", BATCH,
+     "if (b->count > b->stored_count) {", "if (b->count > b->stored_count + 1) {", steady(MODEL, "test_fsm_keys")),
+    ("sustained-batch-run-skips-a-gap", BATCH,
+     "x->job_seq == before->job_seq + before->more_jobs + 1;", "x->job_seq > before->job_seq;",
+     steady(MODEL, "test_fsm_keys")),
+    # These two only waste space, at rates that the simulator does not reach.
+    ("sustained-finished-jobs-earn-no-credit", "src/core/controllers/retention.c",
+     "(2 * REMOVAL_COST)", "(REMOVAL_COST / 8)", {"says": "under_heavy_load", "by": ["test_node_retention"]}),
+    ("sustained-finished-job-wakes-no-range", "src/core/controllers/retention.c",
+     "        fsm_removable_merge(&x->due, &due);\n", "        (void) due;\n",
+     {"says": "under_.*_load", "by": ["test_node_retention"]}),
+    ("sustained-start-misses-untold-job", "src/core/fsm/index/index_terms.c",
+     " || rec->after_untold;", ";", {"says": "untold|reopen|test_", "by": ["test_fsm_after", "test_fsm_reopen"]}),
+    ("sustained-combined-submits-share-a-result", "src/core/node/combine.c",
+     "&res->output->results[i]", "&res->output->results[0]", {"says": MODEL + "|op [0-9]+"}),
+    ("sustained-retry-loses-large-input", "src/core/fsm/jobs/retry_job.c",
+     "ret->input_bytes > 0", "ret->input_bytes > UINT32_MAX", {"says": "test_retry", "by": ["test_fsm_large_input"]}),
+    ("sustained-large-input-outlives-its-job", "src/core/fsm/jobs/apply_remove_jobs.c",
+     "j->rec.input_bytes > 0", "j->rec.input_bytes > UINT32_MAX", {"says": "c.inputs == 0", "by": ["test_fsm_large_input"]}),
+]
