@@ -1,7 +1,7 @@
 #include "core/scheduler/sched.h"
 
 #include "base/array.h"
-#include "core/scheduler/seats.h"
+#include "core/scheduler/seats_internal.h"
 
 #include <errno.h>
 #include <stdlib.h>

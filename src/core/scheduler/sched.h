@@ -22,7 +22,8 @@ int sched_new(struct sched **ret) _must_check_;
 struct sched *sched_free(struct sched *s);
 DEFINE_CLEANUP(struct sched *, sched_free);
 
-/* Forget what is in flight: on winning and on losing leadership. */
+/* Forgets the workers and what is in flight. Call it on winning and on losing leadership, and when
+ * the state machine is replaced. */
 void sched_reset(struct sched *s);
 
 /* A worker counts as live for placement until told otherwise: the leader knows its heartbeats. */

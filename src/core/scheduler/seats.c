@@ -1,5 +1,5 @@
-/* See seats.h. Thread: the loop. */
-#include "core/scheduler/seats.h"
+/* See seats_internal.h. Thread: the loop. */
+#include "core/scheduler/seats_internal.h"
 
 #include "base/array.h"
 #include "base/heap.h"

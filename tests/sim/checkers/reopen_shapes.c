@@ -219,7 +219,8 @@ COMPARER(claim_age, struct unique_claim) {
 static bool is_claim_of_queue(const struct fsm *f, const struct unique_claim *x) {
     const struct fsm_job *j = fsm_job_find(f, x->by_queue.tie);
 
-    return j && u64map_get(&f->claims, j->seq) == x && x->by_queue.at == (int64_t) (uintptr_t) j->lane->queue &&
+    return j && u64map_get(&f->claims, j->seq) == x &&
+           x->by_queue.at == (int64_t) (uintptr_t) j->lane->queue &&
            order_behind(&x->key->by_queue, x->by_queue.at, j->seq - 1) == &x->by_queue;
 }
 
@@ -348,7 +349,7 @@ COMPARER(job_links, struct fsm_job) {
 SHAPE(job_shape,
     SAME(seq), SAME(state), SAME(attempt), SAME(fencing_token),
     SAME(schedule_seq),
-    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds), 
+    SAME(cancel_requested), SAME(kill), SAME(calendar), SAME(holds),
     CUSTOM(lost_not_before_ms, job_times), LOCAL(rest_of_line),
     CUSTOM(ready_ms, job_times), CUSTOM(lost_after_ms, job_times), CUSTOM(place, job_place),
     CUSTOM(worker, job_worker),
@@ -699,7 +700,8 @@ SHAPE(fsm_shape,
     LOCAL(kv), LOCAL(options), LOCAL(failed), LOCAL(store_damaged), LOCAL(overlay),
     LOCAL(written_behind), LOCAL(written_index), LOCAL(ops), LOCAL(ops_cap),
     /* Scratch of one apply. */
-    LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier), LOCAL(wants),
+    LOCAL(arena), LOCAL(retried), LOCAL(read), LOCAL(weighed), LOCAL(encode), LOCAL(earlier),
+    LOCAL(wants),
     LOCAL(results), LOCAL(results_cap), LOCAL(events), LOCAL(events_cap), LOCAL(schedule_events),
     LOCAL(schedule_events_cap), LOCAL(ticks), LOCAL(ticks_cap), LOCAL(output));
 #undef SHAPE_TYPE

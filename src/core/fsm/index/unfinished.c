@@ -50,7 +50,7 @@ int unfinished_take(struct unfinished_builder *b, struct slice key, struct slice
 }
 
 int unfinished_write(struct unfinished_builder *b, uint64_t applied_index, struct kv *kv,
-                     int (*write)(struct kv *kv, const struct kv_op *ops, size_t n)) {
+                     int (*put_batch)(struct kv *kv, const struct kv_op *ops, size_t n)) {
     uint8_t head[8];
     int r = close_piece(b);
 
@@ -58,7 +58,7 @@ int unfinished_write(struct unfinished_builder *b, uint64_t applied_index, struc
     if (r == 0)
         r = add_op(b, slice_of(UNFINISHED_PREFIX, INDEX_PREFIX_BYTES),
                    slice_of(head, sizeof(head)));
-    return r < 0 ? r : write(kv, b->ops, b->ops_count);
+    return r < 0 ? r : put_batch(kv, b->ops, b->ops_count);
 }
 
 void unfinished_done(struct unfinished_builder *b) {

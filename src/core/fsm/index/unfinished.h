@@ -24,9 +24,11 @@ struct unfinished_builder {
 /* Takes the next record in key order, of any kind. Returns 0 or -ENOMEM. */
 int unfinished_take(struct unfinished_builder *b, struct slice key,
                     struct slice value) _must_check_;
-/* Writes the set for a store at @applied_index, as one batch of @write. Returns 0 or an error. */
+/* Writes the set for a store at @applied_index, as one call of @put_batch. Returns 0 or an error.
+ */
 int unfinished_write(struct unfinished_builder *b, uint64_t applied_index, struct kv *kv,
-                     int (*write)(struct kv *kv, const struct kv_op *ops, size_t n)) _must_check_;
+                     int (*put_batch)(struct kv *kv, const struct kv_op *ops,
+                                      size_t n)) _must_check_;
 /* Frees the builder's memory and leaves it empty. */
 void unfinished_done(struct unfinished_builder *b);
 

@@ -94,7 +94,7 @@ struct bytes *cmd_submit_spec(const Chronos__V1__JobSpec *spec, uint32_t max_att
     Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
     Chronos__Internal__V1__SubmitJobItem *items[] = {&item};
     char queue[] = "default";
-    uint8_t packed[1024];
+    uint8_t packed[32768];
 
     item.spec.len = chronos__v1__job_spec__get_packed_size(spec);
     assert_true(item.spec.len <= sizeof(packed));

@@ -2,6 +2,7 @@
 #include "unit/core/fsm/fsm_script.h"
 #include "unit/core/fsm/schedule_fixture.h"
 
+#include "core/fsm/index/unfinished.h"
 #include "core/scheduler/sched.h"
 
 #include <errno.h>
@@ -53,6 +54,7 @@ static int run(struct kv *kv, const struct fsm_script *s) {
         if (r == 0 && i == s->count / 2 && !restarted) {
             f = fsm_free(f); /* what was not written back is applied again */
             r = fsm_open(kv, &o, &f, &e);
+            sched_reset(sched);
             restarted = true;
         }
     }
@@ -164,9 +166,57 @@ static void test_isolation(void **state) {
         (void) bytes_unref(commands[i]);
 }
 
+static int count_job(void *ctx, struct slice key, struct slice value) {
+    (void) key;
+    (void) value;
+    ++*(int *) ctx;
+    return 0;
+}
+
+/* Builds the set of unfinished jobs of @kv again, and reads it. Returns their number or an error.
+ */
+static int rebuild_set(struct kv *kv) {
+    struct unfinished_builder b = {0};
+    struct kv_iter *it;
+    int count = 0, r = kv->ops->iter_open(kv, &it);
+
+    if (r < 0)
+        return r;
+    r = unfinished_replace(&b, it);
+    for (it->ops->seek(it, slice_of("", 0)); r == 0 && it->ops->valid(it); it->ops->next(it))
+        r = unfinished_take(&b, it->ops->key(it), it->ops->value(it));
+    it->ops->close(it);
+    if (r == 0)
+        r = unfinished_write(&b, 1, kv, kv->ops->write);
+    unfinished_done(&b);
+    if (r == 0)
+        r = unfinished_read(kv, count_job, &count);
+    return r < 0 ? r : count;
+}
+
+/* Goal: the set of unfinished jobs is built whole or not at all. */
+static void test_unfinished_set(void **state) {
+    struct index_set set = {0};
+    struct fixture x;
+    int r = -ENOMEM;
+
+    (void) state;
+    assert_false(index_set_decode(slice_of("odd", 3), &set));
+    fixture_world(&x, 1, FIND_SET_JOBS + 1, 1);
+    assert_int_equal(fsm_write_back(x.f), 0);
+    for (long n = 1; r == -ENOMEM; n++) {
+        nth_memory_begin(n);
+        r = rebuild_set(x.kv);
+        nth_memory_end();
+        assert_int_equal(r, nth_memory_failed ? -ENOMEM : FIND_SET_JOBS + 1);
+    }
+    fixture_done(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_every_allocation),
-                                       cmocka_unit_test(test_isolation)};
+                                       cmocka_unit_test(test_isolation),
+                                       cmocka_unit_test(test_unfinished_set)};
 
     return cmocka_run_group_tests_name("fsm_oom", tests, NULL, NULL);
 }
