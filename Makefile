@@ -4,8 +4,8 @@
 #   make            the release build: build/release/chronos
 #   make run        a local cluster with a guided tour (ONCE=1: stop after the tour)
 #   make test       the tests in tests/quick.txt, within 10 minutes (ONLY='unit.wal tokens')
-#   make test-all   all tests: adds sanitizers, the other system tests, chaos, the browser, the model
-#                   and coverage (ONLY='asan chaos.kill')
+#   make test-all   adds sanitizers, the other system tests, the browser and the model (ONLY=asan)
+#   make release-check  the slow stages that CI omits: other dates, chaos, coverage and the upgrade
 #   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
 #   make check      the tests that a change can affect, 300 seeds, and lint of the changed files
 #                   (compared with main, or with SINCE=COMMIT)
@@ -57,7 +57,7 @@ CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all release sim packages run check test test-all bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-upgrade test-portable image test-image docs format lint install clean
+.PHONY: all release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits deb test-package test-upgrade test-portable image test-image docs format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -92,6 +92,11 @@ test-all:
 	@$(INSTALL) test test-all deb lint
 	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py all $(TESTS)
+
+release-check:
+	@$(INSTALL) test test-all
+	@$(CONFIGURE_STRICT)
+	@tools/run_tests.py release $(TESTS)
 
 bench:
 	@$(INSTALL) test
@@ -152,7 +157,7 @@ test-package: deb
 test-upgrade:
 	@$(INSTALL) test
 	@$(MAKE) --no-print-directory release
-	@tests/upgrade/test_upgrade.py $(BUILD)/chronos '$(OLD)'
+	@tests/upgrade/test_upgrade.py $(BUILD)/chronos "$(or $(OLD),$$(tools/previous_release.sh))"
 
 test-portable:
 	@$(INSTALL) test portable

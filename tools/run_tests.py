@@ -62,6 +62,12 @@ def matching(tests: list[Task], pattern: str) -> list[Task]:
     return named(pattern) or named(f"{pattern}.*", f"*.{pattern}")
 
 
+def tier_of(test: Task) -> str:
+    if test.name.startswith("lint."):
+        return "lint"
+    return "release" if test.name.startswith(suite.RELEASE_CHECKS) else "all"
+
+
 def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
     """Returns the tests of a tier, or those that match `only`. If a pattern matches no test of
     the tier, it is looked up among all tests."""
@@ -76,7 +82,7 @@ def select(tests: list[Task], tier: str, only: list[str]) -> list[Task]:
                 sys.exit(f"tests/quick.txt: no test matches {pattern}. Correct or remove it.")
             members += found
     else:
-        members = [test for test in tests if test.name.startswith("lint.") == (tier == "lint")]
+        members = [test for test in tests if tier_of(test) == tier]
     chosen = set() if only else set(members)
     for pattern in only:
         found = matching(members, pattern) or matching(tests, pattern)
@@ -248,7 +254,7 @@ def print_total(results: list[Result]) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("tier", choices=("quick", "all", "lint", "report"))
+    parser.add_argument("tier", choices=("quick", "all", "lint", "release", "report"))
     parser.add_argument("only", nargs="*", help="test names or globs: unit.wal, tokens, 'fuzz.*'")
     parser.add_argument("--list", action="store_true", help="print the names and run nothing")
     args = parser.parse_intermixed_args()

@@ -29,10 +29,10 @@ import rpc  # noqa: E402
 from checks import wait_for  # noqa: E402
 from cluster import BIN as NEW, Cluster, cli  # noqa: E402
 from receiver import Receiver  # noqa: E402
-from task_worker import TaskWorker  # noqa: E402
+from task_worker import TaskWorker, post  # noqa: E402
 
 OLD = os.path.abspath(sys.argv[2])
-OLD_LEVEL, NEW_LEVEL = 3, 4
+OLD_LEVEL, NEW_LEVEL = 4, 5
 WORKER = "separate"
 QUEUE_LIMIT = 2
 ROUND_S = 0.8  # Each CLI submits at most one round of 10 jobs in this time.
@@ -45,6 +45,15 @@ WORKFLOW = """schedules:
       - {name: count, job: {shell: 'echo 42 > "$CHRONOS_RESULT"'}}
       - {name: copy, after: [count], job: {shell: 'cp "$CHRONOS_INPUTS" "$CHRONOS_RESULT"', require: worker=%s}}
 """ % WORKER
+CLEANUP = """schedules:
+  - name: tidy
+    cron: "@manual"
+    steps:
+      - {name: work, job: {shell: "true"}}
+      - {name: clean, after: [work], when: all_done, run_if_cancelled: true, job: {shell: "true"}}
+"""
+LARGE_INPUT = json.dumps(["x" * 5000])
+BATCH = {"jobs": [{"spec": {"task": {"name": "later"}}}] * 3}
 
 
 class Load(threading.Thread):
@@ -91,13 +100,17 @@ class Load(threading.Thread):
 class World:
     def __init__(self):
         self.cluster = Cluster(3, start=False,
-                               flags=["--worker.keep_jobs=true", "--notify.allow_addresses", "127.0.0.1"])
+                               flags=["--worker.keep_jobs=true", "--notify.allow_addresses", "127.0.0.1",
+                                      "--worker.http_allow", "127.0.0.1"])
         self.directory = pathlib.Path(self.cluster.directory)
         self.loads = [Load(self, OLD), Load(self, NEW)]
         self.receiver = Receiver()
         self.worker = None
         self.workflow_file = self.directory / "flow.yaml"
         self.workflow_file.write_text(WORKFLOW, "ascii")
+        self.cleanup_file = self.directory / "cleanup.yaml"
+        self.cleanup_file.write_text(CLEANUP, "ascii")
+        self.made = {}
         self.long_jobs = []
         self.first_tick = self.end_tick = 0
         self.alarms = set()
@@ -130,10 +143,11 @@ class World:
         return self.cluster.leader().client.schedule("GetSchedule", response="ScheduleResponse",
                                                      name=schedule).schedule.spec
 
-    def start_worker(self, program, *options):
+    def start_worker(self, program):
         with open(self.directory / "worker.log", "ab") as log:
             self.worker = processes.start([program, "worker", "--node", self.cluster.addresses, "--id", WORKER,
-                                           "--keep-jobs", "--data-dir", self.directory / "worker", *options],
+                                           "--keep-jobs", "--data-dir", self.directory / "worker",
+                                           "--http-allow", "127.0.0.1"],
                                           stdout=log, stderr=log)
 
     def work(self, c):
@@ -146,7 +160,6 @@ class World:
     def restart(self, c, node, program):
         c.equal(f"node {node.id} stops cleanly", node.kill(signal.SIGTERM), 0)
         node.program = program
-        node.flags = ["--worker.http_allow", "127.0.0.1"] if program == NEW else []
         node.start()
 
         def alive():
@@ -180,6 +193,9 @@ def start_old_cluster(c, w):
     w.run(OLD, "queue", "set", "limited", "--max-running", str(QUEUE_LIMIT))
     w.run(OLD, "schedule", "create", "spare", "--cron", "@manual", "--", "true")
     w.run(OLD, "notify", "create", "ops", "--webhook", w.receiver.url + "/notify", "--only-named")
+    w.run(OLD, "schedule", "apply", "-f", w.workflow_file)
+    w.run(OLD, "secret", "set", "password", stdin=b"open sesame")
+    w.made = {"run": w.run(OLD, "schedule", "trigger", "flow"), **repeatable_submits(w)}
     for worker in (WORKER, *(n.worker_id for n in w.cluster.nodes)):
         w.long_jobs.append(w.run(OLD, "job", "submit", "--host", worker, "--no-timeout", "--shell", w.line(
             "long", f"until test -e {w.directory}/finish; do sleep 0.5; done")))
@@ -200,31 +216,30 @@ def instant(seconds):
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
+def repeatable_submits(w):
+    """Submits with idempotency keys of each kind, and returns the ids."""
+    ids = {"task": w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT, "--idempotency-key", "mine")}
+    for key in ("a-batch", "~auto:a-batch"):
+        _, response = post(w.cluster.leader().address, "jobs/batch", BATCH, headers={"Idempotency-Key": key})
+        ids[key] = [result["job_id"] for result in response["results"]]
+    return ids
+
+
 def new_features(w):
     """Returns a command for each feature that needs the new level."""
     return {
-        "a workflow": ("schedule", "apply", "-f", w.workflow_file),
-        "a secret": ("secret", "set", "password"),
-        "a task": ("job", "submit", "--task", "add", "--input", "[1, 2]"),
-        "an HTTP job": ("job", "submit", "--http", w.receiver.url + "/hook"),
-        "a job with a secret": ("job", "submit", "--secret", "P=password", "--shell", 'test "$P" = "open sesame"'),
-        "a schedule with a secret": ("schedule", "create", "vault", "--cron", "@manual", "--secret", "P=password",
-                                     "--", "true"),
-        "a circuit breaker": ("queue", "set", "hooks", "--breaker", "5"),
-        "the output event of a queue": ("queue", "set", "hooks", "--notify-output-to", "ops"),
-        "the output event of the cluster": ("notify", "rule", "--output-to", "ops"),
-        "a token for tasks": ("token", "create", "shop", "--role", "submitter", "--kind", "task"),
-        "dropping buffered ticks": ("schedule", "pause", "spare", "--drop-buffered"),
-        "searching schedules": ("schedule", "list", "--search", "spare"),
-        "renaming a schedule": ("schedule", "rename", "spare", "renamed"),
+        "a step that runs after a cancellation": ("schedule", "apply", "-f", w.cleanup_file),
+        "waiting for a run": ("job", "submit", "--after-run", w.made["run"], "--", "true"),
+        "a limit for idempotency keys": ("cluster", "retention", "--max-keys", "5000"),
     }
 
 
 def check_rejected(c, w):
     c.equal("the feature level is unchanged", w.status().feature_level, OLD_LEVEL)
+    c.equal("a repeated submit returns the same jobs", {"run": w.made["run"], **repeatable_submits(w)}, w.made)
     for node in {n.program: n for n in w.cluster.nodes}.values():
         for name, args in new_features(w).items():
-            code, out, err = cli(*args, address=node.address, stdin=b"open sesame")
+            code, out, err = cli(*args, address=node.address)
             c.check(f"through a {version(node.program)} node, {name} is rejected with a reference to the upgrade",
                     code != 0 and "upgrade" in err, (code, out, err))
 
@@ -249,58 +264,42 @@ def upgrade_nodes(c, w):
 
 
 def use_new_features(c, w):
-    made = {name: w.run(NEW, *args, stdin=b"open sesame") for name, args in new_features(w).items()}
-    with TaskWorker(w.cluster.nodes[0].address, ["add"]) as worker:
-        worker.finish("COMPLETED", result=3)
-    for name in ("a task", "an HTTP job", "a job with a secret"):
-        c.check(f"{name} completes", wait_for(lambda n=name: w.job(made[n]).state == rpc.COMPLETED, 20),
-                w.job(made[name]))
-        c.check(f"the old CLI shows and lists {name}", "Completed" in w.run(OLD, "job", "get", made[name]) and
-                made[name] in w.run(OLD, "job", "list", "--all"))
+    made = {name: w.run(NEW, *args) for name, args in new_features(w).items()}
+    c.check("a job that waits for a run of the old release completes",
+            wait_for(lambda: w.job(made["waiting for a run"]).state == rpc.COMPLETED, 20))
+    c.equal("the keys of the old release still name their jobs", {"run": w.made["run"], **repeatable_submits(w)}, w.made)
+    tasks = [w.made["task"], w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT)]
+    with TaskWorker(w.cluster.nodes[0].address, ["add"], slots=1) as worker:
+        for _ in tasks:
+            worker.finish("COMPLETED", result=3)
+    c.equal("large inputs of both levels are intact", [w.job(job).spec.task.input for job in tasks], [LARGE_INPUT] * 2)
+    w.run(OLD, "job", "cancel", "--task", "later")
     w.run(OLD, "notify", "test", "ops")
     c.check("a notifier of the old release still delivers", w.receiver.of("/notify"))
-    c.equal("the task has its result", json.loads(w.job(made["a task"]).result), 3)
-    c.equal("the request was sent once", len(w.receiver.of("/hook")), 1)
-    w.run(OLD, "schedule", "update", "vault", "--description", "edited")
-    spec = w.spec("vault")
-    c.equal("an update by the old CLI keeps a schedule's secrets", (spec.description, dict(spec.job.secrets)),
-            ("edited", {"P": "password"}))
-
-
-def edit_workflow_with_old_cli(c, w):
-    steps = list(w.spec("flow").steps)
-    c.equal("the workflow has its steps", [step.name for step in steps], ["count", "copy"])
-    for args in (("schedule", "list"), ("schedule", "get", "flow"), ("why", "flow")):
-        c.check(f"the old CLI shows the workflow in '{' '.join(args)}'", "flow" in w.run(OLD, *args))
-    w.run(OLD, "schedule", "update", "flow", "--description", "edited")
-    c.equal("an update by the old CLI keeps the steps", (w.spec("flow").description, list(w.spec("flow").steps)),
-            ("edited", steps))
-    code, _, err = w.cluster.cli("schedule", "update", "flow", "--shell", "true", program=OLD)
-    c.check("the old CLI cannot give the workflow a job", code != 0 and list(w.spec("flow").steps) == steps, err)
+    w.run(OLD, "cluster", "retention", "--failed", "90d")
+    c.equal("a change by the old CLI keeps the limit for keys", w.status().retention.max_keys, 5000)
+    steps = list(w.spec("tidy").steps)
+    w.run(OLD, "schedule", "update", "tidy", "--description", "edited")
+    c.equal("an update by the old CLI keeps the new fields of steps",
+            (w.spec("tidy").description, list(w.spec("tidy").steps)), ("edited", steps))
 
 
 def upgrade_worker(c, w):
-    """Jobs that the old worker cannot run wait for its upgrade, although it is their only eligible worker."""
-    pinned = ("job", "submit", "--require", f"worker={WORKER}")
-    task = w.run(NEW, *pinned, "--task", "add")
-    request = w.run(NEW, *pinned, "--http", w.receiver.url + "/pinned")
-    secret = w.run(NEW, *pinned, "--secret", "P=password", "--shell", 'test "$P" = "open sesame"')
-    run = w.run(OLD, "schedule", "trigger", "flow")
-    count, copy = (step["job_id"] for step in json.loads(w.run(NEW, "workflow", "get", run, "-o", "json"))["steps"])
-    c.require("the first step completes", wait_for(lambda: w.job(count).state == rpc.COMPLETED, 20))
-    w.work(c)
-    w.run(OLD, *pinned, "--wait", "--", "true")
-    c.equal("the old worker runs a later command, but receives no task, HTTP job, secret or step",
-            [(j.state, j.attempt) for j in map(w.job, (task, request, secret, copy))], [(rpc.PENDING, 0)] * 4)
-    w.worker.send_signal(signal.SIGTERM)
-    c.equal("the old worker stops cleanly", w.worker.wait(30), 0)
-    w.start_worker(NEW, "--http-allow", "127.0.0.1")
-    c.check("the upgraded worker runs the waiting jobs", wait_for(
-        lambda: all(w.job(job).state == rpc.COMPLETED for job in (request, secret, copy)), 20))
-    c.equal("the second step received the result of the first", w.job(copy).result, '{"count":42}')
-    c.check("the old CLI shows the run in the history", run in w.run(OLD, "schedule", "history", "flow"))
-    w.run(OLD, "job", "cancel", task)
-    w.work(c)
+    """The worker runs the same jobs before and after its upgrade."""
+    pinned = ("job", "submit", "--require", f"worker={WORKER}", "--wait")
+    for age in ("old", "new"):
+        if age == "new":
+            w.worker.send_signal(signal.SIGTERM)
+            c.equal("the old worker stops cleanly", w.worker.wait(30), 0)
+            w.start_worker(NEW)
+        w.run(NEW, *pinned, "--http", f"{w.receiver.url}/{age}")
+        c.equal(f"the {age} worker sends a request once", len(w.receiver.of(f"/{age}")), 1)
+        w.run(NEW, *pinned, "--secret", "P=password", "--shell", 'test "$P" = "open sesame"')
+        run = w.run(OLD, "schedule", "trigger", "flow")
+        copy = json.loads(w.run(NEW, "workflow", "get", run, "-o", "json"))["steps"][1]["job_id"]
+        c.check(f"the {age} worker passes a result to a step",
+                wait_for(lambda job=copy: w.job(job).result == '{"count":42}', 20), w.job(copy))
+        w.work(c)
 
 
 def finish_load(c, w):
@@ -382,7 +381,6 @@ def check_nodes(c, w):
     node = w.cluster.nodes[0]
     node.kill(signal.SIGTERM)
     node.program = OLD
-    node.flags = []
     node.start()
     c.equal("the old program refuses to open the upgraded data", node.wait(20), EXIT_CONFIG)
 
@@ -391,8 +389,8 @@ def main():
     w = World()
 
     def upgrade(c):
-        for stage in (start_old_cluster, upgrade_nodes, use_new_features, edit_workflow_with_old_cli, upgrade_worker,
-                      finish_load, check_jobs, check_ticks, check_nodes):
+        for stage in (start_old_cluster, upgrade_nodes, use_new_features, upgrade_worker, finish_load, check_jobs,
+                      check_ticks, check_nodes):
             print(f"#       {stage.__name__}", flush=True)
             stage(c, w)
 

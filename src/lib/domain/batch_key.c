@@ -47,3 +47,16 @@ size_t batch_key_split(struct slice key, uint16_t *ret_position) {
     *ret_position = (uint16_t) position;
     return len;
 }
+
+struct slice batch_key_before_level_5(struct slice key, char out[BATCH_KEY_BYTES]) {
+    const size_t slash = strlen(KEY_AUTOMATIC_PREFIX) + HASH_DIGITS;
+
+    STATIC_ASSERT(sizeof(KEY_AUTOMATIC_PREFIX) == sizeof(BATCH_PREFIX), "one replaces the other");
+    if (!key_is_automatic(key) || key.len <= slash || key.len >= BATCH_KEY_BYTES ||
+        key.data[slash] != '/')
+        return slice_of("", 0);
+    memmove(out, key.data, key.len);
+    memcpy(out, BATCH_PREFIX, sizeof(BATCH_PREFIX) - 1);
+    out[slash] = '-';
+    return slice_of(out, key.len);
+}

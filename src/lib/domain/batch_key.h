@@ -18,3 +18,7 @@ size_t batch_key_prefix(struct slice key, char out[BATCH_KEY_BYTES]);
 /* If @key belongs to a job of a batch, returns the length of the common part and sets
  * *ret_position. Otherwise returns 0. */
 size_t batch_key_split(struct slice key, uint16_t *ret_position);
+/* Below feature level 5, the key of a batch gave its jobs the keys "batch-HASH-N" even if it was
+ * automatic. If @key has the form "~auto:HASH/N", or is its common part, writes that older form and
+ * returns it. Otherwise returns an empty slice. */
+struct slice batch_key_before_level_5(struct slice key, char out[BATCH_KEY_BYTES]);

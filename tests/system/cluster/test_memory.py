@@ -107,6 +107,17 @@ def test_connections(c, w, cost):
         client.close()
 
 
+def test_drain(c, w, cost):
+    node = w.nodes[0]
+    fill(node, MANY)
+    pending, full = node.status().jobs_pending, resident(node)
+    code, _, err = w.cli("job", "cancel", "--state", "pending", seconds=120)
+    c.require("the backlog is cancelled", code == 0 and node.status().jobs_pending == 0, err)
+    c.check("its memory is returned", checks.wait_for(lambda: resident(node) <= full - pending * cost["job"] / 2, 30),
+            (full, resident(node)))
+    show("drained", resident(node), full)
+
+
 def test_memory(c):
     cost = stated()
     c.require("the document states the figures", {
@@ -115,6 +126,7 @@ def test_memory(c):
     test_jobs(c, w, cost)
     test_keys(c, w, cost)
     test_connections(c, w, cost)
+    test_drain(c, w, cost)
     w.stop()
 
 

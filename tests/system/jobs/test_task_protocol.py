@@ -31,13 +31,15 @@ class Api:
 
     def __init__(self, world, token=""):
         self.nodes = itertools.cycle(world.nodes)
+        self.last_body = b""
         self.headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
 
     def ask(self, path, body=None):
         h = http.client.HTTPConnection("127.0.0.1", next(self.nodes).port, timeout=PATIENCE_S)
         h.request("GET" if body is None else "POST", path, body and json.dumps(body), self.headers)
         response = h.getresponse()
-        answer = response.status, json.loads(response.read())
+        self.last_body = response.read()
+        answer = response.status, json.loads(self.last_body)
         h.close()
         return answer
 
@@ -138,6 +140,31 @@ def test_cursor(c, world):
     c.equal("the last poll carries reports, and requeues the rest of a bounded response",
             [api.job(i)["state"] for i in ids], ["JOB_STATE_COMPLETED"] * 5 + ["JOB_STATE_PENDING"] * 5)
     c.equal("without losing an attempt", api.job(ids[-1])["earlier_attempts"][0]["end"], "ATTEMPT_END_RELEASED")
+
+
+def test_minimal(c, world):
+    api = Api(world)
+    api.headers["Prefer"] = "return=minimal"
+    inputs = [{"text": "a,\n]\"}"}, 0, False, ["x" * 2000]]
+    jobs = [{"spec": {"task": {"name": "short", "input": value}}} for value in inputs]
+    results = api.call("/v1/jobs/batch", {"jobs": [*jobs, {}]})["results"]
+    c.equal("a batch omits defaults", [sorted(r) for r in results], [["job_id"]] * 4 + [["code", "message"]])
+    fields = {"tasks": ["short"], "slots": 4}
+    fields["cursor"] = api.call("/v1/workers/poll", fields)["cursor"]
+    response = checks.wait_for(lambda: (r := api.call("/v1/workers/poll", fields)).get("assignments") and r, PATIENCE_S)
+    taken = response["assignments"]
+    c.equal("inputs are never omitted", [a["input"] for a in taken], inputs)
+    c.equal("an assignment omits defaults", {"failures", "schedule", "params"} & set(taken[0]), set())
+    c.equal("each assignment has its own line",
+            [json.loads(line.rstrip(b",")) for line in api.last_body.splitlines()[1:-1]], taken)
+    body = {"cursor": response["cursor"], "reports": [report(a) for a in taken]}
+    c.check("accepted reports have no results", "results" not in api.call("/v1/workers/report", body))
+    body["reports"][1]["attempt"]["fencing_token"] -= 1
+    c.equal("unless one is stale", [r.get("stale") for r in api.call("/v1/workers/report", body)["results"]],
+            [None, True, None, None])
+    c.equal("other methods ignore the header", api.job(results[3]["job_id"])["exit_code"], 0)
+    c.equal("a job has its large input", api.job(results[3]["job_id"])["spec"]["task"]["input"], inputs[3])
+    api.call("/v1/workers/poll", fields | {"cursor": response["cursor"], "leaving": True})
 
 
 def test_matching(c, world):
@@ -320,9 +347,9 @@ def test_tokens(c, world):
 
 def main():
     world = Cluster(flags=FLAGS)
-    checks.run(*checks.bind(world, test_shell_worker, test_cursor, test_matching, test_command_worker_queues,
-                            test_outcomes, test_progress_and_stopping, test_leaving_and_loss, test_bad_requests,
-                            test_tokens),
+    checks.run(*checks.bind(world, test_shell_worker, test_cursor, test_minimal, test_matching,
+                            test_command_worker_queues, test_outcomes, test_progress_and_stopping,
+                            test_leaving_and_loss, test_bad_requests, test_tokens),
                on_failure=world.print_logs)
 
 

@@ -424,6 +424,49 @@ static void test_no_temporary_files(void **state) {
     os_test_rmdir(dir);
 }
 
+/* Goal: reading ahead never returns an outdated value. Method: runs of consecutive reads in a store
+ * with an empty cache, while batches that change and delete the next keys are being written. */
+static void test_read_ahead(void **state) {
+    enum { COUNT = 4000, BATCH = 50 };
+    static uint64_t model[COUNT];
+    uint8_t keys[BATCH][9], values[BATCH][8];
+    struct rng rng = rng_seed(7);
+    struct buf out = {.max = 64};
+    struct kv_op ops[BATCH];
+    struct kv *kv = NULL;
+    char dir[64];
+
+    (void) state;
+    os_test_dir(dir);
+    for (uint64_t round = 0; round < 4; round++) {
+        assert_int_equal(kv_rocks_open(dir, &kv, NULL), 0);
+        for (uint64_t i = 0; i < COUNT; i++) {
+            for (size_t k = 0; i % BATCH == 0 && k < BATCH; k++) {
+                uint64_t n = round == 0 ? i + k : (i + rng_below(&rng, 2000)) % COUNT;
+
+                model[n] = round > 0 && rng_chance(&rng, 100) ? 0 : 1 + rng_below(&rng, 1000000);
+                keys[k][0] = 'j';
+                put_be64(keys[k] + 1, n);
+                put_le64(values[k], model[n]);
+                ops[k] =
+                    (struct kv_op){slice_of(keys[k], 9), slice_of(values[k], 8), model[n] == 0};
+            }
+            if (i % BATCH == 0)
+                assert_int_equal(kv->ops->write_behind(kv, ops, BATCH), 0);
+            put_be64(keys[0] + 1, i);
+            buf_clear(&out);
+            assert_int_equal(kv->ops->get(kv, slice_of(keys[0], 9), &out),
+                             model[i] ? 0 : KV_NOT_FOUND);
+            assert_true(model[i] == 0 || get_le64(out.data) == model[i]);
+        }
+        put(kv, "settles the last batch", "x");
+        assert_int_equal(kv->ops->flush(kv), 0);
+        kv->ops->close(kv);
+    }
+    buf_done(&out);
+    os_test_rmdir(dir);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failed_flush), /* these two first: they fork, and RocksDB has */
@@ -433,6 +476,7 @@ int main(void) {
         cmocka_unit_test(test_close_does_not_flush),
         cmocka_unit_test(test_corruption),
         cmocka_unit_test(test_removed),
+        cmocka_unit_test(test_read_ahead),
         cmocka_unit_test(test_no_temporary_files),
         cmocka_unit_test(test_speed),
     };

@@ -162,7 +162,13 @@ int key_batch_check(struct fsm *f, struct apply *a, const struct key_name *k,
         return r < 0 ? r : keys_check(f, a, k, request_hash, ret, ret_code);
     }
     if (has_old_keys(f)) {
+        char text[BATCH_KEY_BYTES];
+        const struct key_name older = {.key = batch_key_before_level_5(k->key, text),
+                                       .scope = k->scope};
+
         r = keys_check(f, a, k, request_hash, ret, ret_code);
+        if (r == 0 && *ret_code == FSM_OK)
+            r = keys_check(f, a, &older, request_hash, ret, ret_code);
         if (r < 0 || (*ret_code != FSM_OK && ret->number == 0))
             return r;
     }

@@ -378,6 +378,40 @@ static void test_stopping(void **state) {
     assert_int_equal(a.status, REPLICA_STOPPING);
 }
 
+/* Goal: the single submits of one iteration share an entry, on the leader and on a follower, and
+ * each gets its own result. One with another deadline or other flags does not join them. */
+static void test_combined(void **state) {
+    static const char *const keys[] = {"a", "b", "a", "c"};
+    const unsigned flags = REPLICA_COMBINE | REPLICA_RETRY_SAFE;
+    struct answer a[4], urgent, plain;
+    struct node_world w;
+    unsigned lead;
+
+    (void) state;
+    lead = node_world_begin(&w, 3);
+    node_world_run(&w, 500);
+    for (unsigned round = 0; round < 2; round++) {
+        unsigned slot = (lead + round) % 3;
+
+        for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+            assert_int_equal(node_world_submit(&w, slot, keys[i], flags, MONO_NEVER, &a[i]), 0);
+        assert_int_equal(
+            node_world_submit(&w, slot, "d", flags, node_world_in_ms(&w, 900), &urgent), 0);
+        assert_int_equal(
+            node_world_submit(&w, slot, "", REPLICA_COMBINE, node_world_in_ms(&w, 900), &plain), 0);
+        node_world_run(&w, 100);
+        for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+            assert_true(a[i].count == 1 && a[i].status == REPLICA_OK && a[i].index == a[0].index);
+            assert_int_equal(a[i].job_seq, 1 + keys[i][0] - 'a');
+            assert_int_equal(a[i].code, round > 0 || i == 2 ? FSM_EXISTING : FSM_OK);
+        }
+        assert_true(a[0].index < urgent.index && urgent.index < plain.index);
+    }
+    assert_int_equal(node_world_submit(&w, lead, "e", flags, MONO_NEVER, &plain), 0);
+    node_world_close(&w);
+    assert_true(plain.count == 1 && plain.status == REPLICA_STOPPING);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_submit_answered),
@@ -393,6 +427,7 @@ int main(void) {
         cmocka_unit_test(test_decision_of_a_deposed_leader),
         cmocka_unit_test(test_decision_waits),
         cmocka_unit_test(test_stopping),
+        cmocka_unit_test(test_combined),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
