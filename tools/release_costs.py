@@ -26,7 +26,7 @@ def start_ms(program: pathlib.Path) -> float:
     times = []
     for _ in range(STARTS):
         started = time.perf_counter()
-        os.waitpid(os.posix_spawn(program, [program, "version"], {},
+        os.waitpid(os.posix_spawn(program, [str(program), "version"], os.environ,
                                   file_actions=[(os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]), 0)
         times.append(time.perf_counter() - started)
     return statistics.median(times) * 1e3

@@ -267,7 +267,8 @@ def use_new_features(c, w):
     made = {name: w.run(NEW, *args) for name, args in new_features(w).items()}
     c.check("a job that waits for a run of the old release completes",
             wait_for(lambda: w.job(made["waiting for a run"]).state == rpc.COMPLETED, 20))
-    c.equal("the keys of the old release still name their jobs", {"run": w.made["run"], **repeatable_submits(w)}, w.made)
+    c.equal("the keys of the old release still name their jobs",
+            {"run": w.made["run"], **repeatable_submits(w)}, w.made)
     tasks = [w.made["task"], w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT)]
     with TaskWorker(w.cluster.nodes[0].address, ["add"], slots=1) as worker:
         for _ in tasks:

@@ -33,5 +33,6 @@ MUTANTS = [
     ("sustained-retry-loses-large-input", "src/core/fsm/jobs/retry_job.c",
      "ret->input_bytes > 0", "ret->input_bytes > UINT32_MAX", {"says": "test_retry", "by": ["test_fsm_large_input"]}),
     ("sustained-large-input-outlives-its-job", "src/core/fsm/jobs/apply_remove_jobs.c",
-     "j->rec.input_bytes > 0", "j->rec.input_bytes > UINT32_MAX", {"says": "c.inputs == 0", "by": ["test_fsm_large_input"]}),
+     "j->rec.input_bytes > 0", "j->rec.input_bytes > UINT32_MAX",
+     {"says": "c.inputs == 0", "by": ["test_fsm_large_input"]}),
 ]

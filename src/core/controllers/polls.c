@@ -272,7 +272,9 @@ static void advance(struct poll *p) {
 static struct mono deadline(const struct replica *r) {
     const struct order_node *n = polls_of(r)->by_time.first;
 
-    return n && n->at < INT64_MAX ? (struct mono){(uint64_t) n->at} : MONO_NEVER;
+    if (!n || n->at == INT64_MAX)
+        return MONO_NEVER;
+    return (struct mono){.ns = (uint64_t) n->at};
 }
 
 static void turn(struct replica *r) {

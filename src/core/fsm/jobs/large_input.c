@@ -38,7 +38,7 @@ static uint8_t *copy_range(uint8_t *p, const uint8_t *from, const uint8_t *to) {
 
 int large_input_store(struct fsm *f, uint64_t seq, struct record_job *rec) {
     const struct slice spec = rec->spec;
-    struct slice task, task_field = {0}, input_field = {0};
+    struct slice task, task_field = spec, input_field = spec;
     uint8_t key[RECORD_JOB_KEY_BYTES], *rest, *p;
     struct overlay_entry *e;
     int r;

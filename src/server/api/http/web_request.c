@@ -3,6 +3,7 @@
  * See web.h. Thread: any. */
 #include "server/api/http/web.h"
 
+#include "server/api/api_impl.h"
 #include "server/api/message_check.h"
 #include "base/units.h"
 #include "lib/codec/json_read.h"
