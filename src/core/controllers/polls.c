@@ -253,6 +253,7 @@ static int step(struct poll *p) {
 static void advance(struct poll *p) {
     int r = 0;
 
+    ASSERT(p->o.done);
     p->due = false;
     p->look_at = MONO_NEVER;
     if (replica_is_quarantined(p->replica))

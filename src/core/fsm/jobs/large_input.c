@@ -20,7 +20,7 @@ static struct slice key_of(uint64_t seq, uint8_t out[RECORD_JOB_KEY_BYTES]) {
  */
 static struct slice find_field(struct slice message, uint32_t number, struct slice *ret_whole) {
     struct wire_reader r = wire_reader_of(message);
-    struct slice found = {0};
+    struct slice found = slice_of("", 0);
     struct wire_field field;
 
     for (const uint8_t *start = r.p; wire_next(&r, &field) == 0; start = r.p) {
