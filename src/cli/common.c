@@ -80,7 +80,8 @@ int cli_fail_keyed(const char *what, const struct client_error *e, const char *k
     int r = cli_fail(what, e);
 
     if (e->is_unclear)
-        fprintf(stderr, "To repeat it safely within 15 minutes: --idempotency-key '%s'\n", key);
+        fprintf(stderr, "To repeat it safely within %s: --idempotency-key '%s'\n",
+                cli_key_lifetime(key), key);
     return r;
 }
 
@@ -206,6 +207,10 @@ int cli_query(const struct cli_common *common, const char *what, const ProtobufC
     if (r == 0 && common->output == CLI_TABLE)
         print(reply);
     return r;
+}
+
+const char *cli_key_lifetime(const char *key) {
+    return key_is_automatic(slice_of_text(key)) ? "15 minutes" : "24 hours";
 }
 
 const char *cli_key(const char *given, char out[CLI_KEY_BYTES]) {

@@ -108,6 +108,8 @@ int cli_query(const struct cli_common *common, const char *what, const ProtobufC
 /* The idempotency key of a call: @given, or if it is NULL an automatic key with 128 random bits,
  * written to @out. */
 const char *cli_key(const char *given, char out[CLI_KEY_BYTES]);
+/* Returns how long the cluster remembers @key, such as "24 hours". */
+const char *cli_key_lifetime(const char *key);
 
 /* The token of a list's next page, owned by the caller (free); NULL = there is none. */
 char *cli_page_token(const char *next);

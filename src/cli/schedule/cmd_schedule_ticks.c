@@ -196,11 +196,11 @@ static int fail_backfill(const Chronos__V1__BackfillScheduleRequest *req,
     int r = cli_fail(req->name, e);
 
     if (e->is_unclear && req->idempotency_key[0])
-        fprintf(
-            stderr,
-            "To repeat it safely within 15 minutes: --idempotency-key '%s' --from %s --until %s\n",
-            req->idempotency_key, schedule_print_instant(req->from_ms, from),
-            schedule_print_instant(req->until_ms, until));
+        fprintf(stderr,
+                "To repeat it safely within %s: --idempotency-key '%s' --from %s --until %s\n",
+                cli_key_lifetime(req->idempotency_key), req->idempotency_key,
+                schedule_print_instant(req->from_ms, from),
+                schedule_print_instant(req->until_ms, until));
     return r;
 }
 

@@ -8,8 +8,6 @@
 #include <stdio.h>
 
 #define LOOK_EACH_MS 1000
-/* The clients' own retries last 30 seconds by default. */
-#define AUTOMATIC_MS_MIN 60000
 
 struct keys_full {
     struct mono look_at;
@@ -59,13 +57,14 @@ static void turn(struct replica *r) {
                         fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL
                             ? "finish the upgrade, after which automatic keys have their own limit"
                             : "raise it with \"chronos cluster retention --max-keys N\"");
-    else if (is_short(r, /* automatic= */ true, AUTOMATIC_MS_MIN, &max, age))
+    else if (is_short(r, /* automatic= */ true, FSM_AUTOMATIC_KEEP_MS, &max, age))
         (void) snprintf(k->alarm, sizeof(k->alarm),
                         ALARM_KEYS_FULL
-                        ": automatic idempotency keys last only %s, so a client's "
-                        "retry can create a second job; submit in batches with a "
-                        "current SDK, which uses one key for each batch",
-                        age);
+                        ": automatic idempotency keys last only %s instead of 15 minutes, "
+                        "because the limit of %" PRIu64
+                        " keys is reached; submit in batches with a "
+                        "current SDK, or raise it with \"chronos cluster retention --max-keys N\"",
+                        age, max);
 }
 
 static struct mono deadline(const struct replica *r) {

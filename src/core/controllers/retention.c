@@ -30,8 +30,10 @@
 #define PAUSE_MS 500
 #define RETRY_MS 1000
 #define SLEEP_MS_MAX (3600 * 1000LL) /* the cluster time may change in the meantime */
-/* Each job that a sweep examines in vain postpones the next sweep by this much. */
-#define SWEEP_MS_PER_JOB 2
+/* A range that is swept in vain waits twice as long each time. The longest wait is chosen so that
+ * sweeping all stored jobs examines at most this many per second. */
+#define SWEEP_JOBS_PER_S 20000
+#define BACKOFF_MS_MAX_LEAST 4000
 #define ALARM_AFTER_MS 120000
 /* A limit that cannot be met raises an alarm if it is exceeded by a tenth, and by this much. */
 #define ALARM_JOBS 10000
@@ -44,6 +46,8 @@ struct range {
     uint64_t jobs;            /* an estimate, for choosing the ranges to merge */
     struct fsm_removable due; /* due.newer is an absolute value of retention.finished */
     bool swept;               /* it is due only because of due.newer */
+    uint64_t backoff_ms;      /* the wait after its last sweep, or 0 if that removed a job */
+    struct mono sweep_at;     /* it is not swept before this */
 };
 
 /* A RemoveJobs entry that is not applied yet. */
@@ -114,6 +118,8 @@ static void absorb(struct range *x, const struct range *other) {
     x->first = MIN(x->first, other->first);
     x->last = MAX(x->last, other->last);
     x->jobs += other->jobs;
+    x->backoff_ms = MIN(x->backoff_ms, other->backoff_ms);
+    x->sweep_at = mono_min(x->sweep_at, other->sweep_at);
     fsm_removable_merge(&x->due, &other->due);
 }
 
@@ -160,7 +166,7 @@ static bool has_newer(const struct retention *t, const struct range *x) {
  * queues and schedules, so that is often not the case. */
 static void sweep(struct retention *t, struct mono now) {
     for (size_t i = 0; mono_reached(now, t->sweep_at) && i < t->count; i++) {
-        if (has_newer(t, &t->ranges[i])) {
+        if (has_newer(t, &t->ranges[i]) && mono_reached(now, t->ranges[i].sweep_at)) {
             t->ranges[i].due = FSM_REMOVABLE_NOW;
             t->ranges[i].swept = true;
         }
@@ -286,6 +292,18 @@ static struct removal *slot_for(struct retention *t, const struct range *x) {
     return free_slot;
 }
 
+/* Returns how long the jobs that remain after a scan of @x wait for their next sweep. */
+static uint64_t backoff_after(const struct fsm *f, const struct range *x, bool removed) {
+    uint64_t stored = fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED) +
+                      fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED) +
+                      fsm_jobs_count(f, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
+
+    if (removed || !x->swept)
+        return removed ? 0 : x->backoff_ms;
+    return MIN(2 * x->backoff_ms + PAUSE_MS,
+               MAX(stored * 1000 / SWEEP_JOBS_PER_S, (uint64_t) BACKOFF_MS_MAX_LEAST));
+}
+
 /* Scans the start of range @i, and replaces it by the jobs that remain. Returns false if the store
  * cannot be read or the proposal fails. */
 static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t now_ms,
@@ -293,6 +311,7 @@ static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t 
     struct retention *t = retention_of(r);
     struct range *x = &t->ranges[i];
     struct fsm_old_jobs o;
+    uint64_t backoff_ms;
 
     if (fsm_look_for_old(replica_fsm(r), x->first, x->last, excess, now_ms, &o) < 0 ||
         (o.count > 0 && propose(r, &o, slot) != 0))
@@ -300,8 +319,7 @@ static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t 
     t->credit -= SCAN_COST + (int64_t) o.looked_at + (int64_t) o.size.jobs * REMOVAL_COST;
     if (o.count > 0)
         t->removed_at = replica_turn_at(r);
-    if (x->swept && o.count == 0)
-        t->sweep_at = mono_add_ms(t->sweep_at, o.looked_at * SWEEP_MS_PER_JOB);
+    backoff_ms = backoff_after(replica_fsm(r), x, o.count > 0);
     x->first = o.next_seq;
     x->jobs -= MIN(x->jobs, o.looked_at);
     x->due = o.next_due;
@@ -313,8 +331,12 @@ static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t 
         o.kept_due.newer.jobs += t->finished.jobs;
     if (o.kept_due.newer.bytes != UINT64_MAX)
         o.kept_due.newer.bytes += t->finished.bytes;
-    insert(t, (struct range){
-                  .first = o.kept_first, .last = o.kept_last, .jobs = o.kept, .due = o.kept_due});
+    insert(t, (struct range){.first = o.kept_first,
+                             .last = o.kept_last,
+                             .jobs = o.kept,
+                             .due = o.kept_due,
+                             .backoff_ms = backoff_ms,
+                             .sweep_at = mono_add_ms(replica_turn_at(r), backoff_ms)});
     return true;
 }
 
@@ -325,19 +347,20 @@ static bool catch_up(struct replica *r, int64_t now_ms, int64_t *ret_wait_ms) {
 
     for (;;) {
         struct fsm_excess excess = excess_of(r);
-        bool over = excess.jobs > 0 || excess.bytes > 0, sweeps = false;
+        bool over = excess.jobs > 0 || excess.bytes > 0;
+        struct mono sweep_at = MONO_NEVER;
         int64_t next_ms = now_ms + SLEEP_MS_MAX;
         struct removal *slot;
         size_t i = 0;
 
         for (; i < t->count && due_ms(&t->ranges[i], over) > now_ms; i++) {
             next_ms = MIN(next_ms, due_ms(&t->ranges[i], over));
-            sweeps = sweeps || has_newer(t, &t->ranges[i]);
+            if (has_newer(t, &t->ranges[i]))
+                sweep_at = mono_min(sweep_at, t->ranges[i].sweep_at);
         }
-        if (sweeps)
-            next_ms =
-                MIN(next_ms,
-                    now_ms + (int64_t) (mono_diff_ns(t->sweep_at, replica_turn_at(r)) / NS_PER_MS));
+        if (sweep_at.ns != MONO_NEVER.ns)
+            next_ms = MIN(next_ms, now_ms + (int64_t) (mono_diff_ns(sweep_at, replica_turn_at(r)) /
+                                                       NS_PER_MS));
         *ret_wait_ms = MAX(next_ms - now_ms, PAUSE_MS);
         if (i == t->count)
             return true;

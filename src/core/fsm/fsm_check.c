@@ -305,8 +305,7 @@ void fsm_check_invariants(struct fsm *f) {
     ASSERT(c.keys == f->keys_count);
     ASSERT(c.keys == f->keys.tables[0].count + f->keys.tables[1].count);
     ASSERT(c.inputs == 0);
-    ASSERT((f->feature_level < FSM_KEYS_LEVEL ? c.keys : f->keys.tables[1].count) <=
-           f->options.idempotency_max);
+    ASSERT(f->feature_level >= FSM_KEYS_LEVEL || c.keys <= f->options.idempotency_max);
     ASSERT(c.workers == f->workers.count);
     ASSERT(c.nodes == f->nodes_count);
     ASSERT(c.queues == f->queues_kept_count);

@@ -123,7 +123,8 @@ struct replica_proposed {
     enum replica_status status;
     uint64_t index;                  /* REPLICA_OK: of its log entry, which is applied here */
     const struct fsm_output *output; /* REPLICA_OK: borrowed for the callback */
-    size_t item, items; /* with REPLICA_COMBINE: its place among the entry's items; else 0 and 0 */
+    /* For the simulator: with REPLICA_COMBINE, its place among the entry's items; else 0 and 0. */
+    size_t item, items;
 };
 
 typedef void (*replica_propose_fn)(void *arg, const struct replica_proposed *res);

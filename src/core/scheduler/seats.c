@@ -22,7 +22,7 @@ struct candidate {
 };
 
 struct pool {
-    struct slice key; /* points behind `members` */
+    struct slice key; /* is stored after `members` */
     uint64_t round;   /* in which the heap was built */
     /* The first `heap_count` members are a heap. The others cannot take a job in this round. */
     size_t heap_count, count;
@@ -163,6 +163,7 @@ static int connect_all(struct seats *s) {
     drop_pools(s);
     s->generation = s->connected_count = s->free_at = 0;
     s->blocked = NULL;
+    s->queues_matter = false;
     for (struct seat *t = s->first; t; t = t->next) {
         t->worker = NULL;
         t->blocked = false;
@@ -177,6 +178,7 @@ static int connect_all(struct seats *s) {
             continue;
         }
         t->worker = w;
+        s->queues_matter = s->queues_matter || w->queues;
         t->position = (uint32_t) s->connected_count;
         s->connected[s->connected_count++] = t;
     }
@@ -385,8 +387,10 @@ static int choose(struct seats *s, const struct wanted *x, uint64_t schedule_seq
 
 int seats_choose(struct seats *s, const struct fsm_job *j, uint64_t schedule_seq,
                  struct seats_choice *ret) {
-    const struct wanted x = {.key = fsm_requirement_key(j), .job = j};
+    struct wanted x = {.key = fsm_requirement_key(j), .job = j};
 
+    if (!s->queues_matter && !j->wants && !j->refusals)
+        x.key = slice_of("", 1); /* the plain commands of all queues share a pool */
     return choose(s, &x, schedule_seq, ret);
 }
 

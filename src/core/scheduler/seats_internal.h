@@ -35,6 +35,7 @@ struct seats {
     struct bytesmap pools; /* key -> struct pool, owned */
     uint64_t generation;   /* fsm_workers_generation() of `connected` and `pools`; 0 if none */
     uint64_t assigned;
+    bool queues_matter; /* a connected worker is limited to some queues */
     /* The current round. */
     uint64_t round;
     struct fsm *fsm;

@@ -104,25 +104,13 @@ static const struct jm_key *find(struct job_model *m, const struct jm_key_use *u
     return k;
 }
 
-struct jm_result jm_key_check(struct job_model *m, const struct jm_key_use *use) {
-    const struct jm_key *k = use->key[0] ? find(m, use) : NULL;
-    bool same;
-
-    if (!k)
-        return (struct jm_result){.code = FSM_OK};
-    same = k->request_hash == request_of(use) && (k->schedule_seq != 0) == use->of_schedule;
-    return (struct jm_result){.code = same ? FSM_EXISTING : FSM_KEY_CONFLICT,
-                              .seq = k->seq,
-                              .more = k->more,
-                              .schedule_seq = k->schedule_seq};
-}
-
 static bool is_full(const struct job_model *m, bool automatic) {
     if (m->level < JM_KEYS_LEVEL)
         return m->keys_count[0] + m->keys_count[1] >= m->key_rules.idempotency_max;
-    return m->keys_count[automatic] >= (!automatic && m->rules.max_keys > 0
-                                            ? (size_t) m->rules.max_keys
-                                            : m->key_rules.idempotency_max);
+    if (m->rules.max_keys <= 0)
+        return m->keys_count[automatic] >= m->key_rules.idempotency_max;
+    return m->keys_count[automatic] >= (size_t) m->rules.max_keys &&
+           (!automatic || m->keys_count[automatic] >= m->key_rules.idempotency_max);
 }
 
 /* J80: from level 5 on, a key displaces only keys of its own kind. */
@@ -134,6 +122,21 @@ static void make_space(struct job_model *m, bool automatic) {
         m->stats[SIM_STAT_KEYS_DISPLACED] += !is_expired(m, k);
         drop(m, k);
     }
+}
+
+struct jm_result jm_key_check(struct job_model *m, const struct jm_key_use *use) {
+    const struct jm_key *k = use->key[0] ? find(m, use) : NULL;
+    bool same;
+
+    if (!k && use->key[0] && m->level < JM_KEYS_LEVEL)
+        make_space(m, false); /* even if the request is then rejected */
+    if (!k)
+        return (struct jm_result){.code = FSM_OK};
+    same = k->request_hash == request_of(use) && (k->schedule_seq != 0) == use->of_schedule;
+    return (struct jm_result){.code = same ? FSM_EXISTING : FSM_KEY_CONFLICT,
+                              .seq = k->seq,
+                              .more = k->more,
+                              .schedule_seq = k->schedule_seq};
 }
 
 void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct jm_result *r) {

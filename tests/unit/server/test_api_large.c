@@ -277,8 +277,13 @@ static void test_large_json(void **state) {
     _cleanup_(freep) char *schedule =
         repeat("{\"spec\":{\"name\":\"s\",\"cron\":[\"@yearly\"],\"job\":{\"command\":{\"argv\":[",
                "\"0123456789\"", 10000, "]}}}}");
+    _cleanup_(freep) char *batch = repeat("{\"jobs\":[", body, 2, "]}");
     struct world *w = *state;
 
+    expect(w, "POST /v1/jobs/batch", "Idempotency-Key: ~auto:b\r\n", batch, "200",
+           "\"existing\":false");
+    expect(w, "POST /v1/jobs/batch", "Idempotency-Key: ~auto:b\r\n", batch, "200",
+           "\"existing\":true");
     expect(w, "POST /v1/jobs", "Idempotency-Key: k\r\n", body, "200", "\"existing\":false");
     expect(w, "POST /v1/jobs", "Idempotency-Key: k\r\n", body, "200", "\"existing\":true");
     expect(w, "POST /v1/jobs", "", bad, "400", "spec.command.argv[1]: must be a string");

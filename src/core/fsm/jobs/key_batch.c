@@ -120,6 +120,8 @@ static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, 
     int r;
 
     memcpy(common, k->key.data, len);
+    /* Both forms share the record, because a node can use the older one while the level rises. */
+    (void) batch_key_before_level_5(batch.key, (char *) common);
     common[len - 1] = BATCH_MARK;
     name = keys_stored_name(f, &batch, a->caller.scoped, stored);
     if (slice_equal(name, open_name(b)))

@@ -25,9 +25,12 @@ static bool is_separate(const struct fsm *f) {
     return f->feature_level >= FSM_KEYS_LEVEL;
 }
 
+/* A setting above the default raises the limits of both tables. */
 static uint64_t limit_of(const struct fsm *f, bool automatic) {
-    return !automatic && f->retention.rules.max_keys > 0 ? (uint64_t) f->retention.rules.max_keys
-                                                         : f->options.idempotency_max;
+    uint64_t set = (uint64_t) MAX(f->retention.rules.max_keys, 0);
+
+    return set == 0 || (automatic && set < f->options.idempotency_max) ? f->options.idempotency_max
+                                                                       : set;
 }
 
 /* @created_ms is a steady time. */

@@ -82,15 +82,17 @@ static int parse_in_background(struct web_call *w, const struct http_request *q,
 
     if (!t)
         return -ENOMEM;
-    *t = (struct parse_task){
-        .task = {.run = parse_run, .done = parse_done, .free = parse_free},
-        .then = then,
-        .body = bytes_ref(w->call->kept),
-        .headers.max = q->headers->len,
-        .method = strdup(q->method),
-        .path = strdup(q->path),
-        .query = strdup(q->query),
-        .parsed = {.route = w->route, .said = w->said, .wait_end = w->wait_end}};
+    *t = (struct parse_task){.task = {.run = parse_run, .done = parse_done, .free = parse_free},
+                             .then = then,
+                             .body = bytes_ref(w->call->kept),
+                             .headers.max = q->headers->len,
+                             .method = strdup(q->method),
+                             .path = strdup(q->path),
+                             .query = strdup(q->query),
+                             .parsed = {.route = w->route,
+                                        .feature_level = w->feature_level,
+                                        .said = w->said,
+                                        .wait_end = w->wait_end}};
     t->task.bytes = t->body->len;
     buf_init(&t->parsed.request, w->request.max);
     if (t->method && t->path && t->query &&
@@ -106,6 +108,7 @@ bool web_parse(struct web_call *w, api_handler *later) {
 
     if (w->parsed)
         return true;
+    w->feature_level = fsm_feature_level(replica_fsm(w->api->replica));
     if (w->call->request.len <= INLINE_BODY_BYTES_MAX)
         return finish(w, web_request_read(w, &q, &w->match, w->call->request, &why), why.s);
     if (api_background_admits(w->call) && parse_in_background(w, &q, later) < 0)

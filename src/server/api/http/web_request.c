@@ -3,7 +3,6 @@
  * See web.h. Thread: any. */
 #include "server/api/http/web.h"
 
-#include "server/api/api_impl.h"
 #include "server/api/message_check.h"
 #include "base/units.h"
 #include "lib/codec/json_read.h"
@@ -242,7 +241,7 @@ static unsigned set_batch_keys(struct reading *r, const char *key) {
     size_t prefix_len = batch_key_prefix(slice_of_text(key), text);
     unsigned status = 0, i = 0;
 
-    if (fsm_feature_level(replica_fsm(r->w->api->replica)) < FSM_KEYS_LEVEL)
+    if (r->w->feature_level < FSM_KEYS_LEVEL)
         (void) batch_key_before_level_5(slice_of(text, prefix_len), text);
     for (struct json_node *job = jobs ? jobs->first : NULL; job && status == 0;
          job = job->next, i++) {

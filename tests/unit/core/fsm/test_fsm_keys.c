@@ -128,6 +128,23 @@ static void test_batch_is_repeated_after_upgrade(void **state) {
     fixture_done(&x);
 }
 
+/* Before level 5, a node gave the jobs of a batch with an automatic key the form of a user's key.
+ */
+static void test_older_form_of_a_batch(void **state) {
+    static const char *const older[] = {"batch-00000000000000000000000000000004-",
+                                        "batch-00000000000000000000000000000005-"};
+    struct fixture x;
+
+    (void) state;
+    begin(&x, 4);
+    submit_many(&x, older[0], 3, FSM_OK);
+    set_level(&x, 5);
+    submit_many(&x, older[1], 3, FSM_OK);
+    submit_many(&x, "~auto:00000000000000000000000000000004/", 3, FSM_EXISTING);
+    submit_many(&x, "~auto:00000000000000000000000000000005/", 3, FSM_EXISTING);
+    fixture_done(&x);
+}
+
 static void set_limit(struct fixture *x, int64_t max_keys) {
     const Chronos__Internal__V1__SetRetention rules = {.max_keys = max_keys};
 
@@ -183,6 +200,7 @@ int main(void) {
         cmocka_unit_test(test_lifetimes),
         cmocka_unit_test(test_batch_is_one_key),
         cmocka_unit_test(test_batch_is_repeated_after_upgrade),
+        cmocka_unit_test(test_older_form_of_a_batch),
         cmocka_unit_test(test_limit_is_a_setting),
         cmocka_unit_test(test_runs_without_a_key_are_removed),
     };

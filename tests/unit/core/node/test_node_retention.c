@@ -20,6 +20,7 @@
 static struct node_world w;
 static struct kv_ops kv_ops;
 static bool store_is_busy;
+static const char *queue;
 
 static bool is_busy(struct kv *kv) {
     (void) kv;
@@ -34,6 +35,7 @@ static int setup(void **state) {
     kv_ops.is_busy = is_busy;
     w.nodes[0].kv->ops = &kv_ops;
     store_is_busy = false;
+    queue = "default";
     return 0;
 }
 
@@ -67,7 +69,7 @@ static void finish_jobs(size_t count, bool keyed) {
         (void) snprintf(keys[i], sizeof(keys[i]), "order-%zu", (size_t) (first + i));
         submits[i].idempotency_key = pb_text(keyed ? keys[i] : "");
         submits[i].spec = pb_binary("a spec");
-        submits[i].queue = pb_text("default");
+        submits[i].queue = pb_text(queue);
         submits[i].max_attempts = 1;
     }
     submit.items = submit_list;
@@ -118,6 +120,23 @@ static void test_queue_under_heavy_load(void **state) {
     run_heavy_load(40000, 25000);
     node_world_run(&w, 4000);
     assert_int_equal(stored(), 1000);
+}
+
+/* The jobs of a queue that is idle at its limit must not delay the removals of a busy one. */
+static void test_idle_queue_beside_busy_one(void **state) {
+    (void) state;
+    commit(cmd_keep("default", 0, 40000, 0, 0));
+    commit(cmd_keep("busy", 0, 5000, 0, 0));
+    run_heavy_load(50000, 70000);
+    node_world_run(&w, 4000);
+    queue = "busy";
+    run_heavy_load(5000, 40000 + 5000 + 6000);
+    node_world_run(&w, 4000);
+    assert_int_equal(stored(), 45000);
+    queue = "default"; /* its old jobs have waited in vain, and go when their wait is over */
+    run_heavy_load(20000, 110000);
+    node_world_run(&w, 6000);
+    assert_int_equal(stored(), 45000);
 }
 
 static void test_count_under_light_load(void **state) {
@@ -182,13 +201,10 @@ static void test_alarm_for_keys(void **state) {
 int main(void) {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(test_count_under_heavy_load),
-        CASE(test_age_under_heavy_load),
-        CASE(test_queue_under_heavy_load),
-        CASE(test_count_under_light_load),
-        CASE(test_alarm_for_a_limit_that_cannot_be_met),
-        CASE(test_alarm_for_falling_behind),
-        CASE(test_alarm_for_keys),
+        CASE(test_count_under_heavy_load),   CASE(test_age_under_heavy_load),
+        CASE(test_queue_under_heavy_load),   CASE(test_idle_queue_beside_busy_one),
+        CASE(test_count_under_light_load),   CASE(test_alarm_for_a_limit_that_cannot_be_met),
+        CASE(test_alarm_for_falling_behind), CASE(test_alarm_for_keys),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -302,7 +302,8 @@ static void test_many_pending(void **state) {
     assert_int_equal(asked, 2000);
 }
 
-/* Goal: a plan does not examine idle workers, but they still get jobs in turn. */
+/* Goal: a plan asks only about the liveness of the workers that it uses, and idle workers get jobs
+ * in turn. tests/bench/idle_workers.py measures the cost. */
 static void test_many_idle_workers(void **state) {
     unsigned asked = 0;
     const struct sched_liveness live = {.alive = count_asked, .ctx = &asked};
