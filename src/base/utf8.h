@@ -67,3 +67,23 @@ static inline bool utf8_is_control(uint32_t code) {
     return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x200e || code == 0x200f ||
            (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
 }
+
+/* Returns the length of the longest prefix of @s that is valid UTF-8 and contains no NUL. */
+static inline size_t utf8_text_bytes(struct slice s) {
+    size_t at = 0, n;
+
+    while (at < s.len && s.data[at] != 0 && (n = utf8_decode(s.data + at, s.len - at, NULL)) > 0)
+        at += n;
+    return at;
+}
+
+/* Returns @s without a leading UTF-8 byte order mark. */
+static inline struct slice utf8_without_bom(struct slice s) {
+    return s.len >= 3 && memcmp(s.data, "\xef\xbb\xbf", 3) == 0 ? slice_of(s.data + 3, s.len - 3)
+                                                                : s;
+}
+
+/* Returns true if @s starts with the byte order mark of UTF-16. */
+static inline bool utf8_is_utf16(struct slice s) {
+    return s.len >= 2 && (memcmp(s.data, "\xff\xfe", 2) == 0 || memcmp(s.data, "\xfe\xff", 2) == 0);
+}

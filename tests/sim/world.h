@@ -117,6 +117,8 @@ enum sim_stat {
     SIM_STAT_PROBES_FAILED,
     SIM_STAT_CIRCUITS_OPENED_AGAIN,
     SIM_STAT_CIRCUITS_CLOSED,
+    SIM_STAT_FAILURES_FORGIVEN,
+    SIM_STAT_INPUTS_UNUSABLE,
     SIM_STAT_QUEUES_CLOSED, /* a job waits for its queue, beside a worker with room */
     SIM_STAT_BACKLOGS_PASSED,
     SIM_STAT_STREAMS_FULL, /* to workers */

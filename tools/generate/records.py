@@ -43,6 +43,7 @@ RECORDS = {
     PUBLIC + "EarlierAttempt": "record_attempt",
     PUBLIC + "Http": "record_http",
     PUBLIC + "JobSpec": "record_job_spec",
+    PUBLIC + "Http": "record_http",
     PUBLIC + "Retry": "record_retry",
     PUBLIC + "ScheduleSpec": "record_schedule_spec",
     PUBLIC + "Step": "record_step",

@@ -45,4 +45,10 @@ MUTANTS = [
     ("whole-poll-misses-cancellation-after-cursor", "src/core/controllers/poll_response.c",
      "rec.updated_index >= p->cursor.token", "rec.updated_index > p->cursor.token",
      {"says": "has not received its cancellation"}),
+    ("whole-status-202-keeps-failures", "src/core/fsm/jobs/retries.c",
+     "rec->failures = rec->excused_failures = 0;", "rec->excused_failures = 0;",
+     caught("instants or failures|" + MODEL)),
+    ("whole-unusable-response-is-omitted", "src/core/controllers/inputs.c",
+     "b.unusable.s[0] != '\\0' && needs_results(rec)", "b.unusable.s[0] == '?' && needs_results(rec)",
+     caught("receives the wrong inputs")),
 ]

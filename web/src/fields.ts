@@ -68,6 +68,7 @@ const labels: Texts = {
   'job.http_sign_with': 'Signing secret',
   'job.http_poll': 'Poll interval',
   'job.http_send_inputs': 'Send inputs',
+  'job.http_no_result': 'No result',
   'job.name': 'Job name',
   'job.labels': 'Job labels',
   'job.env': 'Environment',

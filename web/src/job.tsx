@@ -147,6 +147,7 @@ export function JobOutput({ job, attempt, choose, reload }: { job: Job; attempt:
   return (
     <>
       <Value title="Result" text={jsonText(job.result, 2)} />
+      <Value title="No usable result" text={job.result_error} />
       <Value title="Input" text={jsonText(job.spec.task?.input, 2)} />
       {job.spec.task && !job.output_tail && job.earlier_attempts.length === 0 ? null : attempt > 0 ? (
         <Output

@@ -160,12 +160,13 @@ class JobRequest(Generic[R]):
     @staticmethod
     def http(url: str, *, method: str = "", headers: Mapping[str, str] | None = None, body: str = "",
              secret_headers: Mapping[str, str] | None = None, ok_status: Sequence[int] = (), sign_with: str = "",
-             poll: Duration = 0, send_inputs: bool = False, **options: Unpack[Options]) -> JobRequest[Any]:
+             poll: Duration = 0, send_inputs: bool = False, no_result: bool = False,
+             **options: Unpack[Options]) -> JobRequest[Any]:
         """Describes an HTTP request that a worker sends. `secret_headers` and `sign_with` name stored secrets."""
         return _request({"http": {
             "url": url, "method": method, "headers": dict(headers or {}), "body": body, "sign_with": sign_with,
             "secret_headers": dict(secret_headers or {}), "ok_status": list(ok_status), "poll_ms": to_ms(poll),
-            "send_inputs": send_inputs,
+            "send_inputs": send_inputs, **({"no_result": True} if no_result else {}),  # Older nodes reject it.
         }}, options)
 
 

@@ -4,6 +4,7 @@
 #include "common/config/config.h"
 #include "cli/host/fresh.h"
 
+#include "base/codec.h"
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
 #include "platform/os/disk_posix.h"
@@ -306,6 +307,7 @@ static int make_new_cluster(struct recovery *r) {
     r->fsm = fsm_free(r->fsm);
     if (rc == 0)
         rc = new_cluster_mark(&r->disk, &r->why);
+    r->n.earlier_cluster = get_be64(r->meta.cluster_id);
     if (rc == 0)
         rc = new_cluster_state(r->kv, &r->n, &r->why);
     if (rc == 0)

@@ -1,6 +1,7 @@
 /* `chronos restore`: a backup becomes the data directory of the only node of a new cluster. */
 #include "cli/host/cmd_restore.h"
 
+#include "base/codec.h"
 #include "base/address.h"
 #include "common/backup/backup_file.h"
 #include "cli/host/cmd_backup.h"
@@ -98,8 +99,10 @@ static int fill_state(struct kv *kv, const char *path, struct new_cluster *n,
 
     if (rc == 0)
         rc = backup_read_file(&r, path, why);
-    if (rc == 0)
+    if (rc == 0) {
+        n->earlier_cluster = get_be64(r.header->cluster_id.data);
         rc = new_cluster_state(kv, n, why);
+    }
     if (rc == 0)
         rc = cmd_backup_count(kv, ret);
     if (rc == 0 && (ret->data.low != r.counts.data.low || ret->data.high != r.counts.data.high)) {

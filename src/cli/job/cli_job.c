@@ -330,9 +330,13 @@ static void print_run(const Chronos__V1__Job *j) {
     if (j->finished_at_ms > 0 && j->started_at_ms > 0)
         text_field(LABEL_COLUMNS, "Took", text_elapsed(j->finished_at_ms - j->started_at_ms, when));
     text_field(LABEL_COLUMNS, "Progress", progress_text(j, text));
-    text_field_short(LABEL_COLUMNS, "Result",
-                     j->result[0] ? j->result : cli_job_result_text(j, text, sizeof(text)));
-    text_field(LABEL_COLUMNS, "Reason", j->failure_message);
+    if (!j->result[0] && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && j->spec &&
+        j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
+        text_field(LABEL_COLUMNS, "Result", "no result");
+    else
+        text_field_short(LABEL_COLUMNS, "Result",
+                         j->result[0] ? j->result : cli_job_result_text(j, text, sizeof(text)));
+    text_field(LABEL_COLUMNS, "Reason", j->result_error[0] ? j->result_error : j->failure_message);
     text_field(LABEL_COLUMNS, "Cancelled", j->cancelled_by);
     text_field(LABEL_COLUMNS, "Retry of", j->retry_of);
     text_field(LABEL_COLUMNS, "Retried as", j->retried_as);

@@ -1,7 +1,9 @@
 #include "core/controllers/inputs.h"
 
 #include "core/controllers/upstream_failures.h"
+#include "lib/codec/json_valid.h"
 #include "lib/codec/json_write.h"
+#include "lib/domain/http_job.h"
 #include "lib/domain/job_id.h"
 
 #include <errno.h>
@@ -21,8 +23,9 @@ struct builder {
     size_t count;
     size_t results_bytes;
     const struct upstream *largest;
-    struct arena copies; /* the names, and the results up to INPUTS_BYTES_MAX */
-    struct arena record; /* one record at a time, because each may exceed 1 MiB */
+    struct errtext unusable; /* why the response of an upstream HTTP job cannot be passed on */
+    struct arena copies;     /* the names, and the results up to INPUTS_BYTES_MAX */
+    struct arena record;     /* one record at a time, because each may exceed 1 MiB */
     struct buf json;
 };
 
@@ -38,10 +41,59 @@ static int copy(struct builder *b, struct slice *s) {
     return s->len > 0 && !s->data ? -ENOMEM : 0;
 }
 
+/* Returns true if the job @spec is an HTTP job, and then decodes its request into *ret. */
+static bool read_http(const struct record_job_spec *spec, struct record_http *ret) {
+    size_t at;
+
+    return spec->http.data && record_decode(&record_shape_http, spec->http, ret, &at) == 0;
+}
+
+/* Returns true if the job @rec must not start without the result of a completed upstream job. A
+ * failure handler can start before its other upstream jobs have finished, so it relies on none. */
+static bool needs_results(const struct record_job *rec) {
+    struct record_job_spec spec;
+    struct record_http http;
+    size_t at;
+
+    return rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED &&
+           (record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
+            !read_http(&spec, &http) || http.send_inputs);
+}
+
+/* Sets u->result from the response of the completed HTTP job @rec, or leaves the job out if the
+ * response is unusable. Workers of release 0.4.0 do not report that. Returns 0 or -ENOMEM. */
+static int take_response(struct builder *b, const struct record_job *rec, struct upstream *u) {
+    struct errtext why;
+    struct slice text;
+    enum http_body kind = HTTP_BODY_UNUSABLE;
+    int r = 0;
+
+    if (rec->result_error.len > 0)
+        errtext_set(&why, "%.*s", (int) rec->result_error.len, rec->result_error.data);
+    else if (rec->result.len == 0)
+        kind = http_job_read_body(rec->output_tail, rec->output_bytes, &text, &why);
+    else
+        return 0;
+    if (kind == HTTP_BODY_UNUSABLE) {
+        errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s", u->id,
+                    why.s, HTTP_JOB_RESULT_REMEDY);
+        u->completed = false;
+        u->result.len = 0;
+    } else if (kind != HTTP_BODY_EMPTY) {
+        r = kind == HTTP_BODY_TEXT ? json_write_string(&b->json, text)
+                                   : buf_append(&b->json, text.data, text.len);
+        if (r == 0)
+            u->result = slice_of(b->json.data,
+                                 json_compact(slice_of(b->json.data, b->json.len), b->json.data));
+    }
+    return r;
+}
+
 /* Adds the job @id, as it was at the log index @index. Returns 0 or a negative error. */
 static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint64_t index) {
     struct upstream *u = &b->all[b->count];
     struct record_job_spec spec;
+    struct record_http http;
     struct record_job rec;
     uint64_t seq;
     size_t at;
@@ -64,6 +116,13 @@ static int read_upstream(struct builder *b, struct fsm *f, struct slice id, uint
         rec.state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && rec.updated_index <= index;
     if (u->completed)
         u->result = rec.result.len > 0 ? rec.result : slice_of_text("null");
+    buf_clear(&b->json);
+    if (u->completed && read_http(&spec, &http)) {
+        if (http.no_result)
+            u->result = slice_of_text("null");
+        else if ((r = take_response(b, &rec, u)) < 0)
+            return r;
+    }
     b->results_bytes += u->result.len;
     if (!b->largest || u->result.len > b->largest->result.len)
         b->largest = u;
@@ -114,6 +173,11 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
             return r;
     if (r < 0)
         return ERR_CORRUPT;
+    if (b.unusable.s[0] != '\0' && needs_results(rec)) {
+        ret->error = arena_strdup(arena, b.unusable.s);
+        return ret->error ? 0 : -ENOMEM;
+    }
+    buf_clear(&b.json);
     r = b.results_bytes <= INPUTS_BYTES_MAX ? write_object(&b) : 0;
     if (r < 0)
         return r;
@@ -140,4 +204,21 @@ int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *aren
     return r == 0 && rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS
                ? upstream_failures_build(f, rec, arena, &ret->failures)
                : r;
+}
+
+int inputs_are_awaited(struct fsm *f, uint64_t seq) {
+    struct record_job rec;
+    struct arena arena;
+    uint64_t dependent;
+    size_t pos = 0;
+    int r = 0;
+
+    arena_init(&arena, RECORD_ARENA_BYTES_MAX);
+    while (r == 0 && (dependent = fsm_after_next_dependent(f, seq, &pos)) != 0) {
+        arena_clear(&arena);
+        r = fsm_read_job_flat(f, dependent, &arena, &rec);
+        r = r == 0 ? needs_results(&rec) : r < 0 ? r : ERR_CORRUPT;
+    }
+    arena_done(&arena);
+    return r;
 }

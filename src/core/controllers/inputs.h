@@ -23,3 +23,6 @@ struct inputs {
  * negative error. */
 int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
                  struct inputs *ret) _must_check_;
+/* Returns 1 if a dependent of the unfinished job @seq needs its result, 0 if none does, or a
+ * negative error. */
+int inputs_are_awaited(struct fsm *f, uint64_t seq) _must_check_;

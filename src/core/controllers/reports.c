@@ -27,7 +27,8 @@ const char *report_problem(const Chronos__V1__AttemptReport *r) {
 
 size_t report_bytes(const Chronos__V1__AttemptReport *r) {
     return 256 + r->output_tail.len + strnlen(r->message, FSM_MESSAGE_BYTES_MAX) +
-           strnlen(r->result, FSM_RESULT_BYTES_MAX);
+           strnlen(r->result, FSM_RESULT_BYTES_MAX) +
+           strnlen(r->result_error, FSM_MESSAGE_BYTES_MAX);
 }
 
 /* Stores the result of a completed attempt in @u. If it cannot be stored, the job fails, because
@@ -90,7 +91,11 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
         if (r->outcome == OUTCOME(COMPLETED) && r->result[0] != '\0')
             take_result(r->result, arena, ret);
     }
-    return ret->message && ret->result && ret->output_tail.data ? 0 : -ENOMEM;
+    if (from->level >= FSM_HTTP_LEVEL && !from->runs_tasks && r->result_error[0] != '\0')
+        ret->result_error = arena_printf(
+            arena, "%.*s", (int) utf8_cut(slice_of_text(r->result_error), FSM_MESSAGE_BYTES_MAX),
+            r->result_error);
+    return ret->message && ret->result && ret->result_error && ret->output_tail.data ? 0 : -ENOMEM;
 }
 
 int reports_encode(Chronos__Internal__V1__UpdateJobStatus **items, size_t count,

@@ -10,8 +10,10 @@
 #include "lib/domain/job_id.h"
 #include "core/fsm/record.h"
 #include "base/array.h"
+#include "base/codec.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -108,6 +110,34 @@ static int add_step(const struct record_job *rec, struct arena *arena,
     return 0;
 }
 
+/* Adds the fields that only the HTTP job @rec needs. Returns 0 or a negative error.
+ *
+ * Clusters with the same name and members share an id, so the webhook-id also has the job's time of
+ * creation. A job from before a restore keeps its id, because its receiver may have seen it. */
+static int add_http(struct worker_session *s, const struct fsm_job *j, const struct record_job *rec,
+                    Chronos__Internal__V1__AssignmentBytes *a) {
+    struct fsm *f = replica_fsm(s->replica);
+    const uint64_t cluster = rec->created_index <= fsm_begun_index(f)
+                                 ? fsm_earlier_cluster(f)
+                                 : get_be64(replica_cluster_id(s->replica));
+    uint8_t *state = arena_alloc(&s->arena, rec->tracestate.len + 1);
+    int r = inputs_are_awaited(f, j->seq);
+
+    if (r < 0)
+        return r;
+    a->result_needed = r;
+    if (rec->unique_id)
+        a->webhook_id = arena_printf(&s->arena, "msg_%s_%" PRId64 "_%016" PRIx64,
+                                     a->attempt->job_id, rec->created_at_ms, cluster);
+    if (!state || !a->webhook_id)
+        return -ENOMEM;
+    /* A worker of release 0.4.0 rejects a tab, which is equivalent to a space in this header. */
+    for (size_t i = 0; i < rec->tracestate.len; i++)
+        state[i] = rec->tracestate.data[i] == '\t' ? ' ' : rec->tracestate.data[i];
+    a->tracestate.data = state;
+    return 0;
+}
+
 /* NULL: the record could not be read. */
 static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_session *s,
                                                              const struct fsm_job *j) {
@@ -138,7 +168,8 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     a->lost_after_ms = fsm_job_lost_after_ms(j);
     if (sealing_fill_assignment(s->replica, rec.queue, &s->arena, a) < 0 ||
         inputs_build(replica_fsm(s->replica), &rec, &s->arena, &inputs) < 0 ||
-        (rec.step.len > 0 && add_step(&rec, &s->arena, a) < 0))
+        (rec.step.len > 0 && add_step(&rec, &s->arena, a) < 0) ||
+        (fsm_job_is_http(j) && add_http(s, j, &rec, a) < 0))
         return NULL;
     a->inputs = binary_of(slice_of_text(inputs.json));
     a->upstream_failures = binary_of(slice_of_text(inputs.failures));

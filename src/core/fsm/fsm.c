@@ -151,6 +151,10 @@ uint64_t fsm_begun_index(const struct fsm *f) {
     return f->begun_index;
 }
 
+uint64_t fsm_earlier_cluster(const struct fsm *f) {
+    return f->earlier_cluster;
+}
+
 void fsm_work_pause(const struct fsm *f, struct fsm_work_pause *ret) {
     const struct work_pause *p = &f->work_pause;
 

@@ -44,6 +44,7 @@
 #define FSM_BACKSTOP_LEVEL 5    /* no feature excuses failures indefinitely (ADR-0082) */
 #define FSM_KEYS_LEVEL 5        /* automatic keys have their own table (ADR-0076) */
 #define FSM_INPUTS_LEVEL 5      /* a large input has a record of its own */
+#define FSM_HTTP_LEVEL 5        /* HTTP jobs have unique ids and report their results (ADR-0085) */
 #define FSM_LOCAL_KEY 'l'       /* first byte of keys that stay on this node (LocalRecord) */
 #define FSM_ITEMS_MAX 1000      /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
@@ -389,6 +390,7 @@ bool fsm_worker_is_connected(const struct fsm *f, const struct fsm_worker *w);
 struct slice fsm_job_needs(const struct fsm_job *j);
 /* Returns the name of @j's task, or an empty slice if it is not a task. */
 struct slice fsm_job_task(const struct fsm_job *j);
+bool fsm_job_is_http(const struct fsm_job *j);
 /* Whether the host of @w has what @j wants of it: a user, limits. */
 bool fsm_can(const struct fsm_worker *w, const struct fsm_job *j);
 /* fsm_fits() returns true if @w admits @j and has the labels that it requires. fsm_is_preferred()
@@ -425,6 +427,9 @@ bool fsm_is_suitable(enum fsm_suitability rule, const struct fsm_worker *w,
 /* Returns the number of unfinished jobs that @seq waits for, and stores the first in *ret_first.
  * Indirect upstream steps count only when the direct ones have finished. */
 size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first);
+/* Returns the next direct dependent that waits for the job @seq and can start after its success, or
+ * 0 if there are no more. *@pos must initially be 0. */
+uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos);
 /* The jobs of all steps of a workflow's run, including the reused ones, in dependency order. */
 struct fsm_run_jobs {
     uint64_t seqs[FSM_AFTER_MAX];
@@ -465,6 +470,8 @@ void fsm_installed(const struct fsm *f, uint64_t *ret_index, uint64_t *ret_term)
 /* The last entry before this cluster's own, when it was made from an older state (a restore, a
  * recovery); else 0. A worker that registered before it has not yet come to this cluster. */
 uint64_t fsm_begun_index(const struct fsm *f);
+/* Returns StateMeta.earlier_cluster. */
+uint64_t fsm_earlier_cluster(const struct fsm *f);
 
 /* Whether no job is assigned and no schedule fires (PauseWork). */
 struct fsm_work_pause {

@@ -93,6 +93,7 @@ static bool take_work_pause(struct fsm *f, const Chronos__Internal__V1__StateMet
     p->since_ms = m->work_paused_ms;
     p->resumed_ms = m->work_resumed_ms;
     f->begun_index = m->begun_index;
+    f->earlier_cluster = m->earlier_cluster;
     return true;
 }
 

@@ -202,7 +202,8 @@ struct fsm {
     uint64_t last_schedule_seq;
     struct schedules_pause schedules_pause;
     struct work_pause work_pause;
-    uint64_t begun_index; /* see fsm_begun_index() */
+    uint64_t begun_index;     /* see fsm_begun_index() */
+    uint64_t earlier_cluster; /* as in StateMeta */
     struct retention retention;
     struct audit audit;
 

@@ -296,6 +296,7 @@ int store_encode_meta(struct fsm *f, struct buf *b) {
     m.schedules_pause_reason = reason;
     m.schedules_resumed_ms = f->schedules_pause.resumed_ms;
     m.begun_index = f->begun_index;
+    m.earlier_cluster = f->earlier_cluster;
     m.work_paused = f->work_pause.paused;
     m.work_paused_ms = f->work_pause.since_ms;
     m.work_pause_reason = work_reason;

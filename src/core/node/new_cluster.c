@@ -151,6 +151,8 @@ static int begin_anew(struct rewrite *w) {
     if (m->feature_level < 2)
         return 0;
     m->begun_index = w->n->index;
+    if (m->feature_level >= FSM_HTTP_LEVEL)
+        m->earlier_cluster = w->n->earlier_cluster;
     if (!w->n->paused)
         return 0;
     if (m->work_pause_reason != protobuf_c_empty_string)

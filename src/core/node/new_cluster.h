@@ -25,6 +25,7 @@ struct new_cluster {
     const char *client_address; /* "" = it tells it itself */
     uint8_t cluster_id[16];     /* fresh, as the next */
     uint8_t disk[16];
+    uint64_t earlier_cluster; /* as in StateMeta */
     struct wall now;
     bool sure; /* @now is right, whatever the state has seen (numbers_begin) */
     /* Newest level that the node's program knows; 0 = this program's. */

@@ -1,7 +1,11 @@
 #include "lib/domain/http_job.h"
 
 #include "base/url.h"
+#include "base/utf8.h"
 #include "base/words.h"
+#include "lib/codec/json_valid.h"
+
+#include "chronos/generated/schema_limits.h"
 
 #include <stdlib.h>
 #include <strings.h>
@@ -121,7 +125,7 @@ int http_job_check(const Chronos__V1__Http *http, struct errtext *reterr) {
 
 bool http_job_is_header_value(struct slice value) {
     for (size_t i = 0; i < value.len; i++)
-        if (value.data[i] < ' ' || value.data[i] == 0x7f)
+        if ((value.data[i] < ' ' && value.data[i] != '\t') || value.data[i] == 0x7f)
             return false;
     return true;
 }
@@ -141,4 +145,43 @@ struct slice http_job_limit_key(struct slice url, char *out, size_t out_bytes) {
         out[len++] = (char) (url.data[i] >= 'A' && url.data[i] <= 'Z' ? url.data[i] + ('a' - 'A')
                                                                       : url.data[i]);
     return slice_of(out, len);
+}
+
+struct slice http_job_secret_value(struct slice value) {
+    while (value.len > 0 &&
+           (value.data[value.len - 1] == '\n' || value.data[value.len - 1] == '\r'))
+        value.len--;
+    return value;
+}
+
+enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struct slice *ret_text,
+                                  struct errtext *ret_why) {
+    const struct slice text = utf8_without_bom(tail);
+    size_t first = 0, at = 0;
+    const char *problem;
+
+    if (total_bytes > tail.len) {
+        errtext_set(ret_why, "the body of the response %s",
+                    total_bytes > SCHEMA_ATTEMPT_REPORT_OUTPUT_TAIL_BYTES_MAX
+                        ? "exceeds 64 KiB"
+                        : "was not stored completely");
+        return HTTP_BODY_UNUSABLE;
+    }
+    *ret_text = text;
+    while (first < text.len && json_is_space(text.data[first]))
+        first++;
+    if (first == text.len)
+        return HTTP_BODY_EMPTY;
+    problem = json_problem(text, &at);
+    if (!problem)
+        return HTTP_BODY_JSON;
+    if (utf8_text_bytes(text) < text.len)
+        errtext_set(ret_why, "the body of the response is not UTF-8 text at byte %zu",
+                    tail.len - text.len + utf8_text_bytes(text));
+    else if (text.data[first] == '{' || text.data[first] == '[')
+        errtext_set(ret_why, "the body of the response is not valid JSON at byte %zu: %s",
+                    tail.len - text.len + at, problem);
+    else
+        return HTTP_BODY_TEXT;
+    return HTTP_BODY_UNUSABLE;
 }

@@ -33,7 +33,12 @@ struct trace_context trace_context_accept(const char *parent, const char *state)
     if (!is_parent(parent))
         return t;
     t.parent = slice_of_text(parent);
-    if (is_printable(state, TRACE_STATE_BYTES_MAX))
+    if (is_printable(state, SIZE_MAX))
         t.state = slice_of_text(state);
+    if (t.state.len > TRACE_STATE_BYTES_MAX) {
+        const char *comma = memrchr(state, ',', TRACE_STATE_BYTES_MAX + 1);
+
+        t.state.len = comma ? (size_t) (comma - state) : 0;
+    }
     return t;
 }

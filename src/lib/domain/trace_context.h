@@ -12,5 +12,6 @@ struct trace_context {
 };
 
 /* Returns the parts of a trace context that may be passed on. They borrow from the arguments. An
- * invalid @parent yields an empty context, and an invalid @state yields the parent alone. */
+ * invalid @parent yields an empty context, and an invalid @state yields the parent alone. A long
+ * @state loses whole members from its end. */
 struct trace_context trace_context_accept(const char *parent, const char *state);

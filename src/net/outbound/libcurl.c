@@ -1,10 +1,14 @@
 #include "net/outbound/libcurl.h"
 
+#include "platform/os/clock.h"
+
 #include <dlfcn.h>
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define LIBRARY "libcurl.so.4"
+#define RETRY_AFTER_S_MAX (24LL * 3600)
 
 int libcurl_load(struct libcurl *ret, struct errtext *reterr) {
 #define ROW(name) {"curl_" #name, offsetof(struct libcurl, name)},
@@ -25,4 +29,22 @@ int libcurl_load(struct libcurl *ret, struct errtext *reterr) {
     errtext_set(reterr, "cannot load libcurl: %.200s; install the libcurl package on this host",
                 found ? "its initialization failed" : dlerror());
     return -ENOENT;
+}
+
+int32_t libcurl_retry_after_s(const struct libcurl *curl, CURL *easy) {
+    struct curl_header *h;
+    long long seconds;
+    char *end;
+
+    if (curl->easy_header(easy, "Retry-After", 0, CURLH_HEADER, -1, &h) != CURLHE_OK)
+        return -1;
+    seconds = strtoll(h->value, &end, 10); /* it saturates */
+    if (end == h->value || seconds < 0 || (*end != '\0' && *end != '.')) {
+        time_t at = curl->getdate(h->value, NULL);
+
+        if (at < 0)
+            return -1;
+        seconds = MAX(at - clock_wall().ms / 1000, 0LL);
+    }
+    return (int32_t) MIN(seconds, RETRY_AFTER_S_MAX);
 }

@@ -6,9 +6,14 @@
 
 #include <curl/curl.h>
 
+/* CURLE_TOO_LARGE. Before release 8.6, libcurl returns CURLE_OUT_OF_MEMORY instead. */
+#define LIBCURL_TOO_LARGE 100
+
 #define LIBCURL_FUNCTIONS(X)                                                                       \
     X(global_init)                                                                                 \
     X(free)                                                                                        \
+    X(getdate)                                                                                     \
+    X(easy_header)                                                                                 \
     X(easy_init)                                                                                   \
     X(easy_cleanup)                                                                                \
     X(easy_setopt)                                                                                 \
@@ -39,3 +44,8 @@ struct libcurl {
 /* Loads and initializes the library, which then stays in memory. Only the first call is slow.
  * Returns 0, or -ENOENT with the reason. */
 int libcurl_load(struct libcurl *ret, struct errtext *reterr) _must_check_;
+
+/* Returns the seconds in the Retry-After header of the last response, from 0 to one day, or -1 if
+ * there is no valid header. CURLINFO_RETRY_AFTER cannot distinguish 0 from an absent header, and
+ * newer releases limit it to 6 hours. */
+int32_t libcurl_retry_after_s(const struct libcurl *curl, CURL *easy);

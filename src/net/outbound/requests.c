@@ -13,6 +13,7 @@
 #define HEADER_BYTES_MAX ((size_t) 256 * 1024)
 #define UPLOAD_BUFFER_BYTES (16L * 1024)
 #define IDLE_CONNECTIONS_MAX 256L
+#define IDLE_S_MAX 1L /* servers rarely close an idle connection this early */
 #define EVENTS_MAX 64
 
 /* Setting an option fails only if memory is exhausted. */
@@ -37,6 +38,7 @@ struct transfer {
     size_t header_bytes;
     const char *blocked; /* the kind of address that the guard blocked, or NULL */
     bool connected;      /* a socket was opened to an allowed address */
+    unsigned sends;      /* the number of times that libcurl was about to send the request */
     bool broken;         /* an option could not be set */
     char error[CURL_ERROR_SIZE];
 };
@@ -49,12 +51,29 @@ static curl_socket_t on_open_socket(void *arg, curlsocktype purpose, struct curl
     const char *blocked = sender_guard_check(&t->all->o.guard, &to->addr);
 
     (void) purpose;
+    if (t->sends > 0) { /* see on_send() */
+        t->sends++;
+        return CURL_SOCKET_BAD;
+    }
     if (blocked) {
         t->blocked = blocked;
         return CURL_SOCKET_BAD;
     }
     t->connected = true;
     return socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
+}
+
+/* If a reused connection closes without a response, libcurl sends the request again on another one.
+ * The receiver may have processed it, so this aborts the transfer instead. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): libcurl defines the signature */
+static int on_send(void *arg, char *remote, char *local, int remote_port, int local_port) {
+    struct transfer *t = arg;
+
+    (void) remote;
+    (void) local;
+    (void) remote_port;
+    (void) local_port;
+    return t->sends++ == 0 ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): libcurl defines the signature */
@@ -117,14 +136,17 @@ static void finish(struct transfer *t, const struct request_result *result) {
 static void finish_with(struct transfer *t, CURLcode rc) {
     struct request_result result = {.end = REQUEST_FAILED};
     const char *why = t->error[0] ? t->error : t->all->curl.easy_strerror(rc);
-    curl_off_t wait_s = 0;
     long status = 0;
 
     (void) t->all->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
-    (void) t->all->curl.easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
     result.status = status >= 200 ? (uint32_t) status : 0;
-    result.retry_after_s = MAX(wait_s, 0);
-    if (t->header_bytes > HEADER_BYTES_MAX) {
+    result.retry_after_s = libcurl_retry_after_s(&t->all->curl, t->easy);
+    if (t->sends > 1) {
+        why = "the receiver closed the connection without a response";
+    } else if (t->header_bytes > 0 &&
+               (rc == CURLE_OUT_OF_MEMORY || (int) rc == LIBCURL_TOO_LARGE)) {
+        why = "a header of the response exceeds 100 KiB"; /* libcurl's CURL_MAX_HTTP_HEADER */
+    } else if (t->header_bytes > HEADER_BYTES_MAX) {
         why = "the headers of the response exceed 256 KiB";
     } else if (result.status != 0 && (rc == CURLE_OK || t->body_bytes > t->body_bytes_max)) {
         result.end = rc == CURLE_OK ? REQUEST_ANSWERED : REQUEST_CUT;
@@ -157,6 +179,8 @@ static void set_message(struct transfer *t, const struct request *r) {
     }
     for (const char *line = r->headers; *line; line += strlen(line) + 1)
         add_header(t, line);
+    if (!r->may_reuse)
+        add_header(t, "Connection: close");
     /* These lines suppress libcurl's defaults, but not a header of the same name above. */
     add_header(t, "Content-Type:");
     add_header(t, "Expect:");
@@ -173,8 +197,11 @@ static void set_transport(struct transfer *t, const struct request *r) {
     SET(t, CURLOPT_QUICK_EXIT, 1L); /* a cancellation does not wait for a stuck DNS lookup */
     SET(t, CURLOPT_CONNECTTIMEOUT, CONNECT_S);
     SET(t, CURLOPT_TCP_KEEPALIVE, 1L);
-    SET(t, CURLOPT_FRESH_CONNECT, (long) r->once);
-    SET(t, CURLOPT_FORBID_REUSE, (long) r->once);
+    SET(t, CURLOPT_FRESH_CONNECT, (long) !r->may_reuse);
+    SET(t, CURLOPT_FORBID_REUSE, (long) !r->may_reuse);
+    SET(t, CURLOPT_MAXAGE_CONN, IDLE_S_MAX);
+    SET(t, CURLOPT_PREREQFUNCTION, on_send);
+    SET(t, CURLOPT_PREREQDATA, t);
     SET(t, CURLOPT_UPLOAD_BUFFERSIZE, UPLOAD_BUFFER_BYTES);
     SET(t, CURLOPT_OPENSOCKETFUNCTION, on_open_socket);
     SET(t, CURLOPT_OPENSOCKETDATA, t);
@@ -221,10 +248,13 @@ void requests_cancel(struct requests *all, uint64_t id) {
 int requests_new(const struct requests_options *o, struct requests **ret, struct errtext *reterr) {
     struct requests *all;
     struct libcurl curl;
-    int fd = epoll_create1(EPOLL_CLOEXEC), r = fd < 0 ? -errno : libcurl_load(&curl, reterr);
+    int r = libcurl_load(&curl, reterr), fd;
 
     if (r < 0)
         return r;
+    fd = epoll_create1(EPOLL_CLOEXEC);
+    if (fd < 0)
+        return -errno;
     all = malloc(sizeof(*all));
     if (!all)
         return -ENOMEM;

@@ -2,7 +2,7 @@
  *
  * API clients choose the URLs, so requests are restricted like notifications: sender_guard.h checks
  * the address of each connection, redirects are not followed, certificates are verified, and the
- * size of a response is limited. Connections are reused. Thread: one. */
+ * size of a response is limited. A request is never sent twice. Thread: one. */
 #pragma once
 
 #include "base/bytes.h"
@@ -15,9 +15,9 @@ struct request {
     const char *headers;
     struct slice body;
     uint64_t response_bytes_max; /* reading stops after more than this much of the body */
-    /* If a reused connection breaks, libcurl repeats the request. This flag prevents that by using
-     * a new connection. */
-    bool once;
+    /* If true, the request may use an idle connection. It then fails if the receiver closes that
+     * connection at the same moment, so the caller must be able to retry. */
+    bool may_reuse;
 };
 
 enum request_end {
@@ -31,7 +31,7 @@ enum request_end {
 struct request_result {
     uint32_t end;          /* enum request_end */
     uint32_t status;       /* the final HTTP status, or 0 */
-    int64_t retry_after_s; /* from the header Retry-After, or 0 */
+    int32_t retry_after_s; /* as returned by libcurl_retry_after_s() */
     char why[256];         /* the error, or the kind of address that was blocked */
 };
 

@@ -20,7 +20,6 @@
 
 #define RESPONSE_BYTES_MAX ((size_t) 64 * 1024)
 #define RESPONSE_BYTES_KEPT 4096
-#define RETRY_AFTER_S_MAX (24LL * 3600)
 #define SITE_BYTES 128
 #define ADDRESSES_PER_FAMILY 2 /* the number of addresses that a proxy is asked to try */
 
@@ -292,7 +291,6 @@ static void judge_http(struct transfer *t, CURLcode rc) {
     char site[SITE_BYTES];
     const char *path = t->m->url + strlen(url_site(t->m->url, site, sizeof(site)));
     long status = info(t, CURLINFO_RESPONSE_CODE);
-    curl_off_t wait_s = 0;
 
     if (proxy_error(t)) {
         report(t, ENV_SENT_FAILED, "%s: notify.proxy returned HTTP %ld%s", site, proxy_error(t),
@@ -302,8 +300,9 @@ static void judge_http(struct transfer *t, CURLcode rc) {
     } else if (sender_reply_http(status) == ENV_SENT_OK) {
         t->result->code = ENV_SENT_OK; /* even if the body of the response was incomplete */
     } else if (status >= 300) {
-        (void) t->curl.easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
-        t->result->retry_after_ms = MIN(MAX(wait_s, 0), RETRY_AFTER_S_MAX) * 1000;
+        int32_t wait_s = libcurl_retry_after_s(&t->curl, t->easy);
+
+        t->result->retry_after_ms = MAX(wait_s, 0) * 1000LL;
         report(t, sender_reply_http(status), "%s returned HTTP %ld%s", site, status,
                status == 410  ? ": the endpoint no longer accepts notifications"
                : status < 400 ? ": redirects are not followed; configure the final URL"

@@ -24,7 +24,7 @@ struct frame {
 struct frame_start {
     uint64_t response_bytes_max;
     uint32_t body_bytes;
-    uint32_t once;
+    uint32_t may_reuse;
 };
 
 /* Appends a frame to @out. Returns 0, -ENOMEM or ERR_LIMIT. */

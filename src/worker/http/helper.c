@@ -117,7 +117,7 @@ static void start(struct helper *h, uint64_t id, struct slice payload) {
     r.headers = r.url + strlen(r.url) + 1;
     r.body = slice_of(payload.data + payload.len - s.body_bytes, s.body_bytes);
     r.response_bytes_max = s.response_bytes_max;
-    r.once = s.once;
+    r.may_reuse = s.may_reuse;
     requests_start(h->requests, &r);
 }
 

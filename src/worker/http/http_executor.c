@@ -6,7 +6,7 @@
 #include "worker/http/http.h"
 
 #include "base/map.h"
-#include "lib/codec/json_valid.h"
+#include "lib/domain/http_job.h"
 #include "lib/domain/lease.h"
 #include "platform/os/clock.h"
 #include "worker/http/frame.h"
@@ -58,6 +58,8 @@ struct http_attempt {
     struct mono deadline; /* on CLOCK_BOOTTIME: of the time limit, and then of the cancellation */
     char name[REF_NAME_BYTES_MAX];
     struct output output;
+    uint64_t body_bytes; /* of the response, before masking */
+    bool no_result, result_needed;
     /* The report, and the memory that it points to. */
     Chronos__V1__AttemptReport report;
     char message[HTTP_MESSAGE_BYTES];
@@ -87,6 +89,36 @@ static struct slice take_output(struct http_attempt *a) {
     return slice_of(a->tail, len);
 }
 
+/* Sets the result of a completed attempt from the @tail of its body. If the body is unusable and a
+ * dependent job needs it, the job fails. It is not retried, because its work is done. */
+static void take_result(struct http_attempt *a, struct slice tail) {
+    const bool masked = a->output.total != a->body_bytes; /* masking shortens the text */
+    const bool too_large = a->body_bytes > REPORTS_RESULT_BYTES_MAX;
+    struct errtext why = {""};
+    struct slice text;
+
+    if (http_job_read_body(tail, too_large ? a->body_bytes : a->output.total, &text, &why) ==
+            HTTP_BODY_JSON &&
+        !(masked && a->result_needed))
+        a->report.result = a->tail + (tail.len - text.len);
+    if (masked && !too_large)
+        errtext_set(&why, "the body of the response contains the value of a secret");
+    if (why.s[0] == '\0')
+        return;
+    (void) snprintf(a->message, sizeof(a->message), "%.200s%s", why.s,
+                    a->result_needed
+                        ? ", so it cannot be passed to the dependent jobs; " HTTP_JOB_RESULT_REMEDY
+                        : "");
+    if (a->result_needed) {
+        a->report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
+        a->report.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR;
+        a->report.final = true;
+    } else {
+        a->report.result_error = a->message;
+        a->report.message = (char *) (uintptr_t) protobuf_c_empty_string;
+    }
+}
+
 /* If a response arrived before the helper saw the cancellation, the response is reported. */
 static void end(struct http_attempt *a, const struct request_result *result) {
     const struct executor_env *env = a->host->env;
@@ -103,9 +135,8 @@ static void end(struct http_attempt *a, const struct request_result *result) {
         attempt_report_cause(a->base.cause, a->message, &a->report);
     }
     if (a->report.outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED &&
-        a->output.total == tail.len && tail.len <= REPORTS_RESULT_BYTES_MAX &&
-        json_is_valid(tail, NULL))
-        a->report.result = a->tail;
+        !a->no_result)
+        take_result(a, tail);
     env->on_ended(env->arg, &a->base);
 }
 
@@ -148,6 +179,7 @@ static bool take_frame(struct http_host *h, const struct frame *f, struct slice 
     int r;
 
     if (a && f->type == FRAME_BODY) {
+        a->body_bytes += payload.len;
         r = output_append(&a->output, payload.data, payload.len);
         if (r < 0)
             log_warn(h->env->log, "cannot store the output of a job", "job=%s error=\"%s\"",
@@ -380,6 +412,8 @@ static int create(void *state, const struct ref *ref, const Chronos__V1__Assignm
                                .host = h,
                                .url = strdup(assignment->spec->http->url),
                                .rules = http_rules_of(assignment->spec->http),
+                               .no_result = assignment->spec->http->no_result,
+                               .result_needed = assignment->result_needed,
                                .limits = attempt_limits_of(assignment, h->env->lease_ms),
                                .report = CHRONOS__V1__ATTEMPT_REPORT__INIT};
     ref_name(ref, a->name);

@@ -16,7 +16,7 @@
 #include <stdio.h>
 #include <strings.h>
 
-#define RETRY_AFTER_S_MAX (24LL * 3600)
+#define RETRY_AFTER_MS_MIN 100 /* a receiver that asks for no delay must not cause a busy loop */
 #define SITE_BYTES 128
 #define QUOTED_BYTES_MAX 200
 #define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
@@ -40,7 +40,7 @@ static void put(struct writer *w, const void *data, size_t len) {
 }
 
 static void put_header(struct writer *w, const char *name, struct slice value) {
-    while (value.len > 0 && value.data[0] == ' ')
+    while (value.len > 0 && (value.data[0] == ' ' || value.data[0] == '\t'))
         value = slice_of(value.data + 1, value.len - 1);
     if (w->result == 0 && !http_job_is_header_value(value)) {
         errtext_set(w->err, "the value of the header %.128s contains a control character", name);
@@ -52,15 +52,19 @@ static void put_header(struct writer *w, const char *name, struct slice value) {
     put(w, "", 1);
 }
 
+static bool sets_header(const Chronos__V1__Http *http, const char *name) {
+    for (size_t i = 0; i < http->n_headers; i++)
+        if (strcasecmp(http->headers[i]->key, name) == 0)
+            return true;
+    for (size_t i = 0; i < http->n_secret_headers; i++)
+        if (strcasecmp(http->secret_headers[i]->key, name) == 0)
+            return true;
+    return false;
+}
+
 /* Adds a header unless @value is empty or the job sets the header itself. */
 static void put_default(struct writer *w, const char *name, const char *value) {
-    for (size_t i = 0; i < w->http->n_headers; i++)
-        if (strcasecmp(w->http->headers[i]->key, name) == 0)
-            return;
-    for (size_t i = 0; i < w->http->n_secret_headers; i++)
-        if (strcasecmp(w->http->secret_headers[i]->key, name) == 0)
-            return;
-    if (value[0] != '\0')
+    if (value[0] != '\0' && !sets_header(w->http, name))
         put_header(w, name, slice_of_text(value));
 }
 
@@ -76,9 +80,7 @@ static struct slice secret_of(struct writer *w, const char *name) {
     struct slice value = slice_of("", 0);
     const char *problem = attempt_secret(w->a, name, &value) ? NULL : "was not delivered";
 
-    while (value.len > 0 &&
-           (value.data[value.len - 1] == '\n' || value.data[value.len - 1] == '\r'))
-        value.len--;
+    value = http_job_secret_value(value);
     if (!http_job_is_header_value(value))
         problem =
             "contains a line break or another control character, so it cannot be used in an "
@@ -90,7 +92,7 @@ static struct slice secret_of(struct writer *w, const char *name) {
     return value;
 }
 
-static void put_signature(struct writer *w, int64_t now_s) {
+static void put_signature(struct writer *w, const char *id, int64_t now_s) {
     char keys[SENDER_SECRETS_MAX * SENDER_SECRET_TEXT_BYTES], signature[SENDER_SIGNATURES_BYTES];
     struct slice value = secret_of(w, w->http->sign_with);
     struct errtext why = {"is too long"};
@@ -103,7 +105,7 @@ static void put_signature(struct writer *w, int64_t now_s) {
                     why.s);
         w->result = HTTP_E_INVALID;
     } else {
-        w->result = sender_sign(keys, w->a->attempt->job_id, now_s, w->body, signature);
+        w->result = sender_sign(keys, id, now_s, w->body, signature);
     }
     explicit_bzero(keys, sizeof(keys));
     if (w->result == 0)
@@ -113,6 +115,7 @@ static void put_signature(struct writer *w, int64_t now_s) {
 static void put_headers(struct writer *w, int64_t now_s) {
     const Chronos__V1__Assignment *a = w->a;
     const Chronos__V1__Http *http = w->http;
+    const char *id = a->webhook_id[0] ? a->webhook_id : a->attempt->job_id;
     char tick[CIVIL_TEXT_BYTES];
 
     for (size_t i = 0; i < http->n_headers; i++)
@@ -126,7 +129,9 @@ static void put_headers(struct writer *w, int64_t now_s) {
                         : "text/plain; charset=utf-8");
     put_default(w, "User-Agent", "Chronos/" CHRONOS_VERSION);
     put_default(w, "traceparent", a->traceparent);
-    put_default(w, "tracestate", a->tracestate);
+    if (!sets_header(http, "traceparent")) /* the state belongs to the parent of the submit */
+        put_default(w, "tracestate", a->tracestate);
+    put_default(w, "Chronos-Job-Id", a->attempt->job_id);
     put_number(w, "Chronos-Attempt", a->attempt->attempt);
     put_number(w, "Chronos-Fencing-Token", a->attempt->fencing_token);
     put_default(w, "Chronos-Schedule", a->schedule_id);
@@ -134,10 +139,10 @@ static void put_headers(struct writer *w, int64_t now_s) {
         put_default(w, "Chronos-Tick", civil_print(a->tick_ms / 1000, "Z", tick));
     put_default(w, "Chronos-Step", a->step);
     put_default(w, "Chronos-Run-Id", a->run_id);
-    put_default(w, "webhook-id", a->attempt->job_id);
+    put_default(w, "webhook-id", id);
     put_number(w, "webhook-timestamp", (uint64_t) now_s);
     if (http->sign_with[0] != '\0')
-        put_signature(w, now_s);
+        put_signature(w, id, now_s);
 }
 
 /* Writes the body for Http.send_inputs. Returns 0, -ENOMEM or ERR_LIMIT. */
@@ -168,7 +173,7 @@ static int write_request(const Chronos__V1__Assignment *a, struct slice body, in
     const struct frame_start start = {
         .response_bytes_max = MAX(MIN(limit, OUTPUT_LIMIT_BYTES_MAX), REPORTS_RESULT_BYTES_MAX),
         .body_bytes = (uint32_t) body.len,
-        .once = spec->max_attempts == 1};
+        .may_reuse = spec->retry && a->attempt->attempt == 1};
     const char *method = http_job_method(w.http);
 
     /* The node has checked the request, but the worker is the one that must not send a bad one. */
@@ -225,7 +230,8 @@ void http_message_judge(const struct http_rules *rules, const char *url,
                         char message[HTTP_MESSAGE_BYTES], Chronos__V1__AttemptReport *ret) {
     char site[SITE_BYTES];
     const char *path = url + strlen(url_site(url, site, sizeof(site)));
-    int64_t wait_ms = MAX(MIN(result->retry_after_s, RETRY_AFTER_S_MAX), 0) * 1000;
+    int64_t wait_ms =
+        result->retry_after_s < 0 ? 0 : MAX(result->retry_after_s * 1000LL, RETRY_AFTER_MS_MIN);
     uint32_t status = result->status;
 
     message[0] = '\0';

@@ -499,6 +499,8 @@ static void compare_job(struct world *w, struct sim_node *n, uint64_t seq) {
     differs = j ? difference(j, rec) : NULL;
     if (j && !differs && j->result_hash != (rec->result[0] ? jm_text_hash(rec->result) : 0))
         differs = "the result";
+    if (j && !differs && j->bad_response != (rec->result_error[0] != '\0'))
+        differs = "the error of the result";
     if (j && !differs && !same_times(w->checker.model->jobs, j, rec))
         differs = "instants or failures";
     if (j && !differs)

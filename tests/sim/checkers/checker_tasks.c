@@ -58,12 +58,13 @@ void checker_task_not_killed(struct world *w, uint64_t seq, uint64_t token, uint
                  seq, index);
 }
 
+/* A response ends at a task that fails for its inputs, so the tasks after it may come later. */
 void checker_tasks_delivered(struct world *w, const char *worker, uint64_t index) {
     const struct job_model *m = model_with(w, index);
 
     for (const struct jm_job *j = m ? m->live : NULL; j; j = j->live_next)
         if (j->state == JM_STATE(RUNNING) && j->token <= index &&
-            strcmp(j->worker->id, worker) == 0 &&
+            strcmp(j->worker->id, worker) == 0 && j->token > j->worker->unstarted_index &&
             !u64map_get(&w->checker.started, started_key(j->seq, j->token)))
             sim_fail(w,
                      "worker %s has not received job %" PRIu64 " with token %" PRIu64

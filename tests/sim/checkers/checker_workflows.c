@@ -96,12 +96,31 @@ static size_t split(const char *text, struct member ret[FSM_AFTER_MAX]) {
     return count;
 }
 
-/* Returns true if @text has exactly the upstream jobs that had completed at the assignment. */
+/* Returns true if the attempt @token of @j needs an HTTP response that is unusable. */
+static bool lacks_result(const struct job_model *m, const struct jm_job *j, uint64_t token) {
+    if (!j->leaders || j->spec.ignores_inputs ||
+        j->leaders->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED)
+        return false;
+    for (size_t i = 0; i < j->leaders->count; i++) {
+        const struct jm_job *up = job_model_find(m, j->leaders->seqs[i]);
+
+        if (up->bad_response && up->ended_index <= token)
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if @text has exactly the upstream jobs that had completed at the assignment. It must
+ * be empty if the job needs a result that is unusable. */
 static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, const char *text) {
     const struct job_model *m = w->checker.model->jobs;
     struct member members[FSM_AFTER_MAX];
     size_t count = split(text, members), found = 0;
 
+    if (lacks_result(m, j, token)) {
+        sim_count(w, SIM_STAT_INPUTS_UNUSABLE);
+        return text[0] == '\0';
+    }
     for (size_t i = 0; j->leaders && i < j->leaders->count; i++) {
         const struct jm_job *up = job_model_find(m, j->leaders->seqs[i]);
         const uint64_t key = key_of(m, j, up);
@@ -110,6 +129,8 @@ static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, 
         if (up->state == JM_STATE(COMPLETED) && up->ended_index > token)
             sim_count(w, SIM_STAT_INPUTS_TOO_LATE);
         if (up->state != JM_STATE(COMPLETED) || up->ended_index > token)
+            continue;
+        if (up->bad_response)
             continue;
         while (k < count && members[k].key != key)
             k++;

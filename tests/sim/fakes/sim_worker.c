@@ -223,6 +223,23 @@ static void check_wanted(const struct sim_worker *wk, uint64_t seq, uint64_t tok
                  (unsigned long long) wk->nothing_after);
 }
 
+/* Decides the response if @spec is an HTTP job. Unlike a real worker, this one never fails the job
+ * for it, so that the node must also protect the dependents that already exist. */
+static void draw_response(const struct world *w, struct sim_attempt *a,
+                          const Chronos__V1__JobSpec *spec) {
+    const struct jm_job *j = job_model_find(w->checker.model->jobs, a->seq);
+
+    if (spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP) {
+        /* A worker that has restarted as an older release receives no request. */
+        a->has_result = a->has_result && !(j && j->spec.wants.http);
+        return;
+    }
+    a->polls = spec->http->poll_ms > 0;
+    a->bad_response =
+        !spec->http->no_result && a->seq % 3 == 1 && w->checker.model->jobs->level >= JM_HTTP_LEVEL;
+    a->has_result = a->has_result && !spec->http->no_result && !a->bad_response;
+}
+
 static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
     struct world *w = wk->world;
 
@@ -255,9 +272,11 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
             .token = ref->fencing_token,
             .lost_after_ms = list->assignments[i]->lost_after_ms,
             .startable = !list->assignments[i]->secrets_error[0] &&
+                         !list->assignments[i]->inputs_error[0] &&
                          sim_worker_can_start(wk, seq, list->assignments[i]->spec),
             .has_result = w->checker.model->jobs->level >= JM_WORKFLOW_LEVEL && seq % 4 != 0,
             .ends_at = w->now_ns + ns};
+        draw_response(w, a, list->assignments[i]->spec);
         wk->attempts = a;
         sim_worker_arm_lease(wk);
         sim_trace(w, "worker %s: runs job %llu for %llu us", wk->id, (unsigned long long) seq,
@@ -311,6 +330,7 @@ static void record_report(struct sim_worker *wk, struct sim_attempt *a) {
         [CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED] = HISTORY_S_FAILED,
         [CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED] = HISTORY_S_CANCELLED,
         [CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED] = HISTORY_S_RELEASED,
+        [CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED] = HISTORY_S_RELEASED,
     };
     struct world *w = wk->world;
     struct history_op *op;
@@ -344,6 +364,7 @@ static void report_acked(struct sim_worker *wk, const Chronos__V1__ReportResult 
              a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED)
         sim_count(wk->world, SIM_STAT_TRIES_FAILED); /* and need not have ended its job */
     else if (a && !a->refused &&
+             a->outcome != CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED &&
              a->outcome != CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
         checker_result_acked(wk->world, a);
     sim_worker_forget(wk, a);
@@ -435,6 +456,8 @@ static Chronos__V1__AttemptReport *fill_report(struct report *x, const struct si
                         (unsigned long long) a->seq);
         r->result = x->result;
     }
+    if (a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED && a->bad_response)
+        r->result_error = sim_text("the body of the response exceeds 64 KiB");
     r->started = a->started;
     return r;
 }

@@ -27,6 +27,8 @@ struct sim_attempt {
     bool late;             /* the worker no longer owns it, but reports it anyway */
     bool outlasted;        /* it kept running after the worker's lease expired */
     bool has_result;       /* if it completes */
+    bool polls;            /* it is an HTTP job whose receiver may respond with 202 */
+    bool bad_response;     /* it is an HTTP job whose response is unusable as a result */
     bool startable;        /* the host has its program, user and limits */
     bool refused;          /* it ended because it was not startable */
     bool gone;             /* it died with an earlier worker process and left no result */

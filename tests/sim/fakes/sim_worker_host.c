@@ -36,6 +36,8 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
         h->abilities =
             sim_format(wk->world, "workflows%s%s", h->abilities[0] ? " " : "", h->abilities);
     }
+    if (strstr(h->abilities, "http"))
+        h->level = 5;
     h->version = sim_text(wk->tells_gone ? "sim" : "");
     h->boot_id = wk->tells_gone ? wk->boot_id + 1 : 0;
     h->uptime_ms = (int64_t) ((wk->world->now_ns - wk->booted_ns) / NS_PER_MS);
@@ -128,6 +130,8 @@ void sim_worker_draw_outcome(struct world *w, struct sim_attempt *a) {
     } else if (!w->healing && rng_chance(&w->rng, 20)) {
         a->outcome = OUTCOME(RELEASED);
         a->started = rng_chance(&w->rng, 500); /* a drain stopped it */
+    } else if (a->polls && !w->healing && a->attempt < 6 && rng_chance(&w->rng, 600)) {
+        a->outcome = OUTCOME(SNOOZED);
     } else if (fails(w, a)) {
         a->outcome = OUTCOME(FAILED);
         a->reason = reasons[rng_below(&w->rng, ARRAY_LEN(reasons))];

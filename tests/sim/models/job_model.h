@@ -26,7 +26,10 @@
 #define JM_KEYS_LEVEL 5      /* automatic keys have their own limit, and a batch has one key */
 #define JM_WORKFLOW_LEVEL 4  /* workflows, and upstream jobs stay until their dependents finish */
 #define JM_WHOLE_RUN_LEVEL                                                                         \
-    5                       /* indirect upstream steps, after_run, and triggers as separate ticks */
+    5 /* indirect upstream steps, after_run, and triggers as separate ticks */
+#define JM_HTTP_LEVEL                                                                              \
+    5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
+       */
 #define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
 
 struct schedule_model;
@@ -91,8 +94,9 @@ struct jm_place {
 
 /* The parts of a JobSpec that affect the replicated state. */
 struct jm_spec {
-    uint64_t hash;      /* of the encoded specification */
-    uint64_t name_hash; /* 0 if it has no name */
+    uint64_t hash;       /* of the encoded specification */
+    uint64_t name_hash;  /* 0 if it has no name */
+    bool ignores_inputs; /* it is an HTTP job without send_inputs */
     struct jm_limits limits;
     struct jm_times times;
     struct jm_place place;
@@ -274,6 +278,8 @@ struct jm_job {
     uint64_t offered_at; /* its newest attempt came of an offer: since which index it had waited */
     unsigned failures;
     unsigned excused;        /* failures that used no retry, because the circuit was open */
+    unsigned forgiven;       /* failures, excused or not, that were followed by the status 202 */
+    bool bad_response;       /* it has completed with a result_error */
     unsigned excused_before; /* those of them below JM_BACKSTOP_LEVEL */
     int64_t attempt_ends_ms; /* of a running task: when the cluster ends the attempt */
     uint64_t result_hash;    /* 0 if it has no result */
@@ -308,7 +314,8 @@ struct jm_job {
 };
 
 struct jm_worker {
-    struct jm_worker *next; /* by id */
+    uint64_t unstarted_index; /* the last entry that failed one of its tasks before the start */
+    struct jm_worker *next;   /* by id */
     char id[FSM_WORKER_NAME_BYTES_MAX + 1];
     uint64_t incarnation, node_id, registered_index, hello, directory, start;
     uint32_t slots, running;

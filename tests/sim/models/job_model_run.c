@@ -242,7 +242,7 @@ static void check_order(struct job_model *m, const struct jm_job *j, const struc
 
 /* J14, J15: what was tried before was lost, and not too often, or given back unrun. */
 static void check_attempts(struct job_model *m, const struct jm_job *j) {
-    if (j->lost + j->released + j->failures + j->excused != j->attempt ||
+    if (j->lost + j->released + j->failures + j->excused + j->forgiven != j->attempt ||
         j->lost >= j->max_attempts || (j->failures > 0 && j->failures >= j->spec.times.tries))
         jm_wrong(m,
                  "job %llu starts again after %u attempts of %u: %llu lost, %llu given back, %u "
@@ -435,6 +435,15 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
         return note_report(m, x, FSM_REFUSED);
     if (to == JM_STATE(COMPLETED))
         jm_circuit_note(m, j, /* failed= */ false);
+    if (to == JM_STATE(PENDING) && x->outcome == OUTCOME(SNOOZED) && j->spec.wants.http &&
+        m->level >= JM_HTTP_LEVEL) {
+        jm_circuit_note(m, j, /* failed= */ false);
+        m->stats[SIM_STAT_FAILURES_FORGIVEN] += j->failures > 0;
+        j->forgiven += j->failures + j->excused;
+        j->failures = j->excused = j->excused_before = 0;
+    }
+    if (j->spec.wants.task[0] && x->outcome == OUTCOME(FAILED) && x->reason == REASON_IS(START))
+        j->worker->unstarted_index = m->index;
     if (goes_on(m, j, x))
         to = JM_STATE(PENDING);
     else if (to == JM_STATE(FAILED) && jm_again(m, j, reason, x)) {
@@ -449,6 +458,7 @@ struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__Upd
         }
     } else {
         j->result_hash = to == JM_STATE(COMPLETED) && x->result[0] ? jm_text_hash(x->result) : 0;
+        j->bad_response = x->result_error[0] != '\0';
         j->failure_reason = reason;
         j->exit_code = x->exit_code;
         j->printed = x->output_tail.len > 0;

@@ -67,6 +67,7 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
 
     spec.name_hash = s->name[0] ? jm_text_hash(s->name) : 0;
     read_wants(s, &spec.wants);
+    spec.ignores_inputs = spec.wants.http && !s->http->send_inputs;
     if (s->retry)
         read_retry(s->retry, &spec.times);
     if (s->unique) {

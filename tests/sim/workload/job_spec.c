@@ -269,6 +269,7 @@ static void draw_http(struct draft *d) {
         http->headers[http->n_headers++]->value = sim_text("text/csv");
     }
     http->send_inputs = !http->body[0] && rng_chance(d->rng, 500);
+    http->no_result = rng_chance(d->rng, 100);
     d->spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP;
     d->spec.http = http;
 }

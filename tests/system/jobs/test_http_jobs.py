@@ -4,6 +4,7 @@
 Method: real nodes and workers call receivers that run in this process on the loopback interface. Signatures are tested
 in webhooks_js."""
 import email.utils
+import http.client
 import http.server
 import json
 import os
@@ -139,7 +140,7 @@ def test_request(c, w):
                                    "-o", "json", env={"TRACEPARENT": TRACE})
     c.require("a job is submitted and completes", code == 0, (out, err))
     got = w.of("/a?b=c")[0]
-    job = w.node.client.get(got["headers"]["webhook-id"])
+    job = w.node.client.get(got["headers"]["Chronos-Job-Id"])
     c.equal("a body selects POST", (got["method"], got["body"].decode()), ("POST", '{"é": 1}'))
     expected = {"X-One": "a=b", "X-Two": "c: d", "X-Empty": "", "Content-Type": "application/json",
                 "Chronos-Attempt": "1", "Chronos-Fencing-Token": str(job.fencing_token), "webhook-signature": None}
@@ -158,7 +159,6 @@ def test_request(c, w):
     got = w.of("/big")[0]
     c.equal("a large body arrives with the job's own type", (len(got["body"]), got["headers"].get_all("Content-Type")),
             (500_000, ["a/b"]))
-    c.equal("connections are reused", got["port"], w.of("/text")[0]["port"])
     path = pathlib.Path(temporary_directory(), "body.json")
     path.write_bytes(b"[1]\n")
     for body in (f"@{path}", "@-"):
@@ -192,20 +192,110 @@ def test_statuses(c, w):
     c.check("a refused connection is retried", job.attempt == 3 and "connect" in job.failure_message, job)
     job = w.run("/half", lambda h: h.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1"), 200, retry=QUICK)
     c.equal("so is an incomplete response", (job.state, job.attempt), (rpc.COMPLETED, 2))
-    w.run("/warm")
-    job = w.run("/once", lambda h: None, max_attempts=1)
-    c.equal("max_attempts 1 sends one request even if the connection breaks", (job.state, len(w.of("/once"))),
-            (rpc.FAILED, 1))
+
+
+def test_one_request(c, w):
+    """The receiver reads a request and closes the connection, while other connections to it are idle."""
+    for name, fields, attempts in (("none", {}, 1), ("once", {"max_attempts": 1}, 1), ("retry", {"retry": QUICK}, 3)):
+        together = threading.Barrier(3)
+
+        def meet(handler, together=together):
+            together.wait(10)
+            handler.close_connection = False
+            handler.send(200)
+        for job_id in [w.submit(f"/warm-{name}", meet, retry=QUICK) for _ in range(3)]:
+            w.wait(job_id)
+        job = w.run(f"/drop-{name}", lambda h: None, http_fields={"body": "100"}, **fields)
+        c.equal(f"each attempt sends one request ({name})",
+                (job.state, [r["headers"]["Chronos-Attempt"] for r in w.of(f"/drop-{name}")]),
+                (rpc.FAILED, [str(i + 1) for i in range(attempts)]))
+    c.check("a job without retries does not risk an idle connection",
+            w.of("/drop-none")[0]["port"] not in {r["port"] for r in w.of("/warm-none")})
+
+    def reuses():
+        for path in ("/first", "/second"):
+            w.run(path, retry=QUICK)
+        return [r["port"] for r in w.server.requests].count(w.of("/second")[-1]["port"]) > 1
+    c.check("a job with retries reuses connections", checks.wait_for(reuses, 10))
+
+
+def test_trace_context(c, w):
+    members = [f"v{i}={'x' * 96}" for i in range(6)]
+    for state, header, expected in (("a=1,\tb=2", (), "a=1, b=2"), (",".join(members), (), ",".join(members[:5])),
+                                    ("a=1", ("--header", f"traceparent={TRACE[:-1]}0"), None)):
+        code = w.cluster.cli("job", "submit", "--wait", "--http", w.server.url + "/trace", *header,
+                             env={"TRACEPARENT": TRACE, "TRACESTATE": state})[0]
+        c.equal(f"the tracestate {state[:10]!r} {header}", (code, w.of("/trace")[-1]["headers"]["tracestate"]),
+                (0, expected))
+    connection = http.client.HTTPConnection(w.node.address, timeout=15)
+    body = json.dumps({"spec": {"http": {"url": w.server.url + "/trace"}}}).encode()
+    connection.putrequest("POST", "/v1/jobs?wait=10s")
+    for name, value in (("Content-Type", "application/json"), ("Content-Length", str(len(body))),
+                        ("traceparent", TRACE), ("tracestate", "a=1"), ("tracestate", "b=2")):
+        connection.putheader(name, value)
+    connection.endheaders(body)
+    c.equal("several tracestate headers are combined",
+            (connection.getresponse().status, w.of("/trace")[-1]["headers"]["tracestate"]), (200, "a=1,b=2"))
+    connection.close()
+
+
+def test_dependents(c, w):
+    """A dependent receives the whole response, or one of the two jobs fails."""
+    def dependent(upstream, **fields):
+        return rpc.shell('cat "$CHRONOS_INPUTS"', after=[upstream], **fields)
+
+    def pair(body, second=None, **http_fields):
+        path = f"/pair{len(w.server.scripts)}"
+        w.server.scripts[path] = [(200, body)]
+        first = PB.JobSpec(name="up", http={"url": w.server.url + path, **http_fields}, retry=QUICK)
+        return [w.wait(r.job_id) for r in w.node.client.submit_many([first, second or dependent("#0")]).results]
+
+    large = json.dumps(list(range(20000))).encode()
+    for body, expected in ((b"\xef\xbb\xbf[1, 2]\r\n", [1, 2]), (b'say "ok"\n', 'say "ok"\n'), (b"\n", None)):
+        c.equal(f"the response {body!r} is passed on", json.loads(pair(body)[1].output_tail), {"up": expected})
+    w.cluster.cli("secret", "set", "pin", stdin=b"12345678")
+    signed = {"secret_headers": {"Pin": "pin"}}
+    for body, fields, why in ((large, {}, "exceeds 64 KiB"), (b'{"a": 1', {}, "not valid JSON at byte 7"),
+                              (b'"\xe4"', {}, "not UTF-8"), ("[1]".encode("utf-16"), {}, "not UTF-8"),
+                              (b"[12345678]", signed, "secret"), (b'["12345678"]', signed, "secret")):
+        first, second = pair(body, **fields)
+        c.check(f"{body[:12]!r} fails the job without a retry", (first.state, first.attempt, second.state) ==
+                (rpc.FAILED, 1, rpc.CANCELLED) and why in first.failure_message and
+                "--no-result" in first.failure_message and not first.result, first)
+        alone = w.run("/alone", (200, body), http_fields=fields)
+        c.check("without a dependent, it completes and says why", alone.state == rpc.COMPLETED and
+                not alone.failure_message and why in w.cluster.cli("job", "get", alone.id)[1], alone.result_error)
+        late = w.wait(w.node.client.submit(dependent(alone.id)).job_id)
+        c.check("and a later dependent does not start", late.failure_reason == PB.FAILURE_REASON_START and
+                why in late.failure_message and alone.id in late.failure_message, late)
+    c.check("job get says that there is no result",
+            "no result" in w.cluster.cli("job", "get", w.run("/alone", (200, large)).id)[1])
+    c.equal("no_result passes null", json.loads(pair(large, no_result=True)[1].output_tail), {"up": None})
+    for name, second, state in (
+            ("a failure handler", dependent("#0", when=PB.DEPENDENCY_RULE_ANY_FAILED), rpc.CANCELLED),
+            ("an HTTP job without inputs", PB.JobSpec(http={"url": w.server.url}, after=["#0"]), rpc.COMPLETED)):
+        c.equal(f"{name} needs no result", [j.state for j in pair(large, second)], [rpc.COMPLETED, state])
 
 
 def test_waiting(c, w):
     later = w.submit("/later", (429, b"", {"Retry-After": 1}), 200, retry=QUICK)
     date = email.utils.formatdate(time.time() + 3600, usegmt=True)
     distant = {3600: w.submit("/date", (503, b"", {"Retry-After": date}), retry=QUICK),
+               7200: w.submit("/soon", (503, b"", {"Retry-After": "soon"}), (202, b"", {"Retry-After": "soon"}),
+                              http_fields={"poll_ms": 7_200_000}, retry=QUICK),
                86400: w.submit("/year", (503, b"", {"Retry-After": 31_000_000}), retry=QUICK)}
     job = w.run("/poll", 202, 202, 202, (200, b"7"), http_fields={"poll_ms": 100})
     c.equal("202 is polled without a retry policy", (job.state, job.attempt, job.failures, job.result),
             (rpc.COMPLETED, 4, 0, "7"))
+    job = w.run("/flaky", *[503, 503, 202] * 3, 200, http_fields={"poll_ms": 100}, retry=QUICK)
+    c.equal("202 resets the count of failures", (job.state, job.attempt), (rpc.COMPLETED, 10))
+    c.equal("all attempts have one id", len({r["headers"]["webhook-id"] for r in w.of("/flaky")}), 1)
+    job = w.run("/down", 202, 503, http_fields={"poll_ms": 100}, retry=QUICK)
+    c.equal("consecutive failures still use the retries", (job.state, job.attempt), (rpc.FAILED, 4))
+    for value in (0, "Sun, 06 Nov 1994 08:49:37 GMT"):
+        job = w.run("/now", (503, b"", {"Retry-After": value}), (202, b"", {"Retry-After": value}), 200,
+                    http_fields={"poll_ms": 3_600_000}, retry={"delay_ms": 3_600_000})
+        c.equal(f"Retry-After: {value} means no delay", job.state, rpc.COMPLETED)
     c.equal("without poll, 202 completes the job", w.run("/accepted", 202).attempt, 1)
     w.wait(later)
     first, second = (r["at"] for r in w.of("/later"))
@@ -228,6 +318,8 @@ def test_limits(c, w):
     c.check("an endless body is cut at the output limit",
             job.state == rpc.COMPLETED and job.output_truncated and job.output_bytes < 200_000, job.output_bytes)
     c.check("endless headers fail the job", w.run("/headers", endless_headers).state == rpc.FAILED)
+    job = w.run("/wide", (200, b"", {"X-Wide": "x" * 110_000}))
+    c.check("so does one long header, with its limit", "exceeds 100 KiB" in job.failure_message, job)
     largest = json.dumps("x" * 65534).encode()
     c.equal("a result has at most 64 KiB",
             [len(w.run(f"/r{len(b)}", (200, b)).result) for b in (largest, largest + b" ")], [65536, 0])
@@ -319,7 +411,7 @@ def test_schedules(c, w):
     code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", stdin=(exported + "      shell: ls\n").encode())
     c.check("two kinds in one job are rejected", code != 0 and "only one of" in err, err)
     w.server.scripts["/tick"] = [(502, b"<html>\n<h1>Bad Gateway</h1>\n</html>\n")]
-    w.wait(got["headers"]["webhook-id"])
+    w.wait(got["headers"]["Chronos-Job-Id"])
     w.wait(cli("trigger", "ping").strip())
     for args in (("schedule", "list"), ("schedule", "get", "ping"), ("schedule", "history", "ping"), ("why", "ping"),
                  ("check",)):
@@ -353,6 +445,47 @@ def test_guard(c):
     cluster.stop()
 
 
+def test_ids(c):
+    """A job keeps its id through a restore, and no other job has it."""
+    server = serve()
+    server.scripts["/old"] = [202]
+    flags = ("--worker.http_allow", "127.0.0.1", "--worker.lease", "1s", "--worker.heartbeat_interval", "200ms",
+             "--worker.lost_after", "1s")
+    cluster = Cluster(1, flags=flags)
+    node = cluster.nodes[0]
+
+    def send(path, queue="", **fields):
+        count = len([r for r in server.requests if r["path"] == path])
+        job_id = node.client.submit(PB.JobSpec(http={"url": server.url + path, **fields}, queue=queue)).job_id
+        checks.wait_for(lambda: len([r for r in server.requests if r["path"] == path]) > count, 15)
+        return job_id
+
+    def ids(path):
+        return {r["headers"]["webhook-id"] for r in server.requests if r["path"] == path}
+
+    old = send("/old", "polling", poll_ms=100)
+    cluster.cli("queue", "pause", "polling")
+    checks.wait_for(lambda: node.client.get(old).state == rpc.PENDING, 10)
+    backup = pathlib.Path(temporary_directory(), "backup")
+    c.require("a backup is created", cluster.cli("backup", "create", backup)[0] == 0)
+    send("/new")
+    node.lose_host()
+    cluster = Cluster(1, flags=flags, start=False)
+    node = cluster.nodes[0]
+    code, _, err = processes.run([BIN, "restore", backup, "--data-dir", node.data_dir, "--node-id", "1",
+                                  "--peer-address", node.peer_address])
+    c.require("it is restored", code == 0, err)
+    server.scripts["/old"] = [200]
+    node.start()
+    cluster.wait_ready(30)
+    cluster.cli("queue", "resume", "polling")
+    c.check("the old job continues", checks.wait_for(lambda: node.client.get(old).state == rpc.COMPLETED, 30))
+    send("/new")
+    c.check("with the same id, which is not its job id", len(ids("/old")) == 1 and old not in ids("/old"), ids("/old"))
+    c.equal("the ids of new jobs name different clusters", len({x.rsplit("_", 1)[1] for x in ids("/new")}), 2)
+    cluster.stop()
+
+
 def test_lease(c):
     server = serve()
     server.scripts["/"] = [hang, 200]
@@ -369,5 +502,6 @@ def test_lease(c):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_request, test_statuses, test_waiting, test_limits, test_tls, test_bad_input,
-                            test_schedules, test_helper), test_guard, test_lease)
+    checks.run(*checks.bind(World(), test_request, test_statuses, test_one_request, test_trace_context, test_dependents,
+                            test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
+               test_guard, test_ids, test_lease)

@@ -70,6 +70,7 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
     rec->submitted_by = mutable("ann");
     rec->cancelled_by = mutable("bob");
     rec->result = mutable("[1]");
+    rec->result_error = mutable("too large");
     rec->step = mutable("verify");
     rec->run_first = 1;
     rec->skipped = CHRONOS__V1__STEP_SKIP__STEP_SKIP_NOT_NEEDED;
@@ -114,7 +115,7 @@ static void test_record_to_job(void **state) {
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
-    assert_int_equal(j->base.descriptor->n_fields, 37); /* a new one needs its row */
+    assert_int_equal(j->base.descriptor->n_fields, 38); /* a new one needs its row */
     assert_int_equal(j->base.n_unknown_fields, 0);
     assert_string_equal(j->id, "j211");
     assert_int_equal(j->spec->payload_case, CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL);
@@ -142,6 +143,7 @@ static void test_record_to_job(void **state) {
     assert_int_equal(j->created_index, 106);
     assert_string_equal(j->schedule, "nightly");
     assert_string_equal(j->result, "[1]");
+    assert_string_equal(j->result_error, "too large");
     assert_string_equal(j->step, "verify");
     assert_string_equal(j->run_id, "j11");
     assert_true(j->skipped);

@@ -637,6 +637,19 @@ static bool is_direct(const struct after_follower *x, uint64_t leader) {
     return false;
 }
 
+uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos) {
+    const struct after_leader *l = u64map_get(&f->after.leaders, seq);
+
+    while (l && *pos < l->count) {
+        const uint64_t dependent = l->followers[(*pos)++];
+        const struct after_follower *x = u64map_get(&f->after.followers, dependent);
+
+        if (x->when != (int32_t) RULE(ANY_FAILED) && is_direct(x, seq))
+            return dependent;
+    }
+    return 0;
+}
+
 /* Like tell_one(), for a job that depends on a whole run. */
 static int tell_after_run(struct fsm *f, struct apply *a, struct fsm_job *j,
                           struct after_follower *x, uint64_t leader, enum after_outcome outcome) {

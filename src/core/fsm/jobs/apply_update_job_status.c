@@ -186,6 +186,8 @@ static void keep_result(const struct fsm *f, const struct item_update *s, enum j
     if (event == JOB_EVENT_COMPLETE && f->feature_level >= FSM_TASKS_LEVEL &&
         s->result.len <= FSM_RESULT_BYTES_MAX)
         rec->result = s->result;
+    if (event == JOB_EVENT_COMPLETE && f->feature_level >= FSM_HTTP_LEVEL)
+        rec->result_error = cut_message(s->result_error);
     if (rec->failure_message.len == 0)
         rec->failure_message = cut_message(s->message);
     rec->exit_code = s->exit_code;

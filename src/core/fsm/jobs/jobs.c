@@ -374,6 +374,7 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
         r = jobs_read_spec(f, j, rec);
     if (r < 0)
         return r;
+    rec->unique_id = f->feature_level >= FSM_HTTP_LEVEL && fsm_job_is_http(j);
     r = jobs_transition(f, a, j, rec, e, JOB_EVENT_SUBMIT);
     return r == 0 && (j->holds & FSM_HOLD_AFTER) ? after_link(f, seq, rec) : r;
 }

@@ -66,6 +66,15 @@ static bool is_failed_try(int32_t reason) {
            reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT;
 }
 
+/* Returns true if @report is the status 202 of an HTTP job that polls. The receiver has then
+ * responded correctly, which ends a series of failures. */
+static bool is_accepted_poll(const struct fsm *f, const struct fsm_job *j,
+                             const struct item_update *report, enum job_event event) {
+    return event == JOB_EVENT_RELEASE && f->feature_level >= FSM_HTTP_LEVEL &&
+           report->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED &&
+           fsm_job_is_http(j);
+}
+
 int retries_note_circuit(struct fsm *f, struct apply *a, struct fsm_job *j,
                          const struct item_update *report, struct record_job *rec,
                          enum job_event event) {
@@ -73,7 +82,7 @@ int retries_note_circuit(struct fsm *f, struct apply *a, struct fsm_job *j,
 
     if (j->lane->queue->limits.breaker_failures == 0)
         return 0;
-    if (event == JOB_EVENT_COMPLETE)
+    if (event == JOB_EVENT_COMPLETE || is_accepted_poll(f, j, report, event))
         return circuits_note(f, a, j, report, rec, /* failed= */ false);
     if (event != JOB_EVENT_FAIL || !is_failed_try(rec->failure_reason) || rec->cancel_requested)
         return 0;
@@ -107,6 +116,8 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
         due_over(f, rec);
         return JOB_EVENT_FAIL;
     }
+    if (event == JOB_EVENT_RELEASE && is_accepted_poll(f, fsm_job_find(f, seq), report, event))
+        rec->failures = rec->excused_failures = 0;
     if (event != JOB_EVENT_FAIL || f->feature_level < 2 || !is_failed_try(rec->failure_reason) ||
         !policy_of(rec->spec, &p))
         return event;

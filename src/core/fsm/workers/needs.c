@@ -115,6 +115,12 @@ struct slice fsm_job_task(const struct fsm_job *j) {
     return is_task(needs) ? slice_of(needs.data + TASK_LEN, needs.len - TASK_LEN) : slice_of("", 0);
 }
 
+bool fsm_job_is_http(const struct fsm_job *j) {
+    struct slice needs = fsm_job_needs(j);
+
+    return needs.len > 0 && slice_is(text_take_word(&needs), "http");
+}
+
 const char *fsm_needed_worker(const struct fsm_job *j, char *out, size_t out_bytes) {
     struct slice needs = fsm_job_needs(j), task = fsm_job_task(j);
     const char *queue = j->lane->queue->name;

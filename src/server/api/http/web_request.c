@@ -8,6 +8,7 @@
 #include "lib/codec/json_read.h"
 #include "lib/domain/batch_key.h"
 #include "lib/domain/trace_context.h"
+#include "net/rpc/rpc_wire.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 
@@ -287,15 +288,24 @@ static unsigned set_trace(struct reading *r, struct json_node *job, const char *
 
 /* The headers apply to every job of a batch. A malformed header is ignored. */
 static unsigned read_trace(struct reading *r, const struct http_request *q) {
-    const char *parent = http_request_header(q, "traceparent"), *state;
+    const char *parent = http_request_header(q, "traceparent"), *state = "";
+    struct rpc_metadata h;
     const struct json_node *jobs;
     struct trace_context t;
     unsigned status = 0;
 
     if (!parent)
         return 0;
-    state = http_request_header(q, "tracestate");
-    t = trace_context_accept(parent, state ? state : "");
+    /* The members of the state may be spread over several headers. */
+    for (size_t pos = 0; rpc_wire_next_pair(q->headers, &pos, &h);) {
+        if (strcmp(h.key, "tracestate") != 0 || h.value[0] == '\0' ||
+            strlen(state) > TRACE_STATE_BYTES_MAX)
+            continue;
+        state = arena_printf(&r->arena, "%s%s%s", state, state[0] ? "," : "", h.value);
+        if (!state)
+            return no_memory(r);
+    }
+    t = trace_context_accept(parent, state);
     if (t.parent.len == 0)
         return 0;
     state = t.state.len > 0 ? state : NULL;

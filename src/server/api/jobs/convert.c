@@ -63,6 +63,7 @@ static const struct wire_desc job_fields[] = {
     [FIELD_JOB_SUBMITTED_BY] = J(rec.submitted_by, BYTES),
     [FIELD_JOB_CANCELLED_BY] = J(rec.cancelled_by, BYTES),
     [FIELD_JOB_RESULT] = J(rec.result, BYTES),
+    [FIELD_JOB_RESULT_ERROR] = J(rec.result_error, BYTES),
     [FIELD_JOB_PROGRESS] = J(progress, BYTES),
     [FIELD_JOB_TRACEPARENT] = J(rec.traceparent, BYTES),
     [FIELD_JOB_STEP] = J(rec.step, BYTES),

@@ -47,7 +47,8 @@ await call("PUT", "/v1/secrets/key", { value: `${key}\n` });
 statuses = [503];
 let { job, sent } = await run(signed, { retry: { delay_ms: 10 } });
 assert.equal(job.state, "JOB_STATE_COMPLETED");
-assert.deepEqual(sent.map((r) => r.headers["webhook-id"]), [job.id, job.id], "a retry keeps the id");
+assert.deepEqual(sent.map((r) => r.headers["chronos-job-id"]), [job.id, job.id], "both attempts name the job");
+assert.equal(sent[0].headers["webhook-id"], sent[1].headers["webhook-id"], "a retry keeps the id");
 for (const { body, headers } of sent) {
   assert.deepEqual(new Webhook(key).verify(body, headers), payload);
   assert.throws(() => new Webhook(next).verify(body, headers), /signature/);
