@@ -1,5 +1,6 @@
 #include "worker/keeper/exchange.h"
 
+#include "base/utf8.h"
 #include "lib/codec/json_valid.h"
 #include "platform/os/files.h"
 #include "worker/keeper/keeper_impl.h"
@@ -13,10 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define BOM "\xef\xbb\xbf"
-#define BOM_BYTES (sizeof(BOM) - 1)
 /* The limit does not count a byte order mark and a final line break. */
-#define FILE_BYTES_MAX (KEEPER_RESULT_BYTES_MAX + BOM_BYTES + 2)
+#define FILE_BYTES_MAX (KEEPER_RESULT_BYTES_MAX + 3 + 2)
 
 static bool is_private_directory(const struct keeper_plan *p) {
     return strcmp(p->exchange, p->cwd) == 0;
@@ -138,8 +137,8 @@ static bool has_secret(struct keeper *k, struct slice text) {
 
 /* Validates and compacts the @len bytes in k->result. */
 static void take_text(struct keeper *k, size_t len) {
-    size_t skip = len >= BOM_BYTES && memcmp(k->result, BOM, BOM_BYTES) == 0 ? BOM_BYTES : 0, at;
-    struct slice text = slice_of(k->result + skip, len - skip);
+    struct slice text = utf8_without_bom(slice_of(k->result, len));
+    size_t skip = len - text.len, at;
     const char *problem;
 
     while (text.len > 0 && json_is_space(text.data[text.len - 1]))

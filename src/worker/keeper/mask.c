@@ -8,13 +8,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 /* A long value is split into pieces, which bounds the work per byte and the bytes held back. The
- * last piece also takes a remainder that is too short to be a piece of its own. */
+ * last piece overlaps the one before it, because a short remainder could match unrelated text. */
 #define PIECE_BYTES 256
-#define PIECE_BYTES_MAX (PIECE_BYTES + MASK_BYTES_MIN)
 #define LINE_PIECES_MAX 4096
-#define JSON_VALUE_BYTES_MAX 4096
+#define FORM_VALUE_BYTES_MAX 4096
 #define WINDOW_BYTES 4096
 #define FILTER_BITS 4096
 #define MASKED "***"
@@ -23,15 +23,16 @@ struct piece {
     uint64_t head; /* the first 8 bytes, big-endian */
     uint8_t *data; /* owned */
     size_t len;
+    bool ordinary; /* it is masked, but mask_finds() ignores it */
 };
 
 struct mask {
     struct piece *pieces; /* owned; sorted by head once `sorted` is set */
     size_t count, cap;
-    size_t json_count; /* this many of the pieces are JSON forms */
+    size_t form_count; /* this many of the pieces are escaped forms */
     bool sorted;
     uint8_t filter[FILTER_BITS / 8]; /* a bit for the hash of each head */
-    uint8_t held[PIECE_BYTES_MAX];
+    uint8_t held[PIECE_BYTES];
     size_t held_len;
     size_t covered; /* this many of the next bytes belong to a match that has already started */
     bool masking;   /* the previous byte was masked */
@@ -55,17 +56,17 @@ static struct slice trim(struct slice s) {
     return s;
 }
 
-static int add_pieces(struct mask *m, struct slice s) {
-    while (s.len >= MASK_BYTES_MIN) {
-        struct piece p = {.head = get_be64(s.data),
-                          .len = s.len < PIECE_BYTES_MAX ? s.len : PIECE_BYTES};
+static int add_pieces(struct mask *m, struct slice all, bool ordinary) {
+    for (size_t at = 0; all.len >= MASK_BYTES_MIN && at < all.len; at += PIECE_BYTES) {
+        const size_t len = MIN(all.len, (size_t) PIECE_BYTES);
+        const struct slice s = slice_of(all.data + MIN(at, all.len - len), len);
+        struct piece p = {.head = get_be64(s.data), .len = len, .ordinary = ordinary};
 
         if (ARRAY_RESERVE(m->pieces, m->cap, m->count + 1) < 0 || !(p.data = malloc(p.len)))
             return -ENOMEM;
         memcpy(p.data, s.data, p.len);
         m->pieces[m->count++] = p;
         m->filter[filter_bit(p.head) / 8] |= (uint8_t) (1U << filter_bit(p.head) % 8);
-        s = slice_of(s.data + p.len, s.len - p.len);
     }
     return 0;
 }
@@ -119,22 +120,86 @@ static size_t json_form(const struct json_style *style, struct slice s, char *ou
     return len;
 }
 
-static int add_json_forms(struct mask *m, struct slice s) {
-    char form[6 * JSON_VALUE_BYTES_MAX + 1];
+/* Writes @s to @out as a shell prints it between single quotes. Bash and zsh write a quote as '\''.
+ * If @doubled, a run of quotes is put in double quotes instead, as in BusyBox. Returns the length.
+ */
+static size_t quoted_form(struct slice s, bool doubled, char *out) {
+    char *p = out;
+
+    for (size_t i = 0; i < s.len; i++) {
+        const bool quote = s.data[i] == '\'';
+
+        if (quote && (!doubled || i == 0 || s.data[i - 1] != '\''))
+            p = stpcpy(p, doubled ? "'\"" : "'\\");
+        *p++ = (char) s.data[i];
+        if (quote && i + 1 < s.len && (!doubled || s.data[i + 1] != '\''))
+            p = stpcpy(p, doubled ? "\"'" : "'");
+    }
+    return (size_t) (p - out);
+}
+
+/* Writes @s to @out as Bash prints it in $'...'. Outside a UTF-8 locale, it also escapes the bytes
+ * that are not ASCII. Returns the length. */
+static size_t escaped_form(struct slice s, bool non_ascii, char *out) {
+    static const char plain[] = "'\\\a\b\033\f\n\r\t\v", letters[] = "'\\abEfnrtv";
+    size_t len = 0;
+
+    for (size_t i = 0; i < s.len; i++) {
+        const char *special = memchr(plain, s.data[i], strlen(plain));
+
+        if (special)
+            len += (size_t) snprintf(out + len, 3, "\\%c", letters[special - plain]);
+        else if (s.data[i] < ' ' || s.data[i] == 0x7f || (s.data[i] > 0x7f && non_ascii))
+            len += (size_t) snprintf(out + len, 5, "\\%03o", s.data[i]);
+        else
+            out[len++] = (char) s.data[i];
+    }
+    return len;
+}
+
+static int add_forms(struct mask *m, struct slice s) {
+    char form[6 * FORM_VALUE_BYTES_MAX + 1];
     size_t before = m->count;
     int r = 0;
 
-    if (s.len > JSON_VALUE_BYTES_MAX)
+    if (s.len > FORM_VALUE_BYTES_MAX)
         return 0;
-    for (size_t i = 0; r == 0 && i < ARRAY_LEN(json_styles); i++) {
-        size_t len = json_form(&json_styles[i], s, form);
+    for (size_t i = 0; r == 0 && i < 4 + ARRAY_LEN(json_styles); i++) {
+        size_t len = i < 2   ? quoted_form(s, i == 1, form)
+                     : i < 4 ? escaped_form(s, i == 3, form)
+                             : json_form(&json_styles[i - 4], s, form);
 
         if (len > s.len) /* Every escape is longer than its character. */
-            r = add_pieces(m, slice_of(form, len));
+            r = add_pieces(m, slice_of(form, len), /* ordinary= */ false);
     }
     explicit_bzero(form, 6 * s.len + 1);
-    m->json_count += m->count - before;
+    m->form_count += m->count - before;
     return r;
+}
+
+/* Returns true if @line is a setting or a heading without any sign of a credential, such as
+ * "kind: Config". It has no telling name, and no long or partly numeric word. */
+static bool is_ordinary(struct slice line) {
+    static const char *const signs[] = {"pass", "pwd",  "secret", "token",
+                                        "key",  "auth", "cred",   "@"};
+    bool structured = false, digit = false;
+    size_t run = 0;
+
+    for (size_t i = 0; i < line.len; i++) {
+        const uint8_t c = line.data[i];
+        const bool is_digit = c >= '0' && c <= '9';
+
+        for (size_t k = 0; k < ARRAY_LEN(signs); k++)
+            if (strlen(signs[k]) <= line.len - i &&
+                strncasecmp((const char *) line.data + i, signs[k], strlen(signs[k])) == 0)
+                return false;
+        run = is_digit || c >= 0x80 || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') ? run + 1 : 0;
+        digit = run > 0 && (digit || is_digit);
+        if (run >= (digit ? 8U : 16U))
+            return false;
+        structured |= c == '=' || (c == ':' && (i + 1 == line.len || line.data[i + 1] == ' '));
+    }
+    return structured || (line.len > 0 && (line.data[0] == '[' || line.data[0] == '-'));
 }
 
 int mask_add(struct mask **mask, struct slice value) {
@@ -149,16 +214,17 @@ int mask_add(struct mask **mask, struct slice value) {
         return -ENOMEM;
     ASSERT(!m->sorted);
     value = rest.len >= MASK_BYTES_MIN ? rest : value;
-    r = add_pieces(m, value);
+    r = add_pieces(m, value, /* ordinary= */ false);
     if (r == 0)
-        r = add_json_forms(m, value);
+        r = add_forms(m, value);
     if (rest.len == 0 || !memchr(rest.data, '\n', rest.len))
         return r;
-    while (r == 0 && rest.len > 0 && m->count - m->json_count < LINE_PIECES_MAX) {
+    while (r == 0 && rest.len > 0 && m->count - m->form_count < LINE_PIECES_MAX) {
         const uint8_t *end = memchr(rest.data, '\n', rest.len);
         size_t len = end ? (size_t) (end - rest.data) + 1 : rest.len;
+        const struct slice line = trim(slice_of(rest.data, len));
 
-        r = add_pieces(m, trim(slice_of(rest.data, len)));
+        r = add_pieces(m, line, is_ordinary(line));
         rest = slice_of(rest.data + len, rest.len - len);
     }
     return r;
@@ -206,8 +272,8 @@ static size_t lower_bound(const struct mask *m, uint64_t head) {
 }
 
 /* Returns the length of the longest piece with which @text starts, or 0. Sets *partial if a piece
- * starts with all of @text and is longer. */
-static size_t match(const struct mask *m, struct slice text, bool *partial) {
+ * starts with all of @text and is longer. Ordinary lines count only if @ordinary is true. */
+static size_t match(const struct mask *m, struct slice text, bool ordinary, bool *partial) {
     uint8_t padded[MASK_BYTES_MIN] = {0};
     size_t longest = 0;
     uint64_t head;
@@ -226,7 +292,7 @@ static size_t match(const struct mask *m, struct slice text, bool *partial) {
     for (size_t i = lower_bound(m, head); i < m->count && m->pieces[i].head == head; i++) {
         const struct piece *p = &m->pieces[i];
 
-        if (memcmp(p->data, text.data, MIN(p->len, text.len)) != 0)
+        if ((p->ordinary && !ordinary) || memcmp(p->data, text.data, MIN(p->len, text.len)) != 0)
             continue;
         if (p->len > text.len)
             *partial = true;
@@ -241,7 +307,7 @@ bool mask_finds(struct mask *m, struct slice text) {
 
     sort_pieces(m);
     for (size_t at = 0; at < text.len; at++)
-        if (match(m, slice_of(text.data + at, text.len - at), &partial) > 0)
+        if (match(m, slice_of(text.data + at, text.len - at), /* ordinary= */ false, &partial) > 0)
             return true;
     return false;
 }
@@ -253,7 +319,8 @@ static size_t scan(struct mask *m, struct slice text, bool last, uint8_t *out) {
 
     for (; at < text.len; at++) {
         bool partial = false;
-        size_t matched = match(m, slice_of(text.data + at, text.len - at), &partial);
+        size_t matched =
+            match(m, slice_of(text.data + at, text.len - at), /* ordinary= */ true, &partial);
 
         if (partial && !last)
             break;
@@ -275,7 +342,7 @@ static size_t scan(struct mask *m, struct slice text, bool last, uint8_t *out) {
 
 int mask_write(struct mask *m, struct slice data, bool last, mask_sink_fn *sink, void *arg) {
     /* A match is longer than its replacement and lies within the window, so the output fits. */
-    uint8_t window[PIECE_BYTES_MAX + WINDOW_BYTES], out[sizeof(window)];
+    uint8_t window[PIECE_BYTES + WINDOW_BYTES], out[sizeof(window)];
     size_t at = 0;
     int result = 0;
 

@@ -4,8 +4,8 @@
  * value with other line breaks or indentation. Values and lines of fewer than MASK_BYTES_MIN bytes
  * are not masked, because they would match unrelated output. The result does not depend on how the
  * stream is split: bytes that may be the start of a value are held back until more arrive. A
- * value of up to 4 KiB is also recognized with the escapes of common JSON encoders, but in no other
- * encoding. Pure. Thread: any. */
+ * value of up to 4 KiB is also recognized with the escapes of common JSON encoders and in the
+ * quoting of `set -x`, but in no other encoding. Pure. Thread: any. */
 #pragma once
 
 #include "base/bytes.h"
@@ -22,7 +22,8 @@ typedef int mask_sink_fn(void *arg, const void *data, size_t len);
 int mask_add(struct mask **mask, struct slice value) _must_check_;
 struct mask *mask_free(struct mask *m); /* NULL allowed; returns NULL */
 
-/* Returns true if a part of @text would be masked. It does not affect the stream. */
+/* Returns true if a part of @text would be masked, unless that part is only an ordinary line of a
+ * value, such as "kind: Config". It does not affect the stream. */
 bool mask_finds(struct mask *m, struct slice text);
 
 /* Passes the masked form of @data to @sink. If @last is true, it also passes the bytes that were

@@ -141,6 +141,12 @@ def test_invalid_results(c, w):
         w.cluster.cli("secret", "set", name, stdin=value)
         job = w.run(f'{line} > "$CHRONOS_RESULT"', secrets={"S": name})
         rejected(c, f"a result cannot contain a secret ({name})", job, "value of a secret")
+    w.cluster.cli("secret", "set", "config", stdin=b"apiVersion: v1\nkind: Config\ntoken: hunter-two\n")
+    manifest = json.dumps("apiVersion: v1\nkind: ConfigMap")
+    c.equal("ordinary lines of a secret may appear in a result",
+            w.run('printf %s "$M" > "$CHRONOS_RESULT"', secrets={"S": "config"}, env={"M": manifest}).result, manifest)
+    job = w.run("""echo '"token: hunter-two"' > "$CHRONOS_RESULT" """, secrets={"S": "config"})
+    rejected(c, "a line with a credential may not", job, "value of a secret")
     c.equal("a job with a secret can have a result",
             w.run('echo ${#S} > "$CHRONOS_RESULT"', secrets={"S": "text"}).result, "14")
 

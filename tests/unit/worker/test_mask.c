@@ -52,6 +52,10 @@ static void test_examples(void **state) {
         {"a/b+c<d=é", "a/b+c<d=\\u00e9, a\\/b+c<d=\\u00e9, a/b+c\\u003cd=é", "***, ***, ***"},
         {"a/b+c<d=é", "a/b+c\\u003cd\\u003dé, a/b\\u002Bc\\u003Cd=\\u00E9", "***, ***"},
         {"key \xf0\x9f\x94\x91\x01", "[key \\ud83d\\udd11\\u0001]", "[***]"},
+        {"pa'ss''word'", "+ x 'pa'\\''ss'\\'''\\''word'\\'''", "+ x '***''"},
+        {"pa'ss''word'", "+ x 'pa'\"'\"'ss'\"''\"'word'\"'\"", "+ x '***\""},
+        {"päss\\wo\trd", "$'p\\303\\244ss\\\\wo\\trd' $'päss\\\\wo\\trd'", "$'***' $'***'"},
+        {"kind: Config\nuser: x", "kind: ConfigMap", "***Map"},
         {"binary\"\xff", "[binary\"\xff] binary\\\"", "[***] binary\\\""},
     };
 
@@ -150,11 +154,36 @@ static void test_finds(void **state) {
     expect(m, slice_of_text("\"word!"), 1, slice_of_text("***!"));
 }
 
+/* The lines that a file shares with other files do not count as its value. */
+static void test_finds_lines(void **state) {
+    static const char *const lines[] = {
+        "apiVersion: v1", "kind: Config", "-----BEGIN CERTIFICATE-----", "[production]",
+        "region = eu-west-1",
+        /* These may be credentials. */
+        "password: correcthorse", "pin=abcd1234", "data: QmFzZXNpeHRyZmVyZGF0", "second-line",
+        "URL=db://me:pw@host"};
+    struct mask *m = NULL;
+    struct buf all;
+
+    (void) state;
+    buf_init(&all, 1000);
+    for (size_t i = 0; i < ARRAY_LEN(lines); i++)
+        assert_int_equal(buf_printf(&all, "%s\n", lines[i]), 0);
+    assert_int_equal(mask_add(&m, slice_of(all.data, all.len)), 0);
+    assert_int_equal(mask_add(&m, slice_of_text("name: one\nsize: two")), 0);
+    for (size_t i = 0; i < ARRAY_LEN(lines); i++)
+        assert_int_equal(mask_finds(m, slice_of_text(lines[i])), i >= 5);
+    assert_true(mask_finds(m, slice_of_text("\"name: one\\nsize: two\"")));
+    buf_done(&all);
+    (void) mask_free(m);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_examples),       cmocka_unit_test(test_short_value),
         cmocka_unit_test(test_no_delay),       cmocka_unit_test(test_long_values),
         cmocka_unit_test(test_against_search), cmocka_unit_test(test_finds),
+        cmocka_unit_test(test_finds_lines),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
