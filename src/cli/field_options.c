@@ -1,6 +1,7 @@
 /* Builds command options from the field tables, and applies their values to messages. */
 #include "cli/field_options.h"
 
+#include "base/utf8.h"
 #include "cli/must.h"
 #include "cli/schedule/cli_schedule.h"
 #include "cli/specfile/schedule_day.h"
@@ -132,31 +133,38 @@ int field_options_check_labels(const struct arg_list *labels) {
     return 0;
 }
 
-/* Sets the body of an HTTP job to the contents of the file @path. Returns 0 or the exit code. */
-static int set_body_from(const struct target *t, const struct schedule_field *f, const char *path) {
-    _cleanup_(freep) char *text = NULL;
-    struct errtext why = {"contains a NUL byte; the body must be UTF-8 text"};
-    size_t len;
-    int r = schedule_read_file(path, VALUE_BYTES_MAX, &text, &len);
+/* Reads the text file @path for the option @option into *ret, without a byte order mark. Returns 0
+ * or the exit code. */
+static int read_text(const char *option, const char *path, struct arena *arena, const char **ret) {
+    _cleanup_(freep) char *data = NULL;
+    size_t len = 0, valid;
+    int r = schedule_read_file(path, VALUE_BYTES_MAX, &data, &len);
 
-    if (r == 0 && (strlen(text) != len ||
-                   schedule_field_set(f, t->message, must_have(arena_strdup(t->arena, text)),
-                                      t->arena, &why) != 0))
-        return cli_usage("--body @%s: %s", path, why.s);
-    return r;
+    if (r != 0)
+        return r;
+    valid = utf8_text_bytes(slice_of(data, len));
+    if (utf8_is_utf16(slice_of(data, len)))
+        return cli_usage("--%s @%s: is UTF-16; save it as UTF-8", option, path);
+    if (valid < len)
+        return cli_usage("--%s @%s: is not UTF-8 text at byte %zu; save it as UTF-8", option, path,
+                         valid + 1);
+    *ret =
+        must_have(arena_strdup(arena, (const char *) utf8_without_bom(slice_of(data, len)).data));
+    return 0;
 }
 
 /* Sets one value. Like the functions below, returns 0 or the exit code after printing the error. */
 static int set_one(const struct target *t, const struct schedule_field *f, const char *text) {
     struct errtext why = {""};
+    int r = 0;
 
     if (f->kind == SCHEDULE_MAP)
         return field_options_pair(flag_name(f, t->in_schedule), f, t->message, text, t->arena);
     if (text[0] == '@' && strcmp(f->key, "http_body") == 0)
-        return set_body_from(t, f, text + 1);
-    if (schedule_field_set(f, t->message, text, t->arena, &why) != 0)
+        r = read_text("body", text + 1, t->arena, &text);
+    if (r == 0 && schedule_field_set(f, t->message, text, t->arena, &why) != 0)
         return cli_usage("--%s: %s", flag_name(f, t->in_schedule), why.s);
-    return 0;
+    return r;
 }
 
 static int set_fields(const struct target *t) {
@@ -206,14 +214,13 @@ static bool is_number(const char *text) {
 
 static int set_input(const char *given, Chronos__V1__Task *task, struct arena *arena) {
     const char *path = given[0] == '@' ? given + 1 : strcmp(given, "-") == 0 ? given : NULL;
-    _cleanup_(freep) char *read = NULL;
-    size_t len = strlen(given);
+    const char *text = given;
     struct errtext why;
-    int r = path ? schedule_read_file(path, VALUE_BYTES_MAX, &read, &len) : 0;
+    int r = path ? read_text("input", path, arena, &text) : 0;
 
     if (r != 0)
         return r;
-    task->input = task_input_parse(read ? read : given, len, arena, &why);
+    task->input = task_input_parse(text, strlen(text), arena, &why);
     return task->input ? 0
                        : cli_usage("--input%s%s: %s", path ? " " : "", path ? given : "", why.s);
 }
@@ -314,6 +321,8 @@ int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec
         r = set_fields(&runs);
     if (r == 0 && job->container && job->container->image[0] == '\0')
         r = cli_usage("--mount, --pull and --no-network require --image");
+    if (o->job[schedule_field_of("retry", /* job= */ true) - schedule_job_fields].text)
+        schedule_retry_settle(job);
     if (o->no_timeout)
         job->run_timeout_ms = -1;
     return r == 0 ? set_payload(o, job, argv, argc, arena) : r;

@@ -234,8 +234,8 @@ def job_spec_page(schema: Schema) -> str:
         "- *Level* is the [feature level](../operations/upgrade.md#feature-levels) that the field needs.",
         "Two fields are easy to misread:",
         "- `max_attempts` does not retry a job that fails. It counts only attempts that are lost with their worker.\n"
-        "- In the API, `retry: {times: 0}` selects the default and runs a failing job three times. The CLI\n"
-        "  sends no policy for `--retry 0`, unless another retry option is set.",
+        "- In the API, `retry: {times: 0}` selects the default and runs a failing job three times. The CLI,\n"
+        "  schedule files, the dashboard and the SDKs send no policy for 0, which disables retries.",
         "## Job", f"An encoded job has at most {job.tag('max_bytes')}. It needs exactly one of these payloads, or "
         "`http.url`. A job with `container.image` can omit the payload.",
         table("API field, YAML key, CLI option, Limits, Level, Description", payload_rows(schema, job)),

@@ -243,6 +243,7 @@ export function textsOf(fields: Field[], message: object): Texts {
 export function messageFrom(fields: Field[], texts: Texts): { message: Message; errors: Texts } {
   const message: Message = {};
   const errors: Texts = {};
+  let noRetry = false;
   const timeZone = fields.some((f) => f.key === 'time_zone') ? (texts['time_zone'] ?? '').trim() || 'UTC' : zone.value;
   for (const f of fields) {
     const text = texts[idOf(f)] ?? '';
@@ -250,7 +251,9 @@ export function messageFrom(fields: Field[], texts: Texts): { message: Message; 
     try {
       const value = parse(f, text, timeZone);
       if (value === 0 && f.default) throw new Error(`0 is not allowed. Leave the field empty for the default, ${f.default}.`);
-      if (!value && f.kind !== 'JSON') continue;
+      // In a policy, 0 retries would select the default. The number precedes the policy's other fields.
+      noRetry ||= f.key === 'retry' && value === 0;
+      if ((!value && f.kind !== 'JSON') || (noRetry && f.path.includes('retry'))) continue;
       const holder = f.path.slice(0, -1).reduce((m, key) => (m[key] ??= {}) as Message, message);
       holder[f.path.at(-1) ?? ''] = value;
     } catch (e) {

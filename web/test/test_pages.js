@@ -131,6 +131,12 @@ async function createSchedule() {
   await field('Retries').fill('5000');
   await seeError('Retries', 'at most 1,000');
   await accessible('the form with an error');
+  await field('Retries').fill('0');
+  await field('Retry delay').fill('1s');
+  await button('YAML').click();
+  assert.doesNotMatch(await field('Definition in YAML').inputValue(), /retry/, '0 retries set no policy');
+  await button('Form').click();
+  if (!(await field('Retries').isVisible())) await page.locator('summary', { hasText: 'Retries' }).click();
   await field('Retries').fill('1');
   await button('YAML').click();
   const source = await field('Definition in YAML').inputValue();

@@ -155,7 +155,9 @@ function specOf(job: JobOptions): JobOptions {
       }
     }
   }
-  return typeof job.retry === 'number' ? { ...job, retry: job.retry === 0 ? undefined : { times: job.retry } } : job;
+  // In the API, 0 retries select the default, so the policy must be omitted.
+  const retry = typeof job.retry === 'number' ? { times: job.retry } : job.retry;
+  return retry ? { ...job, retry: retry.times === 0 ? undefined : retry } : job;
 }
 
 function stepOf(step: Step): Step {

@@ -1,4 +1,5 @@
 /* `chronos secret`: sets, lists and deletes secrets, and rotates their data key. */
+#include "base/utf8.h"
 #include "cli/commands.h"
 #include "cli/common.h"
 #include "platform/os/files.h"
@@ -14,7 +15,7 @@
 #include "chronos/v1/secret_service.pb-c.h"
 
 #define VALUE_BYTES_MAX SCHEMA_SET_SECRET_REQUEST_VALUE_BYTES_MAX
-#define VALUE_BUFFER_BYTES (VALUE_BYTES_MAX + 3) /* detects excess data after a CRLF */
+#define VALUE_BUFFER_BYTES (VALUE_BYTES_MAX + 6) /* detects excess data with a BOM and a CRLF */
 #define TERMINAL_LINE_BYTES_MAX 4095             /* Linux drops the rest of a longer line */
 #define MASKED_BYTES_MIN 8
 #define LIST_BYTES 256
@@ -69,6 +70,32 @@ static ssize_t ask(const char *name, const struct termios *old, uint8_t *out, bo
     return n;
 }
 
+/* Removes the byte order mark and the line break that an editor adds to a value of one line. Warns
+ * about similar bytes that it keeps. Returns the new length. */
+static size_t tidy(uint8_t *value, size_t len) {
+    struct slice text = utf8_without_bom(slice_of(value, len));
+    const uint8_t *end = memchr(text.data, '\n', text.len);
+    size_t last;
+
+    if ((!end || end == value + len - 1) && !memchr(value, 0, len)) {
+        text.len -= !end ? 0 : text.len > 1 && end[-1] == '\r' ? 2 : 1;
+        memmove(value, text.data, text.len);
+        len = text.len;
+    }
+    text = slice_of(value, len);
+    for (last = len; last > 0 && strchr(" \t\r\n", value[last - 1]) && value[last - 1]; last--)
+        continue;
+    if (utf8_is_utf16(text) && memchr(value, 0, len))
+        fputs("The value looks like UTF-16, and is not converted. Most programs need UTF-8.\n",
+              stderr);
+    else if (utf8_without_bom(text).len < len)
+        fputs("The value starts with a byte order mark, which jobs will receive too.\n", stderr);
+    else if (last > 0 && utf8_text_bytes(text) == len && !memchr(value + 1, '\n', last - 1) &&
+             (last < len || strchr(" \t\r\n", value[0])))
+        fputs("The value starts or ends with white space, which jobs will receive too.\n", stderr);
+    return len;
+}
+
 /* Reads the value from standard input. Returns 0 or the exit code. */
 static int read_value(const struct set_values *v, const char *name, uint8_t *out, size_t *ret_len) {
     struct termios terminal;
@@ -84,8 +111,8 @@ static int read_value(const struct set_values *v, const char *name, uint8_t *out
         return cli_usage(
             "secret set: the prompt accepts one line of less than 4 KiB; redirect "
             "standard input from a file instead");
-    if (!v->raw && len > 0 && memchr(out, '\n', len) == out + len - 1 && !memchr(out, 0, len))
-        len -= len > 1 && out[len - 2] == '\r' ? 2 : 1;
+    if (!v->raw)
+        len = tidy(out, len);
     if (len == 0)
         return cli_usage("secret set: the value on standard input is empty%s",
                          v->queues.count > 0 ? "; to change only the queues, use --keep-value"
@@ -135,8 +162,8 @@ static const struct arg_option set_options[] = {
      "queue whose jobs may use the secret, or '*' for all (default: unchanged, or the queue "
      "default for a new secret)",
      NULL, NULL, offsetof(struct set_values, queues), 0, 0},
-    {"raw", 0, ARG_FLAG, NULL, "keep the line break at the end of a one-line value", NULL, NULL,
-     offsetof(struct set_values, raw), 0, 0},
+    {"raw", 0, ARG_FLAG, NULL, "keep the byte order mark and line break of a one-line value", NULL,
+     NULL, offsetof(struct set_values, raw), 0, 0},
     {"keep-value", 0, ARG_FLAG, NULL, "change only the queues, and do not read a value", NULL, NULL,
      offsetof(struct set_values, keep_value), 0, 0},
     CLI_COMMON_OPTIONS,

@@ -119,6 +119,10 @@ void cli_job_print_payload(int columns, const Chronos__V1__JobSpec *spec) {
     if (cli_job_is_task(spec)) {
         text_field(columns, "Task", spec->task->name);
         text_field_short(columns, "Input", spec->task->input);
+        if (strncmp(spec->task->input, "\"{\\\"", 4) == 0)
+            text_field(columns, "Note",
+                       "the input is a string that contains JSON; if a protobuf library wrote the "
+                       "request, send it as application/protobuf+json");
     } else {
         text_field(columns, "Command", cli_job_command_text(spec, text, sizeof(text)));
     }

@@ -244,6 +244,7 @@ static int read_job(const struct reader *r, const yaml_node_t *n, bool of_step,
     static const char *const others[] = {"command", "shell", "task", "input", "noop", NULL};
     Chronos__V1__JobSpec *job = must_have(arena_zalloc(r->arena, sizeof(*job)));
     const yaml_node_pair_t *input = NULL;
+    bool has_retry = false;
     int rc = 0;
 
     chronos__v1__job_spec__init(job);
@@ -270,6 +271,7 @@ static int read_job(const struct reader *r, const yaml_node_t *n, bool of_step,
                           "is valid only for a single job, not for the job of a schedule");
         if (f && schedule_field_conflicts(f, job) && !yaml_tree_is_null(value))
             return refuse(r, at, key, ONE_PAYLOAD);
+        has_retry |= strcmp(key, "retry") == 0 && !yaml_tree_is_null(value);
         if (f)
             rc = read_field(r, f, &job->base, value);
         else if (is_payload(key))
@@ -285,6 +287,8 @@ static int read_job(const struct reader *r, const yaml_node_t *n, bool of_step,
                           "a step cannot run on each worker; define one step for each host, or "
                           "use a separate schedule");
     }
+    if (has_retry)
+        schedule_retry_settle(job);
     return rc == 0 && input ? read_input(r, job, input) : rc;
 }
 

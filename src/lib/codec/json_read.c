@@ -409,6 +409,6 @@ int json_read_message(struct slice text, const ProtobufCMessageDescriptor *d, st
     int e;
 
     arena_init(&arena, SIZE_MAX / 2);
-    e = json_tree_parse(text, d, &arena, &root, reterr);
+    e = json_tree_parse(text, d, /* as_protobuf= */ false, &arena, &root, reterr);
     return e == 0 ? json_to_message(root, d, out, reterr) : e;
 }

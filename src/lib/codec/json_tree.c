@@ -8,6 +8,7 @@
 
 /* The text is checked before it is parsed, so the parser can rely on its syntax. */
 struct parser {
+    bool as_protobuf;
     struct slice text;
     const uint8_t *p, *end;
     struct arena *arena;
@@ -201,7 +202,7 @@ static int add_child(struct parser *s, struct json_node *parent, struct json_nod
 static int parse_leaf(struct parser *s, struct json_node *n, bool is_embedded) {
     uint8_t c = *s->p;
 
-    if (c == '"' && !is_embedded) {
+    if (c == '"' && (!is_embedded || s->as_protobuf)) {
         n->kind = JSON_KIND_STRING;
         return parse_string(s, &n->text);
     }
@@ -301,9 +302,10 @@ static int parse_message(struct parser *s, struct json_node *n,
     return e;
 }
 
-int json_tree_parse(struct slice text, const ProtobufCMessageDescriptor *d, struct arena *arena,
-                    struct json_node **ret, struct errtext *reterr) {
-    struct parser s = {.text = text,
+int json_tree_parse(struct slice text, const ProtobufCMessageDescriptor *d, bool as_protobuf,
+                    struct arena *arena, struct json_node **ret, struct errtext *reterr) {
+    struct parser s = {.as_protobuf = as_protobuf,
+                       .text = text,
                        .p = text.data,
                        .end = text.data + text.len,
                        .arena = arena,

@@ -36,9 +36,11 @@ struct json_node {
 
 /* Parses @text, which must outlive the tree, as a message of type @d. Returns 0, -ENOMEM, ERR_LIMIT
  * if the tree is too large, or ERR_PROTO with *reterr. Values of the wrong type and unknown fields
- * are left for json_to_message() to report. */
-int json_tree_parse(struct slice text, const ProtobufCMessageDescriptor *d, struct arena *arena,
-                    struct json_node **ret, struct errtext *reterr) _must_check_;
+ * are left for json_to_message() to report. If @as_protobuf is true, a string in a @json field
+ * contains JSON text, as protobuf libraries write it. Otherwise it is the value itself. */
+int json_tree_parse(struct slice text, const ProtobufCMessageDescriptor *d, bool as_protobuf,
+                    struct arena *arena, struct json_node **ret,
+                    struct errtext *reterr) _must_check_;
 
 /* Returns the member of @message for the field @name. Returns NULL if it is absent or null, or if
  * @message is NULL or not an object. */

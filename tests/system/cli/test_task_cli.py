@@ -74,7 +74,9 @@ def test_usage(c, w):
 def test_wait(c, w):
     value = {"id": 2 ** 64 + 1, "text": 'a "b" \\ é', "list": [1.5, None]}
     file = pathlib.Path(w.directory, "input.json")
-    file.write_text(json.dumps(value, indent=2), encoding="utf-8")
+    file.write_text(json.dumps(value, indent=2), encoding="utf-8-sig")
+    code, _, err = cli(w, "job", "submit", "--task", "echo", "--input", "-", stdin="[1]".encode("utf-16"))
+    c.check("an input in UTF-16 is identified", code == 2 and "UTF-16" in err, err)
     with worker(w, "echo") as app:
         for given in (json.dumps(value), f"@{file}", "-"):
             done = background.submit(cli, w, "job", "submit", "--task", "echo", "--input", given, "--wait",
@@ -83,6 +85,13 @@ def test_wait(c, w):
             app.report([task], "COMPLETED", result=task["input"])
             code, out, err = done.result()
             c.equal(f"--input {given[0]}: only the result is printed", (code, json.loads(out), err), (0, value, ""))
+        body = json.dumps({"spec": {"task": {"name": "echo", "input": json.dumps(value)}}}).encode()
+        for media, expected in (("application/protobuf+json", value), ("application/json", json.dumps(value))):
+            request = urllib.request.Request(f"http://{w.nodes[0].address}/v1/jobs", body, {"Content-Type": media})
+            with urllib.request.urlopen(request, timeout=10) as response:
+                shown = must(w, "job", "get", json.load(response)["job_id"])
+            c.equal(f"a string with JSON as {media}", (app.finish("COMPLETED")["input"], "protobuf+json" in shown),
+                    (expected, expected != value))
         done = background.submit(cli, w, "job", "submit", "--task", "echo", "--wait")
         app.finish("COMPLETED")
         c.equal("a missing result is null", done.result()[:2], (0, "null\n"))

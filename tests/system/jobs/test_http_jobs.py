@@ -164,7 +164,10 @@ def test_request(c, w):
     for body in (f"@{path}", "@-"):
         w.cluster.cli("job", "submit", "--wait", "--http", w.server.url + "/file", "--body", body, stdin=b"@me")
     c.equal("--body reads a file or standard input", [r["body"] for r in w.of("/file")], [b"[1]\n", b"@me"])
-    for data in (b"a\0b", b"a\xff"):
+    w.cluster.cli("job", "submit", "--wait", "--http", w.server.url + "/bom", "--body", "@-", stdin=b"\xef\xbb\xbf[1]")
+    c.equal("without its byte order mark", [(r["body"], r["headers"]["Content-Type"]) for r in w.of("/bom")],
+            [(b"[1]", "application/json")])
+    for data in (b"a\0b", b"a\xff", "[1]".encode("utf-16")):
         code, _, err = w.cluster.cli("job", "submit", "--http", w.server.url, "--body", "@-", stdin=data)
         c.check(f"the body {data!r} is rejected", code == 2 and "UTF-8" in err, (code, err))
     follow = ("job", "submit", "--follow", "--http", w.server.url + "/text")

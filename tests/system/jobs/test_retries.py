@@ -50,6 +50,16 @@ def test_tried_again(c, w):
     c.equal("the output of the first try can be read", (code, out), (0, "try 1\n"))
     code, out, err = w.cluster.cli("job", "get", job["id"])
     c.check("and how it ended", code == 0 and out.count("failed, exit code 7") == 2, out)
+    for options, attempts in ((("--retry", "0"), 1), ((), 3)):
+        out = w.cluster.cli("job", "submit", *options, "--retry-delay", "1ms", "--wait", "-o", "json", "--", "false")[1]
+        c.equal(f"the attempts with a delay and {options}", json.loads(out)["attempt"], attempts)
+    text = b"schedules:\n- {name: zero, cron: '@manual', job: {shell: 'false', retry: 0, retry_delay: 1s}}\n"
+    for args in (("apply", "-f", "-"), ("update", "zero", "--retry", "3", "--retry-delay", "1s"),
+                 ("update", "zero", "--retry", "0")):
+        code = w.cluster.cli("schedule", *args, stdin=text)[0]
+        c.equal(f"the policy after {args}", (code, "retry" in w.cluster.cli("schedule", "export", "zero")[1]),
+                (0, "3" in args))
+    w.cluster.cli("schedule", "delete", "zero")
 
 
 def test_between_tries(c, w):

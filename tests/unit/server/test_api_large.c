@@ -51,12 +51,12 @@ int __wrap_replica_read(struct replica *r, struct mono deadline, replica_read_fn
     return __real_replica_read(r, deadline, done, arg);
 }
 
-int __wrap_json_tree_parse(struct slice text, const ProtobufCMessageDescriptor *d,
+int __wrap_json_tree_parse(struct slice text, const ProtobufCMessageDescriptor *d, bool as_protobuf,
                            struct arena *arena, struct json_node **ret, struct errtext *reterr) {
     int r;
 
     wait_while_paused();
-    r = __real_json_tree_parse(text, d, arena, ret, reterr);
+    r = __real_json_tree_parse(text, d, as_protobuf, arena, ret, reterr);
     note(&largest_json[is_loop], text.len);
     note(&largest_tree, arena->used_bytes);
     return r;

@@ -339,14 +339,16 @@ static unsigned read_headers(struct reading *r, const struct http_request *q) {
     return status;
 }
 
-static bool is_json(const char *type) {
+static bool has_type(const struct http_request *q, const char *wanted) {
+    const char *type = http_request_header(q, "content-type");
     size_t len = type ? strcspn(type, "; ") : 0;
 
-    return len == strlen("application/json") && strncasecmp(type, "application/json", len) == 0;
+    return len == strlen(wanted) && strncasecmp(type, wanted, len) == 0;
 }
 
 static unsigned read_body(struct reading *r, const struct http_request *q, struct slice body) {
     const char *encoding = http_request_header(q, "content-encoding");
+    const bool as_protobuf = has_type(q, "application/protobuf+json");
     int e;
 
     if (body.len == 0) {
@@ -356,13 +358,13 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     if (strcmp(q->method, "GET") == 0)
         return refuse(r, 400, "request body",
                       "is not allowed with GET; pass the fields in the query string");
-    if (!is_json(http_request_header(q, "content-type")))
+    if (!as_protobuf && !has_type(q, "application/json"))
         return refuse(
             r, 415, "request body",
             "must be JSON, with the header \"Content-Type: application/json\" (curl --json)");
     if (encoding && strcasecmp(encoding, "identity") != 0)
         return refuse(r, 415, "request body", "must not be compressed");
-    e = json_tree_parse(body, r->type, &r->arena, &r->fields, r->why);
+    e = json_tree_parse(body, r->type, as_protobuf, &r->arena, &r->fields, r->why);
     if (e == ERR_LIMIT)
         return refuse(r, 413, "request body",
                       "must have at most 60,000 objects and arrays and 1,048,576 values; send "

@@ -80,8 +80,9 @@ withApp('the options of a submit or a wait are not silently dropped', async ({ a
   await assert.rejects(one.submit(null, { retry: { times: Infinity } }), /times must be a finite number/);
   await assert.rejects(one.submit(null, { retry: NaN }), /retry must be a finite number/);
   await assert.rejects(run(app, one.request()), /must be a string/);
-  const job = await one.submit(null, { queue: undefined });
+  const job = await one.submit(null, { queue: undefined, retry: { times: 0, delayMs: 1000 } });
   assert.equal((await job.info()).spec.queue, queue);
+  assert.ok(!(await job.info()).spec.retry, '0 retries set no policy');
   await assert.rejects(job.result(5000), /must be an object/);
   await assert.rejects(job.wait({ timeout: 5000 }), /timeout is not an option of a wait/);
   const dependent = await one.submit(null, { after: [job.id] });
