@@ -154,6 +154,9 @@ struct schedule_plan_options {
  * is a circle, and *reterr has it in words. */
 int schedule_order(const struct schedule_list *l, struct arena *arena, uint32_t **ret_depths,
                    struct errtext *reterr) _must_check_;
+/* Returns 0, or 1 with *reterr if the dependencies in @l connect too many schedules. */
+int schedule_check_groups(const struct schedule_list *l, struct arena *arena,
+                          struct errtext *reterr) _must_check_;
 
 /* Show what would change, and change it unless dry_run. Returns the exit code. */
 int schedule_carry_out(const struct schedule_plan_options *o, const struct schedule_list *l,

@@ -2,9 +2,12 @@
  * cli_schedule.h. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "base/map.h"
 #include "cli/must.h"
+#include "lib/domain/masked.h"
 
 #define DEPTH_MAX 100 /* the longest dependency chain that the cluster allows */
+#define GROUP_MAX 100 /* the most schedules that it allows dependencies to connect */
 
 /* Returns the index in @l of the upstream of schedule @i that has the greatest depth. Returns
  * SIZE_MAX if @l contains none of its upstreams. */
@@ -66,5 +69,47 @@ int schedule_order(const struct schedule_list *l, struct arena *arena, uint32_t 
         }
     }
     *ret_depths = depths;
+    return 0;
+}
+
+/* A node of a union-find forest. Only the size of a root is meaningful. */
+struct group {
+    struct group *parent;
+    size_t size;
+};
+
+static struct group *group_of(struct bytesmap *groups, const char *name, struct arena *arena) {
+    struct group *g = bytesmap_get(groups, slice_of_text(name));
+
+    if (!g) {
+        g = must_have(arena_memdup(arena, &(struct group){.size = 1}, sizeof(*g)));
+        must_do(bytesmap_put(groups, slice_of_text(name), g));
+    }
+    while (g->parent)
+        g = g->parent;
+    return g;
+}
+
+int schedule_check_groups(const struct schedule_list *l, struct arena *arena,
+                          struct errtext *reterr) {
+    _cleanup_(bytesmap_done) struct bytesmap groups = {0};
+
+    for (size_t i = 0; i < l->count; i++) {
+        for (size_t k = 0; k < l->items[i]->n_after; k++) {
+            struct group *own = group_of(&groups, l->items[i]->name, arena);
+            struct group *upstream = group_of(&groups, l->items[i]->after[k], arena);
+
+            if (own == upstream || strcmp(l->items[i]->after[k], MASKED_VALUE) == 0)
+                continue;
+            own->parent = upstream;
+            upstream->size += own->size;
+            if (upstream->size <= GROUP_MAX)
+                continue;
+            errtext_set(reterr,
+                        "%.128s: after: at most %d schedules can be connected by dependencies",
+                        l->items[i]->name, GROUP_MAX);
+            return 1;
+        }
+    }
     return 0;
 }

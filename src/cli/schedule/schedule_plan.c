@@ -239,15 +239,63 @@ static int check_followed(struct plan *p, const struct step *s) {
     return 0;
 }
 
-/* What others follow is made before them, and goes after them. */
-static int order(struct plan *p) {
-    uint32_t *wanted, *pruned;
-    struct errtext why = {""};
+/* The dependencies between schedules as they will be after the plan. */
+struct graph {
+    struct plan *plan;
+    struct schedule_list all; /* the wanted schedules, and the other dependents that remain */
+};
 
-    if (schedule_order(p->wanted, p->arena, &wanted, &why) != 0)
+static int add_remaining(void *arg, const Chronos__V1__Schedule *stored) {
+    struct graph *g = arg;
+    const struct plan *p = g->plan;
+    const Chronos__V1__ScheduleSpec *spec = stored->spec;
+
+    if (spec->n_after == 0 || schedule_list_find(p->wanted, spec->name) != SIZE_MAX ||
+        schedule_list_find(&p->pruned, spec->name) != SIZE_MAX)
+        return 0;
+    for (size_t i = 0; i < spec->n_after; i++)
+        if (schedule_list_find(&p->pruned, spec->after[i]) != SIZE_MAX)
+            return cli_usage(
+                "--prune would delete %.128s, but %.128s runs after it; change or delete that "
+                "schedule first",
+                spec->after[i], spec->name);
+    schedule_list_add(&g->all, schedule_spec_copy(spec, p->arena), "", SCHEDULE_PAUSE_UNSAID,
+                      p->arena);
+    return 0;
+}
+
+/* Checks the dependencies together with those of the stored schedules that are not in the plan, and
+ * orders the changes, so that upstream schedules come first. */
+static int check_graph(struct plan *p) {
+    struct graph g = {.plan = p};
+    struct errtext why = {""};
+    bool affected = false;
+    uint32_t *depths;
+    int r;
+
+    for (const struct step *s = p->steps; s < p->steps + p->count; s++)
+        affected |=
+            s->action == ACTION_DELETE || (s->action != ACTION_NONE && s->spec->n_after > 0);
+    if (!affected)
+        return 0;
+    schedule_list_join(&g.all, p->wanted, p->arena);
+    r = schedule_each(p->client, &(struct schedule_filter){0}, add_remaining, &g);
+    if (r != 0)
+        return r;
+    g.all = schedule_list_sorted(&g.all, NULL, p->arena);
+    if (schedule_order(&g.all, p->arena, &depths, &why) != 0 ||
+        schedule_check_groups(&g.all, p->arena, &why) != 0)
         return cli_usage("%s", why.s);
     for (size_t i = 0; i < p->wanted->count; i++)
-        p->steps[i].depth = wanted[i];
+        p->steps[i].depth = depths[schedule_list_find(&g.all, p->steps[i].name)];
+    return 0;
+}
+
+/* Orders the deletions, so that dependents are deleted before their upstream schedules. */
+static int order(struct plan *p) {
+    uint32_t *pruned;
+    struct errtext why = {""};
+
     if (schedule_order(&p->pruned, p->arena, &pruned, &why) != 0)
         return cli_usage("%s", why.s);
     for (size_t i = 0; i < p->pruned.count; i++)
@@ -277,7 +325,9 @@ static int make_plan(struct plan *p) {
         r = schedule_each(p->client, &f, plan_prune, p);
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++)
         r = check_followed(p, &p->steps[i]);
-    return r == 0 ? order(p) : r;
+    if (r == 0)
+        r = order(p);
+    return r == 0 ? check_graph(p) : r;
 }
 
 /* ---- showing ----------------------------------------------------------------------------------

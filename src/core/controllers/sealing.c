@@ -10,8 +10,6 @@
 
 #define LABEL_BYTES (FSM_SECRET_NAME_BYTES_MAX + 32)
 #define SITE_BYTES 128
-/* The limit for the values of one job. It keeps an assignment below the size limit of a message. */
-#define JOB_VALUES_BYTES_MAX ((size_t) 512 * 1024)
 
 STATIC_ASSERT(ENV_KEY_BYTES_MAX <= FSM_SECRET_MATERIAL_BYTES_MAX, "a data key fits its record");
 
@@ -244,7 +242,7 @@ int sealing_fill_assignment(struct replica *r, struct slice queue, struct arena 
 
         rc = add_value(r, name, queue, arena, a, &why);
         total += a->n_secrets > before ? a->secrets[before]->value.len : 0;
-        if (total > JOB_VALUES_BYTES_MAX) {
+        if (total > SEALING_JOB_BYTES_MAX) {
             errtext_set(&why, "the values of the job's secrets exceed 512 KiB in total");
             rc = SEALING_FAILED;
         }

@@ -9,6 +9,9 @@
 
 #include "chronos/v1/worker_service.pb-c.h"
 
+/* The limit for the values of one job. It keeps an assignment below the size limit of a message. */
+#define SEALING_JOB_BYTES_MAX ((size_t) 512 * 1024)
+
 enum sealing_purpose { SEALING_SECRET, SEALING_NOTIFIER_URL, SEALING_NOTIFIER_SECRET };
 
 /* The functions below return 0, SEALING_FAILED with the reason in *ret_why, or a negative error.

@@ -102,6 +102,18 @@ def test_files(c):
     out = w.cli("schedule", "apply", "-f", "-", stdin=circle.encode())
     c.check("a circle is refused in words", out[0] == 2 and "dependency cycle: " in out[2] and
             "which runs after" in out[2], out)
+    w.cli("schedule", "update", "z-backup", "-l", "old=yes")
+    before = w.cli("schedule", "export")[1]
+    for entries, options, expected in (
+            ([("z-backup", "a-report")], (), "dependency cycle"),
+            ([], ("--prune", "-l", "old=yes"), "would delete z-backup"),
+            ([(f"n{i}", "z-backup") for i in range(98)], (), "at most 100 schedules")):
+        text = "schedules:\n- {name: first, cron: '@manual', job: {shell: 'true'}}\n" + "".join(
+            f"- {{name: {name}, after: {after}, job: {{shell: 'true'}}}}\n" for name, after in entries)
+        for dry in ((), ("--dry-run",)):
+            out = w.cli("schedule", "apply", "-f", "-", *options, *dry, stdin=text.encode())
+            c.check(f"a conflict with stored schedules changes nothing {dry}: {expected}",
+                    out[0] == 2 and expected in out[2] and w.cli("schedule", "export")[1] == before, out)
     out = w.cli("schedule", "apply", "--prune", "-f", "-", stdin=b"schedules: []\n")
     c.check("and goes after them", out[0] == 0 and "3 to delete" in out[1], out)
     c.equal("all of them", json.loads(w.cli("schedule", "list", "-o", "json")[1])["schedules"], [])

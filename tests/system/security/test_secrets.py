@@ -77,6 +77,18 @@ class World:
         self.finished(job_id)
         return self.cli("job", "logs", job_id)
 
+    def unusable(self, name, value, *options):
+        """Returns the errors of a job for which the secret @name has the unusable @value: at its submit, and at its
+        start if the value changes in between."""
+        self.cli("secret", "set", name, stdin=SIGNING.encode())
+        self.cli("queue", "pause", "default")
+        job_id = self.cli("job", "submit", *options).strip()
+        self.cli("secret", "set", name, "--raw", stdin=value)
+        self.cli("queue", "resume", "default")
+        job = self.finished(job_id)
+        return [self.error("job", "submit", *options),
+                job["failure_message"] if job["failure_reason"] == "FAILURE_REASON_START" else ""]
+
     def secrets(self, token=None):
         return {s["name"]: s for s in json.loads(self.cli("secret", "list", "-o", "json", token=token))["secrets"]}
 
@@ -112,9 +124,17 @@ def test_delivery(c, w):
     env_file.write_text("V=from-the-file\n", encoding="ascii")
     c.equal("a secret overrides the environment file",
             w.output(DIGEST, "--secret", "V=db", "--env-file", str(env_file)).strip(), digest(PASSWORD))
-    job = w.finished(w.submit("true", "--secret", "V=binary"))
-    c.check("a variable cannot hold a NUL", job["failure_reason"] == "FAILURE_REASON_START" and
-            "binary contains a NUL byte" in job["failure_message"], job)
+    errors = w.unusable("binary", BINARY, "--secret", "V=binary", "--", "true")
+    c.check("a variable cannot hold a NUL", all("binary contains a NUL byte" in e for e in errors), errors)
+    for data, options, stored, warning in (
+            (b"\xef\xbb\xbfpassword\r\n", (), b"password", ""), (b"\xef\xbb\xbfpassword", (), b"password", ""),
+            (b"\xef\xbb\xbfpassword\n", ("--raw",), None, ""), (b"\xef\xbb\xbfa\nb\n", (), None, "byte order mark"),
+            ("password\r\n".encode("utf-16"), (), None, "UTF-16"), (b"password\n\n", (), None, "white space"),
+            (PEM, (), None, "")):
+        err = w.run("secret", "set", "saved", *options, stdin=data)[2]
+        c.equal(f"the file {data[:16]!r} {options}",
+                (w.output('sha256sum <"$F" | cut -c-64', "--secret-file", "F=saved").strip(),
+                 warning in err and bool(err) == bool(warning)), (digest(stored or data), True))
     ids = w.cli("job", "submit", "--on", "each", "--secret", "V=db", "--shell", DIGEST).split()
     c.equal("--on each", [(w.finished(i)["state"], w.cli("job", "logs", i).strip()) for i in ids],
             [("JOB_STATE_COMPLETED", digest(PASSWORD))] * 3)
@@ -126,6 +146,8 @@ def test_masking(c, w):
             w.output('printf %s "$V" | dd bs=1 status=none; sleep 0.05; printf " pw-"', "--secret", "V=db"), "*** pw-")
     c.equal("a file is masked as a whole and by line",
             w.output('cat "$F"; sed -n "2s/^/> /p" "$F"', "--secret-file", "F=pem"), "***\n> ***\n")
+    c.equal("the trace of a shell is masked",
+            w.output("""bash -xc ': "$V"'""", "--secret", "V=db"), "+ : '***'\n")
     code, _, err = w.run("secret", "set", "short", stdin=b"abc")
     c.check("a short value causes a warning", code == 0 and "not masked" in err, err)
     c.equal("and is not masked", w.output('echo "$V"', "--secret", "V=short"), "abc\n")
@@ -162,15 +184,21 @@ def test_http_jobs(c, w):
             (Echo.seen, job["result"]), (f"Bearer {CANARY}", {"got": "***"}))
     job = call(403, "--secret-header", "Authorization=bearer")
     c.equal("so is the body of a failure", base64.b64decode(job["output_tail"]), b'{"got": "***"}')
-    c.check("a header cannot have several lines",
-            "line break" in call(200, "--secret-header", "A=pem")["failure_message"])
-    c.check("a signing key must be valid", "not a signing key" in call(200, "--sign-with", "bearer")["failure_message"])
+    url = ("--http", f"http://127.0.0.1:{server.server_port}/200")
+    errors = w.unusable("changing", PEM, *url, "--secret-header", "A=changing")
+    c.check("a header cannot have several lines", all("line break" in e for e in errors), errors)
+    errors = w.unusable("changing", PASSWORD, *url, "--sign-with", "changing")
+    errors.append(w.error("schedule", "create", "hook", "--cron", "@manual", *url, "--sign-with", "changing"))
+    c.check("a signing key must be valid", all("not a signing key" in e for e in errors), errors)
     for option in ("--sign-with=nope", "--secret-header=A=nope"):
         c.check(f"{option} is rejected",
                 "the secret nope" in w.error("job", "submit", "--http", "http://127.0.0.1/", option))
     w.cli("schedule", "create", "hook", "--cron", "@manual", "--http", "http://127.0.0.1/", "--sign-with", "signing")
     c.check("a schedule's signing key cannot be deleted",
             "the schedule hook uses" in w.error("secret", "delete", "signing"))
+    c.check("or replaced with an unusable value",
+            "the schedule hook would fail" in w.error("secret", "set", "signing", stdin=PASSWORD))
+    c.equal("but it can be rotated", w.error("secret", "set", "signing", stdin=f"{SIGNING} {SIGNING}\n".encode()), "")
     w.cli("schedule", "delete", "hook")
     c.equal("until the schedule is gone", w.error("secret", "delete", "signing"), "")
 
@@ -210,6 +238,14 @@ def test_schedules(c, w):
     c.check("a schedule needs its secrets",
             "the secret dbx does not exist" in w.error("schedule", "apply", "-f", "-",
                                                        stdin=text.replace(b"db", b"dbx")))
+    fine = b"schedules:\n  - {name: fine, cron: '@manual', job: {shell: 'true'}}\n  - {name: wrong, cron: '@manual', "
+    for rest, expected in ((b"job: {shell: 'true', secrets: {V: nope}}}", "the secret nope does not exist"),
+                           (b"steps: [{name: a, job: {http: 'http://127.0.0.1/', http_sign_with: db}}]}",
+                            "step a: spec.steps[0].job: the secret db is not a signing key")):
+        for options in ((), ("--dry-run",)):
+            err = w.error("schedule", "apply", "-f", "-", *options, stdin=fine + rest)
+            c.check(f"apply {options} changes nothing: {expected}",
+                    expected in err and "fine" not in w.cli("schedule", "list"), err)
     w.cli("schedule", "apply", "-f", "-", stdin=text)
     c.check("the export round-trips",
             "1 unchanged" in w.cli("schedule", "apply", "-f", "-", stdin=w.cli("schedule", "export").encode()))
@@ -245,10 +281,15 @@ def test_bad_input(c, w):
             ("there is no secret x", ("secret", "delete", "x"), None)):
         err = w.error(*args, stdin=stdin)
         c.check(f"{args[0]} {args[1]}: {expected}", expected in err, err)
-    for i in range(9):
-        w.cli("secret", "set", f"big{i}", stdin=b"%d" % i * 65536)
-    job = w.finished(w.submit("true", *(f"--secret-file=F{i}=big{i}" for i in range(9))))
-    c.check("the total size is limited", "exceed 512 KiB" in job["failure_message"], job)
+    for i in range(8):
+        w.cli("secret", "set", f"big{i}", stdin=b"%d" % i * 65000)
+    files = [*(f"--secret-file=F{i}=big{i}" for i in range(9)), "--secret-file=AGAIN=big0", "--", "true"]
+    errors = w.unusable("big8", b"8" * 65536, *files)
+    errors.append(w.error("schedule", "create", "big", "--cron", "@manual", *files))
+    w.cli("secret", "set", "big8", stdin=PASSWORD)
+    w.cli("schedule", "create", "big", "--cron", "@manual", *files)
+    errors.append(w.error("secret", "set", "big8", stdin=b"8" * 65536))
+    c.check("the total size is limited", all("exceed 512 KiB" in e for e in errors), errors)
     c.equal("HTTP sets a value", w.http("PUT", "/v1/secrets/web", {"value": f"web-{CANARY}"})[0], 200)
     for body in ({"value": CANARY, "binary_value": "YQ=="}, {"value": CANARY * 9000}, {"value": [CANARY]},
                  {"binary_value": CANARY + "!"}, {"value": CANARY + "\0"}):
@@ -258,8 +299,8 @@ def test_bad_input(c, w):
 def type_at_prompt(w, keys):
     """Returns the exit code of `secret set` and the text on its terminal."""
     master, slave = pty.openpty()
-    with subprocess.Popen([BIN, "secret", "set", "typed", "-a", w.cluster.addresses],
-                          stdin=slave, stdout=slave, stderr=slave) as p:
+    with processes.start([BIN, "secret", "set", "typed", "-a", w.cluster.addresses],
+                         stdin=slave, stdout=slave, stderr=slave) as p:
         shown = b""
         while b": " not in shown and select.select([master], [], [], 10)[0]:
             shown += os.read(master, 1000)
@@ -350,6 +391,15 @@ def test_scopes(c, w):
         err = w.error(*args, stdin=PASSWORD, token=token)
         c.check(f"denied: {what}", "the token" in err, err)
     c.equal("nothing has changed", w.secrets(), before)
+    first = "schedules:\n  - {name: a, cron: '@manual', job: {queue: team, command: ['true']}}\n"
+    for name, job, expected in (("b", "queue: third, command: ['true']", "no access"),
+                                ("b", "queue: team, shell: 'true'", "lacks the right"),
+                                ("nightly", "queue: team, command: ['true']", "already exists")):
+        text = f"{first}  - {{name: {name}, cron: '@manual', job: {{{job}}}}}\n".encode()
+        err = w.error("schedule", "apply", "-f", "-", stdin=text, token=submitter)
+        c.check(f"apply checks the token first: {expected}", expected in err and w.error("schedule", "get", "a"), err)
+        c.equal("a viewer can still make a dry run",
+                w.error("schedule", "apply", "--dry-run", "-f", "-", stdin=text, token=viewer), "")
     submit = ("job", "submit", "-q", "team", "--secret")
     c.equal("a submitter uses its queue's secret",
             w.error(*submit, "V=ours", "--wait", "--", "true", token=submitter), "")

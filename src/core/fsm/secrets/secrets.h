@@ -56,6 +56,9 @@ int fsm_read_secret(struct fsm *f, const struct fsm_secret *s, struct arena *are
 bool fsm_secret_is_usable(const struct fsm *f, struct slice name, struct slice queue,
                           struct errtext *ret_why);
 
+/* Returns the bits that the secret @name sets in fsm_schedule.secrets. */
+uint32_t secrets_filter_bits(struct slice name);
+
 /* Returns the current data key, or NULL if there is none. Iterate with ->earlier. */
 const struct fsm_secret_key *fsm_secret_key_current(const struct fsm *f);
 const struct fsm_secret_key *fsm_secret_key_find(const struct fsm *f, uint64_t id);

@@ -14,8 +14,6 @@ int secrets_read(struct fsm *f, const struct fsm_secret *s, struct record_secret
 /* Writes the record and updates the copy in memory. Earlier pointers to the secret are invalid. */
 int secrets_put(struct fsm *f, struct slice name, const struct record_secret *rec) _must_check_;
 int secrets_delete(struct fsm *f, struct slice name) _must_check_;
-/* Returns the bits that the secret @name sets in secrets_filter_of(). */
-uint32_t secrets_filter_bits(struct slice name);
 /* Loads one record for fsm_open. Returns 0, ERR_CORRUPT or -ENOMEM. */
 int secrets_load(struct fsm *f, struct slice name, struct slice value) _must_check_;
 /* Returns true if the state in memory matches the record. */

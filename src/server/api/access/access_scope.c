@@ -441,12 +441,10 @@ static enum access_verdict check_scheduled_job(struct api_call *call, const char
     return ACCESS_NO;
 }
 
-static enum access_verdict check_schedule(struct api_call *call,
-                                          const Chronos__V1__ScheduleSpec *spec) {
+static enum access_verdict check_scheduled_jobs(struct api_call *call,
+                                                const Chronos__V1__ScheduleSpec *spec) {
     enum access_verdict v = ACCESS_YES;
 
-    if (!spec || (!spec->job && spec->n_steps == 0))
-        return ACCESS_YES;
     if (spec->n_steps == 0) /* otherwise the handler accepts only the placeholder job */
         v = check_scheduled_job(call, spec->name, spec->job, "spec.job");
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_steps; i++) {
@@ -455,6 +453,16 @@ static enum access_verdict check_schedule(struct api_call *call,
         errtext_set(&field, "spec.steps[%zu].job", i);
         v = check_scheduled_job(call, spec->name, spec->steps[i]->job, field.s);
     }
+    return v;
+}
+
+static enum access_verdict check_schedule(struct api_call *call,
+                                          const Chronos__V1__ScheduleSpec *spec) {
+    enum access_verdict v;
+
+    if (!spec || (!spec->job && spec->n_steps == 0))
+        return ACCESS_YES;
+    v = check_scheduled_jobs(call, spec);
     if (!access_is_scoped(access_token(call)))
         return v;
     for (size_t i = 0; v == ACCESS_YES && i < spec->n_after; i++)
@@ -646,10 +654,29 @@ enum access_verdict scope_trigger(struct api_call *call, const ProtobufCMessage 
                            : v;
 }
 
+/* `schedule apply` previews each definition before it changes anything. If the token can write
+ * schedules, it must therefore have the rights for this one. Its upstreams may not exist yet. */
 enum access_verdict scope_preview(struct api_call *call, const ProtobufCMessage *request) {
-    const char *name = text_of(request, "name");
+    const Chronos__V1__PreviewScheduleRequest *req = (const void *) request;
+    const Chronos__V1__ScheduleSpec *spec = req->spec;
+    const struct fsm_token *t = access_token(call);
+    const struct fsm_schedule *s;
 
-    return name[0] != '\0' ? check_name(call, name) : ACCESS_YES;
+    if (req->name[0] != '\0')
+        return check_name(call, req->name);
+    if (!t || t->role == FSM_ROLE_VIEWER || !spec || spec->name[0] == '\0' ||
+        (!spec->job && spec->n_steps == 0))
+        return ACCESS_YES;
+    if (check_scheduled_jobs(call, spec) != ACCESS_YES)
+        return ACCESS_NO;
+    if (fsm_schedule_find(replica_fsm(call->api->replica), slice_of_text(spec->name), &s) != 0 ||
+        access_sees_name(call->api, t, spec->name))
+        return check_stored_job(call, spec->name, /* redefines= */ false);
+    if (!call->is_fresh)
+        return ACCESS_ASK;
+    api_fail(call, RPC_ALREADY_EXISTS,
+             "spec.name: a schedule with this name already exists; choose another name");
+    return ACCESS_NO;
 }
 
 enum access_verdict scope_explain(struct api_call *call, const ProtobufCMessage *request) {

@@ -9,6 +9,7 @@
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
 #include "server/api/jobs/submit_encode.h"
+#include "server/api/secrets/secret_check.h"
 #include "server/api/validate/validate_job.h"
 #include "lib/domain/batch_key.h"
 #include "lib/domain/job_id.h"
@@ -164,7 +165,7 @@ static void propose(struct api_call *call, const struct submit_item *items, size
         api_fail_error(call, r);
 }
 
-/* api_await_level() has restarted or failed the call. */
+/* The call will be restarted, or api_await_level() has failed it. */
 enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
 
 /* 0; VALIDATE_BAD with its text; LOOKS_AGAIN; -ENOMEM. */
@@ -178,6 +179,12 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
         return r;
     if (validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr) != 0)
         return api_await_level(call) ? LOOKS_AGAIN : VALIDATE_BAD;
+    r = secret_check_job(call, req->spec, reterr);
+    if (r > 0 && api_look_again(call))
+        return LOOKS_AGAIN;
+    /* Apply rejects a missing secret, unless the request repeats one that was accepted. */
+    if (r < 0 || r == SECRET_CHECK_UNUSABLE)
+        return r < 0 ? r : VALIDATE_BAD;
     ret->spec = req->spec;
     ret->packed = NULL;
     ret->key = req->idempotency_key;
@@ -197,7 +204,7 @@ void handle_submit_job(struct api_call *call, void *request) {
     if (r > 0)
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     else if (r < 0)
-        api_fail_memory(call);
+        api_fail_error(call, r);
     else
         propose(call, &item, 1, on_job_done);
 }
@@ -371,7 +378,7 @@ static void batch_continue(struct api_call *call, void *request) {
     if (r == LOOKS_AGAIN)
         return;
     if (r < 0)
-        api_fail_memory(call);
+        api_fail_error(call, r);
     else if (b->submitted > 0)
         propose(call, b->items, b->submitted, on_jobs_done);
     else /* nothing for the log; the answer reflects what is applied here */

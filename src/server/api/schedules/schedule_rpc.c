@@ -11,6 +11,7 @@
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/notify/notify_rule.h"
+#include "server/api/secrets/secret_check.h"
 #include "core/scheduler/handover.h"
 #include "lib/domain/masked.h"
 
@@ -165,6 +166,8 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
         if (r != 0 && api_await_level(call))
             return 1;
     }
+    if (r == 0 && !secret_check_schedule(call, spec))
+        return 1;
     if (r == 0)
         r = validate_schedule_pack(spec, &a->scratch, ret_packed, &e);
     if (r > 0)
@@ -374,11 +377,8 @@ static int compare(struct api_call *call, const struct fsm_schedule *s,
     return begin_generation(call, s, rec->name, old->n_after > 0 ? NULL : before, after, put);
 }
 
-/* A client that predates steps sees only the placeholder job of a workflow. It may drop the steps,
- * or change the placeholder's queue, which would have no effect. Returns true if @spec does
- * neither. Otherwise fails the call. */
-static bool keeps_steps(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
-                        const Chronos__Internal__V1__ScheduleRecord *rec) {
+bool schedule_rpc_keeps_steps(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                              const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__JobSpec *job = spec->job;
     const Chronos__V1__JobSpec *first = spec->n_steps > 0 ? spec->steps[0]->job : NULL;
 
@@ -409,7 +409,8 @@ static void update(struct api_call *call, void *request) {
     struct schedule_packed packed;
 
     if (schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
-        !keeps_steps(call, req->spec, rec) || schedule_rpc_unmask(call, req->spec, rec) != 0 ||
+        !schedule_rpc_keeps_steps(call, req->spec, rec) ||
+        schedule_rpc_unmask(call, req->spec, rec) != 0 ||
         schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
         !may_update(call, req, rec, &packed))
         return;

@@ -140,6 +140,11 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
  * schedule. Returns 0, or 1 if the call was failed. */
 int schedule_rpc_unmask(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
                         const Chronos__Internal__V1__ScheduleRecord *rec) _must_check_;
+/* A client that predates steps sees only the placeholder job of a workflow. It may drop the steps,
+ * or change the placeholder's queue, which would have no effect. Returns true if @spec, which
+ * replaces @rec, does neither. Otherwise fails the call. */
+bool schedule_rpc_keeps_steps(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                              const Chronos__Internal__V1__ScheduleRecord *rec);
 
 /* What an idempotency key is bound to: a hash of @parts, at most SCHEDULES_HASH_PARTS_MAX. */
 void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHEDULES_HASH_BYTES]);

@@ -1,6 +1,7 @@
 /* GetSchedule, ListTicks, PreviewSchedule. Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "server/api/access/access.h"
 #include "server/api/page_token.h"
 #include "server/api/schedules/tick_history.h"
 
@@ -286,10 +287,16 @@ static void preview_stored(struct api_call *call, void *request) {
 static void preview_whole(struct api_call *call, const Chronos__V1__PreviewScheduleRequest *req) {
     struct slice name = slice_of(req->spec->name, strlen(req->spec->name));
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
+    Chronos__Internal__V1__ScheduleRecord *rec = NULL;
     struct schedule_packed packed;
     const struct fsm_schedule *s;
     int r = fsm_schedule_find(replica_fsm(call->api->replica), name, &s);
 
+    if (r == 0)
+        r = fsm_read_schedule(replica_fsm(call->api->replica), s->seq, &call->api->scratch, &rec);
+    if (r == 0 && access_sees_schedule(access_token(call), rec) &&
+        !schedule_rpc_keeps_steps(call, req->spec, rec))
+        return;
     if (r < 0)
         schedule_rpc_fail_read(call, "the schedule", r);
     else if (schedule_rpc_take_spec(call, req->spec, r == FSM_READ_NOT_FOUND, &t, &packed) == 0 &&

@@ -10,6 +10,7 @@
 #include "core/controllers/sealing.h"
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
+#include "server/api/secrets/secret_check.h"
 
 #include "chronos/v1/secret_service.pb-c.h"
 
@@ -231,8 +232,9 @@ static bool covers(struct api_call *call, const char *name, const char *queues) 
     return true;
 }
 
+/* @value is the new value, or empty if it does not change. */
 static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *body,
-                    api_proposed_fn *then) {
+                    struct slice value, api_proposed_fn *then) {
     Chronos__Internal__V1__LogCommand cmd = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     const struct fsm_secret *old = fsm_secret_find(fsm_of(call), slice_of_text(body->name));
     const struct fsm_token *t = access_token(call);
@@ -240,6 +242,7 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *bod
 
     if (!covers(call, body->name, old ? old->queues : "") ||
         !covers(call, body->name, gets_default ? SCHEMA_JOB_SPEC_QUEUE_DEFAULT : body->queues) ||
+        !secret_check_change(call, body->name, value) ||
         !keep(call, body->name, strlen(body->name) + 1))
         return;
     if (t)
@@ -292,7 +295,7 @@ static void set(struct api_call *call, void *request) {
     }
     body.name = req->name;
     body.queues = queues;
-    propose(call, &body, on_set);
+    propose(call, &body, value, on_set);
 }
 
 void handle_set_secret(struct api_call *call, void *request) {
@@ -330,7 +333,7 @@ static void delete_secret(struct api_call *call, void *request) {
 
     body.name = req->name;
     body.remove = true;
-    propose(call, &body, on_deleted);
+    propose(call, &body, slice_of("", 0), on_deleted);
 }
 
 void handle_delete_secret(struct api_call *call, void *request) {
