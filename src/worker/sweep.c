@@ -34,10 +34,10 @@ static DIR *open_dir(int at, const char *name) {
     return d;
 }
 
-int sweep_init(struct sweep *s, uv_loop_t *loop, int base_fd) {
+int sweep_init(struct sweep *s, uv_loop_t *loop, int base_fd, const struct logger *log) {
     int r;
 
-    *s = (struct sweep){.trash_fd = -1};
+    *s = (struct sweep){.trash_fd = -1, .log = log};
     if (mkdirat(base_fd, "trash", 0700) < 0 && errno != EEXIST)
         return -errno;
     s->trash_fd = openat(base_fd, "trash", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -77,16 +77,16 @@ static int open_mode(int dir_fd, const char *name) {
 
 static int to_trash(struct sweep *s, int dir_fd, const char *name) {
     char to[32];
+    int r;
 
-    (void) snprintf(to, sizeof(to), "t%" PRIu64, s->counter++);
-    if (renameat2(dir_fd, name, s->trash_fd, to, RENAME_NOREPLACE) == 0)
-        return 0;
-    if (errno != EACCES)
-        return -errno;
+    (void) snprintf(to, sizeof(to), "t%" PRIu64, s->counter);
+    r = renameat2(dir_fd, name, s->trash_fd, to, RENAME_NOREPLACE);
     /* Moving a directory rewrites its "..", which needs the right to write it. */
-    if (open_mode(dir_fd, name) < 0)
-        return -errno;
-    return renameat2(dir_fd, name, s->trash_fd, to, RENAME_NOREPLACE) == 0 ? 0 : -errno;
+    if (r < 0 && errno == EACCES && open_mode(dir_fd, name) == 0)
+        r = renameat2(dir_fd, name, s->trash_fd, to, RENAME_NOREPLACE);
+    /* A changed counter starts another pass, so a move that will always fail must not change it. */
+    s->counter += r == 0 || errno == EEXIST;
+    return r == 0 ? 0 : -errno;
 }
 
 int sweep_remove(struct sweep *s, int dir_fd, const char *name) {
@@ -115,7 +115,7 @@ static void empty_step(struct sweep *s) {
     } else if (!e) {
         (void) closedir(s->dir);
         s->dir = NULL;
-        (void) unlinkat(s->trash_fd, s->name, AT_REMOVEDIR);
+        s->stuck |= unlinkat(s->trash_fd, s->name, AT_REMOVEDIR) < 0;
     }
 }
 
@@ -140,8 +140,8 @@ static bool choose(struct sweep *s) {
     if (open_mode(s->trash_fd, s->name) < 0 && errno == ENOENT)
         return true;
     s->dir = open_dir(s->trash_fd, s->name);
-    if (!s->dir && (errno == ENOTDIR || errno == ELOOP))
-        (void) unlinkat(s->trash_fd, s->name, 0);
+    if (!s->dir)
+        s->stuck |= unlinkat(s->trash_fd, s->name, 0) < 0; /* unless it is not a directory */
     return true;
 }
 
@@ -155,9 +155,15 @@ static void on_idle(uv_idle_t *h) {
             empty_step(s);
             continue;
         }
-        if (!s->trash)
+        if (!s->trash) {
             s->pass_counter = s->counter;
+            s->stuck = false;
+        }
         if (!choose(s) && s->counter == s->pass_counter) {
+            if (s->stuck && !s->warned)
+                log_warn(s->log, "cannot remove some files that jobs left behind", "remedy=\"%s\"",
+                         "as root, empty the directory trash in the worker's data directory");
+            s->warned = s->stuck;
             stop(s);
             return;
         }

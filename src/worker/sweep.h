@@ -8,6 +8,7 @@
 #pragma once
 
 #include "base/defs.h"
+#include "base/log.h"
 
 #include <dirent.h>
 #include <uv.h>
@@ -17,7 +18,10 @@
 struct sweep {
     int trash_fd; /* owned; -1 when not open */
     uv_idle_t idle;
+    const struct logger *log; /* borrowed */
     bool busy;
+    bool stuck;            /* the current pass has found an entry that it cannot remove */
+    bool warned;           /* the previous sweep ended with such an entry */
     uint64_t counter;      /* names in the trash */
     uint64_t pass_counter; /* its value when the present pass began */
     DIR *trash;            /* owned; open while sweeping */
@@ -27,7 +31,8 @@ struct sweep {
 
 /* @base_fd  the worker's data directory, borrowed for the call; "trash" is created in it.
  * What an earlier process left there is swept. 0 or -errno. */
-int sweep_init(struct sweep *s, uv_loop_t *loop, int base_fd) _must_check_;
+int sweep_init(struct sweep *s, uv_loop_t *loop, int base_fd,
+               const struct logger *log) _must_check_;
 /* What is left in the trash stays for the next start. The struct's memory must live until @closed
  * has been called with a handle whose data is @arg. */
 void sweep_done(struct sweep *s, uv_close_cb closed, void *arg);

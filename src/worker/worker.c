@@ -171,7 +171,7 @@ static int open_state(struct worker *w, struct errtext *reterr) {
     w->retention_open = true;
     r = retention_load(&w->retention, worker_holds, w);
     if (r == 0)
-        r = sweep_init(&w->sweep, w->loop, w->data_fd);
+        r = sweep_init(&w->sweep, w->loop, w->data_fd, w->log);
     if (r < 0)
         return r;
     w->sweep_open = true;

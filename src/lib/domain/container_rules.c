@@ -116,6 +116,8 @@ const char *container_mount_parse(struct slice text, struct container_mount *ret
     if (!is_plain_path(m.source) || !is_plain_path(m.target))
         return "must be HOST_PATH:CONTAINER_PATH or HOST_PATH:CONTAINER_PATH:ro, with absolute "
                "paths that contain no \"..\", colon or comma";
+    while (m.target.len > 1 && strip(&m.target, "/"))
+        continue;
     *ret = m;
     return NULL;
 }

@@ -1,5 +1,6 @@
 #include "worker/container/container.h"
 
+#include "base/array.h"
 #include "lib/domain/container_rules.h"
 #include "lib/domain/job_path.h"
 #include "worker/container/leftovers.h"
@@ -10,6 +11,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -145,23 +147,115 @@ static int check_source(const char *allowed, struct slice path, bool read_only, 
     return EXECUTOR_E_REJECTED;
 }
 
-/* Stores Podman's option for the mount @text in *ret, which is NULL if out of memory. Returns 0, or
- * EXECUTOR_E_REJECTED with *reterr. */
-static int mount_option(const char *allowed, const char *text, struct arena *a, char **ret,
-                        struct errtext *reterr) {
-    struct container_mount m;
-    char source[PATH_MAX];
-    const char *problem = container_mount_parse(slice_of_text(text), &m);
+/* A list of strings in an arena. */
+struct strings {
+    char **items; /* owned */
+    size_t count, cap;
+};
 
-    if (problem) {
-        errtext_set(reterr, "mount \"%.150s\": %s", text, problem);
-        return EXECUTOR_E_REJECTED;
-    }
-    if (check_source(allowed, m.source, m.read_only, source, reterr) != 0)
-        return EXECUTOR_E_REJECTED;
-    *ret = arena_printf(a, "--volume=%s:%.*s:%s", source, (int) m.target.len,
-                        (const char *) m.target.data, m.read_only ? "ro" : "rw");
+static void strings_done(struct strings *s) {
+    free(s->items);
+}
+
+/* Returns 0, or -ENOMEM, also if @text is NULL. */
+static int strings_add(struct strings *s, char *text) {
+    if (!text || ARRAY_RESERVE(s->items, s->cap, s->count + 1) < 0)
+        return -ENOMEM;
+    s->items[s->count++] = text;
     return 0;
+}
+
+/* Lists @source and the mount points below it, each once. Returns 0 or -errno. */
+static int list_mounts(const char *source, struct arena *a, struct strings *ret) {
+    FILE *f = setmntent("/proc/self/mounts", "re");
+    char line[4 * PATH_MAX], path[PATH_MAX];
+    struct mntent m;
+    int r = f ? strings_add(ret, arena_strdup(a, source)) : -errno;
+
+    while (r == 0 && getmntent_r(f, &m, line, sizeof(line))) {
+        bool skip = !is_below(slice_of_text(m.mnt_dir), slice_of_text(source));
+
+        for (size_t i = 0; !skip && i < ret->count; i++)
+            skip = strcmp(ret->items[i], m.mnt_dir) == 0;
+        /* If a later mount hides this one, its path is missing or may lead elsewhere. */
+        if (!skip && (realpath(m.mnt_dir, path) ? strcmp(path, m.mnt_dir) == 0
+                                                : errno != ENOENT && errno != ENOTDIR))
+            r = strings_add(ret, arena_strdup(a, m.mnt_dir));
+    }
+    if (f)
+        (void) endmntent(f);
+    return r;
+}
+
+/* Returns true if another mount of @box covers @target, which is below the mount point @top. */
+static bool is_covered(const Chronos__V1__Container *box, struct slice top, const char *target) {
+    struct container_mount m;
+
+    for (size_t i = 0; i < box->n_mounts; i++)
+        if (!container_mount_parse(slice_of_text(box->mounts[i]), &m) && is_below(m.target, top) &&
+            (slice_is(m.target, target) || is_below(slice_of_text(target), m.target)))
+            return true;
+    return false;
+}
+
+/* Adds the options for a read-only mount of @source. Podman's "ro" covers only one file system, so
+ * each one below @source gets its own option. With "bind", a file system that is mounted later is
+ * left out, but in a user namespace the kernel requires "rbind" for a directory with mounts. */
+static int add_read_only(const Chronos__V1__Container *box, const char *source, struct slice top,
+                         struct launch *l, struct strings *out, struct errtext *reterr) {
+    const bool rootless = (l->as.changes ? l->as.ids.uid : geteuid()) != 0;
+    const size_t skip = strcmp(source, "/") == 0 ? 0 : strlen(source);
+    _cleanup_(strings_done) struct strings all = {0};
+    int r = list_mounts(source, &l->arena, &all);
+
+    for (size_t i = 0; r == 0 && i < all.count; i++) {
+        const char *dir = all.items[i];
+        const char *target = arena_printf(&l->arena, "%.*s%s", (int) top.len,
+                                          (const char *) top.data, i > 0 ? dir + skip : "");
+        bool recursive = false;
+
+        if (!target)
+            return -ENOMEM;
+        if (i > 0 && is_covered(box, top, target))
+            continue;
+        if (strpbrk(dir, ":,")) {
+            errtext_set(reterr,
+                        "cannot make the mount point \"%.200s\" read-only, because its path "
+                        "contains a colon or a comma; mount a directory that does not contain it",
+                        dir);
+            return EXECUTOR_E_REJECTED;
+        }
+        for (size_t k = 0; rootless && k < all.count; k++)
+            recursive |= is_below(slice_of_text(all.items[k]), slice_of_text(dir));
+        r = strings_add(out, arena_printf(&l->arena, "--volume=%s:%s:ro,%s", dir, target,
+                                          recursive ? "rbind" : "bind"));
+    }
+    return r;
+}
+
+/* Adds Podman's options for the mounts of @box to @out. Returns 0, -errno, or EXECUTOR_E_REJECTED
+ * with *reterr. */
+static int add_mounts(const char *allowed, const Chronos__V1__Container *box, struct launch *l,
+                      struct strings *out, struct errtext *reterr) {
+    int r = 0;
+
+    for (size_t i = 0; r == 0 && i < box->n_mounts; i++) {
+        struct container_mount m;
+        char source[PATH_MAX];
+        const char *problem = container_mount_parse(slice_of_text(box->mounts[i]), &m);
+
+        if (problem) {
+            errtext_set(reterr, "mount \"%.150s\": %s", box->mounts[i], problem);
+            return EXECUTOR_E_REJECTED;
+        }
+        r = check_source(allowed, m.source, m.read_only, source, reterr);
+        if (r == 0 && m.read_only)
+            r = add_read_only(box, source, m.target, l, out, reterr);
+        else if (r == 0)
+            r = strings_add(out, arena_printf(&l->arena, "--volume=%s:%.*s:rw", source,
+                                              (int) m.target.len, (const char *) m.target.data));
+    }
+    return r;
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
@@ -183,10 +277,14 @@ static int set_arguments(const struct worker_options *o, const struct ref *ref,
     const size_t argc =
         spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ? spec->command->n_argv : 0;
     struct arena *a = &l->arena;
-    char **argv = arena_zalloc(
-        a, (OWN_ARGUMENTS_MAX + box->n_mounts + spec->n_secret_files + argc) * sizeof(*argv));
+    _cleanup_(strings_done) struct strings mounts = {0};
+    int r = add_mounts(o->containers.mounts, box, l, &mounts, reterr);
+    char **argv = arena_zalloc(a, (OWN_ARGUMENTS_MAX + mounts.count + spec->n_secret_files + argc) *
+                                      sizeof(*argv));
     size_t n = 0;
 
+    if (r != 0)
+        return r;
     if (!argv)
         return -ENOMEM;
     for (size_t i = 0; i < ARRAY_LEN(fixed); i++)
@@ -200,9 +298,8 @@ static int set_arguments(const struct worker_options *o, const struct ref *ref,
         argv[n++] = arena_strdup(a, "--security-opt=no-new-privileges");
     if (spec->working_dir[0] != '\0')
         argv[n++] = arena_printf(a, "--workdir=%s", spec->working_dir);
-    for (size_t i = 0; i < box->n_mounts; i++)
-        if (mount_option(o->containers.mounts, box->mounts[i], a, &argv[n++], reterr) != 0)
-            return EXECUTOR_E_REJECTED;
+    for (size_t i = 0; i < mounts.count; i++)
+        argv[n++] = mounts.items[i];
     argv[n++] = arena_printf(a, "--volume=%s:" EXCHANGE_CONTAINER_DIRECTORY ":rw", l->exchange);
     for (size_t i = 0; i < spec->n_secret_files; i++)
         argv[n++] =

@@ -1,8 +1,10 @@
 #include "worker/keeper/podman.h"
 
+#include "base/utf8.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
 #include "platform/process/descendants.h"
+#include "worker/keeper/exchange.h"
 #include "worker/keeper/keeper_impl.h"
 
 #include <errno.h>
@@ -21,7 +23,7 @@
 
 #define FINISH_MS 30000  /* the time limit of each command in podman_finish() */
 #define CLEANUP_MS 10000 /* how long Podman's processes may outlive the container */
-#define TEXT_BYTES 1024
+#define TEXT_BYTES 8192
 /* Podman reads the lines of an environment file into a buffer of 64 KiB. */
 #define ENV_LINE_BYTES_MAX 60000
 #define OWN_ARGUMENTS_MAX 16
@@ -134,20 +136,47 @@ static int fail(struct keeper *k, const char *action, const char *why) {
 
 /* ---- the image and the limits ---------------------------------------------------------------- */
 
+/* Returns true if @names, the RepoDigests of an image with a space after each, include @image. A
+ * tag before the digest has no effect. A name without a registry matches any registry. */
+static bool has_digest(const char *names, const char *image) {
+    const char *digest = strchr(image, '@'), *end = digest, *found;
+    const size_t host = strcspn(image, "/");
+    const bool is_short =
+        !image[host] || (strcspn(image, ".:") > host && strncmp(image, "localhost/", 10) != 0);
+    char name[TEXT_BYTES];
+
+    for (const char *p = image; p < digest; p++)
+        end = *p == '/' ? digest : *p == ':' ? p : end;
+    (void) snprintf(name, sizeof(name), "%.*s%s ", (int) (end - image), image, digest);
+    for (const char *p = names; (found = strstr(p, name)) != NULL; p = found + 1)
+        if (found == names || found[-1] == ' ' || (is_short && found[-1] == '/'))
+            return true;
+    return false;
+}
+
+/* Podman before 4.6 finds a local image by its digest alone, which would bypass the worker's list
+ * of repositories. Such an image counts as missing, so its registry has to confirm the digest. */
 static int get_image(struct keeper *k) {
     const struct keeper_container *plan = &k->plan.container;
     struct command pull = COMMAND("pull", "--quiet", plan->image);
-    struct command inspect = COMMAND("image", "inspect", "--format={{.Digest}}", plan->image);
+    struct command inspect = COMMAND(
+        "image", "inspect", "--format={{range .RepoDigests}}{{.}} {{end}}{{.Digest}}", plan->image);
+    const bool found = plan->pull != KEEPER_PULL_ALWAYS && run(k, &inspect);
+    const char *line = last_line(inspect.text);
 
-    if (plan->pull == KEEPER_PULL_ALWAYS || !run(k, &inspect)) {
+    if (!found || (strchr(plan->image, '@') && !has_digest(line, plan->image))) {
         if (plan->pull == KEEPER_PULL_NEVER)
-            return fail(k, "use --pull never with the image", last_line(inspect.text));
+            return fail(k, "use --pull never with the image",
+                        found ? "no local image of that repository has this digest" : line);
         if (!run(k, &pull))
             return fail(k, "pull the image", last_line(pull.text));
+        inspect.text[0] = '\0';
         if (!run(k, &inspect))
             return fail(k, "inspect the image", last_line(inspect.text));
+        line = last_line(inspect.text);
     }
-    (void) snprintf(k->podman.digest, sizeof(k->podman.digest), "%s", last_line(inspect.text));
+    (void) snprintf(k->podman.digest, sizeof(k->podman.digest), "%s",
+                    strrchr(line, ' ') ? strrchr(line, ' ') + 1 : line);
     return 0;
 }
 
@@ -233,6 +262,14 @@ static int write_variables(struct keeper *k, int fd, const char **env_end) {
     for (const char *const *v = k->env; r == 0 && *v; v++) {
         size_t len = strlen(*v);
 
+        /* Podman would replace the invalid bytes, and the changed value would not be masked. */
+        if (utf8_text_bytes(slice_of(*v, len)) < len) {
+            errtext_set(&k->reason,
+                        "the variable %.*s of a container must be UTF-8; pass other data in a "
+                        "file, for example with --secret-file",
+                        (int) MIN(strcspn(*v, "="), 100UL), *v);
+            return -EINVAL;
+        }
         if (len > ENV_LINE_BYTES_MAX || strpbrk(*v, "\r\n")) {
             len = strcspn(*v, "=");
             if (affects_podman(*v)) {
@@ -407,6 +444,7 @@ void podman_finish(struct keeper *k) {
     static const char script[] = "exec " KEEPER_REMOVE_CONTAINER;
     struct command remove = {
         .argv = (const char *const[]){"/bin/sh", "-c", script, "sh", k->plan.container.name, NULL}};
+    struct command clear = COMMAND("unshare", "rm", "-rf", "--", k->plan.exchange);
     char path[TEXT_BYTES];
 
     podman_exited(k);
@@ -417,4 +455,8 @@ void podman_finish(struct keeper *k) {
         (void) unlinkat(KEEPER_DATA_FD, path, 0);
         k->podman.recorded = false;
     }
+    /* The files of a rootless container can belong to subordinate ids. Unless the worker is root,
+     * they can be removed only in Podman's user namespace. The sweep reports a failure. */
+    if (geteuid() != 0 && !exchange_remove(&k->plan))
+        (void) run(k, &clear);
 }

@@ -239,6 +239,10 @@ def test_variables(c, w):
         ["podman", "inspect", "--latest", "--format", "{{.Config.CreateCommand}}"])[1].count("c4nary"), 0)
     w.cluster.cli("job", "cancel", job_id)
     c.equal("the job is cancelled", w.end(job_id).state, rpc.CANCELLED)
+    (w.dir / "shared/latin1.env").write_bytes(b"NAME=J\xf6rg\n")
+    job = w.run("--env-file", f"{w.dir}/shared/latin1.env")
+    c.check("a value that Podman would change is rejected",
+            job.failure_reason == rpc.job_pb.FAILURE_REASON_START and "UTF-8" in job.failure_message, job)
     job = w.run("-e", "LD_PRELOAD=a\nb")
     c.check("a variable that would affect Podman is rejected", "LD_PRELOAD" in job.failure_message, job)
 
@@ -416,6 +420,68 @@ def test_inputs_and_results(c, w):
     c.check("the files are removed", checks.wait_for(lambda: not list(w.dir.glob("box/work/*")), 5))
 
 
+def test_submounts(c, w):
+    """This runs after test_rootless, which creates the user."""
+    top = w.dir / "shared/top"
+    for path in (top, top / "a b", top / "a b/deep"):
+        path.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=777", "tmpfs", path], check=True)
+        (path / "file").write_text("x", encoding="ascii")
+    # The user's namespace was created before these mounts, and they do not propagate here.
+    pause = pathlib.Path(f"/run/user/{UID}/libpod/tmp/pause.pid")
+    pid = int(pause.read_text(encoding="ascii"))
+    os.kill(pid, signal.SIGKILL)
+    checks.wait_for(lambda: not processes.alive(pid), 10)
+    pause.unlink()
+    line = 'for d in /m "/m/a b" "/m/a b/deep"; do cat "$d/file"; touch "$d/new" 2>&- && echo "$d"; done; true'
+    for user in ((), ("--user", USER)):
+        job = w.run(*user, "--mount", f"{top}:/m/:ro", "--shell", line)
+        c.equal(f"file systems below a read-only mount are visible and read-only {user}",
+                (job.output_tail, job.failure_message), (b"xxx", ""))
+    job = w.run("--mount", f"{top}:/m:ro", "--mount", f"{w.dir}/data:/m/a b", "--", "touch", "/m/a b/over")
+    c.check("another mount of the job can replace one", (w.dir / "data/over").exists(), job)
+    subprocess.run(["umount", "--recursive", "--lazy", top], check=True)
+
+
+def test_digests(c, w):
+    other = f"{w.registry}/private/box:1"
+    made = subprocess.run(["podman", "import", "--quiet", "-", other], capture_output=True, check=True,
+                          input=gzip.decompress(list(Registry.blobs.values())[1]))
+    foreign = processes.run(["podman", "image", "inspect", "--format={{.Digest}}", other])[1].strip()
+    c.require("another repository has an image", foreign.startswith("sha256:"), made)
+    for pull in ("never", "missing"):
+        job = w.run("--pull", pull, "--", "/bin/true", image=f"{w.registry}/team/box@{foreign}")
+        c.check(f"its digest does not pass for an allowed image (--pull {pull})",
+                job.failure_reason == rpc.job_pb.FAILURE_REASON_START and "cannot" in job.failure_message, job)
+    job = w.run("--pull", "never", image=f"{w.image}@{digest(Registry.manifest)}")
+    c.equal("the repository's own digest does", job.output_tail, b"default command\n")
+
+
+def test_leftover_files(c, w):
+    """This runs after test_rootless, which creates the user."""
+    data = pathlib.Path("/run/home/worker")
+    program = shutil.copy(BIN, w.dir / "chronos")
+    log = w.dir / "own.log"
+    env = {k: v for k, v in os.environ.items() if k != "CONTAINERS_STORAGE_CONF" and not k.startswith("XDG_")}
+    with open(log, "wb") as out:
+        w.workers["own"] = processes.start(
+            ["setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups", program, "worker", "--node",
+             w.cluster.addresses, "--id", "own", "--data-dir", data, "--container-images", "*"],
+            stdout=out, stderr=out, env=env | {"HOME": "/run/home"})
+    c.require("a worker runs as the user", checks.wait_for(lambda: "worker started" in log.read_text(), 30),
+              log.read_text())
+    job = w.run("--host", "own", "--shell", "cd /run/chronos; busybox mkdir -p a/b; touch a/b/c; "
+                "busybox chown -R 1000:1000 a; echo 1 > $CHRONOS_RESULT")
+    c.equal("a container leaves files of a subordinate id", (job.state, job.result), (rpc.COMPLETED, "1"))
+    c.check("they are removed", checks.wait_for(lambda: not list(data.glob("*/**/c")), 5), list(data.rglob("*")))
+    (data / "trash/old/inner").mkdir(parents=True)
+    (data / "trash/old/inner/file").touch()
+    w.cluster.cli("job", "submit", "--host", "own", "--", "touch", "starts-a-sweep")
+    c.check("a sweep ends and reports the files that it cannot remove",
+            checks.wait_for(lambda: "cannot remove some files" in log.read_text(), 10), log.read_text())
+    w.stop_worker("own")
+
+
 def test_secrets(c, w):
     """This runs after test_rootless, which creates the user."""
     w.cluster.cli("secret", "set", "line", stdin=b"one-line-canary")
@@ -426,6 +492,15 @@ def test_secrets(c, w):
         job = w.run(*user, *options, "--shell", line)
         c.equal(f"a container receives variables and files {user}", job.output_tail,
                 b"*** 15 27 /run/chronos-secrets/F\n***\n444 27\nread-only\n")
+    w.cluster.cli("queue", "pause", "default")
+    job_id = w.submit("--secret", "A=line", "--shell", 'echo "$A"')
+    w.cluster.cli("secret", "set", "line", stdin=b"one-line-canary-\xe4")
+    err = w.cluster.cli("job", "submit", "--image", w.image, "--secret", "A=line")[2]
+    w.cluster.cli("queue", "resume", "default")
+    job = w.end(job_id)
+    c.check("a variable that is not UTF-8 is rejected at the submit, or else at the start",
+            "not UTF-8" in err and "must be UTF-8" in job.failure_message and not job.output_tail, (err, job))
+    w.cluster.cli("secret", "set", "line", stdin=b"one-line-canary")
     job_id = w.begin("--user", USER, *options, "--shell", f"echo up; {LOOP}")
     c.check("no argument contains a value", w.contained() and "canary" not in " ".join(w.contained()), w.contained())
     c.equal("on the host, only the job's user can reach the files",
@@ -479,7 +554,8 @@ def main():
     world = World()
     checks.run(*checks.bind(world, test_placement, test_results, test_variables, test_allow_lists, test_pull_failures,
                             test_termination, test_limits, test_worker_restart, test_kills, test_rootless,
-                            test_inputs_and_results, test_secrets, test_definitions, test_guide),
+                            test_inputs_and_results, test_submounts, test_digests, test_leftover_files,
+                            test_secrets, test_definitions, test_guide),
                on_failure=lambda: print((world.dir / "box.log").read_text()[-2000:]))
 
 
