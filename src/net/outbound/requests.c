@@ -246,27 +246,22 @@ void requests_cancel(struct requests *all, uint64_t id) {
 /* ---- the loop -------------------------------------------------------------------------------- */
 
 int requests_new(const struct requests_options *o, struct requests **ret, struct errtext *reterr) {
-    struct requests *all;
-    struct libcurl curl;
-    int r = libcurl_load(&curl, reterr), fd;
+    struct requests *all = malloc(sizeof(*all));
+    int r;
 
-    if (r < 0)
-        return r;
-    fd = epoll_create1(EPOLL_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    all = malloc(sizeof(*all));
     if (!all)
         return -ENOMEM;
-    *all = (struct requests){.o = *o,
-                             .curl = curl,
-                             .multi = curl.multi_init(),
-                             .epoll_fd = fd,
-                             .watched_fd = -1,
-                             .timer = MONO_NEVER};
-    if (!all->multi) {
+    *all = (struct requests){.o = *o, .epoll_fd = -1, .watched_fd = -1, .timer = MONO_NEVER};
+    r = libcurl_load(&all->curl, reterr);
+    if (r == 0 && (all->epoll_fd = epoll_create1(EPOLL_CLOEXEC)) < 0)
+        r = -errno;
+    if (r == 0 && !(all->multi = all->curl.multi_init())) {
+        close(all->epoll_fd);
+        r = -ENOMEM;
+    }
+    if (r != 0) {
         free(all);
-        return -ENOMEM;
+        return r;
     }
     u64map_init(&all->transfers);
     (void) all->curl.multi_setopt(all->multi, CURLMOPT_SOCKETFUNCTION, on_socket);

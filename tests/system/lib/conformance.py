@@ -355,7 +355,8 @@ def lost_responses(c, s):
         proxy.lose(field)
     s.worker({"CHRONOS_ADDRESS": proxy.address}, concurrency=2)
     s.check_sums(c, "all jobs complete although assignments and acknowledgements were lost", ids)
-    c.equal("the responses were lost", proxy.losses, [])
+    # A job completes before its acknowledgement is sent, and the worker repeats a report until one arrives.
+    c.check("the responses were lost", wait_for(lambda: not proxy.losses, WAIT_S), proxy.losses)
     c.equal("each handler ran once", sorted(job_id for job_id, _ in s.journal("start")), sorted(ids))
 
 

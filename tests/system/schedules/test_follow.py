@@ -104,10 +104,11 @@ def test_files(c):
             "which runs after" in out[2], out)
     w.cli("schedule", "update", "z-backup", "-l", "old=yes")
     before = w.cli("schedule", "export")[1]
-    for entries, options, expected in (
-            ([("z-backup", "a-report")], (), "dependency cycle"),
-            ([], ("--prune", "-l", "old=yes"), "would delete z-backup"),
-            ([(f"n{i}", "z-backup") for i in range(98)], (), "at most 100 schedules")):
+    conflicts: list[tuple[list[tuple[str, str]], list[str], str]] = [
+        ([("z-backup", "a-report")], [], "dependency cycle"),
+        ([], ["--prune", "-l", "old=yes"], "would delete z-backup"),
+        ([(f"n{i}", "z-backup") for i in range(98)], [], "at most 100 schedules")]
+    for entries, options, expected in conflicts:
         text = "schedules:\n- {name: first, cron: '@manual', job: {shell: 'true'}}\n" + "".join(
             f"- {{name: {name}, after: {after}, job: {{shell: 'true'}}}}\n" for name, after in entries)
         for dry in ((), ("--dry-run",)):

@@ -113,13 +113,14 @@ int key_batch_close(struct fsm *f, struct apply *a) {
 /* Opens the batch whose keys start with the first @len bytes of @k. */
 static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, size_t len) {
     uint8_t common[FSM_IDEMPOTENCY_KEY_BYTES_MAX], stored[RECORD_NAME_BYTES_MAX];
-    const struct key_name batch = {.key = slice_of(common, len), .scope = k->scope};
+    struct key_name batch = {.scope = k->scope};
     struct key_batch *b = &f->keys.batch;
     struct record_key rec;
     struct slice name;
     int r;
 
     memcpy(common, k->key.data, len);
+    batch.key = slice_of(common, len);
     /* Both forms share the record, because a node can use the older one while the level rises. */
     (void) batch_key_before_level_5(batch.key, (char *) common);
     common[len - 1] = BATCH_MARK;

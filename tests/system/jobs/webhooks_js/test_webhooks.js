@@ -27,10 +27,11 @@ async function call(method, path, body) {
 }
 
 // Runs a job, and returns it with the requests that it has sent.
-async function run(http, spec = {}) {
+async function run(http, spec = {}, afterSubmit = async () => {}) {
   requests.length = 0;
   const url = `http://127.0.0.1:${receiver.address().port}/`;
   const { job_id } = await call("POST", "/v1/jobs", { spec: { http: { url, ...http }, ...spec } });
+  await afterSubmit();
   for (let i = 0; i < 1500; i++) {
     const { job } = await call("GET", `/v1/jobs/${job_id}`);
     if (job.finished_at_ms > 0) return { job, sent: [...requests] };
@@ -69,9 +70,18 @@ for (const status of [200, 401]) {
   assert.ok(shown.includes("echo") && !shown.includes(token.slice(7)), `an echoed secret is masked: ${shown}`);
 }
 
-await call("PUT", "/v1/secrets/bad", { value: "first line\r\nX-Injected: 1" });
+const unusable = () => call("PUT", "/v1/secrets/bad", { value: "first line\r\nX-Injected: 1" });
 for (const http of [{ secret_headers: { A: "bad" } }, { sign_with: "bad" }]) {
-  ({ job, sent } = await run(http));
+  await unusable();
+  await assert.rejects(run(http), ({ message }) => /INVALID_ARGUMENT/.test(message) && /the secret bad /.test(message) && !/first line/.test(message));
+
+  // The secret becomes unusable while the job waits in a paused queue.
+  await call("PUT", "/v1/secrets/bad", { value: key });
+  await call("POST", "/v1/PauseQueue", { name: "held" });
+  ({ job, sent } = await run(http, { queue: "held" }, async () => {
+    await unusable();
+    await call("POST", "/v1/ResumeQueue", { name: "held" });
+  }));
   assert.deepEqual([job.failure_reason, sent], ["FAILURE_REASON_START", []]);
   assert.match(job.failure_message, /the secret bad /);
   assert.doesNotMatch(job.failure_message, /first line/);
