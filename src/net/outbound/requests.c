@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
+#include <unistd.h>
 
 #define CONNECT_S 30L /* covers DNS, all addresses and the TLS handshake */
 #define HEADER_BYTES_MAX ((size_t) 256 * 1024)
