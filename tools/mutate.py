@@ -89,7 +89,7 @@ def files_of(commit):
         return found
     for top in COPIED:
         full = os.path.join(ROOT, top)
-        walk = os.walk(full) if os.path.isdir(full) else [(ROOT, [], [top])]
+        walk = os.walk(full) if os.path.isdir(full) else iter([(ROOT, list[str](), [top])])
         for folder, subfolders, names in walk:
             if "node_modules" in subfolders:  # Another test may be installing it.
                 subfolders.remove("node_modules")

@@ -141,7 +141,7 @@ static bool choose(struct sweep *s) {
         return true;
     s->dir = open_dir(s->trash_fd, s->name);
     if (!s->dir)
-        s->stuck |= unlinkat(s->trash_fd, s->name, 0) < 0; /* unless it is not a directory */
+        s->stuck |= unlinkat(s->trash_fd, s->name, 0) < 0; /* This works for a non-directory. */
     return true;
 }
 

@@ -49,6 +49,6 @@ MUTANTS = [
      "rec->failures = rec->excused_failures = 0;", "rec->excused_failures = 0;",
      caught("instants or failures|" + MODEL)),
     ("whole-unusable-response-is-omitted", "src/core/controllers/inputs.c",
-     "b.unusable.s[0] != '\\0' && needs_results(rec)", "b.unusable.s[0] == '?' && needs_results(rec)",
+     "b.unusable.s[0] != '\\0' && takes_results(rec)", "b.unusable.s[0] == '?' && takes_results(rec)",
      caught("receives the wrong inputs")),
 ]

@@ -183,7 +183,7 @@ async function copyLosesNothing() {
   const manual = readFileSync(new URL('../../docs/reference/schedule-file.md', import.meta.url), 'utf8');
   const file = join(directory, 'schedules.yaml');
   writeFileSync(file, /```yaml\n([^]*?)```/.exec(manual)[1].replaceAll('[ops]', '[none]').replace(/end: .*/, 'end: 2199-01-01').replace('paused: false', 'paused: true'));
-  for (const name of ['books-db', 'books-key', 'report-token', 'report-key']) await api('SetSecret', { name, value: 'whsec_c2VjcmV0IHZhbHVl', queues: ['*'] });
+  for (const name of ['books-db', 'books-key', 'report-token', 'report-key']) await api('SetSecret', { name, value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
   await chronos('schedule', 'apply', '-f', file);
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~', "it's", 'e=f'];
   const env = Object.fromEntries(values.map((value, i) => [`V${i}`, value]));

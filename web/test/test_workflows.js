@@ -285,7 +285,7 @@ async function editConcurrently() {
 
 async function yamlLosesNothing() {
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~'];
-  await api('SetSecret', { name: 'key', value: 'whsec_c2VjcmV0IHZhbHVl', queues: ['*'] });
+  await api('SetSecret', { name: 'key', value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
   await workflow('awkward', [
     { name: '007', after: ['null'], when: 'DEPENDENCY_RULE_ANY_FAILED', run_if_cancelled: true, job: { command: { argv: ['echo', ...values] }, env: { A: 'c\nd' }, secrets: { K: 'key' }, retry: { times: 3 }, labels: { team: 'b' } } },
     { name: 'null', job: { task: { name: 'a', input: { zip: '007', list: [1, null, '$&'] } }, queue: 'tasks', run_timeout_ms: -1 } },
@@ -355,6 +355,7 @@ async function roles() {
     await page.keyboard.press('Enter');
     await see(text(`${options[0]}, ${options[2]}`));
   };
+  await chronos('job', 'submit', '--wait', '--', 'true'); // The worker has then reconnected with its token.
   await trigger('private');
   await page.reload();
   await logIn('eve', '--role', 'viewer');

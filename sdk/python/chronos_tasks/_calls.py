@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, Union
 
-from ._errors import ApiError, JobCancelled, JobFailed, Unavailable, WaitTimeout
+from ._errors import ApiError, JobCancelled, JobFailed, ResultUnusable, Unavailable, WaitTimeout
 from ._handler import current
 from ._http import BATCH_WEIGHT, Endpoints, Request, Response, connection_error, is_transient, weight
 from ._jobs import JobInfo, JobRequest, State, parse_job, to_json
@@ -92,6 +92,8 @@ def result_of(job: JobInfo) -> Any:
         raise JobFailed(job)
     if job.state == "cancelled":
         raise JobCancelled(job)
+    if job.raw.get("result_error"):
+        raise ResultUnusable(job)
     return job.result
 
 

@@ -130,7 +130,7 @@ class Job(Generic[R]):
         return self._client._run(self._client._calls.wait(self.id, timeout))
 
     def result(self, timeout: float | None = None) -> R:
-        """Waits for the job and returns its result. Raises JobFailed, JobCancelled or WaitTimeout."""
+        """Waits for the job and returns its result. Raises JobFailed, JobCancelled, ResultUnusable or WaitTimeout."""
         return cast(R, result_of(self.wait(timeout)))
 
     def cancel(self) -> JobInfo:

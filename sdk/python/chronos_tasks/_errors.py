@@ -67,5 +67,16 @@ class JobCancelled(ChronosError):
         return f"job {self.job.id} was cancelled" + (f": {self.job.error}" if self.job.error else "")
 
 
+class ResultUnusable(ChronosError):
+    """The awaited HTTP job completed, but its response is not usable as a result. `job.output` has its end."""
+
+    def __init__(self, job: JobInfo) -> None:
+        super().__init__(job)
+        self.job = job
+
+    def __str__(self) -> str:
+        return f"job {self.job.id} has no result: {self.job.raw['result_error']}; to ignore the response, use wait()"
+
+
 class WaitTimeout(ChronosError, TimeoutError):
     """The awaited job or run did not finish in time. It is not cancelled."""

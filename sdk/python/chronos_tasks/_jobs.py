@@ -154,7 +154,7 @@ class JobRequest(Generic[R]):
         """Describes a program to run in a container. Without `argv`, the image's own command runs."""
         request = JobRequest.command(argv, **options) if argv else _request({}, options)
         request.spec["container"] = {"image": image, "pull": f"IMAGE_PULL_{pull.upper()}", "mounts": list(mounts),
-                                     "no_network": no_network}
+                                     "no_network": no_network, **request.spec.get("container", {})}
         return request
 
     @staticmethod
@@ -172,7 +172,9 @@ class JobRequest(Generic[R]):
 
 def _request(payload: dict[str, Any], options: Options) -> JobRequest[Any]:
     spec, fields = convert(options)
-    return JobRequest({**spec, **payload}, fields)
+    for name, value in payload.items():  # The option `spec` can add fields to the payload.
+        spec[name] = {**value, **spec[name]} if isinstance(spec.get(name), Mapping) else value
+    return JobRequest(spec, fields)
 
 
 @dataclass(frozen=True)

@@ -27,7 +27,7 @@ class StepInfo:
     state: State
     skipped: bool
     reused: bool  # The step completed in an earlier run.
-    message: str  # Why the step is waiting, has failed or was skipped.
+    message: str  # Why the step is waiting, has failed, was skipped or has no usable result.
     result: Any = None  # Beyond 1 MiB for the whole run, only `client.job(job_id)` has it, and result_omitted is true.
     result_omitted: bool = False
 

@@ -1,5 +1,5 @@
 // The client: submits, reads, awaits and cancels jobs, declares schedules, and starts workflows.
-import { ChronosError, JobCancelled, JobFailed, WaitTimeout } from './errors';
+import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from './errors';
 import { camelCase, encode, query } from './json';
 import { Run } from './run';
 import type * as api from './schema';
@@ -96,7 +96,7 @@ export class Job<Result = unknown> {
     return this.#client.wait(this.id, options);
   }
 
-  /** Waits for the job and returns its result. Throws JobFailed, JobCancelled or WaitTimeout. */
+  /** Waits for the job and returns its result. Throws JobFailed, JobCancelled, ResultUnusable or WaitTimeout. */
   result(options?: WaitOptions): Promise<Result> {
     return this.#client.result(this.id, options);
   }
@@ -112,6 +112,7 @@ interface RawJob {
   id: string;
   state: api.JobState;
   result?: unknown;
+  result_error?: string;
 }
 
 /** A waiting request occupies a connection and a watch on the node. Further waits read their job periodically. */
@@ -126,6 +127,7 @@ function isFinished(job: { state: api.JobState }): boolean {
 }
 
 function resultOf(job: RawJob): unknown {
+  if (job.result_error) throw new ResultUnusable(camelCase(job) as JobInfo);
   if (job.state === 'JOB_STATE_COMPLETED') return job.result ?? null;
   throw new (job.state === 'JOB_STATE_CANCELLED' ? JobCancelled : JobFailed)(camelCase(job) as JobInfo);
 }

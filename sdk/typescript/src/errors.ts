@@ -34,6 +34,15 @@ export class JobCancelled extends ChronosError {
   }
 }
 
+/** The awaited HTTP job completed, but its response is not usable as a result. `job.outputText` has its end. */
+export class ResultUnusable extends ChronosError {
+  override name = 'ResultUnusable';
+
+  constructor(readonly job: Job) {
+    super('RESULT_UNUSABLE', `job ${job.id} has no result: ${job.resultError}; to ignore the response, use wait()`);
+  }
+}
+
 /** The awaited job or run did not finish in time. It is not cancelled. */
 export class WaitTimeout extends ChronosError {
   override name = 'WaitTimeout';

@@ -15,7 +15,17 @@ export type {
   WaitOptions,
 } from './client';
 export type { Context, Handler } from './context';
-export { ChronosError, Final, JobCancelled, JobFailed, RetryAfter, Snooze, Stopped, WaitTimeout } from './errors';
+export {
+  ChronosError,
+  Final,
+  JobCancelled,
+  JobFailed,
+  ResultUnusable,
+  RetryAfter,
+  Snooze,
+  Stopped,
+  WaitTimeout,
+} from './errors';
 export type { StopCause } from './errors';
 export type { RerunOptions, Run } from './run';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';

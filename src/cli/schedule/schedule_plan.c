@@ -95,7 +95,10 @@ static int preview(struct plan *p, struct step *s) {
 
     if (job_level_check_schedule(p->client, s->spec, &e) != 0)
         return cli_fail(s->label, &e);
-    req.spec = s->spec;
+    if (s->action == ACTION_UPDATE && !s->redefined && !s->old_name)
+        req.name = s->spec->name; /* pausing needs no right to define the job */
+    else
+        req.spec = s->spec;
     req.count = 1;
     if (cli_try(p->client, &req.base, &res, &e) != 0)
         return fail(p, s, &e);

@@ -256,13 +256,17 @@ static void print_results(const Chronos__V1__Run *run, FILE *out) {
         const Chronos__V1__RunStep *s = run->steps[i];
         const bool whole = !s->result_omitted && strlen(s->result) < RESULT_BYTES;
         char result[RESULT_BYTES];
+        const bool unusable =
+            s->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && s->message[0];
 
-        if (!s->result[0] && !s->result_omitted)
+        if (!s->result[0] && !s->result_omitted && !unusable)
             continue;
         if (first)
             fputc('\n', out);
         first = false;
-        if (whole)
+        if (unusable)
+            print_line(out, "No result of %s: %s", s->name, s->message);
+        else if (whole)
             print_line(out, "Result of %s: %s", s->name, s->result);
         else
             print_line(out, "Result of %s: %s%s(see chronos job get %s -o json)", s->name,

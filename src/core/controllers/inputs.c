@@ -48,16 +48,14 @@ static bool read_http(const struct record_job_spec *spec, struct record_http *re
     return spec->http.data && record_decode(&record_shape_http, spec->http, ret, &at) == 0;
 }
 
-/* Returns true if the job @rec must not start without the result of a completed upstream job. A
- * failure handler can start before its other upstream jobs have finished, so it relies on none. */
-static bool needs_results(const struct record_job *rec) {
+/* Returns true if the results of its upstream jobs reach the job @rec. */
+static bool takes_results(const struct record_job *rec) {
     struct record_job_spec spec;
     struct record_http http;
     size_t at;
 
-    return rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED &&
-           (record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
-            !read_http(&spec, &http) || http.send_inputs);
+    return record_decode(&record_shape_job_spec, rec->spec, &spec, &at) < 0 ||
+           !read_http(&spec, &http) || http.send_inputs;
 }
 
 /* Sets u->result from the response of the completed HTTP job @rec, or leaves the job out if the
@@ -74,9 +72,14 @@ static int take_response(struct builder *b, const struct record_job *rec, struct
         kind = http_job_read_body(rec->output_tail, rec->output_bytes, &text, &why);
     else
         return 0;
+    /* A job from below FSM_HTTP_LEVEL could not opt out of results, so it keeps passing null. */
+    if (kind == HTTP_BODY_UNUSABLE && !rec->unique_id && rec->result_error.len == 0)
+        return 0;
     if (kind == HTTP_BODY_UNUSABLE) {
-        errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s", u->id,
-                    why.s, HTTP_JOB_RESULT_REMEDY);
+        errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s%s%.*s",
+                    u->id, why.s, HTTP_JOB_RESULT_REMEDY,
+                    rec->step.len > 0 ? ", and then rerun with --current --from " : "",
+                    (int) rec->step.len, rec->step.len > 0 ? (const char *) rec->step.data : "");
         u->completed = false;
         u->result.len = 0;
     } else if (kind != HTTP_BODY_EMPTY) {
@@ -173,7 +176,9 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
             return r;
     if (r < 0)
         return ERR_CORRUPT;
-    if (b.unusable.s[0] != '\0' && needs_results(rec)) {
+    /* Under the other rules, a job must run even if an input is missing. */
+    if (b.unusable.s[0] != '\0' && takes_results(rec) &&
+        rec->after_when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS) {
         ret->error = arena_strdup(arena, b.unusable.s);
         return ret->error ? 0 : -ENOMEM;
     }
@@ -183,7 +188,7 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
         return r;
     if (b.results_bytes <= INPUTS_BYTES_MAX && b.json.len - 1 <= INPUTS_BYTES_MAX)
         ret->json = arena_memdup(arena, b.json.data, b.json.len);
-    else
+    else if (takes_results(rec))
         ret->error = arena_printf(
             arena,
             "the job's inputs exceed the limit of 1 MiB: the results of its dependencies have %zu "
@@ -217,7 +222,7 @@ int inputs_are_awaited(struct fsm *f, uint64_t seq) {
     while (r == 0 && (dependent = fsm_after_next_dependent(f, seq, &pos)) != 0) {
         arena_clear(&arena);
         r = fsm_read_job_flat(f, dependent, &arena, &rec);
-        r = r == 0 ? needs_results(&rec) : r < 0 ? r : ERR_CORRUPT;
+        r = r == 0 ? takes_results(&rec) : r < 0 ? r : ERR_CORRUPT;
     }
     arena_done(&arena);
     return r;

@@ -121,7 +121,7 @@ static int add_http(struct worker_session *s, const struct fsm_job *j, const str
                                  ? fsm_earlier_cluster(f)
                                  : get_be64(replica_cluster_id(s->replica));
     uint8_t *state = arena_alloc(&s->arena, rec->tracestate.len + 1);
-    int r = inputs_are_awaited(f, j->seq);
+    int r = rec->unique_id ? inputs_are_awaited(f, j->seq) : 0;
 
     if (r < 0)
         return r;

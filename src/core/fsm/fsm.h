@@ -428,7 +428,8 @@ bool fsm_is_suitable(enum fsm_suitability rule, const struct fsm_worker *w,
  * Indirect upstream steps count only when the direct ones have finished. */
 size_t fsm_after_open(const struct fsm *f, uint64_t seq, uint64_t *ret_first);
 /* Returns the next direct dependent that waits for the job @seq and can start after its success, or
- * 0 if there are no more. *@pos must initially be 0. */
+ * 0 if there are no more. A job that waits for a whole run is omitted, because it must not affect
+ * that run. *@pos must initially be 0. */
 uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos);
 /* The jobs of all steps of a workflow's run, including the reused ones, in dependency order. */
 struct fsm_run_jobs {
@@ -494,6 +495,10 @@ struct fsm_keys {
         oldest_ms; /* when the oldest key was stored, by the current clock; 0 if there is none */
 };
 void fsm_keys(const struct fsm *f, bool automatic, struct fsm_keys *ret);
+/* Returns 1 if a job was submitted with the unexpired @key, 0 if not, or a negative error. @queue
+ * is the job's queue if the caller's token is scoped, and empty otherwise. */
+int fsm_job_key_is_stored(struct fsm *f, struct slice key, struct slice queue,
+                          struct arena *arena) _must_check_;
 
 enum { FSM_READ_NOT_FOUND = 1 };
 /* The record of any job, unpacked into @arena. 0, FSM_READ_NOT_FOUND, ERR_CORRUPT, -ENOMEM, kv. */

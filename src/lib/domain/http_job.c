@@ -175,7 +175,9 @@ enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struc
     problem = json_problem(text, &at);
     if (!problem)
         return HTTP_BODY_JSON;
-    if (utf8_text_bytes(text) < text.len)
+    if (text.len >= 2 && memcmp(text.data, "\x1f\x8b", 2) == 0)
+        errtext_set(ret_why, "the body of the response is compressed with gzip");
+    else if (utf8_text_bytes(text) < text.len)
         errtext_set(ret_why, "the body of the response is not UTF-8 text at byte %zu",
                     tail.len - text.len + utf8_text_bytes(text));
     else if (text.data[first] == '{' || text.data[first] == '[')

@@ -38,6 +38,7 @@ struct transfer {
     uint64_t body_bytes, body_bytes_max;
     size_t header_bytes;
     const char *blocked; /* the kind of address that the guard blocked, or NULL */
+    bool headers_ended;  /* the empty line after the headers of the last response has arrived */
     bool connected;      /* a socket was opened to an allowed address */
     unsigned sends;      /* the number of times that libcurl was about to send the request */
     bool broken;         /* an option could not be set */
@@ -80,8 +81,11 @@ static int on_send(void *arg, char *remote, char *local, int remote_port, int lo
 /* NOLINTNEXTLINE(readability-non-const-parameter): libcurl defines the signature */
 static size_t on_header(char *data, size_t size, size_t n, void *arg) {
     struct transfer *t = arg;
+    const bool is_empty = size * n <= 2 && size * n > 0 && data[size * n - 1] == '\n';
 
-    (void) data;
+    /* An interim response precedes the final one, and trailers follow it. */
+    if (is_empty || (size * n > 5 && memcmp(data, "HTTP/", 5) == 0))
+        t->headers_ended = is_empty;
     t->header_bytes += size * n;
     return t->header_bytes > HEADER_BYTES_MAX ? 0 : size * n;
 }
@@ -149,6 +153,9 @@ static void finish_with(struct transfer *t, CURLcode rc) {
         why = "a header of the response exceeds 100 KiB"; /* libcurl's CURL_MAX_HTTP_HEADER */
     } else if (t->header_bytes > HEADER_BYTES_MAX) {
         why = "the headers of the response exceed 256 KiB";
+    } else if (result.status != 0 && rc == CURLE_OK && !t->headers_ended) {
+        why = "the connection closed before the end of the response's headers";
+        result.status = 0;
     } else if (result.status != 0 && (rc == CURLE_OK || t->body_bytes > t->body_bytes_max)) {
         result.end = rc == CURLE_OK ? REQUEST_ANSWERED : REQUEST_CUT;
     } else if (rc == CURLE_OK) {

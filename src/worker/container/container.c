@@ -165,25 +165,53 @@ static int strings_add(struct strings *s, char *text) {
     return 0;
 }
 
-/* Lists @source and the mount points below it, each once. Returns 0 or -errno. */
-static int list_mounts(const char *source, struct arena *a, struct strings *ret) {
+/* Returns true if @m belongs to a container, so that its directory can disappear at any moment. */
+static bool is_transient(const struct mntent *m) {
+    static const char *const parts[] = {"-containers/", "/containers/storage/", "/var/lib/docker/",
+                                        "/var/lib/kubelet/", "/run/containerd/"};
+    const char *last = strrchr(m->mnt_dir, '/');
+
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+        if (strstr(m->mnt_dir, parts[i]))
+            return true;
+    return strcmp(m->mnt_type, "nsfs") == 0 || (last && strcmp(last, "/merged") == 0);
+}
+
+/* Returns true if a later mount hides the mount point @table->items[@at]. Only a candidate's path
+ * is resolved, because that can block on a network file system. */
+static bool is_hidden(const struct strings *table, size_t at) {
+    const char *dir = table->items[at];
+    char path[PATH_MAX];
+
+    for (size_t i = at + 1; i < table->count; i++)
+        if (is_below(slice_of_text(dir), slice_of_text(table->items[i])))
+            return realpath(dir, path) ? strcmp(path, dir) != 0
+                                       : errno == ENOENT || errno == ENOTDIR;
+    return false;
+}
+
+/* Lists @source and the mount points below it, each once. Unless @rootless is true, those of other
+ * containers are omitted, which makes them invisible. Returns 0 or -errno. */
+static int list_mounts(const char *source, bool rootless, struct arena *a, struct strings *ret) {
+    _cleanup_(strings_done) struct strings table = {0};
     FILE *f = setmntent("/proc/self/mounts", "re");
-    char line[4 * PATH_MAX], path[PATH_MAX];
+    char line[4 * PATH_MAX];
     struct mntent m;
     int r = f ? strings_add(ret, arena_strdup(a, source)) : -errno;
 
-    while (r == 0 && getmntent_r(f, &m, line, sizeof(line))) {
-        bool skip = !is_below(slice_of_text(m.mnt_dir), slice_of_text(source));
-
-        for (size_t i = 0; !skip && i < ret->count; i++)
-            skip = strcmp(ret->items[i], m.mnt_dir) == 0;
-        /* If a later mount hides this one, its path is missing or may lead elsewhere. */
-        if (!skip && (realpath(m.mnt_dir, path) ? strcmp(path, m.mnt_dir) == 0
-                                                : errno != ENOENT && errno != ENOTDIR))
-            r = strings_add(ret, arena_strdup(a, m.mnt_dir));
-    }
+    while (r == 0 && getmntent_r(f, &m, line, sizeof(line)))
+        if (rootless || !is_transient(&m))
+            r = strings_add(&table, arena_strdup(a, m.mnt_dir));
     if (f)
         (void) endmntent(f);
+    for (size_t i = 0; r == 0 && i < table.count; i++) {
+        bool skip = !is_below(slice_of_text(table.items[i]), slice_of_text(source));
+
+        for (size_t k = 0; !skip && k < ret->count; k++)
+            skip = strcmp(ret->items[k], table.items[i]) == 0;
+        if (!skip && !is_hidden(&table, i))
+            r = strings_add(ret, table.items[i]);
+    }
     return r;
 }
 
@@ -206,7 +234,7 @@ static int add_read_only(const Chronos__V1__Container *box, const char *source, 
     const bool rootless = (l->as.changes ? l->as.ids.uid : geteuid()) != 0;
     const size_t skip = strcmp(source, "/") == 0 ? 0 : strlen(source);
     _cleanup_(strings_done) struct strings all = {0};
-    int r = list_mounts(source, &l->arena, &all);
+    int r = list_mounts(source, rootless, &l->arena, &all);
 
     for (size_t i = 0; r == 0 && i < all.count; i++) {
         const char *dir = all.items[i];

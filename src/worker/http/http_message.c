@@ -262,7 +262,7 @@ void http_message_judge(const struct http_rules *rules, const char *url,
         ret->retry_after_ms = ret->final ? 0 : wait_ms;
         (void) snprintf(message, HTTP_MESSAGE_BYTES, "%s returned HTTP %" PRIu32 "%s", site, status,
                         status / 100 == 3 ? ": redirects are not followed; use the final URL" : "");
-        if (status / 100 != 3)
+        if (status / 100 != 3 && body.len > 0 && !memchr(body.data, 0, body.len)) /* not binary */
             sender_reply_quote(body, path, message, strlen(message) + QUOTED_BYTES_MAX);
     }
 }

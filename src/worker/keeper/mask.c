@@ -4,6 +4,7 @@
 #include "base/codec.h"
 #include "base/utf8.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@
 #define PIECE_BYTES 256
 #define LINE_PIECES_MAX 4096
 #define FORM_VALUE_BYTES_MAX 4096
+#define WORD_BYTES_MAX 32
 #define WINDOW_BYTES 4096
 #define FILTER_BITS 4096
 #define MASKED "***"
@@ -44,16 +46,17 @@ static size_t filter_bit(uint64_t head) {
     return (size_t) (head * 0x9e3779b97f4a7c15ULL >> 52) % FILTER_BITS;
 }
 
-static bool is_space(uint8_t c) {
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+/* Returns @s without leading and trailing bytes that are in @set. */
+static struct slice strip(struct slice s, const char *set) {
+    while (s.len > 0 && memchr(set, s.data[s.len - 1], strlen(set)))
+        s.len--;
+    while (s.len > 0 && memchr(set, s.data[0], strlen(set)))
+        s = slice_of(s.data + 1, s.len - 1);
+    return s;
 }
 
 static struct slice trim(struct slice s) {
-    while (s.len > 0 && is_space(s.data[s.len - 1]))
-        s.len--;
-    while (s.len > 0 && is_space(s.data[0]))
-        s = slice_of(s.data + 1, s.len - 1);
-    return s;
+    return strip(s, " \t\r\n");
 }
 
 static int add_pieces(struct mask *m, struct slice all, bool ordinary) {
@@ -177,29 +180,65 @@ static int add_forms(struct mask *m, struct slice s) {
     return r;
 }
 
-/* Returns true if @line is a setting or a heading without any sign of a credential, such as
- * "kind: Config". It has no telling name, and no long or partly numeric word. */
-static bool is_ordinary(struct slice line) {
-    static const char *const signs[] = {"pass", "pwd",  "secret", "token",
-                                        "key",  "auth", "cred",   "@"};
-    bool structured = false, digit = false;
-    size_t run = 0;
-
-    for (size_t i = 0; i < line.len; i++) {
-        const uint8_t c = line.data[i];
-        const bool is_digit = c >= '0' && c <= '9';
-
-        for (size_t k = 0; k < ARRAY_LEN(signs); k++)
-            if (strlen(signs[k]) <= line.len - i &&
-                strncasecmp((const char *) line.data + i, signs[k], strlen(signs[k])) == 0)
-                return false;
-        run = is_digit || c >= 0x80 || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') ? run + 1 : 0;
-        digit = run > 0 && (digit || is_digit);
-        if (run >= (digit ? 8U : 16U))
+static bool is_word(struct slice s) {
+    for (size_t i = 0; i < s.len; i++)
+        if (!isalnum(s.data[i]) && !memchr("._-", s.data[i], 3))
             return false;
-        structured |= c == '=' || (c == ':' && (i + 1 == line.len || line.data[i + 1] == ' '));
+    return s.len <= WORD_BYTES_MAX;
+}
+
+/* Splits a line such as "name: value" or "name=value", and returns the separator, or 0 if there is
+ * none. */
+static char split_setting(struct slice line, struct slice *ret_name, struct slice *ret_value) {
+    size_t at = 0;
+
+    while (at < line.len && line.data[at] != ':' && line.data[at] != '=')
+        at++;
+    if (at == line.len)
+        return 0;
+    *ret_name = strip(slice_of(line.data, at), "- \t\"");
+    *ret_value = strip(slice_of(line.data + at + 1, line.len - at - 1), " \t\"',");
+    return (char) line.data[at];
+}
+
+/* Returns the value of @line if its name shows that it is a credential, or else an empty slice. */
+static struct slice credential_of(struct slice line) {
+    static const char *const endings[] = {"password", "passwd", "pass", "secret", "token", "key"};
+    struct slice name = {0}, value = {0};
+
+    (void) split_setting(line, &name, &value);
+    for (size_t i = 0; i < ARRAY_LEN(endings); i++) {
+        const size_t len = strlen(endings[i]);
+
+        if (name.len >= len &&
+            strncasecmp((const char *) name.data + name.len - len, endings[i], len) == 0)
+            return value;
     }
-    return structured || (line.len > 0 && (line.data[0] == '[' || line.data[0] == '-'));
+    return (struct slice){0};
+}
+
+/* Returns true if @line cannot be a credential: it is a PEM delimiter, a heading, or one of the
+ * usual descriptive settings of a configuration file, such as "kind: Config". */
+static bool is_ordinary(struct slice line) {
+    static const char *const names[] = {
+        "apiVersion", "cluster", "context",   "current-context", "database", "dbname",     "host",
+        "kind",       "name",    "namespace", "output",          "port",     "project_id", "region",
+        "sslmode",    "type",    "version"};
+    const char *text = (const char *) line.data;
+    struct slice name, value;
+    char separator;
+
+    if (line.len > 16 && memcmp(text + line.len - 5, "-----", 5) == 0)
+        return strncmp(text, "-----BEGIN ", 11) == 0 || strncmp(text, "-----END ", 9) == 0;
+    if (line.len > 2 && text[0] == '[' && text[line.len - 1] == ']')
+        return is_word(slice_of(text + 1, line.len - 2));
+    separator = split_setting(line, &name, &value);
+    if (separator == 0)
+        return false;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (slice_is(name, names[i]))
+            return is_word(value);
+    return separator == ':' && value.len == 0 && is_word(name); /* base64 can end in "=" */
 }
 
 int mask_add(struct mask **mask, struct slice value) {
@@ -225,6 +264,8 @@ int mask_add(struct mask **mask, struct slice value) {
         const struct slice line = trim(slice_of(rest.data, len));
 
         r = add_pieces(m, line, is_ordinary(line));
+        if (r == 0)
+            r = add_pieces(m, credential_of(line), /* ordinary= */ false);
         rest = slice_of(rest.data + len, rest.len - len);
     }
     return r;

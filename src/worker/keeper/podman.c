@@ -136,6 +136,8 @@ static int fail(struct keeper *k, const char *action, const char *why) {
 
 /* ---- the image and the limits ---------------------------------------------------------------- */
 
+#define DOCKER_HUB "docker.io/" /* Podman stores docker.io/NAME as docker.io/library/NAME */
+
 /* Returns true if @names, the RepoDigests of an image with a space after each, include @image. A
  * tag before the digest has no effect. A name without a registry matches any registry. */
 static bool has_digest(const char *names, const char *image) {
@@ -147,7 +149,11 @@ static bool has_digest(const char *names, const char *image) {
 
     for (const char *p = image; p < digest; p++)
         end = *p == '/' ? digest : *p == ':' ? p : end;
-    (void) snprintf(name, sizeof(name), "%.*s%s ", (int) (end - image), image, digest);
+    if (strncmp(image, DOCKER_HUB, strlen(DOCKER_HUB)) == 0 && !strchr(image + host + 1, '/'))
+        (void) snprintf(name, sizeof(name), DOCKER_HUB "library%.*s%s ",
+                        (int) (end - image - (ptrdiff_t) host), image + host, digest);
+    else
+        (void) snprintf(name, sizeof(name), "%.*s%s ", (int) (end - image), image, digest);
     for (const char *p = names; (found = strstr(p, name)) != NULL; p = found + 1)
         if (found == names || found[-1] == ' ' || (is_short && found[-1] == '/'))
             return true;

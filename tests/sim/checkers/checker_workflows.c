@@ -99,7 +99,7 @@ static size_t split(const char *text, struct member ret[FSM_AFTER_MAX]) {
 /* Returns true if the attempt @token of @j needs an HTTP response that is unusable. */
 static bool lacks_result(const struct job_model *m, const struct jm_job *j, uint64_t token) {
     if (!j->leaders || j->spec.ignores_inputs ||
-        j->leaders->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED)
+        j->leaders->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS)
         return false;
     for (size_t i = 0; i < j->leaders->count; i++) {
         const struct jm_job *up = job_model_find(m, j->leaders->seqs[i]);
@@ -194,11 +194,13 @@ static bool has_failures(struct world *w, const struct jm_job *j, uint64_t token
     return text[0] == '[' && listed == 0;
 }
 
-/* Only a step with the rule any_failed may start while a step upstream of it, direct or not, is
- * unfinished. A job that depends on a run may not start while any of its steps is. */
+/* Only a step with any_failed and without run_if_cancelled may start while a step upstream of it,
+ * direct or not, is unfinished. A job that depends on a run may not start while any of its steps
+ * is. */
 static void check_upstream_finished(struct world *w, const struct jm_job *j, uint64_t token) {
     const struct job_model *m = w->checker.model->jobs;
-    const bool in_run = j->run && j->run->whole && j->step->when != RULE(ANY_FAILED);
+    const bool in_run =
+        j->run && j->run->whole && (j->step->when != RULE(ANY_FAILED) || j->step->if_cancelled);
     const uint32_t before = in_run ? jm_steps_before(j->run, j->step) : 0;
     const size_t count = in_run ? j->run->count : j->leaders ? j->leaders->run_jobs : 0;
 

@@ -245,7 +245,8 @@ COMPARER(follower_leaders, struct after_follower) {
 #define SHAPE_TYPE struct after_follower
 SHAPE(follower_shape,
     SAME(open), SAME(when), SAME(is_step), SAME(upstream_not_needed), SAME(upstream_failed),
-    SAME(after_run), SAME(direct), SAME(count), CUSTOM(leaders, follower_leaders));
+    SAME(after_run), SAME(run_if_cancelled), SAME(direct), SAME(count),
+    CUSTOM(leaders, follower_leaders));
 #undef SHAPE_TYPE
 
 COMPARER(leader_outcome, struct after_leader) {

@@ -73,6 +73,7 @@ struct jm_leaders {
     size_t run_jobs;    /* this many of seqs belong to those runs */
     uint64_t run_first; /* of a step */
     uint32_t indirect;  /* one bit for each job from run_first on that the step only waits for */
+    bool waits_for_all; /* even with the rule any_failed */
 };
 
 /* A job as it was from @index on. */

@@ -41,7 +41,7 @@ static enum verdict verdict_of(const struct job_model *m, const struct jm_leader
     }
     for (uint64_t seq = l->run_first; l->indirect && seq < l->run_first + JM_STEPS_MAX; seq++)
         open += is_indirect(l, seq) && is_open(job_model_find(m, seq));
-    if (l->runs_count > 0 && open > 0)
+    if ((l->runs_count > 0 || l->waits_for_all) && open > 0)
         return WAITS;
     switch (l->when) {
     case RULE(ANY_FAILED):

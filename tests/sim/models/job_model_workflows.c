@@ -88,9 +88,11 @@ uint32_t jm_steps_before(const struct jm_run *run, const struct jm_step *x) {
 
 static struct jm_leaders leaders_of(const struct jm_run *run, const struct jm_step *x) {
     const bool waits_for_all =
-        run->whole && x->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED;
+        run->whole &&
+        (x->when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED || x->if_cancelled);
     const uint32_t before = waits_for_all ? jm_steps_before(run, x) : 0;
-    struct jm_leaders l = {.when = x->when, .run_first = run->first};
+    struct jm_leaders l = {
+        .when = x->when, .run_first = run->first, .waits_for_all = waits_for_all};
 
     for (size_t k = 0; k < run->count; k++)
         if (x->after & BIT(k))

@@ -338,7 +338,7 @@ OTHERS = {
     "job get", "job list", "job logs", "job watch", "schedule get", "schedule list",
     "schedule preview", "schedule describe", "schedule history", "schedule missed",
     "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
-    "workflow get", "workflow follow",
+    "workflow get", "workflow list", "workflow follow",
     "backup verify", "backup inspect", "audit", "status", "worker list", "auth status",
     "worker drain", "worker undrain",  # the same call as "cluster drain" and "cluster undrain"
     "server", "dev", "restore", "recover", "inspect wal", "inspect state",

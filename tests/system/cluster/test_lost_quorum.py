@@ -27,11 +27,11 @@ CODE = grpc.StatusCode
 class Call:
     """One submit under way; knows how it ended and after how long."""
 
-    def __init__(self, client, name, timeout=30):
+    def __init__(self, client, name, timeout=30, as_batch=False):
         self.name = name
         self.begun = time.monotonic()
         self.ended = None
-        self.future = client.submit_future(rpc.noop(name=name), key=name, timeout=timeout)
+        self.future = client.submit_future(rpc.noop(name=name), key=name, timeout=timeout, as_batch=as_batch)
         self.future.add_done_callback(self.on_done)
 
     def on_done(self, _future):
@@ -192,7 +192,8 @@ def test_uncommitted_bound(c):
     cluster.start()
     leader = cluster.leader()
     lose_majority(cluster, leader)
-    calls = [Call(leader.client, f"bound{i}") for i in range(60)]
+    # Single submits that arrive together would share an entry.
+    calls = [Call(leader.client, f"bound{i}", as_batch=True) for i in range(60)]
     checks.wait_for(lambda: sum(x.ended is not None for x in calls) >= 34, 1)
     pending, refused = split(calls)
     c.check("at most 16 are appended and 10 wait", 10 < len(pending) <= 26, len(pending))

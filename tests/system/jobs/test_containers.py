@@ -440,6 +440,12 @@ def test_submounts(c, w):
                 (job.output_tail, job.failure_message), (b"xxx", ""))
     job = w.run("--mount", f"{top}:/m:ro", "--mount", f"{w.dir}/data:/m/a b", "--", "touch", "/m/a b/over")
     c.check("another mount of the job can replace one", (w.dir / "data/over").exists(), job)
+    other = top / "overlay-containers/1/shm"
+    other.mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", other], check=True)
+    (other / "file").touch()
+    job = w.run("--mount", f"{top}:/m:ro", "--shell", "test ! -e /m/overlay-containers/1/shm/file")
+    c.equal("the mounts of other containers, which can disappear, are left out", job.state, rpc.COMPLETED)
     subprocess.run(["umount", "--recursive", "--lazy", top], check=True)
 
 
@@ -455,6 +461,11 @@ def test_digests(c, w):
                 job.failure_reason == rpc.job_pb.FAILURE_REASON_START and "cannot" in job.failure_message, job)
     job = w.run("--pull", "never", image=f"{w.image}@{digest(Registry.manifest)}")
     c.equal("the repository's own digest does", job.output_tail, b"default command\n")
+    subprocess.run(["podman", "tag", other, "docker.io/tiny:1"], check=True)
+    w.start_worker("hub", flags=["--container-images", "docker.io/*"])
+    job = w.run("--host", "hub", "--pull", "never", "--", "/bin/true", image=f"docker.io/tiny@{foreign}")
+    c.equal("so does that of a short name on Docker Hub", (job.state, job.failure_message), (rpc.COMPLETED, ""))
+    w.stop_worker("hub")
 
 
 def test_leftover_files(c, w):

@@ -4,6 +4,7 @@
 Method: real nodes and workers call receivers that run in this process on the loopback interface. Signatures are tested
 in webhooks_js."""
 import email.utils
+import gzip
 import http.client
 import http.server
 import json
@@ -260,6 +261,7 @@ def test_dependents(c, w):
     signed = {"secret_headers": {"Pin": "pin"}}
     for body, fields, why in ((large, {}, "exceeds 64 KiB"), (b'{"a": 1', {}, "not valid JSON at byte 7"),
                               (b'"\xe4"', {}, "not UTF-8"), ("[1]".encode("utf-16"), {}, "not UTF-8"),
+                              (gzip.compress(b"[1]", mtime=0), {}, "gzip"),
                               (b"[12345678]", signed, "secret"), (b'["12345678"]', signed, "secret")):
         first, second = pair(body, **fields)
         c.check(f"{body[:12]!r} fails the job without a retry", (first.state, first.attempt, second.state) ==
@@ -273,6 +275,19 @@ def test_dependents(c, w):
                 why in late.failure_message and alone.id in late.failure_message, late)
     c.check("job get says that there is no result",
             "no result" in w.cluster.cli("job", "get", w.run("/alone", (200, large)).id)[1])
+    cleanup = dependent(w.run("/alone", (200, large)).id, when=PB.DEPENDENCY_RULE_ALL_DONE)
+    c.equal("a cleanup starts without it", w.wait(w.node.client.submit(cleanup).job_id).output_tail, b"{}\n")
+    w.server.scripts["/step"] = [(200, large)]
+    flow = f"schedules: [{{name: page, cron: '@manual', steps: [{{name: a, job: {{queue: held, http: '{w.server.url}/step'}}}}]}}]"
+    w.cluster.cli("queue", "pause", "held")
+    w.cluster.cli("schedule", "apply", "-f", "-", stdin=flow.encode())
+    run = json.loads(w.cluster.cli("schedule", "trigger", "page", "-o", "json")[1])["outcome"]["job_id"]
+    waiter = w.node.client.submit(rpc.shell("true", after_run=[run])).job_id
+    w.cluster.cli("queue", "resume", "held")
+    c.equal("a job that waits for a run does not make it fail", [w.wait(run).state, w.wait(waiter).failure_reason],
+            [rpc.COMPLETED, PB.FAILURE_REASON_START])
+    c.check("the run says why it has no result", "No result of a: " in w.cluster.cli("workflow", "get", run)[1])
+    w.cluster.cli("schedule", "delete", "page")
     c.equal("no_result passes null", json.loads(pair(large, no_result=True)[1].output_tail), {"up": None})
     for name, second, state in (
             ("a failure handler", dependent("#0", when=PB.DEPENDENCY_RULE_ANY_FAILED), rpc.CANCELLED),
@@ -321,6 +336,9 @@ def test_limits(c, w):
     c.check("an endless body is cut at the output limit",
             job.state == rpc.COMPLETED and job.output_truncated and job.output_bytes < 200_000, job.output_bytes)
     c.check("endless headers fail the job", w.run("/headers", endless_headers).state == rpc.FAILED)
+    for rest in (b"Content-Le", b""):
+        job = w.run("/cut", lambda h, rest=rest: h.wfile.write(b"HTTP/1.1 200 OK\r\nServer: x\r\n" + rest))
+        c.check("a response that ends within its headers fails", "before the end" in job.failure_message, job)
     job = w.run("/wide", (200, b"", {"X-Wide": "x" * 110_000}))
     c.check("so does one long header, with its limit", "exceeds 100 KiB" in job.failure_message, job)
     largest = json.dumps("x" * 65534).encode()

@@ -351,7 +351,7 @@ def lost_responses(c, s):
     proxy.lose("results")
     ids = [client.call("submit", job=jobs[0]), *client.call("submit_many", jobs=jobs[1:])]
     c.equal("repeated submits create each job once", (proxy.losses, len(s.jobs())), ([], 20))
-    for field in ("cursor", "assignments", "assignments", "results", "results"):
+    for field in ("cursor", "assignments", "assignments", "reports", "reports"):
         proxy.lose(field)
     s.worker({"CHRONOS_ADDRESS": proxy.address}, concurrency=2)
     s.check_sums(c, "all jobs complete although assignments and acknowledgements were lost", ids)

@@ -28,14 +28,16 @@ class HttpProxy:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def lose(self, field):
-        """Closes the connection instead of passing on the next response in which this JSON field is not empty."""
+        """Closes the connection instead of passing on the next response in which this JSON field is not empty.
+
+        A minimal acknowledgement has no such field, so "reports" selects the response to a request with reports."""
         with self._lock:
             self.losses.append(field)
 
-    def _is_lost(self, body):
+    def _is_lost(self, request, response):
         with self._lock, contextlib.suppress(ValueError):
             for field in self.losses:
-                if json.loads(body).get(field):
+                if json.loads(response).get(field) or field == "reports" and json.loads(request or "{}").get(field):
                     self.losses.remove(field)
                     return True
         return False
@@ -48,11 +50,11 @@ class HttpProxy:
         with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self._node_port)) as node, \
                 client.makefile("rb") as requests, node.makefile("rb") as responses:
             while True:
-                request = b"".join(_read_message(requests))
+                request = _read_message(requests)
                 if self.partitioned:
                     continue
-                node.sendall(request)
+                node.sendall(b"".join(request))
                 head, body = _read_message(responses)
-                if self._is_lost(body):
+                if self._is_lost(request[1], body):
                     return
                 client.sendall(head + body)

@@ -94,12 +94,15 @@ class Client:
     def submit(self, spec, key="", timeout=10):
         return self._job("SubmitJob", timeout, spec=spec, idempotency_key=key)
 
-    def submit_future(self, spec, key="", timeout=30):
+    def submit_future(self, spec, key="", timeout=30, as_batch=False):
+        """With @as_batch, a batch contains the request twice, so that it has a log entry of its own."""
+        request = service_pb.SubmitJobRequest(spec=spec, idempotency_key=key)
+        name = "SubmitJobs" if as_batch else "SubmitJob"
         method = self.channel.unary_unary(
-            "/chronos.v1.JobService/SubmitJob",
-            request_serializer=service_pb.SubmitJobRequest.SerializeToString,
-            response_deserializer=service_pb.SubmitJobResponse.FromString)
-        return method.future(service_pb.SubmitJobRequest(spec=spec, idempotency_key=key),
+            f"/chronos.v1.JobService/{name}",
+            request_serializer=getattr(service_pb, f"{name}Request").SerializeToString,
+            response_deserializer=getattr(service_pb, f"{name}Response").FromString)
+        return method.future(service_pb.SubmitJobsRequest(jobs=[request] * 2) if as_batch else request,
                              timeout=timeout, metadata=self.metadata)
 
     def submit_many(self, specs, timeout=10, key=""):

@@ -201,6 +201,11 @@ def test_client(c, w):
     c.equal("a list filters by label", [job.id for job in w.client.jobs(labels={"k": "v"})], [shell.id])
     http = w.client.submit(JobRequest.http(Receiver().url, body="{}", headers={"X-A": "b"}))
     c.equal("an HTTP job runs", http.wait(WAIT_S).state, "completed")
+    page = f"http://{w.cluster.nodes[0].address}/openapi.json"
+    c.check("a response that is too large is not None",
+            "64 KiB" in str(raises(sdk.ResultUnusable, w.client.submit(JobRequest.http(page)).result, WAIT_S)))
+    c.equal("unless the job has no result, which `spec` can set too",
+            w.client.submit(JobRequest.http(page, spec={"http": {"no_result": True}})).result(WAIT_S), None)
     spec = w.client.submit(JobRequest.container("busybox", ["true"], pull="never", mounts=["/a:/b"])).info().raw["spec"]
     c.equal("a container job is accepted", (spec["container"]["pull"], spec["command"]["argv"]),
             ("IMAGE_PULL_NEVER", ["true"]))

@@ -41,7 +41,7 @@ export const text: Promise<string> = length.submit('a').then((job) => job.result
 class World:
     def __init__(self):
         self.project = node_sdk.install()
-        self.cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms"))
+        self.cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms", "--worker.http_allow", "127.0.0.1"))
         self.env = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": self.cluster.addresses, "CHRONOS_BIN": BIN}
 
     def write(self, name, text):

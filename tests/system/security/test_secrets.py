@@ -188,6 +188,16 @@ def test_http_jobs(c, w):
     errors = w.unusable("changing", PEM, *url, "--secret-header", "A=changing")
     c.check("a header cannot have several lines", all("line break" in e for e in errors), errors)
     errors = w.unusable("changing", PASSWORD, *url, "--sign-with", "changing")
+    keyed = ("job", "submit", "--idempotency-key", "signed", *url, "--sign-with", "changing")
+    batch = {"idempotency_key": "signed", "jobs": [{"spec": {"http": {"url": url[1], "sign_with": name}}}
+                                                   for name in ("changing", "db")]}
+    answers = []
+    for value in (SIGNING.encode(), PASSWORD):
+        w.cli("secret", "set", "changing", stdin=value)
+        results = json.loads(w.http("POST", "/v1/jobs/batch", batch)[1])["results"]
+        answers.append([w.cli(*keyed), results[0]["job_id"], results[1]["code"]])
+    c.check("a repeated submit gets its job although the secret has changed",
+            answers[0] == answers[1] and all(answers[0]), answers)
     errors.append(w.error("schedule", "create", "hook", "--cron", "@manual", *url, "--sign-with", "changing"))
     c.check("a signing key must be valid", all("not a signing key" in e for e in errors), errors)
     for option in ("--sign-with=nope", "--secret-header=A=nope"):
@@ -241,7 +251,7 @@ def test_schedules(c, w):
     fine = b"schedules:\n  - {name: fine, cron: '@manual', job: {shell: 'true'}}\n  - {name: wrong, cron: '@manual', "
     for rest, expected in ((b"job: {shell: 'true', secrets: {V: nope}}}", "the secret nope does not exist"),
                            (b"steps: [{name: a, job: {http: 'http://127.0.0.1/', http_sign_with: db}}]}",
-                            "step a: spec.steps[0].job: the secret db is not a signing key")):
+                            "step a: the secret db is not a signing key")):
         for options in ((), ("--dry-run",)):
             err = w.error("schedule", "apply", "-f", "-", *options, stdin=fine + rest)
             c.check(f"apply {options} changes nothing: {expected}",
@@ -400,6 +410,10 @@ def test_scopes(c, w):
         c.check(f"apply checks the token first: {expected}", expected in err and w.error("schedule", "get", "a"), err)
         c.equal("a viewer can still make a dry run",
                 w.error("schedule", "apply", "--dry-run", "-f", "-", stdin=text, token=viewer), "")
+    shell = b"schedules: [{name: held, cron: '@daily', %s job: {queue: team, user: root, command: ['true']}}]"
+    w.cli("schedule", "apply", "-f", "-", stdin=shell % b"")
+    c.equal("pausing through a file needs no right to define the job",
+            w.error("schedule", "apply", "-f", "-", stdin=shell % b"paused: true,", token=team), "")
     submit = ("job", "submit", "-q", "team", "--secret")
     c.equal("a submitter uses its queue's secret",
             w.error(*submit, "V=ours", "--wait", "--", "true", token=submitter), "")

@@ -158,10 +158,12 @@ static void test_finds(void **state) {
 static void test_finds_lines(void **state) {
     static const char *const lines[] = {
         "apiVersion: v1", "kind: Config", "-----BEGIN CERTIFICATE-----", "[production]",
-        "region = eu-west-1",
+        "region = eu-west-1", "contexts:", "\"type\": \"service_account\",",
         /* These may be credentials. */
         "password: correcthorse", "pin=abcd1234", "data: QmFzZXNpeHRyZmVyZGF0", "second-line",
-        "URL=db://me:pw@host"};
+        "URL=db://me:pw@host", "DB_PW=Tr0ub4d&or-3x!", "LOGIN=correct-horse-battery-staple",
+        "PIN=123456", "DSN=Server=db;Uid=sa;P=x9!Kq#2z$Lm", "- 4f9a-77c1-b2e0-91dd",
+        "host=db password=x", "QmFzZXNpeA==", "[\"a1b2\", \"c3d4\"]"};
     struct mask *m = NULL;
     struct buf all;
 
@@ -170,10 +172,11 @@ static void test_finds_lines(void **state) {
     for (size_t i = 0; i < ARRAY_LEN(lines); i++)
         assert_int_equal(buf_printf(&all, "%s\n", lines[i]), 0);
     assert_int_equal(mask_add(&m, slice_of(all.data, all.len)), 0);
-    assert_int_equal(mask_add(&m, slice_of_text("name: one\nsize: two")), 0);
+    assert_int_equal(mask_add(&m, slice_of_text("name: one\ntype: two")), 0);
     for (size_t i = 0; i < ARRAY_LEN(lines); i++)
-        assert_int_equal(mask_finds(m, slice_of_text(lines[i])), i >= 5);
-    assert_true(mask_finds(m, slice_of_text("\"name: one\\nsize: two\"")));
+        assert_int_equal(mask_finds(m, slice_of_text(lines[i])), i >= 7);
+    assert_true(mask_finds(m, slice_of_text("{\"password\":\"correcthorse\"}")));
+    assert_true(mask_finds(m, slice_of_text("\"name: one\\ntype: two\"")));
     buf_done(&all);
     (void) mask_free(m);
 }

@@ -392,6 +392,7 @@ int after_link(struct fsm *f, uint64_t seq, const struct record_job *rec) {
     }
     x->when = rec->after_when;
     x->is_step = rec->step.len > 0;
+    x->run_if_cancelled = rec->run_if_cancelled;
     x->after_run = rec->after_run_jobs > 0;
     x->upstream_not_needed = rec->upstream_not_needed;
     x->upstream_failed = rec->upstream_failed;
@@ -644,7 +645,7 @@ uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos
         const uint64_t dependent = l->followers[(*pos)++];
         const struct after_follower *x = u64map_get(&f->after.followers, dependent);
 
-        if (x->when != (int32_t) RULE(ANY_FAILED) && is_direct(x, seq))
+        if (x->when != (int32_t) RULE(ANY_FAILED) && !x->after_run && is_direct(x, seq))
             return dependent;
     }
     return 0;
@@ -682,13 +683,16 @@ static int tell_one(struct fsm *f, struct apply *a, uint64_t seq, uint64_t leade
     failed = x->is_step ? outcome == AFTER_FAILED : outcome != AFTER_COMPLETED;
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && failed && !x->is_step)
         return cancel(f, a, j, x->when, leader);
-    if (x->when == (int32_t) RULE(ANY_FAILED) && failed)
+    if (x->when == (int32_t) RULE(ANY_FAILED) && failed && !x->run_if_cancelled)
         return release(f, a, j);
-    if (x->when == (int32_t) RULE(ALL_SUCCESS) && outcome != AFTER_COMPLETED &&
-        x->upstream_failed == 0)
+    if (x->upstream_failed == 0 &&
+        (x->when == (int32_t) RULE(ALL_SUCCESS) ? outcome != AFTER_COMPLETED
+                                                : x->when == (int32_t) RULE(ANY_FAILED) && failed))
         r = note_not_completed(f, a, j, x, leader, failed);
     if (r < 0 || x->open > 0)
         return r;
+    if (x->upstream_failed > 0 && x->when == (int32_t) RULE(ANY_FAILED))
+        return release(f, a, j);
     if (x->upstream_failed > 0)
         return skip_after_failure(f, a, j, x->upstream_failed);
     if (x->when != (int32_t) RULE(ANY_FAILED) && !x->upstream_not_needed)

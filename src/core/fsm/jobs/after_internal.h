@@ -16,6 +16,7 @@ struct after_follower {
     int32_t when;
     bool is_step;
     bool after_run;           /* it depends on a whole run */
+    bool run_if_cancelled;    /* as in JobRecord; such a step always waits for all upstream steps */
     bool upstream_not_needed; /* as in JobRecord */
     uint64_t upstream_failed; /* as in JobRecord */
     size_t direct;            /* the leaders from this position on are JobRecord.after_indirect */

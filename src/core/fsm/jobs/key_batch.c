@@ -110,21 +110,30 @@ int key_batch_close(struct fsm *f, struct apply *a) {
     return r;
 }
 
-/* Opens the batch whose keys start with the first @len bytes of @k. */
-static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, size_t len) {
-    uint8_t common[FSM_IDEMPOTENCY_KEY_BYTES_MAX], stored[RECORD_NAME_BYTES_MAX];
+/* Returns the stored name of the batch whose keys start with the first @len bytes of @k. */
+static struct slice name_of(const struct fsm *f, const struct key_name *k, size_t len, bool scoped,
+                            uint8_t out[RECORD_NAME_BYTES_MAX]) {
+    uint8_t common[FSM_IDEMPOTENCY_KEY_BYTES_MAX];
     struct key_name batch = {.scope = k->scope};
-    struct key_batch *b = &f->keys.batch;
-    struct record_key rec;
     struct slice name;
-    int r;
 
     memcpy(common, k->key.data, len);
     batch.key = slice_of(common, len);
     /* Both forms share the record, because a node can use the older one while the level rises. */
     (void) batch_key_before_level_5(batch.key, (char *) common);
     common[len - 1] = BATCH_MARK;
-    name = keys_stored_name(f, &batch, a->caller.scoped, stored);
+    name = keys_stored_name(f, &batch, scoped, out);
+    return slice_of(memmove(out, name.data, name.len), name.len);
+}
+
+/* Opens the batch whose keys start with the first @len bytes of @k. */
+static int open_batch(struct fsm *f, struct apply *a, const struct key_name *k, size_t len) {
+    uint8_t stored[RECORD_NAME_BYTES_MAX];
+    const struct slice name = name_of(f, k, len, a->caller.scoped, stored);
+    struct key_batch *b = &f->keys.batch;
+    struct record_key rec;
+    int r;
+
     if (slice_equal(name, open_name(b)))
         return 0;
     r = key_batch_close(f, a);
@@ -205,4 +214,24 @@ int key_batch_remember(struct fsm *f, struct apply *a, const struct key_name *k,
     b->stored_count = 1;
     r = encode(f, &rec->members);
     return r < 0 ? r : keys_add(f, a, open_name(b), rec);
+}
+
+int fsm_job_key_is_stored(struct fsm *f, struct slice key, struct slice queue,
+                          struct arena *arena) {
+    const struct key_name k = {.key = key, .scope = queue};
+    Chronos__Internal__V1__IdempotencyRecord *rec;
+    uint8_t stored[RECORD_NAME_BYTES_MAX];
+    uint16_t position = 0;
+    const size_t len = split(f, &k, &position);
+    struct key_batch *b;
+    int r = keys_read(f, keys_stored_name(f, &k, queue.len > 0, stored), arena, &rec);
+
+    if (r != FSM_READ_NOT_FOUND || len == 0)
+        return r < 0 ? r : r == 0;
+    r = keys_read(f, name_of(f, &k, len, queue.len > 0, stored), arena, &rec);
+    if (r != 0)
+        return MIN(r, 0);
+    b = arena_zalloc(arena, sizeof(*b));
+    r = b ? decode(b, slice_of(rec->members.data, rec->members.len)) : -ENOMEM;
+    return r < 0 ? r : b->member_at[position] != 0;
 }

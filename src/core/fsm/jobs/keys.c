@@ -90,6 +90,32 @@ int keys_find(struct fsm *f, struct apply *a, struct slice name, struct record_k
     return keys_expired(f, ret) ? KEYS_NOT_FOUND : 0;
 }
 
+int keys_read(struct fsm *f, struct slice name, struct arena *arena,
+              Chronos__Internal__V1__IdempotencyRecord **ret) {
+    Chronos__Internal__V1__IdempotencyRecord *rec;
+    uint8_t bytes[RECORD_KEY_BYTES_MAX];
+    int r = store_read_record(f, record_name_key('k', name, bytes),
+                              &chronos__internal__v1__idempotency_record__descriptor, arena,
+                              (ProtobufCMessage **) (void *) &rec);
+
+    if (r != 0)
+        return r;
+    if (expired(f, rec->automatic, rec->created_at_ms - rec->clock_steps_ms, rec->number))
+        return FSM_READ_NOT_FOUND;
+    *ret = rec;
+    return 0;
+}
+
+int fsm_read_key(struct fsm *f, struct slice key, struct slice scope, struct arena *arena,
+                 Chronos__Internal__V1__IdempotencyRecord **ret) {
+    const struct key_name k = {.key = key, .scope = scope, .is_schedule = true};
+    uint8_t name[RECORD_NAME_BYTES_MAX];
+
+    ASSERT(key.len > 0);
+    ASSERT(key.len <= FSM_IDEMPOTENCY_KEY_BYTES_MAX);
+    return keys_read(f, keys_stored_name(f, &k, scope.len > 0, name), arena, ret);
+}
+
 /* ---- the tables ------------------------------------------------------------------------------ */
 
 int keys_enter(struct fsm *f, bool automatic, const struct idem_front *key) {

@@ -12,6 +12,9 @@ enum { KEYS_NOT_FOUND = 1 };
  * *ret is valid until that record changes. */
 int keys_find(struct fsm *f, struct apply *a, struct slice name,
               struct record_key *ret) _must_check_;
+/* Does the same outside apply, into @arena. Returns 0, FSM_READ_NOT_FOUND or a negative error. */
+int keys_read(struct fsm *f, struct slice name, struct arena *arena,
+              Chronos__Internal__V1__IdempotencyRecord **ret) _must_check_;
 /* Stores a new key as @name, and drops the oldest key of its kind if the table is full. */
 int keys_add(struct fsm *f, struct apply *a, struct slice name,
              struct record_key *rec) _must_check_;

@@ -33,6 +33,21 @@ static bool is_expected(const struct fsm *f, const struct apply *a, const struct
            !schedule_paused_at(f, &f->work->rec, o->last_tick_s * 1000);
 }
 
+/* Returns true if the oldest open run is running or has chosen to wait, as a snoozed job has. */
+static bool is_working(const struct fsm *f, const struct record_job *oldest) {
+    const struct schedule_work *w = f->work;
+
+    for (size_t i = 0; i < MIN(w->open_count, (size_t) MAX(oldest->run_jobs, 1U)); i++) {
+        const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
+
+        if (j && (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ||
+                  (i == 0 && (j->holds & FSM_HOLD_TIME) &&
+                   oldest->failures + oldest->excused_failures == 0)))
+            return true;
+    }
+    return false;
+}
+
 int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *o) {
     const struct schedule_work *w = f->work;
     const struct fsm_job *j = w->open_count > 0 ? seqmap_get(&f->jobs, w->open[0]) : NULL;
@@ -45,7 +60,7 @@ int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *
     if (j && !(o->fired && j->seq == o->job_seq) && health_cancelled_runs(&w->rec) == 0) {
         r = jobs_load(f, a, j, &oldest, &e);
         if (r < 0 || age_ms(f, a, oldest.created_at_ms, oldest.created_steps_ms) <
-                         stall_normal_run_ms(&w->rec))
+                         stall_normal_run_ms(&w->rec, is_working(f, &oldest)))
             return r;
     }
     return raise_to(f, a, w->rec.unsuccessful_ticks + 1);
@@ -65,7 +80,8 @@ int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *
     if (r != 0)
         return r < 0 ? r : ERR_CORRUPT;
     /* The count follows that of the upstream schedule, which ignores the ticks that it need not
-     * run. Several upstream schedules can take turns, so each of their runs can also count. */
+     * run. With several upstream schedules, a different one can fail each time, so that none has a
+     * high count. A tick therefore also counts if this one has succeeded within two due ticks. */
     counts = upstream.unsuccessful_ticks > rec->unsuccessful_ticks ||
              schedule_paused_at(f, &upstream, o->last_tick_s * 1000) ||
              (links_of(f, rec->seq)->before_count > 1 && upstream.unsuccessful_ticks > 0 &&

@@ -371,8 +371,9 @@ int stall_review(struct fsm *f, struct apply *a) _must_check_;
 
 /* Returns true if a tick with the outcome @o was due, as opposed to paused or withdrawn. */
 bool stall_tick_was_due(const struct outcome *o);
-/* Returns how long a run of @rec may normally take. */
-int64_t stall_normal_run_ms(const struct record_schedule *rec);
+/* Returns how long a run of @rec may normally take. Its deadlines for finishing count only if
+ * @is_working is true. */
+int64_t stall_normal_run_ms(const struct record_schedule *rec, bool is_working);
 
 /* ---- schedule_backstop.c: due ticks of f->work without a success -------------------- */
 

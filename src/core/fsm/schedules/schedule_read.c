@@ -85,32 +85,6 @@ int fsm_read_tick(struct fsm *f, uint64_t seq, uint64_t ordinal, struct arena *a
                              (ProtobufCMessage **) (void *) ret);
 }
 
-int fsm_read_key(struct fsm *f, struct slice key, struct slice scope, struct arena *arena,
-                 Chronos__Internal__V1__IdempotencyRecord **ret) {
-    Chronos__Internal__V1__IdempotencyRecord *rec;
-    const struct key_name k = {.key = key, .scope = scope, .is_schedule = true};
-    uint8_t bytes[RECORD_KEY_BYTES_MAX], name[RECORD_NAME_BYTES_MAX];
-    int r;
-
-    ASSERT(f);
-    ASSERT(ret);
-    ASSERT(key.len > 0);
-    ASSERT(key.len <= FSM_IDEMPOTENCY_KEY_BYTES_MAX);
-    key = keys_stored_name(f, &k, scope.len > 0, name);
-    r = store_read_record(f, record_name_key('k', key, bytes),
-                          &chronos__internal__v1__idempotency_record__descriptor, arena,
-                          (ProtobufCMessage **) (void *) &rec);
-    if (r != 0)
-        return r;
-    if (keys_expired(f, &(struct record_key){.created_at_ms = rec->created_at_ms,
-                                             .clock_steps_ms = rec->clock_steps_ms,
-                                             .automatic = rec->automatic,
-                                             .number = rec->number}))
-        return FSM_READ_NOT_FOUND;
-    *ret = rec;
-    return 0;
-}
-
 /* One record to @each. @value: of the schedule. */
 static int visit(struct fsm *f, struct slice value, struct arena *arena, each_fn *each, void *arg) {
     const Chronos__Internal__V1__ScheduleRecord *rec;

@@ -324,11 +324,11 @@ static int check_job(struct fsm *f, const struct check *c, const struct fsm_job 
     return 0;
 }
 
-int64_t stall_normal_run_ms(const struct record_schedule *rec) {
+int64_t stall_normal_run_ms(const struct record_schedule *rec, bool is_working) {
     const struct record_schedule_spec spec = schedule_spec_of(rec->spec);
 
     return MAX(MAX(GRACE_MS_MIN, 2 * health_longest_ms(rec)),
-               MAX(spec.finish_within_ms, spec.longer_than_ms));
+               is_working ? MAX(spec.finish_within_ms, spec.longer_than_ms) : spec.start_within_ms);
 }
 
 /* Returns how long ticks may pass without a completed run. Runs that usually outlast the interval
@@ -336,7 +336,8 @@ int64_t stall_normal_run_ms(const struct record_schedule *rec) {
 static int64_t allowed_ms(const struct fsm *f, const struct check *c) {
     bool limited = any_queue(f, has_concurrency_limit, /* now_ms= */ 0);
 
-    return MAX(MAX(c->grace_ms, limited ? GRACE_MS_MAX : 0), stall_normal_run_ms(&f->work->rec));
+    return MAX(MAX(c->grace_ms, limited ? GRACE_MS_MAX : 0),
+               stall_normal_run_ms(&f->work->rec, /* is_working= */ true));
 }
 
 static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__HealthReason *ret) {

@@ -190,7 +190,8 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     x->job.max_attempts = spec.max_attempts;
     x->job.run_if_cancelled = runs_if_cancelled(f, step);
     if (f->feature_level >= FSM_WHOLE_RUN_LEVEL &&
-        step->when != (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED)
+        (step->when != (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED ||
+         x->job.run_if_cancelled))
         x->job.after_indirect =
             slice_of(indirect, indirect_upstream_of(w, n, seqs, x->job.run_first, indirect));
     a->created_bytes += STEP_BYTES + x->job.params.len;

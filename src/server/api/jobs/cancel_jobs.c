@@ -72,8 +72,11 @@ static void on_cancelled(struct api_call *call, const struct replica_proposed *r
 
 static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_job *rec) {
     struct cancel_page *p = CONTAINER_OF(jobs, struct cancel_page, jobs);
+    const struct fsm_job *j = find_job(p, seq);
 
-    if (rec->cancel_requested)
+    /* Cancelling a schedule's jobs cancels its runs, whose cleanup steps must still start. */
+    if (rec->cancel_requested ||
+        (jobs->filter.schedule && rec->run_if_cancelled && j && (j->holds & FSM_HOLD_AFTER)))
         return 0;
     if (p->count == PAGE_JOBS_MAX || p->spec_bytes >= PAGE_SPEC_BYTES_MAX) {
         jobs->base.outcome = LISTING_PAGE_FULL;

@@ -23,6 +23,7 @@
 #include <string.h>
 
 #define REPLY_BYTES_MAX 64
+#define KEY_ARENA_BYTES ((size_t) 1024 * 1024)
 
 /* ---- what the state machine said ------------------------------------------------------------- */
 
@@ -168,9 +169,21 @@ static void propose(struct api_call *call, const struct submit_item *items, size
 /* The call will be restarted, or api_await_level() has failed it. */
 enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
 
+/* Returns 1 if a job of @spec's queue was accepted with @key, 0 if not, or a negative error. */
+static int is_repeated(struct api_call *call, const char *key, const Chronos__V1__JobSpec *spec) {
+    _cleanup_(arena_done) struct arena arena = {0};
+
+    arena_init(&arena, KEY_ARENA_BYTES);
+    if (key[0] == '\0')
+        return 0;
+    return fsm_job_key_is_stored(
+        replica_fsm(call->api->replica), slice_of_text(key),
+        slice_of_text(access_is_scoped(access_token(call)) ? spec->queue : ""), &arena);
+}
+
 /* 0; VALIDATE_BAD with its text; LOOKS_AGAIN; -ENOMEM. */
 static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest *req,
-                      struct submit_item *ret, struct errtext *reterr) {
+                      const char *key, struct submit_item *ret, struct errtext *reterr) {
     struct api *a = call->api;
     int r;
 
@@ -182,12 +195,15 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     r = secret_check_job(call, req->spec, reterr);
     if (r > 0 && api_look_again(call))
         return LOOKS_AGAIN;
-    /* Apply rejects a missing secret, unless the request repeats one that was accepted. */
-    if (r < 0 || r == SECRET_CHECK_UNUSABLE)
-        return r < 0 ? r : VALIDATE_BAD;
+    /* A request that repeats an accepted one must get its job, whatever has become of its secrets.
+     * Apply makes the same exception for a missing secret. */
+    if (r == SECRET_CHECK_UNUSABLE && (r = is_repeated(call, key, req->spec)) == 0)
+        return VALIDATE_BAD;
+    if (r < 0)
+        return r;
     ret->spec = req->spec;
     ret->packed = NULL;
-    ret->key = req->idempotency_key;
+    ret->key = key;
     ret->trace = (struct trace_context){0};
     if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_TRACE_LEVEL)
         ret->trace = trace_context_accept(req->traceparent, req->tracestate);
@@ -195,9 +211,10 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
 }
 
 void handle_submit_job(struct api_call *call, void *request) {
+    const Chronos__V1__SubmitJobRequest *req = request;
     struct submit_item item;
     struct errtext e;
-    int r = check_item(call, request, &item, &e);
+    int r = check_item(call, req, req->idempotency_key, &item, &e);
 
     if (r == LOOKS_AGAIN)
         return;
@@ -336,24 +353,25 @@ static int batch_check_next(struct api_call *call, const Chronos__V1__SubmitJobs
                             struct batch *b) {
     struct submit_item *item = &b->items[b->submitted];
     size_t i = b->checked++;
+    const char *key = req->jobs[i]->idempotency_key;
     struct errtext e;
     uint8_t *packed;
     int r = move_places(call->api, req->jobs[i]->spec, b, i, &e);
 
+    if (key[0] == '\0' && b->key_prefix[0] != '\0')
+        key = arena_printf(&call->api->scratch, "%s%zu", b->key_prefix, i);
+    if (!key)
+        return -ENOMEM;
     if (r == 0)
         r = field_rules_check(&rules_submit_job_request, &req->jobs[i]->base, "", &e);
     if (r == 0)
-        r = check_item(call, req->jobs[i], item, &e);
+        r = check_item(call, req->jobs[i], key, item, &e);
     if (r == VALIDATE_BAD) {
         b->refused[i] = strdup(e.s);
         return b->refused[i] ? 0 : -ENOMEM;
     }
     if (r != 0)
         return r;
-    if (item->key[0] == '\0' && b->key_prefix[0] != '\0')
-        item->key = arena_printf(&call->api->scratch, "%s%zu", b->key_prefix, i);
-    if (!item->key)
-        return -ENOMEM;
     b->submitted++;
     /* If the arena is full, submit_encode() packs the item. */
     packed = arena_alloc(&call->api->scratch, item->spec_bytes);

@@ -166,7 +166,7 @@ static void copy_state(struct building *b, const struct record_job *job, bool fi
     out->term_signal = job->term_signal;
     out->run_if_cancelled = job->run_if_cancelled;
     out->result_omitted = job->result.len > b->results_bytes;
-    if (!out->result_omitted) {
+    if (!out->result_omitted && job->result_error.len == 0) {
         out->result = text_of(b, job->result);
         b->results_bytes -= job->result.len;
     }
@@ -200,7 +200,8 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
         out->after[out->n_after] = b->run->steps[step->after.data[out->n_after]]->name;
     copy_state(b, &job, !j, out);
     if (!j)
-        message = finished_message(b, &job);
+        message =
+            job.result_error.len > 0 ? text_of(b, job.result_error) : finished_message(b, &job);
     else if (!explain_is_running(j))
         r = waiting_message(b, j, &message);
     out->message = (char *) (uintptr_t) message; /* packing only reads it */

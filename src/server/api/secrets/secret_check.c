@@ -135,7 +135,7 @@ bool secret_check_schedule(struct api_call *call, const Chronos__V1__ScheduleSpe
         else if (api_look_again(call))
             return false;
         else if (spec->n_steps > 0)
-            api_fail(call, RPC_FAILED_PRECONDITION, "spec.steps[%zu].job: %s", i, why.s);
+            api_fail(call, RPC_FAILED_PRECONDITION, "step %s: %s", spec->steps[i]->name, why.s);
         else
             api_fail(call, RPC_FAILED_PRECONDITION, "%s", why.s);
         return false;

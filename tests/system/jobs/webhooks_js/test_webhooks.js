@@ -77,10 +77,10 @@ for (const http of [{ secret_headers: { A: "bad" } }, { sign_with: "bad" }]) {
 
   // The secret becomes unusable while the job waits in a paused queue.
   await call("PUT", "/v1/secrets/bad", { value: key });
-  await call("POST", "/v1/PauseQueue", { name: "held" });
-  ({ job, sent } = await run(http, { queue: "held" }, async () => {
+  await call("POST", "/v1/PauseQueue", { name: "default" });
+  ({ job, sent } = await run(http, {}, async () => {
     await unusable();
-    await call("POST", "/v1/ResumeQueue", { name: "held" });
+    await call("POST", "/v1/ResumeQueue", { name: "default" });
   }));
   assert.deepEqual([job.failure_reason, sent], ["FAILURE_REASON_START", []]);
   assert.match(job.failure_message, /the secret bad /);

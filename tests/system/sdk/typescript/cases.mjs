@@ -227,6 +227,11 @@ withApp('HTTP and container jobs keep their specifications', async ({ app, queue
   assert.deepEqual([headers, okStatus, (await container.cancel()).spec.container.noNetwork], [{ x_y: '1' }, [404], true]);
 });
 
+withApp('a response that is too large is an error instead of null', async ({ app }) => {
+  const job = await app.client.submit({ http: { url: `http://${process.env.CHRONOS_ADDRESS}/openapi.json` } });
+  await assert.rejects(job.result(), { name: 'ResultUnusable', message: /64 KiB/ });
+});
+
 withApp('a position names a job of the same call only', async ({ app, task }) => {
   const one = task('one', () => 1);
   const requests = [one.request(), one.request(undefined, { after: ['#0'] })];

@@ -605,6 +605,24 @@ static void test_limits_excuse_only_a_few_ticks(void **state) {
     assert_health(s, NO_SUCCESS);
 }
 
+static void test_deadline_excuses_only_a_running_job(void **state) {
+    uint64_t busy =
+        steps_put(&x, &(struct put_args){.name = "busy", .longer_than_ms = DAY * 1000LL});
+    uint64_t held =
+        steps_put(&x, &(struct put_args){.name = "held", .longer_than_ms = DAY * 1000LL});
+
+    (void) state;
+    (void) start(tick_in(busy, 60));
+    apply(cmd_pause_queue("default", x.now_ms));
+    for (int i = 0; i < 4; i++) {
+        assert_health(held, NONE);
+        (void) tick_in(held, 60);
+        (void) tick_in(busy, 60);
+    }
+    assert_health(held, NO_SUCCESS);
+    assert_health(busy, NONE);
+}
+
 static void test_rate_limit_becomes_a_failure(void **state) {
     uint64_t s = steps_put(&x, &(struct put_args){.name = "s"});
 
@@ -682,6 +700,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_excused_attempts_are_failures, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_paused_upstream_is_a_warning, with_backstop,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_deadline_excuses_only_a_running_job, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_limits_excuse_only_a_few_ticks, with_backstop,
                                         tear_down),
