@@ -197,6 +197,11 @@ static int reads_scenario(void *arg) {
         rc = fsm_read_queue(r->x.f, "ceph", &arena, &queue);
     if (rc == 0)
         rc = fsm_read_key(r->x.f, slice_of("key", 3), (struct slice){0}, &arena, &key);
+    if (rc == 0) {
+        rc = fsm_job_key_is_stored(r->x.f, slice_of("key", 3), (struct slice){0}, &arena);
+        assert_int_not_equal(rc, 0);
+        rc = MIN(rc, 0);
+    }
     if (rc == 0)
         rc = fsm_scan_jobs(r->x.f, 1, true, &arena, count_job, &seen);
     if (rc == 0)
