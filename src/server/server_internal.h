@@ -78,6 +78,8 @@ struct server_renewal {
 struct server_memory {
     uv_timer_t timer;
     uint64_t changes, flushed_changes; /* at the last look, and at the last flush */
+    uint64_t flushed_removed;          /* the number of removed jobs at the last flush */
+    struct mono removed_flush_at;      /* removals alone cause no flush before this */
     uint64_t unfinished_max;           /* since memory was last returned */
     bool flushed;                      /* memory is returned when the flush has finished */
 };

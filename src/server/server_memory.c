@@ -1,11 +1,13 @@
-/* Returns unused memory to the system after a burst of jobs.
+/* Returns unused memory and disk space to the system after a burst of jobs.
  *
  * The C library keeps freed memory for reuse, and RocksDB keeps its write buffer until it is full.
  * Under load both are wanted. When the load has ended, or a backlog has shrunk by half, they would
- * leave the node at its peak size indefinitely. Thread: the loop. */
+ * leave the node at its peak size indefinitely. The files of removed jobs also shrink only after
+ * the write buffer, which has the removals, is flushed. Thread: the loop. */
 #include "server/server_internal.h"
 
 #include "core/fsm/jobs/retention.h"
+#include "platform/os/clock.h"
 
 #include <malloc.h>
 
@@ -14,6 +16,8 @@
 #define QUIET_CHANGES 500 /* between two looks */
 #define BURST_CHANGES 20000
 #define BACKLOG_JOBS 100000
+#define REMOVED_JOBS 256 /* RocksDB rewrites the files of this many without further cause */
+#define REMOVED_FLUSH_EACH_MS (5ULL * 60 * 1000)
 
 static void on_timer(uv_timer_t *t) {
     struct server *s = t->data;
@@ -37,10 +41,14 @@ static void on_timer(uv_timer_t *t) {
         (void) malloc_trim(0);
         m->flushed = m->flushed && replica_snapshot_is_running(s->replica);
         m->unfinished_max = unfinished;
-    } else if (quiet && changes - m->flushed_changes >= BURST_CHANGES) {
+    } else if (quiet && (changes - m->flushed_changes >= BURST_CHANGES ||
+                         (totals.removed - m->flushed_removed >= REMOVED_JOBS &&
+                          mono_reached(clock_mono(), m->removed_flush_at)))) {
         replica_snapshot_now(s->replica); /* it empties the write buffer */
         m->flushed = true;
         m->flushed_changes = changes;
+        m->flushed_removed = totals.removed;
+        m->removed_flush_at = mono_add_ms(clock_mono(), REMOVED_FLUSH_EACH_MS);
     }
 }
 

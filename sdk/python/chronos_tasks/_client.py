@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal, TypeVar, cast
 from ._calls import Call, Calls, TraceHook, list_filter, result_of
 from ._errors import ApiError, BatchError
 from ._http import AsyncTransport, Endpoints, Request, Response, Transport
-from ._jobs import JobInfo, JobRequest, State
+from ._jobs import JobInfo, JobRequest, State, with_batch_key
 from ._runs import RunInfo, Step
 
 R = TypeVar("R")
@@ -59,9 +59,11 @@ class Client:
         response = self._run(self._calls.submit(request))
         return Job(self, response["job_id"], response["existing"])
 
-    def submit_many(self, requests: Iterable[JobRequest[R]]) -> list[Job[R]]:
-        """Submits jobs in as few calls as possible. Raises BatchError if any of them is not submitted."""
-        results = self._run(self._calls.submit_many(list(requests)))
+    def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None) -> list[Job[R]]:
+        """Submits jobs in as few calls as possible. Raises BatchError if any of them is not submitted.
+
+        For 24 hours, a call with the same `idempotency_key` and the same requests returns the same jobs."""
+        results = self._run(self._calls.submit_many(with_batch_key(requests, idempotency_key)))
         return _handles(results, lambda job_id, existing: Job(self, job_id, existing))
 
     def job(self, job_id: str) -> Job[Any]:
@@ -199,9 +201,10 @@ class AsyncClient:
         response = await self._run(self._calls.submit(request))
         return AsyncJob(self, response["job_id"], response["existing"])
 
-    async def submit_many(self, requests: Iterable[JobRequest[R]]) -> list[AsyncJob[R]]:
+    async def submit_many(self, requests: Iterable[JobRequest[R]], *,
+                          idempotency_key: str | None = None) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
-        results = await self._run(self._calls.submit_many(list(requests)))
+        results = await self._run(self._calls.submit_many(with_batch_key(requests, idempotency_key)))
         return _handles(results, lambda job_id, existing: AsyncJob(self, job_id, existing))
 
     def job(self, job_id: str) -> AsyncJob[Any]:

@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
@@ -175,6 +176,18 @@ def _request(payload: dict[str, Any], options: Options) -> JobRequest[Any]:
     for name, value in payload.items():  # The option `spec` can add fields to the payload.
         spec[name] = {**value, **spec[name]} if isinstance(spec.get(name), Mapping) else value
     return JobRequest(spec, fields)
+
+
+def with_batch_key(requests: Iterable[JobRequest[R]], key: str | None) -> list[JobRequest[R]]:
+    """Derives a key from `key` for each request that has none. The cluster stores a thousand of them as one key."""
+    result = list(requests)
+    if key is not None and not (isinstance(key, str) and key):
+        raise TypeError(f"idempotency_key must be a string that is not empty, but it is {key!r}")
+    for i, request in enumerate(result if key else ()):
+        if isinstance(request, JobRequest) and not request.fields.get("idempotency_key"):
+            digest = hashlib.sha256(f"{i // 1000}:{key}".encode()).hexdigest()[:32]
+            result[i] = JobRequest(request.spec, {**request.fields, "idempotency_key": f"batch-{digest}-{i % 1000}"})
+    return result
 
 
 @dataclass(frozen=True)

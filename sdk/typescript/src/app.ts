@@ -39,8 +39,9 @@ export class Task<Input, Result> {
   }
 
   /** Submits one job for each input, like `Client.submitMany`. */
-  submitMany(inputs: Iterable<Input>, options?: Omit<SubmitOptions, 'idempotencyKey'>): Promise<Job<Result>[]> {
-    return this.#client.submitMany(Array.from(inputs, (input) => this.request(input, options)));
+  submitMany(inputs: Iterable<Input>, { idempotencyKey, ...options }: SubmitOptions = {}): Promise<Job<Result>[]> {
+    const requests = Array.from(inputs, (input) => this.request(input, options));
+    return this.#client.submitMany(requests, { idempotencyKey });
   }
 
   /** Submits a job and returns its result, like `Client.call`. */

@@ -5,7 +5,7 @@ import { Run } from './run';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
-import { type Accepted, type Submitted, Submitter } from './submitter';
+import { type Accepted, batchKey, type Submitted, Submitter } from './submitter';
 import { currentTrace } from './trace';
 import { backoffMs, resolveSettings, type Settings, Transient, Transport } from './transport';
 
@@ -208,10 +208,16 @@ export class Client {
 
   /**
    * Submits any number of jobs, and returns their handles in the same order. If some are rejected, the others are still
-   * submitted, and the call throws BatchError.
+   * submitted, and the call throws BatchError. For 24 hours, a call with the same `idempotencyKey` and the same jobs
+   * returns the same handles.
    */
-  async submitMany<Result = unknown>(jobs: Iterable<JobRequest<Result>>): Promise<Job<Result>[]> {
-    const all = [...jobs];
+  async submitMany<Result = unknown>(
+    jobs: Iterable<JobRequest<Result>>,
+    { idempotencyKey: key }: Pick<SubmitOptions, 'idempotencyKey'> = {},
+  ): Promise<Job<Result>[]> {
+    const all = Array.from(jobs, (job, i) =>
+      key && !job.idempotencyKey ? { ...job, idempotencyKey: batchKey(key, i) } : job,
+    );
     const submits = all.map((job) => this.#encode(job));
     let results: Submitted[];
     if (this.intercept) results = await Promise.all(submits.map((submit) => this.#submit(submit, false)));

@@ -1,6 +1,6 @@
 // Sends submits in batches. A submit is the JSON text of a SubmitJobRequest's fields, without braces. If it has an
 // idempotency key, that is its first field.
-import { randomBytes } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { ChronosError } from './errors';
 
 export interface Accepted {
@@ -35,6 +35,12 @@ function batchEnd(submits: readonly string[], start: number): number {
     if (size > BATCH_CHARACTERS_MAX && end > start) break;
   }
   return end;
+}
+
+/** Returns the key of the job at `index` in a batch with `key`. The cluster stores a thousand of them as one key. */
+export function batchKey(key: string, index: number): string {
+  const hash = createHash('sha256').update(`${Math.floor(index / BATCH_JOBS_MAX)}:${key}`);
+  return `batch-${hash.digest('hex').slice(0, 32)}-${index % BATCH_JOBS_MAX}`;
 }
 
 export class Submitter {

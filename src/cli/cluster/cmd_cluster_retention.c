@@ -4,6 +4,7 @@
 #include "base/units.h"
 #include "cli/common.h"
 
+#include "chronos/generated/schema_limits.h"
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
@@ -27,6 +28,11 @@ static int parse_rule(const struct rule *u) {
 
     if (!u->text || !u->text[0])
         return 0;
+    if (strcmp(u->option, "max-keys") == 0 &&
+        (u->parse(u->text, &value, &why) != 0 || value < SCHEMA_RETENTION_MAX_KEYS_MIN ||
+         value > SCHEMA_RETENTION_MAX_KEYS_MAX))
+        return cli_usage("--max-keys: must be a number from %d to %d",
+                         SCHEMA_RETENTION_MAX_KEYS_MIN, SCHEMA_RETENTION_MAX_KEYS_MAX);
     if (strcmp(u->text, "none") == 0) {
         *u->ret = -1;
         return 0;

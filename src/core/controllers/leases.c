@@ -196,12 +196,12 @@ static void leases_applied(struct replica *r, const struct fsm_output *out) {
 
 /* Stores the worker's reason why it cannot start jobs. If memory is exhausted, the worker is
  * treated as healthy. That is safe, because it still rejects the jobs that it cannot start. */
-static void take_trouble(struct replica *r, struct lease *l, const char *trouble) {
+static void take_trouble(struct replica *r, struct lease *l, const char *trouble, bool polls) {
     if (!l->trouble && !trouble[0])
         return;
     if (l->trouble && strcmp(l->trouble, trouble) == 0)
         return;
-    if (trouble[0] && !l->trouble)
+    if (trouble[0] && !l->trouble && !polls) /* a healthy worker also interrupts its polls */
         log_warn(replica_env(r)->log, "worker cannot start jobs; suspending assignments to it",
                  "worker=%s why=\"%s\"", l->worker_id, trouble);
     free(l->trouble);
@@ -229,7 +229,7 @@ void leases_beat(struct replica *r, const char *worker_id, uint64_t incarnation,
     l->last_beat = replica_turn_at(r);
     l->beaten = true;
     l->draining |= draining; /* only a new process clears this */
-    take_trouble(r, l, trouble);
+    take_trouble(r, l, trouble, w->poll_hash != 0);
 }
 
 /* Returns true if @w has an unexpired lease and has registered with this cluster. A worker that is

@@ -35,9 +35,11 @@
 #define SWEEP_JOBS_PER_S 20000
 #define BACKOFF_MS_MAX_LEAST 4000
 #define ALARM_AFTER_MS 120000
-/* A limit that cannot be met raises an alarm if it is exceeded by a tenth, and by this much. */
-#define ALARM_JOBS 10000
-#define ALARM_BYTES ((uint64_t) 64 << 20)
+/* A limit that cannot be met raises an alarm if it is exceeded by a tenth, by this much, and by
+ * more than the jobs that have just finished, which await their removal. */
+#define ALARM_JOBS 100
+#define ALARM_BYTES ((uint64_t) 1 << 20)
+#define RECENT_MS 10000
 
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
@@ -67,6 +69,8 @@ struct retention {
     struct mono next_at;  /* MONO_NEVER if there is nothing to do until an entry is applied */
     struct mono sweep_at; /* the ranges that wait for newer jobs are not examined before this */
     struct mono behind_since, over_since, removed_at;
+    struct fsm_excess marks[2]; /* `finished` at the last two marks, the older one first */
+    struct mono mark_at;
     char alarm[320];
     struct removal removals[PROPOSALS_MAX]; /* they can outlast the leadership */
 };
@@ -390,8 +394,15 @@ static void update_alarm(struct replica *r, bool caught_up) {
     bool too_many, too_large;
 
     fsm_retention(replica_fsm(r), &rules);
-    too_many = e.jobs > MAX((uint64_t) rules.max_jobs / 10, (uint64_t) ALARM_JOBS);
-    too_large = e.bytes > MAX((uint64_t) rules.max_bytes / 10, ALARM_BYTES);
+    if (mono_reached(now, t->mark_at)) {
+        t->marks[0] = t->marks[1];
+        t->marks[1] = t->finished;
+        t->mark_at = mono_add_ms(now, RECENT_MS);
+    }
+    too_many = e.jobs > MAX((uint64_t) rules.max_jobs / 10, (uint64_t) ALARM_JOBS) +
+                            t->finished.jobs - t->marks[0].jobs;
+    too_large = e.bytes > MAX((uint64_t) rules.max_bytes / 10, ALARM_BYTES) + t->finished.bytes -
+                              t->marks[0].bytes;
     t->alarm[0] = '\0';
     if (lasts(&t->over_since, too_many || too_large, now))
         (void) snprintf(t->alarm, sizeof(t->alarm),
@@ -437,7 +448,7 @@ static void turn(struct replica *r) {
         update_alarm(r, catch_up(r, replica_wall(r).ms, &wait_ms));
     if (t->behind_since.ns == MONO_NEVER.ns) /* unused credit is not saved up */
         t->credit = MIN(t->credit, CREDIT_FOR_SCAN);
-    if (t->over_since.ns != MONO_NEVER.ns)
+    if (excess_of(r).jobs > ALARM_JOBS || excess_of(r).bytes > ALARM_BYTES)
         wait_ms = MIN(wait_ms, ALARM_AFTER_MS / 10);
     t->next_at = mono_add_ms(now, (uint64_t) wait_ms);
 }

@@ -7,6 +7,7 @@ job hears so; lists, watches and histories go on; a lost worker can be forgotten
 nothing. Method: three nodes, ages of a second; the leader is killed in between.
 """
 import pathlib
+import random
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
@@ -95,7 +96,7 @@ def test_jobs(c, w):
 def test_keys(c, w):
     c.equal("the limit of keys has a default", w.client.status().retention.max_keys, 1000000)
     code, _, err = w.command("cluster", "retention", "--max-keys", "10")
-    c.check("a limit that is too low is rejected", code == 2 and "1,000" in err, (code, err))
+    c.check("a limit that is too low is rejected", code == 2 and "from 1000" in err, (code, err))
     code, out, err = w.command("cluster", "retention", "--max-keys", "1000")
     c.require("the limit is set", code == 0 and "1000" in out.replace(",", ""), out + err)
     first = w.client.submit_many([rpc.noop()] * 1000, key="import-1").results
@@ -171,7 +172,22 @@ def test_worker(c, w):
     c.equal("it is off the list", state(), None)
 
 
+def test_space(c):
+    """Too few jobs to fill a write buffer with their removals, on a node that is idle afterwards."""
+    cluster = Cluster(1, workers=False)
+    client, noise = cluster.nodes[0].client, random.Random(1)
+    for _ in range(60):
+        client.submit_many([rpc.job_pb.JobSpec(task={"name": "t", "input": f'"{noise.randbytes(50_000).hex()}"'},
+                                               queue="bulk") for _ in range(10)])
+    cluster.cli("job", "cancel", "--queue", "bulk")
+    c.require("the inputs reach the disk", checks.wait_for(lambda: client.status().state_bytes > 20 << 20, 30))
+    cluster.cli("queue", "set", "bulk", "--remove-after", "1s")
+    c.check("their space is freed", checks.wait_for(lambda: client.status().state_bytes < 5 << 20, 60),
+            client.status().state_bytes)
+    cluster.stop()
+
+
 if __name__ == "__main__":
     world = World()
     checks.run(*checks.bind(world, test_default, test_jobs, test_keys, test_failover, test_runs, test_queue,
-                            test_worker))
+                            test_worker), test_space)

@@ -217,6 +217,10 @@ def test_client(c, w):
     c.equal("options become fields of the specification",
             [spec["retry"]["delay_ms"], spec["head_start_ms"], spec["lost_after_ms"], spec["when"], spec["name"]],
             [1500, -60000, -1, "DEPENDENCY_RULE_ALL_DONE", "n"])
+    delayed = [JobRequest.task("none", i, delay=86400, queue="keyed") for i in range(1001)]
+    first, second = (w.client.submit_many(delayed, idempotency_key="import") for _ in range(2))
+    c.check("a batch with a key is submitted once", [j.id for j in first] == [j.id for j in second] and
+            len({j.id for j in first}) == 1001 and second[-1].existing)
     c.check("a unique key returns the existing job", w.submit("none", unique="u").existing)
     c.check("retry=0 sets no policy", not w.submit("none", retry=0).info().raw["spec"].get("retry"))
     c.check("wrong options are rejected", raises(TypeError, JobRequest.task, "a", retries=1) and raises(

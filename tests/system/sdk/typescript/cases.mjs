@@ -232,6 +232,13 @@ withApp('a response that is too large is an error instead of null', async ({ app
   await assert.rejects(job.result(), { name: 'ResultUnusable', message: /64 KiB/ });
 });
 
+withApp('a batch with a key is submitted once', async ({ task }) => {
+  const one = task('one', () => 1);
+  const submit = () => one.submitMany(Array(1001).keys(), { idempotencyKey: 'import', delayMs: 86_400_000 });
+  const [first, second] = [await submit(), await submit()].map((jobs) => jobs.map((job) => job.id));
+  assert.deepEqual([second, new Set(first).size], [first, 1001]);
+});
+
 withApp('a position names a job of the same call only', async ({ app, task }) => {
   const one = task('one', () => 1);
   const requests = [one.request(), one.request(undefined, { after: ['#0'] })];

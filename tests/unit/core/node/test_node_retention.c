@@ -152,12 +152,11 @@ static void test_count_under_light_load(void **state) {
 static void test_alarm_for_a_limit_that_cannot_be_met(void **state) {
     (void) state;
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
-    for (int i = 0; i < 11; i++)
-        finish_jobs(BATCH_MAX, true);
+    finish_jobs(BATCH_MAX, true);
     node_world_run(&w, 110000);
     assert_string_equal(alarm_of(&retention_duty), "");
-    node_world_run(&w, 30000);
-    assert_non_null(strstr(alarm_of(&retention_duty), "exceed the limit by 10900 jobs"));
+    node_world_run(&w, 60000);
+    assert_non_null(strstr(alarm_of(&retention_duty), "exceed the limit by 900 jobs"));
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 20000}, 0));
     node_world_run(&w, 1000);
     assert_string_equal(alarm_of(&retention_duty), "");
