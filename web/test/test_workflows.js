@@ -4,6 +4,7 @@
  * action. Method: Chromium against the node at CHRONOS_ADDRESS, with real jobs that wait for files. If SCREENSHOTS names a directory,
  * the test saves pictures there. Usage: tests/system/api/test_pages.py starts the node and this script. */
 import assert from 'node:assert/strict';
+import { btoa } from 'node:buffer';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { api, chronos } from './browser.js';

@@ -278,7 +278,8 @@ def test_dependents(c, w):
     cleanup = dependent(w.run("/alone", (200, large)).id, when=PB.DEPENDENCY_RULE_ALL_DONE)
     c.equal("a cleanup starts without it", w.wait(w.node.client.submit(cleanup).job_id).output_tail, b"{}\n")
     w.server.scripts["/step"] = [(200, large)]
-    flow = f"schedules: [{{name: page, cron: '@manual', steps: [{{name: a, job: {{queue: held, http: '{w.server.url}/step'}}}}]}}]"
+    step = f"{{name: a, job: {{queue: held, http: '{w.server.url}/step'}}}}"
+    flow = f"schedules: [{{name: page, cron: '@manual', steps: [{step}]}}]"
     w.cluster.cli("queue", "pause", "held")
     w.cluster.cli("schedule", "apply", "-f", "-", stdin=flow.encode())
     run = json.loads(w.cluster.cli("schedule", "trigger", "page", "-o", "json")[1])["outcome"]["job_id"]

@@ -346,7 +346,8 @@ def test_cleanup(c, w):
     c.equal("it runs after a cancellation", (run.state, states(run)["cleanup"]), (CANCELLED, "COMPLETED"))
     c.check("when the upstream step has exited", named(run, "cleanup").started_at_ms >= named(run, "dump").ended_at_ms)
 
-    slow = w.job("trap 'until test -e exit; do sleep 0.02; done; exit 1' TERM; touch trapped; while :; do sleep 0.02; done")
+    slow = w.job("trap 'until test -e exit; do sleep 0.02; done; exit 1' TERM; touch trapped; "
+                 "while :; do sleep 0.02; done")
     w.create("undone", step("dump", slow), step("upload", after=["dump"]),
              step("undo", w.job(), ["upload"], ANY_FAILED, run_if_cancelled=True))
     run = w.running(w.trigger("undone"), "dump")
