@@ -7,7 +7,8 @@ out=$1
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "$out"
 if "$here/packages.sh" 2>"$out/packages.log"; then
-    /usr/bin/python3 -B "$here/../tools/generate/generate.py" "$here/generated/types.ts" "$here/generated/forms.ts"
+    /usr/bin/python3 -B "$here/../tools/generate/generate.py" "$here/generated/types.ts" "$here/generated/forms.ts" \
+        "$here/generated/labels.ts"
     # The shared lock keeps `packages.sh all` from replacing node_modules during the build.
     exec flock --shared "$here" node "$here/build.js" "$out"
 fi

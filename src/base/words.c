@@ -29,3 +29,19 @@ const char *words_plain(const char *text, char *out, size_t room) {
     out[n] = '\0';
     return out;
 }
+
+char *words_without_colours(char *text) {
+    char *to = text;
+
+    for (const char *from = text; *from != '\0';) {
+        const size_t end =
+            from[0] == '\033' && from[1] == '[' ? 2 + strspn(from + 2, "0123456789;:") : 0;
+
+        if (end > 0 && (from[end] == 'm' || from[end] == 'K'))
+            from += end + 1;
+        else
+            *to++ = *from++;
+    }
+    *to = '\0';
+    return text;
+}

@@ -13,3 +13,5 @@ bool words_have(const char *list, char between, const char *word, size_t len);
  * the NUL. Replaces double quotes and all bytes that are not printable ASCII with '?'. Returns
  * @out. */
 const char *words_plain(const char *text, char *out, size_t room);
+/* Removes the escape sequences for colours and for erasing a line from @text, and returns it. */
+char *words_without_colours(char *text);

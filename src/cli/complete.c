@@ -143,7 +143,7 @@ static void name_jobs(struct naming *n) {
             continue;
         }
         (void) cli_job_command_text(j->spec, command, sizeof(command));
-        (void) snprintf(help, sizeof(help), "%s: %s", cli_job_state_name(j->state), command);
+        (void) snprintf(help, sizeof(help), "%s: %s", job_state_label(j->state), command);
         offer(n, j->id, help);
     }
 }

@@ -245,23 +245,23 @@ static void begin(struct server_backup *b, int64_t now_s) {
 static void tell_alarm(struct server_backup *b, const struct backup_known *newest, int64_t now_s) {
     int64_t old_s = (int64_t) (mono_diff_ns(clock_mono(), b->since) / NS_PER_S);
     int64_t last_s = newest ? newest->at_ms / 1000 : now_s - old_s;
-    char text[400] = "";
+    struct alarm *alarm = backups_alarm(b->server->replica);
 
     if (b->failure[0] && b->leads.ns != MONO_NEVER.ns)
-        (void) snprintf(text, sizeof(text),
-                        "backup_failed: cannot write a backup to %s: %s; the leader will retry",
-                        b->dir, b->failure);
+        alarm_set(alarm, ALARM_BACKUP_FAILED, "",
+                  "cannot write a backup to %s: %s; the leader will retry", b->dir, b->failure);
     else if (now_s >= backup_times_overdue(&b->times, last_s) && newest)
-        (void) snprintf(text, sizeof(text),
-                        "backup_overdue: the newest backup is %lld minutes old (written by node "
-                        "%llu), but backup.schedule is \"%s\"",
-                        (long long) ((now_s - last_s) / 60), (unsigned long long) newest->node_id,
-                        b->server->config.backup.schedule);
+        alarm_set(alarm, ALARM_BACKUP_OVERDUE, "",
+                  "the newest backup is %lld minutes old (written by node "
+                  "%llu), but backup.schedule is \"%s\"",
+                  (long long) ((now_s - last_s) / 60), (unsigned long long) newest->node_id,
+                  b->server->config.backup.schedule);
     else if (now_s >= backup_times_overdue(&b->times, last_s))
-        (void) snprintf(text, sizeof(text),
-                        "backup_overdue: no backup has been written, but backup.schedule is \"%s\"",
-                        b->server->config.backup.schedule);
-    backups_set_alarm(b->server->replica, text);
+        alarm_set(alarm, ALARM_BACKUP_OVERDUE, "",
+                  "no backup has been written, but backup.schedule is \"%s\"",
+                  b->server->config.backup.schedule);
+    else
+        alarm_clear(alarm);
 }
 
 static void on_timer(uv_timer_t *t) {

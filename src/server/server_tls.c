@@ -95,7 +95,8 @@ static void look(struct server *s) {
     const char *path = s->config.tls.cert, *which;
     struct tls_ends ends, peers = {0};
     struct errtext why = {0};
-    char text[400] = "", when[32] = "has expired";
+    struct alarm *alarm = certificates_alarm(s->replica);
+    char when[32] = "has expired";
     int64_t left_ms;
     bool issuer_first;
 
@@ -116,14 +117,11 @@ static void look(struct server *s) {
     if (left_ms > 0)
         (void) snprintf(when, sizeof(when), "expires in %d days", (int) (left_ms / DAY_MS));
     if (left_ms < ENDS_SOON_DAYS * DAY_MS)
-        (void) snprintf(text, sizeof(text),
-                        "certificate: %s loaded from %.200s %s; replace it, send SIGHUP, and check "
-                        "the log for reload errors",
-                        which, path, when);
+        alarm_set(alarm, ALARM_CERTIFICATE, "", "%s loaded from %.200s %s", which, path, when);
     else if (check_file(path, &why) < 0)
-        (void) snprintf(text, sizeof(text), "certificate: %.200s cannot be read: %.100s", path,
-                        why.s);
-    certificates_set_alarm(s->replica, text);
+        alarm_set(alarm, ALARM_CERTIFICATE, "", "%.200s cannot be read: %.100s", path, why.s);
+    else
+        alarm_clear(alarm);
 }
 
 static void on_look(uv_timer_t *t) {

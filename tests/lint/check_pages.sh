@@ -7,7 +7,7 @@ if ! ./packages.sh all; then
     echo "SKIPPED the npm packages of web could not be installed"
     exit 77
 fi
-/usr/bin/python3 -B ../tools/generate/generate.py generated/types.ts generated/forms.ts
+/usr/bin/python3 -B ../tools/generate/generate.py generated/types.ts generated/forms.ts generated/labels.ts
 node_modules/.bin/tsc -p .
 node_modules/.bin/eslint .
 node test/test_layout.js

@@ -8,6 +8,7 @@ from typing import Callable
 
 import commands
 import field_rules
+import labels
 import methods
 import openapi
 import records
@@ -31,9 +32,12 @@ OUTPUTS: dict[str, Callable[[Schema], str]] = {
     "route_table.h": methods.route_table,
     "call_rule_table.h": methods.call_rules,
     "spec_option_tables.h": spec_options.tables,
+    "label_names.h": labels.declarations,
+    "label_functions.h": labels.functions,
     "openapi.json": openapi.document,
     "types.ts": typescript.types,
     "forms.ts": typescript.forms,
+    "labels.ts": labels.typescript,
     "schema.ts": sdk_types.types,
 }
 

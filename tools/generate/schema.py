@@ -23,8 +23,10 @@ ANNOTATIONS = {
              "schedule_option option_type option_choices yaml | json required checked_separately submit_only "
              "reject_empty_option option_has_no_default",
     "command": "level summary apply | check",
+    "value": "label because command target severity |",
     "other": "|",
 }
+WHOLE_LINE = ("@option ", "@label ", "@because ", "@command ")
 REPEATABLE = {"http", "summary"}
 
 
@@ -92,14 +94,14 @@ class Method(Declaration):
 
 
 def parse_comment(name: str, where: str, comment: str, kind: str) -> Declaration:
-    """Splits a comment. A line that starts with @ holds annotations, and @option extends to the end of its line."""
+    """Splits a comment. A line that starts with @ holds annotations, and those in WHOLE_LINE extend to its end."""
     result = Declaration(name, where, "", {})
     with_value, flags = (part.split() for part in ANNOTATIONS[kind].split("|"))
     for line in (line.strip() for line in comment.splitlines()):
         if not line.startswith("@"):
             result.text = f"{result.text} {line}".strip()
             continue
-        for annotation in [line] if line.startswith("@option ") else re.split(r"\s+(?=@)", line):
+        for annotation in [line] if line.startswith(WHOLE_LINE) else re.split(r"\s+(?=@)", line):
             tag, _, value = annotation[1:].partition(" ")
             if tag not in with_value + flags:
                 result.fail(f"unknown annotation @{tag}; see proto/README.md")
@@ -150,7 +152,7 @@ class Schema:
                 self._add_service(source, file.package, service, (6, i))
 
     def _add_enum(self, source: SourceFile, scope: str, enum: Any, path: tuple[int, ...]) -> None:
-        values = {value.number: Declaration(**source.declaration(value.name, (*path, 2, i), "other"))
+        values = {value.number: Declaration(**source.declaration(value.name, (*path, 2, i), "value"))
                   for i, value in enumerate(enum.value)}
         self.enums[f"{scope}.{enum.name}"] = Enum(**source.declaration(enum.name, path, "other"), values=values)
 

@@ -1,5 +1,6 @@
 /* One job: what it writes, why it is where it is, its attempts; cancel it, run it again. */
 import { useState } from 'preact/hooks';
+import { attemptEndLabels } from '../generated/labels';
 import { cancel, runAgain, runNow, submit, type OtherValues } from './acts';
 import { call, may } from './api';
 import { Explanation } from './explanation';
@@ -12,7 +13,7 @@ import { link, stepLink } from './route';
 import { hostName } from './status';
 import type { Job, Run } from './types';
 import { Act, Facts, Gauge, Heading, Shown, State, tell, Time } from './ui';
-import { attemptEnds, commandText, elapsedText, hasEnded, jobState, liveState, now, plain, progressText, resultText } from './words';
+import { commandText, elapsedText, hasEnded, jobState, labelOf, liveState, now, plain, progressText, resultText } from './words';
 
 const REFRESH_MS = 2000;
 
@@ -37,7 +38,7 @@ function attemptsOf(job: Job): Attempt[] {
       worker: x.worker_id,
       began: x.started_at_ms,
       ended: x.finished_at_ms,
-      how: `${attemptEnds[x.end] ?? 'finished'}${signal}${code}${said}`,
+      how: `${labelOf(attemptEndLabels, x.end, 'finished')}${signal}${code}${said}`,
     };
   });
   // The current one is already among them while the job waits for its next try.

@@ -1,5 +1,6 @@
 /* The words of the command line (src/cli), so that a page and `chronos` say the same. */
 import { signal } from '@preact/signals';
+import { failureReasonLabels, healthReasonLabels, jobStateLabels, tickReasonLabels } from '../generated/labels';
 import { jsonText } from './json';
 import type { HealthReason, Job, JobSpec, JobState, RunOutcome, Schedule, ScheduleSpec, Step, TickOutcome } from './types';
 
@@ -118,16 +119,19 @@ export function bytesText(n: number): string {
 
 export type Tone = 'ok' | 'bad' | 'warn' | 'run' | 'off' | 'quiet';
 
-const jobStates: Record<JobState, [string, Tone]> = {
-  JOB_STATE_UNSPECIFIED: ['Unknown', 'quiet'],
-  JOB_STATE_PENDING: ['Pending', 'warn'],
-  JOB_STATE_RUNNING: ['Running', 'run'],
-  JOB_STATE_COMPLETED: ['Completed', 'ok'],
-  JOB_STATE_FAILED: ['Failed', 'bad'],
-  JOB_STATE_CANCELLED: ['Cancelled', 'off'],
+const jobTones: Record<JobState, Tone> = {
+  JOB_STATE_UNSPECIFIED: 'quiet',
+  JOB_STATE_PENDING: 'warn',
+  JOB_STATE_RUNNING: 'run',
+  JOB_STATE_COMPLETED: 'ok',
+  JOB_STATE_FAILED: 'bad',
+  JOB_STATE_CANCELLED: 'off',
 };
 
-export const jobState = (s: JobState): [string, Tone] => jobStates[s];
+/* Returns the label of an enum value, or @otherwise for a value that a newer node has sent. */
+export const labelOf = <Value extends string>(labels: Partial<Record<Value, string>>, value: Value, otherwise: string): string => labels[value] ?? otherwise;
+
+export const jobState = (s: JobState): [string, Tone] => [jobStateLabels[s], jobTones[s]];
 /* A job on an unreachable worker is not known to be running. */
 export const liveState = (j: Job): [string, Tone] =>
   j.unreachable_since_ms > 0 ? ['Unreachable', 'bad'] : isSnoozed(j) ? ['Snoozed', 'quiet'] : j.skipped ? ['Skipped', 'quiet'] : jobState(j.state);
@@ -149,23 +153,10 @@ export function commandText(spec: JobSpec): string {
   return spec.command ? joinWords(spec.command.argv) : '(noop)';
 }
 
-const failures: Record<string, string> = {
-  FAILURE_REASON_TIMEOUT: 'timeout',
-  FAILURE_REASON_START: 'could not start',
-  FAILURE_REASON_WORKER_LOST: 'worker lost',
-  FAILURE_REASON_OUTPUT_LIMIT: 'output limit',
-  FAILURE_REASON_OUT_OF_MEMORY: 'out of memory',
-  FAILURE_REASON_QUEUE_TIMEOUT: 'queue timeout',
-  FAILURE_REASON_TOTAL_TIMEOUT: 'total timeout',
-  FAILURE_REASON_ERROR: 'error',
-};
-
 export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' | 'exit_code' | 'term_signal'>): string {
   if (j.state === 'JOB_STATE_COMPLETED') return 'exit code 0';
   if (j.state !== 'JOB_STATE_FAILED') return '';
-  if (j.failure_reason === 'FAILURE_REASON_EXIT_CODE') return `exit code ${String(j.exit_code)}`;
-  if (j.failure_reason === 'FAILURE_REASON_SIGNAL') return `signal ${String(j.term_signal)}`;
-  return failures[j.failure_reason] ?? '';
+  return labelOf(failureReasonLabels, j.failure_reason, 'failed').replace('{}', String(j.failure_reason === 'FAILURE_REASON_SIGNAL' ? j.term_signal : j.exit_code));
 }
 
 export function progressText({ progress: p }: Job): string {
@@ -183,14 +174,6 @@ export const shorten = (text: string, length: number): string => (text.length > 
 /* Describes the result of a run. For a failed run of several jobs, the text names the step or the worker. */
 export const runResultText = (r: RunOutcome): string => resultText(r) + (r.step ? ` in step ${r.step}` : r.worker_id ? ` on ${r.worker_id}` : '');
 
-export const attemptEnds: Record<string, string> = {
-  ATTEMPT_END_LOST: 'worker lost',
-  ATTEMPT_END_RELEASED: 'requeued',
-  ATTEMPT_END_REFUSED: 'could not start',
-  ATTEMPT_END_FAILED: 'failed',
-  ATTEMPT_END_SNOOZED: 'snoozed',
-};
-
 /* ---- schedules ------------------------------------------------------------------------------- */
 
 /* Behind a load balancer during an upgrade, a definition may come from a node that predates steps. */
@@ -204,20 +187,11 @@ export const workText = (spec: ScheduleSpec): string =>
 /* Returns the label of a dependency rule, which may be spelled as in the API or in a file. The default rule has none. */
 export const ruleText = (when: string): string => /all_done|any_failed/.exec(when.toLowerCase())?.[0].replace('_', ' ') ?? '';
 
-const problems: Partial<Record<HealthReason, string>> = {
-  HEALTH_REASON_CANNOT_FIRE: 'alarm',
-  HEALTH_REASON_WAITING: 'waiting',
-  HEALTH_REASON_LATE: 'late',
-  HEALTH_REASON_LONG: 'late',
-  HEALTH_REASON_MISSED: 'missed',
-  HEALTH_REASON_NO_SUCCESS: 'no success',
-};
-
 const healthReason = (s: Schedule): HealthReason => s.health?.reason ?? 'HEALTH_REASON_NONE';
 
 /* A problem takes precedence over the states "finished" and "paused". */
 export function scheduleState(s: Schedule): [string, Tone] {
-  if (healthReason(s) !== 'HEALTH_REASON_NONE') return [problems[healthReason(s)] ?? 'failing', 'bad'];
+  if (healthReason(s) !== 'HEALTH_REASON_NONE') return [labelOf(healthReasonLabels, healthReason(s), 'failing'), 'bad'];
   if (s.finished) return ['finished', 'quiet'];
   return s.paused ? ['paused', 'warn'] : ['active', 'quiet'];
 }
@@ -251,30 +225,8 @@ function lateText({ promises: p, state }: RunOutcome): string {
 
 const ON_TIME_MS = 2000;
 
-const reasons: Record<string, string> = {
-  TICK_REASON_ON_TIME: 'created on time',
-  TICK_REASON_FAILOVER: 'late: leader changed',
-  TICK_REASON_CATCH_UP: 'late: caught up',
-  TICK_REASON_TRIGGER: 'manual',
-  TICK_REASON_BACKFILL: 'backfill',
-  TICK_REASON_BUFFERED: 'waited for the previous run',
-  TICK_REASON_FOLLOWED: 'upstream finished',
-  TICK_REASON_BOOT: 'the host booted',
-  TICK_REASON_RERUN: 'rerun',
-  TICK_REASON_WINDOW: 'older than the catch-up window',
-  TICK_REASON_MISSED: 'late, skipped by the missed-tick policy',
-  TICK_REASON_OVERLAP: 'the previous run had not finished',
-  TICK_REASON_PAUSED: 'paused',
-  TICK_REASON_CAP: 'too many ticks or active runs at once',
-  TICK_REASON_EXPIRED: 'max_runs was reached',
-  TICK_REASON_DELETED: 'the schedule was deleted or changed',
-  TICK_REASON_WITHDRAWN: "withdrawn: the cluster's clock was ahead",
-  TICK_REASON_RAN_BEFORE: "already ran while the cluster's clock was ahead",
-  TICK_REASON_NOT_FOLLOWED: 'upstream did not run, or did not have the required result',
-};
-
 function tickReasonText(t: TickOutcome): string {
-  const reason = reasons[t.reason] ?? 'unknown';
+  const reason = labelOf(tickReasonLabels, t.reason, 'unknown');
   if (t.run?.waiting_reason) return t.run.waiting_reason;
   if (t.run && t.reason === 'TICK_REASON_ON_TIME') {
     const waited = t.run.started_at_ms - t.decided_at_ms;

@@ -6,12 +6,13 @@
 #include "cli/schedule/cli_schedule.h"
 #include "cli/commands.h"
 #include "cli/must.h"
-#include "core/node/alarm_names.h"
+#include "lib/domain/alarm.h"
 #include "lib/domain/health.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "base/array.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -196,16 +197,18 @@ static void look_at_workers(struct check *c, const Chronos__V1__GetClusterStatus
         add(c, CRITICAL, "cluster", "no worker is available to run jobs");
 }
 
-/* Returns the severity of an alarm of the form "node ID: NAME: details". */
-static enum status alarm_status(const char *alarm) {
-    static const char *const critical[] = {": " ALARM_DISK_FULL ":", ": " ALARM_DIVERGED ":",
-                                           ": " ALARM_NO_MAJORITY ":"};
-    const char *name = alarm + strcspn(alarm, ":");
+static void look_at_alarms(struct check *c, const Chronos__V1__GetClusterStatusResponse *received) {
+    Chronos__V1__GetClusterStatusResponse s = *received;
+    struct arena a;
 
-    for (size_t i = 0; i < ARRAY_LEN(critical); i++)
-        if (strncmp(name, critical[i], strlen(critical[i])) == 0)
-            return CRITICAL;
-    return WARNING;
+    arena_init(&a, SIZE_MAX);
+    must_do(alarms_upgrade(&s, &a) ? 0 : -ENOMEM);
+    for (size_t i = 0; i < s.n_alarms; i++)
+        add(c,
+            i < s.n_active_alarms && s.active_alarms[i]->severity == SEVERITY(CRITICAL) ? CRITICAL
+                                                                                        : WARNING,
+            "cluster", "%s", s.alarms[i]);
+    arena_done(&a);
 }
 
 static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
@@ -220,8 +223,7 @@ static void look_at_cluster(struct check *c, const Chronos__V1__GetClusterStatus
         add(c, CRITICAL, "cluster", "no leader: a quorum of nodes is not reachable");
         return; /* without a leader, the node's view of the others is stale */
     }
-    for (size_t i = 0; i < s->n_alarms; i++)
-        add(c, alarm_status(s->alarms[i]), "cluster", "%s", s->alarms[i]);
+    look_at_alarms(c, s);
     if (s->work_paused)
         add(c, WARNING, "cluster", "all work is paused%s%s", s->work_pause_reason[0] ? ": " : "",
             s->work_pause_reason);

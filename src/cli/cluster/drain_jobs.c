@@ -153,7 +153,7 @@ static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
     j->alone = same && cli_job_state_is_terminal(now->state) && !lost;
     (void) cli_job_result_text(now, result, sizeof(result));
     if (j->alone)
-        (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", cli_job_state_name(now->state),
+        (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", job_state_label(now->state),
                         result[0] ? ": " : "", result);
     else if (same && lost)
         (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; failed: %s",
@@ -165,7 +165,7 @@ static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
                         "stopped by the drain; waiting for a worker");
     else
         (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; restarted on %s: %s",
-                        now->worker_id, cli_job_state_name(now->state));
+                        now->worker_id, job_state_label(now->state));
 }
 
 int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) {

@@ -11,21 +11,15 @@
 
 #define LABEL_COLUMNS 10
 
-static const char *const state_names[] = {"Unknown",   "Pending", "Running",
-                                          "Completed", "Failed",  "Cancelled"};
 static const char *const state_colours[] = {NULL, "33", "36", "32", "31", "35"};
-
-const char *cli_job_state_name(Chronos__V1__JobState s) {
-    return (size_t) s < ARRAY_LEN(state_names) ? state_names[s] : state_names[0];
-}
 
 const char *cli_job_state_colour(Chronos__V1__JobState s) {
     return (size_t) s < ARRAY_LEN(state_colours) ? state_colours[s] : NULL;
 }
 
 bool cli_job_state_from_name(const char *s, Chronos__V1__JobState *ret) {
-    for (size_t i = 1; i < ARRAY_LEN(state_names); i++) {
-        if (strcasecmp(s, state_names[i]) == 0) {
+    for (size_t i = 1; i < chronos__v1__job_state__descriptor.n_values; i++) {
+        if (strcasecmp(s, job_state_label((Chronos__V1__JobState) i)) == 0) {
             *ret = (Chronos__V1__JobState) i;
             return true;
         }
@@ -128,30 +122,6 @@ void cli_job_print_payload(int columns, const Chronos__V1__JobSpec *spec) {
     }
 }
 
-const char *cli_job_failure_text(Chronos__V1__FailureReason reason, int32_t exit_code,
-                                 int32_t term_signal, char *out, size_t bytes) {
-    static const char *const reasons[] = {"failed",
-                                          "",
-                                          "",
-                                          "timeout",
-                                          "could not start",
-                                          "worker lost",
-                                          "output limit",
-                                          "out of memory",
-                                          "queue timeout",
-                                          "total timeout",
-                                          "error"};
-
-    if (reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE)
-        (void) snprintf(out, bytes, "exit code %d", exit_code);
-    else if (reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL)
-        (void) snprintf(out, bytes, "signal %d", term_signal);
-    else
-        (void) snprintf(out, bytes, "%s",
-                        reasons[(size_t) reason < ARRAY_LEN(reasons) ? (size_t) reason : 0]);
-    return out;
-}
-
 static const char *wait_verb(const Chronos__V1__Job *j) {
     size_t n = j->n_earlier_attempts;
 
@@ -174,7 +144,7 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
     if (j->skipped)
         (void) snprintf(out, bytes, "skipped");
     return j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
-               ? cli_job_failure_text(j->failure_reason, j->exit_code, j->term_signal, out, bytes)
+               ? failure_label(j->failure_reason, j->exit_code, j->term_signal, out, bytes)
                : out;
 }
 
@@ -347,13 +317,6 @@ static void print_run(const Chronos__V1__Job *j) {
     text_field(LABEL_COLUMNS, "Trace", j->traceparent);
 }
 
-static const char *end_name(Chronos__V1__AttemptEnd end) {
-    static const char *const names[] = {"ended",           "worker lost", "requeued",
-                                        "could not start", "failed",      "snoozed"};
-
-    return (size_t) end < ARRAY_LEN(names) ? names[end] : names[0];
-}
-
 /* "given back, signal 15 (the worker is stopping)"; why it could not start says it all. */
 static const char *end_text(const Chronos__V1__EarlierAttempt *x, char *out, size_t bytes) {
     bool said = x->message[0] != '\0';
@@ -365,8 +328,8 @@ static const char *end_text(const Chronos__V1__EarlierAttempt *x, char *out, siz
         (void) snprintf(how, sizeof(how), ", signal %d", x->term_signal);
     else if (x->exit_code != 0)
         (void) snprintf(how, sizeof(how), ", exit code %d", x->exit_code);
-    (void) snprintf(out, bytes, "%s%s%s%s%s", end_name(x->end), how, said ? " (" : "", x->message,
-                    said ? ")" : "");
+    (void) snprintf(out, bytes, "%s%s%s%s%s", attempt_end_label(x->end), how, said ? " (" : "",
+                    x->message, said ? ")" : "");
     return out;
 }
 
@@ -395,7 +358,7 @@ int cli_job_print(const Chronos__V1__Job *j, uint32_t output) {
     text_field(LABEL_COLUMNS, "Job", j->id);
     colour = text_colour_wanted(stdout) ? cli_job_state_colour(j->state) : NULL;
     printf("%-10s %s%s%s%s%s%s\n", "State", colour ? "\x1b[" : "", colour ? colour : "",
-           colour ? "m" : "", cli_job_state_name(j->state), colour ? "\x1b[0m" : "",
+           colour ? "m" : "", job_state_label(j->state), colour ? "\x1b[0m" : "",
            j->cancel_requested && !cli_job_state_is_terminal(j->state) ? " (being cancelled)" : "");
     if (j->unreachable_since_ms > 0)
         printf("%-10s unreachable since %s; see \"chronos why %s\"\n", "Worker",

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "cli/common.h"
+#include "lib/domain/labels.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 
@@ -14,8 +15,6 @@ extern const struct arg_command cmd_job_retry;
 extern const struct arg_command cmd_job_logs;
 extern const struct arg_command cmd_job_watch;
 
-/* "Pending"; never NULL. */
-const char *cli_job_state_name(Chronos__V1__JobState s);
 /* SGR code for the state, or NULL. */
 const char *cli_job_state_colour(Chronos__V1__JobState s);
 /* Case-insensitive. False when it is no state. */
@@ -28,10 +27,7 @@ const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, si
 /* Prints the command, or the name and input of the task, with labels that are @columns wide. */
 void cli_job_print_payload(int columns, const Chronos__V1__JobSpec *spec);
 bool cli_job_is_task(const Chronos__V1__JobSpec *spec);
-/* Why a failed one failed: "exit code 3", "signal 9", "worker lost". Returns @out. */
-const char *cli_job_failure_text(Chronos__V1__FailureReason reason, int32_t exit_code,
-                                 int32_t term_signal, char *out, size_t bytes);
-/* The same of any job, or "". */
+/* Returns @out, which receives the outcome of a job, such as "exit code 3", or "". */
 const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t bytes);
 
 /* Like cli_job_result_text(), but prefers the start of the job's result, error or progress. */

@@ -33,7 +33,7 @@ static void draw(void *arg) {
         colour = NULL;
     fprintf(stderr, "\r\x1b[K%c %.64s  %s%s%s%s%s  attempt %u  %s", "|/-\\"[w->frame++ % 4],
             w -> id, colour ? "\x1b[" : "", colour ? colour : "", colour ? "m" : "",
-            cli_job_state_name(w->state), colour ? "\x1b[0m" : "", w->attempt,
+            job_state_label(w->state), colour ? "\x1b[0m" : "", w->attempt,
             text_elapsed(cli_now_ms() - w->started_ms, elapsed));
     (void) fflush(stderr);
 }

@@ -23,7 +23,7 @@ struct cancel_values {
 static int print_cancelled(const Chronos__V1__Job *j, uint32_t output) {
     if (output == CLI_JSON)
         return cli_job_print(j, output);
-    printf("%s  %s%s\n", j->id, cli_job_state_name(j->state),
+    printf("%s  %s%s\n", j->id, job_state_label(j->state),
            cli_job_state_is_terminal(j->state) ? "" : " (being cancelled)");
     return EXIT_CODE_OK;
 }

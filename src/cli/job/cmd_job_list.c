@@ -55,7 +55,7 @@ static void add_row(struct listing *l, const Chronos__V1__Job *j) {
     table_add(t, NULL, "%s", j->id);
     (void) cli_job_command_text(j->spec, command, sizeof(command));
     (void) cli_job_summary_text(j, result, sizeof(result));
-    table_add(t, cli_job_state_colour(j->state), "%s", cli_job_state_name(j->state));
+    table_add(t, cli_job_state_colour(j->state), "%s", job_state_label(j->state));
     table_add(t, NULL, "%s", queue);
     table_add(t, NULL, "%u", j->attempt);
     table_add(t, NULL, "%s", j->worker_id[0] ? j->worker_id : "-");

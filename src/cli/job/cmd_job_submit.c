@@ -32,7 +32,7 @@ static void tell_end(const Chronos__V1__Job *j) {
     _cleanup_(freep) char *why = text_line(failed ? j->failure_message : "");
     char text[JOB_TEXT_MAX];
 
-    fprintf(stderr, "%s %s%s%s%s%s\n", j->id, cli_job_state_name(j->state), failed ? ": " : "",
+    fprintf(stderr, "%s %s%s%s%s%s\n", j->id, job_state_label(j->state), failed ? ": " : "",
             failed ? cli_job_result_text(j, text, sizeof(text)) : "", why[0] ? ": " : "", why);
 }
 

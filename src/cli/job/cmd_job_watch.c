@@ -82,12 +82,11 @@ static void print_event(const Chronos__V1__JobEvent *ev) {
     j.exit_code = ev->exit_code;
     j.term_signal = ev->term_signal;
     printf("%8" PRIu64 "  %s  %s  ", ev->index, text_time(ev->at_ms, when), ev->job_id);
-    print_word(ev->from == CHRONOS__V1__JOB_STATE__JOB_STATE_UNSPECIFIED
-                   ? "-"
-                   : cli_job_state_name(ev->from),
-               ev->from, 9);
+    print_word(
+        ev->from == CHRONOS__V1__JOB_STATE__JOB_STATE_UNSPECIFIED ? "-" : job_state_label(ev->from),
+        ev->from, 9);
     printf(" -> ");
-    print_word(cli_job_state_name(ev->to), ev->to, 9);
+    print_word(job_state_label(ev->to), ev->to, 9);
     if (ev->attempt > 0)
         printf("  attempt %u on %s", ev->attempt, ev->worker_id);
     if (cli_job_result_text(&j, result, sizeof(result))[0])

@@ -27,6 +27,11 @@ static void print_line(const char *prefix, const char *text, const char *suffix)
     printf("%s%s%s\n", prefix, line, suffix);
 }
 
+static void print_action(const char *text, const char *command) {
+    print_line("", text, ":");
+    print_line("  ", command, "");
+}
+
 static void print(const Chronos__V1__ExplainResponse *res, uint32_t output) {
     if (output == CLI_JSON) {
         cli_print_message(&res->base);
@@ -36,10 +41,10 @@ static void print(const Chronos__V1__ExplainResponse *res, uint32_t output) {
     print_line("", res->headline[0] != '\0' ? res->headline : res->text, "");
     for (size_t i = 0; i < res->n_details; i++)
         print_line("  ", res->details[i], "");
-    if (res->command[0] != '\0') {
-        print_line("", res->command_purpose, ":");
-        print_line("  ", res->command, "");
-    }
+    if (res->command[0] != '\0') /* an older server sends no actions */
+        print_action(res->command_purpose, res->command);
+    for (size_t i = 1; i < res->n_actions; i++)
+        print_action(res->actions[i]->text, res->actions[i]->command);
 }
 
 /* Returns true if the object does not exist, or if the argument is not a valid id or name. */
@@ -91,8 +96,8 @@ const struct arg_command cmd_why = {
     .summary = "explain the state of a job or schedule",
     .positional = "JOB|SCHEDULE",
     .details =
-        "Prints a headline, the details and, if there is one, a suggested command. Without\n"
-        "--job or --schedule, the argument is tried as a job id and then as a schedule name.",
+        "Prints a headline, the details and suggested commands. Without --job or --schedule,\n"
+        "the argument is tried as a job id and then as a schedule name.",
     .examples =
         "  chronos why j21a\n"
         "  chronos why report",

@@ -109,8 +109,6 @@ const char *schedule_command_text(const Chronos__V1__ScheduleSpec *spec, char *o
 const char *schedule_after_text(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes);
 /* The time of its next run, or what it follows. */
 const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t bytes);
-/* "on time", "an earlier run is open"; never NULL. */
-const char *schedule_reason_text(Chronos__V1__TickReason r);
 /* Whether the tick's job was created or waits, in words. */
 const char *schedule_outcome_text(const Chronos__V1__TickOutcome *t);
 

@@ -46,8 +46,8 @@ const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_
         r->started_at_ms == 0)
         text = "missed (queue timeout)";
     else if (r->state == STATE(FAILED))
-        text = cli_job_failure_text(r->failure_reason, r->exit_code, r->term_signal, failure,
-                                    sizeof(failure));
+        text = failure_label(r->failure_reason, r->exit_code, r->term_signal, failure,
+                             sizeof(failure));
     else if (r->state == STATE(COMPLETED))
         text = "ok";
     else if (r->state == STATE(CANCELLED))

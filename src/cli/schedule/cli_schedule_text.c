@@ -71,53 +71,6 @@ const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t
     return out;
 }
 
-const char *schedule_reason_text(Chronos__V1__TickReason r) {
-    switch (r) {
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_ON_TIME:
-        return "created on time";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_FAILOVER:
-        return "late: leader changed";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_CATCH_UP:
-        return "late: caught up";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER:
-        return "manual";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL:
-        return "backfill";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_BUFFERED:
-        return "waited for the previous run";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_WINDOW:
-        return "older than the catch-up window";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_MISSED:
-        return "late, skipped by the missed-tick policy";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_OVERLAP:
-        return "the previous run had not finished";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED:
-        return "paused";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_CAP:
-        return "too many ticks or active runs at once";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_EXPIRED:
-        return "max_runs was reached";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_DELETED:
-        return "the schedule was deleted or changed";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_WITHDRAWN:
-        return "withdrawn: the cluster's clock was ahead";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_RAN_BEFORE:
-        return "already ran while the cluster's clock was ahead";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_FOLLOWED:
-        return "upstream finished";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_BOOT:
-        return "the host booted";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_RERUN:
-        return "rerun";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED:
-        return "upstream did not run, or did not have the required result";
-    case CHRONOS__V1__TICK_REASON__TICK_REASON_UNSPECIFIED:
-    case _CHRONOS__V1__TICK_REASON_IS_INT_SIZE:
-        break;
-    }
-    return "unknown";
-}
-
 const char *schedule_outcome_text(const Chronos__V1__TickOutcome *t) {
     if (t->waiting)
         return "waiting";
@@ -157,12 +110,12 @@ static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
         return o->run->started_at_ms - o->decided_at_ms > ON_TIME_MS ? out : "on time";
     }
     if (o->after[0] == '\0')
-        return schedule_reason_text(o->reason);
+        return tick_reason_label(o->reason);
     if (o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_NOT_FOLLOWED)
         (void) snprintf(out, 256, "upstream %.128s %s", o->after,
                         o->job_id[0] ? "did not have the required result" : "did not run");
     else
-        (void) snprintf(out, 256, "%s, while waiting for %.128s", schedule_reason_text(o->reason),
+        (void) snprintf(out, 256, "%s, while waiting for %.128s", tick_reason_label(o->reason),
                         o->after);
     return out;
 }

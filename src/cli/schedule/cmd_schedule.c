@@ -227,7 +227,7 @@ static int report_trigger(const char *name, const Chronos__V1__TriggerScheduleRe
     else if (o->fired)
         printf("%s\n", o->job_id);
     if (o && !o->fired && !o->waiting)
-        return cli_error("%s: not run: %s%s%s", name, schedule_reason_text(o->reason),
+        return cli_error("%s: not run: %s%s%s", name, tick_reason_label(o->reason),
                          o->job_id[0] ? ": job " : "", o->job_id);
     return r;
 }

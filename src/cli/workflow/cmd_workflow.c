@@ -253,7 +253,7 @@ static int run_cancel(void *values, char **rest, size_t rest_count) {
         return cli_fail(req.id, &e);
     if (common->output == CLI_JSON)
         return cli_print_message(&res->base);
-    printf("%s  %s%s\n", req.id, cli_job_state_name(res->run->state),
+    printf("%s  %s%s\n", req.id, job_state_label(res->run->state),
            cli_job_state_is_terminal(old->run->state)   ? " (had already finished)"
            : cli_job_state_is_terminal(res->run->state) ? ""
                                                         : " (being cancelled)");

@@ -34,10 +34,10 @@ static void add_row(struct table *t, const Chronos__V1__Run *run) {
 
     table_add(t, NULL, "%s", run->id);
     table_add(t, NULL, "%s", run->schedule);
-    table_add(t, cli_job_state_colour(run->state), "%s", cli_job_state_name(run->state));
+    table_add(t, cli_job_state_colour(run->state), "%s", job_state_label(run->state));
     table_add(t, NULL, "%s", text_time(run->tick_ms, text));
     table_add(t, NULL, "%s", run->started_at_ms > 0 ? text_elapsed(run->duration_ms, text) : "-");
-    table_add(t, NULL, "%s%s%s", schedule_reason_text(run->reason), run->rerun_of[0] ? " of " : "",
+    table_add(t, NULL, "%s%s%s", tick_reason_label(run->reason), run->rerun_of[0] ? " of " : "",
               run->rerun_of);
     table_add(t, NULL, "%s", run_counts_text(run, text));
 }

@@ -61,7 +61,7 @@ static bool is_skipped(const Chronos__V1__RunStep *s) {
 }
 
 static const char *state_text(const Chronos__V1__RunStep *s) {
-    return s->reused ? "Reused" : is_skipped(s) ? "Skipped" : cli_job_state_name(s->state);
+    return s->reused ? "Reused" : is_skipped(s) ? "Skipped" : job_state_label(s->state);
 }
 
 static const char *took_text(const Chronos__V1__RunStep *s, int64_t age_ms, char out[32]) {
@@ -76,7 +76,7 @@ static const char *failure_text(const Chronos__V1__RunStep *s, char *out, size_t
     if (s->message[0] && s->failure_reason != REASON(EXIT_CODE) &&
         s->failure_reason != REASON(SIGNAL) && s->failure_reason != REASON(ERROR))
         return s->message;
-    return cli_job_failure_text(s->failure_reason, s->exit_code, s->term_signal, out, bytes);
+    return failure_label(s->failure_reason, s->exit_code, s->term_signal, out, bytes);
 }
 
 static const char *details_text(const Chronos__V1__RunStep *s, char out[DETAILS_BYTES]) {
@@ -221,7 +221,7 @@ static void print_summary(const Chronos__V1__Run *run, int64_t age_ms, FILE *out
     if (run->started_at_ms > 0)
         (void) text_elapsed(run->duration_ms + (finished ? 0 : age_ms), took);
     print_line(out, "Run %s of %s: %s%s%s (%s)", run->id, run->schedule,
-               cli_job_state_name(run->state),
+               job_state_label(run->state),
                !took[0]   ? ""
                : finished ? " after "
                           : " for ",
@@ -298,7 +298,7 @@ void run_view_print(const Chronos__V1__Run *run, FILE *out) {
 
     print_summary(run, 0, out);
     print_line(out, "Tick        %s, %s%s%s%s%s", text_time(run->tick_ms, when),
-               schedule_reason_text(run->reason), run->rerun_of[0] ? " of " : "", run->rerun_of,
+               tick_reason_label(run->reason), run->rerun_of[0] ? " of " : "", run->rerun_of,
                run->started_by[0] ? ", by " : "", run->started_by);
     for (size_t i = 0; i < run->n_params; i++)
         print_line(out, "%-11s %s=%s", i == 0 ? "Parameters" : "", run->params[i]->key,

@@ -7,7 +7,7 @@
 
 struct backups {
     struct backup_known last; /* the newest known backup; last.number is 0 if there is none */
-    char alarm[400];          /* "" if there is no alarm */
+    struct alarm alarm;
     Chronos__Internal__V1__BackupFacts facts;
 };
 
@@ -33,10 +33,8 @@ const struct backup_known *backups_last(const struct replica *r) {
     return bs->last.number > 0 ? &bs->last : NULL;
 }
 
-void backups_set_alarm(struct replica *r, const char *text) {
-    struct backups *bs = backups_of(r);
-
-    (void) snprintf(bs->alarm, sizeof(bs->alarm), "%s", text);
+struct alarm *backups_alarm(struct replica *r) {
+    return &backups_of(r)->alarm;
 }
 
 /* ---- exchange with other nodes --------------------------------------------------------------- */
@@ -71,8 +69,8 @@ static void heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *fac
 
 /* ---- status and alarm ------------------------------------------------------------------------ */
 
-static const char *alarm_of(const struct replica *r) {
-    return backups_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &backups_of(r)->alarm;
 }
 
 static bool status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {

@@ -6,6 +6,7 @@
 #pragma once
 
 #include "core/node/replica.h"
+#include "lib/domain/alarm.h"
 
 struct backup_known {
     uint64_t number; /* greater than that of every earlier backup; never 0 */
@@ -21,5 +22,5 @@ void backups_note(struct replica *r, const struct backup_known *b);
 /* Returns the newest backup that any node has reported, or NULL. Borrowed until the next event-loop
  * iteration. */
 const struct backup_known *backups_last(const struct replica *r);
-/* Sets this node's backup alarm to @text. An empty string clears it. */
-void backups_set_alarm(struct replica *r, const char *text);
+/* Returns this node's alarm, which the caller sets or clears. */
+struct alarm *backups_alarm(struct replica *r);

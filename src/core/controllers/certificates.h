@@ -3,6 +3,7 @@
 #pragma once
 
 #include "core/node/replica.h"
+#include "lib/domain/alarm.h"
 
-/* Sets the alarm to a copy of @text. An empty string clears it. */
-void certificates_set_alarm(struct replica *r, const char *text);
+/* Returns this node's alarm, which the caller sets or clears. */
+struct alarm *certificates_alarm(struct replica *r);

@@ -14,9 +14,9 @@
 #define AGAIN_MS 5000 /* retry delay if the commit fails or the request cannot start */
 
 struct heartbeat {
-    bool busy;       /* a heartbeat is in progress, even if leadership was since lost */
-    struct mono at;  /* time of the next heartbeat */
-    char alarm[320]; /* "" if there is no alarm */
+    bool busy;      /* a heartbeat is in progress, even if leadership was since lost */
+    struct mono at; /* time of the next heartbeat */
+    struct alarm alarm;
 };
 
 static struct heartbeat *heartbeat_of(const struct replica *r) {
@@ -28,10 +28,10 @@ static void sent(void *arg, const struct env_sent *res) {
     struct heartbeat *h = heartbeat_of(r);
 
     h->busy = false;
-    h->alarm[0] = '\0';
+    alarm_clear(&h->alarm);
     if (res->code != ENV_SENT_OK && replica_is_leader(r))
-        (void) snprintf(h->alarm, sizeof(h->alarm),
-                        "heartbeat: the request to the notify.heartbeat URL failed: %s", res->why);
+        alarm_set(&h->alarm, ALARM_HEARTBEAT, "",
+                  "the request to the notify.heartbeat URL failed: %s", res->why);
     replica_wake(r);
 }
 
@@ -88,11 +88,11 @@ static void led(struct replica *r) {
     struct heartbeat *h = heartbeat_of(r);
 
     h->at = (struct mono){0};
-    memset(h->alarm, 0, sizeof(h->alarm));
+    alarm_clear(&h->alarm);
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return heartbeat_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &heartbeat_of(r)->alarm;
 }
 
 const struct replica_duty heartbeat_duty = {.state_bytes = sizeof(struct heartbeat),

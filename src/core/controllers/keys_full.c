@@ -2,7 +2,6 @@
  * Thread: the loop. */
 #include "base/units.h"
 #include "core/controllers/duties.h"
-#include "core/node/alarm_names.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,7 +10,7 @@
 
 struct keys_full {
     struct mono look_at;
-    char alarm[320]; /* "" if there is no alarm */
+    struct alarm alarm;
 };
 
 static struct keys_full *keys_full_of(const struct replica *r) {
@@ -47,32 +46,28 @@ static void turn(struct replica *r) {
     if (!replica_leads(r) || !mono_reached(replica_turn_at(r), k->look_at))
         return;
     k->look_at = mono_add_ms(replica_turn_at(r), LOOK_EACH_MS);
-    k->alarm[0] = '\0';
+    alarm_clear(&k->alarm);
     if (is_short(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
-        (void) snprintf(k->alarm, sizeof(k->alarm),
-                        ALARM_KEYS_FULL
-                        ": idempotency keys last only %s instead of 24 hours, "
-                        "because the limit of %" PRIu64 " keys is reached; %s",
-                        age, max,
-                        fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL
-                            ? "finish the upgrade, after which automatic keys have their own limit"
-                            : "raise it with \"chronos cluster retention --max-keys N\"");
+        alarm_set(&k->alarm,
+                  fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL ? ALARM_KEYS_SHARED
+                                                                     : ALARM_KEYS_FULL,
+                  "",
+                  "idempotency keys last only %s instead of 24 hours, because the limit of %" PRIu64
+                  " keys is reached",
+                  age, max);
     else if (is_short(r, /* automatic= */ true, FSM_AUTOMATIC_KEEP_MS, &max, age))
-        (void) snprintf(k->alarm, sizeof(k->alarm),
-                        ALARM_KEYS_FULL
-                        ": automatic idempotency keys last only %s instead of 15 minutes, "
-                        "because the limit of %" PRIu64
-                        " keys is reached; submit in batches with a "
-                        "current SDK, or raise it with \"chronos cluster retention --max-keys N\"",
-                        age, max);
+        alarm_set(&k->alarm, ALARM_KEYS_FULL, "",
+                  "automatic idempotency keys last only %s instead of 15 minutes, because the "
+                  "limit of %" PRIu64 " keys is reached",
+                  age, max);
 }
 
 static struct mono deadline(const struct replica *r) {
     return replica_leads(r) ? keys_full_of(r)->look_at : MONO_NEVER;
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return keys_full_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &keys_full_of(r)->alarm;
 }
 
 const struct replica_duty keys_full_duty = {.state_bytes = sizeof(struct keys_full),

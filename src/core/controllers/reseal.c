@@ -8,7 +8,6 @@
 #include "core/controllers/sealing.h"
 
 #include "core/fsm/command.h"
-#include "core/node/alarm_names.h"
 
 #include "chronos/v1/notify_service.pb-c.h"
 
@@ -26,7 +25,7 @@ struct reseal {
     struct mono at; /* when the next check is due */
     bool look;      /* a check is due now */
     bool proposed;  /* a command is in progress */
-    char alarm[512];
+    struct alarm alarm;
 };
 
 struct batch {
@@ -189,21 +188,18 @@ static void check_keys(struct replica *r) {
     struct reseal *s = reseal_of(r);
     struct errtext why;
 
-    memset(s->alarm, 0, sizeof(s->alarm));
-    for (const struct fsm_secret_key *k = current; k && !s->alarm[0]; k = k->earlier)
+    alarm_clear(&s->alarm);
+    for (const struct fsm_secret_key *k = current; k && s->alarm.kind == ALARM_NONE; k = k->earlier)
         if (!sealing_can_use(r, k, &why))
-            (void) snprintf(s->alarm, sizeof(s->alarm),
-                            ALARM_SECRET_KEY ": cannot decrypt secrets and notifiers: %.400s",
-                            why.s);
-    if (!s->alarm[0] && current && current->wrapped_by == 0 && cipher->has_key_file)
-        (void) snprintf(s->alarm, sizeof(s->alarm),
-                        ALARM_SECRET_KEY
-                        ": secrets.key_file is set, but does not protect the data key yet; when "
-                        "all nodes have the file, run \"chronos secret rotate-key\"");
+            alarm_set(&s->alarm, ALARM_SECRET_KEY, "",
+                      "cannot decrypt secrets and notifiers: %.400s", why.s);
+    if (s->alarm.kind == ALARM_NONE && current && current->wrapped_by == 0 && cipher->has_key_file)
+        alarm_set(&s->alarm, ALARM_SECRET_KEY_UNUSED, "",
+                  "secrets.key_file is set, but does not protect the data key yet");
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return reseal_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &reseal_of(r)->alarm;
 }
 
 /* ---- controller hooks ------------------------------------------------------------------------ */

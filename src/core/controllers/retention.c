@@ -11,7 +11,6 @@
 #include "core/controllers/duties.h"
 
 #include "core/fsm/command.h"
-#include "core/node/alarm_names.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -71,7 +70,7 @@ struct retention {
     struct mono behind_since, over_since, removed_at;
     struct fsm_excess marks[2]; /* `finished` at the last two marks, the older one first */
     struct mono mark_at;
-    char alarm[320];
+    struct alarm alarm;
     struct removal removals[PROPOSALS_MAX]; /* they can outlast the leadership */
 };
 
@@ -403,27 +402,22 @@ static void update_alarm(struct replica *r, bool caught_up) {
                             t->finished.jobs - t->marks[0].jobs;
     too_large = e.bytes > MAX((uint64_t) rules.max_bytes / 10, ALARM_BYTES) + t->finished.bytes -
                               t->marks[0].bytes;
-    t->alarm[0] = '\0';
+    alarm_clear(&t->alarm);
     if (lasts(&t->over_since, too_many || too_large, now))
-        (void) snprintf(t->alarm, sizeof(t->alarm),
-                        ALARM_RETENTION
-                        ": finished jobs exceed the limit by %" PRIu64
-                        " %s, because "
-                        "the others must be kept, for example for their idempotency keys; raise "
-                        "the limit with \"chronos cluster retention\", or use fewer keys",
-                        too_many ? e.jobs : e.bytes >> 20, too_many ? "jobs" : "MiB");
+        alarm_set(&t->alarm, ALARM_RETENTION_EXCEEDED, "",
+                  "finished jobs exceed the limit by %" PRIu64
+                  " %s, because the others must be kept, for example for their idempotency keys",
+                  too_many ? e.jobs : e.bytes >> 20, too_many ? "jobs" : "MiB");
     /* A new leader may need long to read a large store, although there is nothing to remove. */
     if (lasts(&t->behind_since, !caught_up, now) &&
         !mono_reached(now, mono_add_ms(t->removed_at, ALARM_AFTER_MS)))
-        (void) snprintf(t->alarm, sizeof(t->alarm),
-                        ALARM_RETENTION
-                        ": the removal of finished jobs has been behind for %" PRIu64
-                        " minutes; unless a rule was just tightened, check the load and the disks",
-                        (uint64_t) (mono_diff_ns(now, t->behind_since) / (60 * NS_PER_S)));
+        alarm_set(&t->alarm, ALARM_RETENTION_BEHIND, "",
+                  "the removal of finished jobs has been behind for %" PRIu64 " minutes",
+                  (uint64_t) (mono_diff_ns(now, t->behind_since) / (60 * NS_PER_S)));
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return retention_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &retention_of(r)->alarm;
 }
 
 /* ---- the controller -------------------------------------------------------------------------- */

@@ -5,7 +5,6 @@
  * the alarm is raised and names the oldest such job. Thread: the loop. */
 #include "base/words.h"
 #include "core/controllers/duties.h"
-#include "core/node/alarm_names.h"
 #include "lib/domain/job_id.h"
 
 #include <inttypes.h>
@@ -23,7 +22,7 @@ struct unmatched {
     uint64_t first, count;
     /* The time since which every round has found an unmatched job, or MONO_NEVER. */
     struct mono since;
-    char alarm[512]; /* "" if there is no alarm */
+    struct alarm alarm;
 };
 
 static struct unmatched *unmatched_of(const struct replica *r) {
@@ -47,7 +46,7 @@ static int init(struct replica *r) {
     return 0;
 }
 
-/* Sets the alarm, such as "no_worker: job j2x8 and 3 more need a worker with 'gpu=true': ...". */
+/* Sets the alarm, such as "job j2x8 and 3 more need a worker with 'gpu=true': ...". */
 static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
     char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], near[256] = "", more[32] = "";
     char asked[SHOWN_BYTES_MAX], needed[2 * SHOWN_BYTES_MAX] = "a worker", missing[SHOWN_BYTES_MAX];
@@ -60,17 +59,17 @@ static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job 
         (void) snprintf(more, sizeof(more), " and %" PRIu64 " more", u->count - 1);
     if (!all || fsm_job_needs(j).len > 0)
         (void) fsm_needed_worker(j, needed, sizeof(needed));
-    (void) snprintf(u->alarm, sizeof(u->alarm), ALARM_NO_WORKER ": job %s%s need%s %s%s%s%s: %s",
-                    id, more, u->count > 1 ? "" : "s", needed, all ? " with '" : "",
-                    words_plain(all ? all : "", asked, sizeof(asked)), all ? "'" : "",
-                    words_plain(near, missing, sizeof(missing)));
+    alarm_set(&u->alarm, ALARM_NO_WORKER, id, "job %s%s need%s %s%s%s%s: %s", id, more,
+              u->count > 1 ? "" : "s", needed, all ? " with '" : "",
+              words_plain(all ? all : "", asked, sizeof(asked)), all ? "'" : "",
+              words_plain(near, missing, sizeof(missing)));
 }
 
 static void end_round(struct unmatched *u, struct replica *r) {
     const struct fsm_job *j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : NULL;
     struct mono now = replica_turn_at(r);
 
-    u->alarm[0] = '\0';
+    alarm_clear(&u->alarm);
     if (!j)
         u->since = MONO_NEVER;
     else if (u->since.ns == MONO_NEVER.ns)
@@ -107,8 +106,8 @@ static struct mono deadline(const struct replica *r) {
     return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return unmatched_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &unmatched_of(r)->alarm;
 }
 
 const struct replica_duty unmatched_duty = {.state_bytes = sizeof(struct unmatched),

@@ -38,8 +38,8 @@ void cluster_clock_forget(struct replica *r) {
 static void own_was_set(struct replica *r, int64_t by_ms) {
     struct cluster_clock *c = &r->clock;
 
-    (void) snprintf(c->alarm, sizeof(c->alarm), "clock_suspect: the clock was set %lld.%03lld s %s",
-                    llabs(by_ms) / 1000, llabs(by_ms) % 1000, by_ms > 0 ? "forward" : "back");
+    alarm_set(&c->alarm, ALARM_CLOCK_SUSPECT, "", "the clock was set %lld.%03lld s %s",
+              llabs(by_ms) / 1000, llabs(by_ms) % 1000, by_ms > 0 ? "forward" : "back");
     c->alarm_till = mono_add_ms(c->mono, ALARM_MS);
     log_warn(r->env.log, "the system clock was stepped", "by_ms=%lld", (long long) by_ms);
 }
@@ -53,8 +53,8 @@ static void read_own(struct replica *r) {
     int64_t own_ms = wall.ms - mono_ms(mono), by_ms = own_ms - c->own_ms;
 
     c->mono = mono;
-    if (c->alarm[0] && mono_reached(mono, c->alarm_till))
-        c->alarm[0] = '\0';
+    if (mono_reached(mono, c->alarm_till))
+        alarm_clear(&c->alarm);
     if (c->own_read && !together)
         return;
     if (c->own_read && (by_ms > CLOCK_STEP_MS || by_ms < -CLOCK_STEP_MS))

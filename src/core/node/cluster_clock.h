@@ -6,6 +6,7 @@
 #pragma once
 
 #include "core/node/clock_agree.h"
+#include "lib/domain/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 
@@ -34,7 +35,7 @@ struct cluster_clock {
     /* When the local clock began to disagree with the majority, or MONO_NEVER. */
     struct mono odd_since;
     struct mono hand_over_at; /* earliest time for another leadership transfer */
-    char alarm[96];           /* set if the local clock was stepped recently, otherwise "" */
+    struct alarm alarm;       /* set if the local clock was stepped recently */
     struct mono alarm_till;
 };
 

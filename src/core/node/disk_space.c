@@ -23,26 +23,11 @@
 #define HYSTERESIS_PART 10U /* of the reserve: must be free beyond it before submits go on */
 #define MIB (1024ULL * 1024)
 
-static const char alarm_name[] = ALARM_DISK_FULL;
-
-size_t alarms_own(const struct replica *r, const char *ret[ALARMS_MAX]) {
-    size_t n = 0;
-
-    if (r->divergence.alarm[0])
-        ret[n++] = r->divergence.alarm;
-    if (r->disk_space.alarm[0])
-        ret[n++] = r->disk_space.alarm;
-    if (r->scrub.alarm[0])
-        ret[n++] = r->scrub.alarm;
-    if (r->clock.alarm[0])
-        ret[n++] = r->clock.alarm;
-    return n + duties_alarms(r, ret + n, ALARMS_MAX - n);
-}
-
 static bool peer_is_low(const struct replica *r, uint64_t id) {
     for (size_t i = 0; i < r->peers_count; i++)
-        if (r->peers[i].id == id)
-            return strstr(r->peers[i].alarms, alarm_name);
+        for (size_t k = 0; r->peers[i].id == id && k < r->peers[i].alarms_count; k++)
+            if (alarm_is(&r->peers[i].alarms[k], ALARM_DISK_FULL))
+                return true;
     return false;
 }
 
@@ -114,23 +99,22 @@ static void judge(struct replica *r) {
     if (low != d->low)
         replica_snapshot_now(r); /* what the log can give back; what could not be made durable */
     d->low = low;
-    d->alarm[0] = '\0';
+    alarm_clear(&d->alarm);
     if (!low) {
         d->hand_over = (struct mono){0};
         return;
     }
     if (quota)
-        (void) snprintf(d->alarm, sizeof(d->alarm),
-                        "%s: the disk quota of the data directory is exhausted; new jobs are "
-                        "rejected if too few nodes have free space",
-                        alarm_name);
+        alarm_set(&d->alarm, ALARM_DISK_FULL, "",
+                  "the disk quota of the data directory is exhausted; new jobs are rejected if too "
+                  "few nodes have free space");
     else
-        (void) snprintf(d->alarm, sizeof(d->alarm),
-                        "%s: %llu MiB free of %llu MiB, of which %llu MiB are reserved; new jobs "
-                        "are rejected if too few nodes have free space",
-                        alarm_name, (unsigned long long) (d->free_bytes / MIB),
-                        (unsigned long long) (d->total_bytes / MIB),
-                        (unsigned long long) (reserve / MIB));
+        alarm_set(&d->alarm, ALARM_DISK_FULL, "",
+                  "%llu MiB free of %llu MiB, of which %llu MiB are reserved; new jobs are "
+                  "rejected if too few nodes have free space",
+                  (unsigned long long) (d->free_bytes / MIB),
+                  (unsigned long long) (d->total_bytes / MIB),
+                  (unsigned long long) (reserve / MIB));
     hand_over(r);
 }
 

@@ -131,13 +131,12 @@ static void announce(struct replica *r) {
 /* ---- quarantine ------------------------------------------------------------------------------ */
 
 static void set_quarantine_alarm(struct divergence *d) {
-    (void) snprintf(d->alarm, sizeof(d->alarm),
-                    ALARM_DIVERGED
-                    ": this node's state differs from the majority's at log index "
-                    "%" PRIu64
-                    "; it serves no requests until it has reinstalled the state "
-                    "from the leader",
-                    d->record.quarantine.index);
+    alarm_set(&d->alarm, ALARM_DIVERGED, "",
+              "this node's state differs from the majority's at log index "
+              "%" PRIu64
+              "; it serves no requests until it has reinstalled the state "
+              "from the leader",
+              d->record.quarantine.index);
 }
 
 int divergence_load(struct replica *r) {
@@ -217,29 +216,30 @@ static void track_dispute(struct replica *r, const struct digest_verdict *v) {
 static void update_alarm(struct replica *r, const struct digest_verdict *v) {
     struct divergence *d = &r->divergence;
     const struct repair *repair = &d->record.repair;
-    bool was_raised = strncmp(d->alarm, ALARM_NO_MAJORITY, strlen(ALARM_NO_MAJORITY)) == 0;
+    bool was_raised = d->alarm.kind == ALARM_NO_MAJORITY;
+    char other[24];
 
-    d->alarm[0] = '\0';
+    alarm_clear(&d->alarm);
     if (d->disputed_index != 0 &&
         mono_reached(r->now, mono_add_ms(d->disputed_at, DISPUTE_ALARM_MS))) {
-        (void) snprintf(d->alarm, sizeof(d->alarm),
-                        ALARM_NO_MAJORITY ": this node's state differs from that of node %" PRIu64
-                                          " at log index %" PRIu64
-                                          ", and no state has a majority of the voters; see "
-                                          "'Diverged nodes' in the operations manual",
-                        v->disputed_by, d->disputed_index);
+        (void) snprintf(other, sizeof(other), "%" PRIu64, v->disputed_by);
+        alarm_set(&d->alarm, ALARM_NO_MAJORITY, other,
+                  "this node's state differs from that of node %s at log index %" PRIu64
+                  ", and no state has a majority of the voters",
+                  other, d->disputed_index);
         if (!was_raised)
             log_error(r->env.log, "states diverged and none has a majority",
                       "peer=%" PRIu64 " index=%" PRIu64, v->disputed_by, d->disputed_index);
     } else if (d->repaired_at.ns != 0 &&
                !mono_reached(r->now, mono_add_ms(d->repaired_at, REPAIRED_ALARM_MS))) {
-        (void) snprintf(d->alarm, sizeof(d->alarm),
-                        ALARM_REPAIRED ": this node's state had diverged at log index %" PRIu64
-                                       " and was reinstalled from node %" PRIu64 "; %s",
-                        repair->index, repair->source_id,
-                        repair->copy_saved ? "the old state is in " DIVERGED_COPY_NAME
-                                             " in its data directory"
-                                           : "the disk was too full to save the old state");
+        (void) snprintf(other, sizeof(other), "%" PRIu64, repair->source_id);
+        alarm_set(&d->alarm, ALARM_REPAIRED, other,
+                  "this node's state had diverged at log index %" PRIu64
+                  " and was reinstalled from node %s; %s",
+                  repair->index, other,
+                  repair->copy_saved ? "the old state is in " DIVERGED_COPY_NAME
+                                       " in its data directory"
+                                     : "the disk was too full to save the old state");
     }
 }
 

@@ -6,6 +6,7 @@
 #include "core/node/digest_history.h"
 #include "core/node/local_record.h"
 #include "core/node/snapshot_internal.h"
+#include "lib/domain/alarm.h"
 
 /* What a peer last reported. */
 struct peer_divergence {
@@ -43,7 +44,7 @@ struct divergence {
     uint64_t source;         /* the leader that is asked for its state; 0 = none */
     struct mono transfer_at; /* when to ask a leader that cannot be the source to step aside */
     struct mono repaired_at; /* 0: no repair since the process started */
-    char alarm[ALARM_BYTES]; /* "" = none */
+    struct alarm alarm;
 };
 
 /* Storage for the DivergenceFacts of one message. */

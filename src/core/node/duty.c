@@ -126,14 +126,20 @@ void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *fac
             r->o.duties[i]->heard(r, facts);
 }
 
-size_t duties_alarms(const struct replica *r, const char **ret, size_t max) {
+size_t replica_alarms(const struct replica *r, const struct alarm *ret[REPLICA_ALARMS_MAX]) {
+    const struct alarm *own[] = {&r->divergence.alarm, &r->disk_space.alarm, &r->scrub.alarm,
+                                 &r->clock.alarm};
     size_t n = 0;
 
-    for (size_t i = 0; i < r->duties_count && n < max; i++) {
-        const char *text = r->o.duties[i]->alarm ? r->o.duties[i]->alarm(r) : "";
+    for (size_t i = 0; i < ARRAY_LEN(own); i++)
+        if (own[i]->kind != ALARM_NONE)
+            ret[n++] = own[i];
+    for (size_t i = 0; i < r->duties_count; i++) {
+        const struct alarm *x = r->o.duties[i]->alarm ? r->o.duties[i]->alarm(r) : NULL;
 
-        if (text[0])
-            ret[n++] = text;
+        ASSERT(!x || n < REPLICA_ALARMS_MAX);
+        if (x && x->kind != ALARM_NONE)
+            ret[n++] = x;
     }
     return n;
 }

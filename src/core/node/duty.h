@@ -10,10 +10,15 @@
 #pragma once
 
 #include "base/arena.h"
+#include "core/node/figures.h"
 #include "core/node/replica.h"
+#include "lib/domain/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
+
+/* The alarms that a node raises, and two that the leader raises about it. */
+#define MEMBER_ALARMS_MAX (REPLICA_ALARMS_MAX + 2)
 
 /* The hooks of one controller. Any of them may be NULL. */
 struct replica_duty {
@@ -58,8 +63,8 @@ struct replica_duty {
      * data must stay valid until the next call. */
     void (*tell)(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
     void (*heard)(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
-    /* Returns the controller's alarm message, or "" if there is none. */
-    const char *(*alarm)(const struct replica *r);
+    /* Returns the controller's alarm, whose kind is ALARM_NONE if there is no problem. */
+    const struct alarm *(*alarm)(const struct replica *r);
     /* Adds to the cluster status. Data must be allocated in @a or stay valid until the response is
      * packed. Returns false if out of memory. */
     bool (*status)(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
@@ -107,9 +112,11 @@ struct slice replica_command_at(const struct replica *r, uint64_t index);
 /* Returns the best node to take over leadership, or 0 if there is none. The node is live, caught up
  * and not drained, and has a correct clock if any candidate does. */
 uint64_t replica_successor(struct replica *r);
-/* Fills in s->nodes as the cluster status shows them, using @a. Returns false if out of memory. */
+/* Fills in s->nodes, without their alarms, using @a. Returns false if out of memory. */
 bool replica_status_nodes(struct replica *r, struct arena *a,
                           Chronos__V1__GetClusterStatusResponse *s) _must_check_;
+/* Stores the alarms of the member @id in @ret, as this node sees them, and returns their count. */
+size_t replica_member_alarms(struct replica *r, uint64_t id, struct alarm ret[MEMBER_ALARMS_MAX]);
 /* Adds a field to the message that is sent to node @to at the end of this event-loop iteration.
  * Delivery is not guaranteed. */
 void replica_tell_peer(struct replica *r, uint64_t to, uint32_t field, const ProtobufCMessage *m);

@@ -3,8 +3,6 @@
 
 #include "core/node/replica_internal.h"
 
-STATIC_ASSERT(REPLICA_ALARMS_MAX == ALARMS_MAX, "whoever shows them has room for all");
-
 /* Starts timing the commit of the entries just appended, up to @last_index. If too many batches are
  * in flight, this one is not timed. */
 void figures_appended(struct replica *r, uint64_t last_index) {
@@ -71,8 +69,4 @@ void replica_figures(const struct replica *r, struct replica_figures *ret) {
         .repaired_ms = r->divergence.record.repair.at_ms,
     };
     count_nodes(r, ret);
-}
-
-size_t replica_alarms(const struct replica *r, const char *ret[REPLICA_ALARMS_MAX]) {
-    return alarms_own(r, ret);
 }

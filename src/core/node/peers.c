@@ -97,9 +97,33 @@ void peers_queue_field(struct replica *r, uint64_t to, uint32_t field,
         (void) protobuf_c_message_pack(message, at);
 }
 
+/* The storage of the alarms in NodeFacts. */
+struct alarms_report {
+    Chronos__Internal__V1__AlarmFacts facts[REPLICA_ALARMS_MAX], *pointers[REPLICA_ALARMS_MAX];
+    char text[REPLICA_ALARMS_MAX][ALARM_TEXT_BYTES], *lines[REPLICA_ALARMS_MAX];
+};
+
+static void report_alarms(const struct replica *r, struct alarms_report *out,
+                          Chronos__Internal__V1__NodeFacts *f) {
+    const struct alarm *own[REPLICA_ALARMS_MAX];
+
+    f->n_alarms = f->n_alarm_facts = replica_alarms(r, own);
+    f->alarms = out->lines;
+    f->alarm_facts = out->pointers;
+    for (size_t i = 0; i < f->n_alarms; i++) {
+        (void) alarm_text(own[i], out->text[i]);
+        out->lines[i] = out->text[i];
+        out->pointers[i] = &out->facts[i];
+        chronos__internal__v1__alarm_facts__init(&out->facts[i]);
+        out->facts[i].kind = own[i]->kind;
+        out->facts[i].object = (char *) (uintptr_t) own[i]->object; /* packing reads only */
+        out->facts[i].cause = (char *) (uintptr_t) own[i]->cause;
+    }
+}
+
 static void send_facts_to(struct replica *r, struct peer *p) {
     Chronos__Internal__V1__NodeFacts f = CHRONOS__INTERNAL__V1__NODE_FACTS__INIT;
-    const char *alarms[ALARMS_MAX];
+    struct alarms_report alarms;
     struct divergence_report divergence;
     uint8_t digest[16];
 
@@ -115,8 +139,7 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.disk.data = r->disk;
     f.disk.len = sizeof(r->disk);
     f.peer_address = r->peer_address;
-    f.n_alarms = alarms_own(r, alarms);
-    f.alarms = (char **) (uintptr_t) alarms; /* packing reads only */
+    report_alarms(r, &alarms, &f);
     f.disk_free_bytes = r->disk_space.free_bytes;
     f.feature_max = features_max(r);
     f.wall_ms = cluster_clock_own(r);
@@ -218,20 +241,16 @@ static bool open_envelope(struct replica *r, struct slice payload, struct envelo
     return rc == WIRE_END && ret->version == PEER_MESSAGE_VERSION && (!rest || ret->rest);
 }
 
-/* One a line; what does not fit is left out, whole. */
 static void take_alarms(struct peer *p, const Chronos__Internal__V1__NodeFacts *f) {
-    size_t used = 0;
+    p->alarms_count = MIN(f->n_alarms, ARRAY_LEN(p->alarms));
+    for (size_t i = 0; i < p->alarms_count; i++) {
+        const Chronos__Internal__V1__AlarmFacts *x =
+            i < f->n_alarm_facts ? f->alarm_facts[i] : NULL;
 
-    p->alarms[0] = '\0';
-    for (size_t i = 0; i < f->n_alarms; i++) {
-        size_t len = strlen(f->alarms[i]);
-
-        if (used + len + 2 > sizeof(p->alarms))
-            break;
-        memcpy(p->alarms + used, f->alarms[i], len);
-        p->alarms[used + len] = '\n';
-        p->alarms[used + len + 1] = '\0';
-        used += len + 1;
+        if (x && x->kind < ALARM_KINDS && alarm_kind_is_local((enum alarm_kind) x->kind))
+            alarm_set(&p->alarms[i], (enum alarm_kind) x->kind, x->object, "%s", x->cause);
+        else
+            alarm_parse(&p->alarms[i], f->alarms[i]);
     }
 }
 

@@ -4,7 +4,6 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "base/timer_heap.h"
-#include "core/node/alarm_names.h"
 #include "core/node/cluster_clock.h"
 #include "core/node/divergence_internal.h"
 #include "core/node/duty.h"
@@ -185,7 +184,8 @@ struct peer {
     uint32_t feature_max;
     int64_t clock_ms;     /* how far its wall clock is ahead of this node's monotonic one, */
     struct mono clock_at; /* as it told then; 0 = never */
-    char alarms[1024];    /* as it last told, one a line */
+    struct alarm alarms[REPLICA_ALARMS_MAX]; /* from its last report */
+    size_t alarms_count;
     uint64_t disk_free_bytes;
     struct peer_divergence divergence;
     bool send_facts;
@@ -339,8 +339,6 @@ bool duties_call(struct replica *r, uint64_t from, const Chronos__Internal__V1__
 void duties_link_down(struct replica *r, uint64_t peer);
 void duties_tell(struct replica *r, Chronos__Internal__V1__NodeFacts *facts);
 void duties_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts *facts);
-/* Their alarms, at most @max. */
-size_t duties_alarms(const struct replica *r, const char **ret, size_t max);
 bool duties_status(struct replica *r, struct arena *a, Chronos__V1__GetClusterStatusResponse *s);
 
 /* proposals.c */

@@ -50,10 +50,10 @@ static void found_in_log(struct replica *r, const struct errtext *why) {
         return;
     }
     s->repair_index = MAX(s->repair_index, s->bad_index);
-    (void) snprintf(s->alarm, sizeof(s->alarm),
-                    "scrub: the log is corrupt, but no data is lost: the state contains these "
-                    "entries, and a later snapshot will delete the file: %.120s",
-                    why->s);
+    alarm_set(&s->alarm, ALARM_SCRUB, "",
+              "the log is corrupt, but no data is lost: the state contains these "
+              "entries, and a later snapshot will delete the file: %.120s",
+              why->s);
     log_error(r->env.log, "scrub: found corruption in the log", "reason=\"%s\" up_to_index=%llu",
               why->s, (unsigned long long) s->bad_index);
     replica_snapshot_now(r);
@@ -65,10 +65,9 @@ void scrub_released(struct replica *r) {
     if (s->repair_index == 0 || r->persist.log.base_index < s->repair_index)
         return;
     s->repaired++;
-    (void) snprintf(s->alarm, sizeof(s->alarm),
-                    "scrub: corrupt log files up to entry %llu were deleted; no data was lost, but "
-                    "check this disk",
-                    (unsigned long long) s->repair_index);
+    alarm_set(&s->alarm, ALARM_SCRUB, "",
+              "corrupt log files up to entry %llu were deleted; no data was lost",
+              (unsigned long long) s->repair_index);
     log_warn(r->env.log, "scrub: deleted corrupt log segments", "up_to_index=%llu",
              (unsigned long long) s->repair_index);
     s->repair_index = 0;
@@ -166,7 +165,7 @@ void scrub_turn(struct replica *r) {
         s->log_verified = false;
         log_info(r->env.log, "scrub: round started", "rounds=%llu", (unsigned long long) s->rounds);
         if (!s->found)
-            s->alarm[0] = '\0'; /* a whole round without a find */
+            alarm_clear(&s->alarm); /* a whole round without a find */
         s->found = false;
         s->cursor = (struct wal_scrub){0};
         s->step_at = r->now;

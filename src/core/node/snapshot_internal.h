@@ -7,13 +7,12 @@
 #include "core/node/local_record.h"
 #include "core/node/replica.h"
 #include "core/storage/snapshot_format.h"
+#include "lib/domain/alarm.h"
 
 #include "chronos/internal/v1/peer.pb-c.h"
 
 #define VIEWS_MAX 4
 #define VIEW_BYTES_MAX (2UL * SNAPSHOT_PAYLOAD_BYTES_MAX + SNAPSHOT_HEADER_BYTES_MAX)
-#define ALARM_BYTES 256
-#define ALARMS_MAX 6 /* kept of one node */
 
 /* ---- the log, as the disk thread last saw it (effects.c) ------------------------------------ */
 
@@ -212,11 +211,11 @@ struct disk_space {
     uint64_t job_free, job_total; /* the job's */
     bool known;
     uint64_t free_bytes, total_bytes;
-    bool low;                /* here */
-    bool most_low;           /* of the voters */
-    struct mono hand_over;   /* when leadership may be offered again */
-    struct mono at;          /* of the next look */
-    char alarm[ALARM_BYTES]; /* "" = none */
+    bool low;              /* here */
+    bool most_low;         /* of the voters */
+    struct mono hand_over; /* when leadership may be offered again */
+    struct mono at;        /* of the next look */
+    struct alarm alarm;
 };
 
 void disk_space_turn(struct replica *r);
@@ -243,7 +242,7 @@ struct scrub {
     struct errtext error;
     bool found;                /* damage, in this round */
     uint64_t rounds, repaired; /* since the start */
-    char alarm[ALARM_BYTES];   /* "" = none */
+    struct alarm alarm;
 };
 
 void scrub_init(struct replica *r);
@@ -253,8 +252,3 @@ int scrub_step_run(struct replica *r, struct errtext *reterr) _must_check_; /* d
 void scrub_step_done(struct replica *r, int result, const struct errtext *why);
 /* The log was released: is the damage gone? */
 void scrub_released(struct replica *r);
-
-/* ---- alarms (disk_space.c) ------------------------------------------------------------------ */
-
-/* This node's, in words; borrowed until the next turn. */
-size_t alarms_own(const struct replica *r, const char *ret[ALARMS_MAX]);

@@ -31,125 +31,82 @@ static char *unconst(const char *s) {
     return (char *) (uintptr_t) s; /* packing reads only */
 }
 
-/* @n's alarms from @lines, one a line. */
-static void fill_peer_alarms(struct arena *a, const char *lines, Chronos__V1__NodeStatus *n) {
-    char *copy = arena_strdup(a, lines), *save = NULL;
+/* ---- alarms ---------------------------------------------------------------------------------- */
 
-    for (char *s = copy ? strtok_r(copy, "\n", &save) : NULL; s && n->n_alarms < ALARMS_MAX;
-         s = strtok_r(NULL, "\n", &save))
-        n->alarms[n->n_alarms++] = s;
+/* Returns true, and sets @ret, if the clock of the member @id differs from the others. */
+static bool is_clock_off(struct replica *r, uint64_t id, struct alarm *ret) {
+    char amount[CLOCK_AMOUNT_BYTES];
+    int64_t off_ms = 0;
+
+    if (!cluster_clock_is_off(r, id, &off_ms))
+        return false;
+    cluster_clock_amount(off_ms, amount);
+    alarm_set(ret, ALARM_CLOCK_SUSPECT, "", "the node's clock is %s %s the other nodes' clocks%s",
+              amount, off_ms > 0 ? "ahead of" : "behind",
+              id == raft_leader(r->raft)
+                  ? "; it remains the leader because no node with a correct clock can take over"
+                  : "");
+    return true;
 }
 
-static void fill_alarms(struct replica *r, struct arena *a, const struct peer *p,
-                        Chronos__V1__NodeStatus *n) {
-    const char *own[ALARMS_MAX];
-    size_t count;
+/* Returns true, and sets @ret, if the member @id no longer responds to this leader. A member that
+ * has never connected is an open membership change, not an alarm. */
+static bool is_dead(struct replica *r, uint64_t id, struct alarm *ret) {
+    const struct fsm_node *rec = fsm_node_find(r->fsm, id);
+    const struct peer *p = peer_find(r, id);
+    char took[UNITS_TEXT_BYTES_MAX], since[CIVIL_TEXT_BYTES], node[24];
+    struct raft_peer_status st;
+    uint64_t age_ms;
 
-    n->alarms = arena_alloc(a, (ALARMS_MAX + 1) * sizeof(*n->alarms)); /* and fill_dead's */
-    if (!n->alarms)
-        return;
-    if (n->id != r->o.id) {
-        n->disk_free_bytes = p ? p->disk_free_bytes : 0;
-        if (p)
-            fill_peer_alarms(a, p->alarms, n);
-        return;
-    }
-    n->disk_free_bytes = r->disk_space.free_bytes;
-    count = alarms_own(r, own);
+    if (id == r->o.id || !rec || !rec->bound || raft_peer_status(r->raft, id, &st) != 0)
+        return false;
+    age_ms = mono_diff_ns(r->now, st.contacted || !p ? st.last_contact : p->heard_at) / NS_PER_MS;
+    if (age_ms * NS_PER_MS < r->o.peer_liveness_ns)
+        return false;
+    (void) civil_print_utc((r->env.clock.wall(r->env.clock.ctx).ms - (int64_t) age_ms) / 1000,
+                           since);
+    (void) snprintf(node, sizeof(node), "%llu", (unsigned long long) id);
+    alarm_set(ret, ALARM_DEAD, node, "unreachable since %s (%s)", since,
+              units_print_duration(age_ms / 1000 * 1000, took));
+    return true;
+}
+
+size_t replica_member_alarms(struct replica *r, uint64_t id, struct alarm ret[MEMBER_ALARMS_MAX]) {
+    const struct alarm *own[REPLICA_ALARMS_MAX];
+    const struct peer *p = peer_find(r, id);
+    size_t count = id == r->o.id ? replica_alarms(r, own) : p ? p->alarms_count : 0;
+
     for (size_t i = 0; i < count; i++)
-        n->alarms[n->n_alarms++] = unconst(own[i]);
+        ret[i] = id == r->o.id ? *own[i] : p->alarms[i];
+    count += is_clock_off(r, id, &ret[count]);
+    return count + is_dead(r, id, &ret[count]);
 }
 
-/* What the node is in the cluster, and whether its clock is like the others'. */
+/* Returns false if memory is exhausted. */
+static bool fill_alarms(struct replica *r, struct arena *a,
+                        Chronos__V1__GetClusterStatusResponse *s) {
+    struct alarm alarms[MEMBER_ALARMS_MAX];
+
+    for (size_t i = 0; i < s->n_nodes; i++) {
+        const size_t count = replica_member_alarms(r, s->nodes[i]->id, alarms);
+
+        for (size_t k = 0; k < count; k++)
+            if (!alarms_add(s, &alarms[k], s->nodes[i]->id, a))
+                return false;
+    }
+    return alarms_add_workers(s, a) && alarms_render(s, a);
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
 static void fill_membership(struct replica *r, struct arena *a, const struct raft_member *m,
                             Chronos__V1__NodeStatus *n) {
     const struct fsm_node *rec = fsm_node_find(r->fsm, m->id);
     const char *address = rec && rec->peer_address[0] ? rec->peer_address : m->address;
-    char amount[CLOCK_AMOUNT_BYTES];
-    int64_t off_ms = 0;
 
     n->peer_address = arena_strdup(a, address);
     n->membership = unconst(membership_of(raft_config_latest(r->raft), m));
     n->draining = rec && rec->draining;
-    if (cluster_clock_is_off(r, m->id, &off_ms) && n->alarms && n->n_alarms < ALARMS_MAX) {
-        cluster_clock_amount(off_ms, amount);
-        n->alarms[n->n_alarms] = arena_printf(
-            a, "clock_suspect: the node's clock is %s %s the other nodes' clocks%s", amount,
-            off_ms > 0 ? "ahead of" : "behind",
-            m->id == raft_leader(r->raft)
-                ? "; it remains the leader because no node with a correct clock can take over"
-                : "");
-        if (n->alarms[n->n_alarms])
-            n->n_alarms++;
-    }
-}
-
-/* A member that no longer answers the leader. One that never came is an open change, no alarm. */
-static void fill_dead(struct replica *r, struct arena *a, const struct peer *p,
-                      const struct raft_peer_status *st, Chronos__V1__NodeStatus *n) {
-    const struct fsm_node *rec = fsm_node_find(r->fsm, n->id);
-    uint64_t age_ms =
-        mono_diff_ns(r->now, st->contacted || !p ? st->last_contact : p->heard_at) / NS_PER_MS;
-    char took[UNITS_TEXT_BYTES_MAX], since[CIVIL_TEXT_BYTES];
-
-    if (!rec || !rec->bound || !n->alarms || age_ms * NS_PER_MS < r->o.peer_liveness_ns)
-        return;
-    (void) civil_print_utc((r->env.clock.wall(r->env.clock.ctx).ms - (int64_t) age_ms) / 1000,
-                           since);
-    n->alarms[n->n_alarms] = arena_printf(
-        a,
-        "dead: unreachable since %s (%s); if the node is permanently lost, replace it: \"chronos "
-        "cluster join-token --replace %llu\" or \"chronos cluster replace %llu NEW_ID "
-        "PEER_ADDRESS\"",
-        since, units_print_duration(age_ms / 1000 * 1000, took), (unsigned long long) n->id,
-        (unsigned long long) n->id);
-    if (n->alarms[n->n_alarms])
-        n->n_alarms++;
-}
-
-/* NULL: nothing is wrong with it, or no memory. */
-static char *worker_alarm(struct arena *a, const Chronos__V1__WorkerStatus *w) {
-    char since[CIVIL_TEXT_BYTES];
-
-    if (w->trouble[0])
-        return arena_printf(a, "worker %s: cannot start jobs: %s", w->id, w->trouble);
-    return arena_printf(a,
-                        "worker %s: unreachable since %s, %u job%s still assigned to it; if its "
-                        "host is permanently lost: \"chronos worker declare-lost %s\"",
-                        w->id, civil_print_utc(w->silent_since_ms / 1000, since), w->running,
-                        w->running == 1 ? " is" : "s are", w->id);
-}
-
-static bool fill_worker_alarms(struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
-    for (size_t i = 0; i < s->n_workers; i++) {
-        const Chronos__V1__WorkerStatus *w = s->workers[i];
-
-        if (!w->trouble[0] && strcmp(w->state, "unreachable") != 0)
-            continue;
-        s->alarms[s->n_alarms] = worker_alarm(a, w);
-        if (!s->alarms[s->n_alarms++])
-            return false;
-    }
-    return true;
-}
-
-/* All alarms, each with its node or worker. False: no memory. */
-static bool fill_all_alarms(struct arena *a, Chronos__V1__GetClusterStatusResponse *s) {
-    size_t count = s->n_workers;
-
-    for (size_t i = 0; i < s->n_nodes; i++)
-        count += s->nodes[i]->n_alarms;
-    s->alarms = arena_alloc(a, (count + 1) * sizeof(*s->alarms));
-    for (size_t i = 0; s->alarms && i < s->n_nodes; i++)
-        for (size_t k = 0; k < s->nodes[i]->n_alarms; k++) {
-            char *text = arena_printf(a, "node %llu: %s", (unsigned long long) s->nodes[i]->id,
-                                      s->nodes[i]->alarms[k]);
-
-            if (!text)
-                return false;
-            s->alarms[s->n_alarms++] = text;
-        }
-    return s->alarms && fill_worker_alarms(a, s);
 }
 
 /* Returns false if memory is exhausted. */
@@ -186,7 +143,7 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
     n->client_address = unconst(or_empty(replica_client_address(r, m->id)));
     n->last_contact_ms = -1;
     n->snapshot_percent = transfers_percent(r, m->id);
-    fill_alarms(r, a, p, n);
+    n->disk_free_bytes = self ? r->disk_space.free_bytes : p ? p->disk_free_bytes : 0;
     fill_membership(r, a, m, n);
     n->role = unconst(m->flags & RAFT_MEMBER_LEARNER  ? "learner"
                       : self                          ? raft_role_to_string(raft_role(r->raft))
@@ -211,10 +168,8 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
             n->last_contact_ms = (int64_t) (age_ns / NS_PER_MS);
             n->is_alive = age_ns < r->o.peer_liveness_ns;
         }
-        if (!n->is_alive) {
+        if (!n->is_alive)
             n->role = unconst("unknown");
-            fill_dead(r, a, p, &st, n);
-        }
     }
     if (p && p->facts_known) {
         n->version = p->version;
@@ -292,7 +247,7 @@ static struct bytes *status_pack(struct replica *r) {
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
     if (s.cluster_id && s.digest && replica_status_nodes(r, &a, &s) && duties_status(r, &a, &s) &&
-        fill_all_alarms(&a, &s))
+        fill_alarms(r, &a, &s))
         packed = bytes_new(chronos__v1__get_cluster_status_response__get_packed_size(&s));
     if (packed)
         (void) chronos__v1__get_cluster_status_response__pack(&s, packed->data);

@@ -2,7 +2,7 @@
  * CLI all use this result. Pure. */
 #pragma once
 
-#include "chronos/v1/schedule.pb-c.h"
+#include "lib/domain/labels.h"
 
 #include <stdbool.h>
 
@@ -21,5 +21,3 @@ struct health_facts {
 /* Returns the most important problem, or NONE. */
 Chronos__V1__HealthReason health_reason(const struct health_facts *x);
 Chronos__V1__HealthStatus health_status(Chronos__V1__HealthReason reason);
-/* Returns a description that can follow a colon. It is empty for NONE. */
-const char *health_text(Chronos__V1__HealthReason reason);

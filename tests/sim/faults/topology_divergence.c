@@ -47,7 +47,7 @@ static bool is_switching(struct world *w, const struct sim_node *n) {
 }
 
 static bool has_alarm(struct world *w, const struct sim_node *n) {
-    return is_healthy(w, n) || (n->up && strstr(n->replica->divergence.alarm, ALARM_NO_MAJORITY));
+    return is_healthy(w, n) || (n->up && n->replica->divergence.alarm.kind == ALARM_NO_MAJORITY);
 }
 
 static bool has_role(const struct world *w, const struct sim_node *n, uint32_t flags) {

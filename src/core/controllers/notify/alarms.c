@@ -9,7 +9,6 @@
 #include "core/controllers/duties.h"
 #include "core/controllers/leases.h"
 #include "core/fsm/command.h"
-#include "core/node/alarm_names.h"
 #include "lib/cron/civil.h"
 
 #include <errno.h>
@@ -36,7 +35,7 @@ struct alarm_key {
 };
 
 /* An alarm that is observed or reported. */
-struct alarm {
+struct tracked {
     struct alarm_key key;
     struct mono since; /* since when the observation differs from the report, or MONO_NEVER */
     bool was_reported; /* at the previous look */
@@ -49,7 +48,7 @@ struct alarm {
 struct alarms {
     bool proposing; /* may outlast the leadership */
     struct mono look_at, leads_since;
-    struct bytesmap by_key; /* struct alarm, owned */
+    struct bytesmap by_key; /* struct tracked, owned */
 };
 
 /* The context of one look. */
@@ -68,20 +67,19 @@ static struct slice slice_of_key(const struct alarm_key *key) {
     return slice_of(key, sizeof(*key));
 }
 
-/* Returns the entry for an alarm, which is created if @create is true. @name ends at a colon, if it
- * has one. */
-static struct alarm *find(struct look *k, const char *name, const char *subject, bool create) {
+/* Returns the entry for an alarm, which is created if @create is true. */
+static struct tracked *find(struct look *k, const char *name, const char *subject, bool create) {
     struct alarm_key key = {0};
-    struct alarm *x;
+    struct tracked *x;
 
-    (void) snprintf(key.name, sizeof(key.name), "%.*s", (int) strcspn(name, ":"), name);
+    (void) snprintf(key.name, sizeof(key.name), "%s", name);
     (void) snprintf(key.subject, sizeof(key.subject), "%s", subject);
     x = bytesmap_get(&k->all->by_key, slice_of_key(&key));
     if (x || !create)
         return x;
     x = malloc(sizeof(*x));
     if (x)
-        *x = (struct alarm){.key = key, .since = MONO_NEVER};
+        *x = (struct tracked){.key = key, .since = MONO_NEVER};
     if (x && bytesmap_put(&k->all->by_key, slice_of_key(&x->key), x) == 0)
         return x;
     free(x);
@@ -91,20 +89,20 @@ static struct alarm *find(struct look *k, const char *name, const char *subject,
 
 /* ---- observing ------------------------------------------------------------------------------- */
 
-/* Records an active alarm. @text is NULL if memory is exhausted. */
-static void observe(struct look *k, const char *name, const char *subject, const char *text,
+static void observe(struct look *k, const struct alarm *alarm, const char *subject,
                     uint64_t delay_ns) {
-    struct alarm *x = find(k, name, subject, /* create= */ true);
+    struct tracked *x = find(k, alarm->name, subject, /* create= */ true);
+    char text[ALARM_TEXT_BYTES];
 
-    k->failed = k->failed || !text;
     if (!x)
         return;
-    x->text = text;
+    x->text = arena_strdup(&k->arena, alarm_describe(alarm, text));
     x->delay_ns = delay_ns;
+    k->failed = k->failed || !x->text;
 }
 
-static void keep_state(struct look *k, const char *name, const char *subject) {
-    struct alarm *x = find(k, name, subject, /* create= */ false);
+static void keep_state(struct look *k, enum alarm_kind kind, const char *subject) {
+    struct tracked *x = find(k, alarm_kind_name(kind), subject, /* create= */ false);
 
     if (x)
         x->unknown = true;
@@ -114,44 +112,33 @@ static void keep_all_of(struct look *k, const char *subject) {
     const struct bytesmap_slot *slot;
 
     for (size_t pos = 0; (slot = bytesmap_next(&k->all->by_key, &pos));) {
-        struct alarm *x = slot->value;
+        struct tracked *x = slot->value;
 
         x->unknown = x->unknown || strcmp(x->key.subject, subject) == 0;
     }
 }
 
-static bool is_named(const char *alarm, const char *name) {
-    return strncmp(alarm, name, strlen(name)) == 0 && alarm[strlen(name)] == ':';
-}
-
-/* Returns true if the alarm concerns the whole cluster, although a node raises it. */
-static bool is_of_cluster(const char *alarm) {
-    return is_named(alarm, ALARM_BACKUP_FAILED) || is_named(alarm, ALARM_BACKUP_OVERDUE) ||
-           is_named(alarm, ALARM_NO_WORKER) || is_named(alarm, ALARM_HEARTBEAT) ||
-           is_named(alarm, ALARM_NOTIFY_LOST) || is_named(alarm, ALARM_KEYS_FULL) ||
-           is_named(alarm, ALARM_RETENTION);
-}
-
 static void observe_node(struct look *k, const Chronos__V1__NodeStatus *n) {
-    bool self = n->id == replica_settings(k->replica)->id;
+    const bool self = n->id == replica_settings(k->replica)->id;
     char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1];
+    struct alarm alarms[MEMBER_ALARMS_MAX];
+    const size_t count = replica_member_alarms(k->replica, n->id, alarms);
 
     (void) snprintf(subject, sizeof(subject), "node %" PRIu64, n->id);
-    k->failed = k->failed || !n->alarms || !n->digest;
+    k->failed = k->failed || !n->digest;
     /* A node's digest arrives together with its alarms. */
     if (!n->is_alive || !n->digest || !n->digest[0])
         keep_all_of(k, subject);
-    for (size_t i = 0; n->alarms && i < n->n_alarms; i++) {
-        const char *alarm = n->alarms[i], *colon = strchr(alarm, ':');
-        bool dead = is_named(alarm, ALARM_DEAD);
+    for (const struct alarm *x = alarms; x < alarms + count; x++) {
+        const bool dead = x->kind == ALARM_DEAD;
 
         /* A report about a failing notifier could itself keep that notifier failing. */
-        if (!colon || colon == alarm || is_named(alarm, ALARM_NOTIFY) || (!n->is_alive && !dead) ||
-            (is_of_cluster(alarm) && !self))
+        if (x->name[0] == '\0' || alarm_is(x, ALARM_NOTIFY) || (!n->is_alive && !dead) ||
+            (alarm_is_of_cluster(x) && !self))
             continue;
-        if (is_named(alarm, ALARM_BACKUP_FAILED)) /* the node shows only one of the two */
+        if (x->kind == ALARM_BACKUP_FAILED) /* the node shows only one of the two */
             keep_state(k, ALARM_BACKUP_OVERDUE, "");
-        observe(k, alarm, is_of_cluster(alarm) ? "" : subject, colon + 1 + (colon[1] == ' '),
+        observe(k, x, alarm_is_of_cluster(x) ? "" : subject,
                 dead && n->draining ? DRAINED_DELAY_NS : 0);
     }
 }
@@ -160,6 +147,7 @@ static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t n
     int64_t delay_ms = (int64_t) (replica_settings(k->replica)->alarm_delay_ns / NS_PER_MS);
     const char *trouble = w->lost ? NULL : leases_trouble(k->replica, w);
     char subject[FSM_ALARM_SUBJECT_BYTES_MAX + 1], since[CIVIL_TEXT_BYTES];
+    struct alarm alarm;
 
     /* Application workers come and go with each deployment. Tasks that no worker takes have their
      * own alarm. */
@@ -167,8 +155,8 @@ static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t n
         return;
     (void) snprintf(subject, sizeof(subject), "worker %s", w->id);
     if (trouble) {
-        observe(k, ALARM_WORKER, subject, arena_printf(&k->arena, "cannot start jobs: %s", trouble),
-                0);
+        alarm_set(&alarm, ALARM_WORKER, w->id, "cannot start jobs: %s", trouble);
+        observe(k, &alarm, subject, 0);
         return;
     }
     keep_state(k, ALARM_WORKER, subject);
@@ -177,13 +165,9 @@ static void observe_worker(struct look *k, const struct fsm_worker *w, int64_t n
         keep_state(k, ALARM_WORKER_LOST, subject);
         return;
     }
-    observe(k, ALARM_WORKER_LOST, subject,
-            arena_printf(&k->arena,
-                         "unreachable since %s; if its host is permanently gone: \"chronos worker "
-                         "%s %s\"",
-                         civil_print_utc(w->silent_since_ms / 1000, since),
-                         w->running > 0 ? "declare-lost" : "forget", w->id),
-            0);
+    alarm_set(&alarm, w->running > 0 ? ALARM_WORKER_LOST : ALARM_IDLE_WORKER_LOST, w->id,
+              "unreachable since %s", civil_print_utc(w->silent_since_ms / 1000, since));
+    observe(k, &alarm, subject, 0);
 }
 
 static void observe_all(struct look *k) {
@@ -195,7 +179,7 @@ static void observe_all(struct look *k) {
 
     k->failed = rc < 0 || !replica_status_nodes(r, &k->arena, &s);
     for (size_t i = 0; rc == 0 && i < reported->n_alarms; i++) {
-        struct alarm *x =
+        struct tracked *x =
             find(k, reported->alarms[i]->name, reported->alarms[i]->subject, /* create= */ true);
 
         if (x)
@@ -215,7 +199,7 @@ static void observe_all(struct look *k) {
 /* ---- proposing ------------------------------------------------------------------------------- */
 
 /* Updates the timer of @x. Returns true if its change of state is due to be reported. */
-static bool is_due(struct replica *r, struct alarm *x, bool wanted) {
+static bool is_due(struct replica *r, struct tracked *x, bool wanted) {
     uint64_t delay_ns = MAX(replica_settings(r)->alarm_delay_ns, x->text ? x->delay_ns : 0);
     bool differs = x->reported ? !x->text && !x->unknown : x->text != NULL;
 
@@ -247,7 +231,7 @@ static void propose_changes(struct look *k) {
     body.items = pointers;
     for (size_t pos = 0; (slot = bytesmap_next(&k->all->by_key, &pos));) {
         Chronos__Internal__V1__SetAlarmsItem *item = items + body.n_items;
-        struct alarm *x = slot->value;
+        struct tracked *x = slot->value;
 
         if (!is_due(k->replica, x, wanted) || body.n_items == CHANGES_MAX)
             continue;
@@ -270,16 +254,16 @@ static void propose_changes(struct look *k) {
 /* Resets the entries for the next look, and frees those that are neither observed nor reported. */
 static void end_look(struct look *k) {
     struct bytesmap *map = &k->all->by_key;
-    struct alarm **unused = calloc(map->count + 1, sizeof(struct alarm *));
+    struct tracked **unused = calloc(map->count + 1, sizeof(struct tracked *));
     const struct bytesmap_slot *slot;
     size_t count = 0;
 
     for (size_t pos = 0; (slot = bytesmap_next(map, &pos));) {
-        struct alarm *x = slot->value;
+        struct tracked *x = slot->value;
 
         if (unused && !x->text && !x->reported)
             unused[count++] = x;
-        *x = (struct alarm){.key = x->key, .since = x->since, .was_reported = x->was_reported};
+        *x = (struct tracked){.key = x->key, .since = x->since, .was_reported = x->was_reported};
     }
     while (count > 0)
         free(bytesmap_del(map, slice_of_key(&unused[--count]->key)));

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define WORKER_PREFIX "worker-" /* a worker's default id is this and its host name */
 
 bool notice_is_rollup(const notice *x) {
@@ -29,40 +30,23 @@ char *notice_one_line(const char *text, struct arena *a) {
 /* Returns the reason for the job's outcome or the missed ticks, "" if there is none, or NULL if out
  * of memory. */
 static char *why_of(const notice *x, struct arena *a) {
+    const Chronos__V1__FailureReason reason = (Chronos__V1__FailureReason) x->failure_reason;
     const char *message = x->message, *sep = message[0] ? ": " : "";
+    char label[FAILURE_TEXT_BYTES];
 
     if (x->stall != 0 &&
         (x->event == (int32_t) FSM_NOTICE_BROKEN || x->event == (int32_t) FSM_NOTICE_MISSED ||
          x->event == (int32_t) FSM_NOTICE_STILL))
-        return arena_printf(a, "%s%s%s", health_text((Chronos__V1__HealthReason) x->stall), sep,
-                            message);
+        return arena_printf(
+            a, "%s%s%s", health_reason_because((Chronos__V1__HealthReason) x->stall), sep, message);
     if (x->count > 0)
         return arena_printf(a, "%" PRIu64 " %s not run", x->count,
                             x->count == 1 ? "tick was" : "ticks were");
-    switch ((Chronos__V1__FailureReason) x->failure_reason) {
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE:
-        return arena_printf(a, "exit code %" PRId32 "%s%s", x->exit_code, sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_SIGNAL:
-        return arena_printf(a, "killed by signal %" PRId32 "%s%s", x->term_signal, sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TIMEOUT:
-        return arena_printf(a, "timed out%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START:
-        return arena_printf(a, "could not be started%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST:
-        return arena_printf(a, "the worker was lost%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY:
-        return arena_printf(a, "exceeded its memory limit%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT:
-        return arena_printf(a, "did not start within its queue timeout");
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_TOTAL_TIMEOUT:
-        return arena_printf(a, "exceeded its total timeout%s%s", sep, message);
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR:
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUTPUT_LIMIT:
-    case CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_UNSPECIFIED:
-    case _CHRONOS__V1__FAILURE_REASON_IS_INT_SIZE:
-        break;
-    }
-    return arena_strdup(a, message);
+    if (reason == FAILURE(UNSPECIFIED) || reason == FAILURE(ERROR))
+        return arena_strdup(a, message);
+    return arena_printf(a, "%s%s%s",
+                        failure_label(reason, x->exit_code, x->term_signal, label, sizeof(label)),
+                        sep, message);
 }
 
 /* Puts the name of the step, if there is one, in front of @why, which may be NULL. */

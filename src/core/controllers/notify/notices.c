@@ -11,7 +11,6 @@
 #include "core/controllers/sealing.h"
 
 #include "core/fsm/command.h"
-#include "core/node/alarm_names.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -37,9 +36,9 @@ struct lane {
 
 struct notices {
     struct lane lanes[LANES];
-    struct mono at;  /* when the next send or retry is due */
-    bool look;       /* the alarm must be recomputed */
-    char alarm[512]; /* "" if there is no alarm */
+    struct mono at; /* when the next send or retry is due */
+    bool look;      /* the alarm must be recomputed */
+    struct alarm alarm;
 };
 
 static struct notices *notices_of(const struct replica *r) {
@@ -178,21 +177,20 @@ static void look(struct replica *r) {
     struct arena a;
 
     t->look = false;
-    memset(t->alarm, 0, sizeof(t->alarm));
+    alarm_clear(&t->alarm);
     while (n && !n->failing)
         n = n->following;
     if (!n || !replica_is_leader(r))
         return;
     arena_init(&a, NOTICE_ARENA_BYTES_MAX);
     if (fsm_read_notifier(f, n->number, &a, &rec) == 0)
-        (void) snprintf(t->alarm, sizeof(t->alarm),
-                        ALARM_NOTIFY ": cannot deliver notifications to %s: %.256s", n->name,
-                        rec->error);
+        alarm_set(&t->alarm, ALARM_NOTIFY, n->name, "cannot deliver notifications to %s: %.256s",
+                  n->name, rec->error);
     arena_done(&a);
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return notices_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &notices_of(r)->alarm;
 }
 
 /* ---- controller hooks ------------------------------------------------------------------------ */

@@ -1,16 +1,13 @@
 /* Raises an alarm on the leader for a day after a notifier has lost an event. A test notification
  * acknowledges the loss (apply_set_notifier.c). Thread: the loop. */
 #include "core/controllers/duties.h"
-#include "core/node/alarm_names.h"
 
 #include <inttypes.h>
-#include <stdio.h>
-#include <string.h>
 
 #define ALARM_FOR_MS (24LL * 3600 * 1000)
 
 struct notices_lost {
-    char alarm[320]; /* "" if there is no alarm */
+    struct alarm alarm;
 };
 
 static struct notices_lost *notices_lost_of(const struct replica *r) {
@@ -25,18 +22,14 @@ static void turn(struct replica *r) {
     while (n && (n->lost_ms == 0 ||
                  replica_wall(r).ms - fsm_clock_steps_ms(f) - n->lost_ms >= ALARM_FOR_MS))
         n = n->following;
-    if (l->alarm[0])
-        memset(l->alarm, 0, sizeof(l->alarm));
+    alarm_clear(&l->alarm);
     if (n)
-        (void) snprintf(l->alarm, sizeof(l->alarm),
-                        ALARM_NOTIFY_LOST ": notifier %s has lost events (%" PRIu64
-                                          " since its creation); check its receiver, and clear "
-                                          "this alarm with \"chronos notify test %s\"",
-                        n->name, n->lost, n->name);
+        alarm_set(&l->alarm, ALARM_NOTIFY_LOST, n->name,
+                  "notifier %s has lost events (%" PRIu64 " since its creation)", n->name, n->lost);
 }
 
-static const char *alarm_of(const struct replica *r) {
-    return notices_lost_of(r)->alarm;
+static const struct alarm *alarm_of(const struct replica *r) {
+    return &notices_lost_of(r)->alarm;
 }
 
 const struct replica_duty notices_lost_duty = {

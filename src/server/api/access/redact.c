@@ -1,8 +1,8 @@
 #include "server/api/access/redact.h"
 
 #include "core/fsm/record.h"
-#include "core/node/alarm_names.h"
 #include "lib/codec/wire.h"
+#include "lib/domain/alarm.h"
 #include "lib/domain/job_id.h"
 #include "lib/domain/masked.h"
 #include "server/api/access/access.h"
@@ -166,35 +166,11 @@ void redact_tick(struct api_call *call, Chronos__V1__TickOutcome *tick) {
 
 /* ---- the cluster's status -------------------------------------------------------------------- */
 
-/* An alarm is "NAME: details", after "node N: " in the list for the whole cluster. Returns false if
- * memory is exhausted. */
-static bool redact_alarms(char **alarms, size_t count, struct arena *arena) {
-    for (size_t i = 0; i < count; i++) {
-        const char *name = strstr(alarms[i], ALARM_NO_WORKER ": ");
-
-        if (!name)
-            continue;
-        alarms[i] = arena_printf(arena,
-                                 "%.*s" ALARM_NO_WORKER
-                                 ": some jobs, possibly of other queues, "
-                                 "need a task or labels that no connected worker has",
-                                 (int) (name - alarms[i]), alarms[i]);
-        if (!alarms[i])
-            return false;
-    }
-    return true;
-}
-
 struct bytes *redact_status(struct api_call *call, struct slice status, struct arena *arena) {
-    Chronos__V1__GetClusterStatusResponse *s;
-    bool ok;
+    Chronos__V1__GetClusterStatusResponse *s =
+        chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
 
-    if (!is_scoped(call) ||
-        !memmem(status.data, status.len, ALARM_NO_WORKER, strlen(ALARM_NO_WORKER)))
-        return bytes_copy(status.data, status.len);
-    s = chronos__v1__get_cluster_status_response__unpack(arena_pb(arena), status.len, status.data);
-    ok = s && redact_alarms(s->alarms, s->n_alarms, arena);
-    for (size_t i = 0; ok && i < s->n_nodes; i++)
-        ok = redact_alarms(s->nodes[i]->alarms, s->nodes[i]->n_alarms, arena);
-    return ok ? api_pack(&s->base) : NULL;
+    if (!s || !alarms_upgrade(s, arena) || (is_scoped(call) && !alarms_hide_jobs(s, arena)))
+        return NULL;
+    return api_pack(&s->base);
 }

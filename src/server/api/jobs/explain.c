@@ -4,6 +4,7 @@
 #include "base/units.h"
 #include "lib/cron/civil.h"
 #include "lib/domain/job_id.h"
+#include "lib/domain/masked.h"
 #include "server/api/access/redact.h"
 #include "server/api/message_check.h"
 
@@ -81,32 +82,70 @@ void explain_detail(struct explanation *x, const char *fmt, ...) {
     va_end(ap);
 }
 
-void explain_state(struct explanation *x, const char *fmt, ...) {
+void explain_cause(struct explanation *x, const char *fmt, ...) {
+    char **at = &x->details[x->causes_count];
+    va_list ap;
+
+    ASSERT(x->response.n_details < EXPLAIN_DETAILS_MAX);
+    memmove(at + 1, at, (x->response.n_details++ - x->causes_count++) * sizeof(*at));
+    va_start(ap, fmt);
+    *at = format(x, fmt, ap);
+    va_end(ap);
+    x->response.cause = x->details[0];
+}
+
+void explain_state(struct explanation *x, Chronos__V1__Situation situation, const char *fmt, ...) {
     const char *predicate;
     va_list ap;
 
     va_start(ap, fmt);
     predicate = format(x, fmt, ap);
     va_end(ap);
-    if (x->response.headline[0] == '\0')
-        x->response.headline = checked(x, explain_text(x, "%s %s", x->subject, predicate));
-    else
+    if (x->response.headline[0] != '\0') {
         explain_detail(x, "It %s", predicate);
+        return;
+    }
+    x->response.headline = checked(x, explain_text(x, "%s %s", x->subject, predicate));
+    x->response.situation = situation;
+    x->response.severity = situation_severity(situation);
 }
 
 const char *explain_predicate(const struct explanation *x) {
     return x->response.headline[0] != '\0' ? x->response.headline + strlen(x->subject) + 1 : "";
 }
 
-void explain_suggest(struct explanation *x, const char *purpose, const char *fmt, ...) {
-    va_list ap;
+void explain_relate(struct explanation *x, const char *kind, const char *id) {
+    Chronos__V1__ExplainResponse *r = &x->response;
 
-    if (x->response.command[0] != '\0')
+    if (id[0] == '\0' || strcmp(id, MASKED_VALUE) == 0 || r->n_related == EXPLAIN_RELATED_MAX ||
+        (r->subject && strcmp(kind, r->subject->kind) == 0 && strcmp(id, r->subject->id) == 0))
         return;
-    x->response.command_purpose = checked(x, purpose);
-    va_start(ap, fmt);
-    x->response.command = format(x, fmt, ap);
-    va_end(ap);
+    for (size_t i = 0; i < r->n_related; i++)
+        if (strcmp(kind, x->related[i]->kind) == 0 && strcmp(id, x->related[i]->id) == 0)
+            return;
+    x->related[r->n_related] = diagnosis_object(&x->call->api->scratch, kind, id);
+    if (x->related[r->n_related])
+        r->n_related++;
+    else
+        x->out_of_memory = true;
+}
+
+void explain_add_action(struct explanation *x, Chronos__V1__SuggestedAction *action) {
+    x->out_of_memory = x->out_of_memory || !action;
+    if (!action || x->response.n_actions == EXPLAIN_ACTIONS_MAX)
+        return;
+    for (size_t i = 0; i < x->response.n_actions; i++)
+        if (strcmp(x->actions[i]->command, action->command) == 0)
+            return;
+    x->actions[x->response.n_actions++] = action;
+    if (action->target)
+        explain_relate(x, action->target->kind, action->target->id);
+}
+
+void explain_suggest(struct explanation *x, const char *purpose, Chronos__V1__ActionKind kind,
+                     const char *id) {
+    if (!x->headline_only)
+        explain_add_action(x, diagnosis_action(&x->call->api->scratch, kind, purpose, id, 0));
 }
 
 /* Joins all parts into the one-line `text` field and sends the response. */
@@ -115,6 +154,12 @@ static void respond(struct explanation *x) {
     struct arena *arena = &x->call->api->scratch;
 
     r->details = x->details;
+    r->related = x->related;
+    r->actions = x->actions;
+    if (r->n_actions > 0) {
+        r->command = x->actions[0]->command;
+        r->command_purpose = x->actions[0]->text;
+    }
     r->index = x->call->index;
     r->text = r->headline;
     for (size_t i = 0; i < r->n_details; i++)
@@ -133,8 +178,12 @@ static void respond(struct explanation *x) {
 static void explain(struct api_call *call, void *request) {
     const Chronos__V1__ExplainRequest *req = request;
     struct explanation x = {.call = call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
+    const bool is_job = req->job_id[0] != '\0';
 
-    if (req->job_id[0] != '\0' ? explain_job(&x, call->seq) : explain_schedule(&x, req->schedule))
+    x.response.subject = diagnosis_object(&call->api->scratch, is_job ? "job" : "schedule",
+                                          is_job ? explain_id(&x, call->seq) : req->schedule);
+    x.out_of_memory = x.out_of_memory || !x.response.subject;
+    if (is_job ? explain_job(&x, call->seq) : explain_schedule(&x, req->schedule))
         respond(&x);
 }
 

@@ -6,7 +6,7 @@
  * explain_step.c      the steps of workflows
  * explain_schedule.c  schedules
  *
- * An explanation has a headline, details and at most one suggested command. Write each part
+ * An explanation has a headline, details, related objects and suggested actions. Write each text
  * without a final period. Arguments may be untrusted: control characters and invalid UTF-8 are
  * replaced, and long parts are truncated. If memory runs out, the call fails when the explanation
  * is sent, so callers need no checks.
@@ -16,11 +16,15 @@
  * Thread: the event loop. */
 #pragma once
 
+#include "lib/domain/diagnosis.h"
 #include "server/api/api_impl.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
 #define EXPLAIN_DETAILS_MAX 40
+#define EXPLAIN_RELATED_MAX 16
+#define EXPLAIN_ACTIONS_MAX 3
+#define SITUATION(x) CHRONOS__V1__SITUATION__SITUATION_##x
 
 /* An explanation under construction. Its strings are valid until the call's callback returns. */
 struct explanation {
@@ -28,19 +32,28 @@ struct explanation {
     const char *subject; /* the job's id or the schedule's name */
     Chronos__V1__ExplainResponse response;
     char *details[EXPLAIN_DETAILS_MAX];
-    bool headline_only; /* details that are expensive to compute may be omitted */
+    Chronos__V1__ObjectRef *related[EXPLAIN_RELATED_MAX];
+    Chronos__V1__SuggestedAction *actions[EXPLAIN_ACTIONS_MAX];
+    size_t causes_count; /* the number of details that describe a failure */
+    bool headline_only;  /* details that are expensive to compute may be omitted */
     bool out_of_memory;
 };
 
 /* States a fact about the subject, given as a predicate such as "is paused". The first call sets
- * the headline. Each later call adds a detail that starts with "It". */
-void explain_state(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
+ * the headline and the situation. Each later call adds a detail that starts with "It". */
+void explain_state(struct explanation *x, Chronos__V1__Situation situation, const char *fmt, ...)
+    _printf_(3, 4);
 /* Adds a detail, which is a sentence. */
 void explain_detail(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
-/* Suggests a command, unless one is already suggested. @purpose is a static phrase such as
- * "To resume the queue". */
-void explain_suggest(struct explanation *x, const char *purpose, const char *fmt, ...)
-    _printf_(3, 4);
+/* Adds a detail that describes a failure. Such details come first, and the first is the cause. */
+void explain_cause(struct explanation *x, const char *fmt, ...) _printf_(2, 3);
+/* Adds a related object, unless @id is empty or hidden. @kind is a constant such as "job". */
+void explain_relate(struct explanation *x, const char *kind, const char *id);
+/* Suggests an action, whose target @id becomes a related object. @purpose is a constant phrase such
+ * as "To resume the queue". Only the first few suggestions are kept. */
+void explain_suggest(struct explanation *x, const char *purpose, Chronos__V1__ActionKind kind,
+                     const char *id);
+void explain_add_action(struct explanation *x, Chronos__V1__SuggestedAction *action);
 
 /* The following functions return strings for use as arguments of explain_state(), explain_detail()
  * and explain_suggest(). They never return NULL. */

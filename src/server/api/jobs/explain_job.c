@@ -9,32 +9,10 @@
 
 const char *explain_failure(struct explanation *x, Chronos__V1__FailureReason reason, int exit_code,
                             int term_signal) {
-    switch (reason) {
-    case REASON(EXIT_CODE):
-        return explain_text(x, "its command returned exit code %d", exit_code);
-    case REASON(SIGNAL):
-        return explain_text(x, "its command was killed by signal %d", term_signal);
-    case REASON(TIMEOUT):
-        return "it exceeded its timeout";
-    case REASON(START):
-        return "it could not be started";
-    case REASON(WORKER_LOST):
-        return "its worker was lost during the last allowed attempt";
-    case REASON(OUTPUT_LIMIT):
-        return "it exceeded its output limit";
-    case REASON(OUT_OF_MEMORY):
-        return "it ran out of memory";
-    case REASON(QUEUE_TIMEOUT):
-        return "it waited too long for a worker";
-    case REASON(TOTAL_TIMEOUT):
-        return "it exceeded its total timeout";
-    case REASON(ERROR):
-        return "it reported an error";
-    case REASON(UNSPECIFIED):
-    case _CHRONOS__V1__FAILURE_REASON_IS_INT_SIZE:
-        break;
-    }
-    return "the reason is unknown";
+    char text[FAILURE_TEXT_BYTES];
+
+    return explain_text(x, "%s",
+                        failure_because(reason, exit_code, term_signal, text, sizeof(text)));
 }
 
 static bool is_task(const Chronos__Internal__V1__JobRecord *rec) {
@@ -42,9 +20,10 @@ static bool is_task(const Chronos__Internal__V1__JobRecord *rec) {
 }
 
 /* Returns a phrase such as "attempt 1 of 3". Attempts that a worker released and retries after a
- * failure do not count against max_attempts, so the limit is omitted if there were any. */
+ * failure do not count against max_attempts, so the limit is omitted if there were any, and also
+ * if the job has finished. */
 static const char *attempt_of(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec) {
-    if (rec->released_attempts > 0 || rec->failures > 0)
+    if (rec->released_attempts > 0 || rec->failures > 0 || rec->state != STATE(RUNNING))
         return explain_text(x, "attempt %u", rec->attempt);
     return explain_text(x, "attempt %u of %u", rec->attempt, rec->max_attempts);
 }
@@ -122,7 +101,7 @@ static void add_unreachable(struct explanation *x, const struct fsm_job *j, int6
         explain_detail(x, "The attempt will be declared lost in %s, and the job then %s",
                        explain_duration(x, left_ms / 1000 * 1000),
                        fsm_job_lost_after_ms(j) < 0 ? "fails" : "restarts elsewhere");
-    explain_suggest(x, "If the worker's host is permanently down", "chronos worker declare-lost %s",
+    explain_suggest(x, "If the worker's host is permanently down", ACTION(DECLARE_WORKER_LOST),
                     j->worker->id);
 }
 
@@ -131,23 +110,26 @@ static void explain_running(struct explanation *x, const struct fsm_job *j,
     int64_t unreachable_ms = fsm_job_silent_since_ms(replica_fsm(x->call->api->replica), j->seq);
 
     if (unreachable_ms != 0)
-        explain_state(x, "is assigned to worker %s, which is unreachable", rec->worker_id);
+        explain_state(x, SITUATION(WORKER_UNREACHABLE),
+                      "is assigned to worker %s, which is unreachable", rec->worker_id);
     else
-        explain_state(x, "is running on worker %s", rec->worker_id);
+        explain_state(x, SITUATION(RUNNING), "is running on worker %s", rec->worker_id);
     explain_detail(x, "It started at %s (%s)", explain_time(x, rec->started_at_ms),
                    attempt_of(x, rec));
     add_timeout(x, rec);
     if (rec->end_by_ms < 0)
-        explain_state(x, "is being stopped because it exceeded its total timeout");
+        explain_state(x, SITUATION(RUNNING),
+                      "is being stopped because it exceeded its total timeout");
     else if (rec->cancel_requested)
-        explain_state(x, "was cancelled and is being %s", rec->kill ? "killed" : "stopped");
+        explain_state(x, SITUATION(RUNNING), "was cancelled and is being %s",
+                      rec->kill ? "killed" : "stopped");
     add_drain(x, j->worker, rec);
     if (unreachable_ms != 0)
         add_unreachable(x, j, unreachable_ms);
     if (is_task(rec))
-        explain_suggest(x, "To see its progress", "chronos job get %s", x->subject);
+        explain_suggest(x, "To see its progress", ACTION(SHOW_JOB), x->subject);
     else
-        explain_suggest(x, "To follow its output", "chronos job logs -f %s", x->subject);
+        explain_suggest(x, "To follow its output", ACTION(FOLLOW_OUTPUT), x->subject);
 }
 
 void explain_unfinished(struct explanation *x, const struct fsm_job *j,
@@ -164,19 +146,19 @@ static void explain_finished(struct explanation *x, const Chronos__Internal__V1_
     const char *at = explain_time(x, rec->finished_at_ms);
 
     if (rec->state == STATE(FAILED))
-        explain_state(x, "failed: %s",
+        explain_state(x, SITUATION(FAILED), "failed: %s",
                       explain_failure(x, rec->failure_reason, rec->exit_code, rec->term_signal));
     else if (rec->state == STATE(COMPLETED))
-        explain_state(x, "completed successfully");
+        explain_state(x, SITUATION(COMPLETED), "completed successfully");
     else if (rec->skipped != 0) /* the message is "skipped because ..." */
-        explain_state(x, "was %s", rec->failure_message);
+        explain_state(x, SITUATION(SKIPPED), "was %s", rec->failure_message);
     else
-        explain_state(x, "was cancelled");
+        explain_state(x, SITUATION(CANCELLED), "was cancelled");
     /* If the job was cancelled because of a dependency, its message names the upstream job, which
      * the caller's token may not be allowed to see. */
     if (rec->state != STATE(COMPLETED) && rec->skipped == 0 && rec->failure_message[0] != '\0')
-        explain_detail(x, "Reason: %s",
-                       rec->after ? explain_redact(x, rec->failure_message) : rec->failure_message);
+        explain_cause(x, "Reason: %s",
+                      rec->after ? explain_redact(x, rec->failure_message) : rec->failure_message);
     if (rec->attempt > 0)
         explain_detail(x, "It finished at %s (%s, on worker %s)", at, attempt_of(x, rec),
                        rec->worker_id);
@@ -188,14 +170,15 @@ static void suggest_for_finished(struct explanation *x,
                                  const Chronos__Internal__V1__JobRecord *rec) {
     if (rec->retried_as != 0) {
         explain_detail(x, "It was retried as %s", explain_id(x, rec->retried_as));
-        explain_suggest(x, "To check the retry", "chronos why %s", explain_id(x, rec->retried_as));
+        explain_suggest(x, "To check the retry", ACTION(EXPLAIN_JOB),
+                        explain_id(x, rec->retried_as));
     } else if (rec->state == STATE(COMPLETED) && is_task(rec)) {
-        explain_suggest(x, "To see its result", "chronos job get %s", x->subject);
+        explain_suggest(x, "To see its result", ACTION(SHOW_JOB), x->subject);
     } else if (rec->attempt > 0 && rec->failure_reason != REASON(START)) {
-        explain_suggest(x, "To see its output", "chronos job logs %s", x->subject);
-    } else if (rec->state == STATE(FAILED) && rec->step[0] == '\0') {
-        explain_suggest(x, "To retry it", "chronos job retry %s", x->subject);
+        explain_suggest(x, "To see its output", ACTION(SHOW_OUTPUT), x->subject);
     }
+    if (rec->retried_as == 0 && rec->state == STATE(FAILED) && rec->step[0] == '\0')
+        explain_suggest(x, "To retry it", ACTION(RETRY_JOB), x->subject);
 }
 
 bool explain_job(struct explanation *x, uint64_t seq) {
@@ -223,5 +206,7 @@ bool explain_job(struct explanation *x, uint64_t seq) {
                        explain_time(x, rec->tick_s * 1000));
     if (rec->retry_of != 0)
         explain_detail(x, "It is a retry of %s", explain_id(x, rec->retry_of));
+    explain_relate(x, "schedule", rec->schedule);
+    explain_relate(x, "worker", rec->worker_id);
     return true;
 }

@@ -84,9 +84,9 @@ void explain_held_by(struct explanation *x, uint64_t seq) {
     own.subject = explain_id(x, seq);
     explain_unfinished(&own, j, rec);
     explain_detail(x, "Step %s %s", rec->step, explain_predicate(&own));
-    if (own.response.command[0] != '\0')
-        explain_suggest(x, own.response.command_purpose, "%s", own.response.command);
-    explain_suggest(x, "To check that step", "chronos why %s", own.subject);
+    if (own.response.n_actions > 0)
+        explain_add_action(x, own.actions[0]);
+    explain_suggest(x, "To check that step", ACTION(EXPLAIN_JOB), own.subject);
     x->out_of_memory = x->out_of_memory || own.out_of_memory;
 }
 
@@ -96,11 +96,11 @@ static void suggest_rerun(struct explanation *x, const struct run_record *run) {
     uint64_t rerun = run->job.rerun_as;
 
     if (rerun == 0 && is_visible(x, run->first)) {
-        explain_suggest(x, "To rerun the steps that did not complete", "chronos workflow rerun %s",
+        explain_suggest(x, "To rerun the steps that did not complete", ACTION(RERUN_WORKFLOW),
                         explain_id(x, run->first));
     } else if (rerun != 0 && is_visible(x, rerun)) {
         explain_detail(x, "The run was rerun as %s", explain_id(x, rerun));
-        explain_suggest(x, "To check the rerun", "chronos workflow get %s", explain_id(x, rerun));
+        explain_suggest(x, "To check the rerun", ACTION(SHOW_RUN), explain_id(x, rerun));
     }
 }
 
@@ -125,9 +125,9 @@ static void add_failed_step(struct explanation *x, const struct run_record *run,
             failed = run->steps[i]->job_seq;
     }
     if (failed != 0 && failed != seq && access_sees_job(access_token(x->call), &job))
-        explain_detail(x, "The run failed in %s: %s", explain_step(x, failed),
-                       explain_failure(x, (Chronos__V1__FailureReason) job.failure_reason,
-                                       job.exit_code, job.term_signal));
+        explain_cause(x, "The run failed in %s: %s", explain_step(x, failed),
+                      explain_failure(x, (Chronos__V1__FailureReason) job.failure_reason,
+                                      job.exit_code, job.term_signal));
     arena_done(&own);
 }
 

@@ -39,15 +39,16 @@ static void state_dependencies(const struct waiting *w) {
     if (open == 0)
         return;
     if (w->rec->step[0] != '\0') { /* explain_run_of() adds the root cause */
-        explain_state(x, "is waiting for %s%s to finish", explain_step(x, seq),
+        explain_state(x, SITUATION(AWAITING_UPSTREAM), "is waiting for %s%s to finish",
+                      explain_step(x, seq),
                       open > 1 ? explain_text(x, " and %zu more", open - 1) : "");
         return;
     }
     first = explain_redact(x, explain_id(x, seq));
-    explain_state(x, "is waiting for upstream job %s%s to finish", first,
-                  open > 1 ? explain_text(x, " and %zu more", open - 1) : "");
+    explain_state(x, SITUATION(AWAITING_UPSTREAM), "is waiting for upstream job %s%s to finish",
+                  first, open > 1 ? explain_text(x, " and %zu more", open - 1) : "");
     if (strcmp(first, MASKED_VALUE) != 0)
-        explain_suggest(x, "To check the upstream job", "chronos why %s", first);
+        explain_suggest(x, "To check the upstream job", ACTION(EXPLAIN_JOB), first);
 }
 
 static void state_backoff(const struct waiting *w, const char *until) {
@@ -55,17 +56,18 @@ static void state_backoff(const struct waiting *w, const char *until) {
     const Chronos__V1__EarlierAttempt *last = NULL;
     struct explanation *x = w->x;
 
-    explain_state(x, "has failed %s and will be retried at %s",
+    explain_state(x, SITUATION(AWAITING_RETRY), "has failed %s and will be retried at %s",
                   explain_count(x, rec->failures, "time"), until);
     for (size_t i = 0; rec->earlier && i < rec->earlier->n_items; i++)
         if (rec->earlier->items[i]->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED)
             last = rec->earlier->items[i];
     if (!last)
         return;
-    explain_detail(x, "Attempt %u failed on worker %s: %s", last->attempt, last->worker_id,
-                   explain_failure(x, last->failure_reason, last->exit_code, last->term_signal));
-    explain_suggest(x, "To see the output of that attempt", "chronos job logs --attempt %u %s",
-                    last->attempt, x->subject);
+    explain_cause(x, "Attempt %u failed on worker %s: %s", last->attempt, last->worker_id,
+                  explain_failure(x, last->failure_reason, last->exit_code, last->term_signal));
+    explain_add_action(x, diagnosis_action(&x->call->api->scratch, ACTION(SHOW_OUTPUT),
+                                           "To see the output of that attempt", x->subject,
+                                           last->attempt));
 }
 
 static bool was_snoozed(const Chronos__Internal__V1__JobRecord *rec) {
@@ -84,14 +86,15 @@ static bool state_holds(const struct waiting *w) {
     if (w->job->holds == 0)
         return false;
     if (w->job->holds & FSM_HOLD_OVERLAP)
-        explain_state(w->x, "is waiting for the other runs of its schedule to finish");
+        explain_state(w->x, SITUATION(AWAITING_OTHER_RUNS),
+                      "is waiting for the other runs of its schedule to finish");
     state_dependencies(w);
     if ((w->job->holds & FSM_HOLD_TIME) && was_snoozed(rec))
-        explain_state(w->x, "was snoozed until %s", until);
+        explain_state(w->x, SITUATION(DELAYED), "was snoozed until %s", until);
     else if ((w->job->holds & FSM_HOLD_TIME) && rec->failures > 0)
         state_backoff(w, until);
     else if (w->job->holds & FSM_HOLD_TIME)
-        explain_state(w->x, "is delayed until %s", until);
+        explain_state(w->x, SITUATION(DELAYED), "is delayed until %s", until);
     return true;
 }
 
@@ -103,11 +106,11 @@ static bool state_work_pause(const struct waiting *w) {
     fsm_work_pause(w->fsm, &pause);
     if (!pause.paused)
         return false;
-    explain_state(w->x, "is waiting because all work is paused");
+    explain_state(w->x, SITUATION(WORK_PAUSED), "is waiting because all work is paused");
     explain_detail(w->x, "The pause started at %s", explain_time(w->x, pause.since_ms));
     if (pause.reason[0] != '\0')
         explain_detail(w->x, "Reason: %s", pause.reason);
-    explain_suggest(w->x, "To resume all work", "chronos cluster resume");
+    explain_suggest(w->x, "To resume all work", ACTION(RESUME_WORK), "");
     return true;
 }
 
@@ -117,8 +120,9 @@ static void state_circuit(const struct waiting *w, int64_t probe_ms) {
     struct explanation *x = w->x;
     const char *last = explain_redact(x, explain_id(x, l->circuit->by_age.tie));
 
-    explain_state(x, "is waiting because the circuit%s%s in queue %s is open",
-                  l->key ? " for " : "", l->key ? l->key : "", l->queue->name);
+    explain_state(x, SITUATION(CIRCUIT_OPEN),
+                  "is waiting because the circuit%s%s in queue %s is open", l->key ? " for " : "",
+                  l->key ? l->key : "", l->queue->name);
     explain_detail(x, "The circuit opened at %s, and %s failed in a row",
                    explain_time(x, l->circuit->opened_at_ms),
                    explain_count(x, l->circuit->failures, "attempt"));
@@ -126,9 +130,10 @@ static void state_circuit(const struct waiting *w, int64_t probe_ms) {
         explain_detail(x, "The next probe starts at %s", explain_time(x, probe_ms));
     else
         explain_detail(x, "A probe is running, and the circuit closes if it succeeds");
-    explain_detail(x, "\"chronos queue resume %s\" closes it without a probe", l->queue->name);
+    explain_detail(x, "Resuming the queue closes it without a probe");
     if (strcmp(last, MASKED_VALUE) != 0)
-        explain_suggest(x, "To see the last failure", "chronos job get %s", last);
+        explain_suggest(x, "To see the last failure", ACTION(SHOW_JOB), last);
+    explain_suggest(x, "To close the circuit", ACTION(RESUME_QUEUE), l->queue->name);
 }
 
 static bool state_queue_limit(const struct waiting *w) {
@@ -140,36 +145,38 @@ static bool state_queue_limit(const struct waiting *w) {
     case FSM_QUEUE_OPEN:
         return false;
     case FSM_QUEUE_PAUSED:
-        explain_state(x, "is waiting because queue %s is paused", q->name);
+        explain_state(x, SITUATION(QUEUE_PAUSED), "is waiting because queue %s is paused", q->name);
         if (until_ms > 0)
             explain_detail(x, "The pause ends at %s", explain_time(x, until_ms));
-        explain_suggest(x, "To resume the queue", "chronos queue resume %s", q->name);
+        explain_suggest(x, "To resume the queue", ACTION(RESUME_QUEUE), q->name);
         return true;
     case FSM_QUEUE_CIRCUIT:
         state_circuit(w, until_ms);
         return true;
     case FSM_QUEUE_MAX_RUNNING:
-        explain_state(x, "is waiting because queue %s is at its concurrency limit", q->name);
+        explain_state(x, SITUATION(AT_LIMIT),
+                      "is waiting because queue %s is at its concurrency limit", q->name);
         explain_detail(x, "The queue is running %s, and the limit is %" PRIu32,
                        explain_count(x, q->running, "job"), q->limits.max_running);
-        explain_suggest(x, "To raise the limit", "chronos queue set %s --max-running N", q->name);
+        explain_suggest(x, "To raise the limit", ACTION(RAISE_QUEUE_LIMIT), q->name);
         break;
     case FSM_QUEUE_MAX_PER_KEY:
-        explain_state(x, "is waiting because queue %s is at its per-key concurrency limit",
-                      q->name);
+        explain_state(x, SITUATION(AT_LIMIT),
+                      "is waiting because queue %s is at its per-key concurrency limit", q->name);
         explain_detail(x,
                        "The queue is running %s with the limit key %s, and the limit is %" PRIu32,
                        explain_count(x, w->job->lane->running, "job"), w->job->lane->key,
                        q->limits.max_running_per_key);
-        explain_suggest(x, "To raise the limit", "chronos queue set %s --per-key N", q->name);
+        explain_suggest(x, "To raise the limit", ACTION(RAISE_KEY_LIMIT), q->name);
         break;
     case FSM_QUEUE_RATE:
-        explain_state(x, "is waiting because queue %s is at its rate limit", q->name);
+        explain_state(x, SITUATION(AT_LIMIT), "is waiting because queue %s is at its rate limit",
+                      q->name);
         explain_detail(x, "The queue starts at most %s per %s, and the next one can start at %s",
                        explain_count(x, q->limits.rate_starts, "job"),
                        explain_duration(x, (int64_t) q->limits.rate_period_ms),
                        explain_time(x, until_ms));
-        explain_suggest(x, "To raise the limit", "chronos queue set %s --rate N/TIME", q->name);
+        explain_suggest(x, "To raise the limit", ACTION(RAISE_RATE_LIMIT), q->name);
         break;
     }
     add_jobs_ahead(w);
@@ -179,7 +186,7 @@ static bool state_queue_limit(const struct waiting *w) {
 /* ---- workers --------------------------------------------------------------------------------- */
 
 static void suggest_workers(struct explanation *x) {
-    explain_suggest(x, "To list the workers", "chronos worker list");
+    explain_suggest(x, "To list the workers", ACTION(LIST_WORKERS), "");
 }
 
 static bool state_no_match(const struct waiting *w) {
@@ -190,9 +197,10 @@ static bool state_no_match(const struct waiting *w) {
     if (!fsm_nobody_fits(w->fsm, w->job, near, sizeof(near)))
         return false;
     if (fsm_job_needs(w->job).len == 0 && fsm_requires(w->job, labels))
-        explain_state(w->x, "is waiting for a worker with %s", labels);
+        explain_state(w->x, SITUATION(NO_WORKER), "is waiting for a worker with %s", labels);
     else
-        explain_state(w->x, "is waiting for %s", fsm_needed_worker(w->job, needed, sizeof(needed)));
+        explain_state(w->x, SITUATION(NO_WORKER), "is waiting for %s",
+                      fsm_needed_worker(w->job, needed, sizeof(needed)));
     if (fsm_job_needs(w->job).len > 0 && fsm_requires(w->job, labels))
         explain_detail(w->x, "The worker must also have the labels %s", labels);
     explain_detail(w->x, "Currently, %s", near);
@@ -200,7 +208,7 @@ static bool state_no_match(const struct waiting *w) {
         fsm_worker_find(w->fsm, explain_text(w->x, "%.*s", (int) id.len, (const char *) id.data));
     if (host && host->lost && fsm_feature_level(w->fsm) >= FSM_ISOLATION_LEVEL)
         explain_suggest(w->x, "If the worker's host is permanently down",
-                        "chronos worker declare-lost %s", host->id);
+                        ACTION(DECLARE_WORKER_LOST), host->id);
     else
         suggest_workers(w->x);
     return true;
@@ -253,16 +261,17 @@ static bool state_no_worker(const struct waiting *w, struct fleet fleet) {
     if (fleet.connected > fleet.draining + fleet.unhealthy)
         return false;
     if (fleet.connected == 0 && needs) {
-        explain_state(w->x,
+        explain_state(w->x, SITUATION(NO_WORKER),
                       "is waiting because no connected worker supports its requirements (%.*s)",
                       (int) strcspn(needs, "\n"), needs);
     } else if (fleet.connected == 0) {
-        explain_state(w->x, "is waiting because no worker is connected");
+        explain_state(w->x, SITUATION(NO_WORKER), "is waiting because no worker is connected");
     } else if (fleet.unhealthy == 0) {
-        explain_state(w->x, "is waiting because every eligible worker is draining");
+        explain_state(w->x, SITUATION(NO_WORKER),
+                      "is waiting because every eligible worker is draining");
         explain_detail(w->x, "Draining workers: %zu", fleet.draining);
     } else {
-        explain_state(w->x, "is waiting because %s cannot start jobs",
+        explain_state(w->x, SITUATION(NO_WORKER), "is waiting because %s cannot start jobs",
                       explain_count(w->x, fleet.unhealthy, "worker"));
         explain_detail(w->x, "Worker %s reports: %s", fleet.worker, fleet.trouble);
     }
@@ -275,7 +284,7 @@ static bool state_restore_hold(const struct waiting *w) {
 
     if (left_ms <= 0)
         return false;
-    explain_state(w->x,
+    explain_state(w->x, SITUATION(AWAITING_OLD_WORKER),
                   "is waiting because a worker from before the restore may still be running it");
     explain_detail(w->x, "The wait ends in at most %" PRId64 " s", left_ms / 1000 + 1);
     return true;
@@ -284,25 +293,25 @@ static bool state_restore_hold(const struct waiting *w) {
 static bool state_slot_limit(const struct waiting *w, struct fleet fleet) {
     if (fleet.limited == 0 || fleet.limited < fleet.with_room)
         return false;
-    explain_state(w->x, "is waiting because its schedule is at its limit of slots per worker");
+    explain_state(w->x, SITUATION(AT_LIMIT),
+                  "is waiting because its schedule is at its limit of slots per worker");
     explain_detail(w->x, "The remaining slots are reserved for other jobs");
-    explain_suggest(w->x, "To raise the limit", "chronos schedule update %s --max-per-worker N",
-                    w->rec->schedule);
+    explain_suggest(w->x, "To raise the limit", ACTION(RAISE_WORKER_LIMIT), w->rec->schedule);
     return true;
 }
 
 static void state_slots(const struct waiting *w, struct fleet fleet) {
     if (fleet.running < fleet.slots) {
-        explain_state(w->x, "is about to be assigned to a worker");
+        explain_state(w->x, SITUATION(AWAITING_SLOT), "is about to be assigned to a worker");
         explain_detail(w->x, "Free slots: %u of %u", fleet.slots - fleet.running, fleet.slots);
         return;
     }
-    explain_state(w->x, "is waiting for a free worker slot");
+    explain_state(w->x, SITUATION(AWAITING_SLOT), "is waiting for a free worker slot");
     explain_detail(
         w->x, "All slots are in use (%s on %s)", explain_count(w->x, fleet.slots, "slot"),
         explain_count(w->x, fleet.connected - fleet.draining - fleet.unhealthy, "eligible worker"));
     add_jobs_ahead(w);
-    explain_suggest(w->x, "To list the running jobs", "chronos job list --state running");
+    explain_suggest(w->x, "To list the running jobs", ACTION(LIST_RUNNING_JOBS), "");
 }
 
 void explain_wait(struct explanation *x, const struct fsm_job *j,

@@ -4,7 +4,6 @@
 #include "server/api/api_impl.h"
 #include "server/api/http/pages.h"
 #include "core/node/duty.h"
-#include "core/node/alarm_names.h"
 #include "core/node/figures.h"
 #include "net/rpc/rpc_code.h"
 
@@ -12,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ALARM_NAME_BYTES 64
 /* The size limit of the page. Each queue that has its own series adds a few KiB. */
 #define PAGE_BYTES_MAX (32UL * 1024 * 1024)
 
@@ -66,44 +64,20 @@ static void put_storage(struct metrics_text *t, const struct replica_figures *f)
 
 /* ---- alarms and certificates ----------------------------------------------------------------- */
 
-/* Returns true if @alarm is called @name. An alarm starts with its name and a colon. */
-static bool is_named(const char *alarm, const char *name) {
-    size_t n = strlen(name);
-
-    return strncmp(alarm, name, n) == 0 && alarm[n] == ':';
-}
-
-static bool is_raised(const char *const *alarms, size_t count, const char *name) {
-    for (size_t i = 0; i < count; i++)
-        if (is_named(alarms[i], name))
-            return true;
-    return false;
-}
-
 static void put_alarms(const struct api *a, struct metrics_text *t) {
-    /* These alarms are reported as 0 while they are not raised. */
-    static const char *const known[] = {
-        ALARM_DISK_FULL,      "clock_suspect",     "scrub",         "no_worker",
-        ALARM_BACKUP_OVERDUE, ALARM_BACKUP_FAILED, ALARM_DIVERGED,  ALARM_NO_MAJORITY,
-        ALARM_REPAIRED,       "certificate",       ALARM_NOTIFY,    ALARM_HEARTBEAT,
-        ALARM_NOTIFY_LOST,    ALARM_SECRET_KEY,    ALARM_KEYS_FULL, ALARM_RETENTION};
-    const char *alarms[REPLICA_ALARMS_MAX];
-    size_t count = replica_alarms(a->replica, alarms);
+    const struct alarm *alarms[REPLICA_ALARMS_MAX];
+    const size_t count = replica_alarms(a->replica, alarms);
 
     metrics_begin(t, "chronos_alarm");
-    for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        metrics_value(t, METRICS_LABELS("name", known[i]), is_raised(alarms, count, known[i]));
-    for (size_t i = 0; i < count; i++) {
-        char name[ALARM_NAME_BYTES];
-        size_t n = MIN(strcspn(alarms[i], ":"), sizeof(name) - 1);
-        bool was = false;
+    for (enum alarm_kind kind = ALARM_NONE; kind < ALARM_KINDS; kind++) {
+        bool listed = !alarm_kind_is_local(kind), raised = false;
 
-        memcpy(name, alarms[i], n);
-        name[n] = '\0';
-        for (size_t k = 0; k < ARRAY_LEN(known); k++)
-            was = was || strcmp(name, known[k]) == 0;
-        if (!was && !is_raised(alarms, i, name))
-            metrics_value(t, METRICS_LABELS("name", name), 1);
+        for (enum alarm_kind earlier = ALARM_NONE; earlier < kind; earlier++)
+            listed = listed || strcmp(alarm_kind_name(earlier), alarm_kind_name(kind)) == 0;
+        for (size_t i = 0; i < count; i++)
+            raised = raised || alarm_is(alarms[i], kind);
+        if (!listed)
+            metrics_value(t, METRICS_LABELS("name", alarm_kind_name(kind)), raised);
     }
 }
 

@@ -2,6 +2,7 @@
  * run. Problems are stated first, so that they become the headline. See explain.h. */
 #include "server/api/jobs/explain.h"
 
+#include "base/words.h"
 #include "core/fsm/record.h"
 #include "lib/domain/health.h"
 #include "server/api/access/redact.h"
@@ -28,18 +29,18 @@ static void state_pause(struct explanation *x, const struct fsm_schedule *s,
     if (!pause->paused)
         return;
     if (pause->until_ms > 0)
-        explain_state(x, "is paused until %s", explain_time(x, pause->until_ms));
+        explain_state(x, SITUATION(PAUSED), "is paused until %s", explain_time(x, pause->until_ms));
     else
-        explain_state(x, "is paused");
+        explain_state(x, SITUATION(PAUSED), "is paused");
     if (pause->reason[0] != '\0')
         explain_detail(x, "Reason: %s", pause->reason);
     fsm_work_pause(replica_fsm(r), &work);
     if (work.paused)
-        explain_suggest(x, "To resume all work", "chronos cluster resume");
+        explain_suggest(x, "To resume all work", ACTION(RESUME_WORK), "");
     else if (s->paused && (s->paused_until_ms == 0 || s->paused_until_ms > replica_wall(r).ms))
-        explain_suggest(x, "To resume it", "chronos schedule resume %s", x->subject);
+        explain_suggest(x, "To resume it", ACTION(RESUME_SCHEDULE), x->subject);
     else
-        explain_suggest(x, "To resume all schedules", "chronos schedule resume --all");
+        explain_suggest(x, "To resume all schedules", ACTION(RESUME_ALL_SCHEDULES), "");
 }
 
 static void state_problems(struct explanation *x, const struct fsm_schedule *s,
@@ -49,17 +50,20 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
     const char *warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
 
     if (s->stalled) {
-        explain_state(x, "is failing: %s", health_text(rec->stall));
+        explain_state(x, SITUATION(FAILING), "is failing: %s", health_reason_because(rec->stall));
         explain_detail(x, "This was detected at %s", explain_time(x, rec->stalled_since_ms));
     } else if (reason != HEALTH_REASON(NONE) && !s->broken && !s->alarmed) {
-        explain_state(x, "needs attention: %s", health_text(reason));
+        explain_state(
+            x, reason == HEALTH_REASON(LATE) ? SITUATION(FAILING) : SITUATION(NEEDS_ATTENTION),
+            "needs attention: %s", health_reason_because(reason));
     }
     if (warning)
-        explain_state(x, "has a dependency problem: %s", warning);
+        explain_state(x, SITUATION(NEEDS_ATTENTION), "has a dependency problem: %s", warning);
     if (rec->consecutive_failures == 1)
-        explain_state(x, "is failing");
+        explain_state(x, SITUATION(FAILING), "is failing");
     else if (rec->consecutive_failures > 1)
-        explain_state(x, "is failing: %" PRIu64 " runs in a row have failed since %s",
+        explain_state(x, SITUATION(FAILING),
+                      "is failing: %" PRIu64 " runs in a row have failed since %s",
                       rec->consecutive_failures, explain_time(x, rec->broken_since_ms));
 }
 
@@ -75,7 +79,7 @@ static void state_next_run(struct explanation *x, const struct schedule_rpc_next
     }
     if (next->run_ms != next->run_tick_s * 1000)
         at = explain_text(x, "%s for the tick of %s", at, explain_time(x, next->run_tick_s * 1000));
-    explain_state(x, "runs next at %s%s", at,
+    explain_state(x, SITUATION(SCHEDULED), "runs next at %s%s", at,
                   next->note == CRON_NOTE_MOVED ? ", " PREVIEW_NOTE_MOVED : "");
 }
 
@@ -86,14 +90,14 @@ static void state_no_next_run(struct explanation *x,
     const char *after = schedule_rpc_after_text(spec, &x->call->api->scratch);
 
     if (finished && rec->max_runs > 0 && rec->runs_counted >= rec->max_runs)
-        explain_state(x, "has finished: it reached its limit of %s",
+        explain_state(x, SITUATION(FINISHED), "has finished: it reached its limit of %s",
                       explain_count(x, rec->max_runs, "run"));
     else if (finished)
-        explain_state(x, "has finished: it has no future ticks");
+        explain_state(x, SITUATION(FINISHED), "has finished: it has no future ticks");
     else if (spec->n_after > 0)
-        explain_state(x, "runs %s", after ? after : "after other schedules");
+        explain_state(x, SITUATION(SCHEDULED), "runs %s", after ? after : "after other schedules");
     else if (!blocked)
-        explain_state(x, "runs only when it is triggered");
+        explain_state(x, SITUATION(SCHEDULED), "runs only when it is triggered");
 }
 
 /* Adds a detail if future ticks were already decided because the cluster's clock was ahead. From
@@ -125,8 +129,8 @@ static bool state_open_workflow(struct explanation *x,
     holder = explain_run_holder(x, job.run_first);
     if (holder == 0)
         return false;
-    explain_state(x, "has an unfinished run, %s, which is at %s", explain_id(x, job.run_first),
-                  explain_step(x, holder));
+    explain_state(x, SITUATION(RUNNING), "has an unfinished run, %s, which is at %s",
+                  explain_id(x, job.run_first), explain_step(x, holder));
     explain_held_by(x, holder);
     if (rec->open_runs[rec->n_open_runs - 1] >= job.run_first + job.run_jobs)
         explain_detail(x, "Later runs are also unfinished");
@@ -156,46 +160,14 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
 static const char *skip_reason(struct explanation *x, const Chronos__Internal__V1__TickRecord *t) {
     if (redact_hides_upstream(x->call, t->after))
         return "of an upstream schedule that this token cannot see";
-    switch (t->reason) {
-    case REASON(WINDOW):
-        return "it was older than the catch-up window";
-    case REASON(MISSED):
-        return "it was late, and the missed policy did not run it";
-    case REASON(OVERLAP):
-        if (t->job_seq == 0)
-            return "an earlier run had not finished";
+    if (t->reason == REASON(OVERLAP) && t->job_seq != 0)
         return explain_text(x, "run %s had not finished", explain_id(x, t->job_seq));
-    case REASON(PAUSED):
-        return "the schedule was paused";
-    case REASON(CAP):
-        return "too many runs were waiting or running";
-    case REASON(EXPIRED):
-        return "max_runs was reached";
-    case REASON(DELETED):
-        return "the schedule was edited before it could start";
-    case REASON(WITHDRAWN):
-        return "the cluster's clock was ahead. The tick will be decided again when it is due";
-    case REASON(RAN_BEFORE):
-        return "it had already run while the cluster's clock was ahead";
-    case REASON(NOT_FOLLOWED):
-        if (t->job_seq == 0)
-            return explain_text(x, "%s did not run for that tick", t->after);
+    if (t->reason == REASON(NOT_FOLLOWED) && t->job_seq == 0)
+        return explain_text(x, "%s did not run for that tick", t->after);
+    if (t->reason == REASON(NOT_FOLLOWED))
         return explain_text(x, "of the outcome of run %s of %s", explain_id(x, t->job_seq),
                             t->after);
-    case REASON(UNSPECIFIED):
-    case REASON(ON_TIME):
-    case REASON(FAILOVER):
-    case REASON(CATCH_UP):
-    case REASON(TRIGGER):
-    case REASON(BACKFILL):
-    case REASON(BUFFERED):
-    case REASON(FOLLOWED):
-    case REASON(BOOT):
-    case REASON(RERUN):
-    case _CHRONOS__V1__TICK_REASON_IS_INT_SIZE:
-        break;
-    }
-    return explain_text(x, "of reason %d", (int) t->reason);
+    return tick_reason_because(t->reason);
 }
 
 static void add_last_tick(struct explanation *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
@@ -221,7 +193,8 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
     struct fsm_run runs[FSM_SCHEDULE_RUNS_MAX];
     size_t n = fsm_schedule_runs(rec, runs);
     const struct fsm_run *run;
-    const char *id, *at, *line;
+    const char *id, *at;
+    char *line;
     struct record_job job;
 
     if (n == 0)
@@ -239,9 +212,9 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
         }
     }
     if (run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED) {
-        explain_detail(x, "The last run, %s, failed at %s: %s", id, at,
-                       explain_failure(x, run->reason, run->exit_code, run->term_signal));
-        explain_suggest(x, "To see the output of the last run", "chronos job logs %s",
+        explain_cause(x, "The last run, %s, failed at %s: %s", id, at,
+                      explain_failure(x, run->reason, run->exit_code, run->term_signal));
+        explain_suggest(x, "To see the output of the last run", ACTION(SHOW_OUTPUT),
                         explain_id(x, run->job_seq));
     } else {
         explain_detail(x, "The last run, %s, %s at %s", id,
@@ -250,12 +223,14 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
                        at);
     }
     line = message_text(slice_of(rec->last_line.data, rec->last_line.len), &x->call->api->scratch);
-    if (line && line[0] != '\0')
-        explain_detail(x, "%s: %s",
-                       run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR
-                           ? "Error"
-                           : "Last line of output",
-                       line);
+    if (!line || words_without_colours(line)[0] == '\0')
+        return;
+    if (run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
+        explain_cause(x, "Error: %s", line);
+    else if (run->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED)
+        explain_cause(x, "Last line of output: %s", line);
+    else
+        explain_detail(x, "Last line of output: %s", line);
 }
 
 static void add_last_success(struct explanation *x,
@@ -303,8 +278,8 @@ bool explain_schedule(struct explanation *x, const char *name) {
 
     x->subject = rec->name;
     if (error[0] != '\0') {
-        explain_state(x, "cannot fire: %s", error);
-        explain_suggest(x, "To see its definition", "chronos schedule get %s", rec->name);
+        explain_state(x, SITUATION(CANNOT_FIRE), "cannot fire: %s", error);
+        explain_suggest(x, "To see its definition", ACTION(SHOW_SCHEDULE), rec->name);
     }
     state_pause(x, s, &pause);
     state_problems(x, s, rec);
@@ -324,8 +299,8 @@ bool explain_schedule(struct explanation *x, const char *name) {
     add_last_success(x, rec);
     add_authors(x, rec);
     if (rec->n_open_runs > 0)
-        explain_suggest(x, "To check the unfinished run", "chronos why %s",
+        explain_suggest(x, "To check the unfinished run", ACTION(EXPLAIN_JOB),
                         explain_id(x, rec->open_runs[0]));
-    explain_suggest(x, "To see its history", "chronos schedule history %s", rec->name);
+    explain_suggest(x, "To see its history", ACTION(SHOW_HISTORY), rec->name);
     return true;
 }

@@ -52,7 +52,7 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
     chronos__v1__schedule_health__init(out->health);
     out->health->reason = (Chronos__V1__HealthReason) s->health;
     out->health->status = health_status(out->health->reason);
-    out->health->message = (char *) (uintptr_t) health_text(out->health->reason);
+    out->health->message = (char *) (uintptr_t) health_reason_because(out->health->reason);
     out->health->failing_since_ms =
         fsm_failing_since_ms(rec->broken_since_ms, rec->stalled_since_ms);
     for (size_t i = 0; i < rec->n_open_runs; i++) {

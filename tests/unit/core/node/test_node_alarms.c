@@ -89,7 +89,7 @@ static void test_failover(void **state) {
 
     (void) state;
     first = begin(&w);
-    certificates_set_alarm(w.nodes[first].replica, "certificate: expires soon");
+    alarm_set(certificates_alarm(w.nodes[first].replica), ALARM_CERTIFICATE, "", "expires soon");
     node_world_run(&w, DELAY_MS - 1000);
     assert_queue(&w, "");
     node_world_run(&w, 4000);
@@ -98,12 +98,12 @@ static void test_failover(void **state) {
     node_world_run(&w, 3 * (uint64_t) DELAY_MS);
     assert_queue(&w, "+certificate;+dead;");
     start(&w, first);
-    certificates_set_alarm(w.nodes[first].replica, "certificate: expires soon");
+    alarm_set(certificates_alarm(w.nodes[first].replica), ALARM_CERTIFICATE, "", "expires soon");
     node_world_run(&w, DELAY_MS - 1000);
     assert_queue(&w, "+certificate;+dead;");
     node_world_run(&w, DELAY_MS);
     assert_queue(&w, "+certificate;+dead;-dead;");
-    certificates_set_alarm(w.nodes[first].replica, "");
+    alarm_clear(certificates_alarm(w.nodes[first].replica));
     node_world_run(&w, DELAY_MS + 5000);
     assert_queue(&w, "+certificate;+dead;-dead;-certificate;");
     node_world_close(&w);
@@ -117,9 +117,9 @@ static void test_alarm_of_the_cluster(void **state) {
     (void) state;
     first = begin(&w);
     for (unsigned i = 0; i < NODES; i++)
-        backups_set_alarm(w.nodes[i].replica, "backup_overdue: too old");
+        alarm_set(backups_alarm(w.nodes[i].replica), ALARM_BACKUP_OVERDUE, "", "too old");
     node_world_run(&w, 4 * (uint64_t) DELAY_MS);
-    backups_set_alarm(w.nodes[first].replica, "backup_failed: no space");
+    alarm_set(backups_alarm(w.nodes[first].replica), ALARM_BACKUP_FAILED, "", "no space");
     node_world_run(&w, 2 * (uint64_t) DELAY_MS);
     assert_queue(&w, "+backup_overdue;+backup_failed;");
     node_world_close(&w);
@@ -149,19 +149,20 @@ static void test_lost_worker(void **state) {
 }
 
 static void test_loss_raises_an_alarm(void **state) {
-    const char *alarms[REPLICA_ALARMS_MAX];
+    const struct alarm *alarms[REPLICA_ALARMS_MAX];
     const struct fsm_notifier *n;
     struct node_world w;
 
     (void) state;
     (void) begin(&w);
-    certificates_set_alarm(leader(&w), "certificate: expires soon");
+    alarm_set(certificates_alarm(leader(&w)), ALARM_CERTIFICATE, "", "expires soon");
     node_world_run(&w, DELAY_MS + 5000);
-    certificates_set_alarm(leader(&w), "");
+    alarm_clear(certificates_alarm(leader(&w)));
     n = fsm_notifier_first(replica_fsm(leader(&w)));
     propose(&w, cmd_settle(n->number, n->first, FSM_NOTICE_GONE, 0, 0));
     assert_int_equal(replica_alarms(leader(&w), alarms), 2);
-    assert_non_null(strstr(alarms[1], "notify_lost: notifier ops"));
+    assert_int_equal(alarms[1]->kind, ALARM_NOTIFY_LOST);
+    assert_string_equal(alarms[1]->object, "ops");
     propose(&w, cmd_set_notifier(FSM_NOTIFIER_TEST, "ops", NULL, 0));
     assert_int_equal(replica_alarms(leader(&w), alarms), 1); /* only notify */
     node_world_close(&w);

@@ -213,7 +213,7 @@ static void test_scrub_repairs(void **state) {
     node_world_run(&w, 15000);
     assert_true(r->scrub.rounds >= 1);
     assert_int_equal(r->scrub.repaired, 0);
-    assert_int_equal(r->scrub.alarm[0], 0);
+    assert_int_equal(r->scrub.alarm.kind, ALARM_NONE);
     for (size_t i = 0; !name && sim_disk_name(w.nodes[0].disk, i); i++)
         if (strncmp(sim_disk_name(w.nodes[0].disk, i), "wal-", 4) == 0)
             name = sim_disk_name(w.nodes[0].disk, i);
@@ -225,7 +225,7 @@ static void test_scrub_repairs(void **state) {
     node_world_run(&w, 300000);
     assert_true(r->scrub.rounds > rounds);
     assert_int_equal(r->scrub.repaired, 1);
-    assert_int_equal(strncmp(r->scrub.alarm, "scrub: ", 7), 0);
+    assert_int_equal(r->scrub.alarm.kind, ALARM_SCRUB);
     assert_true(r->persist.log.base_index > 0);
     submit_jobs(&w, 0, 10, 10);
     node_world_close(&w);

@@ -58,11 +58,10 @@ static void hold_in_quarantine(unsigned slot) {
     assert_true(replica_is_quarantined(node(slot)));
 }
 
-static bool has_alarm(unsigned slot, const char *name) {
-    const char *alarms[REPLICA_ALARMS_MAX];
-    size_t count = replica_alarms(node(slot), alarms), len = strlen(name);
+static bool has_alarm(unsigned slot, enum alarm_kind kind) {
+    const struct alarm *alarms[REPLICA_ALARMS_MAX];
 
-    return count > 0 && strncmp(alarms[0], name, len) == 0 && alarms[0][len] == ':';
+    return replica_alarms(node(slot), alarms) > 0 && alarms[0]->kind == kind;
 }
 
 static uint64_t repairs(unsigned slot) {
@@ -145,7 +144,7 @@ static void test_single_node_raises_nothing(void **state) {
     (void) state;
     plant(begin(1), 0);
     apply_and_wait(10000);
-    assert_string_equal(node(0)->divergence.alarm, "");
+    assert_int_equal(node(0)->divergence.alarm.kind, ALARM_NONE);
     assert_int_equal(node(0)->divergence.verified_index, replica_applied(node(0)));
 }
 
@@ -200,7 +199,8 @@ static void assert_status_shows_quarantine(unsigned asked, unsigned victim) {
     assert_non_null(s);
     assert_true(s->nodes[victim]->quarantined);
     assert_int_equal(s->n_alarms, 1);
-    assert_non_null(strstr(s->alarms[0], ": " ALARM_DIVERGED ": "));
+    assert_non_null(strstr(s->alarms[0], ": diverged: "));
+    assert_int_equal(s->active_alarms[0]->severity, SEVERITY(CRITICAL));
     chronos__v1__get_cluster_status_response__free_unpacked(s, NULL);
 }
 
@@ -359,7 +359,7 @@ static void test_second_repair_waits_and_replaces_the_copy(void **state) {
     assert_true(read_copy(victim, saved));
     assert_memory_equal(saved, diverged, sizeof(saved));
     node_world_run(w, 600000);
-    assert_string_equal(node(victim)->divergence.alarm, "");
+    assert_int_equal(node(victim)->divergence.alarm.kind, ALARM_NONE);
 }
 
 static void test_repair_record_survives_an_ordinary_snapshot(void **state) {

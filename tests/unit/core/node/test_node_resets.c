@@ -79,7 +79,7 @@ static void run_with_heartbeats(struct scene *s, unsigned seconds) {
 }
 
 static size_t alarms_of(const struct replica *r) {
-    const char *alarms[REPLICA_ALARMS_MAX];
+    const struct alarm *alarms[REPLICA_ALARMS_MAX];
 
     return replica_alarms(r, alarms);
 }

@@ -85,7 +85,9 @@ static uint64_t stored(void) {
 }
 
 static const char *alarm_of(const struct replica_duty *duty) {
-    return duty->alarm(w.nodes[0].replica);
+    static char text[ALARM_TEXT_BYTES];
+
+    return alarm_text(duty->alarm(w.nodes[0].replica), text);
 }
 
 /* Finishes @per_second jobs per second in 100 batches. Time alone pays for 25,000 per second. */

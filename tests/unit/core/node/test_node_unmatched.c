@@ -15,7 +15,7 @@
 static const uint8_t wants_gpu[] = {0xe2, 0x01, 3, 'g', 'p', 'u'};
 
 static const char *alarm_at(const struct node_world *w, unsigned slot) {
-    return unmatched_duty.alarm(w->nodes[slot].replica);
+    return unmatched_duty.alarm(w->nodes[slot].replica)->cause;
 }
 
 static void submit_picky(struct node_world *w, unsigned slot) {
@@ -52,7 +52,7 @@ static void test_comes_and_goes(void **state) {
             assert_string_equal(alarm_at(&w, lead), "");
     }
     assert_string_equal(alarm_at(&w, lead),
-                        "no_worker: job j11 and 1 more need a worker with "
+                        "job j11 and 1 more need a worker with "
                         "'gpu': the only connected worker does not match");
     assert_string_equal(alarm_at(&w, (lead + 1) % 3), "");
     for (uint64_t seq = 1; seq <= 2; seq++) {

@@ -1,0 +1,328 @@
+#include "lib/domain/alarm.h"
+
+#include "base/utf8.h"
+#include "lib/cron/civil.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#define ADVICE_MAX 2
+#define MANUAL(text)                                                                               \
+    { ACTION(UNSPECIFIED), text }
+
+struct advice {
+    Chronos__V1__ActionKind kind;
+    const char *text;
+};
+
+/* Monitoring depends on the names, so they never change. */
+static const struct alarm_type {
+    const char *name;
+    const char *subject; /* the kind of object that has the problem */
+    const char *related; /* the kind of alarm.object, if that is not the subject */
+    bool critical;
+    struct advice advice[ADVICE_MAX];
+} types[ALARM_KINDS] = {
+    [ALARM_NONE] = {.name = "", .subject = "node"},
+    [ALARM_FOREIGN] = {.name = "", .subject = "node"},
+    [ALARM_DEAD] =
+        {"dead", "node",
+         .advice = {{ACTION(INVITE_REPLACEMENT), "If the node is permanently lost, replace it"},
+                    {ACTION(REPLACE_NODE), "Without automatic certificates, replace it"}}},
+    [ALARM_DISK_FULL] =
+        {"disk_full", "node", .critical = true,
+         .advice = {MANUAL(
+             "Free disk space on that host, but delete nothing in the data directory")}},
+    [ALARM_SCRUB] = {"scrub", "node", .advice = {MANUAL("Check the disk of that host")}},
+    [ALARM_DIVERGED] = {"diverged", "node", .critical = true,
+                        .advice = {MANUAL("If the alarm persists, read the node's log")}},
+    [ALARM_NO_MAJORITY] = {"diverged_no_majority", "node", "node", .critical = true,
+                           .advice = {MANUAL("Choose the state to keep, as 'No state has a "
+                                             "majority' in the troubleshooting guide describes")}},
+    [ALARM_REPAIRED] = {"state_repaired", "node", "node",
+                        .advice = {{ACTION(INSPECT_SAVED_STATE),
+                                    "Report the bug, with the output of this command"}}},
+    [ALARM_CLOCK_SUSPECT] = {"clock_suspect", "node",
+                             .advice = {MANUAL("Check the time synchronization of that host")}},
+    [ALARM_CERTIFICATE] = {"certificate", "node",
+                           .advice = {MANUAL(
+                               "Replace it, send SIGHUP, and check the log for reload errors")}},
+    [ALARM_BACKUP_FAILED] =
+        {"backup_failed", "cluster",
+         .advice = {MANUAL("Check that the directory is mounted, is writable and has free space"),
+                    {ACTION(CREATE_BACKUP), "Until then, take backups manually"}}},
+    [ALARM_BACKUP_OVERDUE] = {"backup_overdue", "cluster",
+                              .advice = {MANUAL("Check that every node has the backup settings"),
+                                         {ACTION(CREATE_BACKUP), "To take a backup now"}}},
+    [ALARM_WORKER] = {"worker", "worker",
+                      .advice = {MANUAL(
+                          "Fix the cause on that host, and the worker resumes automatically")}},
+    [ALARM_WORKER_LOST] = {"worker_lost", "worker",
+                           .advice = {{ACTION(DECLARE_WORKER_LOST),
+                                       "If its host is permanently lost"}}},
+    [ALARM_IDLE_WORKER_LOST] = {"worker_lost", "worker",
+                                .advice = {{ACTION(FORGET_WORKER),
+                                            "If its host is permanently lost"}}},
+    [ALARM_NO_WORKER] = {"no_worker", "cluster", "job",
+                         .advice = {MANUAL("Start a matching worker"),
+                                    {ACTION(CANCEL_JOB), "To cancel the job instead"}}},
+    [ALARM_KEYS_FULL] = {"keys_full", "cluster",
+                         .advice = {{ACTION(RAISE_MAX_KEYS), "To raise the limit"},
+                                    MANUAL("A batch needs only one key")}},
+    [ALARM_KEYS_SHARED] =
+        {"keys_full", "cluster",
+         .advice = {MANUAL("Finish the upgrade, after which automatic keys have their own limit")}},
+    [ALARM_RETENTION_EXCEEDED] = {"retention", "cluster",
+                                  .advice = {{ACTION(CHANGE_RETENTION),
+                                              "Use fewer keys, or raise the limit"}}},
+    [ALARM_RETENTION_BEHIND] =
+        {"retention", "cluster",
+         .advice = {MANUAL("Unless a rule was just tightened, check the load and the disks")}},
+    [ALARM_NOTIFY] = {"notify", "node", "notifier",
+                      .advice = {{ACTION(TEST_NOTIFIER), "After fixing the receiver, test it"}}},
+    [ALARM_NOTIFY_LOST] = {"notify_lost", "cluster", "notifier",
+                           .advice = {{ACTION(TEST_NOTIFIER),
+                                       "Check its receiver, and clear this alarm with a test"}}},
+    [ALARM_HEARTBEAT] = {.name = "heartbeat", .subject = "cluster"},
+    [ALARM_SECRET_KEY] = {"secret_key", "node",
+                          .advice = {MANUAL("Give every node the same key file")}},
+    [ALARM_SECRET_KEY_UNUSED] = {"secret_key", "node",
+                                 .advice = {{ACTION(ROTATE_DATA_KEY),
+                                             "When all nodes have the file, rotate the key"}}},
+};
+
+/* Returns the row for the name, severity and subject of @x. */
+static const struct alarm_type *type_of(const struct alarm *x) {
+    for (size_t i = 0; x->kind == ALARM_FOREIGN && i < ALARM_KINDS; i++)
+        if (strcmp(types[i].name, x->name) == 0)
+            return &types[i];
+    return &types[x->kind];
+}
+
+void alarm_set(struct alarm *x, enum alarm_kind kind, const char *object, const char *fmt, ...) {
+    va_list ap;
+
+    ASSERT(kind > ALARM_NONE && kind < ALARM_KINDS);
+    *x = (struct alarm){.kind = kind};
+    (void) snprintf(x->name, sizeof(x->name), "%s", types[kind].name);
+    (void) snprintf(x->object, sizeof(x->object), "%s", object);
+    va_start(ap, fmt);
+    (void) vsnprintf(x->cause, sizeof(x->cause), fmt, ap);
+    va_end(ap);
+    utf8_repair(x->cause, strlen(x->cause)); /* truncation may have split a character */
+}
+
+void alarm_clear(struct alarm *x) {
+    if (x->kind != ALARM_NONE)
+        memset(x, 0, sizeof(*x));
+}
+
+void alarm_parse(struct alarm *x, const char *text) {
+    const size_t len = strcspn(text, ":");
+
+    alarm_set(x, ALARM_FOREIGN, "", "%s", text + len + strspn(text + len, ": "));
+    (void) snprintf(x->name, sizeof(x->name), "%.*s", (int) len, text);
+}
+
+const char *alarm_kind_name(enum alarm_kind kind) {
+    return types[kind].name;
+}
+
+bool alarm_kind_is_local(enum alarm_kind kind) {
+    return kind > ALARM_DEAD && strcmp(types[kind].subject, "worker") != 0;
+}
+
+bool alarm_is(const struct alarm *x, enum alarm_kind kind) {
+    return strcmp(x->name, types[kind].name) == 0;
+}
+
+bool alarm_is_of_cluster(const struct alarm *x) {
+    return strcmp(type_of(x)->subject, "cluster") == 0;
+}
+
+/* ---- text ------------------------------------------------------------------------------------ */
+
+/* Appends an action to @line, which has ALARM_TEXT_BYTES. */
+static void append_action(char *line, const char *text, const char *command) {
+    const size_t used = strlen(line);
+
+    (void) snprintf(line + used, ALARM_TEXT_BYTES - used, "; %c%s%s%s%s",
+                    tolower((unsigned char) text[0]), text + 1, command[0] ? ": \"" : "", command,
+                    command[0] ? "\"" : "");
+}
+
+static const char *describe(const struct alarm *x, const char *name, char out[ALARM_TEXT_BYTES]) {
+    const struct advice *advice = types[x->kind].advice;
+    char command[ALARM_TEXT_BYTES];
+
+    (void) snprintf(out, ALARM_TEXT_BYTES, "%s%s%s", name, name[0] ? ": " : "", x->cause);
+    for (size_t i = 0; i < ADVICE_MAX && advice[i].text; i++)
+        append_action(
+            out, advice[i].text,
+            labels_fill(action_kind_command(advice[i].kind), x->object, command, sizeof(command)));
+    return out;
+}
+
+const char *alarm_describe(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    return describe(x, "", out);
+}
+
+const char *alarm_text(const struct alarm *x, char out[ALARM_TEXT_BYTES]) {
+    return describe(x, x->name, out);
+}
+
+/* ---- the cluster status ---------------------------------------------------------------------- */
+
+/* An Alarm message with its lists. */
+struct message {
+    Chronos__V1__Alarm alarm;
+    Chronos__V1__ObjectRef *related[1];
+    Chronos__V1__SuggestedAction *actions[ADVICE_MAX];
+};
+
+static Chronos__V1__Alarm *message_of(const struct alarm *x, uint64_t node_id, struct arena *a) {
+    const struct alarm_type *type = type_of(x), *own = &types[x->kind];
+    struct message *m = arena_alloc(a, sizeof(*m));
+    char node[24];
+    bool ok;
+
+    if (!m)
+        return NULL;
+    (void) snprintf(node, sizeof(node), "%" PRIu64, node_id);
+    chronos__v1__alarm__init(&m->alarm);
+    m->alarm.name = arena_strdup(a, x->name);
+    m->alarm.severity = type->critical ? SEVERITY(CRITICAL) : SEVERITY(WARNING);
+    m->alarm.subject = diagnosis_object(a, type->subject,
+                                        node_id == 0             ? x->object
+                                        : alarm_is_of_cluster(x) ? ""
+                                                                 : node);
+    m->alarm.node_id = node_id;
+    m->alarm.cause = arena_strdup(a, x->cause);
+    m->alarm.related = m->related;
+    m->alarm.actions = m->actions;
+    ok = m->alarm.name && m->alarm.subject && m->alarm.cause;
+    if (ok && own->related) {
+        m->related[0] = diagnosis_object(a, own->related, x->object);
+        ok = m->related[m->alarm.n_related++];
+    }
+    for (size_t i = 0; ok && i < ADVICE_MAX && own->advice[i].text; i++) {
+        m->actions[i] = diagnosis_action(a, own->advice[i].kind, own->advice[i].text, x->object, 0);
+        ok = m->actions[m->alarm.n_actions++];
+    }
+    return ok ? &m->alarm : NULL;
+}
+
+bool alarms_add(Chronos__V1__GetClusterStatusResponse *s, const struct alarm *x, uint64_t node_id,
+                struct arena *a) {
+    const size_t count = s->n_active_alarms;
+
+    /* The capacity is the lowest power of two that holds the elements. */
+    if ((count & (count - 1)) == 0) {
+        Chronos__V1__Alarm **larger =
+            arena_alloc(a, MAX(2 * count, (size_t) 1) * sizeof(Chronos__V1__Alarm *));
+
+        if (!larger)
+            return false;
+        for (size_t i = 0; i < count; i++)
+            larger[i] = s->active_alarms[i];
+        s->active_alarms = larger;
+    }
+    s->active_alarms[count] = message_of(x, node_id, a);
+    s->n_active_alarms += s->active_alarms[count] != NULL;
+    return s->active_alarms[count];
+}
+
+bool alarms_add_workers(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    for (size_t i = 0; i < s->n_workers; i++) {
+        const Chronos__V1__WorkerStatus *w = s->workers[i];
+        char since[CIVIL_TEXT_BYTES];
+        struct alarm x;
+
+        if (w->trouble[0])
+            alarm_set(&x, ALARM_WORKER, w->id, "cannot start jobs: %s", w->trouble);
+        else if (strcmp(w->state, "unreachable") == 0)
+            alarm_set(&x, ALARM_WORKER_LOST, w->id,
+                      "unreachable since %s, %" PRIu32 " job%s still assigned to it",
+                      civil_print_utc(w->silent_since_ms / 1000, since), w->running,
+                      w->running == 1 ? " is" : "s are");
+        else
+            continue;
+        if (!alarms_add(s, &x, 0, a))
+            return false;
+    }
+    return true;
+}
+
+/* Returns @m as a line: "worker ID: ..." for the alarm of a worker, and otherwise "NAME: ...". */
+static char *line_of(const Chronos__V1__Alarm *m, struct arena *a) {
+    char line[ALARM_TEXT_BYTES];
+
+    if (m->node_id == 0)
+        (void) snprintf(line, sizeof(line), "worker %s: %s", m->subject->id, m->cause);
+    else
+        (void) snprintf(line, sizeof(line), "%s: %s", m->name, m->cause);
+    for (size_t i = 0; i < m->n_actions; i++)
+        append_action(line, m->actions[i]->text, m->actions[i]->command);
+    return arena_strdup(a, line);
+}
+
+bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    const size_t list_bytes = (s->n_active_alarms + 1) * sizeof(char *);
+
+    s->alarms = arena_alloc(a, list_bytes);
+    if (!s->alarms)
+        return false;
+    for (size_t k = 0; k < s->n_nodes; k++) {
+        s->nodes[k]->n_alarms = 0;
+        s->nodes[k]->alarms = arena_alloc(a, list_bytes);
+        if (!s->nodes[k]->alarms)
+            return false;
+    }
+    for (s->n_alarms = 0; s->n_alarms < s->n_active_alarms; s->n_alarms++) {
+        const Chronos__V1__Alarm *m = s->active_alarms[s->n_alarms];
+        char *line = line_of(m, a);
+
+        for (size_t k = 0; line && k < s->n_nodes; k++)
+            if (s->nodes[k]->id == m->node_id)
+                s->nodes[k]->alarms[s->nodes[k]->n_alarms++] = line;
+        if (line && m->node_id != 0)
+            line = arena_printf(a, "node %" PRIu64 ": %s", m->node_id, line);
+        if (!line)
+            return false;
+        s->alarms[s->n_alarms] = line;
+    }
+    return true;
+}
+
+bool alarms_upgrade(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    if (s->n_active_alarms > 0 || s->n_alarms == 0)
+        return true;
+    for (size_t k = 0; k < s->n_nodes; k++)
+        for (size_t i = 0; i < s->nodes[k]->n_alarms; i++) {
+            struct alarm x;
+
+            alarm_parse(&x, s->nodes[k]->alarms[i]);
+            if (!alarms_add(s, &x, s->nodes[k]->id, a))
+                return false;
+        }
+    return alarms_add_workers(s, a);
+}
+
+bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        Chronos__V1__Alarm *m = s->active_alarms[i];
+
+        if (strcmp(m->name, types[ALARM_NO_WORKER].name) != 0)
+            continue;
+        m->n_related = m->n_actions = 0;
+        m->cause = arena_strdup(a,
+                                "some jobs, possibly of other queues, need a task or labels that "
+                                "no connected worker has");
+        if (!m->cause)
+            return false;
+    }
+    return alarms_render(s, a);
+}
