@@ -133,7 +133,7 @@ groups:
           summary: "The 99th percentile of commit latency is {{ $value | humanizeDuration }}"
           description: >-
             A disk or the network is slow. Compare chronos_wal_sync_duration_seconds between the nodes, and the MATCH
-            column in "chronos status".
+            column in "chronos status --verbose".
 
       - alert: ChronosPaused
         expr: max by (job, what) (chronos_paused) == 1

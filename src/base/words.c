@@ -45,3 +45,12 @@ char *words_without_colours(char *text) {
     *to = '\0';
     return text;
 }
+
+const char *words_summary(const char *line) {
+    const char *rest = line + strspn(line, " \t]}");
+
+    if (rest[0] == '\0' || strncmp(rest, "</", 2) == 0 || strncasecmp(rest, "<html", 5) == 0 ||
+        strncasecmp(rest, "<!doctype", 9) == 0)
+        return "";
+    return line;
+}

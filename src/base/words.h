@@ -15,3 +15,6 @@ bool words_have(const char *list, char between, const char *word, size_t len);
 const char *words_plain(const char *text, char *out, size_t room);
 /* Removes the escape sequences for colours and for erasing a line from @text, and returns it. */
 char *words_without_colours(char *text);
+/* Returns @line, the last line of some output, or "" if it is only a fragment of HTML, XML or JSON
+ * such as "</html>". */
+const char *words_summary(const char *line);

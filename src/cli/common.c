@@ -52,39 +52,6 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
     return EXIT_CODE_OK;
 }
 
-int cli_fail(const char *what, const struct client_error *e) {
-    static const char unknown[] = "outcome unknown: ";
-    bool said = strncmp(e->message, unknown, strlen(unknown)) == 0;
-    /* A node's message is not ours: it may repeat what another user wrote. */
-    _cleanup_(freep) char *message = text_line(e->message);
-
-    fprintf(stderr, "chronos: %s: %s%s (%s)\n", what, e->is_unclear && !said ? unknown : "",
-            message[0] ? message : "no message", rpc_code_name(e->code));
-    if (client_is_too_large(e))
-        fprintf(
-            stderr,
-            "The message is too large, so retrying will not help. Send or request less at once.\n");
-    if (e->code == RPC_UNIMPLEMENTED)
-        fputs(
-            "This node is too old for the command. Upgrade it, or specify an upgraded node with "
-            "--address.\n",
-            stderr);
-    if (e->is_unclear)
-        fprintf(stderr,
-                "The request may have taken effect, or may still do so. To check, run: %s\n",
-                e->look);
-    return client_exit_code(e);
-}
-
-int cli_fail_keyed(const char *what, const struct client_error *e, const char *key) {
-    int r = cli_fail(what, e);
-
-    if (e->is_unclear)
-        fprintf(stderr, "To repeat it safely within %s: --idempotency-key '%s'\n",
-                cli_key_lifetime(key), key);
-    return r;
-}
-
 static void print_error(const char *fmt, va_list ap) _printf_(1, 0);
 
 static void print_error(const char *fmt, va_list ap) {

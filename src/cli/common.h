@@ -55,9 +55,12 @@ extern const struct arg_option cli_common_options[5];
  * printing why. */
 int cli_connect(const struct cli_common *common, struct client **ret) _must_check_;
 
-/* Print "chronos: WHAT: message" for a failed call; returns the exit code. */
+/* Prints "chronos: WHAT: message" for a failed call, with the options in place of the fields of the
+ * API. Returns the exit code. */
 int cli_fail(const char *what, const struct client_error *e) _must_check_;
-/* The same for a call with an idempotency key: when its outcome is unknown the key is printed,
+/* The same for a definition from a file, whose fields are named by their YAML keys. */
+int cli_fail_in_file(const char *what, const struct client_error *e) _must_check_;
+/* Like cli_fail for a call with an idempotency key: when its outcome is unknown the key is printed,
  * which makes another try safe. */
 int cli_fail_keyed(const char *what, const struct client_error *e, const char *key) _must_check_;
 /* Print a usage error; returns EXIT_CODE_USAGE. */

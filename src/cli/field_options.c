@@ -2,6 +2,7 @@
 #include "cli/field_options.h"
 
 #include "base/utf8.h"
+#include "base/words.h"
 #include "cli/must.h"
 #include "cli/schedule/cli_schedule.h"
 #include "cli/specfile/schedule_day.h"
@@ -19,7 +20,7 @@ static const char *flag_name(const struct schedule_field *f, bool in_schedule) {
 }
 
 static enum arg_kind kind_of(const struct schedule_field *f) {
-    if (f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS || f->kind == SCHEDULE_MAP)
+    if (schedule_field_is_list(f))
         return ARG_LIST;
     if (f->kind == SCHEDULE_BOOL)
         return ARG_SWITCH;
@@ -28,14 +29,14 @@ static enum arg_kind kind_of(const struct schedule_field *f) {
     return strcmp(f->flag.value_name, "TEXT") == 0 ? ARG_TEXT : ARG_STRING;
 }
 
-/* Fills *ret with the command-line option number @i of the field table @fields. @offset is the
- * offset of the table's array of values in struct field_options. Returns false if there is no such
+/* Fills *ret with the command-line option number @i of @t. @offset is the
+ * offset of the table's array of values in the command's values. Returns false if there is no such
  * option. */
-static bool option_of(const struct schedule_field *fields, size_t count, size_t offset,
-                      bool in_schedule, size_t i, struct arg_option *ret) {
-    ASSERT(count <= FIELD_OPTIONS_MAX);
-    for (size_t k = 0; k < count; k++) {
-        const struct schedule_field *f = &fields[k];
+static bool option_of(const struct field_table *t, size_t offset, bool in_schedule, size_t i,
+                      struct arg_option *ret) {
+    ASSERT(t->count <= FIELD_OPTIONS_MAX);
+    for (size_t k = 0; k < t->count; k++) {
+        const struct schedule_field *f = &t->rows[k];
 
         if (!f->flag.name || (in_schedule && f->submit_only) || i-- > 0)
             continue;
@@ -53,7 +54,8 @@ static bool option_of(const struct schedule_field *fields, size_t count, size_t 
     return false;
 }
 
-static bool job_option(bool in_schedule, size_t i, struct arg_option *ret) {
+/* @in_schedule is NULL for a single job. */
+static bool job_option(const void *in_schedule, size_t i, struct arg_option *ret) {
     static const struct arg_option others[] = {
         {"shell", 's', ARG_STRING, "LINE", "run this line with /bin/sh -c instead of COMMAND", NULL,
          NULL, offsetof(struct field_options, shell), 0, 0},
@@ -67,35 +69,31 @@ static bool job_option(bool in_schedule, size_t i, struct arg_option *ret) {
     };
 
     if (i >= ARRAY_LEN(others))
-        return option_of(schedule_job_fields, schedule_job_fields_count,
-                         offsetof(struct field_options, job), in_schedule, i - ARRAY_LEN(others),
-                         ret);
+        return option_of(&schedule_job_table, offsetof(struct field_options, job),
+                         in_schedule != NULL, i - ARRAY_LEN(others), ret);
     *ret = others[i];
     return true;
 }
 
-static bool option_of_submit(size_t i, struct arg_option *ret) {
-    return job_option(/* in_schedule= */ false, i, ret);
+static bool schedule_option(const void *table, size_t i, struct arg_option *ret) {
+    return option_of(table, offsetof(struct field_options, schedule), /* in_schedule= */ true, i,
+                     ret);
 }
 
-static bool option_of_runs(size_t i, struct arg_option *ret) {
-    return job_option(/* in_schedule= */ true, i, ret);
+bool field_options_of_table(const void *table, size_t i, struct arg_option *ret) {
+    return option_of(table, offsetof(struct table_options, given), /* in_schedule= */ false, i,
+                     ret);
 }
 
-static bool option_of_schedule(size_t i, struct arg_option *ret) {
-    return option_of(schedule_fields, schedule_fields_count,
-                     offsetof(struct field_options, schedule), /* in_schedule= */ true, i, ret);
-}
-
-const struct arg_group field_options_job = {"Job options", option_of_submit};
-const struct arg_group field_options_schedule = {"Schedule options", option_of_schedule};
-const struct arg_group field_options_runs = {"Job options", option_of_runs};
+const struct arg_group field_options_job = {"Job options", job_option, NULL};
+const struct arg_group field_options_schedule = {"Schedule options", schedule_option,
+                                                 &schedule_table};
+const struct arg_group field_options_runs = {"Job options", job_option, &schedule_table};
 
 /* ---- values --------------------------------------------------------------------------------- */
 
 struct target {
-    const struct schedule_field *fields;
-    size_t count;
+    const struct field_table *table;
     const union field_given *given;
     bool in_schedule;
     ProtobufCMessage *message;
@@ -158,6 +156,8 @@ static int set_one(const struct target *t, const struct schedule_field *f, const
     struct errtext why = {""};
     int r = 0;
 
+    if (f->unset && strcmp(text, f->unset) == 0)
+        return 0;
     if (f->kind == SCHEDULE_MAP)
         return field_options_pair(flag_name(f, t->in_schedule), f, t->message, text, t->arena);
     if (text[0] == '@' && strcmp(f->key, "http_body") == 0)
@@ -167,23 +167,43 @@ static int set_one(const struct target *t, const struct schedule_field *f, const
     return r;
 }
 
+static int set_list_item(const struct target *t, const struct schedule_field *f, const char *text) {
+    char *rest = must_have(arena_strdup(t->arena, text));
+    int r;
+
+    do
+        r = set_one(t, f, strsep(&rest, f->kind == SCHEDULE_CHOICES ? "," : ""));
+    while (r == 0 && rest && rest[0]);
+    return r;
+}
+
+bool field_options_given(const struct schedule_field *f, const union field_given *given) {
+    return schedule_field_is_list(f) ? given->list.count > 0 : given->text != NULL;
+}
+
 static int set_fields(const struct target *t) {
     int r = 0;
 
-    for (size_t i = 0; r == 0 && i < t->count; i++) {
-        const struct schedule_field *f = &t->fields[i];
+    for (size_t i = 0; r == 0 && i < t->table->count; i++) {
+        const struct schedule_field *f = &t->table->rows[i];
         const union field_given *g = &t->given[i];
+        const bool is_list = schedule_field_is_list(f);
 
-        if (kind_of(f) != ARG_LIST) {
-            r = g->text ? set_one(t, f, g->text) : 0;
+        if (!field_options_given(f, g))
             continue;
-        }
-        if (g->list.count > 0)
+        if (is_list || (f->unset && f->kind != SCHEDULE_PAIR))
             schedule_field_clear(f, t->message);
-        for (size_t k = 0; r == 0 && k < g->list.count; k++)
-            r = set_one(t, f, g->list.items[k]);
+        r = is_list ? 0 : set_one(t, f, g->text);
+        for (size_t k = 0; is_list && r == 0 && k < g->list.count; k++)
+            r = set_list_item(t, f, g->list.items[k]);
     }
     return r;
+}
+
+int field_options_set(const struct field_table *table, const struct table_options *o,
+                      ProtobufCMessage *m, struct arena *arena) {
+    return set_fields(
+        &(struct target){.table = table, .given = o->given, .message = m, .arena = arena});
 }
 
 /* Rejects an option of one kind of job if the job is of another kind. Only the first field of a
@@ -193,7 +213,7 @@ static int check_payload(const struct field_options *o, const Chronos__V1__JobSp
     for (size_t i = 0; i < schedule_job_fields_count; i++) {
         const struct schedule_field *f = &schedule_job_fields[i], *first = f;
 
-        if (f->payload == 0 || (kind_of(f) == ARG_LIST ? !o->job[i].list.count : !o->job[i].text))
+        if (f->payload == 0 || !field_options_given(f, &o->job[i]))
             continue;
         while (first > schedule_job_fields && first[-1].payload == f->payload)
             first--;
@@ -270,7 +290,7 @@ static const char *text_given(const struct field_options *o, const char *key) {
 const char *field_options_given_for_job(const struct field_options *o) {
     struct arg_option option;
 
-    for (size_t i = 0; option_of_runs(i, &option); i++) {
+    for (size_t i = 0; job_option(&schedule_table, i, &option); i++) {
         const void *value = (const char *) o + option.offset;
 
         if (option.kind == ARG_FLAG   ? *(const bool *) value
@@ -284,8 +304,7 @@ const char *field_options_given_for_job(const struct field_options *o) {
 int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec *schedule,
                         Chronos__V1__JobSpec *job, char **argv, size_t argc, struct arena *arena) {
     const struct schedule_field *timeout = schedule_field_of("run_timeout", /* job= */ true);
-    const struct target runs = {.fields = schedule_job_fields,
-                                .count = schedule_job_fields_count,
+    const struct target runs = {.table = &schedule_job_table,
                                 .given = o->job,
                                 .in_schedule = schedule != NULL,
                                 .message = &job->base,
@@ -303,8 +322,7 @@ int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec
     if (o->no_timeout && o->job[timeout - schedule_job_fields].text)
         return cli_usage("--timeout cannot be combined with --no-timeout");
     if (schedule) {
-        const struct target t = {.fields = schedule_fields,
-                                 .count = schedule_fields_count,
+        const struct target t = {.table = &schedule_table,
                                  .given = o->schedule,
                                  .in_schedule = true,
                                  .message = &schedule->base,
@@ -328,22 +346,24 @@ int field_options_apply(const struct field_options *o, Chronos__V1__ScheduleSpec
     return r == 0 ? set_payload(o, job, argv, argc, arena) : r;
 }
 
-void field_options_print(int columns, const char *label, const struct schedule_field *f,
-                         const ProtobufCMessage *m) {
+static void print_field(const struct schedule_field *f, const ProtobufCMessage *m) {
     for (size_t i = 0; i < schedule_field_count(f, m); i++) {
+        _cleanup_(buf_done) struct buf value = {.max = VALUE_BYTES_MAX};
         const char *key = NULL;
-        struct buf value, line;
 
-        buf_init(&value, VALUE_BYTES_MAX);
-        buf_init(&line, 2 * VALUE_BYTES_MAX);
         schedule_field_print(f, m, i, &key, &value);
-        must_do(buf_printf(&line, "%s%s%.*s", key ? key : "", key ? "=" : "", (int) value.len,
-                           value.len > 0 ? (const char *) value.data : ""));
-        must_do(buf_append(&line, "", 1));
-        must_do(text_field(columns, i == 0 ? label : "", (const char *) line.data));
-        buf_done(&value);
-        buf_done(&line);
+        must_do(buf_append(&value, "", 1));
+        text_fieldf(i == 0 ? f->label : "", "%s%s%s", key ? key : "", key ? "=" : "",
+                    f->kind == SCHEDULE_BOOL ? "yes" : (const char *) value.data);
     }
+}
+
+void field_options_print(const struct field_table *table, const ProtobufCMessage *m,
+                         const char *skip, bool defaults) {
+    for (const struct schedule_field *f = table->rows; f < table->rows + table->count; f++)
+        if (!words_have(skip, ' ', f->key, strlen(f->key)) &&
+            (defaults || !schedule_field_is_default(f, m)))
+            print_field(f, m);
 }
 
 static bool unset(const struct schedule_field *fields, size_t count, ProtobufCMessage *m,

@@ -1,5 +1,5 @@
-/* The options of `job submit`, `schedule create` and `schedule update` that set fields of a job or
- * schedule. They are generated from the tables in schedule_text.h.
+/* The options that set the fields of a message, such as a job or the settings of a queue. They are
+ * built from the tables in schedule_text.h.
  *
  * Values are kept as strings until the target message exists, because `update` must first fetch the
  * stored schedule. Thread: the caller's. */
@@ -10,8 +10,7 @@
 
 #define FIELD_OPTIONS_MAX 64 /* maximum number of fields in either table */
 
-/* The value given on the command line for one field. Fields of kind SCHEDULE_TEXTS,
- * SCHEDULE_NUMBERS and SCHEDULE_MAP use `list`, and all others use `text`. */
+/* The value given on the command line for one field. */
 union field_given {
     const char *text; /* NULL = not given */
     struct arg_list list;
@@ -27,6 +26,24 @@ struct field_options {
     const char *task, *input;
     bool no_timeout;
 };
+
+/* The same for a command that has only one table. */
+struct table_options {
+    struct cli_common common;
+    union field_given given[FIELD_OPTIONS_MAX];
+};
+
+/* Initializes the groups of a command whose values start with a struct table_options. */
+#define TABLE_OPTIONS(title, table)                                                                \
+    .groups = (const struct arg_group *const[]) {                                                  \
+        &(const struct arg_group){title, field_options_of_table, &(table)}, NULL                   \
+    }
+bool field_options_of_table(const void *table, size_t i, struct arg_option *ret);
+bool field_options_given(const struct schedule_field *f, const union field_given *given);
+/* Applies the given options of @table to @m. Returns 0, or the exit code after printing the error.
+ */
+int field_options_set(const struct field_table *table, const struct table_options *o,
+                      ProtobufCMessage *m, struct arena *arena) _must_check_;
 
 extern const struct arg_group field_options_job;      /* for `job submit` */
 extern const struct arg_group field_options_schedule; /* for a schedule */
@@ -47,9 +64,10 @@ int field_options_pair(const char *option, const struct schedule_field *f, Proto
 /* Checks the --label options that select the objects to change. A key must not have two values,
  * because only the last one would apply. Returns 0, or the exit code after printing the error. */
 int field_options_check_labels(const struct arg_list *labels) _must_check_;
-/* Prints the field's values, one per line, after @label. Prints nothing if the field is unset. */
-void field_options_print(int columns, const char *label, const struct schedule_field *f,
-                         const ProtobufCMessage *m);
+/* Prints the fields of @m that are set, except those whose keys are among the words in @skip. Omits
+ * default values unless @defaults is true. */
+void field_options_print(const struct field_table *table, const ProtobufCMessage *m,
+                         const char *skip, bool defaults);
 /* Resets a field of the schedule or its job to the default. @name is the option name or the YAML
  * key. Returns false if there is no such field, or if it belongs to the job of a workflow. */
 bool field_options_unset(Chronos__V1__ScheduleSpec *schedule, const char *name);

@@ -5,6 +5,8 @@
 #include "cli/specfile/schedule_text.h"
 #include "base/utf8.h"
 
+#include <errno.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -12,10 +14,6 @@
 #include <unistd.h>
 
 /* ---- escaping ------------------------------------------------------------------------------ */
-
-static bool is_control(uint32_t cp, bool one_line) {
-    return cp == '\n' || cp == '\t' ? one_line : utf8_is_control(cp);
-}
 
 static int append_hex(const uint8_t *p, size_t len, struct buf *out) {
     int r = 0;
@@ -25,13 +23,38 @@ static int append_hex(const uint8_t *p, size_t len, struct buf *out) {
     return r;
 }
 
+#define PENDING_BYTES sizeof(((struct text_escape *) NULL)->pending)
+
+/* Returns the length of the colour code, or of the CR of a CRLF, at the start of @p. Returns 0 if
+ * more bytes are needed to decide, and SIZE_MAX if there is neither. */
+static size_t droppable_bytes(const uint8_t *p, size_t len) {
+    size_t end = 2;
+
+    if (p[0] != '\r' && p[0] != '\033')
+        return SIZE_MAX;
+    if (len < 2)
+        return 0;
+    if (p[0] == '\r' || p[1] != '[')
+        return p[0] == '\r' && p[1] == '\n' ? 1 : SIZE_MAX;
+    while (end < MIN(len, PENDING_BYTES - 1) && p[end] >= '0' && p[end] <= ';')
+        end++;
+    if (end == len)
+        return 0;
+    return p[end] == 'm' || p[end] == 'K' ? end + 1 : SIZE_MAX;
+}
+
 /* One sequence at the start of @p: how many bytes it took, 0 = more bytes are needed. */
 static int escape_one(const uint8_t *p, size_t len, bool one_line, struct buf *out,
                       size_t *ret_taken) {
     size_t need = utf8_sequence_bytes(p[0]);
     uint32_t cp;
 
+    *ret_taken = droppable_bytes(p, len);
+    if (*ret_taken != SIZE_MAX)
+        return 0;
     *ret_taken = 1;
+    if (p[0] == '\n' || p[0] == '\t')
+        return one_line ? buf_append_str(out, p[0] == '\n' ? " ↵ " : " ") : buf_append(out, p, 1);
     if (need == 0)
         return append_hex(p, 1, out);
     for (size_t i = 1; i < need && i < len; i++) {
@@ -45,7 +68,7 @@ static int escape_one(const uint8_t *p, size_t len, bool one_line, struct buf *o
     if (utf8_decode(p, need, &cp) == 0)
         return append_hex(p, 1, out);
     *ret_taken = need;
-    return is_control(cp, one_line) ? append_hex(p, need, out) : buf_append(out, p, need);
+    return utf8_is_control(cp) ? append_hex(p, need, out) : buf_append(out, p, need);
 }
 
 int text_escape(struct text_escape *e, const void *data, size_t len, bool one_line,
@@ -87,34 +110,60 @@ int text_escape_end(struct text_escape *e, struct buf *out) {
     size_t len = e->pending_len;
 
     e->pending_len = 0;
+    if (len > 1 && e->pending[0] == '\033') /* the rest of a truncated colour code is printable */
+        return buf_printf(out, "\\x1b%.*s", (int) len - 1, (const char *) e->pending + 1);
     return append_hex(e->pending, len, out);
 }
 
-static char *escape_string(const char *s, bool one_line) {
+static char *escape_string(struct slice s, bool one_line) {
     struct text_escape e = {0};
     struct buf b;
 
-    buf_init(&b, 4 * strlen(s) + 64);
-    must_do(text_escape(&e, s, strlen(s), one_line, &b));
+    buf_init(&b, 5 * s.len + 64);
+    must_do(text_escape(&e, s.data, s.len, one_line, &b));
     must_do(text_escape_end(&e, &b));
     must_do(buf_append(&b, "", 1));
     return (char *) TAKE_PTR(b.data);
 }
 
 char *text_line(const char *s) {
-    return escape_string(s, /* one_line= */ true);
+    return escape_string(slice_of_text(s), /* one_line= */ true);
 }
 
 char *text_lines(const char *s) {
-    return escape_string(s, /* one_line= */ false);
+    return escape_string(slice_of_text(s), /* one_line= */ false);
 }
 
-int text_field(int columns, const char *label, const char *value) {
-    _cleanup_(freep) char *line = text_line(value);
+void text_print_block(struct slice text, FILE *out) {
+    _cleanup_(freep) char *lines = escape_string(text, /* one_line= */ false);
 
-    if (line[0])
-        printf("%-*s %s\n", columns, label, line);
-    return 0;
+    if (lines[0])
+        fprintf(out, "%s%s", lines, lines[strlen(lines) - 1] == '\n' ? "" : "\n");
+}
+
+void text_field(const char *label, const char *value) {
+    _cleanup_(freep) char *lines = text_lines(value);
+
+    for (char *rest = lines; rest && rest[0]; label = "")
+        printf("%-*s  %s\n", TEXT_LABEL_COLUMNS, label, strsep(&rest, "\n"));
+}
+
+void text_fieldf(const char *label, const char *fmt, ...) {
+    _cleanup_(freep) char *value = NULL;
+    va_list ap;
+
+    va_start(ap, fmt);
+    must_do(vasprintf(&value, fmt, ap) < 0 ? -ENOMEM : 0);
+    va_end(ap);
+    text_field(label, value);
+}
+
+void text_field_coloured(const char *label, const char *colour, const char *word,
+                         const char *rest) {
+    if (colour && text_colour_wanted(stdout))
+        printf("%-*s  \x1b[%sm%s\x1b[0m%s\n", TEXT_LABEL_COLUMNS, label, colour, word, rest);
+    else
+        text_fieldf(label, "%s%s", word, rest);
 }
 
 const char *text_shorten(const char *s, char *out, size_t bytes) {
@@ -128,16 +177,14 @@ const char *text_shorten(const char *s, char *out, size_t bytes) {
     return out;
 }
 
-void text_field_short(int columns, const char *label, const char *value) {
-    char start[2001], line[sizeof(start) + 80];
+void text_field_short(const char *label, const char *value) {
+    char start[2001];
 
-    if (strlen(value) < sizeof(start)) {
-        text_field(columns, label, value);
-        return;
-    }
-    (void) snprintf(line, sizeof(line), "%s (%zu bytes; --output json shows all)",
+    if (strlen(value) < sizeof(start))
+        text_field(label, value);
+    else
+        text_fieldf(label, "%s (%zu bytes; --output json shows all)",
                     text_shorten(value, start, sizeof(start)), strlen(value));
-    text_field(columns, label, line);
 }
 
 size_t text_width(const char *s) {

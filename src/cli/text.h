@@ -12,15 +12,15 @@
 
 #include <stdio.h>
 
-/* Bytes of an unfinished UTF-8 character at the end of a chunk. */
+/* Bytes of an unfinished UTF-8 character, colour code or line break at the end of a chunk. */
 struct text_escape {
-    uint8_t pending[4];
+    uint8_t pending[48];
     size_t pending_len;
 };
 
 /* Append @data to @out with control characters (C0 except newline and tab, DEL, C1 control
- * characters, bidirectional overrides) and invalid bytes written as \xNN. @one_line escapes newline
- * and tab too.
+ * characters, bidirectional overrides) and invalid bytes written as \xNN. Colour codes are dropped,
+ * and so is the CR of a CRLF. @one_line writes a newline as an arrow and a tab as a space.
  * @e carries a character split between chunks; zeroed before the first. 0, -ENOMEM, ERR_LIMIT. */
 int text_escape(struct text_escape *e, const void *data, size_t len, bool one_line,
                 struct buf *out) _must_check_;
@@ -30,11 +30,18 @@ int text_escape_end(struct text_escape *e, struct buf *out) _must_check_;
 char *text_line(const char *s);
 /* Like text_line(), but keeps newlines and tabs. */
 char *text_lines(const char *s);
-/* Print "LABEL   value" with the label padded to @columns and the value escaped for one line; an
- * empty value is left out. Returns 0. */
-int text_field(int columns, const char *label, const char *value);
+/* Prints @text to @out like text_lines(), and ends it with a newline unless it is empty. */
+void text_print_block(struct slice text, FILE *out);
+
+#define TEXT_LABEL_COLUMNS 16
+/* Prints "Label   value" for a `get` command, unless the value is empty. The value is escaped, and
+ * its further lines are indented. */
+void text_field(const char *label, const char *value);
+void text_fieldf(const char *label, const char *fmt, ...) _printf_(2, 3);
 /* Like text_field(), but shortens a value of more than 2,000 bytes and states its size. */
-void text_field_short(int columns, const char *label, const char *value);
+void text_field_short(const char *label, const char *value);
+/* Prints a trusted word like text_field(). @colour is an SGR code or NULL. */
+void text_field_coloured(const char *label, const char *colour, const char *word, const char *rest);
 /* Copies @s to @out, which has @bytes bytes. If it does not fit, it ends with "...". Returns @out.
  */
 const char *text_shorten(const char *s, char *out, size_t bytes);

@@ -1,4 +1,4 @@
-"""Generates the CLI options and YAML keys of jobs and schedules, for src/cli/specfile/schedule_fields.c."""
+"""Generates the CLI options, YAML keys and labels of fields, for src/cli/specfile/schedule_fields.c."""
 import dataclasses
 import re
 from typing import Optional
@@ -7,10 +7,16 @@ import c_text as c
 from limits import Limits, Quantity
 from schema import PUBLIC, Enum, Field, Message, Schema, snake_case
 
+LABEL_COLUMNS = 16  # TEXT_LABEL_COLUMNS in src/cli/text.h
+# The name of each C table, and the message whose fields it lists.
+TABLES = {"schedule": "ScheduleSpec", "schedule_job": "JobSpec", "queue": "QueueSettings",
+          "retention": "SetRetentionRequest", "notify_rule": "SetNotifyRuleRequest",
+          "notifier": "CreateNotifierRequest", "token": "CreateTokenRequest"}
+
 
 @dataclasses.dataclass
 class SpecField:
-    """One value of a JobSpec or ScheduleSpec that the CLI can set."""
+    """One value of a message that the CLI can set."""
     message: Message
     field: Field
     parent: Optional[Field]  # the field of the spec that contains it, such as retry
@@ -30,6 +36,12 @@ class SpecField:
         return self.field.tag("yaml", re.sub(r"_(ms|milli|bytes)$", "", self.api_name.replace(".", "_")))
 
     @property
+    def label(self) -> str:
+        label = self.field.tag("label", self.key.replace("_", " ").capitalize())
+        return label if len(label) <= LABEL_COLUMNS else self.field.fail(
+            f"the label {label!r} exceeds {LABEL_COLUMNS} characters; set a shorter @label")
+
+    @property
     def level(self) -> int:
         return max(self.field.level, self.parent.level if self.parent else 1)
 
@@ -44,11 +56,13 @@ class SpecField:
         if "option_type" in field.tags:
             return field.tag("option_type").upper()
         if field.repeated:
-            kind = "MAP" if field.is_map else {"string": "TEXTS", "uint32": "NUMBERS"}.get(field.type)
+            lists = {"string": "TEXTS", "uint32": "NUMBERS", "enum": "CHOICES"}
+            kind = "MAP" if field.is_map else lists.get(field.type)
         else:
             duration = "LIMIT" if x.allow else "SHIFT" if x.lowest < 0 else "DURATION"
             kind = {("int64", "timestamp"): "TIME", ("int64", "milliseconds"): duration, ("uint64", "bytes"): "SIZE",
                     ("uint32", "thousandths"): "MILLI", ("uint32", ""): "UINT32", ("uint64", ""): "UINT64",
+                    ("int64", ""): "UINT64", ("int64", "bytes"): "SIZE",
                     ("string", ""): "TEXT", ("enum", ""): "CHOICE", ("bool", ""): "BOOL"}.get((field.type, x.unit))
         return kind or field.fail("the CLI has no option type for this combination of field type and unit")
 
@@ -57,10 +71,15 @@ class SpecField:
         """Returns the default as a user would type it, or an empty string."""
         default = self.limits.default
         if self.enum:
-            return self.enum.short_names()[0]
+            return "" if first_choice(self.enum) else self.enum.short_names()[0]
         if isinstance(default, Quantity):
             return f"{default.value / 1000:g}" if self.kind == "MILLI" else default.source
         return default or ""
+
+
+def first_choice(enum: Enum) -> int:
+    """Returns the number of the first value that a user can choose."""
+    return int(enum.short_names()[0] == "unspecified")
 
 
 def has_options(schema: Schema, payload: Field) -> bool:
@@ -69,12 +88,14 @@ def has_options(schema: Schema, payload: Field) -> bool:
 
 
 def spec_fields(schema: Schema, spec_name: str) -> list[SpecField]:
-    """Returns the fields of a spec in the order of --help. A schedule's job has its own syntax."""
+    """Returns the fields of a message in the order of --help. A schedule's job has its own syntax."""
     spec = schema.messages[PUBLIC + spec_name]
     found = []
     for outer in spec.fields:
-        nested = schema.messages[outer.type_name] if outer.type == "message" else None
+        nested = schema.messages[outer.type_name] if outer.type == "message" and "option" not in outer.tags else None
         if outer.oneof and not has_options(schema, outer) or nested and "checked_separately" in nested.tags:
+            continue
+        if spec_name.endswith("Request") and not nested and "option" not in outer.tags:
             continue
         for field in nested.fields if nested else [outer]:
             x = SpecField(nested or spec, field, outer if nested else None, Limits(schema, nested or spec, field),
@@ -91,35 +112,48 @@ def choices_name(enum: Enum) -> str:
     return f"schedule_{snake_case(enum.name).removesuffix('_policy')}_names"
 
 
-def row(spec_type: str, x: SpecField) -> str:
+def row(spec: str, x: SpecField) -> str:
     field, holder = x.field, c.struct_type(x.message.full_name)
     choices = field.tag("option_choices")
+    # An update of a schedule resets fields with --unset, but the other owners of a rule have no such option.
+    inherits = x.message.name == "NotifyRule" and spec != "ScheduleSpec"
+    unset = "inherit" if inherits else field.tag("option_unset")
+    text = f"{x.help.replace(', or none', ', none')}, or {unset}" if unset else x.help
     shows_default = x.default and "option_has_no_default" not in field.tags
-    flag = c.initializer(name=c.string(x.option), alias=x.letter and f"'{x.letter}'", value_name=c.string(x.value_name),
-                         help=c.string(x.help + (f" (default: {x.default})" if shows_default else "")))
+    flag = c.initializer(name=c.string(x.option.removeprefix("notify-" * (spec == "SetNotifyRuleRequest"))),
+                         alias=x.letter and f"'{x.letter}'", value_name=c.string(x.value_name),
+                         help=c.string(text + (f" (default: {x.default})" if shows_default else "")))
+    part = field if x.kind == "PAIR" else x.parent
     return c.initializer(
-        key=c.string(x.key), kind="SCHEDULE_" + x.kind, offset=f"offsetof({holder}, {field.name})",
+        key=c.string(x.key), path=c.string(x.api_name), label=c.string(x.label), kind="SCHEDULE_" + x.kind,
+        offset=x.kind != "PAIR" and f"offsetof({holder}, {field.name})",
         count_offset=field.repeated and f"offsetof({holder}, n_{field.name})",
         choices=choices_name(x.enum) if x.enum else choices and f"schedule_{choices}_names",
+        first_choice=str(first_choice(x.enum) or "") if x.enum else "",
         entry=field.is_map and c.descriptor(f"{x.message.full_name}.{field.name}_entry"),
-        part=c.descriptor(x.message.full_name) if x.parent else "",
-        part_offset=f"offsetof({spec_type}, {x.parent.name})" if x.parent else "",
+        part=c.descriptor(part.type_name) if part else "",
+        part_offset=f"offsetof({c.struct_type(PUBLIC + spec)}, {part.name})" if part else "",
         payload=str(x.parent.number) if x.parent and x.parent.oneof else "",
-        **{"def": x.limits.stores_default and c.string(x.default)}, needs_value="reject_empty_option" in field.tags,
-        submit_only=x.submit_only, flag=flag, schedule_flag=c.string(field.tag("schedule_option").removeprefix("--")))
+        **{"def": x.limits.stores_default and c.string(x.default)}, unset=c.string(unset),
+        needs_value="reject_empty_option" in field.tags, rejects_zero="reject_zero_option" in field.tags,
+        is_signed=field.type == "int64" and x.kind in ("UINT64", "SIZE"), submit_only=x.submit_only, flag=flag,
+        schedule_flag=c.string(field.tag("schedule_option").removeprefix("--")))
+
+
+def words(enum: Enum) -> list[str]:
+    if list(enum.values) != list(range(len(enum.values))):
+        enum.fail("the values of an enum with a CLI option must be numbered 0, 1, 2, ...")
+    return [value.tag("option_word", name) for value, name in zip(enum.values.values(), enum.short_names())]
 
 
 def tables(schema: Schema) -> str:
     parts = []
     enums: dict[str, Enum] = {}
-    for table, spec_name in (("schedule_fields", "ScheduleSpec"), ("schedule_job_fields", "JobSpec")):
-        fields = spec_fields(schema, spec_name)
+    for name, spec in TABLES.items():
+        fields = spec_fields(schema, spec)
         enums |= {x.enum.name: x.enum for x in fields if x.enum}
-        rows = [row(c.struct_type(PUBLIC + spec_name), x) for x in fields]
-        parts.append(c.array(f"const struct schedule_field {table}[]", rows))
-    for enum in enums.values():
-        if list(enum.values) != list(range(len(enum.values))):
-            enum.fail("the values of an enum with a CLI option must be numbered 0, 1, 2, ...")
-    names = [c.array(f"const char *const {choices_name(enum)}[]", [*map(c.string, enum.short_names()), "NULL"])
-             for enum in enums.values()]
+        parts += [c.array(f"const struct schedule_field {name}_fields[]", [row(spec, x) for x in fields]),
+                  f"const struct field_table {name}_table = {{{name}_fields, {len(fields)}}};\n"]
+    names = [c.array(f"const char *const {choices_name(enum)}[]",
+                     [*map(c.string, words(enum)[first_choice(enum):]), "NULL"]) for enum in enums.values()]
     return c.header(*names, *parts)

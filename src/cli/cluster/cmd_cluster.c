@@ -2,16 +2,19 @@
 #include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
 #include "cli/common.h"
+#include "cli/schedule/cli_schedule.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
 
 #define DIGEST_SHOWN 12
+#define UNHEALTHY_SHOWN 5
+#define RAFT_COLUMNS 4
 
 struct status_values {
     struct cli_common common;
-    bool local;
+    bool local, verbose;
 };
 
 /* "12ms ago" or "never". */
@@ -25,18 +28,11 @@ static const char *ago(int64_t ms, char out[48]) {
     return out;
 }
 
-/* A node's words: they may repeat what somebody else wrote. */
-static void print_line(const char *title, const char *text) {
-    _cleanup_(freep) char *line = text_line(text);
-
-    printf("%s%s\n", title, line);
-}
-
 static const char *or_dash(const char *s) {
     return s[0] ? s : "-";
 }
 
-static void node_row(struct table *t, const Chronos__V1__NodeStatus *n, bool leader) {
+static void node_row(struct table *t, const Chronos__V1__NodeStatus *n, bool leader, bool verbose) {
     char contact[48];
 
     table_add(t, NULL, "%" PRIu64, n->id);
@@ -49,29 +45,31 @@ static void node_row(struct table *t, const Chronos__V1__NodeStatus *n, bool lea
               n->quarantined ? ",quarantined" : "");
     table_add(t, n->is_alive ? "32" : "31", "%s", n->is_alive ? "yes" : "no");
     table_add(t, NULL, "%s", leader ? "-" : ago(n->last_contact_ms, contact));
+    table_add(t, NULL, "%s", or_dash(n->client_address));
+    table_add(t, NULL, "%s", or_dash(n->version));
+    if (!verbose)
+        return;
     table_add(t, NULL, "%" PRIu64, n->match_index);
     table_add(t, NULL, "%" PRIu64, n->applied_index);
     table_add(t, NULL, "%.*s", DIGEST_SHOWN, or_dash(n->digest));
-    table_add(t, NULL, "%s", or_dash(n->client_address));
     table_add(t, NULL, "%s", or_dash(n->peer_address));
-    table_add(t, NULL, "%s", or_dash(n->version));
 }
 
-static void print_nodes(const Chronos__V1__GetClusterStatusResponse *s) {
+static void print_nodes(const Chronos__V1__GetClusterStatusResponse *s, bool verbose) {
     static const struct table_column columns[] = {
         {"NODE", TABLE_RIGHT, false},    {"ROLE", TABLE_LEFT, false},
         {"MEMBER", TABLE_LEFT, false},   {"ALIVE", TABLE_LEFT, false},
-        {"CONTACT", TABLE_LEFT, false},  {"MATCH", TABLE_RIGHT, false},
+        {"CONTACT", TABLE_LEFT, false},  {"CLIENTS", TABLE_LEFT, false},
+        {"VERSION", TABLE_LEFT, false},  {"MATCH", TABLE_RIGHT, false},
         {"APPLIED", TABLE_RIGHT, false}, {"DIGEST", TABLE_LEFT, false},
-        {"CLIENTS", TABLE_LEFT, false},  {"PEERS", TABLE_LEFT, false},
-        {"VERSION", TABLE_LEFT, false},
+        {"PEERS", TABLE_LEFT, false},
     };
     struct table t;
 
-    table_init(&t, columns, ARRAY_LEN(columns));
-    t.spare = "PEERS,MATCH,DIGEST,VERSION,CONTACT";
+    table_init(&t, columns, ARRAY_LEN(columns) - (verbose ? 0 : RAFT_COLUMNS));
+    t.spare = verbose ? "PEERS,MATCH,DIGEST,VERSION,CONTACT" : "VERSION,CONTACT";
     for (size_t i = 0; i < s->n_nodes; i++)
-        node_row(&t, s->nodes[i], s->nodes[i]->id == s->leader_id);
+        node_row(&t, s->nodes[i], s->nodes[i]->id == s->leader_id, verbose);
     table_print(&t, stdout);
     table_done(&t);
 }
@@ -138,120 +136,167 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
     table_done(&t);
 }
 
-static void print_schedules(const Chronos__V1__GetClusterStatusResponse *s) {
-    printf("Ticks   %" PRIu64 " schedules, tzdata %s", s->schedules, or_dash(s->tzdata_version));
+static void print_raft(const Chronos__V1__GetClusterStatusResponse *s) {
+    text_fieldf("Cluster", "%s, term %" PRIu64 ", reported by node %" PRIu64, s->cluster_id,
+                s->term, s->answered_by);
+    text_fieldf("Log",
+                "%" PRIu64 " to %" PRIu64 ", committed %" PRIu64 ", applied %" PRIu64 ", %" PRIu64
+                " entries in memory",
+                s->log_first_index, s->log_last_index, s->commit_index, s->applied_index,
+                s->log_entries_in_memory);
+    text_fieldf("State", "%s, flushed to index %" PRIu64 ", %" PRIu64 " MiB", or_dash(s->digest),
+                s->snapshot_index, s->state_bytes >> 20);
+    text_field("Time zone data", s->tzdata_version);
     for (size_t i = 0; i < s->n_lateness; i++)
-        printf("%s %" PRIu64 " %s (99%% within %" PRIu64 " ms)", i ? "," : ", fired",
-               s->lateness[i]->count, s->lateness[i]->cause, s->lateness[i]->p99_ms);
-    printf("\n\n");
+        text_fieldf(i == 0 ? "Ticks fired" : "", "%" PRIu64 " %s (99%% within %" PRIu64 " ms)",
+                    s->lateness[i]->count, s->lateness[i]->cause, s->lateness[i]->p99_ms);
 }
 
-static void print_pause(const Chronos__V1__GetClusterStatusResponse *s) {
+/* Prints the maintenance that is in progress or has been done. */
+static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
+    const Chronos__V1__BackupStatus *b = s->last_backup;
     char when[32];
 
-    if (!s->work_paused)
-        return;
-    printf(
-        "PAUSED  since %s: no jobs start and no schedules fire until \"chronos cluster resume\"\n",
-        text_time(s->work_paused_ms, when));
-    if (s->work_pause_reason[0])
-        print_line("Reason  ", s->work_pause_reason);
-}
-
-static void print_backup(const Chronos__V1__BackupStatus *b) {
-    char when[32], text[512];
-
-    if (!b)
-        return;
-    (void) snprintf(text, sizeof(text), "%s by node %" PRIu64 ", %" PRIu64 " KiB, %.300s",
+    if (b)
+        text_fieldf("Backup", "%s by node %" PRIu64 ", %" PRIu64 " KiB, %s",
                     text_time(b->at_ms, when), b->node_id, (b->bytes + 1023) >> 10, b->file);
-    print_line("Backup  ", text);
-}
-
-static void print_repairs(const Chronos__V1__GetClusterStatusResponse *s) {
+    text_field("Change", s->open_change);
     for (size_t i = 0; i < s->n_nodes; i++) {
-        const Chronos__V1__StateRepair *r = s->nodes[i]->last_repair;
-        char when[32], text[512];
+        const Chronos__V1__NodeStatus *n = s->nodes[i];
+        const Chronos__V1__StateRepair *r = n->last_repair;
 
-        if (!r)
-            continue;
-        (void) snprintf(text, sizeof(text),
+        if (n->membership[0] && n->snapshot_percent >= 0) /* an older node reports neither */
+            text_fieldf("Snapshot", "sending to node %" PRIu64 ": %" PRId64 "%%", n->id,
+                        n->snapshot_percent);
+        if (r)
+            text_fieldf("Repair",
                         "node %" PRIu64 " diverged at index %" PRIu64
                         " and was repaired from node %" PRIu64 " on %s (repair %" PRIu64
-                        "); old state: %.100s",
-                        s->nodes[i]->id, r->index, r->source_id, text_time(r->at_ms, when),
-                        r->count, r->saved_file[0] ? r->saved_file : "not saved");
-        print_line("Repair  ", text);
+                        "); old state: %s",
+                        n->id, r->index, r->source_id, text_time(r->at_ms, when), r->count,
+                        r->saved_file[0] ? r->saved_file : "not saved");
     }
 }
 
-/* What an operator must see first: bold words, one line each. Empty when all is well. */
-static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s) {
-    print_pause(s);
+static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
+    for (size_t i = 0; i < list->n_schedules; i++) {
+        const Chronos__V1__Schedule *s = list->schedules[i];
+        char failures[SCHEDULE_FAILURES_BYTES], result[SCHEDULE_RUN_TEXT_BYTES];
+        const char *name = s->spec ? s->spec->name : "";
+
+        if (!schedule_is_broken(s))
+            text_fieldf("Warning", "schedule %s: %s", name,
+                        s->health ? s->health->message : "is unhealthy");
+        else if (schedule_is_stalled(s) || !s->last_run)
+            text_fieldf("Failing", "schedule %s: %s", name, schedule_failures_text(s, failures));
+        else
+            text_fieldf("Failing", "schedule %s: %s: %s", name, schedule_failures_text(s, failures),
+                        schedule_run_text(s->last_run, result, sizeof(result)));
+    }
+    if (list->next_page_token[0])
+        text_field("", "more schedules are unhealthy; to list them: chronos check");
+    else if (list->n_schedules > 0)
+        text_field("", "to see the cause: chronos why SCHEDULE");
+}
+
+/* @unhealthy is NULL if the schedules could not be read. */
+static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
+                         const Chronos__V1__ListSchedulesResponse *unhealthy) {
+    const bool is_leaders = s->leader_id == s->answered_by; /* only the leader knows who is alive */
+    size_t nodes = 0, workers = 0;
+    char when[32];
+    bool ok;
+
+    for (size_t i = 0; i < s->n_nodes; i++)
+        nodes += s->nodes[i]->is_alive || !is_leaders;
+    for (size_t i = 0; i < s->n_workers; i++)
+        workers += s->workers[i]->is_alive || !is_leaders;
+    ok = s->leader_id > 0 && !s->work_paused && s->n_alarms == 0 && nodes == s->n_nodes &&
+         workers > 0 && (!unhealthy || unhealthy->n_schedules == 0);
+    text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
+                        unhealthy ? "" : " (schedules not checked)");
+    if (s->leader_id == 0)
+        text_field(
+            "Problem",
+            "no leader: nothing can start or change until a majority of the nodes is reachable");
+    for (size_t i = 0; is_leaders && i < s->n_nodes; i++)
+        if (!s->nodes[i]->is_alive)
+            text_fieldf("Problem", "node %" PRIu64 " is unreachable", s->nodes[i]->id);
+    if (workers == 0)
+        text_field("Problem", "no worker is available to run jobs");
+    if (s->work_paused)
+        text_fieldf(
+            "Paused",
+            "since %s: no jobs start and no schedules fire until \"chronos cluster resume\"",
+            text_time(s->work_paused_ms, when));
+    text_field("Reason", s->work_paused ? s->work_pause_reason : "");
     for (size_t i = 0; i < s->n_alarms; i++)
-        print_line("ALARM   ", s->alarms[i]);
-    if (s->open_change[0])
-        print_line("Change  ", s->open_change);
-    for (size_t i = 0; i < s->n_nodes; i++) {
-        /* A node of an earlier version tells neither. */
-        if (s->nodes[i]->membership[0] && s->nodes[i]->snapshot_percent >= 0)
-            printf("Sending a snapshot to node %" PRIu64 ": %" PRId64 "%%\n", s->nodes[i]->id,
-                   s->nodes[i]->snapshot_percent);
-    }
-}
-
-static void print_status(const void *m) {
-    const Chronos__V1__GetClusterStatusResponse *s = m;
-    _cleanup_(freep) char *id = text_line(s->cluster_id);
-
-    printf("Cluster %s, term %" PRIu64 ", ", id, s->term);
-    if (s->leader_id > 0)
-        printf("leader node %" PRIu64, s->leader_id);
-    else
-        printf("no leader");
-    printf(", reported by node %" PRIu64 "\n", s->answered_by);
-    printf("Log     %" PRIu64 " to %" PRIu64 ", committed %" PRIu64 ", applied %" PRIu64
-           ", %" PRIu64 " entries in memory\n",
-           s->log_first_index, s->log_last_index, s->commit_index, s->applied_index,
-           s->log_entries_in_memory);
-    printf("State   %s, flushed to index %" PRIu64 ", %" PRIu64 " MiB, feature level %u\n",
-           or_dash(s->digest), s->snapshot_index, s->state_bytes >> 20, s->feature_level);
-    printf("Jobs    %" PRIu64 " pending, %" PRIu64 " running, %" PRIu64 " completed, %" PRIu64
-           " failed, %" PRIu64 " cancelled\n",
-           s->jobs_pending, s->jobs_running, s->jobs_completed, s->jobs_failed, s->jobs_cancelled);
-    print_schedules(s);
-    print_backup(s->last_backup);
-    print_repairs(s);
-    print_alarms(s);
-    print_nodes(s);
-    putchar('\n');
-    cluster_print_workers(s);
+        text_field("Alarm", s->alarms[i]);
+    if (unhealthy)
+        print_unhealthy(unhealthy);
+    if (!ok)
+        putchar('\n');
 }
 
 static int run_status(void *values, char **rest, size_t rest_count) {
     const struct status_values *v = values;
     Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    Chronos__V1__ListSchedulesRequest list = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *unhealthy = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct client_error ignored;
+    int r = cli_connect(&v->common, &c);
 
     (void) rest;
     ASSERT(rest_count == 0);
     req.local_only = v->local;
-    return cli_query(&v->common, "cluster status", &req.base, print_status);
+    if (r == 0)
+        r = cli_call(c, "cluster status", &req.base, &s);
+    if (r != 0 || v->common.output == CLI_JSON)
+        return r != 0 ? r : cli_print_message(&s->base);
+    list.only_unwell = true;
+    list.page_size = UNHEALTHY_SHOWN;
+    list.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
+    print_health(s, s->leader_id > 0 && cli_try(c, &list.base, &unhealthy, &ignored) == 0
+                        ? unhealthy
+                        : NULL);
+    if (s->leader_id > 0)
+        text_fieldf("Leader", "node %" PRIu64, s->leader_id);
+    text_fieldf("Jobs",
+                "%" PRIu64 " pending, %" PRIu64 " running, %" PRIu64 " completed, %" PRIu64
+                " failed, %" PRIu64 " cancelled",
+                s->jobs_pending, s->jobs_running, s->jobs_completed, s->jobs_failed,
+                s->jobs_cancelled);
+    text_fieldf("Schedules", "%" PRIu64, s->schedules);
+    text_fieldf("Feature level", "%u", s->feature_level);
+    print_maintenance(s);
+    if (v->verbose)
+        print_raft(s);
+    putchar('\n');
+    print_nodes(s, v->verbose);
+    putchar('\n');
+    cluster_print_workers(s);
+    return EXIT_CODE_OK;
 }
 
 static const struct arg_option status_options[] = {
     {"local", 0, ARG_FLAG, NULL, "show the contacted node's own view, without asking the leader",
      NULL, NULL, offsetof(struct status_values, local), 0, 0},
+    {"verbose", 'v', ARG_FLAG, NULL,
+     "also show the Raft term, log indexes, digests and peer addresses", NULL, NULL,
+     offsetof(struct status_values, verbose), 0, 0},
     CLI_CALL_OPTIONS("timeout", "10s"),
     CLI_UTC_OPTION,
 };
 
 const struct arg_command cmd_status = {
     .name = "status",
-    .summary = "show the nodes, workers, alarms and job counts of the cluster",
+    .summary = "show what needs attention, and the nodes and workers of the cluster",
     .examples =
         "  chronos status\n"
         "  chronos status -o json | jq .leader_id\n"
-        "  chronos status --local -a 127.0.0.1:7410",
+        "  chronos status --verbose --local -a 127.0.0.1:7410",
     ARG_OPTIONS(status_options, struct status_values),
     .run = run_status,
 };

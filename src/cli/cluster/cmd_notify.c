@@ -1,9 +1,8 @@
 /* `chronos notify`: manages notifiers and the cluster-wide notification rule. */
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/field_options.h"
 #include "cli/cluster/notify_test.h"
 #include "cli/job/job_level.h"
-#include "cli/notify_options.h"
 #include "platform/crypto/sender_sign.h"
 
 #include <errno.h>
@@ -14,9 +13,7 @@
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/notify_service.pb-c.h"
 
-#define COLUMNS 16
 #define LINE_BYTES_MAX 4096
-#define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 #define FORMAT(x) CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_##x
 
 /* Reads the first line of a file, or of standard input for "-". Returns 0 or the exit code. */
@@ -36,9 +33,8 @@ static int read_line(const char *option, const char *path, char out[LINE_BYTES_M
 /* ---- create ---------------------------------------------------------------------------------- */
 
 struct create_values {
-    struct cli_common common;
+    struct table_options fields;
     const char *webhook, *slack, *email, *secret_file;
-    bool only_named;
 };
 
 /* Sets the format and address in @req from the one destination option that must be given. Returns 0
@@ -105,22 +101,25 @@ static int run_create(void *values, char **rest, size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateNotifierResponse *res = NULL;
+    _cleanup_(arena_done) struct arena arena;
     char address[LINE_BYTES_MAX], secret[LINE_BYTES_MAX] = "";
     int r = take_address(v, &req, address);
 
     ASSERT(rest_count == 1);
+    arena_init(&arena, SIZE_MAX);
     if (r == 0 && (req.format == FORMAT(WEBHOOK) || v->secret_file))
         r = take_secret(v->secret_file, secret);
     req.name = rest[0];
     req.secret = secret;
-    req.only_named = v->only_named;
     if (r == 0)
-        r = cli_request(&v->common, rest[0], &req.base, &res);
+        r = field_options_set(&notifier_table, &v->fields, &req.base, &arena);
+    if (r == 0)
+        r = cli_request(&v->fields.common, rest[0], &req.base, &res);
     explicit_bzero(secret, sizeof(secret));
     if (r != 0)
         return r;
-    if (v->common.output == CLI_TABLE)
-        print_created(rest[0], res->secret, v->only_named);
+    if (v->fields.common.output == CLI_TABLE)
+        print_created(rest[0], res->secret, req.only_named);
     explicit_bzero(res->secret, strlen(res->secret));
     return r;
 }
@@ -136,9 +135,6 @@ static const struct arg_option create_options[] = {
      NULL, NULL, AT(slack), 0, 0},
     {"email", 0, ARG_STRING, "ADDRESS",
      "send email to this address; requires the server setting notify.smtp", NULL, NULL, AT(email),
-     0, 0},
-    {"only-named", 0, ARG_FLAG, NULL,
-     "use the notifier only where a rule, queue or schedule names it", NULL, NULL, AT(only_named),
      0, 0},
     {"secret-file", 0, ARG_STRING, "FILE",
      "read the webhook secret (whsec_...) from this file (default: generate one)", NULL, NULL,
@@ -159,6 +155,7 @@ static const struct arg_command cmd_notify_create = {
         "  chronos notify create team --slack - < slack-address\n"
         "  chronos notify create night --email oncall@example.com",
     ARG_OPTIONS(create_options, struct create_values),
+    TABLE_OPTIONS("Settings", notifier_table),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_create,
@@ -183,21 +180,19 @@ static void print_notifier(const void *m) {
 
     if (!n)
         return;
-    text_field(COLUMNS, "notifier", n->name);
-    text_field(COLUMNS, "address", n->address);
-    printf("%-*s %s\n%-*s %s\n", COLUMNS, "format", format_text(n), COLUMNS, "state",
-           state_text(n));
-    text_field(COLUMNS, "error", n->error);
-    printf("%-*s %" PRIu64 "\n%-*s %" PRIu64 "\n%-*s %" PRIu64 "\n", COLUMNS, "delivered",
-           n->delivered, COLUMNS, "waiting", n->waiting, COLUMNS, "lost", n->lost);
-    if (n->next_try_at_ms > 0)
-        printf("%-*s %s\n", COLUMNS, "next retry", text_time(n->next_try_at_ms, at));
-    if (n->delivered_at_ms > 0)
-        printf("%-*s %s\n", COLUMNS, "last delivered", text_time(n->delivered_at_ms, at));
-    if (n->only_named)
-        printf("%-*s %s\n", COLUMNS, "used", "only where a rule names it");
-    printf("%-*s %s\n", COLUMNS, "created", text_time(n->created_at_ms, at));
-    text_field(COLUMNS, "created by", n->created_by);
+    text_field("Notifier", n->name);
+    text_field("State", state_text(n));
+    text_field("Error", n->error);
+    text_field("Address", n->address);
+    text_field("Format", format_text(n));
+    text_field("Used", n->only_named ? "only where a rule names it" : "");
+    text_fieldf("Delivered", "%" PRIu64, n->delivered);
+    text_fieldf("Waiting", "%" PRIu64, n->waiting);
+    text_fieldf("Lost", "%" PRIu64, n->lost);
+    text_field("Next retry", n->next_try_at_ms > 0 ? text_time(n->next_try_at_ms, at) : "");
+    text_field("Last delivered", n->delivered_at_ms > 0 ? text_time(n->delivered_at_ms, at) : "");
+    text_field("Created", text_time(n->created_at_ms, at));
+    text_field("Created by", n->created_by);
 }
 
 static int run_get(void *values, char **rest, size_t rest_count) {
@@ -395,58 +390,51 @@ static const struct arg_command cmd_notify_secret = {
 
 /* ---- rule ------------------------------------------------------------------------------------ */
 
-struct rule_values {
-    struct cli_common common;
-    struct notify_options rule;
-};
-
 static void print_rule(const void *m) {
-    const Chronos__V1__NotifyRule *rule = ((const Chronos__V1__ListNotifiersResponse *) m)->rule;
+    Chronos__V1__SetNotifyRuleRequest req = CHRONOS__V1__SET_NOTIFY_RULE_REQUEST__INIT;
 
-    if (rule->n_to == 0)
-        printf("%-*s all notifiers\n", COLUMNS, "notify");
-    if (rule->n_when == 0)
-        printf("%-*s failed, recovered, alarm\n", COLUMNS, "events");
-    notify_options_print(COLUMNS, rule);
+    req.rule = ((const Chronos__V1__ListNotifiersResponse *) m)->rule;
+    text_field("Notify", req.rule->n_to == 0 ? "all notifiers" : "");
+    text_field("Notify on", req.rule->n_when == 0 ? "failed, recovered, alarm" : "");
+    field_options_print(&notify_rule_table, &req.base, "", /* defaults= */ true);
 }
 
-static int set_rule(const struct rule_values *v, const ProtobufCMessage *list) {
+static int set_rule(const struct table_options *o, const ProtobufCMessage *list) {
     Chronos__V1__SetNotifyRuleRequest req = CHRONOS__V1__SET_NOTIFY_RULE_REQUEST__INIT;
+    Chronos__V1__NotifyRule rule = CHRONOS__V1__NOTIFY_RULE__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__ListNotifiersResponse *now = NULL;
     _cleanup_(cli_reply_freep) ProtobufCMessage *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
-    struct arena a;
-    int r = cli_connect(&v->common, &c);
+    _cleanup_(arena_done) struct arena arena;
+    int r = cli_connect(&o->common, &c);
 
-    if (r == 0 && v->rule.output_to.count > 0)
-        r = job_level_require(c, "notify rule", SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--output-to");
+    arena_init(&arena, SIZE_MAX);
     if (r == 0)
         r = cli_call(c, "notify rule", list, &now);
     if (r != 0)
         return r;
-    arena_init(&a, ARENA_BYTES_MAX);
-    req.rule = now->rule;
-    r = notify_options_take(&v->rule, "", &a, &req.rule);
-    if (r == 0)
-        r = cli_call(c, "notify rule", &req.base, &res);
-    arena_done(&a);
-    return r;
+    if (now->rule)
+        rule = *now->rule;
+    req.rule = &rule;
+    r = field_options_set(&notify_rule_table, o, &req.base, &arena);
+    if (r == 0 && req.rule && req.rule->n_output_to > 0)
+        r = job_level_require(c, "notify rule", SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--output-to");
+    return r == 0 ? cli_call(c, "notify rule", &req.base, &res) : r;
 }
 
 static int run_rule(void *values, char **rest, size_t rest_count) {
-    const struct rule_values *v = values;
+    const struct table_options *o = values;
     const Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
-    int r = notify_options_given(&v->rule) ? set_rule(v, &req.base) : 0;
+    bool given = false;
+    int r;
 
     (void) rest;
     ASSERT(rest_count == 0);
-    return r == 0 ? cli_query(&v->common, "notify rule", &req.base, print_rule) : r;
+    for (size_t i = 0; i < notify_rule_table.count; i++)
+        given = given || field_options_given(&notify_rule_table.rows[i], &o->given[i]);
+    r = given ? set_rule(o, &req.base) : 0;
+    return r == 0 ? cli_query(&o->common, "notify rule", &req.base, print_rule) : r;
 }
-
-static const struct arg_option rule_options[] = {
-    NOTIFY_OPTIONS("", offsetof(struct rule_values, rule)),
-    CLI_COMMON_OPTIONS,
-};
 
 static const struct arg_command cmd_notify_rule = {
     .name = "rule",
@@ -468,7 +456,8 @@ static const struct arg_command cmd_notify_rule = {
         "  chronos notify rule --when failed --when recovered --when alarm --when missed\n"
         "  chronos queue set billing --notify-to billing-team\n"
         "  chronos schedule update nightly --notify-after 3 --notify-remind 1d",
-    ARG_OPTIONS(rule_options, struct rule_values),
+    ARG_OPTIONS(cli_common_options, struct table_options),
+    TABLE_OPTIONS("Settings", notify_rule_table),
     .run = run_rule,
 };
 

@@ -1,6 +1,6 @@
 /* `chronos token`: creates, lists and revokes access tokens. */
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/field_options.h"
 #include "cli/job/job_level.h"
 #include "common/client/login_string.h"
 #include "platform/os/files.h"
@@ -14,11 +14,7 @@
 
 #define LIST_BYTES 256
 
-/* Names of the values of chronos.v1.Role, ExtraRight and JobKind, starting at 1. */
-static const char *const roles[] = {"viewer", "submitter", "operator", "admin", "worker", NULL};
-static const char *const rights[] = {"shell", "user", "env", NULL};
-static const char *const kinds[] = {"command", "task", "http", "container", NULL};
-
+/* Returns the name of the enum value @i, where @names starts with that of 1. */
 static const char *name_in(const char *const *names, int i) {
     for (int k = 1; *names; names++, k++)
         if (k == i)
@@ -29,61 +25,9 @@ static const char *name_in(const char *const *names, int i) {
 /* ---- create ---------------------------------------------------------------------------------- */
 
 struct create_values {
-    struct cli_common common;
-    struct arg_list queues, schedules, allow, kinds;
-    const char *role;
-    uint64_t ttl_ms;
+    struct table_options fields;
     bool login;
 };
-
-/* Returns the 1-based position of @word in @names, or 0 if it is not there. */
-static int number_of(const char *const *names, const char *word, size_t len) {
-    for (int i = 0; names[i]; i++)
-        if (strlen(names[i]) == len && strncmp(names[i], word, len) == 0)
-            return i + 1;
-    return 0;
-}
-
-/* Parses the values of an option, each a list of @names such as "shell,user". Sets bit N of *ret
- * for the Nth name, counting from 1. Returns NULL, or the first invalid value. */
-static const char *take_names(const struct arg_list *given, const char *const *names,
-                              unsigned *ret) {
-    *ret = 0;
-    for (size_t i = 0; i < given->count; i++) {
-        const char *p = given->items[i];
-
-        do {
-            size_t len = strcspn(p, ",");
-            int n = number_of(names, p, len);
-
-            if (n == 0)
-                return given->items[i];
-            *ret |= 1U << n;
-            p += len + (p[len] == ',');
-        } while (*p != '\0');
-    }
-    return NULL;
-}
-
-/* Fills the rights and kinds of @req, whose arrays have space for all. Returns 0 or the exit code.
- */
-static int take_permissions(const struct create_values *v, Chronos__V1__CreateTokenRequest *req) {
-    unsigned right_bits, kind_bits;
-    const char *invalid = take_names(&v->allow, rights, &right_bits);
-
-    if (invalid)
-        return cli_usage("--allow %s: must be a list of shell, user and env", invalid);
-    invalid = take_names(&v->kinds, kinds, &kind_bits);
-    if (invalid)
-        return cli_usage("--kind %s: must be a list of command, task, http and container", invalid);
-    for (unsigned i = 1; (right_bits | kind_bits) >> i; i++) {
-        if (right_bits >> i & 1U)
-            req->rights[req->n_rights++] = (Chronos__V1__ExtraRight) i;
-        if (kind_bits >> i & 1U)
-            req->kinds[req->n_kinds++] = (Chronos__V1__JobKind) i;
-    }
-    return 0;
-}
 
 /* An older node would ignore the kinds and create an unlimited token. Returns 0 or the exit code.
  */
@@ -124,7 +68,7 @@ static int create_login(const struct create_values *v, const Chronos__V1__Create
     char trial[TOKEN_TEXT_BYTES];
     const char *file;
     ssize_t n = 0;
-    int r = cli_connect(&v->common, &c);
+    int r = cli_connect(&v->fields.common, &c);
 
     if (r == 0)
         r = find_addresses(c, addresses);
@@ -148,7 +92,7 @@ static int create_login(const struct create_values *v, const Chronos__V1__Create
         return r;
     if (login_string_print(res->token, ca, addresses, text) != 0)
         r = cli_error("token create: the response contains an invalid token");
-    else if (v->common.output == CLI_JSON)
+    else if (v->fields.common.output == CLI_JSON)
         r = cli_print_json(json_pack("{s:s, s:s}", "token", res->token, "login", text));
     else
         puts(text);
@@ -160,65 +104,36 @@ static int create_login(const struct create_values *v, const Chronos__V1__Create
 static int run_create(void *values, char **rest, size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateTokenRequest req = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
-    Chronos__V1__ExtraRight extra[ARRAY_LEN(rights)];
-    Chronos__V1__JobKind allowed[ARRAY_LEN(kinds)];
     _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
+    _cleanup_(arena_done) struct arena arena;
     int r;
 
     ASSERT(rest_count == 1);
-    if (!v->role)
-        return cli_usage(
-            "token create: --role is required: viewer, submitter, operator, admin or worker");
+    arena_init(&arena, SIZE_MAX);
     req.name = rest[0];
-    req.role = (Chronos__V1__Role) number_of(roles, v->role, strlen(v->role));
-    if (req.role == 0)
-        return cli_usage("--role %s: must be viewer, submitter, operator, admin or worker",
-                         v->role);
-    req.rights = extra;
-    req.kinds = allowed;
-    r = take_permissions(v, &req);
+    r = field_options_set(&token_table, &v->fields, &req.base, &arena);
+    if (r == 0 && req.role == 0)
+        r = cli_usage(
+            "token create: --role is required: viewer, submitter, operator, admin or worker");
     if (r == 0 && req.n_kinds > 0)
-        r = check_kinds_supported(&v->common);
+        r = check_kinds_supported(&v->fields.common);
     if (r != 0)
         return r;
-    /* The casts are safe because serializing the request does not modify the strings. */
-    req.queues = (char **) (uintptr_t) v->queues.items;
-    req.n_queues = v->queues.count;
-    req.schedules = (char **) (uintptr_t) v->schedules.items;
-    req.n_schedules = v->schedules.count;
-    req.ttl_ms = (int64_t) v->ttl_ms;
     if (v->login)
         return create_login(v, &req);
-    r = cli_request(&v->common, "token create", &req.base, &res);
+    r = cli_request(&v->fields.common, "token create", &req.base, &res);
     if (r != 0)
         return r;
-    if (v->common.output == CLI_TABLE)
+    if (v->fields.common.output == CLI_TABLE)
         printf("%s\n", res->token);
     explicit_bzero(res->token, strlen(res->token));
     return r;
 }
 
-#define AT(field) offsetof(struct create_values, field)
-
 static const struct arg_option create_options[] = {
-    {"role", 'r', ARG_STRING, "ROLE", "role of the token (required)", NULL, roles, AT(role), 0, 0},
     {"login", 0, ARG_FLAG, NULL,
      "print a string for \"chronos login\" that also contains the addresses and the CA", NULL, NULL,
-     AT(login), 0, 0},
-    {"queue", 'q', ARG_LIST, "NAME", "restrict the token to jobs in this queue", NULL, NULL,
-     AT(queues), 0, 0},
-    {"schedules", 0, ARG_LIST, "PATTERN",
-     "restrict the token to schedules that match, such as 'billing-*'", NULL, NULL, AT(schedules),
-     0, 0},
-    {"kind", 0, ARG_LIST, "KIND[,...]",
-     "let the token run only these kinds of job: command, task, http or container", NULL, NULL,
-     AT(kinds), 0, 0},
-    {"ttl", 0, ARG_DURATION, "TIME", "lifetime of the token, such as 90d (default: until revoked)",
-     NULL, NULL, AT(ttl_ms), 1, 3650ULL * 24 * 3600 * 1000},
-    {"allow", 0, ARG_LIST, "RIGHT[,...]",
-     "extra permissions: user (run jobs as another user), env (see the values of variables), shell "
-     "(use --shell; not a security boundary)",
-     NULL, NULL, AT(allow), 0, 0},
+     offsetof(struct create_values, login), 0, 0},
     CLI_COMMON_OPTIONS,
 };
 
@@ -234,13 +149,14 @@ static const struct arg_command cmd_token_create = {
         "  admin      has all permissions\n"
         "  worker     is only for running \"chronos worker\"\n\n"
         "The token is shown only once, because the cluster stores only its hash. If you lose\n"
-        "a token, revoke it and create another.",
+        "a token, revoke it and create another. The permission shell is not a security boundary.",
     .examples =
         "  chronos token create ci --role submitter --queue builds --ttl 90d\n"
         "  chronos token create shop --role submitter --kind task --queue mail\n"
         "  chronos token create billing --role operator --queue billing --schedules 'billing-*'\n"
         "  chronos token create host7 --role worker > worker-token",
     ARG_OPTIONS(create_options, struct create_values),
+    TABLE_OPTIONS("Settings", token_table),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_create,
@@ -272,7 +188,8 @@ static const char *scope_text(const Chronos__V1__Token *t, char out[LIST_BYTES])
         len = (size_t) snprintf(out, LIST_BYTES, "all");
     for (size_t i = 0; i < t->n_kinds && len < LIST_BYTES; i++)
         len += (size_t) snprintf(out + len, LIST_BYTES - len, "%s%s%s", i == 0 ? " (" : ",",
-                                 name_in(kinds, (int) t->kinds[i]), i + 1 == t->n_kinds ? ")" : "");
+                                 name_in(schedule_job_kind_names, (int) t->kinds[i]),
+                                 i + 1 == t->n_kinds ? ")" : "");
     return out;
 }
 
@@ -282,7 +199,7 @@ static const char *rights_text(const Chronos__V1__Token *t, char out[LIST_BYTES]
     out[0] = '\0';
     for (size_t i = 0; i < t->n_rights && len < LIST_BYTES; i++)
         len += (size_t) snprintf(out + len, LIST_BYTES - len, "%s%s", i > 0 ? "," : "",
-                                 name_in(rights, (int) t->rights[i]));
+                                 name_in(schedule_extra_right_names, (int) t->rights[i]));
     return out[0] ? out : "-";
 }
 
@@ -311,7 +228,7 @@ static void print_tokens(const void *m) {
 
         table_add(&t, NULL, "%s", x->name);
         table_add(&t, NULL, "%s", x->id);
-        table_add(&t, NULL, "%s", name_in(roles, (int) x->role));
+        table_add(&t, NULL, "%s", name_in(schedule_role_names, (int) x->role));
         table_add(&t, NULL, "%s", scope_text(x, text));
         table_add(&t, NULL, "%s", rights_text(x, text));
         table_add(&t, NULL, "%s", text_time(x->created_at_ms, when));

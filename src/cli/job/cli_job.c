@@ -2,14 +2,11 @@
 
 #include "base/units.h"
 #include "cli/field_options.h"
-#include "cli/must.h"
 #include "lib/domain/http_job.h"
 
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
-
-#define LABEL_COLUMNS 10
 
 static const char *const state_colours[] = {NULL, "33", "36", "32", "31", "35"};
 
@@ -84,7 +81,9 @@ const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, si
         }
         break;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:
-        (void) append_text(out, bytes, used, spec->shell);
+        used = append_text(out, bytes, used, spec->shell);
+        while (used > 0 && out[used - 1] == '\n')
+            out[--used] = '\0';
         break;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
         (void) snprintf(out, bytes, "(noop)");
@@ -107,19 +106,22 @@ bool cli_job_is_task(const Chronos__V1__JobSpec *spec) {
     return spec && spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
 }
 
-void cli_job_print_payload(int columns, const Chronos__V1__JobSpec *spec) {
+void cli_job_print_spec(const Chronos__V1__JobSpec *spec, const char *skip) {
     char text[2048];
 
+    if (!spec)
+        return;
     if (cli_job_is_task(spec)) {
-        text_field(columns, "Task", spec->task->name);
-        text_field_short(columns, "Input", spec->task->input);
+        text_field("Task", spec->task->name);
+        text_field_short("Input", spec->task->input);
         if (strncmp(spec->task->input, "\"{\\\"", 4) == 0)
-            text_field(columns, "Note",
+            text_field("Note",
                        "the input is a string that contains JSON; if a protobuf library wrote the "
                        "request, send it as application/protobuf+json");
     } else {
-        text_field(columns, "Command", cli_job_command_text(spec, text, sizeof(text)));
+        text_field("Command", cli_job_command_text(spec, text, sizeof(text)));
     }
+    field_options_print(&schedule_job_table, &spec->base, skip, /* defaults= */ false);
 }
 
 static const char *wait_verb(const Chronos__V1__Job *j) {
@@ -210,111 +212,39 @@ static const char *cut_text(const Chronos__V1__Job *j) {
 }
 
 static void print_tail(const Chronos__V1__Job *j) {
-    struct text_escape e = {0};
-    struct buf b;
-
     if (j->output_tail.len == 0)
         return;
-    buf_init(&b, 4 * j->output_tail.len + 64);
-    must_do(text_escape(&e, j->output_tail.data, j->output_tail.len, /* one_line= */ false, &b));
-    must_do(text_escape_end(&e, &b));
     printf("\nOutput (%zu of %" PRIu64 " bytes%s):\n", j->output_tail.len, j->output_bytes,
            cut_text(j));
-    (void) fwrite(b.data, 1, b.len, stdout);
-    if (b.data[b.len - 1] != '\n')
-        putchar('\n');
-    buf_done(&b);
-}
-
-static void print_limits(const Chronos__V1__JobSpec *s) {
-    char text[256] = "", one[UNITS_TEXT_BYTES_MAX];
-    size_t n = 0;
-
-    if (s->memory_bytes > 0)
-        n += (size_t) snprintf(text, sizeof(text), ", %s of memory",
-                               units_print_size(s->memory_bytes, one));
-    if (s->cpu_milli > 0)
-        n += (size_t) snprintf(text + n, sizeof(text) - n, ", %s CPUs",
-                               units_print_milli(s->cpu_milli, one));
-    if (s->tasks > 0)
-        n += (size_t) snprintf(text + n, sizeof(text) - n, ", %" PRIu32 " tasks", s->tasks);
-    if (n > 0 && s->limits_optional)
-        (void) snprintf(text + n, sizeof(text) - n, ", if the host can enforce them");
-    if (n > 0)
-        text_field(LABEL_COLUMNS, "Limits", text + 2);
-}
-
-/* What stands in no line of its own and is not at its default. */
-static void print_others(const Chronos__V1__JobSpec *s) {
-    static const char *const elsewhere[] = {
-        "name",  "env",         "env_file",     "user",     "queue",       "cpus",
-        "tasks", "working_dir", "memory",       "labels",   "run_timeout", "limits_optional",
-        "http",  "http_method", "http_headers", "http_body"};
-
-    for (size_t i = 0; i < schedule_job_fields_count; i++) {
-        const struct schedule_field *f = &schedule_job_fields[i];
-        bool skip = schedule_field_is_default(f, &s->base);
-
-        for (size_t k = 0; k < ARRAY_LEN(elsewhere); k++)
-            skip = skip || strcmp(f->key, elsewhere[k]) == 0;
-        if (!skip)
-            field_options_print(LABEL_COLUMNS, f->key, f, &s->base);
-    }
-    field_options_print(LABEL_COLUMNS, "Labels", schedule_field_of("labels", /* job= */ true),
-                        &s->base);
-}
-
-static void print_spec(const Chronos__V1__JobSpec *s) {
-    char text[UNITS_TEXT_BYTES_MAX];
-
-    if (!s)
-        return;
-    text_field(LABEL_COLUMNS, "Name", s->name);
-    cli_job_print_payload(LABEL_COLUMNS, s);
-    field_options_print(LABEL_COLUMNS, "Headers",
-                        schedule_field_of("http_headers", /* job= */ true), &s->base);
-    field_options_print(LABEL_COLUMNS, "Body", schedule_field_of("http_body", /* job= */ true),
-                        &s->base);
-    text_field(LABEL_COLUMNS, "Queue", s->queue);
-    text_field(LABEL_COLUMNS, "User", s->user);
-    text_field(LABEL_COLUMNS, "Directory", s->working_dir);
-    text_field(LABEL_COLUMNS, "Env file", s->env_file);
-    print_limits(s);
-    if (s->run_timeout_ms != 0)
-        text_field(LABEL_COLUMNS, "Time limit",
-                   s->run_timeout_ms > 0 ? units_print_duration((uint64_t) s->run_timeout_ms, text)
-                                         : "none");
-    print_others(s);
+    text_print_block(slice_of(j->output_tail.data, j->output_tail.len), stdout);
 }
 
 static void print_run(const Chronos__V1__Job *j) {
     char text[512], when[32];
 
-    text_field(LABEL_COLUMNS, "Created", text_time(j->created_at_ms, when));
-    text_field(LABEL_COLUMNS, "Created by", j->submitted_by);
-    if (j->attempt > 0) {
-        (void) snprintf(text, sizeof(text), "%u on %s, fencing token %" PRIu64, j->attempt,
-                        j->worker_id, j->fencing_token);
-        text_field(LABEL_COLUMNS, "Attempt", text);
-    }
+    text_field("Created", text_time(j->created_at_ms, when));
+    text_field("Created by", j->submitted_by);
+    if (j->attempt > 0)
+        text_fieldf("Attempt", "%u on %s, fencing token %" PRIu64, j->attempt, j->worker_id,
+                    j->fencing_token);
     if (j->started_at_ms > 0)
-        text_field(LABEL_COLUMNS, "Started", text_time(j->started_at_ms, when));
+        text_field("Started", text_time(j->started_at_ms, when));
     if (j->finished_at_ms > 0)
-        text_field(LABEL_COLUMNS, "Finished", text_time(j->finished_at_ms, when));
+        text_field("Finished", text_time(j->finished_at_ms, when));
     if (j->finished_at_ms > 0 && j->started_at_ms > 0)
-        text_field(LABEL_COLUMNS, "Took", text_elapsed(j->finished_at_ms - j->started_at_ms, when));
-    text_field(LABEL_COLUMNS, "Progress", progress_text(j, text));
+        text_field("Took", text_elapsed(j->finished_at_ms - j->started_at_ms, when));
+    text_field("Progress", progress_text(j, text));
     if (!j->result[0] && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && j->spec &&
         j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP)
-        text_field(LABEL_COLUMNS, "Result", "no result");
+        text_field("Result", "no result");
     else
-        text_field_short(LABEL_COLUMNS, "Result",
+        text_field_short("Result",
                          j->result[0] ? j->result : cli_job_result_text(j, text, sizeof(text)));
-    text_field(LABEL_COLUMNS, "Reason", j->result_error[0] ? j->result_error : j->failure_message);
-    text_field(LABEL_COLUMNS, "Cancelled", j->cancelled_by);
-    text_field(LABEL_COLUMNS, "Retry of", j->retry_of);
-    text_field(LABEL_COLUMNS, "Retried as", j->retried_as);
-    text_field(LABEL_COLUMNS, "Trace", j->traceparent);
+    text_field("Reason", j->result_error[0] ? j->result_error : j->failure_message);
+    text_field("Cancelled", j->cancelled_by);
+    text_field("Retry of", j->retry_of);
+    text_field("Retried as", j->retried_as);
+    text_field("Trace", j->traceparent);
 }
 
 /* "given back, signal 15 (the worker is stopping)"; why it could not start says it all. */
@@ -337,35 +267,39 @@ static void print_earlier(const Chronos__V1__Job *j) {
 
     for (size_t i = 0; i < j->n_earlier_attempts; i++) {
         const Chronos__V1__EarlierAttempt *x = j->earlier_attempts[i];
-        char text[512], end[320], when[32], took[32];
+        char end[320], when[32], took[32];
 
-        (void) snprintf(text, sizeof(text), "%u on %s, %s, %s: %s", x->attempt, x->worker_id,
-                        text_time(x->started_at_ms, when),
-                        text_elapsed(x->finished_at_ms - x->started_at_ms, took),
-                        end_text(x, end, sizeof(end)));
-        text_field(LABEL_COLUMNS, i == 0 ? "Previous" : "", text);
+        text_fieldf(i == 0 ? "Previous" : "", "%u on %s, %s, %s: %s", x->attempt, x->worker_id,
+                    text_time(x->started_at_ms, when),
+                    text_elapsed(x->finished_at_ms - x->started_at_ms, took),
+                    end_text(x, end, sizeof(end)));
     }
 }
 
 int cli_job_print(const Chronos__V1__Job *j, uint32_t output) {
-    const char *colour;
-    char when[32];
+    char when[32], limit[UNITS_TEXT_BYTES_MAX];
 
-    if (output == CLI_JSON) {
-        cli_print_json(json_from_message(&j->base));
-        return EXIT_CODE_OK;
-    }
-    text_field(LABEL_COLUMNS, "Job", j->id);
-    colour = text_colour_wanted(stdout) ? cli_job_state_colour(j->state) : NULL;
-    printf("%-10s %s%s%s%s%s%s\n", "State", colour ? "\x1b[" : "", colour ? colour : "",
-           colour ? "m" : "", job_state_label(j->state), colour ? "\x1b[0m" : "",
-           j->cancel_requested && !cli_job_state_is_terminal(j->state) ? " (being cancelled)" : "");
+    if (output == CLI_JSON)
+        return cli_print_message(&j->base);
+    text_field("Job", j->id);
+    text_field_coloured(
+        "State", cli_job_state_colour(j->state), job_state_label(j->state),
+        j->cancel_requested && !cli_job_state_is_terminal(j->state) ? " (being cancelled)" : "");
     if (j->unreachable_since_ms > 0)
-        printf("%-10s unreachable since %s; see \"chronos why %s\"\n", "Worker",
-               text_time(j->unreachable_since_ms, when), j->id);
-    text_field(LABEL_COLUMNS, "Step", j->step);
-    text_field(LABEL_COLUMNS, "Run", j->run_id);
-    print_spec(j->spec);
+        text_fieldf("Worker", "unreachable since %s; see \"chronos why %s\"",
+                    text_time(j->unreachable_since_ms, when), j->id);
+    text_field("Step", j->step);
+    text_field("Run", j->run_id);
+    if (j->spec) {
+        text_field("Name", j->spec->name);
+        cli_job_print_spec(j->spec, "name env http http_method queue run_timeout");
+        text_field("Queue", j->spec->queue);
+        if (j->spec->run_timeout_ms != 0)
+            text_field("Time limit",
+                       j->spec->run_timeout_ms > 0
+                           ? units_print_duration((uint64_t) j->spec->run_timeout_ms, limit)
+                           : "none");
+    }
     print_run(j);
     print_earlier(j);
     print_tail(j);

@@ -24,8 +24,9 @@ bool cli_job_state_is_terminal(Chronos__V1__JobState s);
 /* What was to be run, as one line of at most @bytes: the argv quoted for a shell, the shell line,
  * "task NAME INPUT" or "(noop)". Not escaped for a terminal. */
 const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, size_t bytes);
-/* Prints the command, or the name and input of the task, with labels that are @columns wide. */
-void cli_job_print_payload(int columns, const Chronos__V1__JobSpec *spec);
+/* Prints the command, or the name and input of the task, and the other fields of a job that
+ * are not at their defaults. Omits the fields whose keys are in @skip. */
+void cli_job_print_spec(const Chronos__V1__JobSpec *spec, const char *skip);
 bool cli_job_is_task(const Chronos__V1__JobSpec *spec);
 /* Returns @out, which receives the outcome of a job, such as "exit code 3", or "". */
 const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t bytes);

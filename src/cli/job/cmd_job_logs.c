@@ -29,7 +29,7 @@ struct copier {
 };
 
 static void write_all(const void *data, size_t len) {
-    must_do(fwrite(data, 1, len, stdout) == len && fflush(stdout) == 0 ? 0 : -EIO);
+    must_do((len == 0 || fwrite(data, 1, len, stdout) == len) && fflush(stdout) == 0 ? 0 : -EIO);
 }
 
 static void write_out(struct copier *c, const uint8_t *data, size_t len) {
@@ -40,7 +40,7 @@ static void write_out(struct copier *c, const uint8_t *data, size_t len) {
         write_all(data, len);
         return;
     }
-    buf_init(&b, 4 * len + 64);
+    buf_init(&b, 4 * (len + sizeof(c->escape_state.pending)));
     must_do(text_escape(&c->escape_state, data, len, /* one_line= */ false, &b));
     write_all(b.data, b.len);
     buf_done(&b);
@@ -188,7 +188,7 @@ static int copy_logs(struct client *client, const char *id, uint32_t attempt, bo
     if (c.escape_state.pending_len > 0) {
         struct buf b;
 
-        buf_init(&b, 64);
+        buf_init(&b, 4 * sizeof(c.escape_state.pending));
         must_do(text_escape_end(&c.escape_state, &b));
         write_all(b.data, b.len);
         buf_done(&b);
@@ -293,7 +293,8 @@ const struct arg_command cmd_job_logs = {
     .summary = "print the output of a job, or of a schedule's last run",
     .positional = "JOB|SCHEDULE",
     .details =
-        "Control characters are escaped on a terminal. Files and pipes get the raw bytes.\n\n"
+        "On a terminal, colour codes are removed and other control characters are escaped.\n"
+        "Files and pipes get the raw bytes.\n\n"
         "For a workflow without --step, it prints the output of a failed step of the newest\n"
         "run, or else of a running step, or else of the step that started last.",
     .examples =

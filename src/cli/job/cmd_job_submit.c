@@ -31,9 +31,12 @@ static void tell_end(const Chronos__V1__Job *j) {
     bool failed = j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED;
     _cleanup_(freep) char *why = text_line(failed ? j->failure_message : "");
     char text[JOB_TEXT_MAX];
+    const char *result = failed ? cli_job_result_text(j, text, sizeof(text)) : "";
 
-    fprintf(stderr, "%s %s%s%s%s%s\n", j->id, job_state_label(j->state), failed ? ": " : "",
-            failed ? cli_job_result_text(j, text, sizeof(text)) : "", why[0] ? ": " : "", why);
+    if (strncmp(why, result, strlen(result)) == 0)
+        result = "";
+    fprintf(stderr, "%s %s%s%s%s%s\n", j->id, job_state_label(j->state), result[0] ? ": " : "",
+            result, why[0] ? ": " : "", why);
 }
 
 /* Prints the result of a completed task as one JSON value. */
@@ -48,16 +51,7 @@ static void print_result(const Chronos__V1__Job *j) {
 /* Standard output gets only the result, so that a script can parse it. The task's output, such as
  * a traceback, and its error go to standard error. */
 static int print_task_end(const Chronos__V1__Job *j) {
-    struct text_escape e = {0};
-    struct buf b;
-
-    buf_init(&b, 4 * j->output_tail.len + 64);
-    must_do(text_escape(&e, j->output_tail.data, j->output_tail.len, /* one_line= */ false, &b));
-    must_do(text_escape_end(&e, &b));
-    if (b.len > 0)
-        fprintf(stderr, "%.*s%s", (int) b.len, (const char *) b.data,
-                b.data[b.len - 1] == '\n' ? "" : "\n");
-    buf_done(&b);
+    text_print_block(slice_of(j->output_tail.data, j->output_tail.len), stderr);
     if (exit_of(j) != EXIT_CODE_OK)
         tell_end(j);
     print_result(j);

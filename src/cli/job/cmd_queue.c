@@ -1,10 +1,9 @@
 /* `chronos queue`: shows queues, sets their limits, and pauses and resumes them. */
 #include "base/units.h"
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/field_options.h"
 #include "cli/job/job_level.h"
-#include "cli/notify_options.h"
-#include "cli/specfile/schedule_text.h"
+#include "cli/must.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -13,10 +12,8 @@
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/queue_service.pb-c.h"
 
-#define COLUMNS 16
 #define NAMES_MAX 1000
 #define PAGE_SIZE 1000
-#define ARENA_BYTES_MAX ((size_t) 1024 * 1024)
 
 /* ---- formatting ----------------------------------------------------------------------------- */
 
@@ -37,10 +34,6 @@ static const char *rate_text(const Chronos__V1__Rate *r, char out[64]) {
     return out;
 }
 
-static const char *size_text(uint64_t bytes, char out[UNITS_TEXT_BYTES_MAX]) {
-    return bytes > 0 ? units_print_size(bytes, out) : "-";
-}
-
 static const char *stay_text(int64_t ms, char out[UNITS_TEXT_BYTES_MAX]) {
     if (ms == 0)
         return "cluster default";
@@ -56,58 +49,54 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
         return out;
     }
     if (!q->paused || q->paused_until_ms == 0)
-        return q->paused ? "paused" : "open";
+        return q->paused ? "paused" : "active";
     (void) snprintf(out, 64, "paused until %s", text_time(q->paused_until_ms, at));
     return out;
 }
 
 static void print_breaker(const Chronos__V1__Queue *q) {
     const Chronos__V1__Breaker *b = q->settings->breaker;
-    char cooldown[UNITS_TEXT_BYTES_MAX], opened[32], probe[32], line[512];
+    char cooldown[UNITS_TEXT_BYTES_MAX], opened[32], probe[32];
 
     if (!b)
         return;
-    printf("%-*s opens after %" PRIu32 " failure%s, probes every %s\n", COLUMNS, "breaker",
-           b->failures, b->failures == 1 ? "" : "s",
-           units_print_duration((uint64_t) b->cooldown_ms, cooldown));
+    text_fieldf("Breaker", "opens after %" PRIu32 " failure%s, probes every %s", b->failures,
+                b->failures == 1 ? "" : "s",
+                units_print_duration((uint64_t) b->cooldown_ms, cooldown));
     for (size_t i = 0; i < q->n_circuits; i++) {
         const Chronos__V1__Circuit *c = q->circuits[i];
 
-        (void) snprintf(line, sizeof(line),
-                        "%s: since %s, %" PRIu64 " failed (last: %s), %" PRIu64 " waiting, %s%s",
-                        c->limit_key[0] ? c->limit_key : "(no key)",
-                        text_time(c->opened_at_ms, opened), c->failures, c->last_job_id, c->pending,
-                        c->probe_at_ms ? "next probe at " : "a probe is running",
-                        c->probe_at_ms ? text_time(c->probe_at_ms, probe) : "");
-        text_field(COLUMNS, i == 0 ? "open circuits" : "", line);
+        text_fieldf(i == 0 ? "Open circuits" : "",
+                    "%s: since %s, %" PRIu64 " failed (last: %s), %" PRIu64 " waiting, %s%s",
+                    c->limit_key[0] ? c->limit_key : "(no key)", text_time(c->opened_at_ms, opened),
+                    c->failures, c->last_job_id, c->pending,
+                    c->probe_at_ms ? "next probe at " : "a probe is running",
+                    c->probe_at_ms ? text_time(c->probe_at_ms, probe) : "");
     }
     if (q->open_circuits > q->n_circuits)
-        printf("%-*s and %zu more\n", COLUMNS, "", q->open_circuits - q->n_circuits);
+        text_fieldf("", "and %zu more", q->open_circuits - q->n_circuits);
 }
 
 static void print_queue(const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q ? q->settings : NULL;
-    char a[64], b[32];
+    char a[64];
 
     if (!s)
         return;
-    text_field(COLUMNS, "queue", q->name);
-    text_field(COLUMNS, "state", state_text(q, a));
-    text_field(COLUMNS, "reason", q->pause_reason);
-    printf("%-*s %" PRIu64 " of %s\n", COLUMNS, "running", q->running,
-           s->max_running ? limit_text(s->max_running, b) : "unlimited");
-    printf("%-*s %" PRIu64 " of %s\n", COLUMNS, "waiting", q->pending,
-           s->max_pending ? limit_text(s->max_pending, b) : "unlimited");
-    printf("%-*s %s\n", COLUMNS, "running per key", limit_text(s->max_running_per_key, b));
-    printf("%-*s %s\n", COLUMNS, "rate", rate_text(s->rate, a));
-    printf("%-*s %s\n", COLUMNS, "order", s->fair ? "round-robin by key" : "oldest job first");
-    printf("%-*s %s\n", COLUMNS, "retention", stay_text(s->remove_after_ms, a));
-    if (s->keep_jobs_max > 0)
-        printf("%-*s %" PRIu64 "\n", COLUMNS, "max jobs kept", s->keep_jobs_max);
-    if (s->keep_bytes_max > 0)
-        printf("%-*s %s\n", COLUMNS, "max size kept", size_text(s->keep_bytes_max, a));
+    text_field("Queue", q->name);
+    text_field("State", state_text(q, a));
+    text_field("Reason", q->pause_reason);
+    text_fieldf("Running", "%" PRIu64 " of %s", q->running,
+                s->max_running ? limit_text(s->max_running, a) : "unlimited");
+    text_fieldf("Waiting", "%" PRIu64 " of %s", q->pending,
+                s->max_pending ? limit_text(s->max_pending, a) : "unlimited");
+    text_field("Rate", s->rate ? rate_text(s->rate, a) : "unlimited");
+    text_field("Order", s->fair ? "round-robin by key" : "oldest job first");
+    text_field("Retention", stay_text(s->remove_after_ms, a));
     print_breaker(q);
-    notify_options_print(COLUMNS, s->notify);
+    field_options_print(&queue_table, &s->base,
+                        "max_running max_pending rate fair remove_after breaker",
+                        /* defaults= */ true);
 }
 
 /* ---- calls ----------------------------------------------------------------------------------- */
@@ -128,207 +117,66 @@ static int change(struct client *c, const char *name, const ProtobufCMessage *re
 
 /* ---- set ------------------------------------------------------------------------------------- */
 
-struct set_values {
-    struct cli_common common;
-    const char *max_running, *per_key, *max_pending, *rate, *fair, *breaker;
-    const char *remove_after, *keep_jobs_max, *keep_size_max;
-    struct notify_options notify;
-};
-
-/* Parses a positive number. Stores 0 for "none" or NULL. Returns 0 or the exit code. */
-static int parse_limit(const char *option, const char *text, uint64_t max, uint64_t *ret) {
-    char *end;
-
-    *ret = 0;
-    if (!text || strcmp(text, "none") == 0)
-        return 0;
-    *ret = strtoull(text, &end, 10);
-    if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && *ret > 0 && *ret <= max)
-        return 0;
-    return cli_usage("--%s: must be a positive integer or none", option);
-}
-
-/* Parses a rate such as "100/1m". Returns 0 or the exit code. */
-static int parse_rate(const char *text, Chronos__V1__Rate *ret) {
-    struct errtext why;
-    uint64_t ms = 0;
-    char *end;
-    unsigned long long n = strtoull(text, &end, 10);
-
-    if (text[0] < '0' || text[0] > '9' || *end != '/' || n == 0 || n > UINT32_MAX ||
-        units_parse_duration(end + 1, &ms, &why) != 0 || ms == 0 || ms > INT64_MAX)
-        return cli_usage("--rate: must be STARTS/TIME, such as 100/1m, or none");
-    ret->starts = (uint32_t) n;
-    ret->period_ms = (int64_t) ms;
-    return 0;
-}
-
-/* Parses a breaker such as "5" or "5/1m". Returns 0 or the exit code. */
-static int parse_breaker(const char *text, Chronos__V1__Breaker *ret) {
-    struct errtext why;
-    uint64_t ms = 0;
-    char *end;
-    unsigned long long n = strtoull(text, &end, 10);
-
-    if (text[0] < '0' || text[0] > '9' || n == 0 || n > UINT32_MAX ||
-        (*end != '\0' && (*end != '/' || units_parse_duration(end + 1, &ms, &why) != 0 || ms == 0 ||
-                          ms > INT64_MAX)))
-        return cli_usage("--breaker: must be FAILURES or FAILURES/COOLDOWN, such as 5/1m, or none");
-    ret->failures = (uint32_t) n;
-    ret->cooldown_ms = (int64_t) ms;
-    return 0;
-}
-
-/* Parses the retention options into @s. Returns 0 or the exit code. */
-static int fill_stay(const struct set_values *v, Chronos__V1__QueueSettings *s) {
-    struct errtext why = {""};
-    uint64_t ms = 0;
-    int r = parse_limit("keep-jobs-max", v->keep_jobs_max, INT64_MAX, &s->keep_jobs_max);
-
-    if (r != 0)
-        return r;
-    if (v->keep_size_max && strcmp(v->keep_size_max, "none") != 0 &&
-        units_parse_size(v->keep_size_max, &s->keep_bytes_max, &why) != 0)
-        return cli_usage("--keep-size-max: %s; use none for no limit", why.s);
-    if (!v->remove_after || strcmp(v->remove_after, "default") == 0)
-        return 0;
-    s->remove_after_ms = -1;
-    if (strcmp(v->remove_after, "none") == 0)
-        return 0;
-    if (units_parse_duration(v->remove_after, &ms, &why) != 0 || ms == 0 || ms > INT64_MAX)
-        return cli_usage(
-            "--remove-after: must be a duration such as 2d, none (keep forever) or default");
-    s->remove_after_ms = (int64_t) ms;
-    return 0;
-}
-
-static int fill_settings(const struct set_values *v, Chronos__V1__QueueSettings *s,
-                         Chronos__V1__Rate *rate, Chronos__V1__Breaker *breaker) {
-    uint64_t n;
-    int r = parse_limit("max-running", v->max_running, UINT32_MAX, &n);
-
-    s->max_running = (uint32_t) n;
-    if (r == 0)
-        r = parse_limit("per-key", v->per_key, UINT32_MAX, &n);
-    s->max_running_per_key = (uint32_t) n;
-    if (r == 0)
-        r = parse_limit("max-pending", v->max_pending, UINT64_MAX, &s->max_pending);
-    if (r == 0 && v->rate && strcmp(v->rate, "none") != 0) {
-        r = parse_rate(v->rate, rate);
-        s->rate = rate;
-    }
-    if (r == 0 && v->breaker && strcmp(v->breaker, "none") != 0) {
-        r = parse_breaker(v->breaker, breaker);
-        s->breaker = breaker;
-    }
-    s->fair = v->fair && strcmp(v->fair, "true") == 0;
-    return r == 0 ? fill_stay(v, s) : r;
-}
-
-/* Sets s->notify to the queue's current rule with the --notify-* options applied. Returns 0 or the
- * exit code. */
-static int take_notify(struct client *c, const struct set_values *v, char *name,
-                       struct arena *arena, Chronos__V1__QueueSettings *s) {
-    Chronos__V1__GetQueueRequest req = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
+/* Like change(), but first applies the options to the queue's current notification rule, because
+ * the request replaces the whole rule. */
+static int change_with_rule(struct client *c, const struct table_options *o,
+                            Chronos__V1__SetQueueRequest *req, struct arena *arena) {
+    Chronos__V1__GetQueueRequest get = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__GetQueueResponse *res = NULL;
+    Chronos__V1__NotifyRule rule = CHRONOS__V1__NOTIFY_RULE__INIT;
     int r;
 
-    if (!notify_options_given(&v->notify))
-        return 0;
-    req.name = name;
-    r = cli_call(c, name, &req.base, &res);
-    if (r != EXIT_CODE_OK)
-        return r;
-    s->notify = res->queue && res->queue->settings ? res->queue->settings->notify : NULL;
-    return notify_options_take(&v->notify, "notify-", arena, &s->notify);
-}
-
-static int run_set(void *values, char **rest, size_t rest_count) {
-    const struct set_values *v = values;
-    _cleanup_(client_freep) struct client *c = NULL;
-    Chronos__V1__SetQueueRequest req = CHRONOS__V1__SET_QUEUE_REQUEST__INIT;
-    Chronos__V1__QueueSettings settings = CHRONOS__V1__QUEUE_SETTINGS__INIT;
-    Chronos__V1__Rate rate = CHRONOS__V1__RATE__INIT;
-    Chronos__V1__Breaker breaker = CHRONOS__V1__BREAKER__INIT;
-    const struct {
-        bool given;
-        const char *name;
-    } all[] = {
-        {v->max_running != NULL, "max_running"},
-        {v->per_key != NULL, "max_running_per_key"},
-        {v->fair != NULL, "fair"},
-        {v->max_pending != NULL, "max_pending"},
-        {v->rate != NULL, "rate"},
-        {v->breaker != NULL, "breaker"},
-        {v->remove_after != NULL, "remove_after_ms"},
-        {v->keep_jobs_max != NULL, "keep_jobs_max"},
-        {v->keep_size_max != NULL, "keep_bytes_max"},
-        {notify_options_given(&v->notify), "notify"},
-    };
-    char *fields[ARRAY_LEN(all)];
-    struct arena arena;
-    int r = fill_settings(v, &settings, &rate, &breaker);
-
-    ASSERT(rest_count == 1);
+    get.name = req->name;
+    r = cli_call(c, req->name, &get.base, &res);
     if (r != 0)
         return r;
-    /* The cast is safe because serializing the request does not modify the string. */
-    for (size_t i = 0; i < ARRAY_LEN(all); i++)
-        if (all[i].given)
-            fields[req.n_fields++] = (char *) (uintptr_t) all[i].name;
-    if (req.n_fields == 0)
-        return cli_usage("specify at least one setting, such as --max-running 10");
-    r = cli_connect(&v->common, &c);
-    if (r == 0 && settings.breaker)
-        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_BREAKER_LEVEL, "--breaker");
-    if (r == 0 && v->notify.output_to.count > 0)
-        r = job_level_require(c, rest[0], SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--notify-output-to");
-    if (r != 0)
-        return r;
-    req.name = rest[0];
-    req.settings = &settings;
-    req.fields = fields;
-    arena_init(&arena, ARENA_BYTES_MAX);
-    r = take_notify(c, v, rest[0], &arena, &settings);
+    if (res->queue && res->queue->settings && res->queue->settings->notify)
+        rule = *res->queue->settings->notify;
+    req->settings->notify = &rule;
+    r = field_options_set(&queue_table, o, &req->settings->base, arena);
     if (r == 0)
-        r = change(c, rest[0], &req.base, v->common.output);
-    arena_done(&arena);
+        r = change(c, req->name, &req->base, o->common.output);
+    req->settings->notify = NULL;
     return r;
 }
 
-#define SET_AT(field) offsetof(struct set_values, field)
+static int run_set(void *values, char **rest, size_t rest_count) {
+    const struct table_options *o = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(arena_done) struct arena arena;
+    Chronos__V1__SetQueueRequest req = CHRONOS__V1__SET_QUEUE_REQUEST__INIT;
+    Chronos__V1__QueueSettings settings = CHRONOS__V1__QUEUE_SETTINGS__INIT;
+    char *fields[FIELD_OPTIONS_MAX];
+    bool has_rule = false;
+    int r;
 
-static const struct arg_option set_options[] = {
-    {"max-running", 0, ARG_STRING, "N",
-     "concurrency limit: maximum number of running jobs, or none", NULL, NULL, SET_AT(max_running),
-     0, 0},
-    {"per-key", 0, ARG_STRING, "N",
-     "maximum number of running jobs with the same --limit-key, or none", NULL, NULL,
-     SET_AT(per_key), 0, 0},
-    {"rate", 0, ARG_STRING, "N/TIME",
-     "maximum number of starts in any such period, such as 100/1m, or none", NULL, NULL,
-     SET_AT(rate), 0, 0},
-    {"fair", 0, ARG_SWITCH, NULL,
-     "start jobs round-robin by --limit-key; --fair=false turns this off", NULL, NULL, SET_AT(fair),
-     0, 0},
-    {"breaker", 0, ARG_STRING, "N[/TIME]",
-     "circuit breaker: after N failures in a row, hold that --limit-key and probe it every TIME "
-     "(default: 30s), or none",
-     NULL, NULL, SET_AT(breaker), 0, 0},
-    {"max-pending", 0, ARG_STRING, "N",
-     "reject submissions while this many jobs are pending, or none", NULL, NULL,
-     SET_AT(max_pending), 0, 0},
-    {"remove-after", 0, ARG_STRING, "TIME",
-     "how long to keep finished jobs; none: forever; default: the cluster's setting", NULL, NULL,
-     SET_AT(remove_after), 0, 0},
-    {"keep-jobs-max", 0, ARG_STRING, "N", "maximum number of finished jobs to keep, or none", NULL,
-     NULL, SET_AT(keep_jobs_max), 0, 0},
-    {"keep-size-max", 0, ARG_STRING, "SIZE",
-     "maximum total size of finished jobs, such as 1GiB, or none", NULL, NULL,
-     SET_AT(keep_size_max), 0, 0},
-    NOTIFY_OPTIONS("notify-", SET_AT(notify)),
-    CLI_COMMON_OPTIONS,
-};
+    ASSERT(rest_count == 1);
+    arena_init(&arena, SIZE_MAX);
+    for (size_t i = 0; i < queue_table.count && !has_rule; i++) { /* the rule's rows come last */
+        const struct schedule_field *f = &queue_table.rows[i];
+
+        if (!field_options_given(f, &o->given[i]))
+            continue;
+        has_rule = f->part == &chronos__v1__notify_rule__descriptor;
+        fields[req.n_fields++] = must_have(arena_strdup(&arena, has_rule ? "notify" : f->path));
+    }
+    if (req.n_fields == 0)
+        return cli_usage("specify at least one setting, such as --max-running 10");
+    req.name = rest[0];
+    req.settings = &settings;
+    req.fields = fields;
+    r = field_options_set(&queue_table, o, &settings.base, &arena);
+    if (r == 0)
+        r = cli_connect(&o->common, &c);
+    if (r == 0 && settings.breaker)
+        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_BREAKER_LEVEL, "--breaker");
+    if (r == 0 && settings.notify && settings.notify->n_output_to > 0)
+        r = job_level_require(c, rest[0], SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--notify-output-to");
+    if (r != 0)
+        return r;
+    return has_rule ? change_with_rule(c, o, &req, &arena)
+                    : change(c, rest[0], &req.base, o->common.output);
+}
 
 static const struct arg_command cmd_queue_set = {
     .name = "set",
@@ -344,7 +192,8 @@ static const struct arg_command cmd_queue_set = {
         "  chronos queue set hooks --breaker 5/1m\n"
         "  chronos queue set ceph --rate none\n"
         "  chronos queue set scratch --remove-after 1h --keep-jobs-max 10000",
-    ARG_OPTIONS(set_options, struct set_values),
+    ARG_OPTIONS(cli_common_options, struct table_options),
+    TABLE_OPTIONS("Settings", queue_table),
     .rest_min = 1,
     .rest_max = 1,
     .run = run_set,

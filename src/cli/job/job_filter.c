@@ -31,19 +31,17 @@ static const struct arg_option options[] = {
      0},
 };
 
-static bool option_at(size_t i, struct arg_option *ret) {
+/* Lists the options from the row @first on. */
+static bool option_at(const void *first, size_t i, struct arg_option *ret) {
+    i += (size_t) ((const struct arg_option *) first - options);
     if (i >= ARRAY_LEN(options))
         return false;
     *ret = options[i];
     return true;
 }
 
-static bool retry_option_at(size_t i, struct arg_option *ret) {
-    return option_at(i + OPTIONS_NOT_FOR_RETRY, ret);
-}
-
-const struct arg_group job_filter_all_options = {"Filters", option_at};
-const struct arg_group job_filter_options = {"Filters", retry_option_at};
+const struct arg_group job_filter_all_options = {"Filters", option_at, options};
+const struct arg_group job_filter_options = {"Filters", option_at, options + OPTIONS_NOT_FOR_RETRY};
 const char *const job_filter_selectors[] = {"worker",   "queue", "task",  "schedule",
                                             "contains", "since", "until", NULL};
 

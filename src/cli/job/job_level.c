@@ -6,6 +6,8 @@
 #include <stdio.h>
 
 #include "chronos/generated/schema_limits.h"
+#include "chronos/v1/job_service.pb-c.h"
+#include "chronos/v1/schedule_service.pb-c.h"
 
 int job_level_require(struct client *c, const char *what, uint32_t level, const char *feature) {
     struct client_error e;
@@ -34,23 +36,26 @@ static bool find_newer_in_steps(const Chronos__V1__ScheduleSpec *s, uint32_t lev
  * above @level. Either may be NULL. */
 static bool find_newer(const Chronos__V1__ScheduleSpec *schedule, const Chronos__V1__JobSpec *job,
                        uint32_t level, struct client_error *reterr) {
-    const char *owner = "schedule";
+    const char *owner = "";
     struct errtext path;
 
     /* The generated rules omit the steps, which are validated separately. */
     if (schedule && schedule->n_steps > 0 && level < SCHEMA_SCHEDULE_SPEC_STEPS_LEVEL) {
         errtext_set(&path, "steps");
     } else if (schedule && find_newer_in_steps(schedule, level, &path)) {
-        owner = "step";
+        owner = "steps[0].";
     } else if (!schedule ||
                !field_rules_find_newer(&rules_schedule_spec, &schedule->base, level, &path)) {
         if (!job || !field_rules_find_newer_in_job(job, level, &path))
             return false;
-        owner = "job";
+        owner = schedule ? "job." : "";
     }
-    *reterr = (struct client_error){.code = RPC_FAILED_PRECONDITION};
+    *reterr = (struct client_error){.code = RPC_FAILED_PRECONDITION,
+                                    .request =
+                                        schedule ? &chronos__v1__create_schedule_request__descriptor
+                                                 : &chronos__v1__submit_job_request__descriptor};
     (void) snprintf(reterr->message, sizeof(reterr->message),
-                    "some nodes are too old to support the %s field %.100s; upgrade them first",
+                    "spec.%s%.100s: some nodes are too old to support this; upgrade them first",
                     owner, path.s);
     return true;
 }

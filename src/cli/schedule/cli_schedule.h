@@ -95,7 +95,7 @@ int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s);
 /* Returns that time as text, or "none". */
 const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]);
 /* What `get` says of its runs. */
-void schedule_print_runs(const Chronos__V1__Schedule *s, int columns);
+void schedule_print_runs(const Chronos__V1__Schedule *s);
 
 /* "active", "paused", "alarm" or "finished"; never NULL. */
 const char *schedule_state(const Chronos__V1__Schedule *s);

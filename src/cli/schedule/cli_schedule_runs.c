@@ -2,6 +2,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/schedule/cli_schedule.h"
 
+#include "base/words.h"
 #include "lib/domain/health.h"
 
 #include <inttypes.h>
@@ -117,16 +118,15 @@ const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]) {
 }
 
 /* Prints how many recent runs completed, and their typical duration. */
-static void print_recent(const Chronos__V1__Schedule *s, int columns) {
-    char text[128], usual[32];
+static void print_recent(const Chronos__V1__Schedule *s) {
+    char usual[32];
     size_t good = 0;
 
     for (size_t i = 0; i < s->n_recent_runs; i++)
         good += s->recent_runs[i]->state == STATE(COMPLETED);
-    (void) snprintf(text, sizeof(text), "%zu of the last %zu completed%s%s", good, s->n_recent_runs,
-                    s->usual_duration_ms > 0 ? ", typically in " : "",
-                    s->usual_duration_ms > 0 ? text_elapsed(s->usual_duration_ms, usual) : "");
-    text_field(columns, "Recent runs", text);
+    text_fieldf("Recent runs", "%zu of the last %zu completed%s%s", good, s->n_recent_runs,
+                s->usual_duration_ms > 0 ? ", typically in " : "",
+                s->usual_duration_ms > 0 ? text_elapsed(s->usual_duration_ms, usual) : "");
 }
 
 int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s) {
@@ -141,40 +141,31 @@ const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[
     return schedule_last_success_ms(s) != 0 ? text_time(schedule_last_success_ms(s), out) : "none";
 }
 
-void schedule_print_runs(const Chronos__V1__Schedule *s, int columns) {
+void schedule_print_runs(const Chronos__V1__Schedule *s) {
     char text[320], result[SCHEDULE_RUN_TEXT_BYTES], when[32], took[32];
     const Chronos__V1__RunOutcome *r = s->last_run;
 
     if (schedule_is_broken(s))
-        text_field(columns, "Failing", schedule_failures_text(s, text));
+        text_field("Failing", schedule_failures_text(s, text));
     else if (schedule_health(s) == HEALTH_REASON(NO_SUCCESS))
-        text_field(columns, "Warning", s->health->message);
-    text_field(columns, "Waiting", s->waiting_reason);
-    if (s->missed > 0) {
-        (void) snprintf(text, sizeof(text), "%" PRIu64 " tick%s since the last successful run",
-                        s->missed, s->missed == 1 ? "" : "s");
-        text_field(columns, "Missed", text);
-    }
+        text_field("Warning", s->health->message);
+    text_field("Waiting", s->waiting_reason);
+    if (s->missed > 0)
+        text_fieldf("Missed", "%" PRIu64 " tick%s since the last successful run", s->missed,
+                    s->missed == 1 ? "" : "s");
     for (size_t i = 0; i < s->n_late_runs; i++)
-        text_field(columns, i == 0 ? "Late" : "",
-                   schedule_late_text(s->late_runs[i], text, sizeof(text)));
-    text_field(columns, "Last success", schedule_last_success_text(s, when));
+        text_field(i == 0 ? "Late" : "", schedule_late_text(s->late_runs[i], text, sizeof(text)));
+    text_field("Last success", schedule_last_success_text(s, when));
     if (!r)
         return;
-    (void) snprintf(text, sizeof(text), "%s: %s%s%s, job %.32s", text_time(r->ended_at_ms, when),
-                    schedule_run_text(r, result, sizeof(result)),
-                    r->started_at_ms > 0 ? " after " : "",
-                    r->started_at_ms > 0 ? schedule_took_text(r, took) : "", r->job_id);
-    text_field(columns, "Last run", text);
-    if (r->jobs > 1 && s->spec->n_steps == 0) {
-        (void) snprintf(text, sizeof(text), "%u of %u completed", r->jobs - r->jobs_not_completed,
-                        r->jobs);
-        text_field(columns, "Jobs in run", text);
-    }
-    text_field(columns,
-               r->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR
+    text_fieldf("Last run", "%s: %s%s%s, job %.32s", text_time(r->ended_at_ms, when),
+                schedule_run_text(r, result, sizeof(result)), r->started_at_ms > 0 ? " after " : "",
+                r->started_at_ms > 0 ? schedule_took_text(r, took) : "", r->job_id);
+    if (r->jobs > 1 && s->spec->n_steps == 0)
+        text_fieldf("Jobs in run", "%u of %u completed", r->jobs - r->jobs_not_completed, r->jobs);
+    text_field(r->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR
                    ? "Last error"
                    : "Last output",
-               r->last_line);
-    print_recent(s, columns);
+               words_summary(r->last_line));
+    print_recent(s);
 }

@@ -4,12 +4,12 @@
 #include "cli/field_options.h"
 #include "cli/workflow/run_view.h"
 
+#include "base/words.h"
 #include "lib/cron/cron.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-#define LABEL_COLUMNS 14
 #define ON_TIME_MS 2000
 
 const char *schedule_state(const Chronos__V1__Schedule *s) {
@@ -139,7 +139,7 @@ static const char *skipped_text(const Chronos__V1__TickOutcome *o, char *out, si
 
 /* Why, how many if it is more than one, and the last line of output. */
 static void add_details(struct table *t, const Chronos__V1__TickOutcome *o) {
-    const char *line = o->run ? o->run->last_line : "";
+    const char *line = o->run ? words_summary(o->run->last_line) : "";
     char last[32], reason[256], broken[64], skipped[512];
 
     if (o->count > 1)
@@ -173,130 +173,78 @@ void schedule_tick_row(struct table *t, const Chronos__V1__TickOutcome *o) {
 static void print_expressions(const Chronos__V1__ScheduleSpec *spec) {
 
     for (size_t i = 0; i < spec->n_cron; i++) {
-        char text[2048], words[1024] = "";
+        char words[1024] = "";
         struct cron c;
 
         if (cron_parse(spec->cron[i], spec->name,
                        spec->day_match == CHRONOS__V1__DAY_MATCH__DAY_MATCH_AND, &c, NULL) == 0)
             cron_describe(&c, words, sizeof(words));
-        (void) snprintf(text, sizeof(text), "%.512s%s%s%s", spec->cron[i], words[0] ? "  (" : "",
-                        words, words[0] ? ")" : "");
-        text_field(LABEL_COLUMNS, i == 0 ? "Cron" : "", text);
-    }
-    for (size_t i = 0; i < spec->n_exclude; i++)
-        text_field(LABEL_COLUMNS, i == 0 ? "Exclude" : "", spec->exclude[i]);
-}
-
-static bool is_among(const char *const *keys, const char *key) {
-    for (size_t i = 0; keys[i]; i++) {
-        if (strcmp(keys[i], key) == 0)
-            return true;
-    }
-    return false;
-}
-
-static void print_fields(const Chronos__V1__ScheduleSpec *spec) {
-    static const char *const elsewhere[] = {"name",    "description", "cron",
-                                            "exclude", "labels",      NULL};
-
-    for (size_t i = 0; i < schedule_fields_count; i++) {
-        if (!is_among(elsewhere, schedule_fields[i].key))
-            field_options_print(LABEL_COLUMNS, schedule_fields[i].key, &schedule_fields[i],
-                                &spec->base);
-    }
-    field_options_print(LABEL_COLUMNS, "Labels", schedule_field_of("labels", /* job= */ false),
-                        &spec->base);
-}
-
-/* What its jobs have that others have not: their variables may be many, and are in an export. */
-static void print_job(const Chronos__V1__JobSpec *job) {
-    static const char *const elsewhere[] = {"env", "labels", NULL};
-    char label[64];
-
-    for (size_t i = 0; job && i < schedule_job_fields_count; i++) {
-        const struct schedule_field *f = &schedule_job_fields[i];
-
-        if (is_among(elsewhere, f->key) || schedule_field_is_default(f, &job->base))
-            continue;
-        (void) snprintf(label, sizeof(label), "job.%s", f->key);
-        field_options_print(LABEL_COLUMNS, label, f, &job->base);
+        text_fieldf(i == 0 ? "Cron" : "", "%.512s%s%s%s", spec->cron[i], words[0] ? "  (" : "",
+                    words, words[0] ? ")" : "");
     }
 }
 
 static void print_steps(const Chronos__V1__ScheduleSpec *spec) {
     for (size_t i = 0; i < spec->n_steps; i++) {
         const Chronos__V1__Step *step = spec->steps[i];
-        char rule[RUN_RULE_BYTES], command[256], text[1024];
+        char rule[RUN_RULE_BYTES], command[256];
 
-        (void) snprintf(
-            text, sizeof(text), "%s%s: %s", step->name,
+        text_fieldf(
+            i == 0 ? "Steps" : "", "%s%s: %s", step->name,
             run_rule_text(step->after, step->n_after, step->when, step->run_if_cancelled, rule),
             cli_job_command_text(step->job, command, sizeof(command)));
-        text_field(LABEL_COLUMNS, i == 0 ? "Steps" : "", text);
     }
 }
 
 static void print_state(const Chronos__V1__Schedule *s) {
-    const char *colour = text_colour_wanted(stdout) ? schedule_state_colour(s) : NULL;
     char when[32];
 
-    printf("%-14s %s%s%s%s%s\n", "State", colour ? "\x1b[" : "", colour ? colour : "",
-           colour ? "m" : "", schedule_state(s), colour ? "\x1b[0m" : "");
+    text_field_coloured("State", schedule_state_colour(s), schedule_state(s), "");
     if (s->paused) {
-        text_field(LABEL_COLUMNS, "Reason", s->pause_reason);
+        text_field("Reason", s->pause_reason);
         if (s->paused_until_ms > 0)
-            text_field(LABEL_COLUMNS, "Until", text_time(s->paused_until_ms, when));
+            text_field("Until", text_time(s->paused_until_ms, when));
     }
-    text_field(LABEL_COLUMNS, "Alarm", s->alarm);
+    text_field("Alarm", s->alarm);
 }
 
 /* When, and who, if that is known. */
 static void print_author(const char *label, int64_t at_ms, const char *who) {
-    char text[512], when[32];
+    char when[32];
 
     if (at_ms == 0)
         return;
-    (void) snprintf(text, sizeof(text), "%s%s%s", text_time(at_ms, when), who[0] ? " by " : "",
-                    who);
-    text_field(LABEL_COLUMNS, label, text);
+    text_fieldf(label, "%s%s%s", text_time(at_ms, when), who[0] ? " by " : "", who);
 }
 
 /* A run of a workflow has up to 100 jobs, so they are only counted. */
 static void print_open_jobs(const Chronos__V1__Schedule *s) {
     if (s->spec->n_steps > 0 && s->n_open_job_ids > 0)
-        printf("%-*s %zu\n", LABEL_COLUMNS, "Active steps", s->n_open_job_ids);
+        text_fieldf("Active steps", "%zu", s->n_open_job_ids);
     for (size_t i = 0; s->spec->n_steps == 0 && i < s->n_open_job_ids; i++)
-        text_field(LABEL_COLUMNS, i == 0 ? "Active runs" : "", s->open_job_ids[i]);
+        text_field(i == 0 ? "Active runs" : "", s->open_job_ids[i]);
 }
 
 static void print_life(const Chronos__V1__Schedule *s) {
-    char text[512], when[32], tick[32], next[SCHEDULE_AFTER_BYTES], reason[256];
+    char when[32], tick[32], next[SCHEDULE_AFTER_BYTES], reason[256];
 
-    text_field(LABEL_COLUMNS, "Next run", schedule_next_text(s, next, sizeof(next)));
+    text_field("Next run", schedule_next_text(s, next, sizeof(next)));
     if (s->next_run_ms != s->next_tick_ms)
-        text_field(LABEL_COLUMNS, "Next tick", text_time(s->next_tick_ms, tick));
-    if (s->last_tick) {
-        (void) snprintf(text, sizeof(text), "%s: %s, %s%s%.64s",
-                        text_time(s->last_tick->last_tick_ms, when),
-                        schedule_outcome_text(s->last_tick), reason_of(s->last_tick, reason),
-                        s->last_tick->run_id[0]   ? ", run "
-                        : s->last_tick->job_id[0] ? ", job "
-                                                  : "",
-                        s->last_tick->run_id[0] ? s->last_tick->run_id : s->last_tick->job_id);
-        text_field(LABEL_COLUMNS, "Last tick", text);
-    }
+        text_field("Next tick", text_time(s->next_tick_ms, tick));
+    if (s->last_tick)
+        text_fieldf("Last tick", "%s: %s, %s%s%.64s", text_time(s->last_tick->last_tick_ms, when),
+                    schedule_outcome_text(s->last_tick), reason_of(s->last_tick, reason),
+                    s->last_tick->run_id[0]   ? ", run "
+                    : s->last_tick->job_id[0] ? ", job "
+                                              : "",
+                    s->last_tick->run_id[0] ? s->last_tick->run_id : s->last_tick->job_id);
     print_open_jobs(s);
-    schedule_print_runs(s, LABEL_COLUMNS);
-    (void) snprintf(text, sizeof(text), "%" PRIu64 " fired, %" PRIu64 " not run, %u waiting",
-                    s->fired, s->skipped, s->buffered);
-    text_field(LABEL_COLUMNS, "Ticks", text);
-    (void) snprintf(text, sizeof(text), "%" PRIu64 " of %" PRIu64, s->remaining_runs,
-                    s->spec->max_runs);
+    schedule_print_runs(s);
+    text_fieldf("Ticks", "%" PRIu64 " fired, %" PRIu64 " not run, %u waiting", s->fired, s->skipped,
+                s->buffered);
     if (s->spec->max_runs > 0)
-        text_field(LABEL_COLUMNS, "Runs left", text);
-    (void) snprintf(text, sizeof(text), "%" PRIu64 ", generation %" PRIu64, s->version,
-                    s->generation);
-    text_field(LABEL_COLUMNS, "Version", text);
+        text_fieldf("Runs left", "%" PRIu64 " of %" PRIu64, s->remaining_runs, s->spec->max_runs);
+    text_fieldf("Version", "%" PRIu64 ", generation %" PRIu64, s->version, s->generation);
     print_author("Created", s->created_at_ms, s->created_by);
     if (s->updated_at_ms != s->created_at_ms)
         print_author("Changed", s->updated_at_ms, s->updated_by);
@@ -305,17 +253,15 @@ static void print_life(const Chronos__V1__Schedule *s) {
 int schedule_print(const Chronos__V1__Schedule *s, uint32_t output) {
     if (output == CLI_JSON)
         return cli_print_message(&s->base);
-    text_field(LABEL_COLUMNS, "Schedule", s->spec->name);
+    text_field("Schedule", s->spec->name);
     print_state(s);
-    text_field(LABEL_COLUMNS, "Description", s->spec->description);
+    text_field("Description", s->spec->description);
     print_expressions(s->spec);
-    print_fields(s->spec);
-    if (s->spec->n_steps > 0) {
-        print_steps(s->spec);
-    } else {
-        cli_job_print_payload(LABEL_COLUMNS, s->spec->job);
-        print_job(s->spec->job);
-    }
+    field_options_print(&schedule_table, &s->spec->base, "name description cron",
+                        /* defaults= */ true);
+    print_steps(s->spec);
+    if (s->spec->n_steps == 0)
+        cli_job_print_spec(s->spec->job, "env labels http http_method");
     print_life(s);
     if (s->spec->n_steps > 0 && s->fired > 0)
         printf("\nTo see the steps of the newest run: chronos workflow get %s\n", s->spec->name);

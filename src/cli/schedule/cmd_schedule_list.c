@@ -1,6 +1,7 @@
 /* `chronos schedule list`. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "base/words.h"
 #include "cli/job/job_host.h"
 #include "cli/job/job_level.h"
 #include "cli/must.h"
@@ -64,6 +65,7 @@ static void add_age(const struct listing *l, struct table *t, int64_t at_ms) {
 /* The last run: when it ended, how long it took, what came of it and what it said last. */
 static void add_run(const struct listing *l, struct table *t, const Chronos__V1__Schedule *s) {
     const Chronos__V1__RunOutcome *r = s->last_run;
+    const char *line = r ? words_summary(r->last_line) : "";
     char took[32], result[SCHEDULE_RUN_TEXT_BYTES], job[40] = "";
 
     add_age(l, t, r ? r->ended_at_ms : 0);
@@ -75,8 +77,7 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
         table_add(t, "31", "%s", s->waiting_reason[0] ? s->waiting_reason : s->health->message);
     else if (r)
         table_add(t, schedule_run_colour(r), "%s%s%s%s",
-                  schedule_run_text(r, result, sizeof(result)), job, r->last_line[0] ? ": " : "",
-                  r->last_line);
+                  schedule_run_text(r, result, sizeof(result)), job, line[0] ? ": " : "", line);
     else
         table_add(t, NULL, "%s", s->last_tick ? schedule_outcome_text(s->last_tick) : "-");
 }

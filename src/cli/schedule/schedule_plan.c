@@ -80,7 +80,7 @@ static int fail(struct plan *p, const struct step *s, const struct client_error 
     static const char path[] = "spec.steps[";
     bool of_step = strncmp(e->message, path, strlen(path)) == 0;
 
-    return cli_fail(
+    return cli_fail_in_file(
         of_step ? label_of_job(p, s, strtoul(e->message + strlen(path), NULL, 10)) : s->label, e);
 }
 
@@ -94,7 +94,7 @@ static int preview(struct plan *p, struct step *s) {
     struct client_error e;
 
     if (job_level_check_schedule(p->client, s->spec, &e) != 0)
-        return cli_fail(s->label, &e);
+        return cli_fail_in_file(s->label, &e);
     if (s->action == ACTION_UPDATE && !s->redefined && !s->old_name)
         req.name = s->spec->name; /* pausing needs no right to define the job */
     else
@@ -196,7 +196,7 @@ static int plan_one(struct plan *p, size_t i) {
         if (p->o->paused)
             s->pause = SCHEDULE_PAUSE_ON;
     } else if (r != 0) {
-        return cli_fail(s->label, &e);
+        return cli_fail_in_file(s->label, &e);
     } else {
         r = unmask(p, s, res->schedule->spec);
         compare(p, s, res->schedule);

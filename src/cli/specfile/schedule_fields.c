@@ -1,9 +1,14 @@
-/* The tables that map each field of a schedule or job to its command-line option, its YAML key and
+/* The tables that map each field of a message to its command-line option, its YAML key and
  * its line in the output of `get`. They are generated from the @option annotations in proto/. See
  * schedule_text.h. */
 #include "cli/specfile/schedule_text.h"
 
 #include <string.h>
+
+#include "chronos/v1/access_service.pb-c.h"
+#include "chronos/v1/cluster_service.pb-c.h"
+#include "chronos/v1/notify_service.pb-c.h"
+#include "chronos/v1/queue_service.pb-c.h"
 
 #include "chronos/generated/spec_option_tables.h"
 

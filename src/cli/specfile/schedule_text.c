@@ -109,8 +109,9 @@ static void *at_offset(const ProtobufCMessage *m, size_t offset) {
     return (char *) (uintptr_t) m + offset;
 }
 
-static bool is_many(const struct schedule_field *f) {
-    return f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS || f->kind == SCHEDULE_MAP;
+bool schedule_field_is_list(const struct schedule_field *f) {
+    return f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS ||
+           f->kind == SCHEDULE_CHOICES || f->kind == SCHEDULE_MAP;
 }
 
 static Chronos__V1__JobSpec__PayloadCase *payload_of(const ProtobufCMessage *job) {
@@ -155,6 +156,7 @@ static void drop_empty_part(const struct schedule_field *f, ProtobufCMessage *m)
 static size_t kind_bytes(enum schedule_kind k) {
     switch (k) {
     case SCHEDULE_CHOICE:
+    case SCHEDULE_CHOICES:
     case SCHEDULE_UINT32:
     case SCHEDULE_NUMBERS:
     case SCHEDULE_MILLI:
@@ -164,6 +166,7 @@ static size_t kind_bytes(enum schedule_kind k) {
     case SCHEDULE_TEXT:
     case SCHEDULE_TEXTS:
     case SCHEDULE_MAP:
+    case SCHEDULE_PAIR:
         return sizeof(void *);
     case SCHEDULE_TIME:
     case SCHEDULE_UINT64:
@@ -201,7 +204,7 @@ static int parse_choice(const struct schedule_field *f, const char *text, uint64
 
     for (uint64_t i = 0; f->choices[i]; i++) {
         if (strcasecmp(f->choices[i], text) == 0) {
-            *ret = i;
+            *ret = i + f->first_choice;
             return 0;
         }
         used += (size_t) snprintf(all + used, sizeof(all) - used, "%s%s", i > 0 ? ", " : "",
@@ -250,8 +253,13 @@ static int parse(const struct schedule_field *f, const char *text, uint64_t *ret
     int64_t ms = 0;
     int r = 0;
 
+    if (f->is_signed && strcmp(text, "none") == 0) {
+        *ret = UINT64_MAX;
+        return 0;
+    }
     switch (f->kind) {
     case SCHEDULE_CHOICE:
+    case SCHEDULE_CHOICES:
         return parse_choice(f, text, ret, reterr);
     case SCHEDULE_BOOL:
         return parse_bool(text, ret, reterr);
@@ -270,7 +278,8 @@ static int parse(const struct schedule_field *f, const char *text, uint64_t *ret
         *ret = milli;
         return r;
     case SCHEDULE_SIZE:
-        return units_parse_size(text, ret, reterr);
+        r = units_parse_size(text, ret, reterr);
+        break;
     case SCHEDULE_DURATION:
         return units_parse_duration(text, ret, reterr);
     case SCHEDULE_SHIFT:
@@ -285,13 +294,34 @@ static int parse(const struct schedule_field *f, const char *text, uint64_t *ret
     case SCHEDULE_TEXT:
     case SCHEDULE_TEXTS:
     case SCHEDULE_MAP:
+    case SCHEDULE_PAIR:
         break;
     }
-    if (r == 0 && f->kind != SCHEDULE_UINT64 && *ret > UINT32_MAX) {
+    if (r == 0 &&
+        (f->is_signed ? *ret > INT64_MAX : kind_bytes(f->kind) == 4 && *ret > UINT32_MAX)) {
         errtext_set(reterr, "%.32s is too large", text);
         return 1;
     }
     return r;
+}
+
+/* Sets the part of a PAIR from "N/TIME". If the option's value is "N[/TIME]", TIME is optional. */
+static int set_pair(const struct schedule_field *f, ProtobufCMessage *m, const char *text,
+                    struct arena *arena, struct errtext *reterr) {
+    char *time = must_have(arena_strdup(arena, text));
+    const char *number = strsep(&time, "/");
+    uint64_t n = 0, ms = 0;
+
+    if (units_parse_uint(number, &n, reterr) != 0 || n == 0 || n > UINT32_MAX ||
+        (time ? units_parse_duration(time, &ms, reterr) != 0 || ms == 0
+              : !strchr(f->flag.value_name, '['))) {
+        errtext_set(reterr, "must be %s, such as 5/1m, or %s", f->flag.value_name, f->unset);
+        return 1;
+    }
+    m = make_holder(f, m, arena);
+    *(uint32_t *) at_offset(m, f->part->fields[0].offset) = (uint32_t) n;
+    *(uint64_t *) at_offset(m, f->part->fields[1].offset) = ms;
+    return 0;
 }
 
 /* Returns the documented name of an event that is spelled as in the API, or else @name. */
@@ -314,6 +344,8 @@ int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, cons
         errtext_set(reterr, "is empty; omit it to use the default");
         return 1;
     }
+    if (f->kind == SCHEDULE_PAIR)
+        return set_pair(f, m, text, arena, reterr);
     if (f->choices == schedule_event_names) {
         if (parse_choice(f, event_name(text), &bits, reterr) != 0)
             return 1;
@@ -324,13 +356,17 @@ int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, cons
         value = &text;
     } else if (parse(f, text, &bits, reterr) != 0) {
         return 1;
+    } else if (bits == 0 && f->rejects_zero) {
+        errtext_set(reterr, "must be greater than 0%s",
+                    f->unset || f->is_signed ? "; use none for no limit" : "");
+        return 1;
     }
     if (kind_bytes(f->kind) == sizeof(small)) {
         small = (uint32_t) bits;
         value = &small;
     }
     holder = make_holder(f, m, arena);
-    if (is_many(f))
+    if (schedule_field_is_list(f))
         append(f, holder, value, arena);
     else
         memcpy(at_offset(holder, f->offset), value, kind_bytes(f->kind));
@@ -377,12 +413,13 @@ void schedule_field_clear(const struct schedule_field *f, ProtobufCMessage *m) {
 
     if (!holder)
         return;
-    if (is_many(f))
+    if (schedule_field_is_list(f))
         memset(at_offset(holder, f->count_offset), 0, sizeof(size_t));
     if (f->kind == SCHEDULE_TEXT)
         memcpy(at_offset(holder, f->offset), &empty, sizeof(empty));
     else
-        memset(at_offset(holder, f->offset), 0, is_many(f) ? sizeof(void *) : kind_bytes(f->kind));
+        memset(at_offset(holder, f->offset), 0,
+               schedule_field_is_list(f) ? sizeof(void *) : kind_bytes(f->kind));
     drop_empty_part(f, m);
 }
 
@@ -392,7 +429,7 @@ size_t schedule_field_count(const struct schedule_field *f, const ProtobufCMessa
 
     if (!holder)
         return 0;
-    if (is_many(f))
+    if (schedule_field_is_list(f))
         return *(size_t *) at_offset(holder, f->count_offset);
     if (f->kind == SCHEDULE_TEXT)
         return **(char **) at_offset(holder, f->offset) != '\0';
@@ -407,7 +444,7 @@ static const char *print_number(const struct schedule_field *f, uint64_t v,
         return schedule_print_instant(ms, out);
     if (f->kind == SCHEDULE_BOOL)
         return v ? "true" : "false";
-    if (f->kind == SCHEDULE_LIMIT && ms == -1)
+    if ((f->kind == SCHEDULE_LIMIT || f->is_signed) && ms == -1)
         return "none";
     if (f->kind == SCHEDULE_MILLI)
         return units_print_milli((uint32_t) v, out);
@@ -428,7 +465,7 @@ static const char *print_number(const struct schedule_field *f, uint64_t v,
         f->kind == SCHEDULE_LENGTH)
         return units_print_duration(v, out);
     for (uint64_t i = 0; f->kind == SCHEDULE_CHOICE && f->choices[i]; i++) {
-        if (i == v)
+        if (i + f->first_choice == v)
             return f->choices[i];
     }
     /* A choice of a newer node is a number, too: reading it back is refused. */
@@ -445,7 +482,7 @@ void schedule_field_print(const struct schedule_field *f, const ProtobufCMessage
     uint64_t v = 0;
     void *entry;
 
-    if (is_many(f))
+    if (schedule_field_is_list(f))
         at = *(char *const *) (const void *) at + i * bytes;
     if (f->kind == SCHEDULE_MAP) {
         memcpy(&entry, at, sizeof(entry));

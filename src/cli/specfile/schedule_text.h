@@ -17,9 +17,11 @@
 
 enum schedule_kind {
     SCHEDULE_TEXT,
-    SCHEDULE_TEXTS,  /* repeated string */
-    SCHEDULE_CHOICE, /* enum; choices[] by its numbers */
-    SCHEDULE_TIME,   /* ms since 1970, 0 = none: RFC 3339 */
+    SCHEDULE_TEXTS,   /* repeated string */
+    SCHEDULE_CHOICE,  /* enum; choices[] by its numbers */
+    SCHEDULE_CHOICES, /* repeated enum, separated by commas */
+    SCHEDULE_PAIR,    /* a part that consists of a count and a duration: 100/1m */
+    SCHEDULE_TIME,    /* ms since 1970, 0 = none: RFC 3339 */
     SCHEDULE_UINT64,
     SCHEDULE_UINT32,
     SCHEDULE_NUMBERS,  /* repeated uint32 */
@@ -42,18 +44,24 @@ struct schedule_flag {
 };
 
 struct schedule_field {
-    const char *key; /* in YAML */
+    const char *key;   /* in YAML */
+    const char *path;  /* in the API and its errors, such as "retry.delay_ms" */
+    const char *label; /* in the output of `get` */
     enum schedule_kind kind;
     size_t offset;                           /* in the message, or its part */
     size_t count_offset;                     /* TEXTS, NUMBERS, MAP */
     const char *const *choices;              /* CHOICE, or TEXTS of events: NULL-terminated */
+    unsigned first_choice;                   /* the number of choices[0] */
     const ProtobufCMessageDescriptor *entry; /* MAP */
     /* The field is in this part of the message, which is there when one of its fields is: */
     const ProtobufCMessageDescriptor *part; /* NULL = in the message itself */
     size_t part_offset;
     /* If nonzero, the part is this case of JobSpec.payload. Setting the field selects that case. */
     unsigned payload;
-    const char *def; /* what the node completes an absent value to; NULL = zero */
+    const char *def;   /* what the node completes an absent value to; NULL = zero */
+    const char *unset; /* the word that resets the field, such as "none"; may be NULL */
+    bool rejects_zero;
+    bool is_signed; /* a UINT64 or SIZE that is stored as int64, with -1 for "none" */
     /* An empty value is refused: who gives one had a variable that was not set, and the job would
      * run as somebody else, elsewhere or without its passwords. */
     bool needs_value;
@@ -63,6 +71,15 @@ struct schedule_field {
      * there. */
     const char *schedule_flag;
 };
+
+struct field_table {
+    const struct schedule_field *rows;
+    size_t count;
+};
+
+/* TABLES in tools/generate/spec_options.py names the message of each table. */
+extern const struct field_table schedule_table, schedule_job_table, queue_table, retention_table,
+    notify_rule_table, notifier_table, token_table;
 
 extern const struct schedule_field schedule_fields[]; /* of ScheduleSpec, except job and steps */
 extern const size_t schedule_fields_count;
@@ -75,6 +92,8 @@ extern const char *const schedule_dependency_rule_names[];
 extern const char *const schedule_dst_names[];
 extern const char *const schedule_day_match_names[];
 extern const char *const schedule_event_names[];
+extern const char *const schedule_role_names[], *const schedule_extra_right_names[],
+                                                    *const schedule_job_kind_names[];
 
 /* Returns the API's name of a notification event, which differs for "failed" and "recovered". */
 const char *schedule_event_api_name(const char *name);
@@ -85,6 +104,7 @@ const struct schedule_field *schedule_field_find(const struct schedule_field *fi
 /* The field of a key that is known to be one: of JobSpec, or of ScheduleSpec. */
 const struct schedule_field *schedule_field_of(const char *key, bool job);
 
+bool schedule_field_is_list(const struct schedule_field *f);
 /* Returns true if @f belongs to another payload than the one that @job has already. */
 bool schedule_field_conflicts(const struct schedule_field *f, const Chronos__V1__JobSpec *job);
 

@@ -187,8 +187,8 @@ static int read_input(const struct reader *r, Chronos__V1__JobSpec *job,
     return job->task->input ? 0 : refuse(r, n, key, why.s);
 }
 
-/* Returns the remedy if @key is the name that other workflow systems use for a key of an @owner, or
- * NULL. */
+/* Returns the remedy if @key is the name that an option or another system uses for a key of an
+ * @owner, or NULL. */
 static const char *foreign_key_remedy(const char *owner, const char *key) {
     static const struct {
         const char *owner, *keys, *remedy;
@@ -196,6 +196,15 @@ static const char *foreign_key_remedy(const char *owner, const char *key) {
         {"step", "needs depends depends_on dependencies upstream", "use after"},
         {"step", "trigger_rule if condition", "use when, as in when: all_done"},
         {"step", "run script", "put the command in the step's job, as in job: {shell: ./dump}"},
+        {"job", "timeout time_limit", "use run_timeout"},
+        {"job", "retries", "use retry"},
+        {"job", "cwd workdir dir directory", "use working_dir"},
+        {"job", "environment", "use env"},
+        {"job", "run script cmd", "use shell for a command line, or command for a list"},
+        {"schedule", "timeout", "use run_timeout in the schedule's job"},
+        {"step", "timeout", "use run_timeout in the step's job"},
+        {"schedule", "tz", "use time_zone"},
+        {"schedule", "schedule", "use cron"},
         {"schedule", "tasks jobs", "use steps"},
         {"schedule", "params parameters",
          "parameters are not declared; set defaults in the job's env, and override them with "

@@ -1,5 +1,6 @@
 #include "cli/workflow/run_view.h"
 
+#include "base/words.h"
 #include "cli/job/cli_job.h"
 #include "cli/schedule/cli_schedule.h"
 
@@ -92,7 +93,7 @@ static const char *details_text(const Chronos__V1__RunStep *s, char out[DETAILS_
     else if (is_skipped(s) && strncmp(s->message, "skipped ", strlen("skipped ")) == 0)
         return s->message + strlen("skipped "); /* the state is shown next to it */
     else
-        return s->message[0] ? s->message : s->last_line;
+        return s->message[0] ? s->message : words_summary(s->last_line);
     return out;
 }
 

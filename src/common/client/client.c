@@ -262,7 +262,7 @@ static void notice(struct client *c, const struct client_error *e) {
         mono_diff_ns(now_mono(), c->started) < CLIENT_NOTICE_NS)
         return;
     c->noticed = true;
-    fprintf(stderr, "still trying (%s: %s)\n", rpc_code_name(e->code), e->message);
+    fprintf(stderr, "still trying (%s)\n", e->message);
 }
 
 static struct call_answer answer_of(const struct client_error *e) {
@@ -332,6 +332,7 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
 
     start(c, &c->retry);
     try_all(c, rule, b, repeatable, &o);
+    reterr->request = request->descriptor;
     if (reterr->code != RPC_OK)
         return (int) reterr->code;
     c->retry.attempts++;
@@ -444,6 +445,7 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
     while (!st.outcome.done)
         (void) uv_run(&c->loop, UV_RUN_ONCE);
     (void) uv_timer_stop(&c->timer);
+    reterr->request = request->descriptor;
     if (st.stopped)
         return 0;
     if (st.malformed)

@@ -27,6 +27,7 @@ struct client_error {
     bool has_hint;    /* the node said how long to wait */
     bool is_unclear;  /* the call changes something, and may have done so */
     const char *look; /* is_unclear: the command that shows it; static */
+    const ProtobufCMessageDescriptor *request; /* the type of the request; may be NULL */
 };
 
 /* @addresses   "host:port[,host:port...]", borrowed for the call

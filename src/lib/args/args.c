@@ -17,7 +17,7 @@ static void *field_of(const struct arg_option *opt, void *values) {
 
 bool args_option(const struct arg_command *cmd, size_t i, struct arg_option *ret) {
     for (const struct arg_group *const *g = cmd->groups; g && *g; g++) {
-        for (size_t k = 0; (*g)->option(k, ret); k++) {
+        for (size_t k = 0; (*g)->option((*g)->table, k, ret); k++) {
             if (i-- == 0)
                 return true;
         }

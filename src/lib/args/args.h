@@ -52,7 +52,8 @@ struct arg_option {
 struct arg_group {
     const char *title; /* above them in --help */
     /* Fill *ret with option @i; false = there are no more. */
-    bool (*option)(size_t i, struct arg_option *ret);
+    bool (*option)(const void *table, size_t i, struct arg_option *ret);
+    const void *table;
 };
 
 /* A former name of a command. It still works, but help, completion and manual pages omit it. */

@@ -66,7 +66,7 @@ void args_help(const struct arg_command *cmd, const char *path, FILE *out) {
     }
     for (const struct arg_group *const *g = cmd->groups; g && *g; g++) {
         fprintf(out, "\n%s:\n", (*g)->title);
-        for (size_t i = 0; (*g)->option(i, &o); i++)
+        for (size_t i = 0; (*g)->option((*g)->table, i, &o); i++)
             option_line(&o, out);
     }
     if (cmd->options_count > 0) {

@@ -187,10 +187,13 @@ static void explain_start(struct process_attempt *a) {
     const struct keeper_state *s = &a->said;
     const char *step = s->step == SPAWN_STEP_NONE ? "create its directory"
                                                   : spawn_step_to_string((enum spawn_step) s->step);
+    const bool is_line = a->launch && s->step == SPAWN_STEP_EXEC && s->error == -ENOENT &&
+                         strpbrk(a->launch->argv[0], " |;&$");
 
-    (void) snprintf(a->message, sizeof(a->message), "could not start %.64s in %.120s: %s: %s",
+    (void) snprintf(a->message, sizeof(a->message), "could not start %.64s in %.120s: %s: %s%s",
                     a->launch && !a->launch->container.name ? a->launch->argv[0] : "the program",
-                    a->launch ? a->launch->cwd : "its directory", step, err_name(s->error));
+                    a->launch ? a->launch->cwd : "its directory", step, err_name(s->error),
+                    is_line ? "; to run a command line, use --shell" : "");
     if (is_workers_fault(s)) {
         char why[160];
 

@@ -91,7 +91,7 @@ def test_status_and_workers(c, w):
         c.equal(undrain, state(), "live")
     for new, old in (("worker forget", "cluster forget-worker"), ("worker declare-lost", "cluster declare-lost")):
         result = w.cli(*new.split(), worker)
-        c.check(f"{new} rejects a live worker", result[0] == 1 and "FAILED_PRECONDITION" in result[2], result)
+        c.check(f"{new} rejects a live worker", result[0] == 1 and "is connected" in result[2], result)
         c.equal(f"{old} does the same", w.cli(*old.split(), worker), result)
     code, _, err = w.cli("worker", "lst")
     c.check("a misspelled subcommand starts no worker", code == 2 and '"chronos worker list"' in err, err)
@@ -145,7 +145,7 @@ def test_auth(c, w):
         token = must(w, enable).strip()
         admin = admin or {"CHRONOS_TOKEN": token}
         code, _, err = w.cli("job", "list")
-        c.check(f"after {enable}, a token is required", code != 0 and "UNAUTHENTICATED" in err, err)
+        c.check(f"after {enable}, a token is required", code != 0 and "requires a token" in err, err)
         c.check("auth status reports it", "is enabled" in must(w, "auth status", env=admin))
         must(w, disable, env=admin)
         c.equal(f"after {disable}, it is not", must(w, "auth status"), "Authentication is disabled.\n")

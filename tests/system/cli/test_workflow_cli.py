@@ -130,9 +130,9 @@ def test_files(c, w):
             ("an unknown name", "[verify]", "[verfy]", "input:7: step cleanup: after: the workflow has no step named"),
             ("a cleanup without a rule", "when: all_done, ", "", "input:7: run_if_cancelled: requires when"),
             ("a node's error", "./verify", "./verify, queue: 'a b'",
-             "input:6: nightly: step verify: spec.steps[1].job.queue"),
+             "input:6: nightly: step verify: queue: must consist of"),
             ("an escape in a name", "name: cleanup", 'name: "x\\e[2J"',
-             "input:7: nightly: step x\\x1b[2J: spec.steps[2].name"),
+             "input:7: nightly: step x\\x1b[2J: name: must consist of"),
             ("@reboot", "0 2 * * *", "@reboot", "input:2: nightly: ")):
         code, _, err = apply(w, NIGHTLY.replace(old, new))
         c.check(f"{name} is reported with its line", code == 2 and words in err and "\x1b" not in err, err)

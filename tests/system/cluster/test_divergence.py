@@ -168,7 +168,7 @@ def test_quarantine_and_repair(c):
     start(bad)
     c.equal("the repair is still counted after a restart", metric(bad, "chronos_state_repairs_total"), 1)
     c.check("and cluster status shows it", checks.wait_for(
-        lambda: "Repair  node 3 diverged" in cli("cluster", "status", address=one.address)[1], 10))
+        lambda: "Repair            node 3 diverged" in cli("status", address=one.address)[1], 10))
     w.stop()
 
 

@@ -157,7 +157,7 @@ def test_rename(c, w):
     count = len(w.ticks("verify"))
     c.check("and keeps running", checks.wait_for(lambda: len(w.ticks("verify")) > count, 20))
     for args, want in ((("backup", "verify"), "already exists"), (("a-dump", "x"), "no schedule"),
-                       (("backup", "a/b"), "new_name")):
+                       (("backup", "a/b"), "the new name must")):
         code, _, err = w.cli("schedule", "rename", *args)
         c.check(f"rename {args} is rejected", code != 0 and want in err, err)
     c.check("it is audited", "backup" in "".join(x for x in w.ok("audit").splitlines() if "a-dump" in x))

@@ -65,7 +65,7 @@ def test_command_line(c):
             state(w, late) == "CANCELLED" and f"dependency {bad}" in w.cli("why", late)[1],
             w.cli("why", late))
     for args, text in ((("--after", "j9zzzzzzzzz", "--", "true"), "after"),
-                       (("--after", "nonsense", "--", "true"), "spec.after[0]"),
+                       (("--after", "nonsense", "--", "true"), "--after: must be a job id"),
                        (("--when", "all_done", "--", "true"), "when")):
         got = submit(w, *args)
         c.check(f"refused: {args}", isinstance(got, tuple) and text in got[1], got)

@@ -102,8 +102,8 @@ def test_commands(c):
     flag.touch()
     cli(cluster, "queue", "resume", "db")
     c.check("queue resume closes the circuit", completed(node, [first]))
-    c.check("the breaker can be removed", "breaker" not in cli(cluster, "queue", "set", "db", "--breaker", "none"))
-    for value, expected in (("0", "FAILURES/COOLDOWN"), ("5/soon", "FAILURES/COOLDOWN"), ("5/2d", "cooldown_ms")):
+    c.check("the breaker can be removed", "Breaker" not in cli(cluster, "queue", "set", "db", "--breaker", "none"))
+    for value, expected in (("0", "N[/TIME]"), ("5/soon", "N[/TIME]"), ("5/2d", "--breaker: must be")):
         code, _, err = cluster.cli("queue", "set", "db", "--breaker", value)
         c.check(f"--breaker {value} is rejected", code == 2 and expected in err, (code, err))
     cluster.stop()

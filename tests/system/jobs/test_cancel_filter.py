@@ -179,7 +179,7 @@ def test_tokens(c, w):
     team = must(w, "token", "create", "team", "--role", "submitter", "--queue", "own").strip()
     viewer = must(w, "token", "create", "viewer", "--role", "viewer").strip()
     code, _, err = w.cli("job", "cancel", "-q", "own", env={"CHRONOS_TOKEN": viewer})
-    c.check("a viewer cannot cancel", code != 0 and "PERMISSION_DENIED" in err, err)
+    c.check("a viewer cannot cancel", code != 0 and "requires the submitter role" in err, err)
     c.equal("another team's queue appears empty",
             cancel(w, "-q", "foreign", "--dry-run", token=team)["job_ids"], [])
     cancel(w, "-s", "pending", "--dry-run", token=team)

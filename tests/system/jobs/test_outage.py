@@ -91,16 +91,18 @@ def test_shown(c, w):
     listed = next(j for j in client.list() if j.id == job_id)
     c.equal("shown: in lists, too", listed.unreachable_since_ms, job.unreachable_since_ms)
     _, out, _ = w.cli("job", "get", job_id)
-    c.check("shown: by job get", "Worker     unreachable since" in out, out)
+    c.check("shown: by job get", "Worker            unreachable since" in out, out)
     _, out, _ = w.cli("job", "list")
     c.check("shown: by job list", "worker unreachable" in out, out)
     _, out, _ = w.cli("why", job_id)
     c.check("shown: why says what follows", "unreachable since" in out and "then fails" in out and
             out.startswith(f"{job_id} is assigned to worker web1, which is unreachable\n") and
-            out.endswith("\n  chronos worker declare-lost web1\n"), out)
+            out.endswith("\n  chronos worker declare-lost web1\n"
+                         f"To follow its output:\n  chronos job logs -f {job_id}\n"), out)
     _, out, _ = w.cli("cluster", "status")
     c.check("shown: the alarm names worker, jobs and what would help",
-            "ALARM   worker web1: unreachable since" in out and "1 job is still assigned to it" in out and
+            "Alarm             worker web1: unreachable since" in out and
+            "1 job is still assigned to it" in out and
             "chronos worker declare-lost web1" in out, out)
 
 

@@ -87,7 +87,7 @@ def test_places(c):
     late = submit(w, "--prefer", "zone=a")
     c.check("a wish is no condition", places(w, [late]) <= {"plain", "west", "south"})
     got = submit(w, "--require", "zone=")
-    c.check("a mistake has its place", isinstance(got, tuple) and "spec.require: column 6" in got[1],
+    c.check("a mistake has its place", isinstance(got, tuple) and "--require: column 6" in got[1],
             got)
     code, out, _ = w.cli("job", "get", waits, "-o", "json")
     c.equal("shown", json.loads(out)["spec"]["require"], "gpu=true, zone=c")

@@ -207,7 +207,7 @@ def test_list(c, w):
     gone = checks.wait_for(lambda: "\na " not in w.queue("list"), 10)
     c.check("and no longer when nothing is left of them", gone, w.queue("list"))
     code, _, err = w.cluster.cli("queue", "set", "a", "--rate", "5")
-    c.check("a rate without a time is refused in words", code == 2 and "100/1m" in err, (code, err))
+    c.check("a rate without a time is refused in words", code == 2 and "--rate: must be N/TIME, such as 5/1m" in err, (code, err))
 
 
 if __name__ == "__main__":

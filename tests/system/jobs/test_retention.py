@@ -144,7 +144,7 @@ def test_queue(c, w):
     """What a queue says counts for its jobs alone."""
     w.command("cluster", "retention", "--ended", "1h")
     code, out, err = w.command("queue", "set", "scratch", "--keep-jobs-max", "2")
-    c.require("a queue has a rule", code == 0 and "max jobs kept    2" in out, out + err)
+    c.require("a queue has a rule", code == 0 and "Max jobs kept     2" in out, out + err)
     other = w.done()
     jobs = [w.done(queue="scratch") for _ in range(5)]
     c.check("the last that ended stay", checks.wait_for(lambda: w.is_gone(jobs[2]), 30))

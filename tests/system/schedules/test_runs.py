@@ -48,11 +48,11 @@ def test_broken(c):
             lines[2].startswith("a-well"), lines)
     for args in (("schedule", "list"), ("schedule", "history", "backup"), ("schedule", "get", "backup")):
         out = w.cli(*args)[1]
-        c.check(f"{args[1]} has result and output, escaped", "exit code 3" in out and
-                r"\x1b[31mdisk" in out and "\x1b" not in out, out)
+        c.check(f"{args[1]} has result and output, without colours", "exit code 3" in out and
+                "disk | full" in out and r"\x1b" not in out and "\x1b" not in out, out)
     out = w.cli("why", "backup")[1]
     c.check("why, too", out.startswith("backup is failing: 2 runs in a row have failed") and
-            "Last line of output: ?[31mdisk" in out and "\n  chronos job logs j" in out, out)
+            "Last line of output: disk" in out and "\n  chronos job logs j" in out, out)
     c.check("logs of the last run", "disk | full" in w.cli("job", "logs", "backup")[1])
     code, out, _ = w.cli("check", "backup")
     c.check("check: critical, with numbers behind the only bar", code == 2 and
@@ -91,7 +91,7 @@ def test_codes(c):
             json.loads(out)["problems"][0]["about"] == "nosuch", out)
     c.equal("unknown: a wrong option", w.cli("check", "--bogus")[0], 3)
     out = create(w, "x", "true", "--finish-within", "1m", "--start-within", "2m")
-    c.check("promises that cannot be are refused", out[0] == 2 and "finish_within_ms" in out[2], out)
+    c.check("promises that cannot be are refused", out[0] == 2 and "--finish-within:" in out[2], out)
     w.stop()
     code, out, _ = w.cli("check", "--timeout", "300ms")
     c.check("critical: no node answers", code == 2 and out.startswith("CHRONOS CRITICAL"), out)

@@ -196,7 +196,8 @@ def test_life(c, world):
     code, out, _ = world.cli("why", "beat")
     c.check("why: paused", code == 0 and out.startswith("beat is paused until ") and
             out.splitlines()[1] == "  Reason: upgrade" and
-            out.endswith("\nTo resume it:\n  chronos schedule resume beat\n"), out)
+            out.endswith("\nTo resume it:\n  chronos schedule resume beat\n"
+                         "To see its history:\n  chronos schedule history beat\n"), out)
     code, out, _ = world.cli("schedule", "list", "--state", "paused", "-o", "json")
     c.equal("list --state paused", [s["spec"]["name"] for s in json.loads(out)["schedules"]],
             ["beat"])
@@ -263,7 +264,7 @@ def test_update_and_runs(c, world):
             and after["spec"]["job"]["env"] == {"A": "1"} and
             after["version"] == before["version"] + 1, (code, out, err, after["spec"]))
     code, _, err = world.cli("schedule", "update", "report", "--version", "1", "-c", "@daily")
-    c.check("update: another version is refused", code == 1 and "ABORTED" in err, (code, err))
+    c.check("update: another version is refused", code == 1 and "not 1; read it again" in err, (code, err))
     code, out, _ = world.cli("schedule", "preview", "report", "-n", "5", "-o", "json")
     shown = json.loads(out)
     c.check("preview NAME", code == 0 and len(shown) == 5 and
@@ -420,8 +421,8 @@ def test_refused(c, world):
         code, out, err = world.cli("schedule", "apply", "-f", str(path), *args)
         c.check(f"apply {args}: all that is refused has its line", code == 2 and out == "" and all(
             f"{path}:{line}: {text}" in err for line, text in (
-                (2, "r0: spec.job.memory_bytes:"), (3, "r1: spec.job.kill_grace_ms:"),
-                (5, "r3: spec.job.working_dir:"), (6, "past: spec.end_ms:"))) and
+                (2, "r0: memory:"), (3, "r1: kill_grace:"),
+                (5, "r3: working_dir:"), (6, "past: end:"))) and
             " r2:" not in err and "4 of 5 schedules were rejected" in err, (code, out, err))
     c.equal("apply: the good one among them is not made", world.cli("schedule", "get", "r2")[0], 3)
     code, _, err = world.cli("schedule", "import", "-", "--user", "root", "--dry-run",

@@ -36,10 +36,13 @@ static void test_escape(void **state) {
     (void) state;
     expect_escaped("plain \xc3\xa9 \xe2\x82\xac \xf0\x9f\x98\x80", 17, false,
                    "plain \xc3\xa9 \xe2\x82\xac \xf0\x9f\x98\x80");
-    expect_escaped("a\x1b[31mb", 7, false, "a\\x1b[31mb");
+    expect_escaped("a\x1b[1;31mb\x1b[K\x1b[m", 15, false, "ab");
+    expect_escaped("a\x1b[2Jb\x1b]0;\x1b[3", 13, false, "a\\x1b[2Jb\\x1b]0;\\x1b[3");
+    expect_escaped("\x1b\x1b[mc", 5, false, "\\x1bc");
+    expect_escaped("a\r\nb\r", 5, false, "a\nb\\x0d");
     expect_escaped("a\r\bb\x7f", 5, false, "a\\x0d\\x08b\\x7f");
     expect_escaped("l1\nl2\tx", 7, false, "l1\nl2\tx");
-    expect_escaped("l1\nl2\tx", 7, true, "l1\\x0al2\\x09x");
+    expect_escaped("l1\nl2\tx", 7, true, "l1 ↵ l2 x");
     expect_escaped("\x00z", 2, false, "\\x00z");
     expect_escaped(
         "\xc2\x9b"
@@ -80,7 +83,7 @@ static void test_table(void **state) {
     table_print(&t, f);
     assert_int_equal(fclose(f), 0);
     assert_non_null(strstr(text, " N  NAME"));
-    assert_non_null(strstr(text, "\n 7  a\\x0ab  "));
+    assert_non_null(strstr(text, "\n 7  a ↵ b  "));
     assert_null(strstr(text, "\x1b")); /* not a terminal: no colour */
     assert_non_null(strstr(text, "www...  end\n"));
     assert_null(strstr(text, longest + TABLE_CELL_MAX - 1 - 199));

@@ -442,7 +442,7 @@ static void test_level_of_steps(void **state) {
         c = connect_to(s.address, 10000);
         assert_int_equal(job_level_check_schedule(c, &spec, &e),
                          level < 4 ? RPC_FAILED_PRECONDITION : RPC_OK);
-        assert_true(level == 4 || strstr(e.message, "steps; upgrade"));
+        assert_true(level == 4 || strstr(e.message, "spec.steps: some nodes are too old"));
         (void) client_free(c);
         server_stop(&s);
     }

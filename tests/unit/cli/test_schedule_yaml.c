@@ -181,6 +181,10 @@ static void fill_field(const struct schedule_field *f, ProtobufCMessage *m, stru
     case SCHEDULE_TEXT:
         assert_int_equal(schedule_field_set(f, m, random_text(rng, arena, 1), arena, &why), 0);
         return;
+    case SCHEDULE_CHOICES:
+    case SCHEDULE_PAIR:
+        fail_msg("%s has a kind that schedule files do not support", f->key);
+        return;
     case SCHEDULE_TEXTS:
     case SCHEDULE_NUMBERS:
     case SCHEDULE_MAP:

@@ -223,7 +223,7 @@ static void add_last_run(struct explanation *x, const Chronos__Internal__V1__Sch
                        at);
     }
     line = message_text(slice_of(rec->last_line.data, rec->last_line.len), &x->call->api->scratch);
-    if (!line || words_without_colours(line)[0] == '\0')
+    if (!line || words_summary(words_without_colours(line))[0] == '\0')
         return;
     if (run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
         explain_cause(x, "Error: %s", line);

@@ -1,0 +1,125 @@
+#!/usr/bin/python3
+"""The output and the errors of the commands use the terms that the user typed.
+
+Method: the test runs the `get` commands, `status` and common mistakes against one node, and reads their text.
+"""
+import http.server
+import pathlib
+import re
+import sys
+import threading
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+
+import checks  # noqa: E402
+from cluster import Cluster  # noqa: E402
+
+API_TERMS = re.compile(r"spec\.|_ms\b|_bytes\b|\b[A-Z]{3,}_[A-Z_]+\b|\b[A-Z][a-z]+[A-Z][a-z]+ requires")
+SCRIPT = "echo one\nprintf '\\033[32mgreen\\033[0m\\r\\n'\nexit 3\n"
+
+
+class Page(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"<html>\n<body>ok</body>\n</html>\n")
+
+    def log_message(self, *_):
+        pass
+
+
+def must(w, *words):
+    code, out, err = w.cli(*words)
+    assert code == 0, (words, code, err)
+    return out
+
+
+def test_status(c, w):
+    out = must(w, "status")
+    c.check("a healthy cluster says so first", out.startswith("Health            OK\n"), out)
+    c.check("Raft details are hidden", not re.search("term|DIGEST|APPLIED|committed", out), out)
+    out = must(w, "status", "--verbose")
+    c.check("--verbose shows them", all(word in out for word in ("term", "DIGEST", "APPLIED", "committed")), out)
+    must(w, "schedule", "create", "nightly", "--cron", "@daily", "--max-attempts", "2", "--queue-timeout", "1h",
+         "--retry-final", "3", "--pause-on-failure", "--notify-after", "2", "--shell", SCRIPT)
+    w.job = must(w, "schedule", "trigger", "nightly").strip()
+    c.require("a failing schedule needs attention", checks.wait_for(lambda: re.match(
+        "Health +needs attention\nFailing +schedule nightly: .*exit code 3\n", must(w, "status")), 20),
+        must(w, "status"))
+    must(w, "cluster", "pause", "--reason", "storage")
+    out = must(w, "status")
+    c.check("so does a pause", re.match("Health +needs attention\nPaused +since .*\nReason +storage\n", out), out)
+    must(w, "cluster", "resume")
+
+
+def test_get(c, w):
+    must(w, "queue", "set", "mail", "--per-key", "2", "--keep-size-max", "1G", "--notify-when", "failed")
+    must(w, "notify", "create", "ops", "--email", "ops@example.com", "--only-named")
+    for command in (f"job get {w.job}", "schedule get nightly", "queue get mail", "notify get ops", "notify rule"):
+        out = must(w, *command.split())
+        odd = [line for line in out.split("\n\n")[0].splitlines()
+               if not re.match(r"([A-Z][A-Za-z -]{15}| {16})  \S", line)]
+        c.check(f"{command} has one style of label", not odd and "\\x" not in out, odd or out)
+    c.check("a script keeps its lines", re.search(r"\nCommand +echo one\n +printf .*\n +exit 3\n",
+                                                  must(w, "job", "get", w.job)))
+    out = must(w, "schedule", "list")
+    c.check("a list shows it on one line, without colours", "exit code 3: green " in out and "one ↵ printf" in out, out)
+    c.check("an unpaused queue is active", re.search(r"\nmail +active ", must(w, "queue", "list")))
+
+
+def test_http_summary(c, w):
+    server = http.server.HTTPServer(("127.0.0.1", 0), Page)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    must(w, "schedule", "create", "page", "--cron", "@manual", "--http", f"http://127.0.0.1:{server.server_port}/")
+    c.require("the response is the output", "</html>" in must(w, "schedule", "trigger", "page", "--follow"))
+    for command in ("schedule list", "schedule get page", "schedule history page", "why page"):
+        out = must(w, *command.split())
+        c.check(f"{command} does not quote a closing tag", "</html>" not in out, out)
+    server.shutdown()
+
+
+def test_errors(c, w):
+    for command, want, text in (
+            ("schedule get nope", 3, 'chronos: there is no schedule nope; see "chronos schedule list"\n'),
+            ("workflow get nope", 3, "chronos: there is no schedule nope;"),
+            ("schedule create x -c @daily -c 61 -- true", 2, "x: --cron (value 2): column 1"),
+            ("schedule create x -c @daily --job-label =1 -- true", 2, "--job-label"),
+            ("schedule create x -c @reboot -- true", 2, "x: --host: is required"),
+            ("schedule create a/b -c @daily -- true", 2, "a/b: the name must consist of [A-Za-z0-9._-]\n"),
+            ("schedule pause nightly --until 2020-01-01", 2, "--until: must be in the future\n"),
+            ("job submit -t 400d -- true", 2, "--timeout: must be 0 to 365 days, or none\n"),
+            ("job submit --memory 1 -- true", 2, "--memory: must be 1 MiB or more\n"),
+            ("job submit -e 1a=b -- true", 2, "--env 1a: the name must"),
+            ("job submit --task a%b", 2, "--task: must consist of [A-Za-z0-9._:/-]\n"),
+            ("job submit --retry 1 --retry-delay 1h --retry-max-delay 1s -- true", 2,
+             "--retry-max-delay: must not be less than --retry-delay\n"),
+            ("job submit --limits-optional -- true", 2, "requires --memory, --cpus or --tasks\n"),
+            ("job submit --host a --on each -- true", 2, "--host: cannot be combined with --on each\n"),
+            ("queue set q --rate 5/2d", 2, "--rate: must be 1 second to 1 day\n"),
+            ("queue set q --max-running 0", 2, "--max-running: must be greater than 0; use none"),
+            ("notify rule --to nope", 2, "--to: there is no notifier nope"),
+            ("cluster retention --ended 1ms", 2, "--ended: must be 1 second to"),
+            ("cluster retention --max-jobs 18446744073709551615", 2, "--max-jobs: "),
+            ("token create t --role viewer --kind task", 2, "--kind: only a submitter"),
+            ("token create t --role viewer --allow shell,root", 2, '--allow: "root" is not one of: shell, user, env')):
+        code, _, err = w.cli(*command.split())
+        c.check(command, code == want and text in err and not API_TERMS.search(err), (code, err))
+    for job, text in (("run_timeout: 400d", ":1: y: run_timeout: must be"), ("timeout: 1m", "use run_timeout")):
+        file = f"schedules: [{{name: y, cron: '@daily', job: {{shell: x, {job}}}}}]"
+        code, _, err = w.cli("schedule", "apply", "-f", "-", stdin=file.encode())
+        c.check(f"a file with {job}", code == 2 and text in err and not API_TERMS.search(err), err)
+    err = w.cli("job", "submit", "--follow", "--", "echo hi")[2]
+    c.check("a quoted command line suggests --shell", err.count("could not start") == 1 and "use --shell" in err, err)
+
+
+def test_permission(c, w):
+    viewer = must(w, "token", "create", "reader", "--role", "viewer").strip()
+    must(w, "auth", "enable")
+    code, _, err = w.cli("schedule", "pause", "nightly", env={"CHRONOS_TOKEN": viewer})
+    c.check("a missing role names no method", code == 1 and "nightly: this command requires the" in err, err)
+
+
+if __name__ == "__main__":
+    world = Cluster(1, flags=("--worker.http_allow", "127.0.0.1"))
+    checks.run(*checks.bind(world, test_status, test_get, test_http_summary, test_errors, test_permission),
+               on_failure=world.print_logs)
