@@ -1,7 +1,7 @@
 # One static library for each top-level folder, lowest layer first. tests/lint/check_layers.py
 # checks the includes against the same order, and against the finer order inside each folder.
 chronos_library(base DEPS proto LIBS PkgConfig::XXHASH)
-chronos_library(lib DEPS base LIBS PkgConfig::JANSSON PkgConfig::YAML)
+chronos_library(lib DEPS base LIBS PkgConfig::YAML)
 chronos_library(core DEPS lib)
 chronos_library(platform DEPS base LIBS PkgConfig::UV PkgConfig::OPENSSL Threads::Threads)
 chronos_library(net DEPS platform lib LIBS PkgConfig::NGHTTP2 PkgConfig::ZLIB llhttp ${CMAKE_DL_LIBS})

@@ -24,8 +24,10 @@ list(FILTER unit_tests INCLUDE REGEX "/test_[^/]*$")
 set(helpers unit/lib/cron/cron_next_lines.c unit/net/rpc/interop_server.c)
 list(REMOVE_ITEM fixtures ${unit_tests} ${helpers})
 
+# The tests use Jansson as an independent JSON parser.
+pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson>=2.14)
 add_library(chronos_fixtures STATIC ${fixtures})
-target_link_libraries(chronos_fixtures PRIVATE chronos_warnings PUBLIC chronos_sim PkgConfig::CMOCKA)
+target_link_libraries(chronos_fixtures PRIVATE chronos_warnings PUBLIC chronos_sim PkgConfig::CMOCKA PkgConfig::JANSSON)
 target_compile_definitions(chronos_fixtures PUBLIC CHRONOS_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 foreach(source ${unit_tests})

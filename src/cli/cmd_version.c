@@ -9,7 +9,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     (void) rest;
     ASSERT(rest_count == 0);
     if (common->output == CLI_JSON)
-        cli_print_json(json_pack("{s:s}", "version", CHRONOS_VERSION));
+        cli_print_object(AS_STRING("version", CHRONOS_VERSION));
     else
         printf("chronos %s\n", CHRONOS_VERSION);
     return EXIT_CODE_OK;

@@ -84,21 +84,6 @@ int cli_fail_errno(int err) {
     return cli_error("%s%s", err == -EIO ? "standard output: " : "", err_name(err));
 }
 
-int cli_print_json(json_t *j) {
-    must_do(json_print(j, /* pretty= */ true, stdout));
-    json_decref(j);
-    return 0;
-}
-
-void cli_json_add(json_t *array, json_t *item) {
-    if (json_array_append_new(array, item) != 0)
-        must_do(-ENOMEM);
-}
-
-int cli_print_message(const ProtobufCMessage *m) {
-    return cli_print_json(json_from_message(m));
-}
-
 void cli_print_buf(struct buf *b) {
     must_do(fwrite(b->data, 1, b->len, stdout) == b->len && fflush(stdout) == 0 ? 0 : -EIO);
     buf_done(b);

@@ -4,7 +4,7 @@
 
 #include "lib/args/args.h"
 #include "common/client/client.h"
-#include "lib/codec/json.h"
+#include "cli/json_output.h"
 #include "cli/text.h"
 
 #define CLI_ADDRESS_DEFAULT "127.0.0.1:7400"
@@ -78,13 +78,6 @@ bool cli_confirm(const char *command, const char *flag);
 static inline FILE *cli_prose(uint32_t output) {
     return output == CLI_JSON ? stderr : stdout;
 }
-
-/* Print @j, indented, and release it; NULL = memory is out, and the command ends. Returns 0. */
-int cli_print_json(json_t *j);
-/* Append @item, which is released. */
-void cli_json_add(json_t *array, json_t *item);
-/* Print @m as one JSON document and free nothing. Returns 0. */
-int cli_print_message(const ProtobufCMessage *m);
 
 /* Writes @b to standard output and releases it. */
 void cli_print_buf(struct buf *b);

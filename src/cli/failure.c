@@ -151,7 +151,7 @@ static void put_problem(const struct origin *o, const char *path, const char *p,
                 must_do(buf_append(out, p, len));
             if (*p != ' ')
                 expects_field = words_have("with requires", ' ', p, len) || memchr(p, '_', name) ||
- (expects_field && words_have(", or", ' ', p, len));
+                                (expects_field && words_have(", or", ' ', p, len));
             p += len;
         }
     }
@@ -201,7 +201,8 @@ static void put_message(const struct client_error *e, bool in_file, struct buf *
         return;
     }
     if (!e->request || !end || path[word] == ' ' ||
-        !(is_within(path, "name") || protobuf_c_message_descriptor_get_field_by_name(e->request, field))) {
+        !(is_within(path, "name") ||
+          protobuf_c_message_descriptor_get_field_by_name(e->request, field))) {
         must_print(out, "%s", path[0] ? path : "the request failed");
         return;
     }

@@ -3,7 +3,7 @@
  * What it is: everything that a job or a node says passes through here on its way to a terminal, so
  * that output cannot move the cursor, set titles or forge lines.
  * Without memory the command ends (cli/must.h), but in text_escape.
- * What it is not: JSON, which has its own escapes (lib/codec/json.h).
+ * What it is not: JSON, which has its own escapes (cli/json_output.h).
  * Thread: any; no state outside the structures. */
 #pragma once
 

@@ -7,7 +7,6 @@
 #include "fuzz.h"
 
 #include "server/api/message_check.h"
-#include "lib/codec/json.h"
 #include "lib/codec/json_read.h"
 #include "lib/codec/json_valid.h"
 #include "lib/codec/json_write.h"
@@ -17,6 +16,7 @@
 #include "chronos/v1/schedule_service.pb-c.h"
 #include "chronos/v1/worker_service.pb-c.h"
 
+#include <jansson.h>
 #include <stdlib.h>
 
 static const ProtobufCMessageDescriptor *const kinds[] = {
@@ -63,6 +63,7 @@ static void message(const ProtobufCMessageDescriptor *d, struct slice in) {
     ProtobufCMessage *m = protobuf_c_message_unpack(d, NULL, in.len, in.data);
     _cleanup_(buf_done) struct buf written = {.max = SIZE_MAX / 2};
     uint8_t stack[JSON_DEPTH_MAX / 4];
+    json_error_t error;
     json_t *j;
 
     if (!m)
@@ -70,17 +71,22 @@ static void message(const ProtobufCMessageDescriptor *d, struct slice in) {
     ASSERT(json_write_message(&written, m) == 0);
     ASSERT(!json_problem_deep(content(&written), stack, sizeof(stack), NULL));
     ASSERT(!memchr(written.data, '\n', written.len));
-    j = json_from_message(m);
-    ASSERT(j && json_is_object(j));
-    print_and_read(j);
+    /* Jansson rejects some valid JSON values of users, such as very large numbers. */
+    j = json_loadb((const char *) written.data, written.len, JSON_ALLOW_NUL, &error);
+    ASSERT(j ? json_is_object(j) : json_error_code(&error) != json_error_invalid_utf8);
+    if (j)
+        print_and_read(j);
     json_decref(j);
     protobuf_c_message_free_unpacked(m, NULL);
 }
 
 static void text(struct slice in) {
-    json_t *j = json_text(in.data, in.len);
+    _cleanup_(buf_done) struct buf written = {.max = SIZE_MAX / 2};
     struct slice s;
+    json_t *j;
 
+    ASSERT(json_write_string(&written, in) == 0);
+    j = json_loadb((const char *) written.data, written.len, JSON_DECODE_ANY, NULL);
     ASSERT(j && json_is_string(j));
     s = slice_of(json_string_value(j), json_string_length(j));
     ASSERT(message_check_text(s));

@@ -70,12 +70,6 @@ static void print_line(const Chronos__V1__AuditEntry *e) {
     puts(line);
 }
 
-void audit_print_json(json_t *j) {
-    if (json_print(must_have(j), /* pretty= */ false, stdout) == -ENOMEM)
-        must_do(-ENOMEM); /* main() reports write errors */
-    json_decref(j);
-}
-
 /* ---- changes --------------------------------------------------------------------------------- */
 
 /* Shows all entries after req->after_index and advances that index. Returns 0 or the exit code. */
@@ -95,7 +89,7 @@ static int show_all(struct client *c, const struct audit_values *v,
             return cli_fail("audit", &e);
         for (size_t i = 0; i < res->n_entries; i++) {
             if (v->common.output == CLI_JSON)
-                audit_print_json(json_from_message(&res->entries[i]->base));
+                (void) !cli_print_message_line(&res->entries[i]->base); /* main() reports errors */
             else if (v->follow)
                 print_line(res->entries[i]);
             else

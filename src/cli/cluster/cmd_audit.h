@@ -6,6 +6,3 @@
 /* Prints the rejected requests that each node has recorded in its own file. @c is used to get the
  * list of nodes. Returns the exit code. */
 int audit_show_refused(struct client *c, const struct cli_common *common);
-
-/* Prints @j on a single line, for log collectors, and releases it. */
-void audit_print_json(json_t *j);

@@ -2,24 +2,31 @@
 #include "cli/cluster/cmd_audit.h"
 
 #include "cli/must.h"
+#include "lib/codec/json_tree.h"
+#include "lib/codec/json_valid.h"
 #include "base/array.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
+#include "chronos/v1/job.pb-c.h"
 
 #include <inttypes.h>
+#include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <string.h>
 
 struct refused {
     const struct cli_common *common;
     struct call *calls; /* owned */
     size_t count, cap;
+    struct arena arena; /* for the lines and their fields */
 };
 
 /* One line of a node's file of rejected requests. */
 struct call {
-    json_t *fields; /* owned */
-    json_int_t at_ms;
+    const char *line; /* with the node's id added */
+    struct json_node *fields;
+    int64_t at_ms;
     size_t place; /* position in the order received; breaks ties in the sort */
 };
 
@@ -36,20 +43,31 @@ static int compare(const void *a, const void *b) {
     return (x->place > y->place) - (x->place < y->place);
 }
 
-static void add(struct refused *all, const char *line, uint64_t node_id) {
-    json_t *fields = json_loads(line, 0, NULL);
+/* Returns the string or number in the member @key of @c, or "-". */
+static const char *text_of(struct refused *all, const struct call *c, const char *key) {
+    for (const struct json_node *n = c->fields->first; n; n = n->next)
+        if (slice_is(n->key, key) && n->text.len > 0)
+            return must_have(
+                arena_printf(&all->arena, "%.*s", (int) n->text.len, (const char *) n->text.data));
+    return "-";
+}
 
-    if (!json_is_object(fields)) { /* a line truncated by a crash */
-        json_decref(fields);
+static void add(struct refused *all, const char *line, uint64_t node_id) {
+    const char *end = strrchr(line, '}');
+    struct call c = {.place = all->count};
+    struct errtext ignored;
+
+    if (!end || !json_is_valid(slice_of_text(line), NULL)) /* a line truncated by a crash */
         return;
-    }
+    c.line = must_have(
+        arena_printf(&all->arena, "%.*s,\"node\":%" PRIu64 "}", (int) (end - line), line, node_id));
+    /* Noop has no fields, so the parser keeps every member under its key. */
+    if (json_tree_parse(slice_of_text(c.line), &chronos__v1__noop__descriptor,
+                        /* as_protobuf= */ false, &all->arena, &c.fields, &ignored) != 0)
+        return;
+    c.at_ms = strtoll(text_of(all, &c, "at_ms"), NULL, 10);
     must_do(ARRAY_RESERVE(all->calls, all->cap, all->count + 1));
-    must_do(json_object_set_new(fields, "node", json_integer((json_int_t) node_id)));
-    all->calls[all->count] =
-        (struct call){.fields = fields,
-                      .at_ms = json_integer_value(json_object_get(fields, "at_ms")),
-                      .place = all->count};
-    all->count++;
+    all->calls[all->count++] = c;
 }
 
 /* Adds the rejected requests of the node at @address. Returns 0, or prints the error and returns
@@ -74,27 +92,19 @@ static int ask(struct refused *all, const char *address) {
     return 0;
 }
 
-static const char *text_of(const json_t *fields, const char *key) {
-    const char *s = json_string_value(json_object_get(fields, key));
-
-    return s && s[0] ? s : "-";
-}
-
-static void add_row(struct table *t, const struct call *c) {
-    json_int_t left_out = json_integer_value(json_object_get(c->fields, "left_out"));
+static void add_row(struct refused *all, struct table *t, const struct call *c) {
+    const char *left_out = text_of(all, c, "left_out");
     char when[32];
 
     table_add(t, NULL, "%s", text_time(c->at_ms, when));
-    table_add(t, NULL, "%" JSON_INTEGER_FORMAT,
-              json_integer_value(json_object_get(c->fields, "node")));
-    table_add(t, NULL, "%s", text_of(c->fields, "name"));
-    table_add(t, NULL, "%s", text_of(c->fields, "address"));
-    table_add(t, NULL, "%s", text_of(c->fields, "method"));
-    if (left_out > 0)
-        table_add(t, NULL, "%" JSON_INTEGER_FORMAT " more rejected requests were not recorded",
-                  left_out);
+    table_add(t, NULL, "%s", text_of(all, c, "node"));
+    table_add(t, NULL, "%s", text_of(all, c, "name"));
+    table_add(t, NULL, "%s", text_of(all, c, "address"));
+    table_add(t, NULL, "%s", text_of(all, c, "method"));
+    if (strtoll(left_out, NULL, 10) > 0)
+        table_add(t, NULL, "%s more rejected requests were not recorded", left_out);
     else
-        table_add(t, NULL, "%s", text_of(c->fields, "reason"));
+        table_add(t, NULL, "%s", text_of(all, c, "reason"));
 }
 
 static void print(struct refused *all) {
@@ -106,9 +116,9 @@ static void print(struct refused *all) {
     t.spare = "NODE,CALLER";
     for (size_t i = 0; i < all->count; i++) {
         if (all->common->output == CLI_JSON)
-            audit_print_json(json_incref(all->calls[i].fields));
+            must_do(json_print(slice_of_text(all->calls[i].line), /* pretty= */ false, stdout));
         else
-            add_row(&t, &all->calls[i]);
+            add_row(all, &t, &all->calls[i]);
     }
     if (all->common->output != CLI_JSON)
         table_print(&t, stdout);
@@ -123,14 +133,14 @@ int audit_show_refused(struct client *c, const struct cli_common *common) {
 
     if (r != 0)
         return r;
+    arena_init(&all.arena, SIZE_MAX);
     for (size_t i = 0; i < s->n_nodes; i++) {
         int one = s->nodes[i]->client_address[0] ? ask(&all, s->nodes[i]->client_address) : 0;
 
         r = r ? r : one;
     }
     print(&all);
-    for (size_t i = 0; i < all.count; i++)
-        json_decref(all.calls[i].fields);
+    arena_done(&all.arena);
     free(all.calls);
     return r;
 }

@@ -283,18 +283,18 @@ static void print_text(const struct check *c, const struct problem *first) {
 
 static void print_json(const struct check *c, enum status status) {
     const bool is_one = c->schedules == 1 && c->last_success[0];
-    json_t *problems = must_have(json_array());
+    _cleanup_(buf_done) struct buf problems = {0};
 
     ASSERT(c->problems || c->count == 0);
     for (size_t i = 0; i < c->count; i++)
-        cli_json_add(problems,
-                     json_pack("{s:s, s:s, s:s}", "status", status_names[c->problems[i].status],
-                               "about", c->problems[i].about, "text", c->problems[i].text));
-    cli_print_json(json_pack(
-        "{s:s, s:i, s:o, s:I, s:I, s:I, s:I, s:o*}", "status", status_names[status], "code",
-        (int) status, "problems", problems, "schedules", (json_int_t) c->schedules, "broken",
-        (json_int_t) c->broken, "late", (json_int_t) c->late, "missed", (json_int_t) c->missed,
-        "last_success_ms", is_one ? json_integer(c->last_success_ms) : NULL));
+        cli_json_add(&problems, AS_STRING("status", status_names[c->problems[i].status]),
+                     AS_STRING("about", c->problems[i].about),
+                     AS_STRING("text", c->problems[i].text));
+    cli_print_object(AS_STRING("status", status_names[status]), AS_NUMBER("code", status),
+                     AS_LIST("problems", &problems), AS_NUMBER("schedules", c->schedules),
+                     AS_NUMBER("broken", c->broken), AS_NUMBER("late", c->late),
+                     AS_NUMBER("missed", c->missed),
+                     ONLY_IF(is_one, AS_NUMBER("last_success_ms", c->last_success_ms)));
 }
 
 static int run(void *values, char **rest, size_t rest_count) {

@@ -134,7 +134,8 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
 static void print_drained(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
                           const Chronos__V1__SetDrainResponse *res, const struct drain_jobs *jobs,
                           bool alone) {
-    json_t *o;
+    _cleanup_(buf_done) struct buf list = {0};
+    struct buf b = {0};
 
     if (v->common.output != CLI_JSON) {
         print_target(req);
@@ -142,11 +143,12 @@ static void print_drained(const struct drain_values *v, const Chronos__V1__SetDr
         drain_jobs_print(jobs);
         return;
     }
-    o = must_have(json_from_message(&res->base));
-    if (json_object_set_new(o, "all_ended_by_themselves", json_boolean(alone)) != 0 ||
-        json_object_set_new(o, "jobs", drain_jobs_json(jobs)) != 0)
-        must_do(-ENOMEM);
-    cli_print_json(o);
+    drain_jobs_json(jobs, &list);
+    cli_json_put(&b, AS_MESSAGE(NULL, &res->base));
+    b.len--; /* reopen the object */
+    cli_json_put(&b, AS_BOOL("all_ended_by_themselves", alone), AS_LIST("jobs", &list));
+    must_do(buf_append_str(&b, "}"));
+    cli_print_json(&b);
 }
 
 /* The jobs are looked at on both sides of the order: before it some may still begin there, and

@@ -43,7 +43,7 @@ static void take_addresses(const Chronos__V1__CreateJoinTokenResponse *res, stru
 static int print_token(const struct join_values *v, const Chronos__V1__CreateJoinTokenResponse *res,
                        struct join_token *t) {
     char text[JOIN_TOKEN_TEXT_BYTES];
-    json_int_t expires_ms;
+    int64_t expires_ms;
 
     if (res->authority_sha256.len != sizeof(t->authority)) {
         fputs("chronos: cluster join-token: the response has no valid CA fingerprint\n", stderr);
@@ -54,9 +54,8 @@ static int print_token(const struct join_values *v, const Chronos__V1__CreateJoi
     join_token_print(t, text);
     expires_ms = cli_now_ms() + (int64_t) v->ttl_ms;
     if (v->common.output == CLI_JSON)
-        return cli_print_json(json_pack("{s:s, s:s, s:I, s:I}", "token", text, "for",
-                                        kind_names[v->kind], "expires_at_ms", expires_ms, "uses",
-                                        (json_int_t) v->uses));
+        return cli_print_object(AS_STRING("token", text), AS_STRING("for", kind_names[v->kind]),
+                                AS_NUMBER("expires_at_ms", expires_ms), AS_NUMBER("uses", v->uses));
     puts(text);
     if (isatty(STDERR_FILENO))
         fprintf(stderr,

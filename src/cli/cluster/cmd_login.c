@@ -128,8 +128,8 @@ static int greet(const struct cli_common *common) {
     if (cli_try(c, &req.base, &res, &e) != 0)
         return cli_fail("login", &e);
     if (common->output == CLI_JSON)
-        cli_print_json(json_pack("{s:s, s:s?}", "address", common->address, "name",
-                                 res->token ? res->token->name : NULL));
+        cli_print_object(AS_STRING("address", common->address),
+                         AS_STRING("name", res->token ? res->token->name : NULL));
     else if (res->token)
         printf("Logged in at %s as %s.\n", common->address, res->token->name);
     else
@@ -221,7 +221,7 @@ static int run_logout(void *values, char **rest, size_t rest_count) {
     if (r == 0 && snprintf(ca, sizeof(ca), "%s" CA_SUFFIX, path) < PATH_MAX)
         (void) unlink(ca);
     if (common->output == CLI_JSON)
-        return cli_print_json(json_pack("{s:b}", "logged_out", r == 0));
+        return cli_print_object(AS_BOOL("logged_out", r == 0));
     puts(r == 0 ? "Logged out. The token remains valid until you run \"chronos token revoke\"."
                 : "Not logged in.");
     return EXIT_CODE_OK;

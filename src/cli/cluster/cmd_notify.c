@@ -318,7 +318,7 @@ static int run_test(void *values, char **rest, size_t rest_count) {
     if (r == 0)
         r = notify_test(c, rest[0]);
     if (common->output == CLI_JSON && (r == EXIT_CODE_OK || r == EXIT_CODE_FAILED))
-        cli_print_json(json_pack("{s:s, s:b}", "name", rest[0], "delivered", r == EXIT_CODE_OK));
+        cli_print_object(AS_STRING("name", rest[0]), AS_BOOL("delivered", r == EXIT_CODE_OK));
     else if (r == EXIT_CODE_OK)
         printf("The test notification was delivered to %s.\n", rest[0]);
     return r;

@@ -93,7 +93,7 @@ static int create_login(const struct create_values *v, const Chronos__V1__Create
     if (login_string_print(res->token, ca, addresses, text) != 0)
         r = cli_error("token create: the response contains an invalid token");
     else if (v->fields.common.output == CLI_JSON)
-        r = cli_print_json(json_pack("{s:s, s:s}", "token", res->token, "login", text));
+        r = cli_print_object(AS_STRING("token", res->token), AS_STRING("login", text));
     else
         puts(text);
     explicit_bzero(text, sizeof(text));

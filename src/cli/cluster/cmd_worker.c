@@ -96,7 +96,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
     const struct cli_common *common = values;
-    json_t *workers;
+    _cleanup_(buf_done) struct buf workers = {0};
     int r = cli_connect(common, &c);
 
     (void) rest;
@@ -111,10 +111,9 @@ static int run_list(void *values, char **rest, size_t rest_count) {
         cluster_print_workers(res);
         return EXIT_CODE_OK;
     }
-    workers = must_have(json_array());
     for (size_t i = 0; i < res->n_workers; i++)
-        cli_json_add(workers, json_from_message(&res->workers[i]->base));
-    return cli_print_json(json_pack("{s:o}", "workers", workers));
+        cli_json_put(&workers, AS_MESSAGE(NULL, &res->workers[i]->base));
+    return cli_print_object(AS_LIST("workers", &workers));
 }
 
 static const struct arg_command cmd_worker_list = {

@@ -196,11 +196,8 @@ void drain_jobs_print(const struct drain_jobs *d) {
         printf("%zu of %zu jobs finished before the drain timeout.\n", alone, d->count);
 }
 
-json_t *drain_jobs_json(const struct drain_jobs *d) {
-    json_t *all = must_have(json_array());
-
+void drain_jobs_json(const struct drain_jobs *d, struct buf *list) {
     for (const struct drain_job *j = d->first; j; j = j->next)
-        cli_json_add(all, json_pack("{s:s, s:s, s:b, s:s}", "job_id", j->id, "worker_id", j->worker,
-                                    "ended_by_itself", j->alone, "outcome", j->outcome));
-    return all;
+        cli_json_add(list, AS_STRING("job_id", j->id), AS_STRING("worker_id", j->worker),
+                     AS_BOOL("ended_by_itself", j->alone), AS_STRING("outcome", j->outcome));
 }

@@ -30,4 +30,4 @@ int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) _must_check_;
 /* Prints a line for each job that the drain stopped, and the number of the other jobs. */
 void drain_jobs_print(const struct drain_jobs *d);
 /* Returns the jobs and their outcomes as a JSON array that the caller owns. */
-json_t *drain_jobs_json(const struct drain_jobs *d);
+void drain_jobs_json(const struct drain_jobs *d, struct buf *list);

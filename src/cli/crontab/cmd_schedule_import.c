@@ -31,7 +31,7 @@ static void print_specs(struct import *m, bool paused) {
             "notify_output_to to the file.\n",
             stderr);
     if (m->o->common.output == CLI_JSON) {
-        cli_print_json(schedule_yaml_as_json(&l));
+        schedule_print_json(&l);
         return;
     }
     buf_init(&b, OUT_BYTES_MAX);

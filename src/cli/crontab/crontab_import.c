@@ -10,6 +10,7 @@
 #include "lib/cron/cron.h"
 #include "platform/os/files.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -43,27 +43,27 @@ static void print_text(const struct backup_reader *r) {
     printf("Size      %" PRIu64 " bytes, all verified\n", r->offset);
 }
 
-static json_t *to_json(const struct backup_reader *r) {
+static void print_json(const struct backup_reader *r) {
     const Chronos__Internal__V1__SnapshotHeader *h = r->header;
     char id[33], state[33], data[33];
 
-    return json_pack(
-        "{s:i, s:s, s:I, s:I, s:s, s:s, s:I, s:I, s:i, s:o, s:I, s:I, s:I, s:I, s:I, s:I, s:I}",
-        "version", (int) h->version, "cluster_id", hex16(&h->cluster_id, id), "index",
-        (json_int_t) h->index, "term", (json_int_t) h->term, "digest", backup_digest_text(h, state),
-        "data_digest", record_digest_text(r->counts.data, data), "node_id", (json_int_t) h->node_id,
-        "created_at_ms", (json_int_t) h->created_at_ms, "feature_level", (int) h->feature_level,
-        "software", json_text((const uint8_t *) h->software, strlen(h->software)), "records",
-        (json_int_t) r->counts.records, "jobs", (json_int_t) r->counts.jobs, "workers",
-        (json_int_t) r->counts.workers, "idempotency_keys", (json_int_t) r->counts.keys, "nodes",
-        (json_int_t) r->counts.nodes, "others", (json_int_t) r->counts.others, "bytes",
-        (json_int_t) r->offset);
+    cli_print_object(
+        AS_NUMBER("version", h->version), AS_STRING("cluster_id", hex16(&h->cluster_id, id)),
+        AS_NUMBER("index", h->index), AS_NUMBER("term", h->term),
+        AS_STRING("digest", backup_digest_text(h, state)),
+        AS_STRING("data_digest", record_digest_text(r->counts.data, data)),
+        AS_NUMBER("node_id", h->node_id), AS_NUMBER("created_at_ms", h->created_at_ms),
+        AS_NUMBER("feature_level", h->feature_level), AS_STRING("software", h->software),
+        AS_NUMBER("records", r->counts.records), AS_NUMBER("jobs", r->counts.jobs),
+        AS_NUMBER("workers", r->counts.workers), AS_NUMBER("idempotency_keys", r->counts.keys),
+        AS_NUMBER("nodes", r->counts.nodes), AS_NUMBER("others", r->counts.others),
+        AS_NUMBER("bytes", r->offset));
 }
 
 static void print_backup(const struct backup_reader *r, bool json) {
     ASSERT(r->header); /* it was read to its end */
     if (json)
-        cli_print_json(to_json(r));
+        print_json(r);
     else
         print_text(r);
 }

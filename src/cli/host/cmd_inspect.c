@@ -32,18 +32,30 @@ static const char *slot_word(const struct meta_inspect_slot *s, const struct met
     return o->rc != 0 || s->generation > o->generation ? "in force" : "older";
 }
 
-static json_t *slot_json(const struct meta_inspect_slot *s, size_t i, const char *word) {
+static void add_slot(struct buf *slots, const struct meta_inspect_slot *s, size_t i,
+                     const char *word) {
     char cluster[33], disk[33];
 
     if (s->rc != 0)
-        return json_pack("{s:i, s:s}", "offset", (int) (i * 4096), "state", word);
-    return json_pack(
-        "{s:i, s:s, s:I, s:s, s:I, s:s, s:I, s:I, s:I, s:I, s:I}", "offset", (int) (i * 4096),
-        "state", word, "generation", (json_int_t) s->generation, "cluster_id",
-        hex_encode(s->state.cluster_id, 16, cluster), "node_id", (json_int_t) s->state.node_id,
-        "disk", hex_encode(s->state.incarnation, 16, disk), "term", (json_int_t) s->state.term,
-        "vote", (json_int_t) s->state.vote, "synced_index", (json_int_t) s->state.synced_index,
-        "log_segment", (json_int_t) s->state.log.seq, "log_offset", (json_int_t) s->state.log.end);
+        cli_json_add(slots, AS_NUMBER("offset", (i * 4096)), AS_STRING("state", word));
+    else
+        cli_json_add(slots, AS_NUMBER("offset", (i * 4096)), AS_STRING("state", word),
+                     AS_NUMBER("generation", s->generation),
+                     AS_STRING("cluster_id", hex_encode(s->state.cluster_id, 16, cluster)),
+                     AS_NUMBER("node_id", s->state.node_id),
+                     AS_STRING("disk", hex_encode(s->state.incarnation, 16, disk)),
+                     AS_NUMBER("term", s->state.term), AS_NUMBER("vote", s->state.vote),
+                     AS_NUMBER("synced_index", s->state.synced_index),
+                     AS_NUMBER("log_segment", s->state.log.seq),
+                     AS_NUMBER("log_offset", s->state.log.end));
+}
+
+static void print_slots(const struct meta_inspect_slot slots[2], const char *const words[2]) {
+    _cleanup_(buf_done) struct buf list = {0};
+
+    for (size_t i = 0; i < 2; i++)
+        add_slot(&list, &slots[i], i, words[i]);
+    cli_print_object(AS_LIST("slots", &list));
 }
 
 static void slot_text(const struct meta_inspect_slot *s, size_t i, const char *word) {
@@ -70,8 +82,7 @@ static void show_meta(const struct inspect_values *v, const struct meta_inspect_
     const char *words[] = {slot_word(&slots[0], &slots[1]), slot_word(&slots[1], &slots[0])};
 
     if (v->output == CLI_JSON) {
-        cli_print_json(json_pack("{s:[o,o]}", "slots", slot_json(&slots[0], 0, words[0]),
-                                 slot_json(&slots[1], 1, words[1])));
+        print_slots(slots, words);
         return;
     }
     for (size_t i = 0; i < 2; i++)

@@ -110,32 +110,31 @@ static int look(const char *dir, bool diverged, struct state_view *s, struct err
     return rc;
 }
 
-static json_t *members_json(const struct raft_config *c) {
-    json_t *all = must_have(json_array());
-
+static void add_members(const struct raft_config *c, struct buf *list) {
     for (size_t i = 0; i < c->count; i++) {
         const struct raft_member *m = &c->members[i];
 
-        cli_json_add(all, json_pack("{s:I, s:s, s:b}", "id", (json_int_t) m->id, "address",
-                                    m->address, "voter", (m->flags & RAFT_MEMBER_VOTER) != 0));
+        cli_json_add(list, AS_NUMBER("id", m->id), AS_STRING("address", m->address),
+                     AS_BOOL("voter", (m->flags & RAFT_MEMBER_VOTER) != 0));
     }
-    return all;
 }
 
 static void print_json(const struct state_view *s) {
     const Chronos__Internal__V1__StateMeta none = CHRONOS__INTERNAL__V1__STATE_META__INIT;
     const Chronos__Internal__V1__StateMeta *h = s->head ? s->head : &none;
+    _cleanup_(buf_done) struct buf members = {0};
     char data[33];
 
-    cli_print_json(json_pack(
-        "{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:i, s:o, s:s, s:b, s:b, s:I}", "applied_index",
-        (json_int_t) h->applied_index, "applied_term", (json_int_t) h->applied_term, "records",
-        (json_int_t) s->counts.records, "jobs", (json_int_t) s->counts.jobs, "workers",
-        (json_int_t) s->counts.workers, "idempotency_keys", (json_int_t) s->counts.keys, "nodes",
-        (json_int_t) s->counts.nodes, "next_job_seq", (json_int_t) h->next_job_seq, "feature_level",
-        (int) h->feature_level, "members", members_json(&s->config), "data_digest",
-        record_digest_text(s->counts.data, data), "whole", (int) s->whole, "quarantined",
-        (int) (s->local.quarantine.index != 0), "repairs", (json_int_t) s->local.repair.count));
+    add_members(&s->config, &members);
+    cli_print_object(
+        AS_NUMBER("applied_index", h->applied_index), AS_NUMBER("applied_term", h->applied_term),
+        AS_NUMBER("records", s->counts.records), AS_NUMBER("jobs", s->counts.jobs),
+        AS_NUMBER("workers", s->counts.workers), AS_NUMBER("idempotency_keys", s->counts.keys),
+        AS_NUMBER("nodes", s->counts.nodes), AS_NUMBER("next_job_seq", h->next_job_seq),
+        AS_NUMBER("feature_level", h->feature_level), AS_LIST("members", &members),
+        AS_STRING("data_digest", record_digest_text(s->counts.data, data)),
+        AS_BOOL("whole", s->whole), AS_BOOL("quarantined", (s->local.quarantine.index != 0)),
+        AS_NUMBER("repairs", s->local.repair.count));
 }
 
 static void print_text(const struct state_view *s) {

@@ -29,8 +29,8 @@ struct shown {
 struct wal_view {
     const struct inspect_values *v;
     struct table segments;
-    json_t *segments_json, *bad_json; /* owned */
-    struct shown *records;            /* owned ring of v->limit */
+    struct buf segments_json, bad_json, bad_text; /* owned */
+    struct shown *records;                        /* owned ring of v->limit */
     size_t next, count;
     uint64_t entries, last_index, last_term;
     uint64_t damaged;
@@ -40,13 +40,11 @@ static int on_segment(void *arg, const struct wal_inspect_segment *s) {
     struct wal_view *w = arg;
     char cluster[33];
 
-    cli_json_add(w->segments_json,
-                 json_pack("{s:s, s:I, s:I, s:b, s:s, s:I, s:I, s:I}", "name", s->name, "bytes",
-                           (json_int_t) s->bytes, "sequence", (json_int_t) s->seq, "spare",
-                           (int) s->spare, "cluster_id",
-                           hex_encode(s->identity.cluster_id, 16, cluster), "node_id",
-                           (json_int_t) s->identity.node_id, "before_index",
-                           (json_int_t) s->prev_index, "before_term", (json_int_t) s->prev_term));
+    cli_json_add(&w->segments_json, AS_STRING("name", s->name), AS_NUMBER("bytes", s->bytes),
+                 AS_NUMBER("sequence", s->seq), AS_BOOL("spare", s->spare),
+                 AS_STRING("cluster_id", hex_encode(s->identity.cluster_id, 16, cluster)),
+                 AS_NUMBER("node_id", s->identity.node_id),
+                 AS_NUMBER("before_index", s->prev_index), AS_NUMBER("before_term", s->prev_term));
     /* A log begun anew after a snapshot may hold no entry yet. */
     if (!s->spare && s->prev_index >= w->last_index) {
         w->last_index = s->prev_index;
@@ -106,8 +104,10 @@ static int on_record(void *arg, const struct wal_inspect_record *r) {
 static int on_bad(void *arg, const char *segment, uint32_t offset, bool torn, const char *why) {
     struct wal_view *w = arg;
 
-    cli_json_add(w->bad_json, json_pack("{s:s, s:I, s:b, s:s}", "segment", segment, "offset",
-                                        (json_int_t) offset, "torn", (int) torn, "reason", why));
+    cli_json_add(&w->bad_json, AS_STRING("segment", segment), AS_NUMBER("offset", offset),
+                 AS_BOOL("torn", torn), AS_STRING("reason", why));
+    must_print(&w->bad_text, "%s at %s, offset %" PRIu32 ": %s\n",
+               torn ? "Torn write" : "CORRUPTION", segment, offset, why);
     w->damaged += !torn;
     return 0;
 }
@@ -120,26 +120,20 @@ static const struct shown *shown_at(const struct wal_view *w, size_t i) {
     return &w->records[(w->next + limit - w->count + i) % limit];
 }
 
-static json_t *records_json(const struct wal_view *w) {
-    json_t *all = must_have(json_array());
+static void print_json(const struct wal_view *w) {
+    _cleanup_(buf_done) struct buf all = {0};
 
     for (size_t i = 0; i < w->count; i++) {
         const struct shown *s = shown_at(w, i);
 
-        cli_json_add(all, json_pack("{s:s, s:I, s:s, s:I, s:I, s:I, s:o}", "segment", s->segment,
-                                    "offset", (json_int_t) s->offset, "kind", s->kind, "index",
-                                    (json_int_t) s->index, "term", (json_int_t) s->term, "bytes",
-                                    (json_int_t) s->bytes, "summary",
-                                    json_text((const uint8_t *) s->summary, strlen(s->summary))));
+        cli_json_add(&all, AS_STRING("segment", s->segment), AS_NUMBER("offset", s->offset),
+                     AS_STRING("kind", s->kind), AS_NUMBER("index", s->index),
+                     AS_NUMBER("term", s->term), AS_NUMBER("bytes", s->bytes),
+                     AS_STRING("summary", s->summary));
     }
-    return all;
-}
-
-static void print_json(const struct wal_view *w) {
-    cli_print_json(json_pack("{s:O, s:o, s:O, s:I, s:I, s:I}", "segments", w->segments_json,
-                             "records", records_json(w), "bad", w->bad_json, "entries",
-                             (json_int_t) w->entries, "last_index", (json_int_t) w->last_index,
-                             "last_term", (json_int_t) w->last_term));
+    cli_print_object(AS_LIST("segments", &w->segments_json), AS_LIST("records", &all),
+                     AS_LIST("bad", &w->bad_json), AS_NUMBER("entries", w->entries),
+                     AS_NUMBER("last_index", w->last_index), AS_NUMBER("last_term", w->last_term));
 }
 
 static void print_records(const struct wal_view *w) {
@@ -169,21 +163,13 @@ static void print_records(const struct wal_view *w) {
 }
 
 static void print_text(const struct wal_view *w) {
-    size_t i;
-    json_t *b;
-
     table_print(&w->segments, stdout);
     putchar('\n');
     print_records(w);
     printf("\n%" PRIu64 " entries, the last is %" PRIu64 " of term %" PRIu64 "\n", w->entries,
            w->last_index, w->last_term);
-    json_array_foreach(w->bad_json, i, b) {
-        printf("%s at %s, offset %lld: %s\n",
-               json_is_true(json_object_get(b, "torn")) ? "Torn write" : "CORRUPTION",
-               json_string_value(json_object_get(b, "segment")),
-               (long long) json_integer_value(json_object_get(b, "offset")),
-               json_string_value(json_object_get(b, "reason")));
-    }
+    if (w->bad_text.len > 0)
+        (void) fwrite(w->bad_text.data, 1, w->bad_text.len, stdout);
 }
 
 static int inspect(struct wal_view *w, const char *dir, const struct disk *disk) {
@@ -207,7 +193,7 @@ static int run_wal(void *values, char **rest, size_t rest_count) {
         {"SEGMENT", TABLE_LEFT, false}, {"BYTES", TABLE_RIGHT, false}, {"FROM", TABLE_RIGHT, false},
         {"NODE", TABLE_RIGHT, false},   {"CLUSTER", TABLE_LEFT, true},
     };
-    struct wal_view w = {.v = values};
+    struct wal_view w = {.v = values, .bad_text.max = SIZE_MAX / 2};
     struct disk_posix *d = NULL;
     struct disk disk;
     int code = inspect_open(rest[0], &d, &disk);
@@ -216,13 +202,12 @@ static int run_wal(void *values, char **rest, size_t rest_count) {
     if (code != EXIT_CODE_OK)
         return code;
     table_init(&w.segments, columns, ARRAY_LEN(columns));
-    w.segments_json = must_have(json_array());
-    w.bad_json = must_have(json_array());
     w.records = must_have(calloc((size_t) w.v->limit, sizeof(*w.records)));
     code = inspect(&w, rest[0], &disk);
     table_done(&w.segments);
-    json_decref(w.segments_json);
-    json_decref(w.bad_json);
+    buf_done(&w.segments_json);
+    buf_done(&w.bad_json);
+    buf_done(&w.bad_text);
     free(w.records);
     d = disk_posix_close(d);
     return code;

@@ -344,10 +344,10 @@ static void tell(const struct recovery *r) {
     char id[33];
 
     if (r->v->common.output == CLI_JSON) {
-        cli_print_json(json_pack("{s:I, s:s, s:I, s:I}", "node_id", (json_int_t) r->n.node_id,
-                                 "cluster_id", hex_encode(r->n.cluster_id, 16, id), "last_index",
-                                 (json_int_t) MAX(r->last_index, r->applied), "numbers_above",
-                                 (json_int_t) r->n.index));
+        cli_print_object(AS_NUMBER("node_id", r->n.node_id),
+                         AS_STRING("cluster_id", hex_encode(r->n.cluster_id, 16, id)),
+                         AS_NUMBER("last_index", MAX(r->last_index, r->applied)),
+                         AS_NUMBER("numbers_above", r->n.index));
         return;
     }
     printf("Done: node %" PRIu64 " is the only member of cluster %s", r->n.node_id,

@@ -164,13 +164,12 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
     if (v->output == CLI_JSON && v->clear)
         return; /* the caller prints the only document */
     if (v->output == CLI_JSON) {
-        cli_print_json(json_pack(
-            "{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:s}", "cluster_id",
-            hex_encode(n->cluster_id, 16, id), "node_id", (json_int_t) n->node_id, "index",
-            (json_int_t) up_to, "numbers_after", (json_int_t) n->index, "jobs",
-            (json_int_t) is->jobs, "workers", (json_int_t) is->workers, "idempotency_keys",
-            (json_int_t) is->keys, "data_digest", record_digest_text(is->data, a),
-            "backup_data_digest", record_digest_text(was, b)));
+        cli_print_object(AS_STRING("cluster_id", hex_encode(n->cluster_id, 16, id)),
+                         AS_NUMBER("node_id", n->node_id), AS_NUMBER("index", up_to),
+                         AS_NUMBER("numbers_after", n->index), AS_NUMBER("jobs", is->jobs),
+                         AS_NUMBER("workers", is->workers), AS_NUMBER("idempotency_keys", is->keys),
+                         AS_STRING("data_digest", record_digest_text(is->data, a)),
+                         AS_STRING("backup_data_digest", record_digest_text(was, b)));
         return;
     }
     printf("Restored  %" PRIu64 " jobs, %" PRIu64 " workers, %" PRIu64

@@ -295,8 +295,9 @@ static void say_next(const struct setup_values *v, const char *services, const c
 
     (void) snprintf(url, sizeof(url), "%s://%s/", scheme, address ? address : "");
     if (v->common.output == CLI_JSON)
-        cli_print_json(json_pack("{s:s, s:s, s:s, s:s*}", "dir", v->dir, "services", services,
-                                 "command", by_hand, "dashboard", address ? url : NULL));
+        cli_print_object(AS_STRING("dir", v->dir), AS_STRING("services", services),
+                         AS_STRING("command", by_hand),
+                         ONLY_IF(address, AS_STRING("dashboard", url)));
     if (access("/run/systemd/system", F_OK) == 0)
         fprintf(out, "To start Chronos now and at every boot, run:\n  systemctl enable --now %s\n",
                 services);

@@ -3,7 +3,7 @@
 #include "base/exit_code.h"
 #include "common/client/client.h"
 #include "common/config/config.h"
-#include "lib/codec/json.h"
+#include "cli/json_output.h"
 #include "platform/process/local_node.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -194,13 +194,12 @@ static bool is_ready(const struct dev *d, const Chronos__V1__GetClusterStatusRes
 }
 
 static int print_node_json(const struct local_node *n) {
-    json_t *o = json_pack("{s:I, s:s, s:s, s:i, s:i, s:s}", "id", (json_int_t) n->id, "address",
-                          n->address, "peer_address", n->peer_address, "server_pid", n->pid,
-                          "worker_pid", local_node_worker(n), "data_dir", n->data_dir);
-    int r = json_print(o, /* pretty= */ false, stdout);
+    _cleanup_(buf_done) struct buf b = {0};
 
-    json_decref(o);
-    return r;
+    cli_json_add(&b, AS_NUMBER("id", n->id), AS_STRING("address", n->address),
+                 AS_STRING("peer_address", n->peer_address), AS_NUMBER("server_pid", n->pid),
+                 AS_NUMBER("worker_pid", local_node_worker(n)), AS_STRING("data_dir", n->data_dir));
+    return json_print(slice_of(b.data, b.len), /* pretty= */ false, stdout);
 }
 
 static void print_ready_json(const struct dev *d) {

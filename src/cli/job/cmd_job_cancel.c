@@ -60,7 +60,8 @@ struct tally {
     uint64_t pending, running;
     bool is_lower_bound; /* a response was lost, so its jobs may not have been counted */
     bool line_open;      /* the progress line on the terminal has no newline yet */
-    json_t *job_ids;     /* owned; NULL unless the output is JSON */
+    bool json;
+    struct buf job_ids; /* owned; only for JSON output */
 };
 
 /* Converts the filters of a listing. The result borrows from @list. */
@@ -97,8 +98,8 @@ static Chronos__V1__CancelJobsRequest request_of(const Chronos__V1__ListJobsRequ
 
 static void report_ids(struct tally *t, char *const *ids, size_t count, const char *state) {
     for (size_t i = 0; i < count; i++) {
-        if (t->job_ids)
-            cli_json_add(t->job_ids, json_string(ids[i]));
+        if (t->json)
+            cli_json_put(&t->job_ids, AS_STRING(NULL, ids[i]));
         else if (t->dry_run)
             printf("%s  %s\n", ids[i], state);
     }
@@ -146,11 +147,10 @@ static void print_tally(const struct tally *t, bool complete) {
 
     if (t->line_open)
         fputs("\r\x1b[K", stderr);
-    if (t->job_ids)
-        cli_print_json(json_pack("{s:I, s:I, s:b, s:b, s:b, s:O}", "pending",
-                                 (json_int_t) t->pending, "running", (json_int_t) t->running,
-                                 "dry_run", (int) t->dry_run, "complete", (int) complete, "exact",
-                                 (int) !t->is_lower_bound, "job_ids", t->job_ids));
+    if (t->json)
+        cli_print_object(AS_NUMBER("pending", t->pending), AS_NUMBER("running", t->running),
+                         AS_BOOL("dry_run", t->dry_run), AS_BOOL("complete", complete),
+                         AS_BOOL("exact", !t->is_lower_bound), AS_LIST("job_ids", &t->job_ids));
     else if (complete || total > 0)
         printf("%s%" PRIu64 " job%s %s: %" PRIu64 " pending, %" PRIu64 " running\n",
                t->is_lower_bound ? "at least " : "", total, total == 1 ? "" : "s",
@@ -161,16 +161,14 @@ static void print_tally(const struct tally *t, bool complete) {
 static int cancel_matching(struct client *c, const struct cancel_values *v,
                            const Chronos__V1__ListJobsRequest *list) {
     Chronos__V1__CancelJobsRequest req = request_of(list);
-    struct tally t = {.dry_run = v->dry_run};
+    struct tally t = {.dry_run = v->dry_run, .json = v->filter.common.output == CLI_JSON};
     struct client_error e;
     int r;
 
     req.dry_run = v->dry_run;
-    if (v->filter.common.output == CLI_JSON)
-        t.job_ids = must_have(json_array());
     r = cancel_pages(c, req, &t, &e);
     print_tally(&t, r == 0);
-    json_decref(t.job_ids);
+    buf_done(&t.job_ids);
     if (r == 0)
         return EXIT_CODE_OK;
     r = cli_fail("cancel", &e);

@@ -23,7 +23,7 @@ struct listing {
     Chronos__V1__ListJobsRequest req;
     struct arena texts; /* of the filters */
     struct table table;
-    json_t *jobs; /* owned array; JSON only */
+    struct buf jobs; /* owned; only for JSON output */
     uint64_t count;
     uint64_t index;
     char *token; /* owned: the next page, NULL = done */
@@ -70,8 +70,8 @@ static void add_row(struct listing *l, const Chronos__V1__Job *j) {
 
 static void add_job(struct listing *l, const Chronos__V1__Job *j) {
     l->count++;
-    if (l->jobs)
-        cli_json_add(l->jobs, json_from_message(&j->base));
+    if (l->v->filter.common.output == CLI_JSON)
+        cli_json_put(&l->jobs, AS_MESSAGE(NULL, &j->base));
     else
         add_row(l, j);
 }
@@ -95,9 +95,10 @@ static int fetch_page(struct client *c, struct listing *l) {
 }
 
 static void print_listing(struct listing *l) {
-    if (l->jobs) {
-        cli_print_json(json_pack("{s:O, s:s, s:I}", "jobs", l->jobs, "next_page_token",
-                                 l->token ? l->token : "", "index", (json_int_t) l->index));
+    if (l->v->filter.common.output == CLI_JSON) {
+        cli_print_object(AS_LIST("jobs", &l->jobs),
+                         AS_STRING("next_page_token", l->token ? l->token : ""),
+                         AS_NUMBER("index", l->index));
         return;
     }
     table_print(&l->table, stdout);
@@ -132,8 +133,6 @@ static int run(void *values, char **rest, size_t rest_count) {
         r = cli_connect(&l.v->filter.common, &c);
     if (r == 0)
         r = job_filter_check(c, &l.req);
-    if (r == 0 && l.v->filter.common.output == CLI_JSON)
-        l.jobs = must_have(json_array());
     if (r == 0) {
         do
             r = fetch_page(c, &l);
@@ -141,7 +140,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     }
     if (r == 0)
         print_listing(&l);
-    json_decref(l.jobs);
+    buf_done(&l.jobs);
     free(l.token);
     arena_done(&l.texts);
     table_done(&l.table);

@@ -64,16 +64,12 @@ static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsRespon
 /* One line for the last @len bytes of @m. */
 static void write_json(const Chronos__V1__GetJobLogsResponse *m, size_t len) {
     Chronos__V1__GetJobLogsResponse rest = *m;
-    json_t *j;
 
     if (len < m->data.len) {
         rest.offset += m->data.len - len;
         rest.data = (ProtobufCBinaryData){.len = len, .data = m->data.data + m->data.len - len};
     }
-    j = json_from_message(&rest.base);
-    must_do(json_print(j, /* pretty= */ false, stdout));
-    must_do(fflush(stdout) == 0 ? 0 : -EIO);
-    json_decref(j);
+    must_do(cli_print_message_line(&rest.base));
 }
 
 static int on_chunk(void *arg, const ProtobufCMessage *message) {

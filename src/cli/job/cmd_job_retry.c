@@ -103,18 +103,19 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
 /* ---- retrying ------------------------------------------------------------------------------- */
 
 struct outcome {
-    json_t *jobs;  /* owned; NULL unless the output is JSON */
-    size_t failed; /* jobs that could not be retried */
+    bool json;
+    struct buf jobs; /* owned; only for JSON output */
+    size_t failed;   /* jobs that could not be retried */
 };
 
 static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJobResult *res) {
     o->failed += res->code != RPC_OK || res->unique_key_held;
     if (res->code != RPC_OK) {
         (void) cli_error("%s: %s", id, res->message);
-    } else if (o->jobs) {
-        cli_json_add(o->jobs,
-                     json_pack("{s:s, s:s, s:b, s:b}", "retry_of", id, "job_id", res->job_id,
-                               "existing", res->existing, "unique_key_held", res->unique_key_held));
+    } else if (o->json) {
+        cli_json_add(&o->jobs, AS_STRING("retry_of", id), AS_STRING("job_id", res->job_id),
+                     AS_BOOL("existing", res->existing),
+                     AS_BOOL("unique_key_held", res->unique_key_held));
     } else if (res->unique_key_held) {
         printf("%s  was not retried: %s holds its unique key and has not finished\n", id,
                res->job_id);
@@ -167,8 +168,7 @@ static int by_id(const void *a, const void *b) {
 }
 
 static int retry_all(struct client *c, const struct retry_values *v, char **ids, size_t count) {
-    struct outcome o = {.jobs =
-                            v->filter.common.output == CLI_JSON ? must_have(json_array()) : NULL};
+    struct outcome o = {.json = v->filter.common.output == CLI_JSON};
     _cleanup_(freep) char **todo = must_have(calloc(count + 1, sizeof(*todo)));
     size_t done = 0, some = 0;
     int r = 0;
@@ -181,10 +181,10 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
         qsort(todo, count, sizeof(*todo), by_id);
     for (; r == 0 && !v->dry_run && done < count; done += some)
         r = retry_some(c, v, todo + done, count - done, &o, &some);
-    for (size_t i = 0; v->dry_run && o.jobs && i < count; i++)
-        cli_json_add(o.jobs, json_pack("{s:s}", "retry_of", ids[i]));
-    if (o.jobs)
-        cli_print_json(o.jobs); /* even after a failure, report the retries that succeeded */
+    for (size_t i = 0; v->dry_run && o.json && i < count; i++)
+        cli_json_add(&o.jobs, AS_STRING("retry_of", ids[i]));
+    if (o.json)
+        cli_print_list(&o.jobs); /* even after a failure, report the retries that succeeded */
     else if (v->dry_run)
         fprintf(stderr, "%zu failed job%s\n%s", count, count == 1 ? " matches." : "s match.",
                 count > 0 ? "A dry run does not check unique keys, max_pending, dependencies or "
@@ -192,6 +192,7 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
                           : "");
     else if (count == 0)
         fprintf(stderr, "No matching failed job is left to retry.\n");
+    buf_done(&o.jobs);
     return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
 }
 

@@ -102,14 +102,10 @@ static int on_events(void *arg, const ProtobufCMessage *message) {
 
     w->moved = true;
     for (size_t i = 0; i < m->n_events; i++) {
-        if (w->output == CLI_JSON) {
-            json_t *o = json_from_message(&m->events[i]->base);
-
-            must_do(json_print(o, /* pretty= */ false, stdout));
-            json_decref(o);
-        } else {
+        if (w->output == CLI_JSON)
+            must_do(cli_print_message_line(&m->events[i]->base));
+        else
             print_event(m->events[i]);
-        }
         note_end(w, m->events[i]);
     }
     must_do(fflush(stdout) != 0 ? -EIO : 0);

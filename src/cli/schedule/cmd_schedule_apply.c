@@ -141,7 +141,7 @@ static void write_out(const struct export_values *v, struct export *x) {
                 ". The file can update these schedules, which keep their real values, but it "
                 "cannot recreate them. For a complete export, use a token that may see values\n");
     if (v->common.output == CLI_JSON) {
-        cli_print_json(schedule_yaml_as_json(&x->list));
+        schedule_print_json(&x->list);
         return;
     }
     buf_init(&b, EXPORT_BYTES_MAX);

@@ -33,7 +33,7 @@ static void report_deleted(const struct delete_values *v, const char *name) {
     if (v->common.output == CLI_TABLE)
         printf("%s deleted\n", name);
     else
-        cli_print_json(json_pack("{s:s}", "deleted", name));
+        cli_print_object(AS_STRING("deleted", name));
 }
 
 static int delete_one(struct client *c, const struct delete_values *v, const char *name,

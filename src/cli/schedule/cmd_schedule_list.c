@@ -36,7 +36,7 @@ struct listing {
     uint32_t state; /* index into state_names */
     char *worker;   /* the worker that --host selects */
     struct table table;
-    json_t *schedules;     /* owned; JSON only */
+    struct buf schedules;  /* owned; only for JSON output */
     struct bytesmap first; /* names of those that were listed first: they are broken or late */
     struct arena names;
     int64_t now_ms;
@@ -159,16 +159,16 @@ static int on_schedule(void *arg, const Chronos__V1__Schedule *s) {
         return 1;
     }
     l->count++;
-    if (l->schedules)
-        cli_json_add(l->schedules, json_from_message(&s->base));
+    if (l->v->common.output == CLI_JSON)
+        cli_json_put(&l->schedules, AS_MESSAGE(NULL, &s->base));
     else
         add_row(l, &l->table, s);
     return 0;
 }
 
 static void print_listing(struct listing *l) {
-    if (l->schedules) {
-        cli_print_json(json_pack("{s:O, s:b}", "schedules", l->schedules, "more", (int) l->more));
+    if (l->v->common.output == CLI_JSON) {
+        cli_print_object(AS_LIST("schedules", &l->schedules), AS_BOOL("more", l->more));
         return;
     }
     table_print(&l->table, stdout);
@@ -212,8 +212,6 @@ static int run_list(void *values, char **rest, size_t rest_count) {
         return r;
     table_init(&l.table, list_columns, ARRAY_LEN(list_columns));
     l.table.spare = "TOOK,LAST RUN,COMMAND,HOST,LAST SUCCESS";
-    if (l.v->common.output == CLI_JSON)
-        l.schedules = must_have(json_array());
     arena_init(&l.names, SCHEDULE_ARENA_BYTES);
     l.now_ms = cli_now_ms();
     l.begins = true;
@@ -230,7 +228,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
         r = 0;
     if (r == 0)
         print_listing(&l);
-    json_decref(l.schedules);
+    buf_done(&l.schedules);
     bytesmap_done(&l.first);
     arena_done(&l.names);
     table_done(&l.table);

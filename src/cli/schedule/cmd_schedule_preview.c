@@ -81,26 +81,18 @@ static bool rows_add(struct rows *rows, int64_t tick_ms, int64_t start_ms, const
 /* ---- printing ---------------------------------------------------------------------------------
  */
 
-static json_t *row_json(const struct row *row) {
-    char utc[SCHEDULE_INSTANT_BYTES], start[SCHEDULE_INSTANT_BYTES];
-    /* Without the abbreviation it is RFC 3339. */
-    json_t *o =
-        json_pack("{s:s, s:s%, s:s}", "utc", schedule_print_instant(row->tick_ms, utc), "local",
-                  row->local, (size_t) strcspn(row->local, " "), "note", row->note);
-
-    if (row->start_ms != row->tick_ms &&
-        json_object_set_new(o, "starts",
-                            json_string(schedule_print_instant(row->start_ms, start))) != 0)
-        must_do(-ENOMEM);
-    return o;
-}
-
 static void print_json(const struct rows *rows) {
-    json_t *list = must_have(json_array());
+    _cleanup_(buf_done) struct buf list = {0};
+    char utc[SCHEDULE_INSTANT_BYTES], start[SCHEDULE_INSTANT_BYTES];
 
-    for (size_t i = 0; i < rows->count; i++)
-        cli_json_add(list, row_json(&rows->items[i]));
-    cli_print_json(list);
+    /* Without the abbreviation of its zone, the local time is RFC 3339. */
+    for (const struct row *row = rows->items; row < rows->items + rows->count; row++)
+        cli_json_add(&list, AS_STRING("utc", schedule_print_instant(row->tick_ms, utc)),
+                     AS_SLICE("local", slice_of(row->local, strcspn(row->local, " "))),
+                     AS_STRING("note", row->note),
+                     ONLY_IF(row->start_ms != row->tick_ms,
+                             AS_STRING("starts", schedule_print_instant(row->start_ms, start))));
+    cli_print_list(&list);
 }
 
 static void table_row(struct table *t, const struct row *row, bool delays) {
@@ -380,7 +372,7 @@ struct describe_values {
     const char *day_match;
 };
 
-static int describe_one(const char *text, bool and_days, json_t *list) {
+static int describe_one(const char *text, bool and_days, struct buf *list) {
     char words[DESCRIPTION_BYTES], canonical[CRON_TEXT_BYTES_MAX];
     struct errtext why = {""};
     struct cron c;
@@ -395,26 +387,23 @@ static int describe_one(const char *text, bool and_days, json_t *list) {
         puts(words);
         return 0;
     }
-    cli_json_add(list, json_pack("{s:s, s:s, s:s}", "expression", text, "canonical", canonical,
-                                 "description", words));
+    cli_json_add(list, AS_STRING("expression", text), AS_STRING("canonical", canonical),
+                 AS_STRING("description", words));
     return 0;
 }
 
 static int run_describe(void *values, char **rest, size_t rest_count) {
     const struct describe_values *v = values;
     bool and_days = v->day_match && strcmp(v->day_match, "and") == 0;
-    json_t *list = NULL;
+    _cleanup_(buf_done) struct buf list = {0};
     int r = 0;
 
     if (v->day_match && !and_days && strcmp(v->day_match, "or") != 0)
         return cli_usage("--day-match: \"%.64s\" is not one of: or, and", v->day_match);
-    if (v->common.output == CLI_JSON)
-        list = must_have(json_array());
     for (size_t i = 0; r == 0 && i < rest_count; i++)
-        r = describe_one(rest[i], and_days, list);
-    if (r == 0 && list)
-        cli_print_json(json_incref(list));
-    json_decref(list);
+        r = describe_one(rest[i], and_days, v->common.output == CLI_JSON ? &list : NULL);
+    if (r == 0 && v->common.output == CLI_JSON)
+        cli_print_list(&list);
     return r;
 }
 

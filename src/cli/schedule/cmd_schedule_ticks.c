@@ -23,15 +23,15 @@ struct ticks_values {
 struct ticks {
     const struct ticks_values *v;
     struct table table;
-    json_t *ticks; /* owned; JSON only */
+    struct buf ticks; /* owned; only for JSON output */
     uint64_t count;
     char *token; /* owned; NULL = done */
 };
 
 static void add_tick(struct ticks *t, const Chronos__V1__TickOutcome *o) {
     t->count++;
-    if (t->ticks)
-        cli_json_add(t->ticks, json_from_message(&o->base));
+    if (t->v->common.output == CLI_JSON)
+        cli_json_put(&t->ticks, AS_MESSAGE(NULL, &o->base));
     else
         schedule_tick_row(&t->table, o);
 }
@@ -53,8 +53,8 @@ static int fetch_ticks(struct client *c, struct ticks *t, Chronos__V1__ListTicks
 }
 
 static void print_ticks(const struct ticks *t) {
-    if (t->ticks)
-        cli_print_json(json_pack("{s:O, s:b}", "ticks", t->ticks, "more", t->token ? 1 : 0));
+    if (t->v->common.output == CLI_JSON)
+        cli_print_object(AS_LIST("ticks", &t->ticks), AS_BOOL("more", t->token));
     else
         table_print(&t->table, stdout);
 }
@@ -73,15 +73,13 @@ static int list_ticks(const struct ticks_values *v, char *name, bool only_missed
                                : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
     table_init(&t.table, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
     t.table.spare = "LATE,TOOK";
-    if (v->common.output == CLI_JSON)
-        t.ticks = json_array();
     do
         r = fetch_ticks(c, &t, &req);
     while (r == 0 && t.token && t.count < v->limit);
     if (r == 0)
         print_ticks(&t);
     free(t.token);
-    json_decref(t.ticks);
+    buf_done(&t.ticks);
     table_done(&t.table);
     return r;
 }

@@ -88,14 +88,13 @@ static int compare_runs(const void *a, const void *b) {
 }
 
 static void print_json(const struct run *runs, size_t count) {
-    json_t *list = must_have(json_array());
+    _cleanup_(buf_done) struct buf list = {0};
     char when[SCHEDULE_INSTANT_BYTES];
 
     for (size_t i = 0; i < count; i++)
-        cli_json_add(list, json_pack("{s:s, s:s, s:b}", "utc",
-                                     schedule_print_instant(runs[i].start_ms, when), "schedule",
-                                     runs[i].name, "paused", (int) runs[i].paused));
-    cli_print_json(list);
+        cli_json_add(&list, AS_STRING("utc", schedule_print_instant(runs[i].start_ms, when)),
+                     AS_STRING("schedule", runs[i].name), AS_BOOL("paused", runs[i].paused));
+    cli_print_list(&list);
 }
 
 static void print_table(const struct run *runs, size_t count) {

@@ -423,23 +423,23 @@ static void print_plan(const struct plan *p) {
 }
 
 static void print_json(const struct plan *p) {
-    json_t *steps = must_have(json_array());
+    _cleanup_(buf_done) struct buf steps = {0};
 
     for (size_t i = 0; i < p->count; i++) {
         const struct step *s = &p->steps[i];
-        json_t *values = must_have(json_array());
+        _cleanup_(buf_done) struct buf values = {0};
 
         for (const struct schedule_change *c = s->changes; c; c = c->next)
-            cli_json_add(values, json_pack("{s:s, s:s?, s:s?}", "key", c->key, "old", c->before,
-                                           "new", c->after));
-        cli_json_add(steps, json_pack("{s:s, s:s, s:s, s:I, s:I, s:b, s:o}", "name", s->name,
-                                      "action", action_names[s->action], "changes",
-                                      s->differences ? s->differences : "", "next_run_before_ms",
-                                      (json_int_t) s->run_before_ms, "next_run_after_ms",
-                                      (json_int_t) s->run_after_ms, "failed", (int) s->failed,
-                                      "values", values));
+            cli_json_add(&values, AS_STRING("key", c->key), AS_STRING("old", c->before),
+                         AS_STRING("new", c->after));
+        cli_json_add(&steps, AS_STRING("name", s->name),
+                     AS_STRING("action", action_names[s->action]),
+                     AS_STRING("changes", s->differences ? s->differences : ""),
+                     AS_NUMBER("next_run_before_ms", s->run_before_ms),
+                     AS_NUMBER("next_run_after_ms", s->run_after_ms), AS_BOOL("failed", s->failed),
+                     AS_LIST("values", &values));
     }
-    cli_print_json(json_pack("{s:o, s:b}", "plan", steps, "dry_run", (int) p->o->dry_run));
+    cli_print_object(AS_LIST("plan", &steps), AS_BOOL("dry_run", p->o->dry_run));
 }
 
 /* ---- carrying out -----------------------------------------------------------------------------

@@ -15,8 +15,6 @@
 
 #include "cli/specfile/schedule_text.h"
 
-#include <jansson.h>
-
 #define SCHEDULE_YAML_BYTES_MAX ((size_t) 64 * 1024 * 1024)
 #define SCHEDULE_YAML_COUNT_MAX 100000
 
@@ -56,4 +54,5 @@ int schedule_yaml_read(const char *name, const char *text, size_t len, struct ar
 /* A whole file, without what is at its default. Appended to @out. */
 void schedule_yaml_write(const struct schedule_list *l, struct buf *out);
 /* The same file as JSON, owned by the caller. */
-json_t *schedule_yaml_as_json(const struct schedule_list *l);
+void schedule_yaml_as_json(const struct schedule_list *l, struct buf *out);
+void schedule_print_json(const struct schedule_list *l);

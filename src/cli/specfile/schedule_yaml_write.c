@@ -4,6 +4,7 @@
  * libyaml could write, too, but neither an empty line between schedules nor lists that are indented
  * below their key: such files are read by people, and kept in version control, where a new layout
  * would change each line of each file. */
+#include "cli/json_output.h"
 #include "cli/must.h"
 #include "cli/specfile/schedule_yaml.h"
 #include "cli/specfile/task_input.h"
@@ -216,87 +217,85 @@ void schedule_yaml_write(const struct schedule_list *l, struct buf *out) {
 
 /* ---- as JSON --------------------------------------------------------------------------------- */
 
-/* Put @value into an object, or without @key into an array. Returns @value, which @to owns. */
-static json_t *put(json_t *to, const char *key, json_t *value) {
-    if ((key ? json_object_set_new(to, key, value) : json_array_append_new(to, value)) != 0)
-        must_do(-ENOMEM);
-    return value;
-}
-
 /* Values are texts, with the units that they have in YAML. */
-static void put_field(json_t *to, const struct schedule_field *f, const ProtobufCMessage *m) {
-    size_t count = schedule_field_count(f, m);
-    bool many = f->kind == SCHEDULE_MAP || f->kind == SCHEDULE_TEXTS || f->kind == SCHEDULE_NUMBERS;
+static void put_field(struct buf *out, const struct schedule_field *f, const ProtobufCMessage *m) {
+    const size_t count = schedule_field_count(f, m);
+    const bool many = count > 0 && schedule_field_is_list(f);
 
-    if (many && count > 0)
-        to = put(to, f->key, f->kind == SCHEDULE_MAP ? json_object() : json_array());
+    if (many)
+        cli_json_put(out, AS_TEXT(f->key, f->kind == SCHEDULE_MAP ? "{" : "["));
     for (size_t i = 0; i < count; i++) {
+        _cleanup_(buf_done) struct buf value = {.max = VALUE_BYTES_MAX};
         const char *key = many ? NULL : f->key, *text;
-        struct buf value;
 
-        buf_init(&value, VALUE_BYTES_MAX);
         schedule_field_print(f, m, i, &key, &value);
         must_do(buf_append(&value, "", 1));
         text = (const char *) value.data;
         if (f->choices == schedule_event_names) /* scripts expect the API's names in JSON */
             text = schedule_event_api_name(text);
-        put(to, key, f->kind == SCHEDULE_BOOL ? json_true() : json_string(text));
-        buf_done(&value);
+        cli_json_put(out, f->kind == SCHEDULE_BOOL ? AS_BOOL(key, true) : AS_STRING(key, text));
     }
+    if (many)
+        must_print(out, f->kind == SCHEDULE_MAP ? "}" : "]");
 }
 
-static void put_task(json_t *to, const Chronos__V1__Task *task) {
-    json_t *input = task_input_to_json(task->input);
-
-    put(to, "task", json_string(task->name));
-    if (input)
-        put(to, "input", input);
-    else if (task->input[0])
-        put(to, "input_json", json_string(task->input));
-}
-
-static void put_job(json_t *to, const Chronos__V1__JobSpec *j) {
+static void put_job(struct buf *out, const Chronos__V1__JobSpec *j) {
+    if (!j)
+        return;
+    cli_json_put(out, AS_TEXT("job", "{"));
     if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND) {
-        json_t *argv = put(to, "command", json_array());
-
+        cli_json_put(out, AS_TEXT("command", "["));
         for (size_t i = 0; i < j->command->n_argv; i++)
-            put(argv, NULL, json_string(j->command->argv[i]));
+            cli_json_put(out, AS_STRING(NULL, j->command->argv[i]));
+        must_print(out, "]");
     } else if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL) {
-        put(to, "shell", json_string(j->shell));
+        cli_json_put(out, AS_STRING("shell", j->shell));
     } else if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP) {
-        put(to, "noop", json_true());
+        cli_json_put(out, AS_BOOL("noop", true));
     } else if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK) {
-        put_task(to, j->task);
+        const char *input = j->task->input;
+
+        cli_json_put(out, AS_STRING("task", j->task->name),
+                     task_input_is_portable(input)
+                         ? AS_TEXT("input", input)
+                         : ONLY_IF(input[0], AS_STRING("input_json", input)));
     }
     for (size_t i = 0; i < schedule_job_fields_count; i++)
-        put_field(to, &schedule_job_fields[i], &j->base);
+        put_field(out, &schedule_job_fields[i], &j->base);
+    must_print(out, "}");
 }
 
-static void put_steps(json_t *to, const Chronos__V1__ScheduleSpec *spec) {
+static void put_steps(struct buf *out, const Chronos__V1__ScheduleSpec *spec) {
+    cli_json_put(out, AS_TEXT("steps", "["));
     for (size_t i = 0; i < spec->n_steps; i++) {
-        json_t *step = put(to, NULL, json_object());
-
+        cli_json_put(out, AS_TEXT(NULL, "{"));
         for (size_t k = 0; k < schedule_step_fields_count; k++)
-            put_field(step, &schedule_step_fields[k], &spec->steps[i]->base);
-        if (spec->steps[i]->job)
-            put_job(put(step, "job", json_object()), spec->steps[i]->job);
+            put_field(out, &schedule_step_fields[k], &spec->steps[i]->base);
+        put_job(out, spec->steps[i]->job);
+        must_print(out, "}");
     }
+    must_print(out, "]");
 }
 
-json_t *schedule_yaml_as_json(const struct schedule_list *l) {
-    json_t *file = must_have(json_object()), *all = put(file, "schedules", json_array());
-
+void schedule_yaml_as_json(const struct schedule_list *l, struct buf *out) {
+    cli_json_put(out, AS_TEXT(NULL, "{"), AS_TEXT("schedules", "["));
     for (size_t i = 0; i < l->count; i++) {
-        json_t *one = put(all, NULL, json_object());
-
+        cli_json_put(out, AS_TEXT(NULL, "{"));
         for (size_t k = 0; k < schedule_fields_count; k++)
-            put_field(one, &schedule_fields[k], &l->items[i]->base);
-        if (l->pauses[i] == SCHEDULE_PAUSE_ON)
-            put(one, "paused", json_true());
+            put_field(out, &schedule_fields[k], &l->items[i]->base);
+        cli_json_put(out, ONLY_IF(l->pauses[i] == SCHEDULE_PAUSE_ON, AS_BOOL("paused", true)));
         if (l->items[i]->n_steps > 0)
-            put_steps(put(one, "steps", json_array()), l->items[i]);
-        else if (l->items[i]->job)
-            put_job(put(one, "job", json_object()), l->items[i]->job);
+            put_steps(out, l->items[i]);
+        else
+            put_job(out, l->items[i]->job);
+        must_print(out, "}");
     }
-    return file;
+    must_print(out, "]}");
+}
+
+void schedule_print_json(const struct schedule_list *l) {
+    struct buf b = {0};
+
+    schedule_yaml_as_json(l, &b);
+    cli_print_json(&b);
 }

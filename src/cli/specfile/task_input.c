@@ -1,8 +1,11 @@
 #include "cli/specfile/task_input.h"
 
+#include "base/array.h"
 #include "base/map.h"
+#include "base/utf8.h"
 #include "cli/must.h"
 #include "lib/codec/json_quote.h"
+#include "lib/codec/json_tree.h"
 #include "lib/codec/json_valid.h"
 #include "lib/yaml/yaml_escape.h"
 
@@ -14,7 +17,6 @@
 #define INPUT_BYTES_MAX ((size_t) SCHEMA_TASK_INPUT_BYTES_MAX)
 #define WORK_BYTES_MAX ((size_t) 512 * 1024 * 1024) /* more than any escaped scalar of a file */
 #define YAML_DEPTH_MAX 64                           /* aliases can exceed the parser's limit */
-#define ANY_VALUE (JSON_DECODE_ANY | JSON_ALLOW_NUL)
 #define TOO_LARGE "is larger than 256KiB; store large data elsewhere and pass a reference to it"
 /* These brackets nest a value as deeply as the input is nested in a schedule file. */
 #define NEST_OPEN "[[[["
@@ -62,23 +64,88 @@ char *task_input_parse(const char *text, size_t len, struct arena *arena, struct
     return NULL;
 }
 
-/* Returns true if both texts have the same tokens. */
-static bool same_tokens(const char *a, const char *b) {
-    _cleanup_(buf_done) struct buf x = {.max = WORK_BYTES_MAX};
-    _cleanup_(buf_done) struct buf y = {.max = WORK_BYTES_MAX};
+/* Returns the length of the number, true, false or null at @p. */
+static size_t word_bytes(const uint8_t *p) {
+    return strcspn((const char *) p, ",]} \t\r\n");
+}
 
-    compact(slice_of_text(a), &x);
-    compact(slice_of_text(b), &y);
-    return slice_equal(slice_of(x.data, x.len), slice_of(y.data, y.len));
+static uint64_t mix(uint64_t hash, uint64_t value) {
+    hash = (hash ^ value) * 0x9e3779b97f4a7c15ULL + 1;
+    return hash ^ hash >> 29;
+}
+
+/* Adds the token at *io to @hash, regardless of its escapes and of the spelling of a fraction, and
+ * moves past it. */
+static uint64_t hash_token(uint64_t hash, const uint8_t **io) {
+    const uint8_t *p = *io;
+    const size_t len = strchr("[{\"", *p) ? 1 : word_bytes(p);
+    uint32_t code = 0;
+    char real[32];
+
+    *io = *p == '"' ? json_skip_string(p) : p + len;
+    if (*p != '"' && *p <= '9' && strcspn((const char *) p, ".eE,]} \t\r\n") < len) {
+        (void) snprintf(real, sizeof(real), "%a", strtod((const char *) p, NULL));
+        for (const char *c = strchr(real, 'x') ? real : ""; *c; c++) /* not for an overflow */
+            hash = mix(hash, (uint8_t) *c);
+        p = strchr(real, 'x') ? *io : p;
+    }
+    for (; p < *io; hash = mix(hash, code))
+        p = *p == '\\' ? json_read_escape(p, &code) : p + utf8_decode(p, (size_t) (*io - p), &code);
+    return hash;
+}
+
+/* One value within an input. The position keeps the order of duplicate keys. */
+struct part {
+    uint64_t path_hash, value_hash;
+    size_t position;
+};
+
+static int by_path(const void *a, const void *b) {
+    const struct part *x = a, *y = b;
+
+    if (x->path_hash != y->path_hash)
+        return x->path_hash < y->path_hash ? -1 : 1;
+    return (x->position > y->position) - (x->position < y->position);
+}
+
+/* Returns a hash of the valid JSON at @p that does not depend on the order of keys. */
+static uint64_t hash_input(const uint8_t *p) {
+    struct {
+        uint64_t path_hash, elements;
+        bool is_object;
+    } stack[JSON_DEPTH_MAX + 1] = {0}, *top = stack;
+    _cleanup_(freep) struct part *parts = NULL;
+    size_t count = 0, cap = 0;
+    uint64_t hash = 0;
+
+    while (*(p += strspn((const char *) p, ", \t\r\n")) != '\0') {
+        if (*p == '}' || *p == ']') {
+            top--;
+            p++;
+            continue;
+        }
+        hash =
+            top->is_object ? hash_token(top->path_hash, &p) : mix(top->path_hash, top->elements++);
+        p += strspn((const char *) p, ": \t\r\n");
+        if (*p == '{' || *p == '[')
+            *++top = (typeof(*top)){.path_hash = mix(hash, *p), .is_object = *p == '{'};
+        must_do(ARRAY_RESERVE(parts, cap, count + 1));
+        parts[count] = (struct part){hash, hash_token(0, &p), count};
+        count++;
+    }
+    ASSERT(parts);
+    qsort(parts, count, sizeof(*parts), by_path);
+    hash = 0;
+    for (size_t i = 0; i < count; i++)
+        hash = mix(mix(hash, parts[i].path_hash), parts[i].value_hash);
+    return hash;
 }
 
 bool task_input_equal(const char *a, const char *b) {
-    json_t *x = json_loads(a, ANY_VALUE, NULL), *y = json_loads(b, ANY_VALUE, NULL);
-    bool equal = x && y ? json_equal(x, y) : same_tokens(a, b);
+    const struct slice x = slice_of_text(a[0] ? a : "null"), y = slice_of_text(b[0] ? b : "null");
 
-    json_decref(x);
-    json_decref(y);
-    return equal;
+    return slice_equal(x, y) || (json_is_valid(x, NULL) && json_is_valid(y, NULL) &&
+                                 hash_input(x.data) == hash_input(y.data));
 }
 
 /* ---- from YAML ------------------------------------------------------------------------------- */
@@ -246,14 +313,44 @@ bool task_input_to_yaml(const char *input, struct buf *out) {
     return true;
 }
 
-json_t *task_input_to_json(const char *input) {
-    json_t *value = json_loads(input, ANY_VALUE, NULL);
-    _cleanup_(freep) char *text = value ? json_dumps(value, JSON_ENCODE_ANY) : NULL;
-    _cleanup_(buf_done) struct buf yaml = {.max = WORK_BYTES_MAX};
+/* Returns true if the number at @p is written like its 64-bit value. */
+static bool is_plain_number(const char *p, size_t len) {
+    char text[40], *e;
 
-    /* An export in JSON is read back by the YAML parser. */
-    if (text && same_tokens(text, input) && task_input_to_yaml(input, &yaml))
-        return value;
-    json_decref(value);
-    return NULL;
+    if (strcspn(p, ".eE") >= len)
+        (void) snprintf(text, sizeof(text), "%lld", strtoll(p, NULL, 10));
+    else if (snprintf(text, sizeof(text), "%.17g", strtod(p, NULL)) > 0 && !strpbrk(text, ".e"))
+        memcpy(text + strlen(text), ".0", sizeof(".0"));
+    e = strchr(text, 'e');
+    if (e) {
+        const int exponent = (int) strtol(e + 1, NULL, 10);
+
+        (void) snprintf(e + 1, 8, "%d", exponent % 1000);
+    }
+    return slice_is(slice_of(p, len), text);
+}
+
+/* Returns true if the escape sequence at @p is one that json_write_string() uses. */
+static bool is_plain_escape(const uint8_t *p) {
+    uint32_t code;
+
+    (void) json_read_escape(p, &code);
+    return p[1] == 'u' ? code < ' ' && p[5] < 'a' && !(code > 0 && strchr("\b\f\n\r\t", (int) code))
+                       : p[1] != '/';
+}
+
+bool task_input_is_portable(const char *input) {
+    _cleanup_(buf_done) struct buf yaml = {.max = WORK_BYTES_MAX};
+    bool portable = task_input_to_yaml(input, &yaml), in_string = false;
+
+    for (const uint8_t *p = (const uint8_t *) input; portable && *p != '\0'; p++) {
+        in_string ^= *p == '"';
+        if (*p == '\\') {
+            portable = is_plain_escape(p++);
+        } else if (!in_string && strchr("-0123456789", *p)) {
+            portable = is_plain_number((const char *) p, word_bytes(p));
+            p += word_bytes(p) - 1;
+        }
+    }
+    return portable;
 }

@@ -10,8 +10,6 @@
 
 #include "chronos/v1/job.pb-c.h"
 
-#include <jansson.h>
-
 /* Returns the task of @job. If the job is not a task yet, it becomes one without a name. */
 Chronos__V1__Task *task_input_task_of(Chronos__V1__JobSpec *job, struct arena *arena);
 
@@ -27,5 +25,6 @@ int task_input_from_yaml(const struct yaml_tree *t, const yaml_node_t *n, struct
 /* Appends @input as a YAML value in flow style. Returns false and appends nothing if the value
  * would not be read back unchanged, for example because it is nested too deeply for YAML. */
 bool task_input_to_yaml(const char *input, struct buf *out);
-/* Returns @input as a new JSON value, or NULL if that would change it. */
-json_t *task_input_to_json(const char *input);
+/* Returns true if @input is unchanged after it has passed through the YAML parser, or through a
+ * JSON parser that converts numbers to 64 bits. */
+bool task_input_is_portable(const char *input);

@@ -8,6 +8,8 @@
 
 #include "chronos/generated/schema_limits.h"
 
+#include <stdlib.h>
+
 struct list_values {
     struct cli_common common;
     uint32_t state; /* a JobState */
@@ -18,7 +20,8 @@ struct list_values {
 struct listing {
     Chronos__V1__ListRunsRequest req;
     struct table table;
-    json_t *runs; /* owned; NULL unless the output is JSON */
+    bool json;
+    struct buf runs; /* owned; only for JSON output */
     uint64_t count;
     char *token; /* owned; NULL after the last page */
 };
@@ -51,8 +54,8 @@ static int fetch_page(struct client *c, struct listing *l, uint64_t wanted) {
     if (cli_try(c, &l->req.base, &res, &e) != 0)
         return cli_fail("list", &e);
     for (size_t i = 0; i < res->n_runs; i++)
-        if (l->runs)
-            cli_json_add(l->runs, json_from_message(&res->runs[i]->base));
+        if (l->json)
+            cli_json_put(&l->runs, AS_MESSAGE(NULL, &res->runs[i]->base));
         else
             add_row(&l->table, res->runs[i]);
     l->count += res->n_runs;
@@ -72,19 +75,19 @@ static int run(void *values, char **rest, size_t rest_count) {
         return r;
     l.req.schedule = rest_count > 0 ? rest[0] : l.req.schedule;
     l.req.state = (Chronos__V1__JobState) v->state;
-    l.runs = v->common.output == CLI_JSON ? must_have(json_array()) : NULL;
+    l.json = v->common.output == CLI_JSON;
     table_init(&l.table, columns, ARRAY_LEN(columns));
     do
         r = fetch_page(c, &l, limit - l.count);
     while (r == 0 && l.token && l.count < limit);
-    if (r == 0 && l.runs)
-        r = cli_print_json(json_pack("{s:O}", "runs", l.runs));
+    if (r == 0 && l.json)
+        r = cli_print_object(AS_LIST("runs", &l.runs));
     else if (r == 0)
         table_print(&l.table, stdout);
     (void) fflush(stdout);
     if (r == 0 && l.token)
         fprintf(stderr, "More runs match; use --limit N or --all to see them.\n");
-    json_decref(l.runs);
+    buf_done(&l.runs);
     table_done(&l.table);
     free(l.token);
     return r;

@@ -86,8 +86,7 @@ static uint8_t *put_utf8(uint8_t *out, uint32_t code) {
     return out;
 }
 
-/* Decodes the escape sequence at @p into *ret_code, and returns the position after it. */
-static const uint8_t *read_escape(const uint8_t *p, uint32_t *ret_code) {
+const uint8_t *json_read_escape(const uint8_t *p, uint32_t *ret_code) {
     static const char letters[] = "bfnrt";
     const char *letter = strchr(letters, p[1]);
     uint32_t code, low;
@@ -130,7 +129,7 @@ static int parse_string(struct parser *s, struct slice *ret) {
             *out++ = *p++;
             continue;
         }
-        p = read_escape(p, &code);
+        p = json_read_escape(p, &code);
         if (code == 0) {
             errtext_set(s->reterr, "request body: must not contain the NUL character (\\u0000)");
             return ERR_PROTO;

@@ -54,3 +54,7 @@ struct json_node *json_tree_add(struct json_node *parent, const ProtobufCFieldDe
 /* Returns the kind of node that @text from a URL or header is, as a value of @f. Invalid text is a
  * string, so that json_to_message() rejects it. */
 enum json_kind json_kind_of_text(const ProtobufCFieldDescriptor *f, const char *text);
+
+/* Decodes the escape sequence at @p, which is part of valid JSON, into *ret_code. Returns the
+ * position after it. */
+const uint8_t *json_read_escape(const uint8_t *p, uint32_t *ret_code);

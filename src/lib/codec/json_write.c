@@ -11,7 +11,6 @@
 
 struct writer {
     struct buf *out;
-    bool wraps;
     bool trusts; /* @json fields are known to be valid */
     bool minimal;
     unsigned depth; /* of messages */
@@ -75,10 +74,10 @@ static void put_string(struct writer *w, struct slice s) {
     put_text(w, "\"");
 }
 
-static void put_base64(struct writer *w, const char *opening, struct slice s) {
+static void put_base64(struct writer *w, struct slice s) {
     uint8_t *p;
 
-    put_text(w, opening);
+    put_text(w, "\"");
     p = reserve(w, BASE64_BYTES(s.len));
     if (p)
         w->out->len += base64_encode(s.data, s.len, (char *) p);
@@ -95,8 +94,6 @@ static void put_embedded(struct writer *w, struct slice s) {
         put_text(w, "null");
     } else if (!w->trusts && json_problem_deep(s, stack, sizeof(stack), NULL)) {
         put_string(w, s);
-    } else if (w->wraps) {
-        put_base64(w, JSON_WRAPPED_PREFIX, s);
     } else {
         p = reserve(w, s.len);
         w->out->len += p ? json_compact(s, p) : 0;
@@ -200,7 +197,7 @@ static size_t put_value(struct writer *w, const ProtobufCFieldDescriptor *f, con
             put_string(w, string_at(at));
         return sizeof(char *);
     case PROTOBUF_C_TYPE_BYTES:
-        put_base64(w, "\"", bytes_at(at));
+        put_base64(w, bytes_at(at));
         return sizeof(ProtobufCBinaryData);
     case PROTOBUF_C_TYPE_MESSAGE:
         put_message(w, *(ProtobufCMessage *const *) at);
@@ -318,11 +315,39 @@ int json_write_message(struct buf *out, const ProtobufCMessage *m) {
     return w.error;
 }
 
-int json_write_wrapped(struct buf *out, const ProtobufCMessage *m) {
-    struct writer w = {.out = out, .wraps = true};
+static void put_member(struct writer *w, const struct json_member *m) {
+    if (m->as == JSON_AS_NOTHING)
+        return;
+    put(w, ",", w->out->len > 0 && !strchr("{[", w->out->data[w->out->len - 1]));
+    if (m->key) {
+        put_string(w, slice_of_text(m->key));
+        put_text(w, ":");
+    }
+    put(w, "[", m->as == JSON_AS_LIST);
+    if (m->as == JSON_AS_STRING)
+        put_string(w, m->text);
+    else if (m->as == JSON_AS_NUMBER)
+        put_signed(w, m->number);
+    else if (m->as == JSON_AS_MESSAGE)
+        put_message(w, m->message);
+    else
+        put(w, m->text.data, m->text.len);
+    put(w, "]", m->as == JSON_AS_LIST);
+}
 
-    put_message(&w, m);
+int json_write_members(struct buf *out, const struct json_member *members, size_t count) {
+    struct writer w = {.out = out};
+
+    for (size_t i = 0; i < count; i++)
+        put_member(&w, &members[i]);
     return w.error;
+}
+
+int json_write_object(struct buf *out, const struct json_member *members, size_t count) {
+    int r = json_write_members(out, JSON_MEMBERS(AS_TEXT(NULL, "{")));
+
+    r = r == 0 ? json_write_members(out, members, count) : r;
+    return r == 0 ? buf_append_str(out, "}") : r;
 }
 
 int json_write_string(struct buf *out, struct slice text) {

@@ -1,9 +1,10 @@
 #include "lib/yaml/yaml_tree.h"
 
+#include "lib/codec/json_valid.h"
+
 #include "lib/yaml/yaml_compose.h"
 
 #include <errno.h>
-#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -96,24 +97,19 @@ static unsigned long escaped_code(const char *p) {
 static int join_halves(struct yaml_tree *t, char **ret_copy) {
     const size_t half = strlen("\\ud83d");
     size_t at = t->len >= 3 && memcmp(t->text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0, used = 0;
-    json_t *json;
     char *copy;
 
-    if (t->len == 0 || !memmem(t->text, t->len, "\\u", 2))
+    if (t->len == 0 || !memmem(t->text, t->len, "\\u", 2) ||
+        !json_is_valid(slice_of(t->text + at, t->len - at), NULL))
         return 0;
-    json = json_loadb(t->text + at, t->len - at, 0, NULL);
-    if (!json)
-        return 0;
-    json_decref(json);
     copy = malloc(t->len);
     if (!copy)
         return -ENOMEM;
     while (at < t->len) {
         unsigned long high = escaped_code(t->text + at);
+        unsigned long low = (high & 0xfc00) == 0xd800 ? escaped_code(t->text + at + half) : 0;
 
-        if (high >= 0xd800 && high < 0xdc00) {
-            unsigned long low = escaped_code(t->text + at + half);
-
+        if ((low & 0xfc00) == 0xdc00) {
             used += (size_t) snprintf(copy + used, t->len - used, "\\U%08lx",
                                       0x10000 + ((high & 0x3ff) << 10) + (low & 0x3ff));
             at += 2 * half;

@@ -1,5 +1,5 @@
 /* What the command line shows: escaping, tables, times, JSON of messages, and when it repeats. */
-#include "lib/codec/json.h"
+#include "cli/json_output.h"
 #include "common/client/retry.h"
 #include "cli/text.h"
 
@@ -9,6 +9,7 @@
 #include "net/rpc/rpc_client.h"
 
 #include <stdarg.h>
+#include <jansson.h>
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>
@@ -142,6 +143,7 @@ static void test_json(void **state) {
     char *argv[] = {(char *) "echo", (char *) "\xff\"x"};
     uint8_t tail[] = {'h', 'i', 0, 0xff};
     char *text;
+    _cleanup_(buf_done) struct buf b = {0};
     json_t *o;
 
     (void) state;
@@ -159,7 +161,8 @@ static void test_json(void **state) {
     entry.value = (char *) "V";
     command.argv = argv;
     command.n_argv = 2;
-    o = json_from_message(&job.base);
+    cli_json_put(&b, AS_MESSAGE(NULL, &job.base));
+    o = json_loadb((const char *) b.data, b.len, 0, NULL);
     assert_non_null(o);
     assert_string_equal(json_string_value(json_object_get(o, "state")), "JOB_STATE_RUNNING");
     assert_string_equal(json_string_value(json_object_get(o, "fencing_token")),
@@ -173,9 +176,14 @@ static void test_json(void **state) {
     assert_non_null(strstr(text, "\"env\":{\"K\":\"V\"}"));
     free(text);
     json_decref(o);
-    o = json_text(tail, sizeof(tail));
-    assert_string_equal(json_string_value(o), "hi\xe2\x90\x80\xef\xbf\xbd");
-    json_decref(o);
+    b.len = 0;
+    cli_json_add(&b, AS_SLICE("a", slice_of(tail, sizeof(tail))), AS_STRING("b", NULL),
+                 ONLY_IF(false, AS_BOOL("c", true)), AS_NUMBER("d", -1),
+                 AS_LIST("e", &(struct buf){0}));
+    cli_json_add(&b, AS_STRING("[", "["), AS_BOOL("f", false));
+    assert_true(slice_is(slice_of(b.data, b.len),
+                         "{\"a\":\"hi\xe2\x90\x80\xef\xbf\xbd\",\"b\":null,\"d\":-1,\"e\":[]},{\"["
+                         "\":\"[\",\"f\":false}"));
 }
 
 /* Goal: only what is safe is repeated, inside the deadline, ever slower, with jitter. */

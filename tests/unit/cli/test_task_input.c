@@ -1,10 +1,12 @@
 /* Goal: the input of a task survives a schedule file unchanged, in YAML and in JSON, and invalid
  * input is rejected with its line. Method: tables of values, converted in both directions. */
 #include "cli/specfile/task_input.h"
+#include "lib/codec/json_valid.h"
 
 #include "cli/specfile/schedule_yaml.h"
 
 #include <stdarg.h>
+#include <jansson.h>
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>
@@ -76,8 +78,7 @@ static void expect_round_trip(const char *input, const char *key) {
     struct schedule_list l, again;
     struct arena arena;
     struct buf b;
-    json_t *json;
-    char *text;
+    struct buf json = {0};
 
     arena_init(&arena, BYTES_MAX);
     buf_init(&b, BYTES_MAX);
@@ -88,11 +89,12 @@ static void expect_round_trip(const char *input, const char *key) {
     if (!strstr((const char *) b.data, key))
         fail_msg("\"%s\" is missing in: %s", key, (const char *) b.data);
     assert_string_equal(read_input((const char *) b.data, &arena, &again), input);
-    json = schedule_yaml_as_json(&l);
-    text = json_dumps(json, JSON_INDENT(2));
-    assert_string_equal(read_input(text, &arena, &again), input);
-    free(text);
-    json_decref(json);
+    schedule_yaml_as_json(&l, &json);
+    b.len = 0;
+    assert_int_equal(json_indent(&b, slice_of(json.data, json.len)), 0);
+    assert_int_equal(buf_append(&b, "", 1), 0);
+    assert_string_equal(read_input((const char *) b.data, &arena, &again), input);
+    buf_done(&json);
     buf_done(&b);
     arena_done(&arena);
 }
@@ -128,12 +130,57 @@ static void test_equal(void **state) {
     assert_false(task_input_equal("18446744073709551617", "18446744073709551618"));
     assert_false(task_input_equal("1", "\"1\""));
     assert_false(task_input_equal("", "{}"));
+    assert_true(
+        task_input_equal("[{\"a\":[1.50,1e3],\"b\":{}}]", "[{\"b\":{},\"a\":[1.5,1000.0]}]"));
+    assert_false(task_input_equal("[1,2]", "[2,1]"));
+    assert_false(task_input_equal("[[1],2]", "[[1,2]]"));
+    assert_false(task_input_equal("{\"a\":1,\"b\":2}", "{\"a\":2,\"b\":1}"));
+    assert_false(task_input_equal("{\"a\":1,\"a\":2}", "{\"a\":2,\"a\":1}"));
+    assert_false(task_input_equal("1", "1.0"));
+    assert_false(task_input_equal("1e400", "2e400"));
+    assert_false(task_input_equal("[]", "{}"));
+}
+
+/* An export in JSON contains an input as a value only if Jansson would not change it. */
+static void test_portable(void **state) {
+    static const char *const inputs[] = {"0",
+                                         "-0",
+                                         "0.5",
+                                         "0.1",
+                                         "1.0",
+                                         "1.50",
+                                         "1e3",
+                                         "1e20",
+                                         "1e400",
+                                         "-12",
+                                         "9223372036854775808",
+                                         "\"a\\\"1.50\\\\\"",
+                                         "\"\\/\"",
+                                         "\"\\u00e9\"",
+                                         "\"\\u001B\"",
+                                         "\"\\u001b\"",
+                                         "\"\\u000A\"",
+                                         "\"\\n\"",
+                                         "{\"a\":[1,true,\"e\"]}",
+                                         "[1,0.10]"};
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(inputs); i++) {
+        json_t *value = json_loads(inputs[i], JSON_DECODE_ANY, NULL);
+        _cleanup_(freep) char *text =
+            value ? json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
+
+        if (task_input_is_portable(inputs[i]) != (text && strcmp(text, inputs[i]) == 0))
+            fail_msg("%s is judged wrongly", inputs[i]);
+        json_decref(value);
+    }
 }
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_read), cmocka_unit_test(test_aliases_are_bounded),
-        cmocka_unit_test(test_round_trip), cmocka_unit_test(test_equal)};
+        cmocka_unit_test(test_round_trip), cmocka_unit_test(test_equal),
+        cmocka_unit_test(test_portable)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

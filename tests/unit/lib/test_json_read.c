@@ -1,6 +1,5 @@
 /* Goal: JSON of our schemas is read to the message that was meant, and what is wrong is refused
  * with its place. Method: texts and what becomes of them; what is read is printed again. */
-#include "lib/codec/json.h"
 #include "lib/codec/json_read.h"
 #include "lib/codec/json_write.h"
 
@@ -9,6 +8,7 @@
 #include "chronos/v1/job_service.pb-c.h"
 #include "chronos/v1/worker_service.pb-c.h"
 
+#include <jansson.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -25,7 +25,9 @@ static json_t *through(const ProtobufCMessageDescriptor *d, const char *text, st
     if (json_read_message(slice_of_text(text), d, &b, e) == 0) {
         m = protobuf_c_message_unpack(d, NULL, b.len, b.data);
         assert_non_null(m);
-        back = json_from_message(m);
+        b.len = 0;
+        assert_int_equal(json_write_message(&b, m), 0);
+        back = json_loadb((const char *) b.data, b.len, JSON_ALLOW_NUL, NULL);
         protobuf_c_message_free_unpacked(m, NULL);
     }
     return back;
@@ -195,11 +197,9 @@ static void test_embedded(void **state) {
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         _cleanup_(buf_done) struct buf wire = {.max = 1000}, written = {.max = 1000};
-        char text[200], printed[200] = "";
-        FILE *out = fmemopen(printed, sizeof(printed), "w");
+        char text[200];
         struct errtext e = {""};
         Chronos__V1__Task *task;
-        json_t *j;
 
         (void) snprintf(text, sizeof(text), "{\"input\":%s,\"name\":\"n\"}", rows[i].text);
         assert_int_equal(
@@ -211,11 +211,6 @@ static void test_embedded(void **state) {
         assert_int_equal(json_write_message(&written, &task->base), 0);
         assert_true(
             slice_equal(slice_of(written.data, written.len), slice_of(text, strlen(text) - 1)));
-        j = json_from_message(&task->base);
-        assert_int_equal(json_print(j, /* pretty= */ false, out), 0);
-        assert_int_equal(fclose(out), 0);
-        assert_string_equal(printed, text);
-        json_decref(j);
         chronos__v1__task__free_unpacked(task, NULL);
     }
 }

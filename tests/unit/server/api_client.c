@@ -1,7 +1,6 @@
 #include "unit/server/api_client.h"
 
 #include "base/base64.h"
-#include "lib/codec/json.h"
 #include "lib/codec/json_read.h"
 #include "lib/codec/json_write.h"
 #include "lib/domain/job_id.h"

@@ -5,7 +5,6 @@
 #include "server/api/api_impl.h"
 #include "server/api/background.h"
 #include "server/api/error_details.h"
-#include "lib/codec/json.h"
 #include "lib/codec/json_write.h"
 
 #include <inttypes.h>
@@ -22,20 +21,6 @@
 #define PROBLEM_TYPE "application/problem+json"
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
-
-/* Serializes @j, without taking its reference. Returns NULL if out of memory. */
-static struct bytes *web_json(json_t *j) {
-    char *text = j ? json_dumps(j, JSON_COMPACT) : NULL;
-    size_t len = text ? strlen(text) : 0;
-    struct bytes *b = text ? bytes_new(len + 1) : NULL;
-
-    if (b) {
-        memcpy(b->data, text, len);
-        b->data[len] = '\n';
-    }
-    free(text);
-    return b;
-}
 
 /* Initializes @arena and unpacks @b into it. Returns NULL if out of memory. The scratch arena is
  * not used, because nothing clears it between the messages of a stream. */
@@ -101,35 +86,41 @@ static unsigned status_of_code(const struct web_call *w, enum rpc_code code, con
     return codes[code].status;
 }
 
-static void add(json_t *o, const char *name, const char *text) {
-    if (text[0] != '\0') /* if out of memory, the field is omitted */
-        (void) json_object_set_new(o, name, json_text((const uint8_t *) text, strlen(text)));
-}
+struct problem {
+    unsigned status;
+    const char *code, *reason, *detail, *job_id; /* omitted if empty */
+};
 
-static json_t *problem(unsigned status, const char *code, const char *reason, const char *detail) {
-    size_t field_len = error_details_field(detail);
-    json_t *o = json_object();
+/* Returns @p as JSON between @before and @after, or NULL if out of memory. */
+static struct bytes *problem_text(const struct problem *p, const char *before, const char *after) {
+    _cleanup_(buf_done) struct buf json = {.max = SIZE_MAX / 2};
+    const char *title = http_reason(p->status);
+    const size_t field_len = error_details_field(p->detail);
+    struct bytes *b;
 
-    if (!o)
+    if (json_write_object(
+            &json, JSON_MEMBERS(
+                       AS_NUMBER("status", p->status), ONLY_IF(title[0], AS_STRING("title", title)),
+                       ONLY_IF(p->detail[0], AS_STRING("detail", p->detail)),
+                       ONLY_IF(p->code[0], AS_STRING("code", p->code)),
+                       ONLY_IF(p->reason[0], AS_STRING("reason", p->reason)),
+                       ONLY_IF(field_len > 0, AS_SLICE("field", slice_of(p->detail, field_len))),
+                       ONLY_IF(p->job_id[0], AS_STRING("job_id", p->job_id)))) != 0)
         return NULL;
-    (void) json_object_set_new(o, "status", json_integer(status));
-    add(o, "title", http_reason(status));
-    add(o, "detail", detail);
-    add(o, "code", code);
-    add(o, "reason", reason);
-    if (field_len > 0)
-        (void) json_object_set_new(o, "field", json_text((const uint8_t *) detail, field_len));
-    return o;
+    b = bytes_new(strlen(before) + json.len + strlen(after));
+    if (b)
+        (void) mempcpy(mempcpy(mempcpy(b->data, before, strlen(before)), json.data, json.len),
+                       after, strlen(after));
+    return b;
 }
 
-static void put_problem(struct http_answer *a, unsigned status, json_t *o) {
-    _cleanup_(bytes_unrefp) struct bytes *b = web_json(o);
+static void put_problem(struct http_answer *a, const struct problem *p) {
+    _cleanup_(bytes_unrefp) struct bytes *b = problem_text(p, "", "\n");
 
-    a->status = status;
+    a->status = p->status;
     if (b)
         http_answer_body(a, PROBLEM_TYPE, b);
-    json_decref(o);
-    if (status == 401)
+    if (p->status == 401)
         http_answer_add(a, "www-authenticate", "Bearer realm=\"chronos\"");
 }
 
@@ -140,7 +131,7 @@ void web_problem(struct http_answer *a, unsigned status, const char *detail) {
         if (codes[i].status == status)
             code = codes[i].name;
     }
-    put_problem(a, status, problem(status, code, "", detail));
+    put_problem(a, &(struct problem){status, code, "", detail, ""});
 }
 
 void web_reject(struct rpc_call *rpc, unsigned status, const char *detail) {
@@ -162,24 +153,16 @@ static void add_retry_after(struct http_answer *a, const char *ms) {
     http_answer_add(a, "retry-after", seconds);
 }
 
-/* Reports an error after the HTTP status has already been sent. Takes the reference to @o. */
-static void end_with_problem(struct web_call *w, json_t *o) {
-    _cleanup_(bytes_unrefp) struct bytes *b = NULL;
-    char *text = w->in_events && o ? json_dumps(o, JSON_COMPACT) : NULL;
-    struct buf event;
+/* Reports an error after the HTTP status has already been sent. */
+static void end_with_problem(struct web_call *w, const struct problem *p) {
+    _cleanup_(bytes_unrefp) struct bytes *b =
+        w->in_events ? problem_text(p, "event: error\ndata: ", "\n\n") : NULL;
 
-    json_decref(o);
-    if (!text) {
+    if (!b) {
         rpc_call_cut(w->rpc); /* abort, so that the client sees an incomplete response */
         return;
     }
-    buf_init(&event, 2 * strlen(text) + 64);
-    if (buf_printf(&event, "event: error\ndata: %s\n\n", text) == 0)
-        b = bytes_copy(event.data, event.len);
-    buf_done(&event);
-    free(text);
-    if (b)
-        (void) rpc_call_put(w->rpc, b);
+    (void) rpc_call_put(w->rpc, b);
     rpc_call_end(w->rpc);
 }
 
@@ -200,8 +183,9 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
                 const struct rpc_metadata *md, size_t count) {
     _cleanup_(http_answer_done) struct http_answer a = {0};
     const char *reason = find(md, count, RPC_REASON_KEY);
-    unsigned status = status_of_code(w, code, reason);
-    json_t *o;
+    /* The job exists even if the wait for it failed. */
+    const struct problem p = {status_of_code(w, code, reason), codes[code].name, reason,
+                              message ? message : "", w->job_id};
 
     if (web_wait_takes_end(w, code))
         return;
@@ -210,16 +194,13 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
         rpc_call_end(w->rpc);
         return;
     }
-    o = problem(status, codes[code].name, reason, message ? message : "");
-    if (o && w->job_id[0] != '\0') /* the job exists even if the wait failed */
-        add(o, "job_id", w->job_id);
     if (w->began) {
-        end_with_problem(w, o);
+        end_with_problem(w, &p);
         return;
     }
     http_answer_init(&a);
     add_retry_after(&a, find(md, count, "retry-after-ms"));
-    put_problem(&a, status, o);
+    put_problem(&a, &p);
     rpc_call_answer(w->rpc, &a);
 }
 
