@@ -58,7 +58,7 @@ set_source_files_properties(worker/process/keeper_image.c PROPERTIES
 add_dependencies(chronos_worker chronos-keeper chronos-keeper-pam)
 
 # Only those that tell it: another version compiles nothing else anew.
-set_source_files_properties(core/node/replica.c worker/worker_session.c cli/cmd_version.c cli/manual.c
+set_source_files_properties(core/node/replica.c worker/worker_session.c cli/help/cmd_version.c cli/help/manual.c
   server/cmd_server.c server/server_start.c worker/http/http_message.c PROPERTIES
   COMPILE_DEFINITIONS CHRONOS_VERSION="${PROJECT_VERSION}")
 

@@ -63,13 +63,6 @@ const char *text_time_zoned(int64_t ms, char out[32]);
 const char *text_time(int64_t ms, char out[32]);
 /* About how long: "850ms", "12.3s", "4m05s", "3h20m". @out 32 bytes. */
 const char *text_elapsed(int64_t ms, char out[32]);
-/* Time given by people: "2026-07-01T12:34:56Z" with any offset, "2026-07-01 12:34:56" or
- * "2026-07-01" in UTC, a duration such as "1h" before @now_ms, or "03:00", the last one in UTC;
- * with
- * @ahead the duration after it, or the next 03:00.
- * 0, or 1 with *reterr. */
-int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
-                    struct errtext *reterr) _must_check_;
 
 /* ---- tables ---- */
 

@@ -8,7 +8,7 @@
 #include "base/units.h"
 #include "common/config/config.h"
 #include "cli/specfile/schedule_text.h"
-#include "cli/text.h"
+#include "cli/call/common.h"
 #include "lib/domain/job_id.h"
 #include "lib/cron/civil.h"
 

@@ -4,10 +4,11 @@
 Every #include of src/ and tests/sim/ is compared with USES, and every third-party header with
 WRAPPERS. The sources of the PURE folders are searched for calls to clock, random, socket, file and
 thread functions. The undefined symbols of their objects are checked too, because a macro cannot
-hide a call there.
+hide a call there. The folders of src/cli must not include each other in a cycle.
 Usage: check_layers.py [BUILD_DIR]
 """
 import glob
+import graphlib
 import os
 import re
 import subprocess
@@ -117,6 +118,23 @@ def check_includes(problems):
     return seen
 
 
+def check_cycles(top, problems):
+    """Reports a cycle of includes between the folders of `top`, whose own files count as one folder."""
+    uses, places = {}, {}
+    for path in sources(top):
+        folder = os.path.relpath(os.path.dirname(path), os.path.join(ROOT, "src"))
+        for header in re.findall(r'^\s*#\s*include\s+"(%s/[^"]+)"' % top, open(path, encoding="utf-8").read(), re.M):
+            if os.path.dirname(header) != folder:
+                uses.setdefault(folder, set()).add(os.path.dirname(header))
+                places[folder, os.path.dirname(header)] = "%s includes %s" % (os.path.relpath(path, ROOT), header)
+    try:
+        graphlib.TopologicalSorter(uses).prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1]
+        problems.append("the folders of src/%s include each other: %s" %
+                        (top, "; ".join(places[edge] for edge in zip(cycle[1:], cycle))))
+
+
 def check_folder_sizes(problems):
     folders = [os.path.dirname(path) for path in sources("") + sources("sim")]
     for folder in sorted(set(folders)):
@@ -183,6 +201,7 @@ def main():
     build = sys.argv[1] if len(sys.argv) > 1 else os.path.join(ROOT, "build", "release")
     problems = []
     includes = check_includes(problems)
+    check_cycles("cli", problems)
     check_folder_sizes(problems)
     files = check_tokens(problems)
     symbols = check_symbols(build, problems)

@@ -3,7 +3,8 @@
  * The exit code is 0 (OK), 1 (warning), 2 (critical) or 3 (unknown). An unreachable cluster is
  * critical, because availability is the subject of the check. Unknown means that the check itself
  * could not be made: invalid arguments, an unknown schedule or an invalid token. */
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
+#include "cli/view/schedule_view.h"
 #include "cli/commands.h"
 #include "cli/must.h"
 #include "lib/domain/alarm.h"

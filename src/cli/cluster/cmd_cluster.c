@@ -1,8 +1,8 @@
 /* `chronos cluster`: the cluster as its operators see it. */
 #include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
-#include "cli/common.h"
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/common.h"
+#include "cli/view/schedule_view.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

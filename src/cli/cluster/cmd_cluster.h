@@ -2,7 +2,7 @@
 #pragma once
 
 #include "lib/args/args.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -20,8 +20,6 @@ extern const struct arg_command cmd_cluster_resume;
 extern const struct arg_command cmd_cluster_retention;
 extern const struct arg_command cmd_worker_forget;
 extern const struct arg_command cmd_cluster_join_token;
-extern const struct arg_command cmd_auth_enable;
-extern const struct arg_command cmd_auth_disable;
 extern const struct arg_command cmd_worker_drain;
 extern const struct arg_command cmd_worker_undrain;
 

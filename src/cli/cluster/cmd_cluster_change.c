@@ -4,7 +4,7 @@
 
 #include "base/address.h"
 #include "base/units.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "common/config/config.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"

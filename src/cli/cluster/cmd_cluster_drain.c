@@ -1,7 +1,7 @@
 /* `chronos cluster drain, undrain` for a node's workers, and `chronos worker drain, undrain`. */
 #include "cli/cluster/cmd_cluster.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
 

@@ -1,7 +1,7 @@
 /* `chronos cluster join-token`: creates a token with which new machines can join. */
 #include "cli/cluster/cmd_cluster.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "common/config/config.h"
 #include "platform/crypto/join_token.h"
 

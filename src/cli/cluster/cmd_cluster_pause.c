@@ -1,7 +1,7 @@
 /* `chronos cluster pause, resume`: pauses and resumes all jobs and schedules. */
 #include "cli/cluster/cmd_cluster.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

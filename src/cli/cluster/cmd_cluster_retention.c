@@ -1,7 +1,7 @@
 /* `chronos cluster retention`: shows and sets how long finished jobs are kept. */
 #include "cli/cluster/cmd_cluster.h"
 
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

@@ -3,7 +3,7 @@
 #include "cli/commands.h"
 #include "cli/must.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

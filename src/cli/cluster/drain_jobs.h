@@ -2,7 +2,7 @@
  * of each. Thread: the caller's. */
 #pragma once
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

@@ -1,7 +1,7 @@
 /* `chronos migrate-cron`: moves this host's crontab entries to Chronos, or back to cron. */
 #include "cli/commands.h"
 
-#include "cli/cluster/notify_test.h"
+#include "cli/notify/notify_test.h"
 #include "cli/crontab/cron_handover.h"
 #include "cli/crontab/crontab_edit.h"
 #include "cli/crontab/crontab_mail.h"

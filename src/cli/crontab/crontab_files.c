@@ -1,7 +1,7 @@
 #include "cli/crontab/crontab_files.h"
 
 #include "base/map.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/specfile/crontab.h"
 #include "cli/must.h"
 

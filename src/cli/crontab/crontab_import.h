@@ -6,7 +6,7 @@
 #pragma once
 
 #include "cli/crontab/crontab_files.h"
-#include "cli/job/job_host.h"
+#include "cli/call/job_host.h"
 #include "cli/schedule/cli_schedule.h"
 
 #include <limits.h>

@@ -2,7 +2,7 @@
 #include "cli/host/cmd_backup.h"
 
 #include "common/backup/backup_file.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "base/hex.h"
 
 #include "platform/os/files.h"

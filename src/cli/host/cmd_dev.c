@@ -1,6 +1,6 @@
 /* `chronos dev`: options and the data directory; the cluster itself is dev.c. */
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/host/dev.h"
 
 #include "platform/os/files.h"

@@ -3,7 +3,7 @@
 
 #include "base/disk.h"
 #include "lib/args/args.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 struct disk_posix;
 

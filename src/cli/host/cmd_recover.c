@@ -1,6 +1,6 @@
 /* `chronos recover`: the last resort when a majority of the voters is lost for good. */
 #include "cli/host/cmd_backup.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "common/config/config.h"
 #include "cli/host/fresh.h"
 

@@ -5,7 +5,7 @@
 #include "base/address.h"
 #include "common/backup/backup_file.h"
 #include "cli/host/cmd_backup.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "common/config/config.h"
 #include "cli/host/fresh.h"
 

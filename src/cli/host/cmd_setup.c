@@ -8,7 +8,7 @@
  * the machine's settings and changes only its cluster. */
 #include "base/address.h"
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/host/cmd_restore.h"
 #include "cli/host/setup_data.h"
 #include "common/config/config.h"

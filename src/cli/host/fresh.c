@@ -1,6 +1,6 @@
 #include "cli/host/fresh.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "platform/os/clock.h"
 #include "platform/os/random.h"

@@ -1,6 +1,6 @@
 #include "cli/host/setup_data.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "common/config/config.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"

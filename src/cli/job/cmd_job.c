@@ -3,6 +3,31 @@
 
 #include "cli/commands.h"
 
+#include <string.h>
+
+int cli_job_fail(const char *id, const struct client_error *e) {
+    int r = cli_fail(id, e);
+
+    if (e->code == RPC_INVALID_ARGUMENT && strncmp(e->message, "job_id", strlen("job_id")) == 0)
+        return EXIT_CODE_NOT_FOUND;
+    return r;
+}
+
+int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
+    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
+    struct client_error e;
+
+    req.job_id = (char *) (uintptr_t) id;
+    if (cli_try(c, &req.base, ret, &e) != 0)
+        return cli_job_fail(id, &e);
+    if ((*ret)->job)
+        return EXIT_CODE_OK;
+    chronos__v1__get_job_response__free_unpacked(*ret, NULL);
+    *ret = NULL;
+    e = (struct client_error){.code = RPC_INTERNAL, .message = "the response contains no job"};
+    return cli_job_fail(id, &e);
+}
+
 static int run_get(void *values, char **rest, size_t rest_count) {
     const struct cli_common *common = values;
     _cleanup_(client_freep) struct client *c = NULL;

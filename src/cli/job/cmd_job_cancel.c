@@ -1,9 +1,9 @@
 /* `chronos job cancel`: cancels jobs by id, or page by page by filter. */
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* `chronos job logs`: the output of an attempt. Raw bytes for files and pipes, escaped for
  * terminals. */
 #include "cli/job/cli_job.h"
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
 #include "cli/must.h"
 #include "cli/workflow/cli_workflow.h"
 

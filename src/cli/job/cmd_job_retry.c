@@ -1,6 +1,6 @@
 /* `chronos job retry`: retries failed or cancelled jobs, selected by id or by filter. The cluster
  * retries each job at most once, so the command is safe to repeat. */
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"

@@ -1,8 +1,8 @@
 /* `chronos job submit`. Every submit carries an idempotency key, so that repeating it is safe. */
 #include "cli/job/cli_job.h"
-#include "cli/field_options.h"
-#include "cli/job/job_host.h"
-#include "cli/job/job_level.h"
+#include "cli/call/field_options.h"
+#include "cli/call/job_host.h"
+#include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "cli/workflow/cli_workflow.h"
 

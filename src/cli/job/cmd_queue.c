@@ -1,8 +1,8 @@
 /* `chronos queue`: shows queues, sets their limits, and pauses and resumes them. */
 #include "base/units.h"
 #include "cli/commands.h"
-#include "cli/field_options.h"
-#include "cli/job/job_level.h"
+#include "cli/call/field_options.h"
+#include "cli/call/job_level.h"
 #include "cli/must.h"
 
 #include <inttypes.h>

@@ -1,5 +1,5 @@
 /* `chronos why` prints the server's explanation of the state of a job or a schedule. */
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
 
 #include "cli/commands.h"
 #include "lib/domain/job_id.h"

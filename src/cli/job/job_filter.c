@@ -1,6 +1,6 @@
 #include "cli/job/job_filter.h"
 
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/must.h"
 

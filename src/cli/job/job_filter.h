@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/arena.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 

@@ -2,9 +2,9 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/commands.h"
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
-#include "cli/job/job_level.h"
+#include "cli/call/job_level.h"
 #include "cli/workflow/cli_workflow.h"
 
 #include <inttypes.h>

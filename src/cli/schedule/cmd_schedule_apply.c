@@ -1,7 +1,7 @@
 /* `chronos schedule apply` and `export`: definitions in files. */
 #include "cli/schedule/cli_schedule.h"
 
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 #include "cli/specfile/crontab.h"
 #include "cli/must.h"
 #include "lib/domain/masked.h"

@@ -1,7 +1,7 @@
 /* `chronos schedule delete`: deletes schedules by name or by label. */
 #include "cli/schedule/cli_schedule.h"
 
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 
 #include <errno.h>
 #include <string.h>

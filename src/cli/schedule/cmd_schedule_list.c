@@ -2,8 +2,8 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "base/words.h"
-#include "cli/job/job_host.h"
-#include "cli/job/job_level.h"
+#include "cli/call/job_host.h"
+#include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "lib/domain/health.h"
 

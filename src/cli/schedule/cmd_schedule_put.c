@@ -3,8 +3,8 @@
  * changed it meanwhile. */
 #include "base/units.h"
 #include "cli/schedule/cli_schedule.h"
-#include "cli/field_options.h"
-#include "cli/job/job_host.h"
+#include "cli/call/field_options.h"
+#include "cli/call/job_host.h"
 #include "cli/must.h"
 #include "cli/specfile/crontab.h"
 #include "lib/domain/masked.h"

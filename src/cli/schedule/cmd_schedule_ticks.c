@@ -1,7 +1,7 @@
 /* `chronos schedule history`, `missed` and `backfill`: ticks in tables. */
 #include "cli/schedule/cli_schedule.h"
 
-#include "cli/job/job_level.h"
+#include "cli/call/job_level.h"
 
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/cluster_service.pb-c.h"

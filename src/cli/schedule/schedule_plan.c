@@ -1,8 +1,8 @@
 /* What `schedule apply` and `import` do: compare the definitions they have read with the stored
  * ones, show what would change and which next runs move, and carry it out. */
 #include "cli/schedule/cli_schedule.h"
-#include "cli/job/job_host.h"
-#include "cli/job/job_level.h"
+#include "cli/call/job_host.h"
+#include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "lib/domain/masked.h"
 

@@ -3,7 +3,7 @@
  * code after printing the error. Thread: the caller's. */
 #pragma once
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "lib/domain/job_id.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"

@@ -2,8 +2,8 @@
 #include "cli/workflow/cli_workflow.h"
 
 #include "cli/commands.h"
-#include "cli/job/cli_job.h"
-#include "cli/workflow/run_view.h"
+#include "cli/view/job_view.h"
+#include "cli/view/run_view.h"
 
 #include <string.h>
 

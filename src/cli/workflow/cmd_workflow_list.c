@@ -1,10 +1,9 @@
 /* `chronos workflow list`. */
 #include "cli/workflow/cli_workflow.h"
 
-#include "cli/job/cli_job.h"
+#include "cli/view/job_view.h"
 #include "cli/must.h"
-#include "cli/schedule/cli_schedule.h"
-#include "cli/workflow/run_view.h"
+#include "cli/view/run_view.h"
 
 #include "chronos/generated/schema_limits.h"
 

@@ -6,9 +6,9 @@
 #include "cli/workflow/cli_workflow.h"
 
 #include "base/array.h"
-#include "cli/job/cli_job.h"
+#include "cli/view/job_view.h"
 #include "cli/must.h"
-#include "cli/workflow/run_view.h"
+#include "cli/view/run_view.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* What the command line shows: escaping, tables, times, JSON of messages, and when it repeats. */
 #include "cli/json_output.h"
 #include "common/client/retry.h"
-#include "cli/text.h"
+#include "cli/call/common.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/job_service.pb-c.h"

@@ -2,7 +2,7 @@
 #include "common/client/client.h"
 
 #include "base/exit_code.h"
-#include "cli/job/job_level.h"
+#include "cli/call/job_level.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 

@@ -1,5 +1,5 @@
 /* The options that the fields of schedules and jobs have. */
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 
 #include <stdarg.h>
 #include <setjmp.h>

@@ -1,6 +1,6 @@
 /* Goal: the tree of a run shows every step once and after its upstream steps, stays narrow, fits a
  * terminal, and passes on no control characters. Method: format fixed and random runs in memory. */
-#include "cli/workflow/run_view.h"
+#include "cli/view/run_view.h"
 
 #include "base/rand.h"
 #include "cli/text.h"

@@ -1,8 +1,8 @@
 /* Calls of ScheduleService. */
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
 
-#include "cli/field_options.h"
-#include "cli/job/job_level.h"
+#include "cli/call/field_options.h"
+#include "cli/call/job_level.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* `chronos credentials`: creates the CA and the first tokens of a cluster before any node runs.
  * An orchestrator then mounts the files into the nodes and workers. */
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"

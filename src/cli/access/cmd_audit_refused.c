@@ -1,5 +1,5 @@
 /* `chronos audit --refused`. Rejected requests are not replicated, so every node is queried. */
-#include "cli/cluster/cmd_audit.h"
+#include "cli/access/cmd_audit.h"
 
 #include "cli/must.h"
 #include "lib/codec/json_tree.h"

@@ -1,6 +1,6 @@
-#include "cli/job/job_level.h"
+#include "cli/call/job_level.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "lib/domain/field_rules.h"
 
 #include <stdio.h>

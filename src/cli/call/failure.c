@@ -3,7 +3,7 @@
  * A node describes an invalid request in the terms of the API, as in "spec.retry.max_delay_ms: must
  * not be less than delay_ms". This file replaces those terms by the options or YAML keys that the
  * user typed. It does so in the client, because other clients of the API need the field paths. */
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include "base/words.h"
 #include "cli/must.h"

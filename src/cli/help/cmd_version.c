@@ -1,5 +1,5 @@
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 static const struct arg_option options[] = {CLI_OUTPUT_OPTION};
 

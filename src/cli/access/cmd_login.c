@@ -1,6 +1,6 @@
 /* `chronos login, logout`: saves and deletes the address and token for later commands. */
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "common/client/login_string.h"
 #include "platform/os/files.h"
 

@@ -1,10 +1,10 @@
 /* Builds command options from the field tables, and applies their values to messages. */
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 
 #include "base/utf8.h"
 #include "base/words.h"
 #include "cli/must.h"
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
 #include "cli/specfile/schedule_day.h"
 #include "cli/specfile/task_input.h"
 

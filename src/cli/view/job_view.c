@@ -1,7 +1,7 @@
-#include "cli/job/cli_job.h"
+#include "cli/view/job_view.h"
 
 #include "base/units.h"
-#include "cli/field_options.h"
+#include "cli/call/field_options.h"
 #include "lib/domain/http_job.h"
 
 #include <inttypes.h>
@@ -175,29 +175,6 @@ const char *cli_job_summary_text(const Chronos__V1__Job *j, char *out, size_t by
     else if (j->progress && j->unreachable_since_ms == 0)
         detail = progress_text(j, progress);
     return detail[0] ? text_shorten(detail, out, bytes) : cli_job_result_text(j, out, bytes);
-}
-
-int cli_job_fail(const char *id, const struct client_error *e) {
-    int r = cli_fail(id, e);
-
-    if (e->code == RPC_INVALID_ARGUMENT && strncmp(e->message, "job_id", strlen("job_id")) == 0)
-        return EXIT_CODE_NOT_FOUND;
-    return r;
-}
-
-int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse **ret) {
-    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
-    struct client_error e;
-
-    req.job_id = (char *) (uintptr_t) id;
-    if (cli_try(c, &req.base, ret, &e) != 0)
-        return cli_job_fail(id, &e);
-    if ((*ret)->job)
-        return EXIT_CODE_OK;
-    chronos__v1__get_job_response__free_unpacked(*ret, NULL);
-    *ret = NULL;
-    e = (struct client_error){.code = RPC_INTERNAL, .message = "the response contains no job"};
-    return cli_job_fail(id, &e);
 }
 
 /* ---- one job in full ----------------------------------------------------------------------- */

@@ -1,6 +1,6 @@
-#include "cli/cluster/notify_test.h"
+#include "cli/notify/notify_test.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include <time.h>
 

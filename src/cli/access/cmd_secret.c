@@ -1,7 +1,7 @@
 /* `chronos secret`: sets, lists and deletes secrets, and rotates their data key. */
 #include "base/utf8.h"
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "platform/os/files.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
-/* Formats the outcomes of a schedule's runs. Declared in cli_schedule.h. */
-#include "cli/job/cli_job.h"
-#include "cli/schedule/cli_schedule.h"
+/* Formats the outcomes of a schedule's runs. Declared in schedule_view.h. */
+#include "cli/view/job_view.h"
+#include "cli/view/schedule_view.h"
 
 #include "base/words.h"
 #include "lib/domain/health.h"

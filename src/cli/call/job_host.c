@@ -1,6 +1,6 @@
-#include "cli/job/job_host.h"
+#include "cli/call/job_host.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/must.h"
 
 #include <string.h>

@@ -1,7 +1,7 @@
 /* `chronos token`: creates, lists and revokes access tokens. */
 #include "cli/commands.h"
-#include "cli/field_options.h"
-#include "cli/job/job_level.h"
+#include "cli/call/field_options.h"
+#include "cli/call/job_level.h"
 #include "common/client/login_string.h"
 #include "platform/os/files.h"
 

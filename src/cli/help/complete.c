@@ -1,8 +1,9 @@
-#include "cli/complete.h"
+#include "cli/help/complete.h"
 
 #include "lib/args/args_complete.h"
-#include "cli/job/cli_job.h"
-#include "cli/schedule/cli_schedule.h"
+#include "cli/call/schedule_calls.h"
+#include "cli/view/job_view.h"
+#include "cli/view/schedule_view.h"
 #include "cli/text.h"
 #include "common/client/login.h"
 

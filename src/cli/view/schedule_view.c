@@ -1,8 +1,8 @@
-/* Schedules and ticks in words; declared in cli_schedule.h. */
-#include "cli/job/cli_job.h"
-#include "cli/schedule/cli_schedule.h"
-#include "cli/field_options.h"
-#include "cli/workflow/run_view.h"
+/* Schedules and ticks in words; declared in schedule_view.h. */
+#include "cli/view/job_view.h"
+#include "cli/view/schedule_view.h"
+#include "cli/call/field_options.h"
+#include "cli/view/run_view.h"
 
 #include "base/words.h"
 #include "lib/cron/cron.h"

@@ -1,8 +1,8 @@
 /* `chronos notify`: manages notifiers and the cluster-wide notification rule. */
 #include "cli/commands.h"
-#include "cli/field_options.h"
-#include "cli/cluster/notify_test.h"
-#include "cli/job/job_level.h"
+#include "cli/call/field_options.h"
+#include "cli/notify/notify_test.h"
+#include "cli/call/job_level.h"
 #include "platform/crypto/sender_sign.h"
 
 #include <errno.h>

@@ -1,8 +1,7 @@
 /* `chronos auth`: enables and disables token authentication. */
-#include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 #include <string.h>
 

@@ -1,4 +1,4 @@
-#include "cli/manual.h"
+#include "cli/help/manual.h"
 
 #include "lib/args/args_man.h"
 #include "cli/must.h"

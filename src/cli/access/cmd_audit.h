@@ -1,7 +1,7 @@
 /* Functions shared by the two source files of `chronos audit`. Thread: the caller's. */
 #pragma once
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 
 /* Prints the rejected requests that each node has recorded in its own file. @c is used to get the
  * list of nodes. Returns the exit code. */

@@ -1,8 +1,8 @@
-#include "cli/workflow/run_view.h"
+#include "cli/view/run_view.h"
 
 #include "base/words.h"
-#include "cli/job/cli_job.h"
-#include "cli/schedule/cli_schedule.h"
+#include "cli/specfile/schedule_text.h"
+#include "cli/view/job_view.h"
 
 #include <stdarg.h>
 #include <stdlib.h>

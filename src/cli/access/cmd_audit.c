@@ -1,7 +1,7 @@
 /* `chronos audit`: lists changes to the cluster with their time, caller, address and result. */
-#include "cli/cluster/cmd_audit.h"
+#include "cli/access/cmd_audit.h"
 #include "cli/commands.h"
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/must.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"

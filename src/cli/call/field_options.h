@@ -5,7 +5,7 @@
  * stored schedule. Thread: the caller's. */
 #pragma once
 
-#include "cli/common.h"
+#include "cli/call/common.h"
 #include "cli/specfile/schedule_text.h"
 
 #define FIELD_OPTIONS_MAX 64 /* maximum number of fields in either table */

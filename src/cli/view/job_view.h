@@ -1,0 +1,29 @@
+/* Formats jobs, their states and their commands. Thread: the caller's. */
+#pragma once
+
+#include "cli/call/common.h"
+#include "lib/domain/labels.h"
+
+#include "chronos/v1/job_service.pb-c.h"
+
+/* SGR code for the state, or NULL. */
+const char *cli_job_state_colour(Chronos__V1__JobState s);
+/* Case-insensitive. False when it is no state. */
+bool cli_job_state_from_name(const char *s, Chronos__V1__JobState *ret);
+bool cli_job_state_is_terminal(Chronos__V1__JobState s);
+
+/* What was to be run, as one line of at most @bytes: the argv quoted for a shell, the shell line,
+ * "task NAME INPUT" or "(noop)". Not escaped for a terminal. */
+const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, size_t bytes);
+/* Prints the command, or the name and input of the task, and the other fields of a job that
+ * are not at their defaults. Omits the fields whose keys are in @skip. */
+void cli_job_print_spec(const Chronos__V1__JobSpec *spec, const char *skip);
+bool cli_job_is_task(const Chronos__V1__JobSpec *spec);
+/* Returns @out, which receives the outcome of a job, such as "exit code 3", or "". */
+const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t bytes);
+
+/* Like cli_job_result_text(), but prefers the start of the job's result, error or progress. */
+const char *cli_job_summary_text(const Chronos__V1__Job *j, char *out, size_t bytes);
+
+/* Print one job with all its fields, in the form asked for. Returns the exit code. */
+int cli_job_print(const Chronos__V1__Job *j, uint32_t output) _must_check_;

@@ -1,0 +1,60 @@
+/* Formats schedules, their ticks and their runs. Thread: the caller's. */
+#pragma once
+
+#include "cli/call/common.h"
+
+#include "chronos/v1/schedule_service.pb-c.h"
+
+/* Returns the node's assessment. For a node older than 0.4.0, derives it from the other fields. */
+Chronos__V1__HealthReason schedule_health(const Chronos__V1__Schedule *s);
+/* Returns true if the last run failed, or if due runs do not happen. */
+bool schedule_is_broken(const Chronos__V1__Schedule *s);
+/* Returns true if the schedule is failing because due runs do not happen. */
+bool schedule_is_stalled(const Chronos__V1__Schedule *s);
+/* Returns true if an open run has missed only its longer_than deadline. */
+bool schedule_run_is_only_long(const Chronos__V1__RunOutcome *r);
+/* Describes the failures of a failing schedule: "3 runs failed in a row since ...". Returns @out.
+ */
+#define SCHEDULE_FAILURES_BYTES 256
+const char *schedule_failures_text(const Chronos__V1__Schedule *s,
+                                   char out[SCHEDULE_FAILURES_BYTES]);
+#define SCHEDULE_RUN_TEXT_BYTES 160
+/* "ok", "exit code 3", "exit code 3 on web2", "exit code 3 in step dump", "running". Returns @out.
+ */
+const char *schedule_run_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
+const char *schedule_run_colour(const Chronos__V1__RunOutcome *r);
+/* How long it took; "-" for NULL and what never began or goes on. */
+const char *schedule_took_text(const Chronos__V1__RunOutcome *r, char out[32]);
+/* Of an open one that has broken a promise: "the run of ..., job j12 has not ended in time".
+ * Returns @out. */
+const char *schedule_late_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
+/* Which promises were broken: ", began late, took long"; "" = none. @p may be NULL. */
+const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]);
+/* Returns when a run of @s last completed, or 0 if no success is known. */
+int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s);
+/* Returns that time as text, or "none". */
+const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]);
+/* What `get` says of its runs. */
+void schedule_print_runs(const Chronos__V1__Schedule *s);
+
+/* "active", "paused", "alarm" or "finished"; never NULL. */
+const char *schedule_state(const Chronos__V1__Schedule *s);
+const char *schedule_state_colour(const Chronos__V1__Schedule *s);
+/* The expressions, with "; " between them, cut to @bytes. Returns @out. */
+const char *schedule_expressions(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes);
+/* Returns the command of the schedule, or a text such as "2 steps: dump, verify", cut to @bytes. */
+const char *schedule_command_text(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes);
+/* "after backup, sync", cut to @bytes. Returns @out; as that below. */
+#define SCHEDULE_AFTER_BYTES 512
+const char *schedule_after_text(const Chronos__V1__ScheduleSpec *spec, char *out, size_t bytes);
+/* The time of its next run, or what it follows. */
+const char *schedule_next_text(const Chronos__V1__Schedule *s, char *out, size_t bytes);
+/* Whether the tick's job was created or waits, in words. */
+const char *schedule_outcome_text(const Chronos__V1__TickOutcome *t);
+
+/* Print one schedule with all its fields, in the form asked for. Returns the exit code. */
+int schedule_print(const Chronos__V1__Schedule *s, uint32_t output) _must_check_;
+/* The columns and rows of outcomes, newest first or as they come. */
+#define SCHEDULE_TICK_COLUMNS 6
+extern const struct table_column schedule_tick_columns[SCHEDULE_TICK_COLUMNS];
+void schedule_tick_row(struct table *t, const Chronos__V1__TickOutcome *o);
