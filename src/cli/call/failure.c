@@ -32,6 +32,7 @@ static const struct {
     {"steps", "steps", "steps"},
     {"run_if_cancelled", "run_if_cancelled", "run_if_cancelled"},
     {"idempotency_key", "--idempotency-key", NULL},
+    {"args", "the arguments", NULL},
     {"from_ms", "--from", NULL},
     {"until_ms", "--until", NULL},
     {"from", "--from", NULL},
@@ -150,7 +151,8 @@ static void put_problem(const struct origin *o, const char *path, const char *p,
                 !put_mention(o, path, slice_of(p, name), out))
                 must_do(buf_append(out, p, len));
             if (*p != ' ')
-                expects_field = words_have("with requires", ' ', p, len) || memchr(p, '_', name) ||
+                expects_field = words_have("with requires use", ' ', p, len) ||
+                                memchr(p, '_', name) ||
                                 (expects_field && words_have(", or", ' ', p, len));
             p += len;
         }
@@ -191,10 +193,18 @@ static void put_subject(const char *path, const char *problem, struct buf *out) 
 static void put_message(const struct client_error *e, bool in_file, struct buf *out) {
     const char *request = e->request ? e->request->short_name : "", *path = e->message;
     const size_t word = strcspn(path, " .[:");
-    const char *end = strstr(path, ": ");
+    const char *end = strstr(path, ": "), *stale = strstr(path, ", or read with CONSISTENCY_STALE");
     struct origin o;
     char field[64];
 
+    if (stale) {
+        must_print(out, "%.*s%s", (int) (stale - path), path,
+                   words_have("ListJobsRequest ListSchedulesRequest ListTicksRequest", ' ', request,
+                              strlen(request))
+                       ? ", or use --stale"
+                       : "");
+        return;
+    }
     (void) snprintf(field, sizeof(field), "%.*s", (int) word, path);
     if (word > 0 && skip(&request, field) && strcmp(request, "Request") == 0) {
         must_print(out, "this command%s", path + word);

@@ -219,7 +219,7 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
         text_field(
             "Problem",
             "no leader: nothing can start or change until a majority of the nodes is reachable");
-    for (size_t i = 0; is_leaders && i < s->n_nodes; i++)
+    for (size_t i = 0; is_leaders && s->n_alarms == 0 && i < s->n_nodes; i++) /* before its alarm */
         if (!s->nodes[i]->is_alive)
             text_fieldf("Problem", "node %" PRIu64 " is unreachable", s->nodes[i]->id);
     if (workers == 0)

@@ -188,11 +188,13 @@ static void print_steps(const Chronos__V1__ScheduleSpec *spec) {
     for (size_t i = 0; i < spec->n_steps; i++) {
         const Chronos__V1__Step *step = spec->steps[i];
         char rule[RUN_RULE_BYTES], command[256];
+        _cleanup_(freep) char *line =
+            text_line(cli_job_command_text(step->job, command, sizeof(command)));
 
         text_fieldf(
             i == 0 ? "Steps" : "", "%s%s: %s", step->name,
             run_rule_text(step->after, step->n_after, step->when, step->run_if_cancelled, rule),
-            cli_job_command_text(step->job, command, sizeof(command)));
+            line);
     }
 }
 

@@ -172,7 +172,7 @@ def test_drill(c):
     c.equal("no schedule fired", set(seen) - before, {job})
     c.equal("no job was assigned", seen[job], 0)
     out = w.cli("cluster", "status")[1]
-    c.check("the status says so", "PAUSED" in out and "--paused" in out, out)
+    c.check("the status says so", "\nPaused " in out and "--paused" in out, out)
     for what in (job, "often"):
         out = w.cli("why", what)[1]
         c.check(f"and why {what}", "all work is paused" in out and
