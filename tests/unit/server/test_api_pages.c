@@ -72,6 +72,7 @@ static enum job_filter_verdict verdict(const Chronos__V1__ListJobsRequest *req) 
                                    .state = CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING,
                                    .worker_id = slice_of_text("w1"),
                                    .queue = slice_of_text("fast"),
+                                   .schedule = slice_of_text("nightly"),
                                    .created_at_ms = 1000};
     enum job_filter_verdict v;
     struct job_filter f;
@@ -123,6 +124,27 @@ static void test_filters(void **state) {
     assert_int_equal(verdict(&req), JOB_FILTER_STOP);
     req.oldest_first = false;
     assert_int_equal(verdict(&req), JOB_FILTER_SKIP);
+}
+
+/* Goal: exclude_schedules matches whole names, and a page token is valid only with the same list.
+ */
+static void test_excluded_schedules(void **state) {
+    Chronos__V1__ListJobsRequest req = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
+    char *names[] = {mutable(""), mutable("night"), mutable("nightly")};
+    struct job_filter f, g;
+    struct errtext e;
+
+    (void) state;
+    req.exclude_schedules = names;
+    req.n_exclude_schedules = 2;
+    assert_int_equal(verdict(&req), JOB_FILTER_TAKE);
+    assert_int_equal(job_filter_init(&f, &req, &e), 0);
+    req.n_exclude_schedules = 3;
+    assert_int_equal(verdict(&req), JOB_FILTER_SKIP);
+    assert_int_equal(job_filter_init(&g, &req, &e), 0);
+    assert_true(job_filter_hash(&f) != job_filter_hash(&g));
+    job_filter_done(&f);
+    job_filter_done(&g);
 }
 
 /* Goal: all labels that are asked for must be there, key and value. */
@@ -240,6 +262,7 @@ int main(void) {
         cmocka_unit_test(test_token_damage),
         cmocka_unit_test(test_filters),
         cmocka_unit_test(test_labels),
+        cmocka_unit_test(test_excluded_schedules),
         cmocka_unit_test(test_filter_errors_and_hash),
         cmocka_unit_test(test_statuses),
     };

@@ -58,6 +58,18 @@ static int take_labels(struct job_filter *f, const Chronos__V1__ListJobsRequest 
     return 0;
 }
 
+static int take_excluded(struct job_filter *f, const Chronos__V1__ListJobsRequest *req) {
+    if (req->n_exclude_schedules == 0)
+        return 0;
+    f->excluded = calloc(req->n_exclude_schedules, sizeof(*f->excluded));
+    if (!f->excluded)
+        return -ENOMEM;
+    for (size_t i = 0; i < req->n_exclude_schedules; i++)
+        if (take_text(req->exclude_schedules[i], &f->excluded[f->excluded_count++]) < 0)
+            return -ENOMEM;
+    return 0;
+}
+
 int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *req,
                     struct errtext *reterr) {
     ASSERT(req);
@@ -70,7 +82,7 @@ int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *re
         f->states |= 1U << req->states[i];
     if (take_text(req->worker_id, &f->worker_id) < 0 || take_text(req->queue, &f->queue) < 0 ||
         take_text(req->task, &f->task) < 0 || take_text(req->schedule, &f->schedule) < 0 ||
-        take_text(req->command_contains, &f->command_contains) < 0)
+        take_text(req->command_contains, &f->command_contains) < 0 || take_excluded(f, req) < 0)
         return -ENOMEM;
     return take_labels(f, req, reterr);
 }
@@ -81,6 +93,9 @@ void job_filter_done(struct job_filter *f) {
     free(f->task);
     free(f->schedule);
     free(f->command_contains);
+    for (size_t i = 0; i < f->excluded_count; i++)
+        free(f->excluded[i]);
+    free(f->excluded);
     free(f->labels);
     *f = (struct job_filter){0};
 }
@@ -116,6 +131,8 @@ uint64_t job_filter_hash(const struct job_filter *f) {
     h = hash_text(f->command_contains, h);
     if (f->task) /* without this filter, the tokens of older nodes stay valid */
         h = hash_text(f->task, h);
+    for (size_t i = 0; i < f->excluded_count; i++)
+        h = hash_text(f->excluded[i], ~h); /* the seed distinguishes it from a task or label */
     for (size_t i = 0; i < f->labels_count; i++) {
         h = hash_text(f->labels[i].key, h);
         h = hash_text(f->labels[i].value, h);
@@ -199,6 +216,9 @@ enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struc
         return JOB_FILTER_SKIP;
     if (f->schedule && !slice_is(rec->schedule, f->schedule))
         return JOB_FILTER_SKIP;
+    for (size_t i = 0; i < f->excluded_count; i++)
+        if (f->excluded[i] && slice_is(rec->schedule, f->excluded[i]))
+            return JOB_FILTER_SKIP;
     if (f->command_contains && !spec_contains(rec->spec, f->command_contains))
         return JOB_FILTER_SKIP;
     for (size_t i = 0; i < f->labels_count; i++)

@@ -18,6 +18,8 @@ struct job_filter {
     char *task;
     char *schedule;
     char *command_contains;
+    char **excluded; /* owned, like its strings: the names of schedules whose jobs do not match */
+    size_t excluded_count;
     struct fsm_label *labels; /* owned; the strings are in the same allocation */
     size_t labels_count;
     int64_t created_after_ms;  /* inclusive */
