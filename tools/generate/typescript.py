@@ -3,7 +3,7 @@ import json
 import re
 
 from limits import Limits
-from schema import NOTICE, PUBLIC, Field, Message, Schema
+from schema import NOTICE, PUBLIC, Field, Message, Schema, snake_case
 from spec_options import SpecField, has_options, spec_fields
 
 SCALARS = {"bool": "boolean", "string": "string", "bytes": "string"}
@@ -53,7 +53,7 @@ def form_field(x: SpecField, path: list[str], options: dict[str, str], **more: o
             "kind": "TEXTS" if x.enum and x.field.repeated else x.kind, "choices": choices,
             "limits": "; ".join(x.limits.phrases(short=True)).replace("`", "").replace("-1 (", "none ("),
             "default": "" if x.field.repeated or "option_has_no_default" in x.field.tags else x.default,
-            "submitOnly": x.submit_only, "payload": ""} | more
+            "submitOnly": x.submit_only, "payload": "", "notFor": (x.parent or x.field).tag("not_for").split()} | more
 
 
 def leaves(schema: Schema, message: Message) -> list[SpecField]:
@@ -68,11 +68,14 @@ def leaves(schema: Schema, message: Message) -> list[SpecField]:
 
 
 def forms(schema: Schema) -> str:
-    """Returns the inputs of the dashboard's forms, the kinds of job, and the role that each method requires."""
+    """Returns the inputs of the dashboard's forms, the kinds of job, and the role and label of each method."""
     job = schema.messages[PUBLIC + "JobSpec"]
     own, of_job = spec_fields(schema, "ScheduleSpec"), spec_fields(schema, "JobSpec")
     options = {x.option: x.key for x in own + of_job}
     payloads = {field.name: field.text for field in job.fields if field.oneof}
+    for field in job.fields:
+        if not set(field.tag("not_for").split()) <= set(payloads):
+            field.fail(f"@not_for accepts only: {', '.join(payloads)}")
     members = [((x.parent or x.field).name, x) for x in leaves(schema, job)
                if (x.parent or x.field).oneof and not has_options(schema, x.parent or x.field)]
     # The main field of a payload uses the payload's name as its key, as in `command: [ls, -l]`.
@@ -89,8 +92,11 @@ def forms(schema: Schema) -> str:
         tables[table] = [form_field(x, [], options) for x in leaves(schema, schema.messages[PUBLIC + name])]
     access = {method.name: [method.tag("role"), method.tag("scope")] for method in schema.methods
               if "http" in method.tags and not method.server_streaming}
+    labels = {method.name: method.tag("label", snake_case(method.name).replace("_", " ").capitalize()).split(" | ")
+              for method in schema.methods if "write" in method.tags}
     return "\n".join([f"/* {NOTICE} */", "import type { Field } from '../src/fields';",
                       *(f"export const {name}: Field[] = {json.dumps(rows, indent=1)};"
                         for name, rows in tables.items()),
                       f"export const payloads: Record<string, string> = {json.dumps(payloads, indent=1)};",
+                      f"export const methodLabels: Record<string, string[]> = {json.dumps(labels)};",
                       f"export const access: Record<string, [string, string]> = {json.dumps(access)};\n"])

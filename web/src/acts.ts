@@ -3,7 +3,7 @@ import { call, freshKey } from './api';
 import { tickLink } from './bars';
 import { link } from './route';
 import { placesText, placeText } from './status';
-import type { Job, JobSpec, ScheduleSpec, TickOutcome } from './types';
+import type { Job, JobSpec, Notifier, ScheduleSpec, TickOutcome } from './types';
 import { ask, tell } from './ui';
 import { commandText, hasEnded, isWorkflow, reasonText } from './words';
 
@@ -65,6 +65,24 @@ export async function cancel(job: Job): Promise<void> {
   if (!(await ask({ title: `Cancel job ${job.id}?`, text, code: commandText(job.spec), label: 'Cancel job', isDanger: true }))) return;
   const answer = await call('CancelJob', { job_id: job.id });
   tell(hasEnded(answer.job.state) ? `Job ${job.id} was cancelled.` : `Job ${job.id} is being cancelled.`);
+}
+
+const TEST_WAIT_MS = 20000;
+
+/* Sends a test notification, and reports the result of its delivery. */
+export async function testNotifier(before: Notifier): Promise<void> {
+  const { name } = before;
+  const { number } = await call('TestNotifier', { name });
+  tell(`Sending a test notification to ${name}...`);
+  const deadline = Date.now() + TEST_WAIT_MS;
+  let n = before;
+  while (n.settled < number && Date.now() < deadline) {
+    await new Promise((resolve) => setTimeout(resolve, 300));
+    n = (await call('GetNotifier', { name })).notifier;
+    if (n.error && n.next_try_at_ms > 0 && n.next_try_at_ms !== before.next_try_at_ms) break;
+  }
+  if (n.error) throw new Error(`The test notification to ${name} failed: ${n.error}`);
+  tell(n.settled >= number ? `${name} received the test notification.` : `The test notification to ${name} is still queued.`);
 }
 
 /* Reports a new job, and returns its page. */

@@ -1,20 +1,20 @@
 /* The administration pages: queues, notifiers, tokens and the audit trail. */
-import { useState } from 'preact/hooks';
-import { notifierFields, queueFields, tokenFields } from '../generated/forms';
-import { call, caller, may } from './api';
+import { useEffect, useState } from 'preact/hooks';
+import { methodLabels, notifierFields, queueFields, tokenFields } from '../generated/forms';
+import { testNotifier } from './acts';
+import { call, caller, may, messageOf } from './api';
 import { type Field, textsOf } from './fields';
 import { MessageDialog } from './form';
 import { Pager, periods, Select, usePages } from './list';
 import { useLoad } from './load';
 import { changeQuery, param } from './route';
-import type { AuditEntry, Methods, Notifier, Queue, Token } from './types';
+import type { AuditEntry, Methods, Queue, Token } from './types';
 import { Act, ask, Command, Dialog, Empty, Shown, State, Table, tell, Time } from './ui';
 import { elapsedText, now, plain, type Tone } from './words';
 
 const REFRESH_MS = 3000;
 const ROWS = 100;
 const AUDIT_ROWS = 500;
-const TEST_WAIT_MS = 20000;
 
 const lower = (name: string): string => name.replace(/^(NOTIFIER_FORMAT|EXTRA_RIGHT|JOB_KIND|ROLE)_/, '').toLowerCase();
 
@@ -56,7 +56,7 @@ function Circuits({ queue: { circuits, open_circuits } }: { queue: Queue }) {
 }
 
 const limitFields = queueFields.filter((f) => f.path[0] !== 'notify');
-const queueName: Field = { key: 'name', path: ['name'], kind: 'TEXT', help: 'The name of the queue.', limits: '', default: '', choices: {}, submitOnly: false, payload: '' };
+const queueName: Field = { key: 'name', path: ['name'], kind: 'TEXT', help: 'The name of the queue.', limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
 
 function QueueDialog({ queue, onClose }: { queue?: Queue; onClose: () => void }) {
   const [initial] = useState(queue ? textsOf(limitFields, queue.settings) : {});
@@ -75,6 +75,13 @@ export function Queues() {
   const pages = usePages();
   const loaded = useLoad(pages.token, () => call('ListQueues', { page_size: ROWS, page_token: pages.token }), REFRESH_MS);
   const [edited, edit] = useState<{ queue?: Queue }>();
+  // A suggestion to raise a limit links here with the name of the queue.
+  const requested = param('edit');
+  useEffect(() => {
+    if (!requested) return;
+    changeQuery({ edit: '' });
+    call('GetQueue', { name: requested }).then(edit, (e: unknown) => { tell(messageOf(e), { isError: true }); });
+  }, [requested]);
   const toggle = async ({ name, paused, pending }: Queue): Promise<void> => {
     if (!paused) await call('PauseQueue', { name, reason: 'paused from the dashboard' });
     else if (pending === 0 || (await ask({ title: `Resume ${name}?`, text: `Its pending jobs (${String(pending)}) start as its limits allow.`, label: 'Resume' }))) await call('ResumeQueue', { name });
@@ -125,22 +132,6 @@ export function Queues() {
 
 /* ---- notifiers ---------------------------------------------------------------------------------- */
 
-/* Sends a test notification, and reports the result of its delivery. */
-async function test(before: Notifier): Promise<void> {
-  const { name } = before;
-  const { number } = await call('TestNotifier', { name });
-  tell(`Sending a test notification to ${name}...`);
-  const deadline = Date.now() + TEST_WAIT_MS;
-  let n = before;
-  while (n.settled < number && Date.now() < deadline) {
-    await new Promise((resolve) => setTimeout(resolve, 300));
-    n = (await call('GetNotifier', { name })).notifier;
-    if (n.error && n.next_try_at_ms > 0 && n.next_try_at_ms !== before.next_try_at_ms) break;
-  }
-  if (n.error) throw new Error(`The test notification to ${name} failed: ${n.error}`);
-  tell(n.settled >= number ? `${name} received the test notification.` : `The test notification to ${name} is still queued.`);
-}
-
 export function Notifiers() {
   const loaded = useLoad('', () => call('ListNotifiers', {}), REFRESH_MS);
   const [isAdding, setAdding] = useState(false);
@@ -175,7 +166,7 @@ export function Notifiers() {
                 <Time ms={n.delivered_at_ms} />,
                 may('TestNotifier') && (
                   <>
-                    <Act label="Test" about={n.name} act={() => test(n).finally(loaded.reload)} />
+                    <Act label="Test" about={n.name} act={() => testNotifier(n).finally(loaded.reload)} />
                     <Act label="Delete" about={n.name} act={() => remove(n.name)} />
                   </>
                 ),
@@ -272,6 +263,13 @@ export async function readAudit(filter: Methods['ListAudit'][0], rows: number, k
   return entries.reverse();
 }
 
+/* Describes the method of an entry. The label of a method that turns something on or off replaces that detail. */
+function actionText({ method, detail }: AuditEntry): string {
+  const [label = method, whenOff = label] = methodLabels[method] ?? [];
+  if (detail === 'on' || detail === 'off') return detail === 'on' ? label : whenOff;
+  return detail ? `${label} (${detail})` : label;
+}
+
 export function AuditTable({ title, entries }: { title: string; entries: AuditEntry[] }) {
   return (
     <Table
@@ -281,7 +279,7 @@ export function AuditTable({ title, entries }: { title: string; entries: AuditEn
         String(e.index),
         <Time ms={e.at_ms} exact />,
         e.name ? `${e.name} (${e.address})` : e.address,
-        `${e.method} ${e.detail}`,
+        <span title={e.method}>{plain(actionText(e))}</span>,
         `${e.kind} ${e.object}${e.more > 0 ? ` and ${String(e.more)} more` : ''}`,
         e.refused ? <span class="wrong">rejected: {plain(e.refused)}</span> : 'done',
       ])}

@@ -65,5 +65,10 @@ export function ansiDecoder(): (chunk: string, isLast: boolean) => Run[] {
   };
 }
 
-/* Removes colour sequences from a line of output. In an explanation, the node has replaced their escape character with "?". */
-export const withoutColours = (line: string): string => line.replace(/[\x1b?]\[[\d;:]*[mK]/g, '');
+export const withoutColours = (text: string): string => text.replace(sequence, '');
+
+/* Returns the last @count lines of base64-encoded output, without escape sequences. */
+export function outputTail(encoded: string, count: number): string {
+  const text = new TextDecoder().decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0)));
+  return withoutColours(text).trimEnd().split(/\r\n?|\n/).slice(-count).join('\n');
+}

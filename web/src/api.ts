@@ -41,7 +41,17 @@ export const messageOf = (e: unknown): string => (e instanceof Error ? e.message
 /* The directory of the page, without the user name and password that its URL may contain, which fetch() rejects. */
 const base = new URL('.', location.origin + location.pathname);
 
-async function post(path: string, body: object, signal?: AbortSignal): Promise<unknown> {
+const SILENCE_MS = 3000;
+let respondedAt = Date.now();
+let responses = 0;
+/* If the node has stopped responding, this is the time of its last response. Otherwise it is 0. */
+export const silentSince = signal(0);
+
+async function post(path: string, body: object): Promise<unknown> {
+  const before = responses;
+  // One slow call is not silence if the node responds to others in the meantime.
+  const reportSilence = (): void => { if (responses === before) silentSince.value = respondedAt; };
+  const timer = setTimeout(reportSilence, SILENCE_MS);
   let response;
   try {
     response = await fetch(new URL(path, base), {
@@ -49,12 +59,17 @@ async function post(path: string, body: object, signal?: AbortSignal): Promise<u
       // The second header proves that the request comes from this page, and sets the path of the session cookie.
       headers: { 'content-type': 'application/json', 'x-chronos-base': base.pathname },
       body: JSON.stringify(body),
-      signal: signal ?? AbortSignal.timeout(15000),
+      signal: AbortSignal.timeout(15000),
     });
-  } catch (e) {
-    if (signal?.aborted) throw e;
-    throw new ApiError(0, 'The node is not responding. Try again, or open the dashboard on another node.');
+  } catch {
+    reportSilence();
+    throw new ApiError(0, 'The node is not responding.');
+  } finally {
+    clearTimeout(timer);
   }
+  responses++;
+  respondedAt = Date.now();
+  silentSince.value = 0;
   return answer(response);
 }
 
@@ -97,12 +112,18 @@ export async function mapLimited<T, R>(items: T[], each: (item: T) => Promise<R>
 
 const ranks = ['ROLE_VIEWER', 'ROLE_SUBMITTER', 'ROLE_OPERATOR', 'ROLE_ADMIN'];
 
+/* Returns true if the user's token is limited to some queues or schedules. */
+export function isScoped(): boolean {
+  const token = caller.value?.token;
+  return token !== undefined && token.queues.length + token.schedules.length > 0;
+}
+
 /* Returns true if the user's token allows a method. This only hides buttons: the node checks every call. */
 export function may(method: keyof Methods): boolean {
   const c = caller.value;
   if (!c?.token) return c?.closed === false;
   const [role, scope] = access[method] ?? ['admin', 'cluster'];
-  if (scope === 'cluster' && c.token.queues.length + c.token.schedules.length > 0) return false;
+  if (scope === 'cluster' && isScoped()) return false;
   return ranks.indexOf(c.token.role) >= ranks.indexOf(`ROLE_${role.toUpperCase()}`);
 }
 

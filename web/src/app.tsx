@@ -2,7 +2,8 @@
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import { ApiError, caller, learnCaller, logout, needsLogin } from './api';
-import { Banner, Cluster } from './cluster';
+import { Banner } from './alarms';
+import { Cluster } from './cluster';
 import { EditSchedule, SubmitJob } from './editor';
 import { JobPage } from './job';
 import { Jobs } from './jobs';

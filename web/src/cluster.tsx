@@ -1,88 +1,16 @@
-/* Nodes, workers, queues, and what is wrong with them, each with the command that cures it. */
-import { Secrets } from './secrets';
-import type { ComponentChildren } from 'preact';
+/* Nodes, workers, queues, and what is wrong with them. */
 import { Audit, Notifiers, Queues, Tokens } from './admin';
+import { Alarms } from './alarms';
 import { call, may } from './api';
-import { cureOf } from './cures';
 import { useLoad } from './load';
-import { route } from './route';
-import { loadStatus, status, statusError } from './status';
-import type { ClusterStatus, NodeStatus, WorkerStatus } from './types';
+import { Secrets } from './secrets';
+import { loadStatus } from './status';
+import { suggestion, Suggestions } from './suggestions';
+import type { ActionKind, ClusterStatus, NodeStatus, WorkerStatus } from './types';
 import { Act, ask, Command, Empty, Facts, Gauge, Heading, Shown, State, Table, tell, Time } from './ui';
-import { bytesText, elapsedText, plain, type Tone, withLocalTimes } from './words';
+import { bytesText, elapsedText, plain, type Tone } from './words';
 
 const REFRESH_MS = 3000;
-
-/* Shows the most important cluster alarm above every page except the one that lists all alarms. */
-export function Banner() {
-  const s = status.value;
-  const [first, ...more] = [
-    statusError.value && `The cluster status is unavailable. ${statusError.value}`,
-    s?.leader_id === 0 && 'The cluster has no quorum.',
-    s?.work_paused && `All work is paused. ${s.work_pause_reason}`,
-    ...(s?.alarms ?? []),
-  ].filter((text): text is string => Boolean(text));
-  if (!first || route.value.path.join('/') === 'cluster') return null;
-  return (
-    <p class="banner" role="status">
-      <strong>Cluster alarm:</strong> {plain(withLocalTimes(first))} <a href="#/cluster">{more.length > 0 ? `Show all ${String(more.length + 1)}` : 'Details'}</a>
-    </p>
-  );
-}
-
-function Cures({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
-  return (
-    <li>
-      {title && <strong>{title} </strong>}
-      <span>{plain(withLocalTimes(text))}</span>
-      {children}
-    </li>
-  );
-}
-
-/* Empty when all is well, and then it says so. */
-function Alarms({ s }: { s: ClusterStatus }) {
-  const isWell = s.alarms.length === 0 && !s.work_paused && s.leader_id > 0 && !s.open_change;
-  if (isWell)
-    return (
-      <p class="well">
-        <State state={['Healthy', 'ok']} />
-      </p>
-    );
-  return (
-    <section aria-labelledby="alarms-title">
-      <h2 id="alarms-title">Alarms</h2>
-      <ul class="alarms">
-        {s.leader_id === 0 && (
-          <Cures title="No leader:" text="the cluster has no quorum. Start the nodes that are down.">
-            <Command text="chronos status --local" />
-          </Cures>
-        )}
-        {s.work_paused && (
-          <Cures title="Paused:" text={`no jobs start and no schedules fire. ${s.work_pause_reason}`}>
-            <Command text="chronos cluster resume" />
-          </Cures>
-        )}
-        {s.alarms.map((alarm) => {
-          const cure = cureOf(alarm);
-          return (
-            <Cures key={alarm} title="" text={alarm.replace(/: "chronos [^"]+"$/, ':')}>
-              {cure.advice && <p>{cure.advice}</p>}
-              {cure.commands.map((c) => (
-                <Command key={c} text={c} />
-              ))}
-            </Cures>
-          );
-        })}
-        {s.open_change && (
-          <Cures title="Membership change in progress:" text={s.open_change}>
-            {null}
-          </Cures>
-        )}
-      </ul>
-    </section>
-  );
-}
 
 function nodeState(n: NodeStatus): [string, Tone] {
   if (!n.is_alive) return ['unreachable', 'bad'];
@@ -133,11 +61,11 @@ const workerTones: Record<string, Tone> = {
   awaited: 'quiet',
 };
 
-/* Its alarm, where it has one, names the command. */
-const workerCures: Record<string, (id: string) => string> = {
-  lost: (id) => `chronos worker forget ${id}`,
-  unreachable: (id) => `chronos worker declare-lost ${id}`,
-};
+function WorkerRemedy({ worker: { id, state }, reload }: { worker: WorkerStatus; reload: () => void }) {
+  const kinds: Record<string, ActionKind | undefined> = { lost: 'ACTION_KIND_FORGET_WORKER', unreachable: 'ACTION_KIND_DECLARE_WORKER_LOST' };
+  const kind = kinds[state];
+  return kind ? <Suggestions actions={[suggestion(kind, { kind: 'worker', id })]} reload={reload} /> : null;
+}
 
 const NAMES_SHOWN = 10;
 
@@ -160,7 +88,7 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
         <>
           <State state={[w.state.replace('_', ' '), workerTones[w.state] ?? 'quiet']} />
           {w.trouble && <p class="cause">{plain(w.trouble)}</p>}
-          {!isApplication && workerCures[w.state] && <Command text={workerCures[w.state]?.(w.id) ?? ''} />}
+          {!isApplication && <WorkerRemedy worker={w} reload={reload} />}
         </>,
         isApplication ? <TaskLinks tasks={w.tasks} /> : w.host || '-',
         <><Gauge part={w.running} of={w.slots} />{w.running} of {w.slots}</>,
@@ -194,7 +122,7 @@ function Overview() {
       <Shown of={loaded}>
         {(s) => (
           <>
-            <Alarms s={s} />
+            <Alarms s={s} reload={loaded.reload} />
             <Nodes s={s} reload={loaded.reload} />
             <Workers workers={s.workers} reload={loaded.reload} />
             <h2>Summary</h2>

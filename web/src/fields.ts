@@ -16,6 +16,7 @@ export interface Field {
   choices: Record<string, string>; // maps the user's word to the API's
   submitOnly: boolean;
   payload: string; // if set, the field applies only to this kind of job
+  notFor: string[]; // the field does not apply to these kinds of job
   label?: string; // overrides the label that labelOf derives
 }
 
@@ -25,7 +26,7 @@ type Message = Record<string, unknown>;
 
 export const idOf = (f: Field): string => (f.path[0] === 'job' ? `job.${f.key}` : f.key);
 
-const base = { limits: '', default: '', choices: {}, submitOnly: false, payload: '' };
+const base = { limits: '', default: '', choices: {}, submitOnly: false, payload: '', notFor: [] };
 const name: Field = { ...base, key: 'name', path: ['name'], kind: 'TEXT', help: 'A unique name of letters, digits, ".", "_" and "-".' };
 const payload: Field = { ...base, key: 'payload', path: ['job'], kind: 'PAYLOAD', help: '', choices: Object.fromEntries(Object.keys(payloads).map((p) => [p, p])) };
 
@@ -83,14 +84,11 @@ const labels: Texts = {
 };
 
 export const labelOf = (f: Field): string => f.label ?? labels[idOf(f)] ?? capitalized(f.key.replaceAll('_', ' '));
-const ofProcess = /^job\.(env|env_file|secrets|secret_files|user|working_dir|like_cron|leave_running|memory|cpus|tasks|limits_optional|image|pull|mounts|no_network)$/;
 
 /* A field that this kind of job cannot have stays in the form while it has a value, so that the node's error can appear at it. */
 export function applies(f: Field, texts: Texts): boolean {
   if (f.payload) return f.payload === texts['job.payload'];
-  if (texts[idOf(f)]) return true;
-  if (texts['job.payload'] === 'task') return !ofProcess.test(idOf(f)) && !/^job\.(host|run_on)$/.test(idOf(f));
-  return texts['job.payload'] !== 'http' || !ofProcess.test(idOf(f));
+  return Boolean(texts[idOf(f)]) || !f.notFor.includes(texts['job.payload'] ?? '');
 }
 
 /* Returns true for a text of a payload that may have several lines, and whose white space matters. */

@@ -3,22 +3,23 @@ import { useState } from 'preact/hooks';
 import { attemptEndLabels } from '../generated/labels';
 import { cancel, runAgain, runNow, submit, type OtherValues } from './acts';
 import { call, may } from './api';
-import { Explanation } from './explanation';
+import { Explanation, situationOf } from './explanation';
 import { jsonText } from './json';
 import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { Output } from './output';
-import { RerunDialog } from './rerun';
-import { link, stepLink } from './route';
-import { hostName } from './status';
-import type { Job, Run } from './types';
-import { Act, Facts, Gauge, Heading, Shown, State, tell, Time } from './ui';
-import { commandText, elapsedText, hasEnded, jobState, labelOf, liveState, now, plain, progressText, resultText } from './words';
+import { RerunDialog, runToRerun } from './rerun';
+import { changeQuery, link, param, stepLink } from './route';
+import { hostName, status } from './status';
+import type { ExplainResponse, Job, Run } from './types';
+import { Act, Facts, Gauge, Heading, Shown, State, Time } from './ui';
+import { Variables } from './variables';
+import { commandText, elapsedText, errorText, hasEnded, jobState, labelOf, liveState, now, oneLine, plain, progressText, resultText } from './words';
 
 const REFRESH_MS = 2000;
 
 export const titleOf = (job: Job): string =>
-  (job.step ? `${job.schedule} / ${job.step}` : job.schedule) || job.spec.name || (job.spec.task?.name ?? commandText(job.spec).slice(0, 80));
+  (job.step ? `${job.schedule} / ${job.step}` : job.schedule) || job.spec.name || (job.spec.task?.name ?? oneLine(commandText(job.spec)).slice(0, 80));
 
 interface Attempt {
   attempt: number;
@@ -96,7 +97,8 @@ function Attempts(props: { job: Job; shown: number; show: (attempt: number) => v
 const jobLink = (id: string) => id && <a href={link('jobs', id)}>{id}</a>;
 
 function Details({ job }: { job: Job }) {
-  const { run_timeout_ms: limit, task } = job.spec;
+  const { run_timeout_ms: limit, task, env } = job.spec;
+  const headers = job.spec.http?.headers ?? {};
   return (
     <Facts
       rows={[
@@ -106,14 +108,15 @@ function Details({ job }: { job: Job }) {
         ['Step', job.step],
         ['Tick', job.tick_ms > 0 && <Time ms={job.tick_ms} exact />],
         ['Name', job.spec.name],
-        task ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>] : ['Command', <code>{plain(commandText(job.spec))}</code>],
+        task ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>] : ['Command', <code class="lines">{plain(commandText(job.spec), false)}</code>],
         ['Mounts', job.spec.container?.mounts.join(', ')],
         ['Network', job.spec.container?.no_network && 'none'],
-        ['Headers', Object.entries(job.spec.http?.headers ?? {}).map(([k, v]) => plain(`${k}: ${v}`)).join(', ')],
+        ['Headers', Object.keys(headers).length > 0 && <Variables of={headers} label="Headers" separator=": " />],
         ['Body', job.spec.http?.body && <code>{plain(job.spec.http.body.slice(0, 2000))}</code>],
         ['Queue', job.spec.queue],
         ['User', job.spec.user],
         ['Directory', job.spec.working_dir],
+        ['Environment', Object.keys(env).length > 0 && <Variables of={env} label="Environment" />],
         ['Secrets', Object.entries({ ...job.spec.secrets, ...job.spec.secret_files }).map(([k, v]) => `${k}=${v}`).join(', ')],
         ['Time limit', limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
         ['Labels', Object.entries(job.spec.labels).map(([k, v]) => `${k}=${v}`).join(', ')],
@@ -208,10 +211,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   if (!may('SubmitJob')) return null;
   const show = (page: string): void => { if (page) location.hash = page; };
   const askToRerun = async (): Promise<void> => {
-    const { run } = await call('GetRun', { id: job.run_id });
-    if (run.rerun_as) tell(`Run ${run.id} has already been rerun as ${run.rerun_as}.`, { link: { href: stepLink(run.rerun_as, job.step), text: 'View rerun' } });
-    else if (!hasEnded(run.state)) tell(`Run ${run.id} has not finished. Wait for it or cancel it first.`, { link: { href: stepLink(run.id, job.step), text: 'View run' } });
-    else setRerun(run);
+    setRerun(await runToRerun(job.run_id, job.step));
   };
   const runOther = async (values: OtherValues): Promise<void> => {
     if (job.schedule) {
@@ -252,9 +252,20 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
   );
 }
 
+/* Shows the node's explanation, unless the state line and the details of the job already contain its facts. */
+function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () => void }) {
+  const situation = situationOf(why);
+  if (situation === 'SITUATION_FAILED')
+    return errorText(job) ? <section class="why bad lines" aria-label="Explanation">{plain(errorText(job), false)}</section> : null;
+  const isDraining = status.value?.workers.some((w) => w.id === job.worker_id && w.state === 'draining');
+  if (situation === 'SITUATION_COMPLETED' || (situation === 'SITUATION_RUNNING' && !job.cancel_requested && !isDraining)) return null;
+  return <Explanation of={why} reload={reload} />;
+}
+
 export function JobPage({ id }: { id: string }) {
   const [isOver, setOver] = useState(false);
-  const [chosen, choose] = useState(0);
+  const chosen = Number(param('attempt'));
+  const choose = (attempt: number): void => { changeQuery({ attempt: String(attempt) }); };
   const loaded = useLoad(
     id,
     async () => {
@@ -280,11 +291,11 @@ export function JobPage({ id }: { id: string }) {
       <Heading title={title}>{loaded.data && <Buttons job={loaded.data.job} reload={loaded.reload} />}</Heading>
       <Shown of={loaded}>
         {({ job, why }) => {
-          const attempt = chosen || job.attempt;
+          const attempt = attemptsOf(job).some((x) => x.attempt === chosen) ? chosen : job.attempt;
           return (
             <>
               <StateLine job={job} />
-              <Explanation of={why} isBad={job.state === 'JOB_STATE_FAILED'} />
+              <Why job={job} why={why} reload={loaded.reload} />
               <div class="beside">
                 <div>
                   <JobOutput job={job} attempt={attempt} choose={choose} reload={loaded.reload} />

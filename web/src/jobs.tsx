@@ -1,16 +1,16 @@
 /* Jobs, newest first, by state and by what stands in their command or name. */
-import { useMemo } from 'preact/hooks';
-import { call, may } from './api';
+import { useMemo, useRef } from 'preact/hooks';
+import { ApiError, call, mapLimited, may } from './api';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from './bulk';
 import { titleOf } from './job';
 import { jsonText } from './json';
 import { currentFilter, type Filter, FilterForm, type Found, labelsOf, Pager, periods, scan, usePages } from './list';
 import { useLoad } from './load';
-import { link } from './route';
+import { link, param } from './route';
 import { hostName, workersOf } from './status';
 import type { Job, JobState } from './types';
 import { Command, Empty, Heading, Shown, State, Time } from './ui';
-import { commandText, elapsedText, hasEnded, jobState, liveState, now, plain, shorten, summaryText } from './words';
+import { commandText, elapsedText, hasEnded, jobState, liveState, now, oneLine, plain, shorten, summaryText } from './words';
 
 const ROWS = 50;
 const REFRESH_MS = 5000;
@@ -39,6 +39,7 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     worker_id: workers.length === 1 ? workers[0] : '',
     queue: f.queue,
     task: f.task,
+    schedule: f.schedule,
     labels: labelsOf(f),
     created_after_ms: period ? at - period : instantOf(f.from),
     created_before_ms: instantOf(f.until),
@@ -47,6 +48,41 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     const page = await call('ListJobs', { ...request, page_token, page_size: workers.length > 1 ? rows : missing });
     return { items: page.jobs.filter((job) => !f.host || workers.includes(job.worker_id)), next: page.next_page_token };
   }, rows, token);
+}
+
+/* A schedule is frequent if it has more than FREQUENT_ROWS jobs on the first page. Only its newest KEPT_ROWS jobs are listed. */
+const FREQUENT_ROWS = 15;
+const KEPT_ROWS = 3;
+const ROUNDS_MAX = 3;
+
+type Folded = Found<Job> & { frequent: string[] };
+
+async function listWithout(frequent: string[], page_token = ''): Promise<Folded> {
+  const page = await call('ListJobs', { page_size: ROWS, page_token, ...(frequent.length > 0 && { exclude_schedules: frequent }) });
+  return { items: page.jobs, next: page.next_page_token, frequent };
+}
+
+/* Returns the first page of all jobs, without the older jobs of frequent schedules. */
+async function firstPage(): Promise<Folded> {
+  let page = await listWithout([]);
+  for (let round = 0; round < ROUNDS_MAX && page.next; round++) {
+    const names = page.items.map((job) => job.schedule).filter(Boolean);
+    const found = [...new Set(names)].filter((name) => names.filter((other) => other === name).length > FREQUENT_ROWS);
+    if (found.length === 0) break;
+    try {
+      page = await listWithout([...page.frequent, ...found]);
+    } catch (e) {
+      if (e instanceof ApiError && e.status === 400) break; // A node before release 0.5.0 rejects the filter.
+      throw e;
+    }
+  }
+  const kept = await mapLimited(page.frequent, async (schedule) => (await call('ListJobs', { schedule, page_size: KEPT_ROWS })).jobs);
+  return { ...page, items: [...page.items, ...kept.flat()].sort((a, b) => (a.id < b.id ? 1 : -1)) };
+}
+
+function Frequent({ names }: { names: string[] }) {
+  const links = names.map((name, i) => <>{i > 0 && ', '}<a href={`#/jobs?schedule=${encodeURIComponent(name)}`}>{name}</a></>);
+  return <p class="quiet">Only the newest {KEPT_ROWS} jobs of these frequent schedules are listed: {links}. <a href="#/jobs?all=1">List every job</a></p>;
 }
 
 const bulkActions: BulkAction<Job>[] = [
@@ -71,7 +107,7 @@ const bulkActions: BulkAction<Job>[] = [
 
 function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
   const title = titleOf(job);
-  const command = job.spec.task?.name === title ? jsonText(job.spec.task.input) : commandText(job.spec);
+  const command = job.spec.task?.name === title ? jsonText(job.spec.task.input) : oneLine(commandText(job.spec));
   const summary = summaryText(job);
   const took = job.started_at_ms > 0 ? (job.finished_at_ms || now.value) - job.started_at_ms : -1;
   return (
@@ -100,18 +136,28 @@ function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
 
 export function Jobs() {
   const filter = currentFilter();
-  const { key, isSet } = filter;
+  const { isSet } = filter;
+  const isFolded = !isSet && !param('all');
+  const key = `${filter.key} ${String(isFolded)}`;
   const pages = usePages(key);
   const selection = useSelection<Job>(key, (job) => job.id);
   const at = useMemo(Date.now, [key]);
-  const loaded = useLoad(`${key}\n${pages.token}`, () => findJobs(filter, at, ROWS, pages.token), REFRESH_MS);
+  // A page token is valid only with the exclusions of the first page.
+  const excluded = useRef<string[]>([]);
+  const load = async (): Promise<Folded> => {
+    if (!isFolded) return { ...(await findJobs(filter, at, ROWS, pages.token)), frequent: [] };
+    return pages.token ? listWithout(excluded.current, pages.token) : firstPage();
+  };
+  const loaded = useLoad(`${key}\n${pages.token}`, load, REFRESH_MS);
+  if (loaded.data) excluded.current = loaded.data.frequent;
   return (
     <>
       <Heading title="Jobs">{may('SubmitJob') && <a class="button main" href="#/submit">Submit a job</a>}</Heading>
-      <FilterForm search="Command or name" hasTask states={states.map((s) => [s, jobState(s)[0]])} times={times} />
+      <FilterForm search="Command or name" isForJobs states={states.map((s) => [s, jobState(s)[0]])} times={times} />
       <Shown of={loaded}>
-        {({ items: jobs, next }) => (
+        {({ items: jobs, next, frequent }) => (
           <>
+            {frequent.length > 0 && <Frequent names={frequent} />}
             <BulkBar
               noun="job"
               selection={selection}

@@ -119,3 +119,15 @@ export function layOut(vertices: Vertex[], boxWidth: number, isVertical: boolean
   const size = point(end + MARGIN, extent + MARGIN);
   return { width: size.x, height: size.y, boxes, segments };
 }
+
+/* Returns a layout of @width with one step in each row, in the order of @layout and without edges. */
+export function asColumn({ boxes }: Layout, width: number): Layout & { boxWidth: number } {
+  const rowHeight = BOX_HEIGHT + SPACING;
+  return {
+    width,
+    height: boxes.length * rowHeight - SPACING + 2 * MARGIN,
+    boxWidth: width - 2 * MARGIN,
+    boxes: boxes.map(({ id }, i) => ({ id, x: MARGIN, y: MARGIN + i * rowHeight })),
+    segments: [],
+  };
+}

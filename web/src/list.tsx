@@ -62,7 +62,7 @@ export async function scan<T>(read: (token: string, missing: number) => Promise<
   return { items, next };
 }
 
-const names = ['find', 'state', 'host', 'queue', 'task', 'label', 'time', 'from', 'until'] as const;
+const names = ['find', 'state', 'host', 'queue', 'task', 'schedule', 'label', 'time', 'from', 'until'] as const;
 type Inputs = Record<(typeof names)[number], string>;
 export type Filter = Inputs & { key: string; isSet: boolean };
 
@@ -100,7 +100,7 @@ export function Select(props: { label: string; value: string; options: Options; 
   );
 }
 
-export function FilterForm(props: { search: string; states: Options; times?: Options; hasTask?: boolean }) {
+export function FilterForm(props: { search: string; states: Options; times?: Options; isForJobs?: boolean }) {
   const filter = currentFilter();
   // The URL contains instants in UTC, so that a shared link selects the same jobs in every time zone.
   const local = (text: string): string => (Date.parse(text) > 0 ? inputTime(Date.parse(text)) : '');
@@ -146,7 +146,8 @@ export function FilterForm(props: { search: string; states: Options; times?: Opt
         {input('host', 'Host', 'hosts')}
         <datalist id="hosts">{hostNames().map((host) => <option key={host} value={host} />)}</datalist>
         {input('queue', 'Queue')}
-        {props.hasTask && input('task', 'Task', 'tasks')}
+        {props.isForJobs && input('schedule', 'Schedule')}
+        {props.isForJobs && input('task', 'Task', 'tasks')}
         <datalist id="tasks">{taskNames().map((task) => <option key={task} value={task} />)}</datalist>
         {input('label', 'Label (key=value)')}
         {props.times && (

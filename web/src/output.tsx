@@ -146,7 +146,7 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
         <h2 id="output-title">Output</h2>
         <span class="quiet">
           {isLive && <span class={isBroken ? 'live broken' : 'live'}>{isBroken ? 'reconnecting' : 'live'}</span>}
-          {bytesText(seen.bytes)}
+          {seen.bytes > 0 && bytesText(seen.bytes)}
         </span>
       </div>
       <div class="tools">
@@ -175,7 +175,7 @@ export function Output({ jobId, attempt, attempts, choose, bytes, isOpen, onEnd 
       {/* A scrollable region must be reachable with the keyboard. */}
       <pre ref={box} class={isWrapped ? '' : 'unwrapped'} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
       {seen.bytes === 0 && (
-        <p class="quiet nothing">{seen.hasEnded ? 'The job produced no output.' : isOpen ? 'No output yet.' : ''}</p>
+        <p class="quiet nothing">{seen.hasEnded ? 'The job produced no output.' : isOpen ? 'No output yet.' : 'Loading...'}</p>
       )}
     </section>
   );

@@ -2,9 +2,19 @@
 import { useState } from 'preact/hooks';
 import { call } from './api';
 import { Checkbox, FormDialog } from './form';
-import { link } from './route';
+import { link, stepLink } from './route';
 import type { Run } from './types';
 import { tell } from './ui';
+import { hasEnded } from './words';
+
+/* Returns a run if it can be rerun. Otherwise notifies the user, with a link that selects @step. */
+export async function runToRerun(id: string, step = ''): Promise<Run | undefined> {
+  const { run } = await call('GetRun', { id });
+  if (run.rerun_as) tell(`Run ${run.id} has already been rerun as ${run.rerun_as}.`, { link: { href: stepLink(run.rerun_as, step), text: 'View rerun' } });
+  else if (!hasEnded(run.state)) tell(`Run ${run.id} has not finished. Wait for it or cancel it first.`, { link: { href: stepLink(run.id, step), text: 'View run' } });
+  else return run;
+  return undefined;
+}
 
 /* @step is the selected step, from which the user can choose to rerun. */
 export function RerunDialog({ run, step, onClose }: { run: Run; step: string; onClose: () => void }) {

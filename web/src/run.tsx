@@ -1,5 +1,6 @@
 /* A run of a workflow: its graph, and the output of the selected step. */
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { stepSkipLabels } from '../generated/labels';
 import { ApiError, call, may } from './api';
 import { JobOutput, StateLine } from './job';
 import { useLoad } from './load';
@@ -8,7 +9,8 @@ import { changeQuery, link, param, stepLink } from './route';
 import { type Node, StepGraph } from './step_graph';
 import type { Run, RunStep, Schedule } from './types';
 import { Act, ask, Facts, Heading, Shown, State, tell, Time } from './ui';
-import { capitalized, commandText, countText, elapsedText, hasEnded, jobState, plain, resultText, ruleText, type Tone, withLocalTimes } from './words';
+import { Variables } from './variables';
+import { capitalized, commandText, countText, elapsedText, errorText, hasEnded, jobState, oneLine, plain, ruleText, type Tone, withLocalTimes } from './words';
 
 const REFRESH_MS = 1000;
 const IDLE_REFRESH_MS = 10000;
@@ -20,9 +22,9 @@ function hasOpenUpstream(step: RunStep, run: Run): boolean {
   return run.steps.some((s) => upstream.has(s.name) && !hasEnded(s.state));
 }
 
-function stepState(step: RunStep, run: Run): [string, Tone] {
+export function stepState(step: RunStep, run: Run): [string, Tone] {
   if (step.reused) return ['Reused', 'ok'];
-  if (step.skipped !== 'STEP_SKIP_NONE') return [step.skipped === 'STEP_SKIP_NOT_NEEDED' ? 'Not needed' : 'Skipped', 'quiet'];
+  if (step.skipped !== 'STEP_SKIP_NONE') return [stepSkipLabels[step.skipped], 'quiet'];
   const isBlocked = step.attempt === 0 && hasOpenUpstream(step, run);
   return step.state === 'JOB_STATE_PENDING' && isBlocked ? ['Waiting', 'quiet'] : jobState(step.state);
 }
@@ -47,7 +49,7 @@ function RunState({ run }: { run: Run }) {
     <p class="state-line">
       <span role="status">
         <State state={jobState(run.state)} />
-        {failed && `, ${resultText(failed) || 'error'} in step ${failed.name}`}
+        {failed && (run.state === 'JOB_STATE_FAILED' ? ` in step ${failed.name}` : `, but step ${failed.name} failed`)}
         {more.length > 0 && `, and ${countText(more.length, 'other step')} failed`}
       </span>
       <span class="quiet">{run.steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').length} of {countText(run.steps.length, 'step')} completed</span>
@@ -69,7 +71,7 @@ export function NewestRun({ s, showStep }: { s: Schedule; showStep: (name: strin
     return run;
   }, isOpen ? REFRESH_MS : IDLE_REFRESH_MS);
   useEffect(loaded.reload, [s.last_tick?.ordinal]);
-  const defined = s.spec.steps.map(({ name, after, when, job }) => ({ id: name, name, after, rule: ruleText(when), detail: plain(commandText(job).slice(0, 80)) }));
+  const defined = s.spec.steps.map(({ name, after, when, job }) => ({ id: name, name, after, rule: ruleText(when), detail: plain(oneLine(commandText(job)).slice(0, 80)) }));
   return (
     <section class="newest" aria-labelledby="newest-title">
       <Shown of={loaded}>
@@ -101,8 +103,8 @@ function StepPanel({ step }: { step: RunStep }) {
           <>
             <StateLine job={job} />
             {step.reused && <p class="why">This step did not run again. Its result is reused from run <a href={stepLink(job.run_id, step.name)}>{job.run_id}</a>.</p>}
-            {step.message && job.failure_reason !== 'FAILURE_REASON_ERROR' && <p class={step.state === 'JOB_STATE_FAILED' ? 'why bad lines' : 'why lines'}>{plain(capitalized(withLocalTimes(step.message)), false)}</p>}
-            {job.failure_reason === 'FAILURE_REASON_ERROR' && <p class="why bad lines">{plain(job.failure_message, false)}</p>}
+            {step.message && job.state !== 'JOB_STATE_FAILED' && <p class="why lines">{plain(capitalized(withLocalTimes(step.message)), false)}</p>}
+            {errorText(job) && <p class="why bad lines">{plain(errorText(job), false)}</p>}
             <code class="block" tabIndex={0}>{plain(commandText(job.spec), false)}</code>
             {!job.skipped && <JobOutput job={job} attempt={chosen || job.attempt} choose={choose} reload={loaded.reload} />}
           </>
@@ -187,7 +189,7 @@ export function RunPage({ id }: { id: string }) {
                 ['Tick', <Time ms={run.tick_ms} exact />],
                 ['Started', run.started_at_ms > 0 && <Time ms={run.started_at_ms} exact />],
                 ['Started by', run.started_by],
-                ['Parameters', Object.keys(run.params).length > 0 && <code class="block" tabIndex={0}>{Object.entries(run.params).map(([k, v]) => plain(`${k}=${v}`)).join('\n')}</code>],
+                ['Parameters', Object.keys(run.params).length > 0 && <Variables of={run.params} label="Parameters" />],
               ]}
             />
             <StepGraph nodes={nodesOf(run)} selected={step?.name} select={select}>

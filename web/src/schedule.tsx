@@ -5,8 +5,8 @@ import { askToTrigger, pause, resume, runNow } from './acts';
 import { AuditTable, readAudit } from './admin';
 import { call, freshKey, may } from './api';
 import { barOfTick, Bars, Legend, runLink, summary, tickLink } from './bars';
-import { Explanation } from './explanation';
-import { type Field, idOf, labelOf, ofOwnJob, ofSchedule, ofWorkflow, shownText, textsOf } from './fields';
+import { ScheduleProblem } from './failure';
+import { type Field, idOf, labelOf, mapOf, ofOwnJob, ofSchedule, ofWorkflow, shownText, textsOf } from './fields';
 import { Checkbox, FormDialog } from './form';
 import { Dependencies } from './graph';
 import { HOUR_MS, Pager, usePages } from './list';
@@ -14,16 +14,19 @@ import { useLoad } from './load';
 import { OtherValuesDialog } from './other_values';
 import { link } from './route';
 import { NewestRun } from './run';
+import { RunGrid } from './run_grid';
 import { LastSuccess } from './schedules';
 import { placeText } from './status';
 import type { JobSpec, PreviewInstant, Schedule, ScheduleSpec, TickOutcome } from './types';
 import { Act, Empty, Facts, Heading, Shown, State, tell, Time } from './ui';
+import { Variables } from './variables';
 import {
   commandText,
   countText,
   elapsedText,
   inputTime,
   isUnwell,
+  oneLine,
   isWorkflow,
   runState,
   outcomeText,
@@ -37,7 +40,6 @@ import {
   scheduleState,
   stepsOf,
   timeText,
-  unwellText,
   zone,
 } from './words';
 
@@ -59,6 +61,8 @@ export function Managed({ spec: { labels } }: { spec: ScheduleSpec }) {
     );
   return file ? <p class="why warn">This schedule is managed by {plain(file)}. Applying that file again overwrites changes made here.</p> : null;
 }
+
+const rangeLabels: Record<string, string> = { from_ms: 'From', until_ms: 'Until' };
 
 function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; onClose: () => void }) {
   const [from, setFrom] = useState(inputTime(Date.now() - 24 * HOUR_MS));
@@ -85,7 +89,7 @@ function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; on
       <Checkbox label="Only ticks that did not run" value={only_missed} set={setOnlyMissed} />
       <Checkbox label="Run concurrently, regardless of the overlap policy" value={ignore_overlap} set={setIgnoreOverlap} />
       <p class={count.error ? 'why bad' : 'why'} role="status">
-        {count.error ? plain(count.error.message.replace(/^(from|until)_ms/, '$1')) : count.data === undefined ? 'Counting...' : `This range has ${countText(count.data, 'tick')} to run.`}
+        {count.error ? plain(count.error.message.replace(count.error.field, rangeLabels[count.error.field] ?? count.error.field)) : count.data === undefined ? 'Counting...' : `This range has ${countText(count.data, 'tick')} to run.`}
       </p>
       {losesTicks && (
         <p class="why warn" role="alert">
@@ -117,6 +121,7 @@ function Delete({ s, onClose }: { s: Schedule; onClose: () => void }) {
 
 function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
   const [dialog, open] = useState('');
+  const [isExpanded, setExpanded] = useState(false);
   const name = s.spec.name;
   const job = isWorkflow(s.spec) ? undefined : s.spec.job;
   if (!may('TriggerSchedule')) return null;
@@ -134,14 +139,17 @@ function Buttons({ s, reload }: { s: Schedule; reload: () => void }) {
           reload();
         }}
       />
-      {!job?.task && !job?.http && <button type="button" onClick={() => { open('run'); }}>Run with parameters</button>}
-      {s.spec.cron.length > 0 && <button type="button" onClick={() => { open('backfill'); }}>Backfill</button>}
       {may('PauseSchedule') && !s.finished && (
         <Act label={s.paused ? 'Resume' : 'Pause'} act={() => (s.paused ? resume(name, reload) : pause(name, reload))} />
       )}
-      <a class="button" href={link('schedules', name, 'edit')}>Edit</a>
-      <a class="button" href={link('schedules', name, 'copy')}>Copy</a>
-      <button type="button" class="danger" onClick={() => { open('delete'); }}>Delete</button>
+      <button type="button" class="phone" aria-expanded={isExpanded} onClick={() => { setExpanded(!isExpanded); }}>More</button>
+      <div class={isExpanded ? 'secondary open' : 'secondary'}>
+        {!job?.task && !job?.http && <button type="button" onClick={() => { open('run'); }}>Run with parameters</button>}
+        {s.spec.cron.length > 0 && <button type="button" onClick={() => { open('backfill'); }}>Backfill</button>}
+        <a class="button" href={link('schedules', name, 'edit')}>Edit</a>
+        <a class="button" href={link('schedules', name, 'copy')}>Copy</a>
+        <button type="button" class="danger" onClick={() => { open('delete'); }}>Delete</button>
+      </div>
       {dialog === 'backfill' && <Backfill spec={s.spec} onClose={close} />}
       {dialog === 'delete' && <Delete s={s} onClose={close} />}
       {dialog === 'run' && (
@@ -288,6 +296,7 @@ export function Instants({ title, instants, timeZone }: { title: string; instant
   );
 }
 
+const concealed = ['job.env', 'job.http_headers'];
 const alwaysShown = ['time_zone', 'job.run_timeout', 'job.queue', 'overlap', 'missed'];
 const shownElsewhere = ['name', 'description', 'job.payload', 'job.shell', 'job.command', 'job.task', 'job.input', 'job.host', 'job.user', 'notify_to'];
 
@@ -295,7 +304,10 @@ const shownElsewhere = ['name', 'description', 'job.payload', 'job.shell', 'job.
 function settingRows(fields: Field[], message: object): [string, JSX.Element][] {
   const texts = textsOf(fields, message);
   const shown = fields.filter((f) => !shownElsewhere.includes(idOf(f)) && (idOf(f) in texts || alwaysShown.includes(idOf(f))));
-  return shown.map((f) => [labelOf(f), <span class="lines">{plain(shownText(f, texts), false)}</span>]);
+  return shown.map((f) => [
+    labelOf(f),
+    concealed.includes(idOf(f)) ? <Variables of={mapOf(shownText(f, texts))} label={labelOf(f)} /> : <span class="lines">{plain(shownText(f, texts), false)}</span>,
+  ]);
 }
 
 const placeRows = (job: JobSpec): [string, string | false][] => [
@@ -321,7 +333,7 @@ function Definition({ s }: { s: Schedule }) {
         <div class="defined">
           {stepsOf(s.spec).map((step) => (
             <details key={step.name} id={`step-${step.name}`}>
-              <summary class="runs">{step.name} <code class="quiet">{plain(commandText(step.job).slice(0, 200))}</code></summary>
+              <summary class="runs">{step.name} <code class="quiet">{plain(oneLine(commandText(step.job)).slice(0, 200))}</code></summary>
               {commandBlock(step.job)}
               <Facts isWide rows={[['After steps', step.after.join(', ')], ['Run when', ruleText(step.when)], ['Run if cancelled', step.run_if_cancelled && 'yes'], ...placeRows(step.job), ...settingRows(ofOwnJob, step)]} />
             </details>
@@ -360,8 +372,17 @@ function Changes({ s }: { s: Schedule }) {
   return <Shown of={loaded}>{(entries) => entries.length > 0 && <AuditTable title="Recent changes" entries={entries} />}</Shown>;
 }
 
-/* Returns true if the schedule has a problem that Explain reports. Explain omits missed deadlines. */
-const isFailing = (s: Schedule): boolean => s.alarm !== '' || s.consecutive_failures > 0;
+function ScheduleState({ s }: { s: Schedule }) {
+  return (
+    <p class="state-line">
+      <State state={scheduleState(s)} />
+      <span>{plain(s.in_words)}</span>
+      {!s.paused && s.next_run_ms > 0 && <span class="quiet">next run <Time ms={s.next_run_ms} /></span>}
+      <LastSuccess s={s} />
+      {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
+    </p>
+  );
+}
 
 export function SchedulePage({ name }: { name: string }) {
   const loaded = useLoad(
@@ -373,7 +394,7 @@ export function SchedulePage({ name }: { name: string }) {
       ]);
       const hasTicks = schedule.spec.cron.length > 0 && !schedule.finished;
       const next = hasTicks ? await call('PreviewSchedule', { name, count: NEXT }) : undefined;
-      const why = schedule.paused || isFailing(schedule) ? await call('Explain', { schedule: name }) : undefined;
+      const why = schedule.paused || isUnwell(schedule) ? await call('Explain', { schedule: name }) : undefined;
       return { s: schedule, why, ticks, instants: next?.instants ?? [] };
     },
     REFRESH_MS,
@@ -383,27 +404,16 @@ export function SchedulePage({ name }: { name: string }) {
       <nav class="path" aria-label="Breadcrumb">
         <a href="#/">Schedules</a>
       </nav>
-      <Heading title={name}>{loaded.data && <Buttons s={loaded.data.s} reload={loaded.reload} />}</Heading>
+      <Heading title={name}>{loaded.data && <><ScheduleState s={loaded.data.s} /><Buttons s={loaded.data.s} reload={loaded.reload} /></>}</Heading>
       <Shown of={loaded}>
         {({ s, why, ticks, instants }) => (
           <>
-            <p class="state-line">
-              <State state={scheduleState(s)} />
-              <span>{plain(s.in_words)}</span>
-              {!s.paused && s.next_run_ms > 0 && (
-                <span class="quiet">
-                  next run <Time ms={s.next_run_ms} />
-                </span>
-              )}
-              <LastSuccess s={s} />
-              {s.paused && s.pause_reason && <span class="quiet">{plain(s.pause_reason)}</span>}
-            </p>
+            {why && <ScheduleProblem s={s} why={why} reload={loaded.reload} />}
             {s.spec.description && <p class="lines">{plain(s.spec.description, false)}</p>}
-            {why && <Explanation of={why} isBad={isFailing(s)} />}
-            {isUnwell(s) && !isFailing(s) && <p class="why bad">{plain(unwellText(s))}</p>}
-            {!isFailing(s) && <LastError s={s} ticks={ticks.ticks} />}
+            {s.consecutive_failures === 0 && <LastError s={s} ticks={ticks.ticks} />}
             <Managed spec={s.spec} />
             {isWorkflow(s.spec) && <NewestRun s={s} showStep={showStep} />}
+            {isWorkflow(s.spec) && <RunGrid s={s} />}
             <Definition s={s} />
             <Dependencies s={s} />
             <div class="beside">

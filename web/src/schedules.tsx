@@ -11,16 +11,13 @@ import { link } from './route';
 import { placesText, status, workersOf } from './status';
 import type { Schedule } from './types';
 import { Act, Command, Empty, Heading, Shown, State, Time } from './ui';
-import { countText, elapsedText, isStalled, isUnwell, isWorkflow, jobsOf, jobState, now, plain, runResultText, scheduleState, unwellText, workText } from './words';
+import { countText, elapsedText, isStalled, isUnwell, isWorkflow, jobsOf, jobState, now, oneLine, plain, problemOf, scheduleState, unwellText, workText } from './words';
 
 const ROWS = 50;
 const UNWELL_ROWS = 20;
 const COUNTED = 200;
 const SCANNED_PER_CALL = 250;
 const REFRESH_MS = 5000;
-
-/* The states of scheduleState that each kind of problem includes. */
-const problems: Record<string, string[] | undefined> = { broken: ['failing', 'alarm'], waiting: ['waiting'], late: ['late', 'missed', 'no success'] };
 
 export const scheduleStates: [string, string][] = [
   ['unwell', 'Needs attention'],
@@ -35,7 +32,7 @@ export const scheduleStates: [string, string][] = [
  * does. @at is the time to which "next run within" refers, and must be the same for all pages. */
 export async function findSchedules(f: Filter, at: number, rows: number, token: string): Promise<Found<Schedule>> {
   const workers = await workersOf(f.host);
-  const problem = problems[f.state];
+  const problem = ['broken', 'waiting', 'late'].find((kind) => kind === f.state);
   const period = periods[f.time];
   const isFilteredHere = f.host !== '' || f.queue !== '' || problem !== undefined;
   const request = {
@@ -48,7 +45,7 @@ export async function findSchedules(f: Filter, at: number, rows: number, token: 
     with_recent: true,
   };
   const matches = (s: Schedule): boolean =>
-    jobsOf(s.spec).some((job) => (!f.host || workers.includes(job.host)) && (!f.queue || job.queue === f.queue)) && (problem?.includes(scheduleState(s)[0]) ?? true);
+    jobsOf(s.spec).some((job) => (!f.host || workers.includes(job.host)) && (!f.queue || job.queue === f.queue)) && (!problem || problem === problemOf(s));
   return scan(async (page_token, missing) => {
     const page = await call('ListSchedules', { ...request, page_token, page_size: isFilteredHere ? SCANNED_PER_CALL : missing });
     return { items: page.schedules.filter(matches), next: page.next_page_token };
@@ -68,7 +65,7 @@ function Overview() {
     </a>
   );
   const problem = (state: string, label: string) =>
-    tile(`#/?state=${state}`, label, data?.items.filter((x) => problems[state]?.includes(scheduleState(x)[0])).length, 'bad', data?.next ? '+' : '');
+    tile(`#/?state=${state}`, label, data?.items.filter((x) => problemOf(x) === state).length, 'bad', data?.next ? '+' : '');
   return (
     <nav class="tiles" aria-label="Overview">
       {problem('broken', 'failing')}
@@ -152,15 +149,14 @@ export function LastSuccess({ s }: { s: Schedule }) {
   return <span class="quiet">{s.last_success_ms > 0 ? <>last success <Time ms={s.last_success_ms} /></> : 'no success yet'}</span>;
 }
 
-/* What is wrong, and what the last run said last. */
+/* States the problem of a schedule, and the last line of output of its failed run. */
 function Why({ s }: { s: Schedule }) {
-  const run = s.last_run;
+  const line = s.consecutive_failures > 0 && s.last_run?.last_line;
   if (!isUnwell(s)) return null;
   return (
     <p class="cause">
-      {plain(unwellText(s))}
-      {run && s.consecutive_failures > 0 && !s.alarm && !isStalled(s) && `: ${runResultText(run)}`}
-      {run?.last_line && s.consecutive_failures > 0 && <code>{plain(withoutColours(run.last_line))}</code>}
+      <span>{plain(unwellText(s))}</span>
+      {line && <code>{plain(withoutColours(line))}</code>}
     </p>
   );
 }
@@ -168,18 +164,16 @@ function Why({ s }: { s: Schedule }) {
 function Row({ s, reload, selection }: { s: Schedule; reload: () => void; selection: Selection<Schedule> }) {
   const bars = recentBars(s);
   const name = s.spec.name;
+  const command = workText(s.spec).slice(0, 500);
   return (
     <tr>
       <th scope="row" class="name">
         {may('PauseSchedule') && <Check of={selection} items={[s]} label={`Select ${name}`} />}
         <a href={link('schedules', name)}>{name}</a>
         <span class="quiet words">{plain(s.in_words)}</span>
-        <span class="quiet words runs">
-          {plain(placesText(s.spec))}
-          <code>{plain(workText(s.spec).slice(0, 200))}</code>
-        </span>
-        <Why s={s} />
       </th>
+      <td class="at-command" title={plain(command, false)}><code>{plain(oneLine(command))}</code></td>
+      <td class="at-host">{plain(placesText(s.spec))}</td>
       <td class="at-state">
         <State state={scheduleState(s)} />
       </td>
@@ -193,6 +187,7 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
       <td class="at-next" data-label="next run">
         <NextRun s={s} />
       </td>
+      <td class="at-cause"><Why s={s} /></td>
       {may('TriggerSchedule') && (
         <td class="at-acts">
           <div class="acts">
@@ -220,7 +215,7 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
 
 function Table(props: { title: string; schedules: Schedule[]; reload: () => void; selection: Selection<Schedule> }) {
   return (
-    <table class="list schedules">
+    <table class={may('TriggerSchedule') ? 'list schedules with-acts' : 'list schedules'}>
       <caption><h2>{props.title}</h2></caption>
       <thead>
         <tr>
@@ -228,10 +223,13 @@ function Table(props: { title: string; schedules: Schedule[]; reload: () => void
             {may('PauseSchedule') && <Check of={props.selection} items={props.schedules} label={`Select all: ${props.title}`} />}
             Schedule
           </th>
+          <th scope="col" class="at-command">Command</th>
+          <th scope="col" class="at-host">Host</th>
           <th scope="col" class="at-state">State</th>
           <th scope="col" class="at-bars">Last 20 runs</th>
           <th scope="col" class="at-last">Last run</th>
           <th scope="col" class="at-next">Next run</th>
+          <th scope="col" class="unseen">Problem</th>
           {may('TriggerSchedule') && (
             <th scope="col" class="at-acts">
               <span class="unseen">Actions</span>

@@ -1,7 +1,7 @@
 /* Draws the steps of a workflow or run as buttons that are joined by edges. */
 import type { ComponentChildren } from 'preact';
 import { useId, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { BOX_HEIGHT, layOut, type Vertex } from './layout';
+import { asColumn, BOX_HEIGHT, layOut, type Vertex } from './layout';
 import { plain } from './words';
 
 export interface Node extends Vertex {
@@ -9,6 +9,9 @@ export interface Node extends Vertex {
   style?: string; // a CSS class
   detail: ComponentChildren; // the second line
 }
+
+const PHONE_WIDTH = 600;
+const FRAME_WIDTH = 18; // the borders and the scroll bar
 
 const directions: Record<string, [number, number] | undefined> = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 
@@ -21,13 +24,17 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
   const [available, setAvailable] = useState(innerWidth);
   const [focused, setFocused] = useState<string>();
   const byId = new Map(nodes.map((n) => [n.id, n]));
-  const boxWidth = Math.min(260, Math.max(168, ...nodes.map((n) => 24 + 8 * n.name.length)));
+  const nameWidth = Math.min(260, Math.max(168, ...nodes.map((n) => 24 + 8 * n.name.length)));
   // Vertical scrolling is the more convenient kind, so a graph that is too wide takes the narrower orientation.
-  const { width, height, boxes, segments, isVertical } = useMemo(() => {
-    const wide = { ...layOut(nodes, boxWidth, false), isVertical: false };
-    const tall = wide.width > available && { ...layOut(nodes, boxWidth, true), isVertical: true };
-    return tall && tall.width < wide.width ? tall : wide;
-  }, [JSON.stringify(nodes.map((n) => [n.id, n.after, n.rule])), boxWidth, available]);
+  // If that does not fit a phone either, the steps are listed with the names of their upstream steps instead of edges.
+  const { width, height, boxes, segments, boxWidth, isVertical, isList } = useMemo(() => {
+    const oriented = (vertical: boolean) => ({ ...layOut(nodes, nameWidth, vertical), boxWidth: nameWidth, isVertical: vertical, isList: false });
+    const wide = oriented(false);
+    const tall = wide.width > available && oriented(true);
+    const best = tall && tall.width < wide.width ? tall : wide;
+    const inner = available - FRAME_WIDTH;
+    return best.width > inner && available < PHONE_WIDTH ? { ...asColumn(best, inner), isVertical: true, isList: true } : best;
+  }, [JSON.stringify(nodes.map((n) => [n.id, n.after, n.rule])), nameWidth, available]);
 
   useLayoutEffect(() => {
     const measure = (): void => { setAvailable(frame.current?.clientWidth ?? 0); };
@@ -94,7 +101,7 @@ export function StepGraph(props: { nodes: Node[]; selected?: string; select: (id
                   onFocus={() => { setFocused(node.id); }}
                   onKeyDown={(event) => { move(event, box); }}
                 >
-                  <strong>{plain(node.name)}</strong> <span>{node.detail}</span>
+                  <strong>{plain(node.name)}</strong> <span>{node.detail}{isList && after && <span aria-hidden="true">{plain(` · after ${after}${node.rule && ` (${node.rule})`}`)}</span>}</span>
                 </button>
                 <span id={`${prefix}-${String(i)}`} hidden>{after ? plain(`After ${after}${node.rule && ` (${node.rule})`}`) : 'No upstream steps'}</span>
               </div>

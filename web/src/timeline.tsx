@@ -63,7 +63,7 @@ async function pastOf(s: Schedule, v: View): Promise<Mark[]> {
     if (!next_page_token || (found.at(-1)?.at ?? 0) < v.from) return found;
   }
   const [first, last] = [found.at(-1)?.at ?? 0, found[0]?.at ?? 0];
-  return [...found, band(Math.max(v.from, s.created_at_ms), first, (last - first) / found.length)].filter((m) => m.took >= 0);
+  return [...found, band(Math.max(v.from, s.created_at_ms), first, (last - first) / (found.length - 1))].filter((m) => m.took >= 0);
 }
 
 async function upcomingStarts(name: string, v: View): Promise<number[]> {
@@ -88,7 +88,8 @@ async function futureOf(s: Schedule, v: View, previews: Map<string, Promise<numb
   const took = s.usual_duration_ms;
   const marks = starts.filter((at) => at < v.to).map((at) => ({ at, took, kind: 'next', runs: 1, text: timeText(at) + (took > 0 ? `, usually takes ${elapsedText(took)}` : '') }));
   const [first = 0, last = 0] = [starts[0], starts.at(-1)];
-  return marks.length === READS.at(-1) ? [...marks, band(last, v.to, (last - first) / starts.length)] : marks;
+  const interval = (last - first) / (starts.length - 1);
+  return marks.length === READS.at(-1) ? [...marks, band(Math.min(last + interval, v.to), v.to, interval)] : marks;
 }
 
 /* Returns the number of runs that are active in each of @count intervals of @size milliseconds. */
@@ -96,8 +97,11 @@ function loadOf(marks: Mark[], from: number, size: number, count: number): numbe
   const load = Array<number>(count).fill(0);
   for (const m of marks) {
     const last = Math.min(count - 1, Math.floor((m.at + m.took - from) / size));
-    for (let i = Math.max(0, Math.floor((m.at - from) / size)); i <= last; i++)
-      load[i] = (load[i] ?? 0) + (m.kind === 'band' ? (m.runs * size) / Math.max(m.took, size) : m.runs);
+    for (let i = Math.max(0, Math.floor((m.at - from) / size)); i <= last; i++) {
+      // A band counts only for the part of the interval that it covers, because individual marks fill the rest.
+      const covered = Math.min(m.at + m.took, from + (i + 1) * size) - Math.max(m.at, from + i * size);
+      load[i] = (load[i] ?? 0) + (m.kind === 'band' ? (m.runs * covered) / Math.max(m.took, 1) : m.runs);
+    }
   }
   return load.map(Math.round);
 }

@@ -17,13 +17,13 @@ const shapes: Record<Tone, JSX.Element> = {
   quiet: <circle cx="8" cy="8" r="2" />,
 };
 
+export const Shape = ({ tone }: { tone: Tone }) => <svg viewBox="0 0 16 16" aria-hidden="true">{shapes[tone]}</svg>;
+
 export function State({ state }: { state: [string, Tone] }) {
   const [word, tone] = state;
   return (
     <span class={`state ${tone}`}>
-      <svg viewBox="0 0 16 16" aria-hidden="true">
-        {shapes[tone]}
-      </svg>
+      <Shape tone={tone} />
       {word}
     </span>
   );
@@ -84,7 +84,7 @@ export function Notes() {
 export function Act(props: {
   label: string;
   about?: string;
-  kind?: 'main' | 'danger';
+  kind?: 'main' | 'danger' | undefined;
   act: () => Promise<void>;
 }) {
   const [isBusy, setBusy] = useState(false);
@@ -271,7 +271,6 @@ export function Questions() {
   );
 }
 
-/* A table that becomes a list of cards on a phone. The first cell of each row is its header. */
 /* A decorative bar. The text next to it must state the value. */
 export function Gauge({ part, of }: { part: number; of: number }) {
   return (
@@ -281,6 +280,7 @@ export function Gauge({ part, of }: { part: number; of: number }) {
   );
 }
 
+/* A table that becomes a list of cards on a phone. The first cell of each row is its header. */
 export function Table(props: { title: string; columns: string[]; rows: [string, ...ComponentChildren[]][] }) {
   return (
     <table class="list cards">

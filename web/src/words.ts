@@ -57,7 +57,7 @@ export function timeText(ms: number, offset = offsetAt(ms)): string {
   return `${new Date(ms + offset).toISOString().slice(0, 19).replace('T', ' ')} UTC${offset ? suffix : ''}`;
 }
 
-/* Converts the UTC times in a message of the node to the format and zone of the page. */
+/* Converts the UTC times in a message of the node to the format and zone of the page. Any other text is left as it is. */
 export const withLocalTimes = (text: string): string =>
   text.replace(/(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:Z| UTC(?![+-]))/g, (all, day: string, time: string) => {
     const ms = Date.parse(`${day}T${time}Z`);
@@ -159,6 +159,10 @@ export function resultText(j: Pick<Job | RunOutcome, 'state' | 'failure_reason' 
   return labelOf(failureReasonLabels, j.failure_reason, 'failed').replace('{}', String(j.failure_reason === 'FAILURE_REASON_SIGNAL' ? j.term_signal : j.exit_code));
 }
 
+/* Returns the message of a failed job, unless it only repeats the exit code. */
+export const errorText = (j: Job): string =>
+  j.state !== 'JOB_STATE_FAILED' || j.failure_reason === 'FAILURE_REASON_EXIT_CODE' ? '' : j.failure_message;
+
 export function progressText({ progress: p }: Job): string {
   return p ? [(p.done_milli > 0 || !p.text) && `${String(Math.floor(p.done_milli / 10))}%`, p.text].filter(Boolean).join(': ') : '';
 }
@@ -168,6 +172,9 @@ export function summaryText(j: Job): string {
   if (j.state !== 'JOB_STATE_FAILED') return progressText(j) || jsonText(j.result);
   return (j.failure_reason === 'FAILURE_REASON_ERROR' && j.failure_message) || resultText(j);
 }
+
+/* Joins the lines of a script for a title or a list. */
+export const oneLine = (text: string): string => text.trim().replace(/[ \t]*\n\s*/g, ' ↵ ');
 
 export const shorten = (text: string, length: number): string => (text.length > length ? `${text.slice(0, length - 3)}...` : text);
 
@@ -198,9 +205,29 @@ export function scheduleState(s: Schedule): [string, Tone] {
 
 export const isUnwell = (s: Schedule): boolean => scheduleState(s)[1] === 'bad';
 
+const problemKinds: Record<HealthReason, 'broken' | 'waiting' | 'late' | ''> = {
+  HEALTH_REASON_NONE: '',
+  HEALTH_REASON_FAILED: 'broken',
+  HEALTH_REASON_WAITING: 'waiting',
+  HEALTH_REASON_UNREACHABLE: 'broken',
+  HEALTH_REASON_RETRYING: 'broken',
+  HEALTH_REASON_NO_PROGRESS: 'broken',
+  HEALTH_REASON_NOT_RUN: 'broken',
+  HEALTH_REASON_UPSTREAM: 'broken',
+  HEALTH_REASON_NO_SHARED_TICK: 'broken',
+  HEALTH_REASON_CANNOT_FIRE: 'broken',
+  HEALTH_REASON_LATE: 'late',
+  HEALTH_REASON_LONG: 'late',
+  HEALTH_REASON_MISSED: 'late',
+  HEALTH_REASON_NO_SUCCESS: 'late',
+};
+
+/* Returns the state filter that matches the schedule's problem, or '' if it has none. */
+export const problemOf = (s: Schedule): string => labelOf(problemKinds, healthReason(s), 'broken');
+
 /* Returns true if the schedule is failing because due runs do not happen. */
 export const isStalled = (s: Schedule): boolean =>
-  ['failing', 'waiting'].includes(scheduleState(s)[0]) && healthReason(s) !== 'HEALTH_REASON_FAILED';
+  ['broken', 'waiting'].includes(problemOf(s)) && !['HEALTH_REASON_FAILED', 'HEALTH_REASON_CANNOT_FIRE'].includes(healthReason(s));
 
 /* Why it is unwell. */
 export function unwellText(s: Schedule): string {
@@ -209,8 +236,8 @@ export function unwellText(s: Schedule): string {
   if (s.alarm) return s.alarm;
   if (s.health && isStalled(s))
     return `Failing since ${timeText(s.health.failing_since_ms)}: ${withLocalTimes(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
-  if (n === 1) return `The last run failed at ${timeText(s.broken_since_ms)}`;
-  if (n > 1) return `${String(n)} runs failed in a row since ${timeText(s.broken_since_ms)}`;
+  if (n > 0)
+    return `${n === 1 ? 'The last run failed' : `${String(n)} runs in a row failed`}${s.last_run?.state === 'JOB_STATE_FAILED' ? `: ${runResultText(s.last_run)}` : ''}`;
   if (s.health?.reason === 'HEALTH_REASON_NO_SUCCESS') return `${capitalized(s.health.message)}${s.waiting_reason && `; ${s.waiting_reason}`}`;
   if (late) return `The run of ${timeText(late.tick_ms)} ${lateText(late)}`;
   if (s.missed > 0) return `${String(s.missed)} ${s.missed === 1 ? 'tick' : 'ticks'} missed since the last successful run`;

@@ -1,0 +1,21 @@
+/* Shows environment variables, parameters or HTTP headers. They often contain passwords, so their values appear only on request. */
+import { useState } from 'preact/hooks';
+import { plain } from './words';
+
+/* The API returns this value if the token may not see the real one. */
+const MASKED = '(hidden)';
+
+export function Variables({ of, label, separator = '=' }: { of: Record<string, string>; label: string; separator?: string }) {
+  const [isRevealed, setRevealed] = useState(false);
+  const entries = Object.entries(of).sort();
+  const verb = isRevealed ? 'Hide values' : 'Reveal values';
+  const lines = entries.map(([name, value]) => plain(name + separator + (isRevealed || value === MASKED ? value : '••••••')));
+  return (
+    <>
+      <code class="variables">{lines.join('\n')}</code>
+      {entries.some(([, value]) => value !== MASKED) && (
+        <button type="button" class="plain" aria-label={`${verb}: ${label}`} onClick={() => { setRevealed(!isRevealed); }}>{verb}</button>
+      )}
+    </>
+  );
+}
